@@ -1,7 +1,7 @@
 /** Checks drains, settling and the minimum in rotation. It sees the load balancer's answers and the processes. */
 import type { UpdateRecord } from '../../src/cluster/update/record.ts';
-import type { Rotation } from '../../src/ports/services.ts';
 import { emptyRelease } from '../../src/services/base-directory.ts';
+import type { Rotation } from '../../src/services/messages.ts';
 import { askEveryMs } from './balancer.ts';
 import type { App, Instance, RotationChecker, World } from './types.ts';
 

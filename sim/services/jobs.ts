@@ -1,7 +1,8 @@
 /** A model of the service manager's jobs, for one instance in one boot. A job prints its secrets. */
-import type { JobStatus } from '../../src/ports/services.ts';
+
 import type { JobPlan, JobRunner } from '../../src/services/guard/ports.ts';
 import type { ServiceExit } from '../../src/services/guard/start.ts';
+import type { JobStatus } from '../../src/services/messages.ts';
 import type { Proc } from '../world/scheduler.ts';
 import type { Instance, JobRun } from './types.ts';
 

@@ -15,6 +15,7 @@ import { parseAs } from '../base/parse-as.ts';
 import { memberRequestSchema, sessionRequestSchema } from '../cluster/members/client-requests.ts';
 import { leaveRequestSchema, readvertiseRequestSchema, renewRequestSchema } from '../cluster/members/node-requests.ts';
 import { notificationRequestSchema } from '../cluster/notifications/request.ts';
+import { deployRequestSchema } from '../deploy/service-api.ts';
 import type { ErrorCode } from '../errors.ts';
 import type { Audit } from '../host/audit/audit.ts';
 import type { AuditEvent } from '../host/audit/line.ts';
@@ -39,7 +40,7 @@ import {
   type UpdateRequestMessage,
   workerServiceName,
 } from './proto.ts';
-import { deployRequestSchema, labelRequestSchema, parseCommand } from './service-requests.ts';
+import { labelRequestSchema, parseCommand } from './service-requests.ts';
 
 /** The result in the last message of a task or transfer. */
 interface FinalMessage {

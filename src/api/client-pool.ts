@@ -5,7 +5,7 @@ import { ClusterError } from '../errors.ts';
 import type { AuditLine } from '../host/audit/line.ts';
 import { defaultTaskTimeoutMs } from '../host/tasks/request.ts';
 import type { AgentClient, ClientPool, NodeHealth, Task, TaskResult } from '../ports/agent.ts';
-import type { LogPage, LogQuery, ServiceAgents } from '../ports/services.ts';
+import type { LogPage, LogQuery, ServiceAgents } from '../services/messages.ts';
 import { type Channel, type ChannelSettings, createChannel } from './channel.ts';
 import { readAuditLines, readNodeHealth } from './documents.ts';
 import { fromStatus } from './errors.ts';

@@ -1,7 +1,7 @@
 /** The handlers of ClusterService that expose ServiceControl. */
 import type { UntypedServiceImplementation } from '@grpc/grpc-js';
 import { checkServiceName } from '../base/service-names.ts';
-import type { DeployRequest, ServiceControl } from '../deploy/service-api.ts';
+import { type DeployRequest, deployRequestSchema, type ServiceControl } from '../deploy/service-api.ts';
 import type { Logger } from '../ports/logger.ts';
 import { unary } from './calls.ts';
 import { recordedBy } from './cluster-service.ts';
@@ -9,12 +9,7 @@ import type { Identity } from './identity.ts';
 import type { CreateServiceRequestMessage, DocumentMessage, ServiceRequestMessage } from './proto.ts';
 import { documentFor } from './redact.ts';
 import { parseRequest } from './request-checks.ts';
-import {
-  deployRequestSchema,
-  labelRequestSchema,
-  maxRequestLength,
-  recipientsRequestSchema,
-} from './service-requests.ts';
+import { labelRequestSchema, maxRequestLength, recipientsRequestSchema } from './service-requests.ts';
 import { mayUseService, needAction, needService } from './service-rights.ts';
 
 /** The certificate decides the caller's name and rights. Throws ClusterError 'usage' or 'denied'. */

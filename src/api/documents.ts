@@ -10,19 +10,29 @@ import { platformSchema } from '../cluster/members/records.ts';
 import { type ClusterNotification, notificationSchema } from '../cluster/notifications/notification.ts';
 import type { UpdateEvent, UpdateRecord } from '../cluster/update/record.ts';
 import type { UpdatePlan } from '../cluster/update/request.ts';
-import type {
-  DeployPlan,
-  Recipient,
-  SecretsView,
-  ServiceDetail,
-  ServiceView,
-  StagingView,
+import {
+  type DeployPlan,
+  type Recipient,
+  recipientSchema,
+  type SecretsView,
+  type ServiceDetail,
+  type ServiceView,
+  type StagingView,
+  secretsViewSchema,
+  stagingViewSchema,
 } from '../deploy/service-api.ts';
 import type { Survey } from '../deploy/survey.ts';
 import { ClusterError } from '../errors.ts';
 import { type AuditLine, auditLineSchema } from '../host/audit/line.ts';
 import type { NodeHealth } from '../ports/agent.ts';
 import type { Labels } from '../ports/services.ts';
+import {
+  type InstanceCommand,
+  type InstanceCommands,
+  instanceCommands,
+  type LogPage,
+  logPageSchema,
+} from '../services/messages.ts';
 import type { TargetNode } from '../services/pack/pack.ts';
 
 const releaseRef = z.looseObject({ buildHash: z.string(), version: z.string(), gitCommit: z.string() });
@@ -112,13 +122,6 @@ const serviceView = z.looseObject({
   deployment: updateSummaries.element.nullable(),
 });
 const serviceDetail = serviceView.extend({ releases: z.array(releaseRef), deployments: updateSummaries });
-const count = z.int().nonnegative();
-export const progressSchema = z.object({ files: count, filesTotal: count, bytes: count, bytesTotal: count });
-const stagingView = z.looseObject({ hosts: count, hostsTotal: count, progress: progressSchema.nullable() });
-const secretsView = z.looseObject({
-  secrets: z.array(z.looseObject({ name: z.string(), setAt: z.string(), setBy: z.string() })),
-});
-const recipients = z.array(z.looseObject({ nodeId: z.string(), publicKey: z.string() }));
 const labels = z.record(z.string(), z.string());
 const endpoints = z.looseObject({
   leader: textOrNull,
@@ -129,7 +132,7 @@ const endpoints = z.looseObject({
  * Parses JSON from `address`, and returns it both as it was sent and as the schema reads it. Throws ClusterError
  * 'internal' with the name of the invalid field.
  */
-export function parseDocument<T>(
+function parseDocument<T>(
   schema: z.ZodType<T>,
   what: string,
   json: string,
@@ -166,9 +169,9 @@ export const readReleaseRows = reader<ReleaseRow[]>(releaseRows, 'a list of rele
 export const readDeployPlan = reader<DeployPlan>(deployPlan, "a deployment's plan");
 export const readServiceViews = reader<ServiceView[]>(z.array(serviceView), 'a list of services');
 export const readServiceDetail = reader<ServiceDetail>(serviceDetail, 'a service');
-export const readStaging = reader<StagingView | null>(stagingView.nullable(), 'the progress of staging');
-export const readSecretsView = reader<SecretsView>(secretsView, 'a list of secrets');
-export const readRecipients = reader<Recipient[]>(recipients, 'a list of host keys');
+export const readStaging = reader<StagingView | null>(stagingViewSchema.nullable(), 'the progress of staging');
+export const readSecretsView = reader<SecretsView>(secretsViewSchema, 'a list of secrets');
+export const readRecipients = reader<Recipient[]>(z.array(recipientSchema), 'a list of host keys');
 export const readLabels = reader<Labels>(labels, "a node's labels");
 export const readLabelsByNode = reader<Record<string, Labels>>(z.record(z.string(), labels), 'a list of labels');
 export const readStatusEndpoints = reader<StatusEndpoints>(
@@ -193,3 +196,16 @@ export const readSurvey = reader<Survey>(
   'a survey of the hosts',
 );
 export const readEndpoints = reader<Endpoints>(endpoints, 'a list of nodes');
+
+/** Reads a node's answer to a command. Texts are cut, and unknown fields are dropped. */
+export function readInstanceResult<C extends InstanceCommand>(
+  command: C,
+  json: string,
+  address: string,
+): InstanceCommands[C]['result'] {
+  const schema: z.ZodType = instanceCommands[command].result;
+  return parseDocument(schema, `an answer to \`${command}\``, json, address).checked as InstanceCommands[C]['result'];
+}
+
+export const readLogPage = (json: string, address: string): LogPage =>
+  parseDocument(logPageSchema, "a service's log", json, address).checked;

@@ -1,31 +1,11 @@
 /** Calls the services of one node: the leader's commands, and log queries. */
 import { asClusterError } from '../errors.ts';
-import type { InstanceCommand, LogPage, LogQuery, ServiceAgent } from '../ports/services.ts';
+import { instanceCommands, type LogPage, type LogQuery, type ServiceAgent } from '../services/messages.ts';
 import type { Channel } from './channel.ts';
+import { readInstanceResult, readLogPage } from './documents.ts';
 import { isUnknownCall, olderNodesError } from './errors.ts';
-import { readInstanceResult, readLogPage } from './instance-documents.ts';
 import type { DocumentMessage, Proto } from './proto.ts';
 
-/** The default timeouts. The long ones include hashing a release. `stage` adds the timeout of its transfer. */
-const timeoutsMs: Record<InstanceCommand, number> = {
-  report: 10_000,
-  facts: 30_000,
-  inspect: 120_000,
-  stage: 120_000,
-  hold: 10_000,
-  lastResort: 10_000,
-  startJob: 120_000,
-  stopJob: 120_000,
-  job: 30_000,
-  hostKey: 30_000,
-  storeSecrets: 30_000,
-  shareSecrets: 30_000,
-  activate: 120_000,
-  commit: 120_000,
-  rollback: 120_000,
-  operate: 120_000,
-  remove: 120_000,
-};
 /** A node may have to search a large journal. */
 const logTimeoutMs = 60_000;
 
@@ -44,7 +24,7 @@ export function createInstanceClient(open: () => Channel, { agent }: Proto, node
     async call(service, command, request, given) {
       const channel = open();
       const transferMs = 'timeoutMs' in request ? Number(request.timeoutMs) : 0;
-      const limits = given ?? { timeoutMs: timeoutsMs[command] + transferMs };
+      const limits = given ?? { timeoutMs: instanceCommands[command].timeoutMs + transferMs };
       const call =
         command === 'report'
           ? channel.unary(agent.ReportInstance, { service }, limits)

@@ -3,13 +3,13 @@ import type { UntypedServiceImplementation } from '@grpc/grpc-js';
 import { checkServiceName } from '../base/service-names.ts';
 import { ClusterError } from '../errors.ts';
 import type { Logger } from '../ports/logger.ts';
-import type { LogPage, LogQuery, ServiceAgent } from '../ports/services.ts';
 import type { Direction, ServeRequest } from '../ports/transfer.ts';
+import { type LogPage, type LogQuery, logQuerySchema, type ServiceAgent } from '../services/messages.ts';
 import { unary } from './calls.ts';
 import type { Identity } from './identity.ts';
 import type { DocumentMessage, InstanceRequestMessage, ServiceRequestMessage, TransferEndMessage } from './proto.ts';
 import { parseRequest } from './request-checks.ts';
-import { logQuerySchema, parseCommand } from './service-requests.ts';
+import { parseCommand } from './service-requests.ts';
 import { needService, outOfScope } from './service-rights.ts';
 
 type ServiceTransfer = Omit<ServeRequest, 'directory' | 'have'> & { hash: string; signal: AbortSignal };

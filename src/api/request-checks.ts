@@ -1,5 +1,6 @@
 /** Validates the fields of gRPC requests before they are used. Each error states what was expected. */
 import type { z } from 'zod';
+import { nodeIdPattern } from '../base/address.ts';
 import { isBuildHash } from '../base/build-hash.ts';
 import { ClusterError } from '../errors.ts';
 
@@ -32,8 +33,6 @@ export function checkUpdateId(id: string): void {
     });
   }
 }
-
-export const nodeIdPattern = /^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$/;
 
 export function checkNodeId(id: string): void {
   if (!nodeIdPattern.test(id)) {

@@ -6,7 +6,7 @@ import { fakeStatus } from '../client/testing/documents.ts';
 import { fakeDeployment, fakeServiceDetail, fakeServices } from '../client/testing/services.ts';
 import { ClusterError } from '../errors.ts';
 import type { AuditEvent } from '../host/audit/line.ts';
-import type { InstanceCommand, InstanceCommands, ServiceAgent } from '../ports/services.ts';
+import type { InstanceCommand, InstanceCommands, ServiceAgent } from '../services/messages.ts';
 import { createKeyPair, sealSecret } from '../services/secrets/seal.ts';
 import { GrpcClientPool } from './client-pool.ts';
 import { createControlClient } from './control-client.ts';

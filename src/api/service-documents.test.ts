@@ -1,10 +1,18 @@
 import { describe, expect, it } from 'vitest';
 import { fakeReport, health } from '../../test/support/grpc-fixture.ts';
 import { deploymentId } from '../base/service-names.ts';
-import { readDeployPlan, readNodeHealth, readServiceDetail, readServiceViews } from './documents.ts';
-import { readInstanceResult, readLogPage } from './instance-documents.ts';
+import { deployRequestSchema } from '../deploy/service-api.ts';
+import { logQuerySchema } from '../services/messages.ts';
+import {
+  readDeployPlan,
+  readInstanceResult,
+  readLogPage,
+  readNodeHealth,
+  readServiceDetail,
+  readServiceViews,
+} from './documents.ts';
 import { checkUpdateId } from './request-checks.ts';
-import { deployRequestSchema, logQuerySchema, parseCommand } from './service-requests.ts';
+import { parseCommand } from './service-requests.ts';
 
 const release = 'a'.repeat(64);
 const updateId = 'd-shop-20260217150000-0a1b';

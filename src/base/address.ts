@@ -5,6 +5,9 @@ import { ClusterError } from '../errors.ts';
 /** host:port, with an IPv6 host in brackets. */
 export const addressPattern = /^(\[[0-9a-fA-F:]+\]|[^\s:/]+):\d{1,5}$/;
 
+/** A nodeId is a label of a host name. */
+export const nodeIdPattern = /^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$/;
+
 export const isAddress = (text: string): boolean => addressPattern.test(text);
 
 /** Splits an address. An IPv6 host is returned without brackets. */

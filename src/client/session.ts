@@ -7,9 +7,9 @@ import type { ServiceControl } from '../deploy/service-api.ts';
 import type { Survey } from '../deploy/survey.ts';
 import type { AuditLine } from '../host/audit/line.ts';
 import type { Task } from '../ports/agent.ts';
-import type { LogPage, LogQuery } from '../ports/services.ts';
 import type { Progress } from '../ports/transfer.ts';
 import type { ReleaseSource } from '../release/list.ts';
+import type { LogPage, LogQuery } from '../services/messages.ts';
 
 /** A node and its address. No other node is accepted at that address. */
 export interface NodeEndpoint {

@@ -7,7 +7,7 @@ import { readFileSync } from 'node:fs';
 import { dirname, resolve } from 'node:path';
 import { z } from 'zod';
 import { isPem } from '../api/pem-files.ts';
-import { addressPattern, hostAndPort } from '../base/address.ts';
+import { addressPattern, hostAndPort, nodeIdPattern } from '../base/address.ts';
 import { inlineConfig, readInlineConfig } from '../base/inline-config.ts';
 import { decodeText, encodingOf, findPasteArtifact } from '../base/user-text.ts';
 import { lineOf, parseSettings } from '../base/yaml-file.ts';
@@ -96,9 +96,7 @@ export const backupSchema = z.strictObject({
   required: z.boolean().default(false),
 });
 
-const nodeId = z
-  .string()
-  .regex(/^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$/, 'lower-case letters, digits and dashes, as a host name label');
+const nodeId = z.string().regex(nodeIdPattern, 'lower-case letters, digits and dashes, as a host name label');
 const hook = z.strictObject({
   /** The command: no shell, argv[0] is looked up in PATH. */
   argv: z.array(z.string().min(1)).min(1),

@@ -2,7 +2,7 @@ import { describe, expect, it } from 'vitest';
 import { fakeServices, intercept, runningShop, type World } from '../../test/support/fake-services.ts';
 import type { UpdateRecord } from '../cluster/update/record.ts';
 import type { NodeInfo } from '../ports/membership.ts';
-import type { ServiceRelease } from '../ports/services.ts';
+import type { ServiceRelease } from '../services/messages.ts';
 
 const tookMs = ({ startedAt, endedAt }: UpdateRecord): number => Date.parse(endedAt) - Date.parse(startedAt);
 

@@ -14,8 +14,8 @@ import {
   type UpdateRecord,
 } from '../cluster/update/record.ts';
 import { asClusterError } from '../errors.ts';
-import type { Fenced, Rotation, ServiceAgent } from '../ports/services.ts';
 import { emptyRelease } from '../services/base-directory.ts';
+import type { Fenced, Rotation, ServiceAgent } from '../services/messages.ts';
 import { matchesPlacement } from '../services/spec.ts';
 import { readDefinition } from './definition.ts';
 import type { GatherDeps } from './gather.ts';

@@ -6,8 +6,9 @@ import { refusal } from '../cluster/update/refusals.ts';
 import type { Refusal } from '../cluster/update/request.ts';
 import { asClusterError, isTransient } from '../errors.ts';
 import type { NodeInfo } from '../ports/membership.ts';
-import { type HostFacts, type JobStatus, type Labels, maxCompared } from '../ports/services.ts';
+import type { Labels } from '../ports/services.ts';
 import { emptyRelease } from '../services/base-directory.ts';
+import { type HostFacts, type JobStatus, maxCompared } from '../services/messages.ts';
 import { matchesPlacement } from '../services/spec.ts';
 import {
   asKnownRelease,

@@ -6,9 +6,10 @@ import type { Clock } from '../ports/clock.ts';
 import type { Logger } from '../ports/logger.ts';
 import type { Membership, NodeInfo } from '../ports/membership.ts';
 import type { Raft } from '../ports/raft.ts';
-import type { InstanceReport, InstanceSummary, ServiceAgents } from '../ports/services.ts';
+import type { InstanceSummary } from '../ports/services.ts';
 import type { Store } from '../ports/store.ts';
 import { emptyRelease } from '../services/base-directory.ts';
+import type { InstanceReport, ServiceAgents } from '../services/messages.ts';
 
 export interface DeploymentsDeps {
   store: Store;

@@ -4,15 +4,8 @@ import type { QuarantineEntry } from '../cluster/journal/quarantine.ts';
 import type { UpdateRecord } from '../cluster/update/record.ts';
 import type { Refusal } from '../cluster/update/request.ts';
 import type { NodeInfo } from '../ports/membership.ts';
-import type {
-  HostFacts,
-  InstanceReport,
-  JobKind,
-  JobStatus,
-  Placement,
-  ReleaseChange,
-  ServiceRelease,
-} from '../ports/services.ts';
+import type { JobKind, Placement } from '../ports/services.ts';
+import type { HostFacts, InstanceReport, JobStatus, ReleaseChange, ServiceRelease } from '../services/messages.ts';
 import type { Scope } from './adopted.ts';
 import type { Definition, KnownRelease } from './definition.ts';
 import { summaryOf } from './hosts.ts';

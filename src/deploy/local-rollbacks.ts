@@ -6,7 +6,7 @@
 import { failureOf } from '../cluster/update/plan-node.ts';
 import type { Deployment, Failure, NodeTask, UpdateRecord } from '../cluster/update/record.ts';
 import type { NodeInfo } from '../ports/membership.ts';
-import type { InstanceReport } from '../ports/services.ts';
+import type { InstanceReport } from '../services/messages.ts';
 import { summaryOf } from './hosts.ts';
 import { deploymentOf, nameSome } from './task-rules.ts';
 

@@ -7,8 +7,8 @@ import { inFlightPhases, type NodeTask, type UpdateRecord } from '../cluster/upd
 import { noteAwait, waitsAt } from '../cluster/update/waits.ts';
 import type { NodeHealth } from '../ports/agent.ts';
 import type { NodeInfo } from '../ports/membership.ts';
-import type { InstanceReport, JobStatus } from '../ports/services.ts';
 import { emptyRelease, emptyReleaseRef } from '../services/base-directory.ts';
+import type { InstanceReport, JobStatus } from '../services/messages.ts';
 import { type DeploymentsDeps, isOnline, pollReports, readNodes, reportTimeoutMs, summaryOf } from './hosts.ts';
 import { asksToStop, jobCandidates, latestJob } from './plan-job.ts';
 import { deploymentOf, runsTarget, shouldServe, timingOf } from './task-rules.ts';

@@ -16,7 +16,7 @@ import {
   type UpdateRecord,
 } from '../cluster/update/record.ts';
 import { type WaitReason, waitReason } from '../cluster/update/waits.ts';
-import type { InstanceReport, ServiceRollback } from '../ports/services.ts';
+import type { InstanceReport, ServiceRollback } from '../services/messages.ts';
 import { yieldToLocalRollback } from './local-rollbacks.ts';
 import { hasStarted } from './observe.ts';
 import { drainMsOf, drainStep, needsLastResort, waitForDrain } from './plan-rotation.ts';

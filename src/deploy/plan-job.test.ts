@@ -2,7 +2,8 @@ import { describe, expect, it } from 'vitest';
 import { intercept, runningShop, type World } from '../../test/support/fake-services.ts';
 import type { UpdateRecord } from '../cluster/update/record.ts';
 import { ClusterError } from '../errors.ts';
-import type { JobStatus, ServiceSpec } from '../ports/services.ts';
+import type { ServiceSpec } from '../ports/services.ts';
+import type { JobStatus } from '../services/messages.ts';
 
 const migrates = { releaseCommand: ['migrate'] };
 const cleans = { afterCommand: ['clean'] };

@@ -8,7 +8,8 @@ import { findNode, noAnswer, type Observation, waited } from '../cluster/update/
 import { failureOf, waitFor } from '../cluster/update/plan-node.ts';
 import { currentTask, type JobRecord, type NodeTask, type Step, type UpdateRecord } from '../cluster/update/record.ts';
 import { waitReason } from '../cluster/update/waits.ts';
-import type { JobKind, JobStatus } from '../ports/services.ts';
+import type { JobKind } from '../ports/services.ts';
+import type { JobStatus } from '../services/messages.ts';
 import { answerAdvice, deploymentOf, isDone, isDue, nameSome, retires, timingOf } from './task-rules.ts';
 
 /** After an abort, a silent host gets only this long, ms. */

@@ -14,8 +14,8 @@ import {
 } from '../cluster/update/record.ts';
 import { refusal } from '../cluster/update/refusals.ts';
 import type { NodeInfo } from '../ports/membership.ts';
-import type { InstanceReport } from '../ports/services.ts';
 import { emptyRelease, emptyReleaseRef } from '../services/base-directory.ts';
+import type { InstanceReport } from '../services/messages.ts';
 import { matchesPlacement } from '../services/spec.ts';
 import { manageable } from './adopted.ts';
 import { findRelease, refOf } from './definition.ts';

@@ -3,60 +3,87 @@
  * pauses and aborts it by its id.
  */
 
+import { z } from 'zod';
+import { isBuildHash, isHashPrefix } from '../base/build-hash.ts';
 import type { UpdateSummary } from '../cluster/control/control-api.ts';
 import type { Deployment, Failure, RotationTiming, UpdateRecord } from '../cluster/update/record.ts';
 import type { Refusal } from '../cluster/update/request.ts';
 import type { ReleaseRef } from '../ports/release-info.ts';
 import type { Adoption, InstanceState, JobKind, Labels, Placement, SealedSecret } from '../ports/services.ts';
-import type { Progress } from '../ports/transfer.ts';
+import { progressSchema, secretNameSchema, serviceNameSchema } from '../services/messages.ts';
+import { isSealedSecret, maxSecrets } from '../services/secrets/format.ts';
 
-export interface DeployOptions {
+const count = z.int().nonnegative();
+
+/** An unknown option is refused, because the caller relies on its effect. */
+const optionsSchema = z.strictObject({
   /** Default 'revert'. */
-  onFailure?: 'abort' | 'revert';
+  onFailure: z.enum(['abort', 'revert']).exactOptional(),
   /** As for an update. Default: no canary. */
-  canary?: boolean;
-  canaryMs?: number;
+  canary: z.boolean().exactOptional(),
+  canaryMs: count.exactOptional(),
   /** Deploys a blocked release once more. Default false. */
-  again?: boolean;
+  again: z.boolean().exactOptional(),
   /** Resolves a `releaseCommand` whose result is unknown. Without `release`, the stopped deployment is repeated. */
-  answer?: 'done' | 'again';
+  answer: z.enum(['done', 'again']).exactOptional(),
   /** For 'remove': the `data` directories stay on the hosts. Default false. */
-  keepData?: boolean;
+  keepData: z.boolean().exactOptional(),
   /** For 'secrets' after a recovery: the stored secrets may replace newer ones on the hosts. Default false. */
-  acceptOld?: boolean;
-}
+  acceptOld: z.boolean().exactOptional(),
+});
+export type DeployOptions = z.infer<typeof optionsSchema>;
 
-export interface SecretsChange {
-  set: SealedSecret[];
-  remove: string[];
-}
+const secretsChangeSchema = z.object({
+  set: z.array(z.custom<SealedSecret>(isSealedSecret, 'an encrypted secret')).max(maxSecrets),
+  remove: z.array(secretNameSchema).max(maxSecrets),
+});
+export type SecretsChange = z.infer<typeof secretsChangeSchema>;
 
-export interface SecretsView {
-  secrets: { name: string; setAt: string; setBy: string }[];
-}
+export const secretsViewSchema = z.object({
+  secrets: z.array(z.object({ name: z.string(), setAt: z.string(), setBy: z.string() })),
+});
+export type SecretsView = z.infer<typeof secretsViewSchema>;
 
 /** A host that a client encrypts a new secret for. */
-export interface Recipient {
-  nodeId: string;
-  publicKey: string;
-}
+export const recipientSchema = z.object({ nodeId: z.string(), publicKey: z.string() });
+export type Recipient = z.infer<typeof recipientSchema>;
 
-export interface DeployRequest {
-  service: string;
-  action: Deployment['action'];
+export const deployRequestSchema = z
+  .object({
+    service: serviceNameSchema,
+    action: z.enum(['deploy', 'rollback', 'restart', 'stop', 'start', 'remove', 'secrets']),
+    /**
+     * For 'deploy': the buildHash of a release that was pushed to the leader. For 'rollback': a version or a prefix of
+     * a buildHash; by default the previous release.
+     */
+    release: z.string().min(1).max(200).exactOptional(),
+    secrets: secretsChangeSchema.exactOptional(),
+    options: optionsSchema.exactOptional(),
+    /** Start only if the plan's hash begins with this. */
+    planHash: z.string().refine(isHashPrefix, '8 to 64 lower-case hex digits').exactOptional(),
+    /** The caller, for the record. */
+    by: z.string(),
+  })
+  .refine(
+    ({ action, release, options }) =>
+      action !== 'deploy' || (release === undefined ? options?.answer !== undefined : isBuildHash(release)),
+    { path: ['release'], message: 'the buildHash of a pushed release' },
+  )
+  .refine(({ action, secrets }) => (action === 'secrets') === (secrets !== undefined), {
+    path: ['secrets'],
+    message: "required for the action 'secrets', and not allowed for others",
+  })
+  // Only operators change secrets, so no other role can accept old ones.
+  .refine(({ action, options }) => action === 'secrets' || options?.acceptOld === undefined, {
+    path: ['options', 'acceptOld'],
+    message: "allowed only for the action 'secrets'",
+  });
+
+export interface DeployRequest extends z.infer<typeof deployRequestSchema> {
   /**
-   * For 'deploy': the buildHash of a release that was pushed to the leader. For 'rollback': a version or a prefix of a
-   * buildHash; by default the previous release.
+   * Only operators create and remove services. The schema drops this field, and the server sets it from the
+   * certificate. Default false.
    */
-  release?: string;
-  /** For 'secrets'. */
-  secrets?: SecretsChange;
-  options?: DeployOptions;
-  /** Start only if the plan's hash begins with this. */
-  planHash?: string;
-  /** The caller, for the record. */
-  by: string;
-  /** Only operators create and remove services. The server sets this from the certificate. Default false. */
   isOperator?: boolean;
 }
 
@@ -150,13 +177,14 @@ export interface ServiceDetail extends ServiceView {
   deployments: DeploymentSummary[];
 }
 
-export interface StagingView {
+export const stagingViewSchema = z.object({
   /** The hosts that have ended their staging, and all hosts that change. */
-  hosts: number;
-  hostsTotal: number;
+  hosts: count,
+  hostsTotal: count,
   /** The sum for all hosts, or null if none has reported a transfer. */
-  progress: Progress | null;
-}
+  progress: progressSchema.nullable(),
+});
+export type StagingView = z.infer<typeof stagingViewSchema>;
 
 /**
  * All methods throw ClusterError. Only the leader serves `plan`, `start`, `staging` and `recipients`; other voters throw

@@ -2,8 +2,8 @@
 
 import { commitMarginMs, type UpdateOptions } from '../cluster/update/options.ts';
 import type { Deployment, NodeTask, ReleaseTiming, UpdateRecord } from '../cluster/update/record.ts';
-import type { InstanceReport } from '../ports/services.ts';
 import { emptyRelease } from '../services/base-directory.ts';
+import type { InstanceReport } from '../services/messages.ts';
 
 /** The times of a release that the definition does not know. */
 export const defaultTiming: ReleaseTiming = { readyMs: 60_000, soakMs: 10_000, stopMs: 30_000 };

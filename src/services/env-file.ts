@@ -4,7 +4,7 @@
  */
 import { readFileSync, statSync } from 'node:fs';
 import { errno } from '../base/files.ts';
-import type { HostFacts } from '../ports/services.ts';
+import type { HostFacts } from './messages.ts';
 
 export interface EnvFile {
   /** The valid assignments. */

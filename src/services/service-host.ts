@@ -2,16 +2,8 @@
  * The boundary between the daemon and the program that runs services: systemd with the package's root programs
  * (systemd/), or the service supervisor of `dev up` (supervisor/). Services run and roll back without the daemon.
  */
-import type {
-  Adoption,
-  Fenced,
-  HostFacts,
-  JobKind,
-  JobStatus,
-  LogPage,
-  LogQuery,
-  SecretCommands,
-} from '../ports/services.ts';
+import type { Adoption, JobKind } from '../ports/services.ts';
+import type { Fenced, HostFacts, JobStatus, LogPage, LogQuery, SecretCommands } from './messages.ts';
 
 /** A change of one service's base directory. It has only names, hashes and numbers, because root may read it. */
 export type HostRequest =

@@ -5,7 +5,7 @@ import { mkdirSync, readFileSync, rmSync, statfsSync, symlinkSync, writeFileSync
 import { createServer } from 'node:http';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
-import type { LogLine } from '../../src/ports/services.ts';
+import type { LogLine } from '../../src/services/messages.ts';
 import {
   type Application,
   application,

@@ -10,7 +10,7 @@ import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vites
 import { systemClock } from '../../src/adapters/system-clock.ts';
 import { freePorts } from '../../src/cli/dev/create.ts';
 import type { DeployReport } from '../../src/client/services/result.ts';
-import type { LogLine } from '../../src/ports/services.ts';
+import type { LogLine } from '../../src/services/messages.ts';
 import { createFaultInjector } from '../faults/support/fault-injector.ts';
 import { waitForHealthyCluster } from '../faults/support/invariants.ts';
 import {

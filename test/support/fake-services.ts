@@ -11,23 +11,20 @@ import type { TrialView } from '../../src/ports/agent.ts';
 import type { Clock } from '../../src/ports/clock.ts';
 import type { Logger } from '../../src/ports/logger.ts';
 import type { NodeInfo } from '../../src/ports/membership.ts';
+import type { Adoption, InstanceState, JobKind, ServiceSpec } from '../../src/ports/services.ts';
+import { emptyRelease, emptyReleaseRef } from '../../src/services/base-directory.ts';
 import type {
-  Adoption,
-  Excuse,
+  ExternalCause,
   HostFacts,
   InstanceCommand,
   InstanceCommands,
   InstanceReport,
-  InstanceState,
-  JobKind,
   JobStatus,
   Rotation,
   ServiceAgent,
   ServiceRelease,
   ServiceRollback,
-  ServiceSpec,
-} from '../../src/ports/services.ts';
-import { emptyRelease, emptyReleaseRef } from '../../src/services/base-directory.ts';
+} from '../../src/services/messages.ts';
 import { secretDigest } from '../../src/services/secrets/revisions.ts';
 import { steppedClock } from './stepped-clock.ts';
 
@@ -55,7 +52,7 @@ class FakeHost {
   online = true;
   /** The versions and the revisions of secrets that crash on this host. */
   broken = new Set<string>();
-  excuse: Excuse | null = null;
+  excuse: ExternalCause | null = null;
   heldBy: InstanceReport['heldBy'] = null;
   info: Partial<NodeInfo> = {};
   facts: HostFacts = { missing: [], envFile: 'shop.env', envProblem: '', assignsPorts: false, diskAvailableBytes: 1e9 };

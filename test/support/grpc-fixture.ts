@@ -18,7 +18,7 @@ import type { Audit } from '../../src/host/audit/audit.ts';
 import { createTaskRegistry, type TaskRegistry } from '../../src/host/tasks/registry.ts';
 import type { NodeHealth } from '../../src/ports/agent.ts';
 import type { Logger } from '../../src/ports/logger.ts';
-import type { InstanceReport } from '../../src/ports/services.ts';
+import type { InstanceReport } from '../../src/services/messages.ts';
 import { auditInMemory } from './audit.ts';
 import { removeDir } from './temp.ts';
 

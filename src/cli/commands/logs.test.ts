@@ -2,7 +2,7 @@ import { describe, expect, it, vi } from 'vitest';
 import type { Session } from '../../client/session.ts';
 import { fakeServiceDetail, fakeServices } from '../../client/testing/services.ts';
 import { ClusterError } from '../../errors.ts';
-import type { LogPage } from '../../ports/services.ts';
+import type { LogPage } from '../../services/messages.ts';
 import { type FakeWorld, fakeSession, fakeStatus, fakeWorld, newRelease, run, unavailable } from '../testing/fakes.ts';
 
 const at = (second: number): string => `2026-02-17T15:00:0${second}.000Z`;

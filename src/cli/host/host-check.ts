@@ -1,7 +1,9 @@
 /** Checks that this host can become a node, before anything is created. */
+
 import { existsSync } from 'node:fs';
 import { isIP } from 'node:net';
 import { hostname } from 'node:os';
+import { nodeIdPattern } from '../../base/address.ts';
 import { canLoseData } from '../../cluster/voters/etcd-versions.ts';
 import { findProgram } from '../../daemon/etcd/find.ts';
 import { ClusterError } from '../../errors.ts';
@@ -29,7 +31,7 @@ export interface NodeAddresses {
 
 export function addressesOf({ advertise, node }: HostOptions): NodeAddresses {
   const nodeId = node ?? nodeIdOf(hostname());
-  if (!/^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$/.test(nodeId)) {
+  if (!nodeIdPattern.test(nodeId)) {
     throw new ClusterError('usage', `${JSON.stringify(nodeId)} is not a valid node name`, {
       wanted: 'lower-case letters, digits and dashes',
       next: 'choose a name with --node NAME',

@@ -2,7 +2,8 @@
 
 import { stripVTControlCharacters } from 'node:util';
 import type { JobRecord, UpdateRecord } from '../../cluster/update/record.ts';
-import type { JobKind, JobStatus } from '../../ports/services.ts';
+import type { JobKind } from '../../ports/services.ts';
+import type { JobStatus } from '../../services/messages.ts';
 import { type Line, line, span } from '../render/text.ts';
 
 export type Job = JobRecord & { kind: JobKind };

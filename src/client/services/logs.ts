@@ -5,7 +5,7 @@ import type { ServiceDetail } from '../../deploy/service-api.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { ReleaseRef } from '../../ports/release-info.ts';
-import type { LogLine, LogQuery } from '../../ports/services.ts';
+import type { LogLine, LogQuery } from '../../services/messages.ts';
 import { type Line, releaseText, short, span } from '../render/text.ts';
 import type { NodeEndpoint, Session } from '../session.ts';
 import { plainOutput, withoutRepeats } from './error-line.ts';

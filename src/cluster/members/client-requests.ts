@@ -1,11 +1,13 @@
 /** The requests that clients send about membership and certificates, and their responses. */
+
 import { z } from 'zod';
+import { nodeIdPattern } from '../../base/address.ts';
 import { isServiceName, serviceNameRule } from '../../base/service-names.ts';
 import { type CaProgress, caSteps } from './ca-steps.ts';
 import type { Revocation } from './revocations.ts';
 import type { TokenView } from './tokens.ts';
 
-const nodeId = z.string().regex(/^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$/, 'a nodeId');
+const nodeId = z.string().regex(nodeIdPattern, 'a nodeId');
 
 export const memberRequestSchema = z.discriminatedUnion('do', [
   z.looseObject({

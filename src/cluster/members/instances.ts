@@ -3,7 +3,7 @@ import { z } from 'zod';
 import { isBuildHash } from '../../base/build-hash.ts';
 import { isServiceName } from '../../base/service-names.ts';
 import { ClusterError } from '../../errors.ts';
-import { crashCounting, type InstanceSummary } from '../../ports/services.ts';
+import { crashCounting, type InstanceSummary, instanceStates } from '../../ports/services.ts';
 
 type Instances = Record<string, InstanceSummary>;
 
@@ -20,7 +20,7 @@ const adoptionSchema = z.object({
 const summarySchema = z.object({
   release: text(64),
   version: text(128).catch(''),
-  state: z.enum(['healthy', 'starting', 'unhealthy', 'stopped', 'absent']).catch('unhealthy'),
+  state: z.enum(instanceStates).catch('unhealthy'),
   reason: text(120).optional().catch(undefined),
   port: z.int().min(1).max(65_535).optional().catch(undefined),
   onTrial: z.literal(true).optional().catch(undefined),

@@ -3,7 +3,7 @@
  * certificate, and leave. A token authenticates the first; the node's certificate authenticates the others.
  */
 import { z } from 'zod';
-import { addressPattern } from '../../base/address.ts';
+import { addressPattern, nodeIdPattern } from '../../base/address.ts';
 
 export const hostPort = z.string().max(300).regex(addressPattern, 'host:port');
 export const pem = z.string().min(1).max(8_192);
@@ -13,7 +13,7 @@ export const joinRequestSchema = z.looseObject({
   /** The token's ID. */
   id: z.string().max(40),
   secret: z.string().max(80),
-  nodeId: z.string().regex(/^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$/),
+  nodeId: z.string().regex(nodeIdPattern),
   /** gRPC address that others dial. */
   address: hostPort,
   protocol,

@@ -1,5 +1,5 @@
 /** Records the jobs of a deployment. Their output comes from a release, so the record and the events bound it. Pure. */
-import type { JobStatus } from '../../ports/services.ts';
+import type { JobStatus } from '../../services/messages.ts';
 import type { EventDraft, JobRecord, JobStep, UpdateRecord } from './record.ts';
 
 const limits = { recordLines: 30, eventLines: 50, lineLength: 400, shown: 500_000 };

@@ -3,7 +3,8 @@ import type { NodeHealth } from '../../ports/agent.ts';
 import type { HostPackage, NodeRole, NodeStatus } from '../../ports/membership.ts';
 import type { RaftPeer } from '../../ports/raft.ts';
 import type { ReleaseRef } from '../../ports/release-info.ts';
-import type { InstanceReport, InstanceState, JobStatus } from '../../ports/services.ts';
+import type { InstanceState } from '../../ports/services.ts';
+import type { InstanceReport, JobStatus } from '../../services/messages.ts';
 import { type NodeTask, nodeOf, type Step, type UpdateRecord } from './record.ts';
 
 export interface Observation {

@@ -5,7 +5,8 @@
  */
 import type { NodeRole } from '../../ports/membership.ts';
 import type { ReleaseRef, VersionInfo } from '../../ports/release-info.ts';
-import type { InstanceState, JobKind, JobStatus, Placement, ServiceSpec } from '../../ports/services.ts';
+import type { InstanceState, JobKind, Placement, ServiceSpec } from '../../ports/services.ts';
+import type { JobStatus } from '../../services/messages.ts';
 import type { UpdateOptions } from './options.ts';
 
 export interface UpdateRecord {

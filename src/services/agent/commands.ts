@@ -2,9 +2,9 @@
 import { ClusterError } from '../../errors.ts';
 import { admitEpoch, refuseStaleEpoch } from '../../host/epoch.ts';
 import type { Clock } from '../../ports/clock.ts';
-import type { Fenced, InstanceCommand, InstanceCommands, SecretCommands } from '../../ports/services.ts';
 import { emptyRelease } from '../base-directory.ts';
 import { isStopped } from '../guard/files.ts';
+import type { Fenced, InstanceCommand, InstanceCommands, SecretCommands } from '../messages.ts';
 import type { HostRequest, ServiceHost } from '../service-host.ts';
 import { type HostHold, heldError, openTrialOf } from './hold.ts';
 import type { InstanceStatus, Monitor } from './monitor.ts';

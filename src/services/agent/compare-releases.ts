@@ -1,8 +1,9 @@
 /** Tells the leader what a release costs a host that has an earlier one, for the plan's estimate and its disk check. */
-import type { ReleaseChange, ServiceRelease, ServiceSpec } from '../../ports/services.ts';
+import type { ServiceSpec } from '../../ports/services.ts';
 import { readList } from '../../release/hash.ts';
 import { type ListEntry, listPath, type ReleaseList } from '../../release/list.ts';
 import { loadList } from '../../release/stored-list.ts';
+import type { ReleaseChange, ServiceRelease } from '../messages.ts';
 
 type Comparison = Omit<ServiceRelease, 'version' | 'spec'>;
 

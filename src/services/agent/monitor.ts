@@ -4,7 +4,6 @@ import { readInstalled } from '../../host/trial/trial-view.ts';
 import {
   type Adoption,
   crashCounting,
-  type InstanceReport,
   type InstanceState,
   type InstanceSummary,
   type ServiceSpec,
@@ -18,6 +17,7 @@ import type { InstanceFiles } from '../guard/ports.ts';
 import { orElse } from '../guard/run.ts';
 import { describeExit } from '../guard/start.ts';
 import { readLocalRollback } from '../local-rollback/mark.ts';
+import type { InstanceReport } from '../messages.ts';
 import type { CheckNote, ServiceHost, ServiceProcess } from '../service-host.ts';
 import type { reachOf } from '../sockets.ts';
 import { readSpec } from '../spec.ts';

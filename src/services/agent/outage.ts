@@ -2,7 +2,7 @@
  * Recognises that a trial failed because of a dependency: the release never crashed, and the rollback target failed its
  * first checks in the same way and then recovered without a restart.
  */
-import type { ServiceRollback } from '../../ports/services.ts';
+import type { ServiceRollback } from '../messages.ts';
 import type { ServiceProcess } from '../service-host.ts';
 
 export interface OutageDetector {

@@ -2,7 +2,8 @@
 import { asClusterError } from '../../errors.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Logger } from '../../ports/logger.ts';
-import type { InstanceState, Rotation } from '../../ports/services.ts';
+import type { InstanceState } from '../../ports/services.ts';
+import type { Rotation } from '../messages.ts';
 import { askedPrecisionMs, type RotationFiles, type Verdict } from '../readiness/files.ts';
 import { unusedMs } from './hold.ts';
 

@@ -1,5 +1,5 @@
 /** Decides whether the host, and not the release, explains a failed trial (P10). Pure. */
-import type { Excuse } from '../../ports/services.ts';
+import type { ExternalCause } from '../messages.ts';
 import type { CheckNote } from '../service-host.ts';
 import type { UnitFacts } from './ports.ts';
 
@@ -25,14 +25,14 @@ export interface ExcuseInput {
   logTail: string[];
 }
 
-export const diskFullExcuse: Excuse = {
+export const diskFullExcuse: ExternalCause = {
   code: 'disk-full',
   seen: 'the disk is full or not writable',
   next: 'free up disk space on the host, then deploy again',
 };
 
 /** Returns null if the failure counts against the release. */
-export function findExcuse(input: ExcuseInput): Excuse | null {
+export function findExcuse(input: ExcuseInput): ExternalCause | null {
   if (input.modified) return null;
   const environment = environmentExcuse(input.facts);
   if (environment !== null) return environment;
@@ -63,7 +63,7 @@ export function findExcuse(input: ExcuseInput): Excuse | null {
 }
 
 /** Returns why the host's environment file does not allow a trial, or null. */
-export function environmentExcuse({ missing, envFile, envProblem }: UnitFacts): Excuse | null {
+export function environmentExcuse({ missing, envFile, envProblem }: UnitFacts): ExternalCause | null {
   if (envProblem === '' && missing.length === 0) return null;
   const seen = envProblem || `${missing.join(', ')} ${missing.length === 1 ? 'is' : 'are'} not set`;
   return { code: 'missing-variable', seen, next: `edit ${envFile} on the host, then deploy again` };

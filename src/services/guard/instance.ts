@@ -8,8 +8,8 @@ import { endedTrialFile, isCount, parseTrial, type Trial } from '../../host/tria
 import { readInstalled, readLastRollback, readTrialView } from '../../host/trial/trial-view.ts';
 import type { TrialView } from '../../ports/agent.ts';
 import type { Clock } from '../../ports/clock.ts';
-import type { InstanceReport, ServiceRollback } from '../../ports/services.ts';
 import { emptyRelease } from '../base-directory.ts';
+import type { InstanceReport, ServiceRollback } from '../messages.ts';
 import type { CheckNote } from '../service-host.ts';
 import { readVerdict } from './damage.ts';
 import { diskFullExcuse, type ExcuseInput, findExcuse } from './excuse.ts';

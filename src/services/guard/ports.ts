@@ -13,7 +13,8 @@
  */
 import type { Disk } from '../../base/files.ts';
 import type { Clock } from '../../ports/clock.ts';
-import type { HostFacts, JobKind, JobStatus, ServiceSpec } from '../../ports/services.ts';
+import type { JobKind, ServiceSpec } from '../../ports/services.ts';
+import type { HostFacts, JobStatus } from '../messages.ts';
 
 export interface UnitFacts extends Pick<HostFacts, 'missing' | 'envFile' | 'envProblem'> {
   diskFull: boolean;

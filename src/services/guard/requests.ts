@@ -16,8 +16,8 @@ import {
 import { rollback } from '../../host/commands/rollback.ts';
 import { unmarkDamaged } from '../../host/trial/release-integrity.ts';
 import { readInstalled, readLastRollback } from '../../host/trial/trial-view.ts';
-import type { Fenced } from '../../ports/services.ts';
 import { createServiceBase, emptyRelease } from '../base-directory.ts';
+import type { Fenced } from '../messages.ts';
 import { openRevision } from '../secrets/revisions.ts';
 import type { HostRequest } from '../service-host.ts';
 import { readSpec } from '../spec.ts';

@@ -7,8 +7,9 @@ import { type GuardDeps, type GuardResult, runGuard } from '../../host/trial/gua
 import { readDamage } from '../../host/trial/release-integrity.ts';
 import type { Trial } from '../../host/trial/trial-file.ts';
 import { readHealthyMarker } from '../../host/trial/trial-view.ts';
-import { checkResponseMark, type Excuse } from '../../ports/services.ts';
+import { checkResponseMark } from '../../ports/services.ts';
 import { emptyRelease } from '../base-directory.ts';
+import type { ExternalCause } from '../messages.ts';
 import { createMask } from '../secrets/mask.ts';
 import { readRevision, storedValues } from '../secrets/revisions.ts';
 import type { CheckNote, ServiceProcess } from '../service-host.ts';
@@ -107,7 +108,7 @@ function collectEvidence(deps: ServiceGuardDeps, record: RollbackRecord, writeFa
  * Has the watcher hash the release before it is blamed. Returns an excuse if the disk refuses that. A release that can
  * change its files was hashed at the switch, and later damage counts against it.
  */
-function requestHash({ base, disk, readOnlyReleases }: ServiceGuardDeps, { id, release }: Trial): Excuse | null {
+function requestHash({ base, disk, readOnlyReleases }: ServiceGuardDeps, { id, release }: Trial): ExternalCause | null {
   if (!readOnlyReleases || release === emptyRelease) return null;
   return orElse(() => {
     writeJsonAtomic(unverifiedFile(base), { v: 1, trialId: id, release }, disk);

@@ -1,7 +1,8 @@
 /** The commands that need the host's private key. No result or error contains a value. */
 import { ClusterError } from '../../errors.ts';
-import type { SealedSecrets, SecretCommands } from '../../ports/services.ts';
+import type { SealedSecrets } from '../../ports/services.ts';
 import { createServiceBase } from '../base-directory.ts';
+import type { SecretCommands } from '../messages.ts';
 import { isPublicKey, isSealedSecrets } from '../secrets/format.ts';
 import { ensureHostKey } from '../secrets/host-key.ts';
 import { openKnown, readRevision, writeRevision } from '../secrets/revisions.ts';

@@ -5,11 +5,12 @@
  */
 import { asClusterError } from '../../errors.ts';
 import { readEpoch } from '../../host/epoch.ts';
-import type { InstanceState, ServiceRollback } from '../../ports/services.ts';
+import type { InstanceState } from '../../ports/services.ts';
 import { releasePath } from '../../release/store.ts';
 import { openTrialOf } from '../agent/hold.ts';
 import { createMonitor, type InstanceStatus, type Monitor, type MonitorDeps } from '../agent/monitor.ts';
 import { readInstance } from '../guard/instance.ts';
+import type { ServiceRollback } from '../messages.ts';
 import type { HostRequest } from '../service-host.ts';
 import { readSpec } from '../spec.ts';
 import type { LocalPlan } from './choose-release.ts';

@@ -6,11 +6,12 @@ import { existsSync } from 'node:fs';
 import { quietly } from '../../base/files.ts';
 import { readInstalled } from '../../host/trial/trial-view.ts';
 import type { Clock } from '../../ports/clock.ts';
-import type { HealthCheckSpec, Rotation } from '../../ports/services.ts';
+import type { HealthCheckSpec } from '../../ports/services.ts';
 import { waitAtMost } from '../agent/announce.ts';
 import { checkHealth, healthOf } from '../agent/checks.ts';
 import type { Probe } from '../agent/probe.ts';
 import { specOf } from '../guard/files.ts';
+import type { Rotation } from '../messages.ts';
 import type { ServiceHost, ServiceProcess } from '../service-host.ts';
 import { askedPrecisionMs, type RotationPaths, readAsked, readVerdict, writeAsked } from './files.ts';
 

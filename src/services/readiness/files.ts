@@ -12,8 +12,8 @@ import { makeDir, quietly, writeTextAtomic } from '../../base/files.ts';
 import type { HostPaths } from '../../host/managers/systemd/host-paths.ts';
 import { readOrEmpty } from '../../host/trial/guard.ts';
 import { isCount, isText } from '../../host/trial/trial-file.ts';
-import type { Rotation } from '../../ports/services.ts';
 import { readFields } from '../guard/files.ts';
+import type { Rotation } from '../messages.ts';
 
 export interface Verdict {
   /** The start of the service that `state` applies to. */

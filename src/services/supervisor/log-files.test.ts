@@ -2,7 +2,7 @@ import { appendFileSync, mkdtempSync, readdirSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
-import type { LogQuery } from '../../ports/services.ts';
+import type { LogQuery } from '../messages.ts';
 import { createLogWriter, readLog } from './log-files.ts';
 
 it("a cursor follows a service's log across half a line, a new writer and rotations", async () => {

@@ -8,7 +8,7 @@ import { buffer } from 'node:stream/consumers';
 import { quietly } from '../../base/files.ts';
 import { ClusterError } from '../../errors.ts';
 import { fieldsOf, isText } from '../../host/trial/trial-file.ts';
-import type { LogLine, LogPage, LogQuery } from '../../ports/services.ts';
+import type { LogLine, LogPage, LogQuery } from '../messages.ts';
 import { namesIn } from './layout.ts';
 
 const keptFiles = 10;

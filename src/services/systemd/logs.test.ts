@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import type { LogQuery } from '../../ports/services.ts';
+import type { LogQuery } from '../messages.ts';
 import { isBefore, type Journal } from './journal.ts';
 import { readServiceLog } from './logs.ts';
 

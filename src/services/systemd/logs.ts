@@ -6,7 +6,7 @@
 import { isBuildHash } from '../../base/build-hash.ts';
 import { readTextOrNull } from '../../base/files.ts';
 import { ClusterError } from '../../errors.ts';
-import type { LogLine, LogPage, LogQuery } from '../../ports/services.ts';
+import type { LogLine, LogPage, LogQuery } from '../messages.ts';
 import { eventFile, parseUid, readEvent } from './events.ts';
 import { isBefore, isCursor, type Journal, type JournalEntry, textOf } from './journal.ts';
 import { checkUnit, serviceUnit } from './paths.ts';

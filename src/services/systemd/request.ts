@@ -1,7 +1,8 @@
 /** The requests in a service's queue. Root treats each one as untrusted. */
 import { parseFields, requestBytesMax, requestFields } from '../../host/managers/systemd/helper-request.ts';
-import type { JobKind, SecretCommands } from '../../ports/services.ts';
+import type { JobKind } from '../../ports/services.ts';
 import { isJobKind } from '../guard/jobs.ts';
+import type { SecretCommands } from '../messages.ts';
 import { isPublicKey, isRevision, isSealedSecrets, maxSealedBytes } from '../secrets/format.ts';
 import type { HostRequest } from '../service-host.ts';
 

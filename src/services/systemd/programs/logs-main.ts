@@ -2,7 +2,7 @@
 import { ClusterError } from '../../../errors.ts';
 import { hostPaths } from '../../../host/managers/systemd/host-paths.ts';
 import { isCount, isText } from '../../../host/trial/trial-file.ts';
-import type { LogQuery } from '../../../ports/services.ts';
+import type { LogQuery } from '../../messages.ts';
 import { createMask } from '../../secrets/mask.ts';
 import { readMasks } from '../credentials.ts';
 import { createJournal } from '../journal.ts';
