@@ -1,7 +1,19 @@
-/** Checks the documented commands against the command line. test/hosts/first-steps.test.ts runs those of install.md. */
+/**
+ * Checks the documentation's commands against the command line, and its links and paths against the repository.
+ * test/hosts/first-steps.test.ts runs the commands of install.md.
+ */
+import { basename } from 'node:path';
 import { describe, expect, it } from 'vitest';
 import { run } from '../../src/cli/testing/fakes.ts';
-import { installGuide, missingLines, readDocument } from './manual.ts';
+import {
+  allPages,
+  brokenLinks,
+  installGuide,
+  missingLines,
+  missingPaths,
+  readDocument,
+  repositoryPaths,
+} from './manual.ts';
 
 /** The words of a command line that its help does not know. */
 async function unknownWords(line: string): Promise<string[]> {
@@ -23,23 +35,13 @@ async function unknownWords(line: string): Promise<string[]> {
   return words.filter((word) => /^--[a-z-]+$/.test(word) && !help.includes(` ${word} `));
 }
 
-const pages = [
-  'README.md',
-  'CONTRIBUTING.md',
-  'docs/operating/install.md',
-  'docs/guides/services.md',
-  'docs/guides/adoption.md',
-  'docs/guides/load-balancers.md',
-  'docs/guides/migrations.md',
-  'docs/guides/secrets.md',
-  'docs/guides/placement.md',
-  'docs/guides/ci.md',
-  'docs/operating/cluster.md',
-  'docs/operating/troubleshooting.md',
-];
+const pages = allPages();
+/** The changelog and the ADRs also name former commands. */
+const manual = pages.filter((page) => page !== 'CHANGELOG.md' && !page.includes('/adr/'));
+const paths = repositoryPaths();
 
 describe('the documentation', () => {
-  it.each(pages)('%s uses only commands, flags and npm scripts that exist', async (page) => {
+  it.each(manual)('%s uses only commands, flags and npm scripts that exist', async (page) => {
     const text = readDocument(page);
     const { scripts } = JSON.parse(readDocument('package.json'));
     const code = [...text.matchAll(/```sh\n([^`]*)```|```[\s\S]*?```|`([^`\n]+)`/g)]
@@ -54,6 +56,22 @@ describe('the documentation', () => {
     expect(unknown).toEqual([]);
   });
 
+  it.each(pages)('%s links only to pages and headings that exist, and names only source files that exist', (page) => {
+    const text = readDocument(page);
+    expect([...brokenLinks(page, text), ...missingPaths(text, paths)]).toEqual([]);
+  });
+
+  it('has a link in the README to every page for users', () => {
+    const readme = readDocument('README.md');
+    const forUsers = pages.filter((page) => /^docs\/(guides|operating)\//.test(page));
+    expect(forUsers.filter((page) => !readme.includes(`](${page})`))).toEqual([]);
+  });
+
+  it('gives no two pages the same name, because the package puts them into one directory', () => {
+    const names = manual.filter((page) => page.startsWith('docs/')).map((page) => basename(page));
+    expect(names.filter((name, at) => names.indexOf(name) !== at)).toEqual([]);
+  });
+
   it('has a README of at most 120 lines whose steps on real hosts are those of install.md', () => {
     const readme = readDocument('README.md');
     expect(readme.split('\n').length).toBeLessThanOrEqual(120);
@@ -63,6 +81,16 @@ describe('the documentation', () => {
     expect(steps).toHaveLength(6);
     expect(missingLines(steps, guide.join('\n'))).toEqual([]);
     expect(steps[0]).toContain(`_${JSON.parse(readDocument('package.json')).version}_`);
+  });
+
+  it('fails its check for a wrong link, heading or path', () => {
+    const links = '# Here\n[a](#here) [b](#there) [c](README.md#documents) [d](README.md#nowhere) [e](docs/none.md)';
+    expect(brokenLinks('CONTRIBUTING.md', links)).toEqual(['#there', 'README.md#nowhere', 'docs/none.md']);
+    const known = ['src/host', 'src/host/trial', 'src/host/trial/guard.ts'];
+    const right = '`src/host/trial/guard.ts`, `trial/guard.ts`, `host/trial/`, `src/host/*/g*.ts`, /etc/host/x/';
+    expect(missingPaths(right, known)).toEqual([]);
+    const wrong = ['src/trial/guard.ts', 'rial/guard.ts', 'host/guard/', 'scripts/none.js'];
+    expect(missingPaths(wrong.join(', '), known)).toEqual(wrong);
   });
 
   it('fails its check for a wrong command, flag or line of output', async () => {

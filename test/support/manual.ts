@@ -1,7 +1,65 @@
-/** Reads commands and their output from the documentation, so that tests can compare them with the product. */
-import { readFileSync } from 'node:fs';
+/** Reads commands, output, links and paths from the documentation, so that tests can compare them with the product. */
+import { existsSync, readdirSync, readFileSync } from 'node:fs';
+import { dirname, join } from 'node:path';
+import { fileURLToPath } from 'node:url';
 
-export const readDocument = (path: string): string => readFileSync(new URL(`../../${path}`, import.meta.url), 'utf8');
+const root = fileURLToPath(new URL('../..', import.meta.url));
+
+export const readDocument = (path: string): string => readFileSync(join(root, path), 'utf8');
+
+const below = (dir: string): string[] =>
+  readdirSync(join(root, dir), { recursive: true, encoding: 'utf8' }).map((name) => join(dir, name));
+
+/** Every page of the documentation. */
+export const allPages = (): string[] => [
+  ...['README.md', 'CONTRIBUTING.md', 'SECURITY.md', 'CHANGELOG.md', 'sim/README.md'],
+  ...below('docs').filter((file) => file.endsWith('.md')),
+];
+
+const withoutBlocks = (text: string): string => text.replace(/^ *```.*?^ *```/gms, '');
+
+/** The anchors that GitHub gives to the headings of a page. */
+const anchorsOf = (text: string): string[] =>
+  [...withoutBlocks(text).matchAll(/^#+ (.*)/gm)].map(([, title = '']) =>
+    title
+      .toLowerCase()
+      .replace(/[^\w -]/g, '')
+      .replaceAll(' ', '-'),
+  );
+
+/** Returns the relative links in the text of `page` whose file or heading does not exist. */
+export function brokenLinks(page: string, text: string): string[] {
+  const links = [...withoutBlocks(text).matchAll(/\]\((?!\w+:)([^)\s]+)\)/g)].map(([, link = '']) => link);
+  return links.filter((link) => {
+    const [path = '', anchor] = link.split('#');
+    const file = join(dirname(page), path);
+    if (!existsSync(join(root, file))) return true;
+    return anchor !== undefined && !anchorsOf(path === '' ? text : readDocument(file)).includes(anchor);
+  });
+}
+
+const topFolders = ['src', 'test', 'sim', 'scripts', 'bench', 'docs', 'contrib', 'packaging', 'proto', '.ci'];
+
+/** The files and folders of the repository, for `missingPaths`. */
+export const repositoryPaths = (): string[] => topFolders.flatMap((dir) => [dir, ...below(dir)]);
+
+/**
+ * Returns the source paths in `text` that are not among `paths`. A path from the repository's root must match exactly.
+ * A TypeScript file, or a folder below a layer of src/, may omit its leading folders. `*` matches a part of a name.
+ */
+export function missingPaths(text: string, paths: string[]): string[] {
+  const layers = paths.flatMap((path) => /^src\/([\w-]+)$/.exec(path)?.[1] ?? []);
+  const words = text.replace(/\]\([^)]*\)/g, ']').match(/(?<![\w/.$<>~-])[\w.*][\w./*-]*[\w/*](?![\w<])/g) ?? [];
+  return [...new Set(words)].filter((word) => {
+    const [first = '', second] = word.split('/');
+    const fromRoot = topFolders.includes(first) && second !== undefined;
+    const isFolder = layers.includes(first) && /^[a-z/-]+\/$/.test(word);
+    if (!fromRoot && !isFolder && !word.endsWith('.ts')) return false;
+    const pattern = word.replace(/\/$/, '').replaceAll('.', '\\.').replaceAll('*', '[^/]*');
+    const matches = new RegExp(`${fromRoot ? '^' : '/'}${pattern}$`);
+    return !paths.some((path) => matches.test(path));
+  });
+}
 
 export interface ShownCommand {
   host: string;
