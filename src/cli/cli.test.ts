@@ -15,6 +15,10 @@ const commands: string[][] = [
     'updates',
     subcommand,
   ]),
+  ...['list', 'show', 'report', 'watch', 'pause', 'resume', 'abort', 'revert'].map((subcommand) => [
+    'deployments',
+    subcommand,
+  ]),
   ...['list', 'quarantine', 'unquarantine', 'sign', 'verify'].map((subcommand) => ['releases', subcommand]),
   ...['init', 'add', 'rotate', 'revoke', 'sign', 'trust'].map((subcommand) => ['keys', subcommand]),
   ...['sign', 'verify'].map((subcommand) => ['release', subcommand]),
@@ -88,9 +92,11 @@ describe('--help', () => {
     expect(help).not.toContain(`\n  ${former} `);
   });
 
-  it('starts its examples with init and join', async () => {
-    const [, first] = (await run(['--help'])).out().split('Examples:');
-    expect(first).toMatch(/^\s*claudecluster init .*\n\s*claudecluster join /);
+  it('begins with the commands for applications, and its first example is deploy', async () => {
+    const [commandList, examples] = (await run(['--help'])).out().split('Examples:');
+    expect(commandList).toMatch(/--help .*\n\nDeploy and run applications:\n {2}deploy /);
+    expect(examples).toMatch(/^\s*claudecluster deploy /);
+    expect(examples).toMatch(/claudecluster init .*\n\s*claudecluster join /);
   });
 
   it('is printed as a usage error when no command is given', async () => {

@@ -1,21 +1,22 @@
 /** The command line as a function from arguments to an exit code. Command files are loaded on demand. */
-import { Command, CommanderError } from 'commander';
+import { type Command, CommanderError } from 'commander';
 import { type Context, jsonLine } from '../client/context.ts';
 import { type ExitCode, exit, exitCodesHelp, exitOfError } from '../client/exit-codes.ts';
 import { errorLines } from '../client/render/error.ts';
 import { paintAll } from '../client/render/text.ts';
 import { asClusterError, ClusterError } from '../errors.ts';
-import { examples, type Register, type Registration, withGlobals } from './register.ts';
+import { CliCommand, type Invocation, type Register, withGlobals } from './register.ts';
 
 type Loader = () => Promise<{ register: Register }>;
 
 /** The commands under their headings, in the order of `--help`. A call loads only its own, so node commands start fast. */
 const groups: Record<string, Record<string, Loader>> = {
-  'Services:': {
+  'Deploy and run applications:': {
     deploy: () => import('./commands/deploy.ts'),
     rollback: () => import('./commands/rollback.ts'),
     logs: () => import('./commands/logs.ts'),
     services: () => import('./commands/services.ts'),
+    deployments: () => import('./commands/deployments.ts'),
     secrets: () => import('./commands/secrets.ts'),
     restart: async () => (await import('./commands/operate.ts')).operation('restart'),
     stop: async () => (await import('./commands/operate.ts')).operation('stop'),
@@ -119,37 +120,30 @@ async function dispatch(argv: string[], ctx: Context): Promise<ExitCode> {
   if (word === '' && argv.includes(versionFlag)) {
     return dispatch(['version', ...argv.filter((one) => one !== versionFlag)], ctx);
   }
-  let code: ExitCode = exit.done;
-  const program = createProgram(ctx);
-  const registration: Registration = {
-    program,
-    ctx,
-    run: async (body) => {
-      code = await body;
-    },
-  };
+  const invocation: Invocation = { ctx, exitCode: exit.done };
+  const program = createProgram(invocation);
   const named = needAllCommands.includes(word) ? undefined : commands[word];
-  if (named === undefined) await registerAll(registration);
-  else (await named()).register(registration);
+  if (named === undefined) await registerAll(program);
+  else (await named()).register(program);
   inheritSettings(program);
   // Lists `help` under the last heading. This comes last so that subcommands do not inherit the heading.
   program.helpCommand('help [command]', 'show help for a command');
   await program.parseAsync(argv, { from: 'user' });
-  return code;
+  return invocation.exitCode;
 }
 
-async function registerAll(registration: Registration): Promise<void> {
-  const { program } = registration;
+async function registerAll(program: CliCommand): Promise<void> {
   // The flag is valid only without a command.
   program.option(versionFlag, 'print the version and build information');
   for (const [heading, group] of Object.entries(groups)) {
     program.commandsGroup(heading);
-    for (const load of Object.values(group)) (await load()).register(registration);
+    for (const load of Object.values(group)) (await load()).register(program);
   }
 }
 
-function createProgram(ctx: Context): Command {
-  const program = withGlobals(new Command('claudecluster'))
+function createProgram(invocation: Invocation): CliCommand {
+  const { ctx } = invocation;
+  return withGlobals(new CliCommand('claudecluster', invocation))
     .description('Deploy applications to a self-updating cluster of Linux hosts, with automatic rollback')
     .exitOverride()
     .configureOutput({
@@ -161,20 +155,19 @@ function createProgram(ctx: Context): Command {
       getErrHelpWidth: () => (ctx.stderr.isTty ? ctx.stderr.columns() : 110),
     })
     .showSuggestionAfterError(true)
-    .addHelpText(
-      'after',
-      examples(
-        'claudecluster init --advertise 10.0.0.1       create a cluster on this host',
-        'claudecluster join 10.0.0.1 --token-file -    join it from another host',
-        'claudecluster dev up --nodes 3 --detach       or start a local development cluster',
-        'export CLAUDECLUSTER_CONFIG=$PWD/.claudecluster-dev/config.yaml',
-        'claudecluster status --watch',
-        'claudecluster deploy                          deploy the application in this directory',
-        'claudecluster update dist                     update claudecluster itself to the build in ./dist',
-      ),
+    .examples(
+      'claudecluster deploy                          deploy the application in this directory',
+      'claudecluster logs shop -f                    follow its log on all hosts',
+      'claudecluster deployments list shop           see what was deployed, when and by whom',
+      'claudecluster rollback shop                   return to the previous release',
+      'claudecluster init --advertise 10.0.0.1       create a cluster on this host',
+      'claudecluster join 10.0.0.1 --token-file -    join it from another host',
+      'claudecluster dev up --nodes 3 --detach       or start a local development cluster',
+      'export CLAUDECLUSTER_CONFIG=$PWD/.claudecluster-dev/config.yaml',
+      'claudecluster status --watch',
+      'claudecluster update dist                     update claudecluster itself to the build in ./dist',
     )
     .addHelpText('after', exitCodesHelp);
-  return program;
 }
 
 /** Copies the program's exitOverride and output settings to all subcommands. */

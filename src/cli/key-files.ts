@@ -2,7 +2,6 @@
 import { generateKeyPairSync, type KeyObject } from 'node:crypto';
 import { existsSync, rmSync, writeFileSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
-import type { Command } from 'commander';
 import { createDisk, errno, writeTextAtomic } from '../base/files.ts';
 import { parseAs } from '../base/parse-as.ts';
 import { findPasteArtifact, readPemText, readUserTextOrNull } from '../base/user-text.ts';
@@ -17,6 +16,7 @@ import {
   readPrivateKey,
   ringSchema,
 } from '../release/signed/keys.ts';
+import type { CliCommand } from './register.ts';
 import { withGlobals } from './register.ts';
 
 export interface KeyOptions extends GlobalOptions {
@@ -95,7 +95,7 @@ export function makeKey(
 }
 
 /** Adds the options for key files. @param signs whether the command takes private keys */
-export function withKeys(command: Command, signs = true): Command {
+export function withKeys(command: CliCommand, signs = true): CliCommand {
   withGlobals(command).option('--keys <file>', 'file with the public signing keys', 'keys.json');
   if (!signs) return command;
   const collect = (file: string, before: string[] = []): string[] => [...before, file];

@@ -185,14 +185,14 @@ export async function resolveLocalHash(base: string, given: string): Promise<str
 }
 
 /** Runs a node command and prints its result as one JSON line. Leaders of other versions parse this format. */
-export async function runAndPrintResult<Options extends GlobalOptions>(
+export async function runAndPrintResult(
   ctx: Context,
-  options: Options,
-  work: (options: Options) => Promise<object>,
+  options: GlobalOptions,
+  work: () => Promise<object>,
 ): Promise<ExitCode> {
   try {
     ctx.yieldToServices();
-    const done: object & { error?: ClusterError } = await work(options);
+    const done: object & { error?: ClusterError } = await work();
     await jsonLine(ctx, { ok: true, ...done });
     return done.error === undefined ? exit.done : await reportFailure(ctx, options, done.error);
   } catch (thrown) {

@@ -1,36 +1,62 @@
 /**
- * Helpers for command files. A file registers its definitions and help immediately, and loads the implementation on
- * demand.
+ * What a command file needs to define its commands. A file registers its definitions and help immediately, and loads
+ * large parts of the implementation on demand.
  */
-import type { Command } from 'commander';
-import type { Context, GlobalOptions } from '../client/context.ts';
-import type { ExitCode } from '../client/exit-codes.ts';
+import { Command } from 'commander';
+import type { Context } from '../client/context.ts';
+import { type ExitCode, exitCodesHelp } from '../client/exit-codes.ts';
 import { ClusterError } from '../errors.ts';
 
-/** Runs a command and keeps its exit code. */
-type Run = (body: Promise<ExitCode>) => Promise<void>;
-
-export interface Registration {
-  program: Command;
+/** One run of the command line. */
+export interface Invocation {
   ctx: Context;
-  run: Run;
+  exitCode: ExitCode;
 }
-export type Register = (registration: Registration) => void;
+
+export class CliCommand extends Command {
+  readonly #invocation: Invocation;
+
+  constructor(name: string | undefined, invocation: Invocation) {
+    super(name);
+    this.#invocation = invocation;
+  }
+
+  override createCommand(name?: string): CliCommand {
+    return new CliCommand(name, this.#invocation);
+  }
+
+  examples(...lines: string[]): this {
+    return this.addHelpText('after', `\nExamples:\n${lines.map((text) => `  ${text}`).join('\n')}`);
+  }
+
+  /**
+   * @param handler receives one value for each declared argument, and then the options, merged with the global ones
+   * @param helpFooter ends the help; '' for none
+   */
+  runs(handler: (ctx: Context, ...values: never[]) => Promise<ExitCode>, helpFooter = exitCodesHelp): this {
+    return this.addHelpText('after', helpFooter).action(async () => {
+      const values = [...this.processedArgs, this.optsWithGlobals()] as never[];
+      this.#invocation.exitCode = await handler(this.#invocation.ctx, ...values);
+    });
+  }
+}
+
+export type Register = (program: CliCommand) => void;
 
 /** `--config` and `--json`, which every command has. */
-export function withGlobals(command: Command): Command {
+export function withGlobals(command: CliCommand): CliCommand {
   return command
     .option('--config <file>', 'client or node configuration file (default: $CLAUDECLUSTER_CONFIG)')
     .option('--json', 'print JSON, one document per line (default: text)');
 }
 
 /** Adds `--via` to commands that connect to the leader or another node, which may not be reachable from the client. */
-export function withVia(command: Command): Command {
+export function withVia(command: CliCommand): CliCommand {
   return command.option('--via <node>', 'relay the connection through this voter (default: connect directly)');
 }
 
 /** For a group with a default subcommand, which would report a mistyped one as its own surplus argument. */
-export function refuseUnknownSubcommand(group: Command): void {
+export function refuseUnknownSubcommand(group: CliCommand): void {
   group.hook('preSubcommand', ({ args: [word] }, subcommand) => {
     if (word === undefined || word.startsWith('-') || word === subcommand.name()) return;
     throw new ClusterError('usage', `unknown command '${group.name()} ${word}'`, {
@@ -38,13 +64,4 @@ export function refuseUnknownSubcommand(group: Command): void {
       next: `claudecluster ${group.name()} --help`,
     });
   });
-}
-
-export function examples(...lines: string[]): string {
-  return `\nExamples:\n${lines.map((text) => `  ${text}`).join('\n')}`;
-}
-
-/** Returns the command's options, merged with the global ones. */
-export function optionsOf<T extends object = object>(command: Command): T & GlobalOptions {
-  return command.optsWithGlobals() as T & GlobalOptions;
 }

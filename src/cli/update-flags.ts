@@ -1,4 +1,5 @@
 /** The flags for the options of an update. One table defines name, help text and parsing of every numeric option. */
+
 import type { Command } from 'commander';
 import { formatDuration, parseCount, parseDuration } from '../client/duration.ts';
 import { defaultOptions, isShare, type RequestedOptions, type UpdateOptions } from '../cluster/update/options.ts';
@@ -80,7 +81,7 @@ const flags: Record<NumberOption, Flag> = {
 const mayBeZero: readonly NumberOption[] = ['maxLagEntries', 'max', 'stageConcurrency', 'maxFailedWorkers'];
 
 /** Adds the flags to a command. Only flags that were given are sent: the cluster has the defaults. */
-export function addUpdateFlags(command: Command): Command {
+export function addUpdateFlags<T extends Command>(command: T): T {
   for (const [name, { flag, unit, help }] of Object.entries(flags)) {
     const value = defaultOptions[name as NumberOption] ?? 0;
     const shown = unit === 'duration' ? formatDuration(value) : String(value);

@@ -5,7 +5,8 @@ import { asClusterError, ClusterError } from '../errors.ts';
 import { type HostPaths, hostPaths } from '../host/managers/systemd/host-paths.ts';
 import type { Clock } from '../ports/clock.ts';
 import type { VersionInfo } from '../ports/release-info.ts';
-import { jsonForTerminal } from './render/text.ts';
+import { type ExitCode, exit } from './exit-codes.ts';
+import { jsonForTerminal, type Line, line, paintAll } from './render/text.ts';
 import type { Session } from './session.ts';
 
 export interface OutputFailure {
@@ -152,6 +153,28 @@ export async function withSession<T>(
 /** Prints one JSON document on one line. */
 export function jsonLine(ctx: Context, value: unknown): Promise<void> {
   return ctx.stdout.write(`${jsonForTerminal(value)}\n`);
+}
+
+/** Prints lines on standard output, in colour on a terminal. */
+export function printLines(ctx: Context, rows: Line[]): Promise<void> {
+  return ctx.stdout.write(paintAll(rows, wantsColor(ctx)));
+}
+
+/** Prints one line on standard error, without the control characters that a node or a release may have put in it. */
+export function printRemark(ctx: Context, text: string): Promise<void> {
+  return ctx.stderr.write(paintAll([line(text)], false));
+}
+
+/** Prints `document` with `--json`, and otherwise `text`. Returns the exit code of success. */
+export async function printResult(
+  ctx: Context,
+  { json }: Pick<GlobalOptions, 'json'>,
+  document: unknown,
+  text: Line[] | string,
+): Promise<ExitCode> {
+  if (json) await jsonLine(ctx, document);
+  else await (typeof text === 'string' ? ctx.stdout.write(text) : printLines(ctx, text));
+  return exit.done;
 }
 
 export interface Delivery {

@@ -163,11 +163,13 @@ const phaseStyles: Record<TaskPhase, PhaseStyle> = {
 };
 
 function styleOf({ phase, activity, reverts }: NodeView): PhaseStyle {
-  // A phase that only a newer build knows is shown under its own name (P11).
+  // A phase that only a newer build knows is shown under its own name.
   if (activity !== null || !(phase in phaseStyles)) return { ...phaseStyles.activating, label: activity ?? phase };
   return reverts && phase === 'committed' ? { ...phaseStyles.committed, label: 'reverted' } : phaseStyles[phase];
 }
 
+/** Redraws are infrequent, so that a terminal on a slow connection keeps up. */
+export const redrawMs = 200;
 /** Shorter interruptions are normal, because every update restarts the leader. */
 export const disconnectWarningMs = 10_000;
 /** Columns of a node's line that hold mark, phase and time. The name gets the rest, but at least `minNameWidth`. */

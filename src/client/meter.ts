@@ -25,6 +25,8 @@ export interface Meter {
   during<T>(step: MeteredStep, work: (onProgress: (progress: Progress) => void) => Promise<T>): Promise<T>;
 }
 
+export const noMeter: Meter = { during: (_, work) => work(() => undefined) };
+
 /** The rate covers about this time, ms. */
 const rateWindowMs = 5_000;
 const sampleMs = 500;

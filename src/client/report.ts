@@ -32,12 +32,16 @@ export interface UpdateReport {
   refusals: Refusal[];
 }
 
+/** NaN while it runs. */
+export const durationMs = ({ startedAt, endedAt }: Pick<UpdateRecord, 'startedAt' | 'endedAt'>): number =>
+  Date.parse(endedAt) - Date.parse(startedAt);
+
 export function reportOf(record: UpdateRecord, pushedBytes: number, elapsedMs: number): UpdateReport {
   const target = refOf(record.target);
   const nodes = new Map<string, NodeReport>();
   for (const task of record.tasks) {
     const earlier = nodes.get(task.nodeId);
-    const settled = task.phase === 'committed' || task.phase === 'skipped';
+    const isDone = task.phase === 'committed' || task.phase === 'skipped';
     // A node whose rollback timed out is also `failed`, but its release is unknown.
     const unconfirmed = task.phase === 'failed' && task.failure?.phase === 'rolling-back';
     const untouched = task.phase === 'pending' || task.phase === 'staged' || (task.phase === 'failed' && !unconfirmed);
@@ -46,7 +50,7 @@ export function reportOf(record: UpdateRecord, pushedBytes: number, elapsedMs: n
     nodes.set(task.nodeId, {
       nodeId: task.nodeId,
       before: earlier?.before ?? task.from,
-      after: settled ? to : untouched || task.phase === 'rolled-back' ? task.from : null,
+      after: isDone ? to : untouched || task.phase === 'rolled-back' ? task.from : null,
       phase: task.phase,
       durationsMs: addUp(earlier?.durationsMs ?? {}, task.durations),
       bytesTransferred: (earlier?.bytesTransferred ?? 0) + task.bytesTransferred,
@@ -62,7 +66,7 @@ export function reportOf(record: UpdateRecord, pushedBytes: number, elapsedMs: n
     leaderMoves: record.leaderMoves,
     bytesTransferred: pushedBytes + rows.reduce((sum, node) => sum + node.bytesTransferred, 0),
     elapsedMs,
-    updateMs: record.endedAt === '' ? null : Math.max(0, Date.parse(record.endedAt) - Date.parse(record.startedAt)),
+    updateMs: record.endedAt === '' ? null : Math.max(0, durationMs(record)),
     failure: record.failure,
     operatorMust: record.operatorMust,
     refusals: [],

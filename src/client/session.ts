@@ -26,7 +26,7 @@ export interface TaskEnd {
 }
 
 /** Receives the output of a task as it arrives. A pending promise applies backpressure. */
-interface TaskSinks {
+export interface TaskSinks {
   stdout(chunk: Uint8Array): Promise<void>;
   stderr(chunk: Uint8Array): Promise<void>;
 }

@@ -3,12 +3,12 @@
  */
 import type { ServerContext } from '@modelcontextprotocol/server';
 import type { Context } from '../client/context.ts';
+import { type Followed, followUpdate } from '../client/follow.ts';
 import { applyEvent, eventText, startView, type View, waitingText } from '../client/live-view.ts';
 import { createMeter, type Meter } from '../client/meter.ts';
 import { readingText } from '../client/render/meter.ts';
 import { withStaging } from '../client/services/staging.ts';
 import type { Session } from '../client/session.ts';
-import { type Followed, followUpdate } from '../client/update-flow.ts';
 import type { UpdateRecord } from '../cluster/update/record.ts';
 import type { Clock } from '../ports/clock.ts';
 import { nameOf } from './results.ts';

@@ -1,9 +1,9 @@
-/** Tool results: readable text together with structured content, and errors that say what to do next (P8). */
+/** Tool results: readable text together with structured content, and errors that say what to do next. */
 import type { CallToolResult } from '@modelcontextprotocol/server';
 import { errorLines } from '../client/render/error.ts';
 import { reportLines } from '../client/render/report.ts';
 import { type Line, line, paintAll, span } from '../client/render/text.ts';
-import { reportOf } from '../client/report.ts';
+import { durationMs, reportOf } from '../client/report.ts';
 import { jobStateLine, jobsOf, outputLines } from '../client/services/job-text.ts';
 import { deployResultLines } from '../client/services/result-text.ts';
 import type { UpdateRecord } from '../cluster/update/record.ts';
@@ -18,9 +18,8 @@ export const nameOf = ({ id, deployment }: UpdateRecord): string =>
 
 /** The report of an update or a deployment, running or ended. */
 export function recordLines(record: UpdateRecord): Line[] {
-  const { deployment, outcome, tasks, startedAt, endedAt } = record;
-  const tookMs = endedAt ? Date.parse(endedAt) - Date.parse(startedAt) : 0;
-  if (deployment === undefined) return reportLines(reportOf(record, 0, tookMs));
+  const { deployment, outcome, tasks, endedAt } = record;
+  if (deployment === undefined) return reportLines(reportOf(record, 0, endedAt ? durationMs(record) : 0));
   if (outcome !== null) return deployResultLines(record);
   return [
     ...jobsOf(record).flatMap((job) => [[span(`${job.nodeId}: `), ...jobStateLine(job)], ...outputLines(job.lines)]),

@@ -126,11 +126,7 @@ export const getUpdateInput = z.strictObject({
     .describe('an update or a deployment. Default: the running update of claudecluster itself, or the last one'),
 });
 
-export const waitInput = z.strictObject({
-  updateId: z
-    .string()
-    .optional()
-    .describe('an update or a deployment. Default: the running update of claudecluster itself, or the last one'),
+export const waitInput = getUpdateInput.extend({
   atMostSeconds: z
     .int()
     .min(1)

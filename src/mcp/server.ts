@@ -8,13 +8,12 @@ import { StdioServerTransport, serveStdio } from '@modelcontextprotocol/server/s
 import { z } from 'zod';
 import type { Context } from '../client/context.ts';
 import { ownVersion } from '../client/own-version.ts';
-import { endedDeployment } from './deploy-tool.ts';
 import { registerResources } from './resources.ts';
+import { endedResult } from './rollout-tool.ts';
 import { registerServiceTools } from './service-tools.ts';
 import { createSubscribers, notifyResourceChanges } from './subscriptions.ts';
 import { registerTasks, tasksExtension } from './tasks.ts';
 import { registerTools } from './tools.ts';
-import { endedUpdate } from './update-tool.ts';
 
 const instructions =
   'Deploys applications and updates a cluster without downtime. For an application, start with list_services. Then ' +
@@ -45,9 +44,7 @@ export function createMcpServer(ctx: Context, config: string, version: string, s
   registerServiceTools(server, ctx, config);
   registerResources(server, ctx, config);
   registerPrompts(server);
-  registerTasks(server, ctx, config, (record) =>
-    record.deployment === undefined ? endedUpdate(record) : endedDeployment(record),
-  );
+  registerTasks(server, ctx, config, endedResult);
   return server;
 }
 

@@ -7,7 +7,7 @@ import { expect, it, onTestFinished, vi } from 'vitest';
 import { fakeDeployment, fakeDeployPlan, fakeServices, fakeServiceView } from '../client/testing/services.ts';
 import { fakeSession, fakeWorld } from '../client/testing/world.ts';
 import { ClusterError } from '../errors.ts';
-import { endedDeployment } from './deploy-tool.ts';
+import { endedResult } from './rollout-tool.ts';
 import { createMcpServer } from './server.ts';
 import { deployOutput } from './service-schemas.ts';
 
@@ -81,7 +81,7 @@ it('a reverted deployment is an error of its tool call and of its task', async (
   const record = fakeDeployment({ outcome: 'reverted' });
   const { call } = await connect(record);
   expect(await call('deploy', confirmed)).toMatchObject({ isError: true, output: { outcome: 'reverted' } });
-  const { isError, structuredContent } = endedDeployment(record);
+  const { isError, structuredContent } = endedResult(record);
   expect([isError, deployOutput.parse(structuredContent).outcome]).toEqual([true, 'reverted']);
 });
 

@@ -104,18 +104,10 @@ async function listServices(session: Session, name: string | undefined): Promise
 
 async function readLogs(session: Session, input: z.infer<typeof logsInput>): Promise<CallToolResult> {
   const { service, node, release, sinceSeconds, lines: limit } = input;
-  const {
-    failure,
-    lines: all,
-    unreachable,
-    partial,
-  } = await collectLogs(session, {
-    service,
-    limit,
-    ...(node === undefined ? {} : { nodes: [node] }),
-    ...(release === undefined ? {} : { release }),
-    ...(sinceSeconds === undefined ? {} : { sinceMs: sinceSeconds * 1_000 }),
-  });
+  const nodes = node === undefined ? undefined : [node];
+  const sinceMs = sinceSeconds === undefined ? undefined : sinceSeconds * 1_000;
+  const request = { service, limit, nodes, release, sinceMs };
+  const { failure, lines: all, unreachable, partial } = await collectLogs(session, request);
   const lines: typeof all = [];
   let room = maxLogLength;
   let truncated = false;

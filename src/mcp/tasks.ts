@@ -82,14 +82,12 @@ export function registerTasks(
     const task = taskOf(record, ctx.clock.wallIso());
     return record.endedAt === '' ? task : { ...task, result: { ...resultOf(record), resultType: 'complete' } };
   });
-  // Like a cancelled call, this only stops watching. Stopping an update requires one of the dedicated tools.
-  server.setRequestHandler('tasks/cancel', { params: taskId }, async ({ taskId: id }, context) => {
-    await readRecord(id, context);
-    return {};
-  });
-  // An update never requests input, so responses are accepted and ignored.
-  server.setRequestHandler('tasks/update', { params: taskId }, async ({ taskId: id }, context) => {
-    await readRecord(id, context);
-    return {};
-  });
+  // Like a cancelled call, tasks/cancel only stops watching: stopping an update requires one of the dedicated tools. An
+  // update never requests input, so the responses in tasks/update are accepted and ignored.
+  for (const method of ['tasks/cancel', 'tasks/update']) {
+    server.setRequestHandler(method, { params: taskId }, async ({ taskId: id }, context) => {
+      await readRecord(id, context);
+      return {};
+    });
+  }
 }

@@ -55,7 +55,7 @@ function registerUpdate(server: McpServer, ctx: Context, config: string): void {
       outputSchema: updateOutput,
       annotations: changing,
     },
-    (input, request) => inSession(ctx, config, (session) => initiateRollingUpdate(ctx, session, input, request)),
+    (input, request) => inSession(ctx, config, (session) => initiateRollingUpdate({ ctx, session, request }, input)),
   );
 }
 

@@ -2,6 +2,7 @@
 
 import type { CallToolResult, ServerContext } from '@modelcontextprotocol/server';
 import { withSignals } from '../base/signals.ts';
+import { within } from '../base/within.ts';
 import type { Context } from '../client/context.ts';
 import { startView, type View, waitingLeftMs, waitingText } from '../client/live-view.ts';
 import { recordHead } from '../client/render/report.ts';
@@ -37,20 +38,13 @@ export async function waitUpdate(
     );
     if (followed.kind === 'ended') return endedResult(followed.record);
     const why = followed.kind === 'lost' ? followed.why.message : null;
-    return runningResult((await finalRead(ctx, session, record.id)) ?? record, view, ctx.clock.nowMs(), why);
+    const current = await within(ctx.clock, finalReadMs, session.control.getUpdate(record.id)).catch(() => null);
+    return runningResult(current ?? record, view, ctx.clock.nowMs(), why);
   } finally {
     over.abort();
     await timeOver;
     progress.end();
   }
-}
-
-/** Reads the current record. Returns null if no node responds in time. */
-async function finalRead(ctx: Context, session: Session, updateId: string): Promise<UpdateRecord | null> {
-  const answered = new AbortController();
-  const late = ctx.clock.sleep(finalReadMs, answered.signal).then(() => null);
-  const record = session.control.getUpdate(updateId).catch(() => null);
-  return Promise.race([record, late]).finally(() => answered.abort());
 }
 
 function endedResult(record: UpdateRecord): CallToolResult {

@@ -1,44 +1,40 @@
 /** `claudecluster audit …`: reads this node's audit log from its local files, or the latest entries from all voters. */
 import { nodePaths } from '../../base/paths.ts';
-import { type Context, configFile, type GlobalOptions, jsonLine } from '../../client/context.ts';
+import { type Context, configFile, type GlobalOptions, printResult, withSession } from '../../client/context.ts';
 import { parseCount } from '../../client/duration.ts';
-import { type ExitCode, exit, exitCodesHelp } from '../../client/exit-codes.ts';
+import { type ExitCode, exit } from '../../client/exit-codes.ts';
 import { lastChanges } from '../../client/last-changes.ts';
 import { line as oneLine, paintAll } from '../../client/render/text.ts';
 import { ClusterError } from '../../errors.ts';
 import { auditFiles, completeLines, lastLines } from '../../host/audit/files.ts';
 import { type AuditLine, parseLine } from '../../host/audit/line.ts';
-import { examples, optionsOf, type Register, withGlobals } from '../register.ts';
+import { type Register, withGlobals } from '../register.ts';
 
 interface TailOptions extends GlobalOptions {
   lines: string;
   all?: boolean;
 }
 
-export const register: Register = ({ program, ctx, run }) => {
+export const register: Register = (program) => {
   const audit = program.command('audit').description('inspect the audit log of changes and denied requests');
   withGlobals(audit.command('verify'))
     .description("check this node's audit log for changed or removed entries, and compare it with the cluster's record")
-    .addHelpText('after', examples('claudecluster audit verify', 'claudecluster audit verify --json'))
-    .addHelpText('after', exitCodesHelp)
-    .action((_: unknown, self) => run(verify(ctx, optionsOf(self))));
+    .examples('claudecluster audit verify', 'claudecluster audit verify --json')
+    .runs(verify);
   withGlobals(audit.command('tail'))
     .description('show the latest entries')
     .option('--lines <count>', 'number of entries to show', '20')
     .option('--all', "query all voters for changes made by users; works remotely (default: read this node's files)")
-    .addHelpText(
-      'after',
-      examples(
-        'claudecluster audit tail',
-        'claudecluster audit tail --lines 100 --json',
-        'claudecluster audit tail --all --config ann.yaml',
-      ),
+    .examples(
+      'claudecluster audit tail',
+      'claudecluster audit tail --lines 100 --json',
+      'claudecluster audit tail --all --config ann.yaml',
     )
-    .action((_: unknown, self) => run(tail(ctx, optionsOf<TailOptions>(self))));
+    .runs(tail, '');
   withGlobals(audit.command('export'))
     .description("print this node's complete audit log as JSON lines, for archiving")
-    .addHelpText('after', examples('claudecluster audit export > n1.jsonl'))
-    .action((_: unknown, self) => run(exportAll(ctx, optionsOf(self))));
+    .examples('claudecluster audit export > n1.jsonl')
+    .runs(exportAll, '');
 };
 
 async function nodeConfig(ctx: Context, options: GlobalOptions) {
@@ -69,13 +65,10 @@ async function verify(ctx: Context, options: GlobalOptions): Promise<ExitCode> {
     });
   }
   if (!Array.isArray(recordedHeads)) throw recordedHeads;
-  if (options.json) await jsonLine(ctx, { nodeId, first, last, torn, compared });
-  else {
-    const lines = last === null ? 'no entries yet' : `entries ${first} to ${last.seq} are intact`;
-    const tornText = torn === 0 ? '' : `; ${torn} incomplete after a power failure or a full disk`;
-    await ctx.stdout.write(`${nodeId}: ${lines}${tornText}; ${compared} checked against the cluster's record\n`);
-  }
-  return exit.done;
+  const lines = last === null ? 'no entries yet' : `entries ${first} to ${last.seq} are intact`;
+  const tornText = torn === 0 ? '' : `; ${torn} incomplete after a power failure or a full disk`;
+  const text = `${nodeId}: ${lines}${tornText}; ${compared} checked against the cluster's record\n`;
+  return printResult(ctx, options, { nodeId, first, last, torn, compared }, text);
 }
 
 async function tail(ctx: Context, options: TailOptions): Promise<ExitCode> {
@@ -91,12 +84,9 @@ async function tail(ctx: Context, options: TailOptions): Promise<ExitCode> {
 }
 
 async function tailAllVoters(ctx: Context, options: GlobalOptions, wanted: number): Promise<ExitCode> {
-  const session = await ctx.connect(configFile(ctx, options));
-  const { lines, missing } = await lastChanges(session, wanted).finally(() => session.close());
-  for (const line of lines.toReversed()) {
-    if (options.json) await jsonLine(ctx, line);
-    else await ctx.stdout.write(paintAll([oneLine(`${line.nodeId}  ${formatEntry(line)}`)], false));
-  }
+  const { lines, missing } = await withSession(ctx, options, (session) => lastChanges(session, wanted));
+  for (const line of lines.toReversed())
+    await printResult(ctx, options, line, [oneLine(`${line.nodeId}  ${formatEntry(line)}`)]);
   for (const { nodeId, why } of missing) await ctx.stderr.write(`cannot read the audit log of ${nodeId}: ${why}\n`);
   return exit.done;
 }

@@ -1,10 +1,10 @@
 /** `claudecluster bootstrap`: records once which cluster a node creates or joins. A node never decides that itself. */
 import { existsSync, mkdirSync, readFileSync } from 'node:fs';
-import { type Context, configFile, type GlobalOptions, jsonLine } from '../../client/context.ts';
-import { type ExitCode, exit, exitCodesHelp } from '../../client/exit-codes.ts';
-import { line, paintAll } from '../../client/render/text.ts';
+import { type Context, configFile, type GlobalOptions, printResult } from '../../client/context.ts';
+import type { ExitCode } from '../../client/exit-codes.ts';
+import { line } from '../../client/render/text.ts';
 import { ClusterError } from '../../errors.ts';
-import { examples, optionsOf, type Register, withGlobals } from '../register.ts';
+import { type Register, withGlobals } from '../register.ts';
 
 interface BootstrapOptions extends GlobalOptions {
   cluster: string;
@@ -13,22 +13,18 @@ interface BootstrapOptions extends GlobalOptions {
   join?: boolean;
 }
 
-export const register: Register = ({ program, ctx, run }) => {
+export const register: Register = (program) => {
   withGlobals(program.command('bootstrap'))
     .description('set the cluster that a manually configured node creates or joins')
     .requiredOption('--cluster <id>', 'cluster ID, as in the certificates (required)')
     .requiredOption('--voter <name=host:port...>', 'name and etcd peer address of each initial voter (required)')
     .option('--worker <name...>', 'names of the initial workers (default: none; later workers need approval)')
     .option('--join', 'join a running cluster after `etcdctl member add` (default: create a new cluster)')
-    .addHelpText(
-      'after',
-      examples(
-        'claudecluster bootstrap --config /etc/claudecluster/config.yaml --cluster prod-1 \\',
-        '  --voter n1=10.0.0.1:2380 n2=10.0.0.2:2380 n3=10.0.0.3:2380',
-      ),
+    .examples(
+      'claudecluster bootstrap --config /etc/claudecluster/config.yaml --cluster prod-1 \\',
+      '  --voter n1=10.0.0.1:2380 n2=10.0.0.2:2380 n3=10.0.0.3:2380',
     )
-    .addHelpText('after', exitCodesHelp)
-    .action((_, self) => run(bootstrap(ctx, optionsOf<BootstrapOptions>(self))));
+    .runs(bootstrap);
 };
 
 async function bootstrap(ctx: Context, options: BootstrapOptions): Promise<ExitCode> {
@@ -80,15 +76,9 @@ async function bootstrap(ctx: Context, options: BootstrapOptions): Promise<ExitC
   const kind = options.join === true ? ('join' as const) : ('new' as const);
   mkdirSync(paths.data, { recursive: true });
   writeJsonAtomic(paths.bootstrap, bootstrapSchema.parse({ clusterId: options.cluster, kind, initialCluster, nodes }));
-  if (options.json) await jsonLine(ctx, { nodeId: config.nodeId, clusterId: options.cluster, file: paths.bootstrap });
-  else
-    await ctx.stdout.write(
-      paintAll(
-        [line(`${config.nodeId} will ${kind === 'new' ? 'create' : 'join'} ${options.cluster}: start its daemon`)],
-        false,
-      ),
-    );
-  return exit.done;
+  return printResult(ctx, options, { nodeId: config.nodeId, clusterId: options.cluster, file: paths.bootstrap }, [
+    line(`${config.nodeId} will ${kind === 'new' ? 'create' : 'join'} ${options.cluster}: start its daemon`),
+  ]);
 }
 
 function parseVoter(text: string): { name: string; peer: string } {

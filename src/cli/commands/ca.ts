@@ -4,13 +4,20 @@
  * (daemon/certificates/ca-rotation.ts).
  */
 import { errno } from '../../base/files.ts';
-import { type Context, configFile, deliver, type GlobalOptions, jsonLine, withSession } from '../../client/context.ts';
-import { type ExitCode, exit, exitCodesHelp } from '../../client/exit-codes.ts';
+import {
+  type Context,
+  configFile,
+  deliver,
+  type GlobalOptions,
+  printResult,
+  withSession,
+} from '../../client/context.ts';
+import type { ExitCode } from '../../client/exit-codes.ts';
 import type { Session } from '../../client/session.ts';
 import type { ClusterStatus } from '../../cluster/control/status.ts';
 import { type CaStep, caSteps, continueRotationCommand, lateNodes } from '../../cluster/members/ca-steps.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
-import { examples, optionsOf, type Register, withGlobals } from '../register.ts';
+import { type Register, withGlobals } from '../register.ts';
 
 interface RotateOptions extends GlobalOptions {
   abort?: boolean;
@@ -18,13 +25,12 @@ interface RotateOptions extends GlobalOptions {
   rootKey?: string;
 }
 
-export const register: Register = ({ program, ctx, run }) => {
+export const register: Register = (program) => {
   const ca = program.command('ca').description('inspect and rotate the certificate authorities (CAs)');
   withGlobals(ca.command('status'))
     .description('show the progress of a CA rotation and the nodes that it waits for')
-    .addHelpText('after', examples('claudecluster ca status', 'claudecluster ca status --json'))
-    .addHelpText('after', exitCodesHelp)
-    .action((_: unknown, self) => run(status(ctx, optionsOf(self))));
+    .examples('claudecluster ca status', 'claudecluster ca status --json')
+    .runs(status);
   withGlobals(ca.command('rotate'))
     .description('replace all CAs, for example after a voter was compromised; each voter restarts twice, one at a time')
     .option(
@@ -33,12 +39,8 @@ export const register: Register = ({ program, ctx, run }) => {
     )
     .option('--abort', 'cancel the rotation; possible until the new CAs issue certificates (default: proceed)')
     .option('--root-key <file>', 'file for the encrypted key of the new root CA (default: ./ca-root.key)')
-    .addHelpText(
-      'after',
-      examples('claudecluster ca rotate', 'claudecluster ca rotate --continue', 'claudecluster ca rotate --abort'),
-    )
-    .addHelpText('after', exitCodesHelp)
-    .action((_: unknown, self) => run(rotate(ctx, optionsOf<RotateOptions>(self))));
+    .examples('claudecluster ca rotate', 'claudecluster ca rotate --continue', 'claudecluster ca rotate --abort')
+    .runs(rotate);
 };
 
 /** The steps that users must take between `ca rotate` and `ca rotate --continue`. */
@@ -59,13 +61,10 @@ async function status(ctx: Context, options: GlobalOptions): Promise<ExitCode> {
   return withSession(ctx, options, async ({ control }) => {
     const now = await control.status();
     const [step, waitsFor] = [now.cas?.step ?? 'done', lateNodes(now.nodes, now.cas)];
-    if (options.json) await jsonLine(ctx, { step, waitsFor });
-    else {
-      const rest = waitsFor.length === 0 ? '' : `; waiting for: ${waitsFor.join(', ')}`;
-      const next = step === 'people' ? renewInstructions : `next    ${continueRotationCommand(step)}`;
-      await ctx.stdout.write(`${caStepDescriptions[step]}${rest}\n${step === 'done' ? '' : `${next}\n`}`);
-    }
-    return exit.done;
+    const rest = waitsFor.length === 0 ? '' : `; waiting for: ${waitsFor.join(', ')}`;
+    const next = step === 'people' ? renewInstructions : `next    ${continueRotationCommand(step)}`;
+    const text = `${caStepDescriptions[step]}${rest}\n${step === 'done' ? '' : `${next}\n`}`;
+    return printResult(ctx, options, { step, waitsFor }, text);
   });
 }
 
@@ -103,9 +102,7 @@ async function rotate(ctx: Context, options: RotateOptions): Promise<ExitCode> {
       });
     }
     await renewOwn();
-    if (options.json) await jsonLine(ctx, { step: 'people' });
-    else await ctx.stdout.write(`${renewInstructions}\n`);
-    return exit.done;
+    return printResult(ctx, options, { step: 'people' }, `${renewInstructions}\n`);
   }
   if (step === 'trust' || now.cas === undefined) {
     throw new ClusterError('refused', 'no CA rotation is ready to continue', {
@@ -119,16 +116,12 @@ async function rotate(ctx: Context, options: RotateOptions): Promise<ExitCode> {
   await runRotationSteps(ctx, file, ['reissue', 'drop', 'done'], signal, report);
   // Renew again to remove the old CAs from this file. It had to trust them while the nodes had old certificates.
   await renewOwn();
-  if (options.json) await jsonLine(ctx, { step: 'done' });
-  else await ctx.stdout.write(`${rotationCompleteText}\n`);
-  return exit.done;
+  return printResult(ctx, options, { step: 'done' }, `${rotationCompleteText}\n`);
 }
 
 /** An operator who repeats a command that was interrupted at the very end must not be told to start a new rotation. */
 async function reportNoRotation(ctx: Context, options: GlobalOptions): Promise<ExitCode> {
-  if (options.json) await jsonLine(ctx, { step: 'done' });
-  else await ctx.stdout.write('Nothing to do: no CA rotation is in progress.\n');
-  return exit.done;
+  return printResult(ctx, options, { step: 'done' }, 'Nothing to do: no CA rotation is in progress.\n');
 }
 
 /** Only the first step can be aborted. After it, a user's only certificate may come from the new CAs. */
@@ -145,9 +138,7 @@ async function abortRotation(ctx: Context, options: RotateOptions, step: CaStep)
     'The CAs are unchanged. Voters that restarted for the rotation restart again, one at a time.',
     `Delete the new root key (${options.rootKey ?? 'ca-root.key'}): it is no longer needed.`,
   ];
-  if (options.json) await jsonLine(ctx, { step: 'done' });
-  else await ctx.stdout.write(`${lines.join('\n')}\n`);
-  return exit.done;
+  return printResult(ctx, options, { step: 'done' }, `${lines.join('\n')}\n`);
 }
 
 /** Creates the CAs on the client, so the root key never has to be on a cluster host. */

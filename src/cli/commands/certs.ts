@@ -1,28 +1,33 @@
 /** `claudecluster certs …`: shows, renews and revokes certificates. */
 
-import { type Context, type GlobalOptions, jsonLine, wantsColor, withSession } from '../../client/context.ts';
-import { type ExitCode, exit, exitCodesHelp } from '../../client/exit-codes.ts';
-import { line, paintAll, table } from '../../client/render/text.ts';
+import {
+  type Context,
+  type GlobalOptions,
+  jsonLine,
+  printLines,
+  printResult,
+  withSession,
+} from '../../client/context.ts';
+import { type ExitCode, exit } from '../../client/exit-codes.ts';
+import { line, table } from '../../client/render/text.ts';
 import type { Session } from '../../client/session.ts';
 import type { Control } from '../../cluster/control/control-api.ts';
 import type { NodeStatusView } from '../../cluster/control/status.ts';
 import type { MemberAnswer } from '../../cluster/members/client-requests.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
-import { examples, optionsOf, type Register, withGlobals } from '../register.ts';
+import { type Register, withGlobals } from '../register.ts';
 
-export const register: Register = ({ program, ctx, run }) => {
+export const register: Register = (program) => {
   const certs = program.command('certs').description('inspect, renew and revoke certificates');
   withGlobals(certs.command('status'))
     .description("show when each node's certificate expires; nodes renew them automatically")
-    .addHelpText('after', examples('claudecluster certs status', 'claudecluster certs status --json'))
-    .addHelpText('after', exitCodesHelp)
-    .action((_: unknown, self) => run(status(ctx, optionsOf(self))));
+    .examples('claudecluster certs status', 'claudecluster certs status --json')
+    .runs(status);
   withGlobals(certs.command('renew'))
     .description('renew node certificates now, one node at a time, without a restart')
     .argument('[NODES...]', 'node names (default: all online nodes)')
-    .addHelpText('after', examples('claudecluster certs renew', 'claudecluster certs renew n2'))
-    .addHelpText('after', exitCodesHelp)
-    .action((nodes: string[], _: unknown, self) => run(renew(ctx, nodes, optionsOf(self))));
+    .examples('claudecluster certs renew', 'claudecluster certs renew n2')
+    .runs(renew);
   withGlobals(certs.command('revoke'))
     .description('revoke certificates within seconds; revoking a node also removes it from the cluster')
     .argument(
@@ -30,27 +35,19 @@ export const register: Register = ({ program, ctx, run }) => {
       'name of a user, program or node (node/NAME or person/NAME if ambiguous), or a certificate fingerprint',
     )
     .option('--why <text>', 'reason to record (default: none)')
-    .addHelpText(
-      'after',
-      examples("claudecluster certs revoke ann --why 'laptop lost'", 'claudecluster certs revoke n4'),
-    )
-    .addHelpText('after', exitCodesHelp)
-    .action((who: string, _: unknown, self) => run(revoke(ctx, who, optionsOf<{ why?: string }>(self))));
+    .examples("claudecluster certs revoke ann --why 'laptop lost'", 'claudecluster certs revoke n4')
+    .runs(revoke);
 };
 
 async function revoke(ctx: Context, who: string, options: GlobalOptions & { why?: string }): Promise<ExitCode> {
   return withSession(ctx, options, async ({ control }) => {
-    const {
-      revoked,
-      removed,
-      noted = 0,
-      unambiguous,
-    } = await requestRevocation(control, who, options.why ?? '', ctx.user);
+    const answer = await requestRevocation(control, who, options.why ?? '', ctx.user);
+    const { revoked, removed, noted = 0, unambiguous } = answer;
     if (options.json) await jsonLine(ctx, { revoked, ...(removed && { removed }) });
     else {
       const what = revoked?.fingerprint ? `certificate ${revoked.fingerprint}` : `every existing certificate of ${who}`;
       const out = removed ? `, and the ${removed} was removed from the cluster` : '';
-      await ctx.stdout.write(paintAll([line(`${what} is revoked${out}`)], false));
+      await printLines(ctx, [line(`${what} is revoked${out}`)]);
       if (removed === 'voter')
         await ctx.stderr.write(
           'its host still has the CA keys; if it may be compromised, run: claudecluster ca rotate\n',
@@ -92,20 +89,13 @@ async function requestRevocation(control: Control, who: string, why: string, by:
 async function status(ctx: Context, options: GlobalOptions): Promise<ExitCode> {
   return withSession(ctx, options, async ({ control }) => {
     const { nodes } = await control.status();
-    if (options.json) {
-      await jsonLine(
-        ctx,
-        nodes.map(({ nodeId, certificate = null }) => ({ nodeId, certificate })),
-      );
-      return exit.done;
-    }
+    const document = nodes.map(({ nodeId, certificate = null }) => ({ nodeId, certificate }));
     const rows = nodes.map(({ nodeId, certificate, status: is }) => [
       line(nodeId, 'bold'),
       line(certificate?.until ?? (is === 'offline' ? 'unknown (offline)' : 'unknown (not reported by its release)')),
       line(certificate === undefined ? '-' : `${certificate.daysLeft}`),
     ]);
-    await ctx.stdout.write(paintAll(table(['NODE', 'EXPIRES', 'DAYS LEFT'], rows), wantsColor(ctx)));
-    return exit.done;
+    return printResult(ctx, options, document, table(['NODE', 'EXPIRES', 'DAYS LEFT'], rows));
   });
 }
 
@@ -122,8 +112,8 @@ async function renew(ctx: Context, wanted: string[], options: GlobalOptions): Pr
     );
     for (const node of chosen) {
       const until = await renewOne(session, node, stop);
-      if (options.json) await jsonLine(ctx, { nodeId: node.nodeId, until });
-      else await ctx.stdout.write(paintAll([line(`${node.nodeId} has new certificates, valid until ${until}`)], false));
+      const text = line(`${node.nodeId} has new certificates, valid until ${until}`);
+      await printResult(ctx, options, { nodeId: node.nodeId, until }, [text]);
     }
     return exit.done;
   });

@@ -23,6 +23,9 @@ describe('shell completion and man page', () => {
     expect(offered('upd')).toEqual(['update', 'updates']);
     expect(offered('updates', 'wa')).toEqual(['watch']);
     expect(offered('--json', 'update', 'dist', '--dry')).toEqual(['--dry-run']);
+    expect(offered('depl')).toEqual(['deploy', 'deployments']);
+    expect(offered('deployments', 'res')).toEqual(['resume']);
+    expect(offered('deployments', 'watch', 'shop', '--f')).toEqual(['--from']);
     expect(offered('rel')).toEqual(['releases']);
     expect(offered('releases', 's')).toEqual(['sign']);
     expect(offered('node', 'cl')).toEqual(['clear-hold']);
@@ -44,6 +47,7 @@ describe('shell completion and man page', () => {
   it('the man page lists commands and arguments, and has no accidental roff requests', async () => {
     const { out } = await run(['manual']);
     expect(out()).toContain('.SS "claudecluster updates watch');
+    expect(out()).toContain('.SS "claudecluster deployments watch');
     expect(out()).toContain('.I SHELL\nbash, zsh, fish');
     const instructions = out()
       .split('\n')

@@ -7,40 +7,28 @@ import { quoted } from '../../base/shell.ts';
 import { exit, exitCodesHelp } from '../../client/exit-codes.ts';
 import { ownVersion } from '../../client/own-version.ts';
 import { ClusterError } from '../../errors.ts';
-import { examples, type Register, withGlobals } from '../register.ts';
+import { type Register, withGlobals } from '../register.ts';
 
-export const register: Register = ({ program, ctx, run }) => {
+export const register: Register = (program) => {
   withGlobals(program.command('completion'))
     .description('print a shell completion script')
     .argument('<SHELL>', shells.join(', '))
-    .addHelpText('after', examples('source <(claudecluster completion bash)'))
-    .addHelpText('after', exitCodesHelp)
-    .action((given: string) =>
-      run(
-        (async () => {
-          const shell = shells.find((one) => one === given);
-          if (shell === undefined) {
-            throw new ClusterError('usage', `unsupported shell: ${given}`, {
-              wanted: shells.join(', '),
-            });
-          }
-          await ctx.stdout.write(completionFor(shell, describeCommands(program)));
-          return exit.done;
-        })(),
-      ),
-    );
+    .examples('source <(claudecluster completion bash)')
+    .runs(async (ctx, given: string) => {
+      const shell = shells.find((one) => one === given);
+      if (shell === undefined)
+        throw new ClusterError('usage', `unsupported shell: ${given}`, { wanted: shells.join(', ') });
+      await ctx.stdout.write(completionFor(shell, describeCommands(program)));
+      return exit.done;
+    });
   program
     .command('manual', { hidden: true })
     .description('print claudecluster(8)')
-    .action(() =>
-      run(
-        (async () => {
-          const version = (await ownVersion(ctx.bundle))?.version ?? 'from source';
-          await ctx.stdout.write(manPage(describeCommands(program), version, exitCodesHelp));
-          return exit.done;
-        })(),
-      ),
-    );
+    .runs(async (ctx) => {
+      const version = (await ownVersion(ctx.bundle))?.version ?? 'from source';
+      await ctx.stdout.write(manPage(describeCommands(program), version, exitCodesHelp));
+      return exit.done;
+    }, '');
 };
 
 export interface CommandInfo {

@@ -2,20 +2,22 @@
 import { type Context, configFile, type GlobalOptions } from '../../client/context.ts';
 import { type ExitCode, exit } from '../../client/exit-codes.ts';
 import type { RunCli } from '../compose/in-daemon.ts';
-import { examples, optionsOf, type Register, withGlobals } from '../register.ts';
+import { type Register, withGlobals } from '../register.ts';
 
 /** The daemon runs some node commands itself, through `runCli`. */
 export const daemonCommand = (runCli: RunCli): { register: Register } => ({
-  register: ({ program, ctx, run }) => {
+  register: (program) => {
     withGlobals(program.command('daemon'))
       .description('run the node in the foreground (started by systemd or `supervise`)')
-      .addHelpText('after', examples('claudecluster daemon --config /etc/claudecluster/config.yaml'))
-      .addHelpText('after', '\nOn SIGTERM the node drains, transfers Raft leadership, stops etcd and exits within 10s.')
-      .action((_, self) => run(daemon(ctx, optionsOf(self), runCli)));
+      .examples('claudecluster daemon --config /etc/claudecluster/config.yaml')
+      .runs(
+        (ctx, options: GlobalOptions) => daemon(ctx, options, runCli),
+        '\nOn SIGTERM the node drains, transfers Raft leadership, stops etcd and exits within 10s.',
+      );
   },
 });
 
-export async function daemon(ctx: Context, options: GlobalOptions, runCli: RunCli): Promise<ExitCode> {
+async function daemon(ctx: Context, options: GlobalOptions, runCli: RunCli): Promise<ExitCode> {
   const { isInstalled, loadNodeConfig } = await import('../../daemon/config.ts');
   const { runDaemon } = await import('../../daemon/compose/daemon.ts');
   const { nodeCommandsInDaemon } = await import('../compose/in-daemon.ts');

@@ -217,7 +217,7 @@ describe('a change of a service', () => {
     const world = cluster();
     world.interrupt.abort();
     expect((await run(rollback, world)).code).toBe(6);
-    expect(world.err()).toContain(`updates abort ${id}`);
+    expect(world.err()).toContain(`deployments abort ${id}`);
   });
 
   it('is controlled with --service, which must agree with an ID', async () => {

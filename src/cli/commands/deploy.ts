@@ -1,14 +1,14 @@
 /** `claudecluster deploy` */
 import { Option } from 'commander';
-import { type Context, wantsColor } from '../../client/context.ts';
+import { type Context, printLines } from '../../client/context.ts';
 import { clean, paintAll } from '../../client/render/text.ts';
 import { noteLine } from '../../client/services/plan-text.ts';
 import { packApplication, pushApplication } from '../../client/services/upload.ts';
 import type { Session } from '../../client/session.ts';
 import type { PackedService } from '../../services/pack/pack.ts';
 import { isConfirmed } from '../consent.ts';
-import { optionsOf, type Register } from '../register.ts';
-import { type Attempt, changeService, type Subject } from '../services/change.ts';
+import type { Register } from '../register.ts';
+import { changeService, type DeployAttempt, type DeployTarget } from '../services/change.ts';
 import {
   answerHelp,
   type ChangeOptions,
@@ -26,7 +26,7 @@ interface DeployCommandOptions extends ChangeOptions {
 
 const formatHelp = 'pack the older format, which claudecluster 0.4.0 reads (default: the newest that all nodes read)';
 
-export const register: Register = ({ program, ctx, run }) => {
+export const register: Register = (program) => {
   const command = program
     .command('deploy')
     .description('roll out an application host by host; a host rolls back if it fails')
@@ -46,10 +46,9 @@ export const register: Register = ({ program, ctx, run }) => {
     'claudecluster deploy .next/standalone --manifest claudecluster.yaml   a build directory',
     'claudecluster deploy shop.tar.gz --version 1.8.0 --yes --json   for scripts; the last line is the report',
     'claudecluster deploy --yes --summary summary.md                 in a pipeline',
-  ).action((path: string | undefined, _: unknown, self) => {
-    const options = optionsOf<DeployCommandOptions>(self);
-    const prepare = (session: Session, attempt: Attempt) => upload(ctx, session, path ?? '.', options, attempt);
-    return run(changeService(ctx, { action: 'deploy', args: [path], prepare }, options));
+  ).runs((ctx, path: string | undefined, options: DeployCommandOptions) => {
+    const prepare = (session: Session, attempt: DeployAttempt) => upload(ctx, session, path ?? '.', options, attempt);
+    return changeService(ctx, { action: 'deploy', args: [path], prepare }, options);
   });
 };
 
@@ -58,8 +57,8 @@ async function upload(
   session: Session,
   path: string,
   options: DeployCommandOptions,
-  attempt: Attempt,
-): Promise<Subject | null> {
+  attempt: DeployAttempt,
+): Promise<DeployTarget | null> {
   const { offerManifest } = await import('../services/offer-manifest.ts');
   const proposed = await offerManifest(ctx, path, options);
   if (proposed === null) return null;
@@ -88,7 +87,7 @@ async function confirmUpload(
   options: ChangeOptions,
 ): Promise<boolean> {
   if (options.json) await ctx.stderr.write(paintAll(secretNotes.map(noteLine), false));
-  else await ctx.stdout.write(paintAll(notes.map(noteLine), wantsColor(ctx)));
+  else await printLines(ctx, notes.map(noteLine));
   if (secretNotes.length === 0 || options.json || isConfirmed(options) || !ctx.canAsk) return true;
   return ctx.ask('Nothing is uploaded yet. Upload these files too? [y/N] ');
 }

@@ -3,9 +3,9 @@ import { Option } from 'commander';
 import { shellWord } from '../../base/shell.ts';
 import { type Context, type GlobalOptions, jsonLine } from '../../client/context.ts';
 import { parseCount, parseDuration } from '../../client/duration.ts';
-import { type ExitCode, exit, exitCodesHelp } from '../../client/exit-codes.ts';
+import { type ExitCode, exit } from '../../client/exit-codes.ts';
 import { ClusterError } from '../../errors.ts';
-import { examples, optionsOf, type Register, withGlobals } from '../register.ts';
+import { type Register, withGlobals } from '../register.ts';
 
 interface UpOptions extends GlobalOptions {
   nodes?: string;
@@ -26,7 +26,7 @@ interface DownOptions extends GlobalOptions {
 /** The limit that etcd recommends: more voters slow down every write without adding safety. */
 const maxVoters = 7;
 
-export const register: Register = ({ program, ctx, run }) => {
+export const register: Register = (program) => {
   const dev = program.command('dev').description('run a local development cluster');
   withGlobals(dev.command('up'))
     .description('create the cluster if needed, start it and wait until all nodes are healthy')
@@ -44,22 +44,17 @@ export const register: Register = ({ program, ctx, run }) => {
     )
     .option('--timeout <duration>', 'how long to wait for all nodes to become healthy (default: 60s)')
     .option('--detach', 'run in the background (default: stream the logs and stop on Ctrl-C)')
-    .addHelpText(
-      'after',
-      examples('claudecluster dev up', 'claudecluster dev up --nodes 5 --heartbeat 1s --detach --json'),
-    )
-    .addHelpText('after', exitCodesHelp)
-    .action((_, self) => run(up(ctx, optionsOf<UpOptions>(self))));
+    .examples('claudecluster dev up', 'claudecluster dev up --nodes 5 --heartbeat 1s --detach --json')
+    .runs(up);
   withGlobals(dev.command('down'))
     .description('stop the cluster and keep its data for the next `dev up`')
     .option('--dir <dir>', 'cluster directory (default: ./.claudecluster-dev)')
     .option('--purge', 'also delete the cluster directory (default: keep it)')
-    .addHelpText('after', examples('claudecluster dev down', 'claudecluster dev down --purge --dir /tmp/c1'))
-    .addHelpText('after', exitCodesHelp)
-    .action((_, self) => run(down(ctx, optionsOf<DownOptions>(self))));
+    .examples('claudecluster dev down', 'claudecluster dev down --purge --dir /tmp/c1')
+    .runs(down);
 };
 
-export async function up(ctx: Context, options: UpOptions): Promise<ExitCode> {
+async function up(ctx: Context, options: UpOptions): Promise<ExitCode> {
   const voters = options.nodes === undefined ? undefined : parseCount(options.nodes, '--nodes');
   if (voters !== undefined && voters > maxVoters) {
     throw new ClusterError('usage', '--nodes: too many voters', {
@@ -141,7 +136,7 @@ async function inForeground(ctx: Context, dir: string, signal: AbortSignal): Pro
   return exit.done;
 }
 
-export async function down(ctx: Context, options: DownOptions): Promise<ExitCode> {
+async function down(ctx: Context, options: DownOptions): Promise<ExitCode> {
   // Ignore interrupts: stopping takes about a second, and a half-stopped cluster is worse than the wait.
   ctx.interrupts('ignore');
   const [{ devDir }, { devDown }] = await Promise.all([import('../dev/directory.ts'), import('../dev/down.ts')]);

@@ -3,10 +3,10 @@ import { constants } from 'node:os';
 import { type Context, type GlobalOptions, jsonLine, withSession } from '../../client/context.ts';
 import { parseDuration } from '../../client/duration.ts';
 import { type ExitCode, exit } from '../../client/exit-codes.ts';
-import type { NodeEndpoint, Session, TaskEnd } from '../../client/session.ts';
+import type { NodeEndpoint, Session, TaskEnd, TaskSinks } from '../../client/session.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
 import type { Task } from '../../ports/agent.ts';
-import { examples, optionsOf, type Register, withGlobals, withVia } from '../register.ts';
+import { type Register, withGlobals, withVia } from '../register.ts';
 
 interface ExecOptions extends GlobalOptions {
   timeout?: string;
@@ -19,7 +19,7 @@ const timedOutExit = 124;
 /** The shell convention: 128 + SIGINT. */
 const interruptedExit = 130;
 
-export const register: Register = ({ program, ctx, run }) => {
+export const register: Register = (program) => {
   withVia(withGlobals(program.command('exec')))
     .description('run a command on a node and stream its output')
     .argument('<NODE>', 'node name, as shown by `status`')
@@ -27,25 +27,19 @@ export const register: Register = ({ program, ctx, run }) => {
     .option('--timeout <duration>', "kill the command's process group after this time (default: 10m)")
     .option('--cwd <dir>', "working directory (default: the node's base directory)")
     .option('--env <name=value...>', "variables to add to the node's environment (default: none)")
-    .addHelpText(
-      'after',
-      examples(
-        'claudecluster exec n2 -- df -h',
-        'claudecluster exec n2 --timeout 30s -- claudecluster node status --json',
-      ),
+    .examples(
+      'claudecluster exec n2 -- df -h',
+      'claudecluster exec n2 --timeout 30s -- claudecluster node status --json',
     )
-    .addHelpText(
-      'after',
+    .runs(
+      exec,
       `
 Exit codes: the command's exit code; 128 + n if signal n killed it; 124 on timeout; 130 if Ctrl-C stopped it.
 If the command could not start or its result is unknown: 1, 2 or 3, with the reason on stderr.`,
-    )
-    .action((node: string, argv: string[], _: unknown, self) =>
-      run(exec(ctx, node, argv, optionsOf<ExecOptions>(self))),
     );
 };
 
-export async function exec(ctx: Context, nodeId: string, argv: string[], options: ExecOptions): Promise<ExitCode> {
+async function exec(ctx: Context, nodeId: string, argv: string[], options: ExecOptions): Promise<ExitCode> {
   const task: Task = { argv, timeoutMs: parseDuration(options.timeout ?? '10m', '--timeout') };
   if (options.cwd !== undefined) task.cwd = options.cwd;
   if (options.env) task.env = environmentOf(options.env);
@@ -53,7 +47,14 @@ export async function exec(ctx: Context, nodeId: string, argv: string[], options
   return withSession(ctx, options, async (session) => {
     const node = await nodeOf(session, nodeId);
     try {
-      return await (options.json ? execJson : execPlain)(ctx, session, node, task, stop);
+      if (options.json) return await execJson(ctx, (sinks) => session.exec(node, task, sinks, stop));
+      const sinks: TaskSinks = {
+        stdout: (chunk) => ctx.stdout.write(chunk),
+        stderr: (chunk) => ctx.stderr.write(chunk),
+      };
+      const end = await session.exec(node, task, sinks, stop);
+      if (end.timedOut) await ctx.stderr.write(`claudecluster: timed out after ${task.timeoutMs} ms (--timeout)\n`);
+      return stop.aborted ? interruptedExit : exitOfTask(end);
     } catch (thrown) {
       // Ctrl-C cancels the call and the node stops the command, which is what the user wanted.
       if (!stop.aborted) throw thrown;
@@ -63,35 +64,13 @@ export async function exec(ctx: Context, nodeId: string, argv: string[], options
   });
 }
 
-async function execPlain(
-  ctx: Context,
-  session: Session,
-  node: NodeEndpoint,
-  task: Task,
-  stop: AbortSignal,
-): Promise<ExitCode> {
-  const sinks = {
-    stdout: (chunk: Uint8Array) => ctx.stdout.write(chunk),
-    stderr: (chunk: Uint8Array) => ctx.stderr.write(chunk),
-  };
-  const end = await session.exec(node, task, sinks, stop);
-  if (end.timedOut) await ctx.stderr.write(`claudecluster: timed out after ${task.timeoutMs} ms (--timeout)\n`);
-  return stop.aborted ? interruptedExit : exitOfTask(end);
-}
-
-async function execJson(
-  ctx: Context,
-  session: Session,
-  node: NodeEndpoint,
-  task: Task,
-  stop: AbortSignal,
-): Promise<ExitCode> {
+async function execJson(ctx: Context, run: (sinks: TaskSinks) => Promise<TaskEnd>): Promise<ExitCode> {
   const out: Uint8Array[] = [];
   const err: Uint8Array[] = [];
   const keep = (into: Uint8Array[]) => async (chunk: Uint8Array) => {
     into.push(chunk);
   };
-  const end = await session.exec(node, task, { stdout: keep(out), stderr: keep(err) }, stop);
+  const end = await run({ stdout: keep(out), stderr: keep(err) });
   const text = (chunks: Uint8Array[]): string => Buffer.concat(chunks).toString('utf8');
   await jsonLine(ctx, { ...end, stdout: text(out), stderr: text(err) });
   return exitOfTask(end);

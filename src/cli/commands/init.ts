@@ -1,9 +1,9 @@
 /** `claudecluster init`: creates a cluster with this host as its first node. */
 
 import { type Context, deliver, type GlobalOptions } from '../../client/context.ts';
-import { type ExitCode, exit, exitCodesHelp } from '../../client/exit-codes.ts';
+import { type ExitCode, exit } from '../../client/exit-codes.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
-import { examples, optionsOf, type Register, withGlobals } from '../register.ts';
+import { type Register, withGlobals } from '../register.ts';
 
 interface InitOptions extends GlobalOptions {
   advertise: string;
@@ -14,15 +14,14 @@ interface InitOptions extends GlobalOptions {
 /** Long enough for the first start of etcd and the daemon on a slow host, in ms. */
 const startMs = 120_000;
 
-export const register: Register = ({ program, ctx, run }) => {
+export const register: Register = (program) => {
   withGlobals(program.command('init'))
     .description('create a cluster with this host as its first voter (requires root)')
     .requiredOption('--advertise <address>', 'IP address or DNS name at which other hosts reach this host (required)')
     .option('--node <name>', 'node name (default: the hostname)')
     .option('--cluster <id>', 'cluster ID, used in its certificates (default: generated)')
-    .addHelpText('after', examples('claudecluster init --advertise 10.0.0.1'))
-    .addHelpText('after', exitCodesHelp)
-    .action((_: unknown, self) => run(init(ctx, optionsOf<InitOptions>(self))));
+    .examples('claudecluster init --advertise 10.0.0.1')
+    .runs(init);
 };
 
 async function init(ctx: Context, options: InitOptions): Promise<ExitCode> {

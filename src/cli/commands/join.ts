@@ -1,10 +1,10 @@
 /** `claudecluster join`: makes this host a node of a running cluster. */
 import { existsSync } from 'node:fs';
 import { Option } from 'commander';
-import { type Context, type GlobalOptions, jsonLine } from '../../client/context.ts';
-import { type ExitCode, exit, exitCodesHelp } from '../../client/exit-codes.ts';
+import { type Context, type GlobalOptions, printResult } from '../../client/context.ts';
+import type { ExitCode } from '../../client/exit-codes.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
-import { examples, optionsOf, type Register, withGlobals } from '../register.ts';
+import { type Register, withGlobals } from '../register.ts';
 import { readSecretInput } from '../secret-input.ts';
 
 interface JoinOptions extends GlobalOptions {
@@ -20,7 +20,7 @@ interface JoinOptions extends GlobalOptions {
  */
 const startMs = 360_000;
 
-export const register: Register = ({ program, ctx, run }) => {
+export const register: Register = (program) => {
   withGlobals(program.command('join'))
     .description('join this host to an existing cluster (requires root)')
     .argument('<HOST>', 'address or DNS name of a voter, with :port if it is not the default')
@@ -37,14 +37,10 @@ export const register: Register = ({ program, ctx, run }) => {
       '--rejoin',
       "rejoin after `recover`, and move this node's old data aside (default: the host must not be a node)",
     )
-    // The former name was released and keeps working (P11).
+    // The former name was released and keeps working.
     .addOption(new Option('--anew').implies({ rejoin: true }).hideHelp())
-    .addHelpText(
-      'after',
-      examples('claudecluster join 10.0.0.1 --token-file -', 'claudecluster join 10.0.0.1 --rejoin --token-file -'),
-    )
-    .addHelpText('after', exitCodesHelp)
-    .action((host: string, _: unknown, self) => run(join(ctx, host, optionsOf<JoinOptions>(self))));
+    .examples('claudecluster join 10.0.0.1 --token-file -', 'claudecluster join 10.0.0.1 --rejoin --token-file -')
+    .runs(join);
 };
 
 async function join(ctx: Context, host: string, options: JoinOptions): Promise<ExitCode> {
@@ -104,9 +100,12 @@ async function join(ctx: Context, host: string, options: JoinOptions): Promise<E
   await systemctl(['restart', '--no-block', daemonUnit]);
   await waitUntilReady(ctx, { config: paths.operatorConfig, nodeId, withinMs: startMs });
   const { clusterId } = files.trust;
-  if (options.json) await jsonLine(ctx, { clusterId, nodeId, role: files.role, address: addresses.node });
-  else await ctx.stdout.write(`${nodeId} is a healthy ${files.role} of ${clusterId}.\n`);
-  return exit.done;
+  return printResult(
+    ctx,
+    options,
+    { clusterId, nodeId, role: files.role, address: addresses.node },
+    `${nodeId} is a healthy ${files.role} of ${clusterId}.\n`,
+  );
 }
 
 /** Poll interval while this host waits for approval, in ms. */

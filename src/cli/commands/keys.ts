@@ -5,11 +5,10 @@
 import type { KeyObject } from 'node:crypto';
 import { existsSync } from 'node:fs';
 import { resolve } from 'node:path';
-import type { Command } from 'commander';
 import { isBuildHash } from '../../base/build-hash.ts';
 import { type Context, configFile, jsonLine } from '../../client/context.ts';
 import { parseCount } from '../../client/duration.ts';
-import { type ExitCode, exit, exitCodesHelp } from '../../client/exit-codes.ts';
+import { type ExitCode, exit } from '../../client/exit-codes.ts';
 import { ClusterError } from '../../errors.ts';
 import { hostPaths } from '../../host/managers/systemd/host-paths.ts';
 import { trustKeys } from '../../release/signed/admit.ts';
@@ -30,109 +29,92 @@ import {
   withKeys,
   writeRing,
 } from '../key-files.ts';
-import { examples, optionsOf, type Register, type Registration, withGlobals } from '../register.ts';
+import type { CliCommand } from '../register.ts';
+import { type Register, withGlobals } from '../register.ts';
 
-export const register: Register = (registration) => {
-  const { program, ctx, run } = registration;
+export const register: Register = (program) => {
   const keys = program.command('keys').description('manage the keys that sign releases');
   withThreshold(withKeys(keys.command('init'), false))
     .description('create a private key for each signer, and keys.json with the public keys; run outside the cluster')
     .argument('<NAME...>', 'signer names; each key is written to NAME.key beside keys.json')
-    .addHelpText('after', examples('claudecluster keys init ann bob cid --threshold 2'))
-    .addHelpText('after', exitCodesHelp)
-    .action((names: string[], _: unknown, self) => run(init(ctx, names, optionsOf<ChangeOptions>(self))));
-  registerChanges(keys, registration);
+    .examples('claudecluster keys init ann bob cid --threshold 2')
+    .runs(init);
+  registerChanges(keys);
   withKeys(keys.command('sign'))
     .description('sign the pending version of keys.json, when several people hold the keys')
-    .addHelpText('after', examples('claudecluster keys sign --key bob.key'))
-    .addHelpText('after', exitCodesHelp)
-    .action((_: unknown, self) => run(sign(ctx, optionsOf<KeyOptions>(self))));
+    .examples('claudecluster keys sign --key bob.key')
+    .runs(sign);
   withGlobals(keys.command('trust'))
     .description(
       'make this node trust the keys; run as root on every host (later versions arrive with signed releases)',
     )
     .argument('<FILE>', 'path to keys.json, which contains only public keys')
-    .addHelpText('after', examples('claudecluster keys trust keys.json'))
-    .addHelpText('after', exitCodesHelp)
-    .action((file: string, _: unknown, self) => run(trust(ctx, { ...optionsOf<KeyOptions>(self), keys: file })));
+    .examples('claudecluster keys trust keys.json')
+    .runs((ctx, file: string, options: KeyOptions) => trust(ctx, { ...options, keys: file }));
 };
 
-function withThreshold(command: Command): Command {
+function withThreshold(command: CliCommand): CliCommand {
   return command.option(
     '--threshold <count>',
     'number of signatures required (default: unchanged; initially a majority)',
   );
 }
 
-function registerChanges(keys: Command, { ctx, run }: Registration): void {
-  const add = (
-    name: string,
-    what: string,
-    example: string,
-    argument: [string, string][],
-    change: (given: string[]) => Change,
-  ) => {
-    const command = withThreshold(withKeys(keys.command(name))).description(what);
-    for (const one of argument) command.argument(...one);
-    command
-      .addHelpText('after', examples(example))
-      .addHelpText('after', exitCodesHelp)
-      .action((...given: unknown[]) => {
-        const self = given.at(-1) as Command;
-        return run(changeKeys(ctx, optionsOf<ChangeOptions>(self), change(self.args)));
-      });
-  };
-  const fresh: [string, string] = ['<NAME>', 'signer name; the key is written to NAME.key beside keys.json'];
-  add('add', 'add a signing key', 'claudecluster keys add dee --key ann.key --key bob.key', [fresh], addKey);
+function registerChanges(keys: CliCommand): void {
+  const add = (name: string, description: string, example: string): CliCommand =>
+    withThreshold(withKeys(keys.command(name)))
+      .description(description)
+      .examples(example);
+  const nameHelp = 'signer name; the key is written to NAME.key beside keys.json';
+  add('add', 'add a signing key', 'claudecluster keys add dee --key ann.key --key bob.key')
+    .argument('<NAME>', nameHelp)
+    .runs(addKey);
   add(
     'rotate',
     'replace a signing key with a new one',
     'claudecluster keys rotate ann ann-2 --key ann.key --key bob.key',
-    [['<OLD>', 'name of the key to replace'], fresh],
-    rotateKey,
-  );
+  )
+    .argument('<OLD>', 'name of the key to replace')
+    .argument('<NAME>', nameHelp)
+    .runs(rotateKey);
   add(
     'revoke',
     'revoke a signing key, or a build that must no longer run',
     'claudecluster keys revoke ann --key bob.key --key cid.key',
-    [['<KEY|HASH>', 'key name, or full build hash']],
-    revoke,
-  );
+  )
+    .argument('<KEY|HASH>', 'key name, or full build hash')
+    .runs(revoke);
 }
 
-export interface ChangeOptions extends KeyOptions {
+interface ThresholdOptions extends KeyOptions {
   threshold?: string;
 }
 
 /** Computes the next version of keys.json. A newly created key also signs that version. */
-export type Change = (
-  before: KeySet,
-  options: ChangeOptions,
-  ctx: Context,
-) => { keys: Omit<KeySet, 'type' | 'version'>; made?: KeyObject };
+type NextKeys = (before: KeySet) => { keys: Omit<KeySet, 'type' | 'version'>; made?: KeyObject };
 
-export const addKey =
-  ([name = '']: string[]): Change =>
-  (before, options, ctx) => {
+function addKey(ctx: Context, name: string, options: ThresholdOptions): Promise<ExitCode> {
+  return changeKeys(ctx, options, (before) => {
     const { secret, ...made } = makeKey(ctx, options, name);
     return { keys: { ...before, keys: [...before.keys, made] }, made: secret };
-  };
+  });
+}
 
-export const rotateKey =
-  ([old = '', name = '']: string[]): Change =>
-  (before, options, ctx) => {
+function rotateKey(ctx: Context, old: string, name: string, options: ThresholdOptions): Promise<ExitCode> {
+  return changeKeys(ctx, options, (before) => {
     requireKey(before, old);
     const { secret, ...made } = makeKey(ctx, options, name);
     return { keys: { ...before, keys: before.keys.map((one) => (one.name === old ? made : one)) }, made: secret };
-  };
+  });
+}
 
-export const revoke =
-  ([what = '']: string[]): Change =>
-  (before) => {
+function revoke(ctx: Context, what: string, options: ThresholdOptions): Promise<ExitCode> {
+  return changeKeys(ctx, options, (before) => {
     if (isBuildHash(what)) return { keys: { ...before, revoked: [...new Set([...before.revoked, what])] } };
     requireKey(before, what);
     return { keys: { ...before, keys: before.keys.filter(({ name }) => name !== what) } };
-  };
+  });
+}
 
 function requireKey({ keys }: KeySet, wanted: string): void {
   const names = keys.map(({ name }) => name);
@@ -143,7 +125,7 @@ function requireKey({ keys }: KeySet, wanted: string): void {
   });
 }
 
-export async function init(ctx: Context, names: string[], options: ChangeOptions): Promise<ExitCode> {
+async function init(ctx: Context, names: string[], options: ThresholdOptions): Promise<ExitCode> {
   refuseOnClusterHost();
   const threshold = parseCount(options.threshold ?? String(Math.floor(names.length / 2) + 1), '--threshold');
   if (threshold > names.length)
@@ -162,11 +144,11 @@ export async function init(ctx: Context, names: string[], options: ChangeOptions
   return saveKeys(ctx, options, ring);
 }
 
-export async function changeKeys(ctx: Context, options: ChangeOptions, change: Change): Promise<ExitCode> {
+async function changeKeys(ctx: Context, options: ThresholdOptions, nextKeys: NextKeys): Promise<ExitCode> {
   refuseOnClusterHost();
   const ring = readRing(ctx, options);
   const signers = readSigners(ctx, options);
-  const { keys, made } = change(newestKeySet(ring).keys, options, ctx);
+  const { keys, made } = nextKeys(newestKeySet(ring).keys);
   const threshold = options.threshold === undefined ? keys.threshold : parseCount(options.threshold, '--threshold');
   return saveKeys(
     ctx,
@@ -175,7 +157,7 @@ export async function changeKeys(ctx: Context, options: ChangeOptions, change: C
   );
 }
 
-export async function sign(ctx: Context, options: KeyOptions): Promise<ExitCode> {
+async function sign(ctx: Context, options: KeyOptions): Promise<ExitCode> {
   refuseOnClusterHost();
   return saveKeys(ctx, options, signNext(readRing(ctx, options), readSigners(ctx, options)));
 }
@@ -211,7 +193,7 @@ async function findNodeBase(ctx: Context, options: KeyOptions): Promise<{ base: 
   return { base: loadNodeConfig(configFile(ctx, options, 'node')).base, isNode: true };
 }
 
-export async function trust(ctx: Context, options: KeyOptions): Promise<ExitCode> {
+async function trust(ctx: Context, options: KeyOptions): Promise<ExitCode> {
   const { base, isNode } = await findNodeBase(ctx, options);
   const keys = trustKeys(base, readRing(ctx, options));
   if (isNode) {

@@ -3,26 +3,25 @@ import { existsSync, renameSync, rmSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { hostAndPort } from '../../base/address.ts';
 import { nodePaths } from '../../base/paths.ts';
-import { type Context, type GlobalOptions, jsonLine } from '../../client/context.ts';
-import { type ExitCode, exit, exitCodesHelp } from '../../client/exit-codes.ts';
+import { type Context, type GlobalOptions, printResult } from '../../client/context.ts';
+import { type ExitCode, exit } from '../../client/exit-codes.ts';
 import type { ClusterStatus } from '../../cluster/control/status.ts';
 import { ClusterError } from '../../errors.ts';
-import { examples, optionsOf, type Register, withGlobals } from '../register.ts';
+import { type Register, withGlobals } from '../register.ts';
 
 interface LeaveOptions extends GlobalOptions {
   yes?: boolean;
 }
 
-export const register: Register = ({ program, ctx, run }) => {
+export const register: Register = (program) => {
   withGlobals(program.command('leave'))
     .description('drain this node and remove it from the cluster (requires root)')
     .option(
       '--yes',
       'skip the confirmation (default: ask on a terminal if the cluster could no longer tolerate a voter failure)',
     )
-    .addHelpText('after', examples('claudecluster leave'))
-    .addHelpText('after', exitCodesHelp)
-    .action((_: unknown, self) => run(leave(ctx, optionsOf<LeaveOptions>(self))));
+    .examples('claudecluster leave')
+    .runs(leave);
 };
 
 async function leave(ctx: Context, options: LeaveOptions): Promise<ExitCode> {
@@ -69,13 +68,14 @@ async function leave(ctx: Context, options: LeaveOptions): Promise<ExitCode> {
   rmSync(issuingKeysFile(nodePaths(archiveDir).data), { force: true });
   const rootKey = keepRootKey(dirname(paths.operatorConfig), stampOf(ctx.clock));
   await archiveServices(paths, archiveDir);
-  if (options.json) await jsonLine(ctx, { nodeId, left: true, data: archiveDir, ...(rootKey && { rootKey }) });
-  else {
-    await ctx.stdout.write(`${nodeId} has left. Its data is in ${archiveDir}; delete it when you no longer need it.\n`);
-    if (rootKey)
-      await ctx.stdout.write(`The cluster's root key is still on this host: ${rootKey}. Move it to a safe location.\n`);
-  }
-  return exit.done;
+  const text = `${nodeId} has left. Its data is in ${archiveDir}; delete it when you no longer need it.\n`;
+  const keyText = rootKey && `The cluster's root key is still on this host: ${rootKey}. Move it to a safe location.\n`;
+  return printResult(
+    ctx,
+    options,
+    { nodeId, left: true, data: archiveDir, ...(rootKey && { rootKey }) },
+    text + keyText,
+  );
 }
 
 /** Scripts continue after the warning, as they do in released versions. */

@@ -1,14 +1,14 @@
 /** `claudecluster logs` */
 
-import { type Context, type GlobalOptions, wantsColor, withSession } from '../../client/context.ts';
+import { type Context, type GlobalOptions, printLines, printRemark, withSession } from '../../client/context.ts';
 import { parseCount, parseDuration } from '../../client/duration.ts';
-import { type ExitCode, exit, exitCodesHelp } from '../../client/exit-codes.ts';
-import { jsonForTerminal, line, paintAll } from '../../client/render/text.ts';
+import { type ExitCode, exit } from '../../client/exit-codes.ts';
+import { jsonForTerminal } from '../../client/render/text.ts';
 import { type CollectedLogs, collectLogs, followLogs, type LogRequest, logLine } from '../../client/services/logs.ts';
 import { partialText } from '../../client/services/partial.ts';
 import { versionText } from '../../client/services/words.ts';
 import { ClusterError } from '../../errors.ts';
-import { examples, optionsOf, type Register, withGlobals, withVia } from '../register.ts';
+import { type Register, withGlobals, withVia } from '../register.ts';
 
 interface LogsOptions extends GlobalOptions {
   follow?: boolean;
@@ -22,7 +22,7 @@ const defaultLines = 100;
 /** The most that a node returns for one request. */
 const maxLines = 10_000;
 
-export const register: Register = ({ program, ctx, run }) => {
+export const register: Register = (program) => {
   withVia(withGlobals(program.command('logs')))
     .description("show a service's log from all hosts, merged by time")
     .argument('<NAME>', 'the service')
@@ -35,16 +35,12 @@ export const register: Register = ({ program, ctx, run }) => {
     .option('--release <version|hash>', 'only lines of this release (default: all releases)')
     .option('--since <duration>', 'only lines of this age or less, such as 30m or 48h (default: any age)')
     .option('-n, --lines <count>', `how many of the latest lines (default ${defaultLines}; ${maxLines} with --since)`)
-    .addHelpText(
-      'after',
-      examples(
-        'claudecluster logs shop -f',
-        'claudecluster logs shop --node host2 --since 1h',
-        'claudecluster logs shop --release 1.9.0    if it failed, its last lines come first',
-      ),
+    .examples(
+      'claudecluster logs shop -f',
+      'claudecluster logs shop --node host2 --since 1h',
+      'claudecluster logs shop --release 1.9.0    if it failed, its last lines come first',
     )
-    .addHelpText('after', exitCodesHelp)
-    .action((name: string, _: unknown, self) => run(logs(ctx, name, optionsOf<LogsOptions>(self))));
+    .runs(logs);
 };
 
 function requestOf(service: string, { node, release, since, lines }: LogsOptions): LogRequest {
@@ -81,16 +77,18 @@ function printJson(ctx: Context, { failure, lines, unreachable, partial }: Colle
 
 /** Standard output gets only log lines, each with its host and release. */
 async function printText(ctx: Context, { failure, lines, unreachable, partial }: CollectedLogs): Promise<void> {
-  const remark = (text: string): Promise<void> => ctx.stderr.write(paintAll([line(text)], false));
   if (failure !== null) {
     const { nodeId, release, seen } = failure;
     const source = { at: '', nodeId, release: release.buildHash, version: release.version };
     const last = failure.lines.map((text) => logLine({ ...source, text }));
-    await remark(`${versionText(release)} failed on ${nodeId}: ${seen}.${last.length > 0 ? ' Its last lines:' : ''}`);
-    await ctx.stdout.write(paintAll(last, wantsColor(ctx)));
-    if (lines.length > 0) await remark('');
+    await printRemark(
+      ctx,
+      `${versionText(release)} failed on ${nodeId}: ${seen}.${last.length > 0 ? ' Its last lines:' : ''}`,
+    );
+    await printLines(ctx, last);
+    if (lines.length > 0) await printRemark(ctx, '');
   }
-  await ctx.stdout.write(paintAll(lines.map(logLine), wantsColor(ctx)));
-  if (partial !== undefined) await remark(partialText(partial));
-  for (const { nodeId, why } of unreachable) await remark(`warning: no log from ${nodeId}: ${why}`);
+  await printLines(ctx, lines.map(logLine));
+  if (partial !== undefined) await printRemark(ctx, partialText(partial));
+  for (const { nodeId, why } of unreachable) await printRemark(ctx, `warning: no log from ${nodeId}: ${why}`);
 }

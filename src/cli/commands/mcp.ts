@@ -3,7 +3,7 @@
 import { type Context, configFile, type GlobalOptions, jsonLine } from '../../client/context.ts';
 import { type ExitCode, exit } from '../../client/exit-codes.ts';
 import { ClusterError } from '../../errors.ts';
-import { examples, optionsOf, type Register, withGlobals } from '../register.ts';
+import { type Register, withGlobals } from '../register.ts';
 
 interface McpOptions extends GlobalOptions {
   listen?: string;
@@ -11,7 +11,7 @@ interface McpOptions extends GlobalOptions {
   key?: string;
 }
 
-export const register: Register = ({ program, ctx, run }) => {
+export const register: Register = (program) => {
   withGlobals(program.command('mcp'))
     .description("run an MCP server for AI agents, with your certificate's permissions")
     .option(
@@ -23,17 +23,14 @@ export const register: Register = ({ program, ctx, run }) => {
       'server certificate for --listen, in PEM format (default: your certificate, valid only on this machine)',
     )
     .option('--key <file>', "private key for --cert (default: your certificate's key)")
-    .addHelpText(
-      'after',
-      examples(
-        'claudecluster mcp --config agent.yaml                                 stdio, started by the agent',
-        'claudecluster mcp --config agent.yaml --listen 127.0.0.1:7430         for agents on this machine',
-      ),
+    .examples(
+      'claudecluster mcp --config agent.yaml                                 stdio, started by the agent',
+      'claudecluster mcp --config agent.yaml --listen 127.0.0.1:7430         for agents on this machine',
     )
-    .action((_, self) => run(mcp(ctx, optionsOf<McpOptions>(self))));
+    .runs(mcp, '');
 };
 
-export async function mcp(ctx: Context, options: McpOptions): Promise<ExitCode> {
+async function mcp(ctx: Context, options: McpOptions): Promise<ExitCode> {
   const { listen, cert, key } = options;
   if (listen === undefined && (cert ?? key) !== undefined) {
     throw new ClusterError('usage', '--cert and --key require --listen', { wanted: '--listen HOST:PORT' });

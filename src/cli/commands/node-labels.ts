@@ -1,8 +1,8 @@
 /** `claudecluster nodes list` and `nodes label` */
 
-import { type Context, type GlobalOptions, jsonLine, wantsColor, withSession } from '../../client/context.ts';
-import { type ExitCode, exit } from '../../client/exit-codes.ts';
-import { line, paintAll, table } from '../../client/render/text.ts';
+import { type Context, type GlobalOptions, printRemark, printResult, withSession } from '../../client/context.ts';
+import type { ExitCode } from '../../client/exit-codes.ts';
+import { line, table } from '../../client/render/text.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
 import type { Labels } from '../../ports/services.ts';
 import { specPatterns } from '../../release/service-spec.ts';
@@ -11,9 +11,7 @@ import { formatLabels, labelRule, parseLabel } from '../../services/labels.ts';
 export async function listNodes(ctx: Context, options: GlobalOptions): Promise<ExitCode> {
   // An older cluster, or one without a quorum, still has nodes to list.
   const warn = async (thrown: unknown): Promise<null> => {
-    await ctx.stderr.write(
-      paintAll([line(`warning: cannot read the labels: ${asClusterError(thrown).message}`)], false),
-    );
+    await printRemark(ctx, `warning: cannot read the labels: ${asClusterError(thrown).message}`);
     return null;
   };
   const nodes = await withSession(ctx, options, async ({ control, services }) => {
@@ -27,18 +25,14 @@ export async function listNodes(ctx: Context, options: GlobalOptions): Promise<E
       labels: byNode && (byNode.get(nodeId) ?? {}),
     }));
   });
-  if (options.json) await jsonLine(ctx, { nodes });
-  else {
-    const rows = nodes.map(({ nodeId, role, status, address, labels }) => [
-      line(nodeId, 'bold'),
-      line(role),
-      line(status),
-      line(address),
-      line(labels === null ? 'unknown' : formatLabels(labels).join(' ') || '-'),
-    ]);
-    await ctx.stdout.write(paintAll(table(['NODE', 'ROLE', 'STATUS', 'ADDRESS', 'LABELS'], rows), wantsColor(ctx)));
-  }
-  return exit.done;
+  const rows = nodes.map(({ nodeId, role, status, address, labels }) => [
+    line(nodeId, 'bold'),
+    line(role),
+    line(status),
+    line(address),
+    line(labels === null ? 'unknown' : formatLabels(labels).join(' ') || '-'),
+  ]);
+  return printResult(ctx, options, { nodes }, table(['NODE', 'ROLE', 'STATUS', 'ADDRESS', 'LABELS'], rows));
 }
 
 export async function labelNode(
@@ -49,9 +43,9 @@ export async function labelNode(
 ): Promise<ExitCode> {
   const changes = parseChanges(words);
   const labels = await withSession(ctx, options, ({ services }) => services.label(nodeId, changes));
-  if (options.json) await jsonLine(ctx, { nodeId, labels });
-  else await ctx.stdout.write(paintAll([line(`${nodeId}: ${formatLabels(labels).join(' ') || 'no labels'}`)], false));
-  return exit.done;
+  return printResult(ctx, options, { nodeId, labels }, [
+    line(`${nodeId}: ${formatLabels(labels).join(' ') || 'no labels'}`),
+  ]);
 }
 
 function parseChanges(words: string[]): Record<string, string | null> {

@@ -3,7 +3,8 @@
  * (docs/internals/architecture.md, "Node commands"). This file defines names and options; ../node-commands.ts implements them.
  * sim/mixed/source.ts reads the names and flags from this file's text.
  */
-import type { Command } from 'commander';
+import type { Context } from '../../client/context.ts';
+import type { ExitCode } from '../../client/exit-codes.ts';
 import {
   activate,
   clearHold,
@@ -19,20 +20,19 @@ import {
   status,
   verify,
 } from '../node-commands.ts';
-import { examples, optionsOf, type Register, type Registration, withGlobals } from '../register.ts';
+import type { CliCommand } from '../register.ts';
+import { type Register, withGlobals } from '../register.ts';
 
 const exitHelp = `
 Prints one JSON line on stdout: {"ok":true,…} or {"ok":false,"error":{code,message,nodeId?,seen?,wanted?,next?}}.
 Exit codes: 0 done, or nothing to do · 2 usage · 3 refused (stale epoch, quorum, trial, quarantine)
             4 failed (transfer, verification, self-test, disk) · 1 no response (unavailable: retry), or unexpected error`;
 
-export const register: Register = (registration) => {
-  const node = registration.program
-    .command('node')
-    .description("run an update step or a maintenance task on this host's node");
-  const add = (spec: NodeCommandSpec): Command => {
-    if (spec.formerName) addNodeCommand(node, registration, spec, spec.formerName);
-    return addNodeCommand(node, registration, spec);
+export const register: Register = (program) => {
+  const node = program.command('node').description("run an update step or a maintenance task on this host's node");
+  const add = (spec: NodeCommandSpec): CliCommand => {
+    if (spec.formerName) addNodeCommand(node, spec, spec.formerName);
+    return addNodeCommand(node, spec);
   };
   registerTrialStart(add);
   registerTrialEndAndMaintenance(add);
@@ -43,7 +43,7 @@ const auditedCommands = ['stage', 'activate', 'commit', 'rollback', 'release-hol
 
 interface NodeCommandSpec {
   name: string;
-  /** A released name that keeps working, hidden from the help (P11). The audit log records both under this name. */
+  /** A released name that keeps working, hidden from the help. The audit log records both under this name. */
   formerName?: string;
   description: string;
   /** Name and description of the only argument, if the command takes one. */
@@ -52,29 +52,23 @@ interface NodeCommandSpec {
   work: NodeCommandHandler;
 }
 
-function addNodeCommand(node: Command, { ctx, run }: Registration, spec: NodeCommandSpec, name = spec.name): Command {
+function addNodeCommand(node: CliCommand, spec: NodeCommandSpec, name = spec.name): CliCommand {
   const command = withGlobals(node.command(name, { hidden: name !== spec.name })).description(spec.description);
   const auditName = spec.formerName ?? spec.name;
   if (spec.argument) command.argument(...spec.argument);
-  return command
-    .addHelpText('after', examples(spec.example))
-    .addHelpText('after', exitHelp)
-    .action((...given: unknown[]) => {
-      const self = given.at(-1) as Command;
-      const argument = spec.argument ? String(given[0]) : '';
-      return run(
-        runAndPrintResult(ctx, optionsOf<NodeCommandOptions>(self), async (options) => {
-          const work = () => spec.work(ctx, options, argument);
-          if (!auditedCommands.includes(auditName)) return work();
-          const { withAuditEntries } = await import('../compose/audit-manual-command.ts');
-          return withAuditEntries(ctx, options, { verb: auditName, what: argument || (options.why ?? '') }, work);
-        }),
-      );
+  const handler = (ctx: Context, argument: string, options: NodeCommandOptions): Promise<ExitCode> =>
+    runAndPrintResult(ctx, options, async () => {
+      const work = () => spec.work(ctx, options, argument);
+      if (!auditedCommands.includes(auditName)) return work();
+      const { withAuditEntries } = await import('../compose/audit-manual-command.ts');
+      return withAuditEntries(ctx, options, { verb: auditName, what: argument || (options.why ?? '') }, work);
     });
+  const withoutArgument = (ctx: Context, options: NodeCommandOptions) => handler(ctx, '', options);
+  return command.examples(spec.example).runs(spec.argument ? handler : withoutArgument, exitHelp);
 }
 
 /** Registers the commands that bring a release to the node and start its trial. */
-function registerTrialStart(add: (spec: NodeCommandSpec) => Command): void {
+function registerTrialStart(add: (spec: NodeCommandSpec) => CliCommand): void {
   add({
     name: 'stage',
     description: 'fetch a release from another node, verify its files and run its self-test',
@@ -116,7 +110,7 @@ function registerTrialStart(add: (spec: NodeCommandSpec) => Command): void {
 }
 
 /** Registers the commands that end a trial, report the node's state or maintain it. */
-function registerTrialEndAndMaintenance(add: (spec: NodeCommandSpec) => Command): void {
+function registerTrialEndAndMaintenance(add: (spec: NodeCommandSpec) => CliCommand): void {
   add({
     name: 'commit',
     description: 'end the trial and keep the new release',

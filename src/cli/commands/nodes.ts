@@ -1,54 +1,44 @@
 /** `claudecluster nodes …` */
 
-import { type Context, type GlobalOptions, jsonLine, withSession } from '../../client/context.ts';
-import { type ExitCode, exit, exitCodesHelp } from '../../client/exit-codes.ts';
-import { line, paintAll } from '../../client/render/text.ts';
+import { type Context, type GlobalOptions, printResult, withSession } from '../../client/context.ts';
+import { type ExitCode, exit } from '../../client/exit-codes.ts';
+import { line } from '../../client/render/text.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
-import { examples, optionsOf, type Register, refuseUnknownSubcommand, withGlobals, withVia } from '../register.ts';
+import { type Register, refuseUnknownSubcommand, withGlobals, withVia } from '../register.ts';
 import { labelNode, listNodes } from './node-labels.ts';
 import { deliverToken } from './token.ts';
 
-export const register: Register = ({ program, ctx, run }) => {
+export const register: Register = (program) => {
   const nodes = program.command('nodes').description('list, label, approve, remove and replace nodes');
   refuseUnknownSubcommand(nodes);
   withVia(withGlobals(nodes.command('list', { isDefault: true })))
     .description('list the nodes with their roles and labels (the default)')
-    .addHelpText('after', examples('claudecluster nodes', 'claudecluster nodes list --json'))
-    .action((_, self) => run(listNodes(ctx, optionsOf(self))));
+    .examples('claudecluster nodes', 'claudecluster nodes list --json')
+    .runs(listNodes, '');
   withVia(withGlobals(nodes.command('label')))
     .description('set or remove labels; services whose `hosts` name them then start or stop on the node')
     .argument('<NODE>', 'node name, as shown by `status`')
     .argument('<LABEL...>', 'KEY=VALUE sets a label, and KEY- removes it')
-    .addHelpText(
-      'after',
-      examples('claudecluster nodes label host4 zone=b tier=web', 'claudecluster nodes label host4 zone-'),
-    )
-    .addHelpText('after', exitCodesHelp)
-    .action((node: string, words: string[], _: unknown, self) => run(labelNode(ctx, node, words, optionsOf(self))));
+    .examples('claudecluster nodes label host4 zone=b tier=web', 'claudecluster nodes label host4 zone-')
+    .runs(labelNode);
   withGlobals(nodes.command('approve'))
     .description('admit a node that is waiting for approval (pending_approval)')
     .argument('<NODE>', 'node name, as shown by `status`')
-    .addHelpText('after', examples('claudecluster nodes approve w4'))
-    .addHelpText('after', exitCodesHelp)
-    .action((node: string, _: unknown, self) => run(approve(ctx, node, optionsOf(self))));
+    .examples('claudecluster nodes approve w4')
+    .runs(approve);
   withGlobals(nodes.command('remove'))
     .description('permanently remove a failed node from the cluster')
     .argument('<NODE>', 'node name, as shown by `status`')
     .option('--dead', 'remove and disconnect the node even if it still responds (default: refuse)')
-    .addHelpText('after', examples('claudecluster nodes remove n4'))
+    .examples('claudecluster nodes remove n4')
     .addHelpText('after', '\nTo remove a running node, run `claudecluster leave` on its host.')
-    .addHelpText('after', exitCodesHelp)
-    .action((node: string, _: unknown, self) => run(remove(ctx, node, optionsOf<{ dead?: boolean }>(self))));
+    .runs(remove);
   withGlobals(nodes.command('replace'))
     .description('permanently remove a failed node and print a join token for a replacement with the same role')
     .argument('<DEAD>', 'name of the failed node, as shown by `status`')
     .requiredOption('--with <node>', 'name of the replacement node; only it can use the token (required)')
-    .addHelpText(
-      'after',
-      examples('claudecluster nodes replace n2 --with n4 | ssh n4 claudecluster join 10.0.0.1 --token-file -'),
-    )
-    .addHelpText('after', exitCodesHelp)
-    .action((dead: string, _: unknown, self) => run(replace(ctx, dead, optionsOf<{ with: string }>(self))));
+    .examples('claudecluster nodes replace n2 --with n4 | ssh n4 claudecluster join 10.0.0.1 --token-file -')
+    .runs(replace);
 };
 
 /** Lifetime of the replacement's join token, in ms. */
@@ -84,17 +74,15 @@ async function replace(ctx: Context, dead: string, options: GlobalOptions & { wi
 async function remove(ctx: Context, node: string, options: GlobalOptions & { dead?: boolean }): Promise<ExitCode> {
   return withSession(ctx, options, async ({ control }) => {
     const { removed } = await control.changeMembers({ do: 'remove', node, dead: options.dead === true }, ctx.user);
-    if (options.json) await jsonLine(ctx, { nodeId: node, removed });
-    else await ctx.stdout.write(paintAll([line(`${removed} ${node} was removed from the cluster`)], false));
-    return exit.done;
+    return printResult(ctx, options, { nodeId: node, removed }, [
+      line(`${removed} ${node} was removed from the cluster`),
+    ]);
   });
 }
 
-export async function approve(ctx: Context, nodeId: string, options: GlobalOptions): Promise<ExitCode> {
+async function approve(ctx: Context, nodeId: string, options: GlobalOptions): Promise<ExitCode> {
   return withSession(ctx, options, async (session) => {
     await session.control.approveNode(nodeId);
-    if (options.json) await jsonLine(ctx, { nodeId, approved: true });
-    else await ctx.stdout.write(paintAll([line(`${nodeId} is approved`)], false));
-    return exit.done;
+    return printResult(ctx, options, { nodeId, approved: true }, [line(`${nodeId} is approved`)]);
   });
 }

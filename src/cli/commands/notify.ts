@@ -1,10 +1,12 @@
 /** `claudecluster notify …`: manages the webhooks that receive notifications. */
+
 import { Option } from 'commander';
 import { findPasteArtifact } from '../../base/user-text.ts';
-import { type Context, deliver, type GlobalOptions, jsonLine, wantsColor, withSession } from '../../client/context.ts';
+import { type Context, deliver, type GlobalOptions, jsonLine, printResult, withSession } from '../../client/context.ts';
 import { parseCount, parseDuration } from '../../client/duration.ts';
-import { type ExitCode, exit, exitCodesHelp } from '../../client/exit-codes.ts';
-import { fit, jsonForTerminal, type Line, paintAll, span, table } from '../../client/render/text.ts';
+import { type ExitCode, exit } from '../../client/exit-codes.ts';
+import { minuteOf } from '../../client/render/report.ts';
+import { fit, jsonForTerminal, type Line, span, table } from '../../client/render/text.ts';
 import {
   type ChatFormat,
   chatFormats,
@@ -18,7 +20,7 @@ import {
   type ReceiverRow,
 } from '../../cluster/notifications/request.ts';
 import { ClusterError } from '../../errors.ts';
-import { examples, optionsOf, type Register, withGlobals } from '../register.ts';
+import { type CliCommand, type Register, withGlobals } from '../register.ts';
 import { readSecretInput } from '../secret-input.ts';
 
 interface AddOptions extends GlobalOptions {
@@ -26,11 +28,11 @@ interface AddOptions extends GlobalOptions {
   format?: ChatFormat;
   only?: string[];
   waitThreshold: string;
-  /** The former name of --wait-threshold. It was released and keeps working (P11). */
+  /** The former name of --wait-threshold. It was released and keeps working. */
   waits?: string;
 }
 
-export const register: Register = ({ program, ctx, run }) => {
+export const register: Register = (program) => {
   const notify = program.command('notify').description('manage webhooks for notifications about updates and nodes');
   withGlobals(notify.command('add'))
     .description('add a webhook and print the secret for verifying its signatures')
@@ -49,55 +51,41 @@ export const register: Register = ({ program, ctx, run }) => {
       '--secret-file <file>',
       'file with an existing secret (whsec_…), or - for standard input (default: generate one)',
     )
-    .addHelpText(
-      'after',
-      examples(
-        'claudecluster notify add on-call https://alerts.example/hook --only update.action-required quorum node',
-        'claudecluster notify add chat https://chat.example/hook --only update --format mattermost',
-      ),
+    .examples(
+      'claudecluster notify add on-call https://alerts.example/hook --only update.action-required quorum node',
+      'claudecluster notify add chat https://chat.example/hook --only update --format mattermost',
     )
-    .addHelpText('after', exitCodesHelp)
-    .action((name: string, url: string, _: unknown, self) => run(add(ctx, name, url, optionsOf<AddOptions>(self))));
+    .runs(add);
   withGlobals(notify.command('list'))
     .description('list the webhooks and their delivery status')
-    .addHelpText('after', examples('claudecluster notify list', 'claudecluster notify list --json'))
-    .addHelpText('after', exitCodesHelp)
-    .action((_: unknown, self) => run(list(ctx, optionsOf(self))));
+    .examples('claudecluster notify list', 'claudecluster notify list --json')
+    .runs(list);
   withGlobals(notify.command('history'))
     .description('list past notifications, newest first, including those that no webhook received')
     .option('--limit <count>', 'number of notifications to show', '20')
-    .addHelpText('after', examples('claudecluster notify history', 'claudecluster notify history --limit 100 --json'))
-    .addHelpText('after', exitCodesHelp)
-    .action((_: unknown, self) => run(history(ctx, optionsOf<GlobalOptions & { limit: string }>(self))));
-  const named = (
-    name: string,
-    what: string,
-    example: string,
-    work: (options: GlobalOptions, of: string) => NotificationRequest,
-  ) => {
-    const command = withGlobals(notify.command(name))
-      .description(what)
-      .argument('<NAME>', 'webhook name, as shown by `notify list`');
-    command
-      .addHelpText('after', examples(example))
-      .addHelpText('after', exitCodesHelp)
-      .action((of: string, _: unknown, self) => {
-        const options = optionsOf(self);
-        return run(change(ctx, options, work(options, of)));
-      });
-    return command;
-  };
-  named('test', 'send a test notification and report the result', 'claudecluster notify test chat', (_, name) => ({
-    do: 'test',
-    name,
-  }));
+    .examples('claudecluster notify history', 'claudecluster notify history --limit 100 --json')
+    .runs(history);
+  const named = (name: string, description: string, ...examples: string[]): CliCommand =>
+    withGlobals(notify.command(name))
+      .description(description)
+      .argument('<NAME>', 'webhook name, as shown by `notify list`')
+      .examples(...examples);
+  named('test', 'send a test notification and report the result', 'claudecluster notify test chat').runs(
+    (ctx, name: string, options: GlobalOptions) => change(ctx, options, { do: 'test', name }),
+  );
   named(
     'rotate',
     'create a new secret; the old one stays in use until --finish',
-    'claudecluster notify rotate chat\n  claudecluster notify rotate chat --finish    after the receiver has the new secret',
-    (options, name) => ({ do: 'rotate', name, finish: (options as { finish?: boolean }).finish === true }),
-  ).option('--finish', 'stop signing with the old secret');
-  named('remove', 'remove a webhook', 'claudecluster notify remove chat', (_, name) => ({ do: 'remove', name }));
+    'claudecluster notify rotate chat',
+    'claudecluster notify rotate chat --finish    after the receiver has the new secret',
+  )
+    .option('--finish', 'stop signing with the old secret')
+    .runs((ctx, name: string, options: GlobalOptions & { finish?: boolean }) =>
+      change(ctx, options, { do: 'rotate', name, finish: options.finish === true }),
+    );
+  named('remove', 'remove a webhook', 'claudecluster notify remove chat').runs(
+    (ctx, name: string, options: GlobalOptions) => change(ctx, options, { do: 'remove', name }),
+  );
 };
 
 const ask = (ctx: Context, options: GlobalOptions, request: NotificationRequest): Promise<NotificationResponse> =>
@@ -164,23 +152,16 @@ async function change(ctx: Context, options: GlobalOptions, request: Notificatio
 
 async function list(ctx: Context, options: GlobalOptions): Promise<ExitCode> {
   const { receivers = [] } = await ask(ctx, options, { do: 'list' });
-  if (options.json) await jsonLine(ctx, receivers);
-  else if (receivers.length === 0)
-    await ctx.stdout.write('No webhooks. Add one with `claudecluster notify add NAME URL`.\n');
-  else await ctx.stdout.write(paintAll(listLines(receivers), wantsColor(ctx)));
-  return exit.done;
+  const none = 'No webhooks. Add one with `claudecluster notify add NAME URL`.\n';
+  return printResult(ctx, options, receivers, receivers.length === 0 ? none : listLines(receivers));
 }
 
 async function history(ctx: Context, options: GlobalOptions & { limit: string }): Promise<ExitCode> {
   const limit = parseCount(options.limit, '--limit');
   const notifications = await withSession(ctx, options, ({ control }) => control.listNotices(limit));
-  if (options.json) await jsonLine(ctx, notifications);
-  else if (notifications.length === 0) await ctx.stdout.write('No notifications yet.\n');
-  else {
-    const rows = notifications.map(({ at, text }) => [[span(at, 'dim')], [span(text)]]);
-    await ctx.stdout.write(paintAll(table(['TIME', 'NOTIFICATION'], rows), wantsColor(ctx)));
-  }
-  return exit.done;
+  const rows = notifications.map(({ at, text }) => [[span(at, 'dim')], [span(text)]]);
+  const text = rows.length === 0 ? 'No notifications yet.\n' : table(['TIME', 'NOTIFICATION'], rows);
+  return printResult(ctx, options, notifications, text);
 }
 
 function listLines(receivers: ReceiverRow[]): Line[] {
@@ -189,7 +170,7 @@ function listLines(receivers: ReceiverRow[]): Line[] {
     [span(one.url)],
     // `--json` prints the full list.
     fit([span(one.types.map(displayTypeName).join(', ') || 'all')], 30),
-    [span(one.heardAt === '' ? 'never' : `${one.heardAt.slice(0, 16).replace('T', ' ')}Z`)],
+    [span(one.heardAt === '' ? 'never' : minuteOf(one.heardAt))],
     [stateOf(one)],
   ]);
   return table(['NAME', 'ADDRESS', 'TYPES', 'LAST DELIVERY', 'STATE'], rows);

@@ -1,5 +1,5 @@
 /** `claudecluster restart`, `stop` and `start` */
-import { optionsOf, type Register } from '../register.ts';
+import type { Register } from '../register.ts';
 import { changeNamedService } from '../services/change.ts';
 import { type ChangeOptions, withChangeFlags } from '../services/flags.ts';
 
@@ -11,7 +11,7 @@ const descriptions = {
 
 export function operation(action: keyof typeof descriptions): { register: Register } {
   return {
-    register({ program, ctx, run }) {
+    register(program) {
       withChangeFlags(
         program.command(action),
         `claudecluster ${action} shop`,
@@ -19,9 +19,7 @@ export function operation(action: keyof typeof descriptions): { register: Regist
       )
         .description(descriptions[action])
         .argument('<NAME>', 'the service')
-        .action((name: string, _: unknown, self) =>
-          run(changeNamedService(ctx, action, name, optionsOf<ChangeOptions>(self))),
-        );
+        .runs((ctx, name: string, options: ChangeOptions) => changeNamedService(ctx, action, name, options));
     },
   };
 }

@@ -1,12 +1,19 @@
 /** `claudecluster operator …`: issues client certificates for users and programs outside the cluster. */
 import { stringify } from 'yaml';
 import { isAddress } from '../../base/address.ts';
-import { type Context, configFile, deliver, type GlobalOptions, jsonLine, withSession } from '../../client/context.ts';
+import {
+  type Context,
+  configFile,
+  deliver,
+  type GlobalOptions,
+  printResult,
+  withSession,
+} from '../../client/context.ts';
 import { parseCount } from '../../client/duration.ts';
-import { type ExitCode, exit, exitCodesHelp } from '../../client/exit-codes.ts';
+import { type ExitCode, exit } from '../../client/exit-codes.ts';
 import type { ServiceControl } from '../../deploy/service-api.ts';
 import { ClusterError } from '../../errors.ts';
-import { examples, optionsOf, type Register, withGlobals } from '../register.ts';
+import { type Register, withGlobals } from '../register.ts';
 
 interface OperatorOptions extends GlobalOptions {
   role: string;
@@ -19,7 +26,7 @@ const roles = ['operator', 'deployer', 'app-deployer', 'viewer'] as const;
 
 const collect = (value: string, earlier: string[] | undefined): string[] => [...new Set([...(earlier ?? []), value])];
 
-export const register: Register = ({ program, ctx, run }) => {
+export const register: Register = (program) => {
   const operator = program.command('operator').description('manage client certificates for users and programs');
   withGlobals(operator.command('create'))
     .description('issue a client certificate and print a configuration file for use with --config')
@@ -40,28 +47,21 @@ export const register: Register = ({ program, ctx, run }) => {
       collect,
     )
     .option('--days <count>', 'validity in days', '365')
-    .addHelpText(
-      'after',
-      examples(
-        'claudecluster operator create ann --role deployer > ann.yaml',
-        'claudecluster operator create ci --role app-deployer --service shop > ci.yaml',
-      ),
+    .examples(
+      'claudecluster operator create ann --role deployer > ann.yaml',
+      'claudecluster operator create ci --role app-deployer --service shop > ci.yaml',
     )
-    .addHelpText('after', exitCodesHelp)
-    .action((name: string, _: unknown, self) => run(create(ctx, name, optionsOf<OperatorOptions>(self))));
+    .runs(create);
   withGlobals(operator.command('renew'))
     .description('replace the certificate in a client configuration with a new one')
-    .addHelpText('after', examples('claudecluster operator renew', 'claudecluster operator renew --config ann.yaml'))
-    .addHelpText('after', exitCodesHelp)
-    .action((_: unknown, self) => run(renew(ctx, optionsOf(self))));
+    .examples('claudecluster operator renew', 'claudecluster operator renew --config ann.yaml')
+    .runs(renew);
 };
 
 async function renew(ctx: Context, options: GlobalOptions): Promise<ExitCode> {
   const { renewOperator } = await import('../host/renew-operator.ts');
   const renewed = await renewOperator(ctx, configFile(ctx, options));
-  if (options.json) await jsonLine(ctx, renewed);
-  else await ctx.stdout.write(`${renewed.name} has a new certificate, valid until ${renewed.until}\n`);
-  return exit.done;
+  return printResult(ctx, options, renewed, `${renewed.name} has a new certificate, valid until ${renewed.until}\n`);
 }
 
 async function create(ctx: Context, name: string, options: OperatorOptions): Promise<ExitCode> {

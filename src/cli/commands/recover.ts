@@ -4,12 +4,12 @@ import { join, resolve } from 'node:path';
 import { hostAndPort } from '../../base/address.ts';
 import { nodePaths } from '../../base/paths.ts';
 import { type Context, type GlobalOptions, jsonLine } from '../../client/context.ts';
-import { type ExitCode, exit, exitCodesHelp } from '../../client/exit-codes.ts';
+import { type ExitCode, exit } from '../../client/exit-codes.ts';
 import { ClusterError } from '../../errors.ts';
 import type { SnapshotTool } from '../../host/backup/snapshot-tool.ts';
 import type { Recovery } from '../../host/recover/progress.ts';
 import type { RecoverDeps, Recovered, RecoverySource } from '../host/recover.ts';
-import { examples, optionsOf, type Register, withGlobals } from '../register.ts';
+import { type Register, withGlobals } from '../register.ts';
 
 interface RecoverOptions extends GlobalOptions {
   fromSnapshot?: string;
@@ -19,7 +19,7 @@ interface RecoverOptions extends GlobalOptions {
   yes?: boolean;
 }
 
-export const register: Register = ({ program, ctx, run }) => {
+export const register: Register = (program) => {
   withGlobals(program.command('recover'))
     .description('recover the cluster after a permanent loss of quorum (requires root)')
     .option('--from-survivor', "recover from this voter's data (this or --from-snapshot is required)")
@@ -30,16 +30,12 @@ export const register: Register = ({ program, ctx, run }) => {
     .option('--key <file>', 'private key of a sealed backup, in PEM format (default: the backup is not sealed)')
     .option('--despite-trial', 'proceed even if a release is on trial on this host (default: refuse)')
     .option('--yes', 'skip the confirmation')
-    .addHelpText(
-      'after',
-      examples('claudecluster recover --from-survivor', 'claudecluster recover --from-snapshot ID.db'),
-    )
+    .examples('claudecluster recover --from-survivor', 'claudecluster recover --from-snapshot ID.db')
     .addHelpText(
       'after',
       '\nRun this on one host only. It becomes the only voter; the other voters then use `join --rejoin`.',
     )
-    .addHelpText('after', exitCodesHelp)
-    .action((_: unknown, self) => run(runRecovery(ctx, optionsOf<RecoverOptions>(self))));
+    .runs(runRecovery);
 };
 
 async function runRecovery(ctx: Context, options: RecoverOptions): Promise<ExitCode> {

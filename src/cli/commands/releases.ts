@@ -1,21 +1,19 @@
 /** `claudecluster releases …`: lists and quarantines the cluster's releases, and signs and verifies local builds. */
 import { readFileSync, statSync } from 'node:fs';
 import { join, resolve } from 'node:path';
-import type { Command } from 'commander';
 import { checkHashPrefix, isBuildHash, resolveHashPrefix } from '../../base/build-hash.ts';
 import { createDisk, writeTextAtomic } from '../../base/files.ts';
 import {
   type Context,
   type GlobalOptions,
   type InspectedRelease,
-  jsonLine,
-  wantsColor,
+  printResult,
   withSession,
 } from '../../client/context.ts';
 import { parseCount } from '../../client/duration.ts';
-import { type ExitCode, exit, exitCodesHelp } from '../../client/exit-codes.ts';
+import type { ExitCode } from '../../client/exit-codes.ts';
 import { releasesTable } from '../../client/render/report.ts';
-import { line, paintAll } from '../../client/render/text.ts';
+import { line } from '../../client/render/text.ts';
 import { ClusterError } from '../../errors.ts';
 import { newestKeySet, publicKeyOf, signersOf } from '../../release/signed/keys.ts';
 import {
@@ -27,79 +25,64 @@ import {
   statementOf,
 } from '../../release/signed/signature.ts';
 import { type KeyOptions, readRing, readSigners, refuseOnClusterHost, withKeys } from '../key-files.ts';
-import { examples, optionsOf, type Register, type Registration, withGlobals } from '../register.ts';
+import type { CliCommand } from '../register.ts';
+import { type Register, withGlobals } from '../register.ts';
 
 interface QuarantineOptions extends GlobalOptions {
   why?: string;
 }
 
-export const register: Register = (registration) => {
-  const { program, ctx, run } = registration;
+export const register: Register = (program) => {
   const releases = program.command('releases').description('list, quarantine and sign releases');
   withGlobals(releases.command('list'))
     .description('list all releases, the nodes that have or run them, and their quarantine status')
-    .addHelpText('after', examples('claudecluster releases list', 'claudecluster releases list --json'))
-    .action((_, self) => run(list(ctx, optionsOf(self))));
+    .examples('claudecluster releases list', 'claudecluster releases list --json')
+    .runs(list, '');
   withGlobals(releases.command('quarantine'))
     .description('prevent a release from being activated on any node')
     .argument('<HASH>', 'build hash (8 digits are enough if the cluster knows the release)')
     .option('--why <text>', 'reason to record (default: none)')
-    .addHelpText('after', examples("claudecluster releases quarantine 1f3c5e7a90 --why 'leaks memory'"))
-    .addHelpText('after', exitCodesHelp)
-    .action((hash: string, _: unknown, self) => run(quarantine(ctx, hash, true, optionsOf<QuarantineOptions>(self))));
-  describeUnquarantine(withGlobals(releases.command('unquarantine')), 'unquarantine').action(
-    (hash: string, _: unknown, self) => run(quarantine(ctx, hash, false, optionsOf<QuarantineOptions>(self))),
+    .examples("claudecluster releases quarantine 1f3c5e7a90 --why 'leaks memory'")
+    .runs((ctx, hash: string, options: QuarantineOptions) => quarantine(ctx, hash, true, options));
+  describeUnquarantine(withGlobals(releases.command('unquarantine')), 'unquarantine').runs(
+    (ctx, hash: string, options: QuarantineOptions) => quarantine(ctx, hash, false, options),
   );
-  registerSigning(releases, registration);
-  // The former names below were released and keep working, hidden from the help (P11).
-  registerSigning(
-    program.command('release', { hidden: true }).description('sign and verify builds; see `releases`'),
-    registration,
-  );
-  describeUnquarantine(withGlobals(releases.command('release', { hidden: true })), 'release').action(
-    async (hash: string, _: unknown, self) => {
+  registerSigning(releases);
+  // The former names below were released and keep working, hidden from the help.
+  registerSigning(program.command('release', { hidden: true }).description('sign and verify builds; see `releases`'));
+  describeUnquarantine(withGlobals(releases.command('release', { hidden: true })), 'release').runs(
+    async (ctx, hash: string, options: QuarantineOptions) => {
       await ctx.stderr.write('`releases release` is an alias of `releases unquarantine`\n');
-      return run(quarantine(ctx, hash, false, optionsOf<QuarantineOptions>(self)));
+      return quarantine(ctx, hash, false, options);
     },
   );
 };
 
-function describeUnquarantine(command: Command, name: string): Command {
+function describeUnquarantine(command: CliCommand, name: string): CliCommand {
   return command
     .description('allow a quarantined release to run again')
     .argument('<HASH>', 'build hash (8 digits are enough if the cluster knows the release)')
     .option('--why <text>', 'reason to record (default: none)')
-    .addHelpText('after', examples(`claudecluster releases ${name} 1f3c5e7a90 --why 'failed because of a full disk'`))
-    .addHelpText('after', exitCodesHelp);
+    .examples(`claudecluster releases ${name} 1f3c5e7a90 --why 'failed because of a full disk'`);
 }
 
 export async function list(ctx: Context, options: GlobalOptions): Promise<ExitCode> {
   return withSession(ctx, options, async (session) => {
     const rows = await session.control.listReleases();
-    if (options.json) await jsonLine(ctx, rows);
-    else await ctx.stdout.write(paintAll(releasesTable(rows), wantsColor(ctx)));
-    return exit.done;
+    return printResult(ctx, options, rows, releasesTable(rows));
   });
 }
 
-export async function quarantine(
-  ctx: Context,
-  hash: string,
-  on: boolean,
-  options: QuarantineOptions,
-): Promise<ExitCode> {
+async function quarantine(ctx: Context, hash: string, on: boolean, options: QuarantineOptions): Promise<ExitCode> {
   checkHashPrefix(hash, 'HASH');
   return withSession(ctx, options, async (session) => {
     const rows = isBuildHash(hash) ? [] : await session.control.listReleases();
     const known = rows.map((row) => row.buildHash);
     const buildHash = resolveHashPrefix(hash, known, 'that the cluster knows');
     await session.control.setQuarantine(buildHash, on, ctx.user, options.why ?? '');
-    if (options.json) await jsonLine(ctx, { buildHash, quarantined: on });
-    else
-      await ctx.stdout.write(
-        paintAll([line(`${buildHash} ${on ? 'is quarantined' : 'is no longer quarantined'}`)], false),
-      );
-    return exit.done;
+    return printResult(ctx, options, { buildHash, quarantined: on }, [
+      line(`${buildHash} ${on ? 'is quarantined' : 'is no longer quarantined'}`),
+    ]);
   });
 }
 
@@ -109,7 +92,7 @@ interface SignOptions extends KeyOptions {
 }
 
 /** Adds `sign` and `verify` to a command group. Both work on local files and need no cluster. */
-export function registerSigning(release: Command, { ctx, run }: Registration): void {
+export function registerSigning(release: CliCommand): void {
   withKeys(release.command('sign'))
     .description('sign a local build, or add another signature; run outside the cluster')
     .argument('<DIR>', 'build directory; the signature goes into its version.json and does not change the build hash')
@@ -118,21 +101,16 @@ export function registerSigning(release: Command, { ctx, run }: Registration): v
       'start a new signature with this serial number, which must increase (default: Unix time)',
     )
     .option('--days <count>', `start a new signature that is valid for this many days (default: ${defaultDays})`)
-    .addHelpText(
-      'after',
-      examples(
-        'claudecluster releases sign dist --key ann.key --key bob.key',
-        'claudecluster releases sign dist --key cid.key    add another signature',
-      ),
+    .examples(
+      'claudecluster releases sign dist --key ann.key --key bob.key',
+      'claudecluster releases sign dist --key cid.key    add another signature',
     )
-    .addHelpText('after', exitCodesHelp)
-    .action((dir: string, _: unknown, self) => run(sign(ctx, dir, optionsOf<SignOptions>(self))));
+    .runs(sign);
   withKeys(release.command('verify'), false)
     .description('check that a node that trusts keys.json would accept a local build')
     .argument('<RELEASE>', 'build directory or archive')
-    .addHelpText('after', examples('claudecluster releases verify dist --keys keys.json'))
-    .addHelpText('after', exitCodesHelp)
-    .action((path: string, _: unknown, self) => run(verify(ctx, path, optionsOf<KeyOptions>(self))));
+    .examples('claudecluster releases verify dist --keys keys.json')
+    .runs(verify);
 }
 
 const stampOf = ({ dir }: InspectedRelease): string => readFileSync(join(dir, 'version.json'), 'utf8');
@@ -167,12 +145,9 @@ async function sign(ctx: Context, given: string, options: SignOptions): Promise<
   writeTextAtomic(join(inspected.dir, 'version.json'), stamp, createDisk(), 0o444);
   const { good } = signersOf(signatureOf(stamp, hash), keys.keys);
   const missing = Math.max(0, keys.threshold - good.length);
-  if (options.json) await jsonLine(ctx, { buildHash: hash, signedBy: good, missing });
-  else {
-    const more = missing === 0 ? '' : `; signatures still required: ${missing}`;
-    await ctx.stdout.write(`${hash} is signed by ${good.join(', ')}${more}\n`);
-  }
-  return exit.done;
+  const more = missing === 0 ? '' : `; signatures still required: ${missing}`;
+  const text = `${hash} is signed by ${good.join(', ')}${more}\n`;
+  return printResult(ctx, options, { buildHash: hash, signedBy: good, missing }, text);
 }
 
 async function verify(ctx: Context, path: string, options: KeyOptions): Promise<ExitCode> {
@@ -186,9 +161,12 @@ async function verify(ctx: Context, path: string, options: KeyOptions): Promise<
     const signature = signatureOf(stamp, hash);
     const { serial, expires } = statementOf(signature, keys);
     const { good } = signersOf(signature, keys.keys);
-    if (options.json) await jsonLine(ctx, { buildHash: hash, signedBy: good, serial, expires });
-    else await ctx.stdout.write(`${hash} is signed by ${good.join(', ')}: serial ${serial}, valid until ${expires}\n`);
-    return exit.done;
+    return await printResult(
+      ctx,
+      options,
+      { buildHash: hash, signedBy: good, serial, expires },
+      `${hash} is signed by ${good.join(', ')}: serial ${serial}, valid until ${expires}\n`,
+    );
   } finally {
     await inspected.done();
   }

@@ -1,9 +1,9 @@
 /** `claudecluster rollback` */
-import { optionsOf, type Register } from '../register.ts';
+import type { Register } from '../register.ts';
 import { changeNamedService } from '../services/change.ts';
 import { type ChangeOptions, withChangeFlags, withRolloutFlags } from '../services/flags.ts';
 
-export const register: Register = ({ program, ctx, run }) => {
+export const register: Register = (program) => {
   const command = program
     .command('rollback')
     .description('return a service to an earlier release, with the same checks')
@@ -15,10 +15,8 @@ export const register: Register = ({ program, ctx, run }) => {
     'claudecluster rollback shop',
     'claudecluster rollback shop 1.7.2 --yes',
     'sudo claudecluster rollback shop --local    Ctrl-C returns to the release that ran before',
-  ).action((name: string, version: string | undefined, _: unknown, self) => {
-    const options = optionsOf<ChangeOptions>(self);
-    if (!options.local) return run(changeNamedService(ctx, 'rollback', name, options, version));
-    const loaded = import('../services/local-rollback.ts');
-    return run(loaded.then(({ rollBackLocally }) => rollBackLocally(ctx, name, version, options)));
+  ).runs(async (ctx, name: string, version: string | undefined, options: ChangeOptions) => {
+    if (!options.local) return changeNamedService(ctx, 'rollback', name, options, version);
+    return (await import('../services/local-rollback.ts')).rollBackLocally(ctx, name, version, options);
   });
 };

@@ -1,16 +1,16 @@
 /** `claudecluster secrets …`. Values are encrypted here, so no daemon sees them. */
 import { checkServiceName, isServiceName } from '../../base/service-names.ts';
-import { type Context, type GlobalOptions, jsonLine, wantsColor, withSession } from '../../client/context.ts';
-import { type ExitCode, exit } from '../../client/exit-codes.ts';
-import { line, paintAll, table } from '../../client/render/text.ts';
+import { type Context, type GlobalOptions, printLines, printResult, withSession } from '../../client/context.ts';
+import type { ExitCode } from '../../client/exit-codes.ts';
+import { line, table } from '../../client/render/text.ts';
 import { noteLine } from '../../client/services/plan-text.ts';
 import type { Session } from '../../client/session.ts';
 import { ClusterError } from '../../errors.ts';
 import type { Placement } from '../../ports/services.ts';
 import { minMaskedChars } from '../../services/secrets/mask.ts';
 import { sealSecret } from '../../services/secrets/seal.ts';
-import { examples, optionsOf, type Register, withGlobals, withVia } from '../register.ts';
-import { type Attempt, changeService, type Subject } from '../services/change.ts';
+import { type Register, withGlobals, withVia } from '../register.ts';
+import { changeService, type DeployAttempt, type DeployTarget } from '../services/change.ts';
 import { type ChangeOptions, withChangeFlags } from '../services/flags.ts';
 import { checkSecretName, readValue, readValues } from '../services/secret-values.ts';
 
@@ -21,10 +21,10 @@ interface SetOptions extends ChangeOptions {
 
 const acceptOldHelp = 'after `recover`: the stored values of other secrets may replace newer ones (default: refuse)';
 
-export const register: Register = ({ program, ctx, run }) => {
+export const register: Register = (program) => {
   const secrets = withGlobals(program.command('secrets'))
     .description('set, list and remove the encrypted variables of a service')
-    .addHelpText('after', examples('claudecluster secrets set shop DATABASE_URL', 'claudecluster secrets list shop'));
+    .examples('claudecluster secrets set shop DATABASE_URL', 'claudecluster secrets list shop');
   const setCommand = secrets
     .command('set')
     .description('read a value from a prompt or standard input, and restart the service host by host')
@@ -41,26 +41,22 @@ export const register: Register = ({ program, ctx, run }) => {
     'claudecluster secrets set shop DATABASE_URL               ask for the value',
     'claudecluster secrets set shop TLS_KEY --yes < key.pem',
     'claudecluster secrets set shop --from .env                set several with one restart',
-  ).action((name: string, words: string[], _: unknown, self) =>
-    run(set(ctx, name, words, optionsOf<SetOptions>(self))),
-  );
+  ).runs(set);
   withVia(withGlobals(secrets.command('list')))
     .description('show the names of the secrets, and who set them; values are never shown')
     .argument('<NAME>', 'the service')
-    .addHelpText('after', examples('claudecluster secrets list shop'))
-    .action((name: string, _: unknown, self) => run(list(ctx, name, optionsOf(self))));
+    .examples('claudecluster secrets list shop')
+    .runs(list, '');
   withChangeFlags(secrets.command('remove'), 'claudecluster secrets remove shop OLD_TOKEN')
     .description('delete secrets, and restart the service host by host')
     .argument('<NAME>', 'the service')
     .argument('<KEY...>', 'the names of the variables')
     .option('--accept-old', acceptOldHelp)
-    .action((name: string, names: string[], _: unknown, self) =>
-      run(remove(ctx, name, names, optionsOf<ChangeOptions>(self))),
-    );
+    .runs(remove);
   withChangeFlags(secrets.command('accept'), 'claudecluster secrets accept shop')
     .description('after `recover`: replace newer secrets on the hosts with the stored ones')
     .argument('<NAME>', 'the service')
-    .action((name: string, _: unknown, self) => run(accept(ctx, name, optionsOf<ChangeOptions>(self))));
+    .runs(accept);
 };
 
 /** Throws ClusterError 'usage' without quoting any argument. */
@@ -83,7 +79,7 @@ async function set(ctx: Context, service: string, words: string[], options: SetO
   checkArguments(service, words, options);
   const { from, raw = false } = options;
   const [key = ''] = words;
-  const prepare = async ({ services }: Session, attempt: Attempt): Promise<Subject> => {
+  const prepare = async ({ services }: Session, attempt: DeployAttempt): Promise<DeployTarget> => {
     const recipients = await services.recipients(service, await hostsInManifest(ctx, service));
     const {
       values: [...values],
@@ -93,7 +89,7 @@ async function set(ctx: Context, service: string, words: string[], options: SetO
         ? { values: new Map([[key, await readValue(ctx, key, raw)]]), notes: [] }
         : await readValues(ctx, from);
     attempt.notes = [...notes, ...values.flatMap(([name, value]) => notesOn(name, value))];
-    if (!options.json) await ctx.stdout.write(paintAll(attempt.notes.map(noteLine), wantsColor(ctx)));
+    if (!options.json) await printLines(ctx, attempt.notes.map(noteLine));
     const publicKeys = recipients.map(({ publicKey }) => publicKey);
     const sealed = values.map(([name, value]) => sealSecret(service, name, value, publicKeys));
     return { service, secrets: { set: sealed, remove: [] } };
@@ -120,12 +116,12 @@ async function hostsInManifest({ cwd }: Context, service: string): Promise<Place
 async function remove(ctx: Context, service: string, names: string[], options: ChangeOptions): Promise<ExitCode> {
   checkServiceName(service);
   for (const name of names) checkSecretName(name);
-  const prepare = async (): Promise<Subject> => ({ service, secrets: { set: [], remove: [...new Set(names)] } });
+  const prepare = async (): Promise<DeployTarget> => ({ service, secrets: { set: [], remove: [...new Set(names)] } });
   return changeService(ctx, { action: 'secrets', args: ['remove', service, ...names], service, prepare }, options);
 }
 
 function accept(ctx: Context, service: string, options: ChangeOptions): Promise<ExitCode> {
-  const prepare = async (): Promise<Subject> => ({
+  const prepare = async (): Promise<DeployTarget> => ({
     service: checkServiceName(service),
     secrets: { set: [], remove: [] },
   });
@@ -138,8 +134,10 @@ async function list(ctx: Context, service: string, options: GlobalOptions): Prom
   const { secrets } = await withSession(ctx, options, ({ services }) => services.secrets(service));
   const rows = secrets.map(({ name, setAt, setBy }) => [line(name), line(setAt.replace(/\.\d+Z$/, 'Z')), line(setBy)]);
   const none = line(`${service} has no secrets. Set one with: claudecluster secrets set ${service} KEY`);
-  if (options.json) await jsonLine(ctx, { service, secrets });
-  else
-    await ctx.stdout.write(paintAll(rows.length === 0 ? [none] : table(['KEY', 'SET', 'BY'], rows), wantsColor(ctx)));
-  return exit.done;
+  return printResult(
+    ctx,
+    options,
+    { service, secrets },
+    rows.length === 0 ? [none] : table(['KEY', 'SET', 'BY'], rows),
+  );
 }

@@ -1,16 +1,16 @@
 /** `claudecluster services check` */
 import { resolve } from 'node:path';
-import type { Command } from 'commander';
-import { type Context, type GlobalOptions, jsonLine, wantsColor } from '../../client/context.ts';
+import { type Context, type GlobalOptions, printLines, printResult } from '../../client/context.ts';
 import { formatBytes, parseCount } from '../../client/duration.ts';
-import { type ExitCode, exit, exitCodesHelp } from '../../client/exit-codes.ts';
+import type { ExitCode } from '../../client/exit-codes.ts';
 import { createMeter, displayOnStderr } from '../../client/meter.ts';
-import { paintAll, short, span } from '../../client/render/text.ts';
+import { short, span } from '../../client/render/text.ts';
 import { noteLine } from '../../client/services/plan-text.ts';
 import { placementText } from '../../client/services/service-text.ts';
 import { packApplication } from '../../client/services/upload.ts';
 import { ClusterError } from '../../errors.ts';
-import { examples, optionsOf, type Registration, withGlobals } from '../register.ts';
+import type { CliCommand } from '../register.ts';
+import { withGlobals } from '../register.ts';
 import { manifestHelp, versionHelp } from '../services/flags.ts';
 
 interface CheckOptions extends GlobalOptions {
@@ -19,21 +19,19 @@ interface CheckOptions extends GlobalOptions {
   pushBytesMax?: string;
 }
 
-export function registerCheck(services: Command, { ctx, run }: Registration): void {
+export function registerCheck(services: CliCommand): void {
   withGlobals(services.command('check'))
     .description("validate an application's manifest and files, without a cluster")
     .argument('[DIR|ARCHIVE]', 'default: this directory')
     .option('--version <version>', versionHelp)
     .option('--manifest <file>', manifestHelp)
     .option('--push-bytes-max <bytes>', "the cluster's pushBytesMax, the largest size of a release (default: 2 GiB)")
-    .addHelpText('after', examples('claudecluster services check', 'claudecluster services check ./shop --json'))
-    .addHelpText('after', exitCodesHelp)
-    .action((path: string | undefined, _: unknown, self) =>
-      run(check(ctx, path ?? '.', optionsOf<CheckOptions>(self))),
-    );
+    .examples('claudecluster services check', 'claudecluster services check ./shop --json')
+    .runs(check);
 }
 
-async function check(ctx: Context, path: string, options: CheckOptions): Promise<ExitCode> {
+async function check(ctx: Context, given: string | undefined, options: CheckOptions): Promise<ExitCode> {
+  const path = given ?? '.';
   const { json, manifest, pushBytesMax: limit } = options;
   const pushBytesMax = limit === undefined ? undefined : parseCount(limit, '--push-bytes-max');
   if (options.config !== undefined) await refuseManifestInConfig(ctx, options.config);
@@ -43,7 +41,7 @@ async function check(ctx: Context, path: string, options: CheckOptions): Promise
   await packed.done();
   const { spec, sizeBytes, notes } = packed;
   if (proposal !== null) {
-    if (!json) await ctx.stdout.write(paintAll(notes.map(noteLine), wantsColor(ctx)));
+    if (!json) await printLines(ctx, notes.map(noteLine));
     // A pipeline relies on this command to notice a manifest that is missing.
     const next = 'save the proposal as that file, or let `claudecluster deploy` save it';
     throw new ClusterError('release-invalid', `${proposal.file} does not exist`, { next });
@@ -51,10 +49,12 @@ async function check(ctx: Context, path: string, options: CheckOptions): Promise
   const { version, buildHash, gitCommit } = packed.version;
   const facts = `  ${formatBytes(sizeBytes)}, release ${short(buildHash)}, for ${placementText(spec.hosts)}`;
   const rows = [[span(`${spec.name} ${version} is valid.`, 'good'), span(facts, 'dim')], ...notes.map(noteLine)];
-  if (json)
-    await jsonLine(ctx, { service: spec.name, target: { version, buildHash, gitCommit }, sizeBytes, spec, notes });
-  else await ctx.stdout.write(paintAll(rows, wantsColor(ctx)));
-  return exit.done;
+  return printResult(
+    ctx,
+    options,
+    { service: spec.name, target: { version, buildHash, gitCommit }, sizeBytes, spec, notes },
+    rows,
+  );
 }
 
 /** This command reads no configuration, so it would silently check another manifest than the one that the user named. */

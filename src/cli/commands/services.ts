@@ -1,36 +1,36 @@
 /** `claudecluster services …` */
 import { checkServiceName } from '../../base/service-names.ts';
-import { type Context, type GlobalOptions, jsonLine, wantsColor, withSession } from '../../client/context.ts';
-import { type ExitCode, exit } from '../../client/exit-codes.ts';
-import { type Line, line, paintAll } from '../../client/render/text.ts';
+import { type Context, type GlobalOptions, printResult, withSession } from '../../client/context.ts';
+import type { ExitCode } from '../../client/exit-codes.ts';
+import { line } from '../../client/render/text.ts';
 import { detailLines, listLines, readService, readServices } from '../../client/services/partial.ts';
-import { examples, optionsOf, type Register, refuseUnknownSubcommand, withGlobals, withVia } from '../register.ts';
+import { type Register, refuseUnknownSubcommand, withGlobals, withVia } from '../register.ts';
 import { changeNamedService, changeService } from '../services/change.ts';
 import { answerHelp, type ChangeOptions, withChangeFlags, withRolloutFlags } from '../services/flags.ts';
 import { registerAdoption } from './adopt.ts';
 import { registerCheck } from './services-check.ts';
 
-export const register: Register = ({ program, ctx, run }) => {
+export const register: Register = (program) => {
   const services = withGlobals(program.command('services'))
     .description('list, inspect, check, create, adopt and remove services')
-    .addHelpText('after', examples('claudecluster services', 'claudecluster services show shop'));
+    .examples('claudecluster services', 'claudecluster services show shop');
   withVia(withGlobals(services.command('list', { isDefault: true })))
     .description('show what runs where, on which release, and its health (the default)')
-    .addHelpText('after', examples('claudecluster services', 'claudecluster services list --json'))
-    .action((_, self) => run(list(ctx, optionsOf(self))));
+    .examples('claudecluster services', 'claudecluster services list --json')
+    .runs(list, '');
   refuseUnknownSubcommand(services);
   withVia(withGlobals(services.command('show')))
     .description('show the hosts, releases and deployments of a service')
     .argument('<NAME>', 'the service')
-    .addHelpText('after', examples('claudecluster services show shop'))
-    .action((name: string, _: unknown, self) => run(show(ctx, name, optionsOf(self))));
-  registerCheck(services, { program, ctx, run });
+    .examples('claudecluster services show shop')
+    .runs(show, '');
+  registerCheck(services);
   withVia(withGlobals(services.command('create')))
     .description('create a service, so that a deployer can deploy it')
     .argument('<NAME>', 'the name in its manifest')
     .option('--yes', 'accepted for scripts (default: this command never asks)')
-    .addHelpText('after', examples('claudecluster services create shop'))
-    .action((name: string, _: unknown, self) => run(create(ctx, name, optionsOf(self))));
+    .examples('claudecluster services create shop')
+    .runs(create, '');
   withChangeFlags(
     withRolloutFlags(services.command('answer')),
     'claudecluster services answer shop done',
@@ -39,9 +39,7 @@ export const register: Register = ({ program, ctx, run }) => {
     .description('continue after a releaseCommand whose result is unknown')
     .argument('<NAME>', 'the service')
     .argument('<done|again>', answerHelp)
-    .action((name: string, word: string, _: unknown, self) =>
-      run(answer(ctx, name, { ...optionsOf<ChangeOptions>(self), answer: word })),
-    );
+    .runs(answer);
   withChangeFlags(
     services.command('remove'),
     'claudecluster services remove shop --dry-run   list the data that would be deleted',
@@ -50,37 +48,31 @@ export const register: Register = ({ program, ctx, run }) => {
     .description('stop a service and delete its releases, secrets and data directories')
     .option('--keep-data', 'leave the data directories on the hosts (default: list and delete them)')
     .argument('<NAME>', 'the service')
-    .action((name: string, _: unknown, self) =>
-      run(changeNamedService(ctx, 'remove', name, optionsOf<ChangeOptions>(self))),
-    );
-  registerAdoption(services, { program, ctx, run });
+    .runs((ctx, name: string, options: ChangeOptions) => changeNamedService(ctx, 'remove', name, options));
+  registerAdoption(services);
 };
-
-async function print(ctx: Context, { json }: GlobalOptions, document: object, rows: Line[]): Promise<ExitCode> {
-  if (json) await jsonLine(ctx, document);
-  else await ctx.stdout.write(paintAll(rows, wantsColor(ctx)));
-  return exit.done;
-}
 
 async function list(ctx: Context, options: GlobalOptions): Promise<ExitCode> {
   const found = await withSession(ctx, options, readServices);
-  return print(ctx, options, found, listLines(found));
+  return printResult(ctx, options, found, listLines(found));
 }
 
 async function show(ctx: Context, name: string, options: GlobalOptions): Promise<ExitCode> {
   checkServiceName(name);
   const detail = await withSession(ctx, options, (session) => readService(session, name));
-  return print(ctx, options, detail, detailLines(detail));
+  return printResult(ctx, options, detail, detailLines(detail));
 }
 
 async function create(ctx: Context, name: string, options: GlobalOptions): Promise<ExitCode> {
   checkServiceName(name);
   await withSession(ctx, options, ({ services }) => services.create(name, ctx.user));
-  return print(ctx, options, { service: name }, [line(`${name} is created. Deploy it with: claudecluster deploy DIR`)]);
+  return printResult(ctx, options, { service: name }, [
+    line(`${name} is created. Deploy it with: claudecluster deploy DIR`),
+  ]);
 }
 
-function answer(ctx: Context, service: string, options: ChangeOptions): Promise<ExitCode> {
+function answer(ctx: Context, service: string, word: string, options: ChangeOptions): Promise<ExitCode> {
   const prepare = async () => ({ service: checkServiceName(service) });
-  const words = { command: ['services', 'answer'], args: [service, options.answer] };
-  return changeService(ctx, { action: 'deploy', ...words, service, prepare }, options);
+  const words = { command: ['services', 'answer'], args: [service, word] };
+  return changeService(ctx, { action: 'deploy', ...words, service, prepare }, { ...options, answer: word });
 }

@@ -1,8 +1,15 @@
 /** `claudecluster status` */
 
-import { type Context, type GlobalOptions, jsonLine, wantsColor, withSession } from '../../client/context.ts';
+import {
+  type Context,
+  type GlobalOptions,
+  jsonLine,
+  printLines,
+  wantsColor,
+  withSession,
+} from '../../client/context.ts';
 import { parseDuration } from '../../client/duration.ts';
-import { type ExitCode, exit, exitCodesHelp } from '../../client/exit-codes.ts';
+import { type ExitCode, exit } from '../../client/exit-codes.ts';
 import { errorLines } from '../../client/render/error.ts';
 import { statusLines } from '../../client/render/status.ts';
 import { type Line, paintAll } from '../../client/render/text.ts';
@@ -10,24 +17,20 @@ import { servicesStatusLines } from '../../client/services/service-text.ts';
 import type { Session } from '../../client/session.ts';
 import type { ClusterStatus } from '../../cluster/control/status.ts';
 import { asClusterError } from '../../errors.ts';
-import { examples, optionsOf, type Register, withGlobals } from '../register.ts';
+import { type Register, withGlobals } from '../register.ts';
 
 interface StatusOptions extends GlobalOptions {
   watch?: boolean;
   every?: string;
 }
 
-export const register: Register = ({ program, ctx, run }) => {
+export const register: Register = (program) => {
   withGlobals(program.command('status'))
     .description("show the quorum, the leader, and each node's health and release")
     .option('--watch', 'refresh until Ctrl-C (default: print once)')
     .option('--every <duration>', 'refresh interval; implies --watch (default: 1s)')
-    .addHelpText(
-      'after',
-      examples('claudecluster status', 'claudecluster status --json', 'claudecluster status --watch --every 500ms'),
-    )
-    .addHelpText('after', exitCodesHelp)
-    .action((_, command) => run(status(ctx, optionsOf<StatusOptions>(command))));
+    .examples('claudecluster status', 'claudecluster status --json', 'claudecluster status --watch --every 500ms')
+    .runs(status);
 };
 
 export async function status(ctx: Context, options: StatusOptions): Promise<ExitCode> {
@@ -37,8 +40,8 @@ export async function status(ctx: Context, options: StatusOptions): Promise<Exit
     const seen = await session.control.status();
     if (options.json) await jsonLine(ctx, seen);
     else {
-      await ctx.stdout.write(paintAll(statusLines(seen), wantsColor(ctx)));
-      await ctx.stdout.write(paintAll(await serviceLines(session), wantsColor(ctx)));
+      await printLines(ctx, statusLines(seen));
+      await printLines(ctx, await serviceLines(session));
     }
     return exit.done;
   });

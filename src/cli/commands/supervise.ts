@@ -8,7 +8,7 @@ import { type ExitCode, exit } from '../../client/exit-codes.ts';
 import type { NodeConfig } from '../../daemon/config.ts';
 import { asClusterError } from '../../errors.ts';
 import type { Logger } from '../../ports/logger.ts';
-import { examples, optionsOf, type Register, withGlobals } from '../register.ts';
+import { type Register, withGlobals } from '../register.ts';
 
 interface SuperviseOptions extends GlobalOptions {
   takeOver?: boolean;
@@ -16,19 +16,18 @@ interface SuperviseOptions extends GlobalOptions {
   hash?: string;
 }
 
-export const register: Register = ({ program, ctx, run }) => {
+export const register: Register = (program) => {
   withGlobals(program.command('supervise'))
     .description('run the guard and keep the daemon running on a host without systemd')
     // Only a supervisor passes this flag, to its successor (docs/internals/adr/0018). Other releases depend on its name.
     .addOption(new Option('--take-over', 'take over from the supervisor that started this one').hideHelp())
     .addOption(new Option('--services-of <base>', 'supervise the services of a node instead of its daemon').hideHelp())
     .addOption(new Option('--hash <service>', 'with --services-of: hash the releases of a service').hideHelp())
-    .addHelpText('after', examples('claudecluster supervise --config /srv/node/config.yaml'))
-    .addHelpText('after', '\nOn SIGTERM or SIGINT the supervisor stops the daemon and exits. Logs go to stderr.')
-    .action((_, self) => run(supervise(ctx, optionsOf<SuperviseOptions>(self))));
+    .examples('claudecluster supervise --config /srv/node/config.yaml')
+    .runs(supervise, '\nOn SIGTERM or SIGINT the supervisor stops the daemon and exits. Logs go to stderr.');
 };
 
-export async function supervise(ctx: Context, options: SuperviseOptions): Promise<ExitCode> {
+async function supervise(ctx: Context, options: SuperviseOptions): Promise<ExitCode> {
   if (options.servicesOf !== undefined) return superviseServices(ctx, options.servicesOf, options.hash);
   const [{ loadNodeConfig }, { runSupervisor }, { predecessorOf }, { convertDist }, { importerOf }] = await Promise.all(
     [

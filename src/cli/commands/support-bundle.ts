@@ -5,27 +5,26 @@ import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import { promisify } from 'node:util';
 import { errno } from '../../base/files.ts';
-import { type Context, type GlobalOptions, jsonLine } from '../../client/context.ts';
+import { type Context, type GlobalOptions, printResult } from '../../client/context.ts';
 import { formatBytes } from '../../client/duration.ts';
-import { type ExitCode, exit, exitCodesHelp } from '../../client/exit-codes.ts';
+import type { ExitCode } from '../../client/exit-codes.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
-import { examples, optionsOf, type Register, withGlobals } from '../register.ts';
+import { type Register, withGlobals } from '../register.ts';
 
 interface BundleOptions extends GlobalOptions {
   to?: string;
 }
 
-export const register: Register = ({ program, ctx, run }) => {
+export const register: Register = (program) => {
   withGlobals(program.command('support-bundle'))
     .description('collect logs and diagnostics into an archive, without keys or tokens')
     .option(
       '--to <file>',
       '.tar.gz file to write; must not exist (default: a timestamped file in the current directory)',
     )
-    .addHelpText('after', examples('claudecluster support-bundle', 'claudecluster support-bundle --to /tmp/n1.tar.gz'))
+    .examples('claudecluster support-bundle', 'claudecluster support-bundle --to /tmp/n1.tar.gz')
     .addHelpText('after', '\nThis command also works while the daemon is down.')
-    .addHelpText('after', exitCodesHelp)
-    .action((_, self) => run(supportBundle(ctx, optionsOf<BundleOptions>(self))));
+    .runs(supportBundle);
 };
 
 async function supportBundle(ctx: Context, options: BundleOptions): Promise<ExitCode> {
@@ -50,12 +49,8 @@ async function supportBundle(ctx: Context, options: BundleOptions): Promise<Exit
     rmSync(work, { recursive: true, force: true });
   }
   const contents = [...files].map(([file, text]) => ({ file, bytes: Buffer.byteLength(text) }));
-  if (options.json) await jsonLine(ctx, { file: to, contents });
-  else {
-    const rows = contents.map(({ file, bytes }) => `  ${file.padEnd(16)} ${formatBytes(bytes)}\n`).join('');
-    const advice =
-      'The bundle has no keys or tokens, but it contains names, addresses and logs. Review it before you share it.';
-    await ctx.stdout.write(`${to}\n${rows}${advice}\n`);
-  }
-  return exit.done;
+  const rows = contents.map(({ file, bytes }) => `  ${file.padEnd(16)} ${formatBytes(bytes)}\n`).join('');
+  const advice =
+    'The bundle has no keys or tokens, but it contains names, addresses and logs. Review it before you share it.';
+  return printResult(ctx, options, { file: to, contents }, `${to}\n${rows}${advice}\n`);
 }

@@ -1,14 +1,14 @@
 /** `claudecluster token …`: manages join tokens. */
 
-import { type Context, deliver, type GlobalOptions, jsonLine, wantsColor, withSession } from '../../client/context.ts';
+import { type Context, deliver, type GlobalOptions, printResult, withSession } from '../../client/context.ts';
 import { parseCount, parseDuration } from '../../client/duration.ts';
-import { type ExitCode, exit, exitCodesHelp } from '../../client/exit-codes.ts';
-import { line, paintAll, table } from '../../client/render/text.ts';
+import { type ExitCode, exit } from '../../client/exit-codes.ts';
+import { line, table } from '../../client/render/text.ts';
 import type { Control } from '../../cluster/control/control-api.ts';
 import { parseToken } from '../../cluster/members/tokens.ts';
 import { ClusterError } from '../../errors.ts';
 import type { NodeRole } from '../../ports/membership.ts';
-import { examples, optionsOf, type Register, withGlobals } from '../register.ts';
+import { type Register, withGlobals } from '../register.ts';
 
 interface TokenOptions extends GlobalOptions {
   role: string;
@@ -17,7 +17,7 @@ interface TokenOptions extends GlobalOptions {
   node?: string;
 }
 
-export const register: Register = ({ program, ctx, run }) => {
+export const register: Register = (program) => {
   const token = program.command('token').description('manage join tokens');
   withGlobals(token.command('create'))
     .description('create and print a join token; anyone who has it can add a node until it expires')
@@ -25,26 +25,20 @@ export const register: Register = ({ program, ctx, run }) => {
     .option('--ttl <duration>', 'token lifetime, at most 7 days', '1h')
     .option('--uses <count>', 'number of nodes that can join with the token', '1')
     .option('--node <name>', 'restrict the token to this node name (default: any)')
-    .addHelpText(
-      'after',
-      examples(
-        'claudecluster token create --role voter | ssh host2 claudecluster join 10.0.0.1 --token-file -',
-        'claudecluster token create --uses 20 --ttl 2h        for a batch of workers',
-      ),
+    .examples(
+      'claudecluster token create --role voter | ssh host2 claudecluster join 10.0.0.1 --token-file -',
+      'claudecluster token create --uses 20 --ttl 2h        for a batch of workers',
     )
-    .addHelpText('after', exitCodesHelp)
-    .action((_: unknown, self) => run(create(ctx, optionsOf<TokenOptions>(self))));
+    .runs(create);
   withGlobals(token.command('list'))
     .description('list unexpired tokens, newest first, without their secrets')
-    .addHelpText('after', examples('claudecluster token list'))
-    .addHelpText('after', exitCodesHelp)
-    .action((_: unknown, self) => run(list(ctx, optionsOf(self))));
+    .examples('claudecluster token list')
+    .runs(list);
   withGlobals(token.command('revoke'))
     .description('revoke a token; nodes that have already joined are not affected')
     .argument('<ID>', 'token ID from `token list`, or the token itself')
-    .addHelpText('after', examples('claudecluster token revoke 3f9a0c1b2d4e'))
-    .addHelpText('after', exitCodesHelp)
-    .action((id: string, _: unknown, self) => run(revoke(ctx, id, optionsOf(self))));
+    .examples('claudecluster token revoke 3f9a0c1b2d4e')
+    .runs(revoke);
 };
 
 function roleOf(text: string): NodeRole {
@@ -86,10 +80,6 @@ export async function deliverToken(ctx: Context, control: Control, token: string
 async function list(ctx: Context, options: GlobalOptions): Promise<ExitCode> {
   return withSession(ctx, options, async ({ control }) => {
     const { tokens = [] } = await control.changeMembers({ do: 'list-tokens' }, ctx.user);
-    if (options.json) {
-      await jsonLine(ctx, tokens);
-      return exit.done;
-    }
     const rows = tokens.map((one) => [
       line(one.id, 'bold'),
       line(one.role),
@@ -98,9 +88,9 @@ async function list(ctx: Context, options: GlobalOptions): Promise<ExitCode> {
       line(one.until ?? '-'),
       line(one.ended ?? `created by ${one.by}`, one.ended === undefined ? undefined : 'dim'),
     ]);
-    const text = paintAll(table(['ID', 'ROLE', 'NODE', 'USES', 'EXPIRES', ''], rows), wantsColor(ctx));
-    await ctx.stdout.write(tokens.length === 0 ? 'No tokens. Create one with `claudecluster token create`.\n' : text);
-    return exit.done;
+    const none = 'No tokens. Create one with `claudecluster token create`.\n';
+    const head = ['ID', 'ROLE', 'NODE', 'USES', 'EXPIRES', ''];
+    return printResult(ctx, options, tokens, tokens.length === 0 ? none : table(head, rows));
   });
 }
 
@@ -114,8 +104,6 @@ async function revoke(ctx: Context, given: string, options: GlobalOptions): Prom
   }
   return withSession(ctx, options, async ({ control }) => {
     await control.changeMembers({ do: 'revoke-token', id }, ctx.user);
-    if (options.json) await jsonLine(ctx, { id, revoked: true });
-    else await ctx.stdout.write(`token ${id} is revoked\n`);
-    return exit.done;
+    return printResult(ctx, options, { id, revoked: true }, `token ${id} is revoked\n`);
   });
 }

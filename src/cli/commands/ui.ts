@@ -4,14 +4,14 @@ import { type Context, configFile, type GlobalOptions, jsonLine } from '../../cl
 import { parseCount } from '../../client/duration.ts';
 import { type ExitCode, exit } from '../../client/exit-codes.ts';
 import { ClusterError } from '../../errors.ts';
-import { examples, optionsOf, type Register, withGlobals } from '../register.ts';
+import { type Register, withGlobals } from '../register.ts';
 
 interface UiOptions extends GlobalOptions {
   port: string;
   at?: string;
 }
 
-export const register: Register = ({ program, ctx, run }) => {
+export const register: Register = (program) => {
   withGlobals(program.command('ui'))
     .description("serve the web UI locally, with your certificate's permissions")
     .option('--port <number>', 'port to listen on at 127.0.0.1; 0 picks a free port', '0')
@@ -19,11 +19,11 @@ export const register: Register = ({ program, ctx, run }) => {
       '--at <url>',
       'print a login link for the web UI that a voter serves at this URL, and exit (default: serve it locally)',
     )
-    .addHelpText('after', examples('claudecluster ui', 'claudecluster ui --at http://127.0.0.1:7425'))
-    .action((_, self) => run(ui(ctx, optionsOf<UiOptions>(self))));
+    .examples('claudecluster ui', 'claudecluster ui --at http://127.0.0.1:7425')
+    .runs(ui, '');
 };
 
-export async function ui(ctx: Context, options: UiOptions): Promise<ExitCode> {
+async function ui(ctx: Context, options: UiOptions): Promise<ExitCode> {
   const port = parseCount(options.port, '--port', 0);
   if (options.at !== undefined && port !== 0) {
     throw new ClusterError('usage', "use either --port (local web UI) or --at (a voter's web UI), not both");

@@ -1,31 +1,37 @@
-/** `claudecluster updates …` */
+/** `claudecluster updates …`. `deployments …` runs the same code. */
 
 import { writeFileSync } from 'node:fs';
 import { resolve } from 'node:path';
-import type { Command } from 'commander';
 import { checkServiceName, serviceOfId } from '../../base/service-names.ts';
-import { type Context, type GlobalOptions, jsonLine, wantsColor, withSession } from '../../client/context.ts';
+import {
+  type Context,
+  type GlobalOptions,
+  jsonLine,
+  printLines,
+  printResult,
+  withSession,
+} from '../../client/context.ts';
 import { parseCount } from '../../client/duration.ts';
-import { type ExitCode, exit, exitCodesHelp } from '../../client/exit-codes.ts';
-import { showProgress, verboseHelp } from '../../client/follow.ts';
+import { type ExitCode, exit } from '../../client/exit-codes.ts';
 import { failureLines, nodesTable, recordHead, reportLines, updatesTable } from '../../client/render/report.ts';
-import { type Line, line, paintAll } from '../../client/render/text.ts';
+import { type Line, line } from '../../client/render/text.ts';
 import { reportOf } from '../../client/report.ts';
 import { deploymentOf, updateToControl, updateToShow } from '../../client/select-update.ts';
-import { showDeployment } from '../../client/services/progress.ts';
 import { deployReportOf } from '../../client/services/result.ts';
 import { deployResultLines } from '../../client/services/result-text.ts';
 import { deploymentsTable } from '../../client/services/service-text.ts';
 import type { Session } from '../../client/session.ts';
+import { showProgress, verboseHelp, watchCommand } from '../../client/show-progress.ts';
 import type { ControlAction } from '../../cluster/control/control-api.ts';
 import type { UpdateRecord } from '../../cluster/update/record.ts';
 import { ClusterError } from '../../errors.ts';
-import { examples, optionsOf, type Register, withGlobals } from '../register.ts';
+import type { CliCommand } from '../register.ts';
+import { type Register, withGlobals } from '../register.ts';
 
-interface ServiceOptions extends GlobalOptions {
+export interface ServiceOptions extends GlobalOptions {
   service?: string;
 }
-interface ListOptions extends ServiceOptions {
+export interface ListOptions extends ServiceOptions {
   limit?: string;
 }
 interface WatchOptions extends ServiceOptions {
@@ -47,81 +53,69 @@ const actions: Record<ControlAction, string> = {
   revert: 'return the updated nodes to their previous releases, in reverse order',
 };
 
-function withService(command: Command): Command {
+function withService(command: CliCommand): CliCommand {
   return withGlobals(command).option(
     '--service <name>',
     "use this service's deployments (default: updates of claudecluster itself)",
   );
 }
 
-export const register: Register = ({ program, ctx, run }) => {
+export function withReportFlags(command: CliCommand): CliCommand {
+  return command
+    .option('--html <file>', 'write a self-contained HTML page (default: ./update-ID.html)')
+    .option('--svg <file>', 'write only the timeline chart (default: none)');
+}
+
+export function withWatchFlags(command: CliCommand): CliCommand {
+  return command
+    .option('--from <number>', 'show only events after this event number (default 0)')
+    .option('--verbose', `${verboseHelp} (default: short progress)`);
+}
+
+export const register: Register = (program) => {
   const updates = program.command('updates').description('list, inspect, watch and control updates and deployments');
   withService(updates.command('list'))
     .description('list updates, newest first')
     .option('--limit <count>', 'maximum number of updates (default 20)')
-    .addHelpText(
-      'after',
-      examples(
-        'claudecluster updates list',
-        'claudecluster updates list --service shop',
-        'claudecluster updates list --limit 5 --json',
-      ),
+    .examples(
+      'claudecluster updates list',
+      'claudecluster updates list --service shop',
+      'claudecluster updates list --limit 5 --json',
     )
-    .action((_, self) => run(list(ctx, optionsOf<ListOptions>(self))));
+    .runs(list, '');
   withService(updates.command('show'))
     .description('show an update: its state, the step durations of each node, and any failure')
     .argument('[ID]', 'an ID from `updates list`; required without --service')
-    .addHelpText(
-      'after',
-      examples('claudecluster updates show u-3f9c0a51', 'claudecluster updates show u-3f9c0a51 --json'),
-    )
-    .action((id: string | undefined, _: unknown, self) => run(show(ctx, id, optionsOf<ServiceOptions>(self))));
-  withService(updates.command('report'))
+    .examples('claudecluster updates show u-3f9c0a51', 'claudecluster updates show u-3f9c0a51 --json')
+    .runs(show, '');
+  withReportFlags(withService(updates.command('report')))
     .description('write a timeline report of an update, for a post-mortem or a change ticket')
     .argument('[ID]', 'default: the running update, or else the latest one')
-    .option('--html <file>', 'write a self-contained HTML page (default: ./update-ID.html)')
-    .option('--svg <file>', 'write only the timeline chart (default: none)')
-    .addHelpText(
-      'after',
-      examples('claudecluster updates report u-3f9c0a51 --html incident.html', 'claudecluster updates report --json'),
-    )
-    .addHelpText('after', exitCodesHelp)
-    .action((id: string | undefined, _: unknown, self) => run(report(ctx, id ?? '', optionsOf<ReportOptions>(self))));
-  withService(updates.command('watch'))
+    .examples('claudecluster updates report u-3f9c0a51 --html incident.html', 'claudecluster updates report --json')
+    .runs(report);
+  withWatchFlags(withService(updates.command('watch')))
     .description('show the progress of an update until it ends')
     .argument('[ID]', 'default: the running update, or else the latest one')
-    .option('--from <number>', 'show only events after this event number (default 0)')
-    .option('--verbose', `${verboseHelp} (default: short progress)`)
-    .addHelpText(
-      'after',
-      examples('claudecluster updates watch', 'claudecluster updates watch u-3f9c0a51 --from 12 --json'),
-    )
-    .addHelpText('after', exitCodesHelp)
-    .action((id: string | undefined, _: unknown, self) => run(watch(ctx, id ?? '', optionsOf<WatchOptions>(self))));
+    .examples('claudecluster updates watch', 'claudecluster updates watch u-3f9c0a51 --from 12 --json')
+    .runs(watch);
   for (const [action, help] of Object.entries(actions) as [ControlAction, string][]) {
     withService(updates.command(action))
       .description(help)
       .argument('[ID]', 'default: the running update')
       .option('--why <text>', 'the reason, recorded with the update (default: none)')
-      .addHelpText(
-        'after',
-        examples(
-          `claudecluster updates ${action}`,
-          `claudecluster updates ${action} --service shop`,
-          `claudecluster updates ${action} --why 'maintenance'`,
-        ),
+      .examples(
+        `claudecluster updates ${action}`,
+        `claudecluster updates ${action} --service shop`,
+        `claudecluster updates ${action} --why 'maintenance'`,
       )
-      .addHelpText('after', exitCodesHelp)
-      .action((id: string | undefined, _: unknown, self) =>
-        run(requestAction(ctx, action, id ?? '', optionsOf<ControlOptions>(self))),
-      );
+      .runs(requestAction(action));
   }
 };
 
 /** The given ID, or the running or latest deployment of `--service`. Null if neither is given. */
-async function namedId(session: Session, id: string, { service }: ServiceOptions): Promise<string | null> {
+async function namedId(session: Session, id: string | undefined, { service }: ServiceOptions): Promise<string | null> {
   if (service === undefined) return id || null;
-  if (id === '') return deploymentOf(session, service);
+  if (!id) return deploymentOf(session, service);
   if (serviceOfId(id) === service) return id;
   throw new ClusterError('usage', `${id} is not a deployment of ${service}`, {
     next: 'pass either an ID or --service',
@@ -133,14 +127,10 @@ export async function list(ctx: Context, options: ListOptions): Promise<ExitCode
   return withSession(ctx, options, async (session) => {
     if (options.service !== undefined) {
       const deployments = (await session.services.show(checkServiceName(options.service))).deployments.slice(0, limit);
-      if (options.json) await jsonLine(ctx, deployments);
-      else await ctx.stdout.write(paintAll(deploymentsTable(deployments), wantsColor(ctx)));
-      return exit.done;
+      return printResult(ctx, options, deployments, deploymentsTable(deployments));
     }
     const rows = await session.control.listUpdates(limit);
-    if (options.json) await jsonLine(ctx, rows);
-    else await ctx.stdout.write(paintAll(updatesTable(rows), wantsColor(ctx)));
-    return exit.done;
+    return printResult(ctx, options, rows, updatesTable(rows));
   });
 }
 
@@ -149,12 +139,9 @@ export async function show(ctx: Context, id: string | undefined, options: Servic
     throw new ClusterError('usage', "missing required argument 'ID'", { next: 'claudecluster updates --help' });
   }
   return withSession(ctx, options, async (session) => {
-    const record = await session.control.getUpdate((await namedId(session, id ?? '', options)) ?? '');
+    const record = await session.control.getUpdate((await namedId(session, id, options)) ?? '');
     if (options.json) await jsonLine(ctx, record);
-    else {
-      const rows = [...recordHead(record), [], ...recordBody(record)];
-      await ctx.stdout.write(paintAll(rows, wantsColor(ctx)));
-    }
+    else await printLines(ctx, [...recordHead(record), [], ...recordBody(record)]);
     return exit.done;
   });
 }
@@ -166,7 +153,7 @@ function recordBody(record: UpdateRecord): Line[] {
   return [...deployResultLines(record), [], ...nodesTable(deployReportOf(record, 0, 0).nodes, line('-')), ...failure];
 }
 
-export async function report(ctx: Context, id: string, options: ReportOptions): Promise<ExitCode> {
+export async function report(ctx: Context, id: string | undefined, options: ReportOptions): Promise<ExitCode> {
   const [{ readUpdateEvents, timelineOf }, { renderMarkup }, { timelineChart }, { reportPage, reportTitle }] =
     await Promise.all([
       import('../../client/timeline/timeline.ts'),
@@ -207,7 +194,7 @@ function writeOut(path: string, text: string): void {
   }
 }
 
-export async function watch(ctx: Context, id: string, options: WatchOptions): Promise<ExitCode> {
+export async function watch(ctx: Context, id: string | undefined, options: WatchOptions): Promise<ExitCode> {
   const after = parseCount(options.from ?? '0', '--from', 0);
   const startedMs = ctx.clock.nowMs();
   return withSession(ctx, options, async (session) => {
@@ -215,39 +202,19 @@ export async function watch(ctx: Context, id: string, options: WatchOptions): Pr
       (await namedId(session, id, options)) ??
       (await updateToShow(session, 'there is no update to watch', 'start one with: claudecluster update DIST'));
     const record = await session.control.getUpdate(updateId);
-    return (record.deployment ? showDeployment : showProgress)(ctx, session, {
-      updateId,
-      after,
-      record,
-      pushedBytes: 0,
-      startedMs,
-      json: options.json === true,
-      verbose: options.verbose === true,
-    });
+    const { json, verbose } = options;
+    return showProgress(ctx, session, { record, after, pushedBytes: 0, startedMs, json, verbose });
   });
 }
 
-export async function requestAction(
-  ctx: Context,
-  action: ControlAction,
-  id: string,
-  options: ControlOptions,
-): Promise<ExitCode> {
-  return withSession(ctx, options, async (session) => {
-    const updateId =
-      (await namedId(session, id, options)) ??
-      (await updateToControl(
-        session,
-        action,
-        'claudecluster updates list shows finished updates; for a deployment, add --service NAME',
-      ));
-    const record = await session.control.controlUpdate(updateId, action, ctx.user, options.why ?? '');
-    if (options.json) await jsonLine(ctx, record);
-    else {
+export function requestAction(action: ControlAction) {
+  return (ctx: Context, id: string | undefined, options: ControlOptions): Promise<ExitCode> =>
+    withSession(ctx, options, async (session) => {
+      const next = `claudecluster updates list shows finished updates; for a deployment: claudecluster deployments ${action} NAME`;
+      const updateId = (await namedId(session, id, options)) ?? (await updateToControl(session, action, next));
+      const record = await session.control.controlUpdate(updateId, action, ctx.user, options.why ?? '');
       const subject = record.deployment ? `the deployment of ${record.service}` : record.id;
-      const text = `${action} requested for ${subject} (${record.state}). Watch it: claudecluster updates watch ${record.id}`;
-      await ctx.stdout.write(paintAll([line(text)], false));
-    }
-    return exit.done;
-  });
+      const text = `${action} requested for ${subject} (${record.state}). Watch it: ${watchCommand(record)}`;
+      return printResult(ctx, options, record, [line(text)]);
+    });
 }

@@ -20,8 +20,8 @@ export async function serveUiHere(
   if (role === 'app-deployer') throw outOfScope(identity, 'open the page');
   const session = await ctx.connect(file);
   try {
-    const steers = role === 'operator' || role === 'deployer';
-    const ui = await serveUi(session, systemClock, { port, who: `${role}/${name}`, mayControl: steers });
+    const mayControl = role === 'operator' || role === 'deployer';
+    const ui = await serveUi(session, systemClock, { port, who: `${role}/${name}`, mayControl });
     const another = (): void => void show(ui.url());
     if (ctx.canAsk) process.stdin.on('data', another);
     await show(ui.url());

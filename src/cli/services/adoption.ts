@@ -19,7 +19,7 @@ import { backupsOf, planReturn, type ReturnPlan, releaseToHost } from '../../ser
 import { servicePaths, servicesOf } from '../../services/systemd/paths.ts';
 import type { ConsentOptions } from '../consent.ts';
 
-type AdoptFlags = ConsentOptions & Omit<AdoptOptions, 'unit' | 'port'> & { port?: string };
+export type AdoptFlags = ConsentOptions & Omit<AdoptOptions, 'unit' | 'port'> & { port?: string };
 
 const changesShown = 20;
 /** A sync may have much to write. */

@@ -1,18 +1,16 @@
-/** The steps of every command that changes a service: plan, confirm, start, watch. */
+/** Turns every command that changes a service into a deployment, which ../rollout.ts runs. */
 import { checkServiceName } from '../../base/service-names.ts';
-import { type Context, jsonLine, wantsColor, withSession } from '../../client/context.ts';
-import { type ExitCode, exit, exitOfError, exitOfPlan } from '../../client/exit-codes.ts';
+import type { Context } from '../../client/context.ts';
+import { type ExitCode, exit, exitOfError } from '../../client/exit-codes.ts';
 import { createMeter, displayOnStderr, type Meter } from '../../client/meter.ts';
-import { line, paintAll } from '../../client/render/text.ts';
-import { deployPlanLines } from '../../client/services/plan-text.ts';
-import { shownPlan } from '../../client/services/presented-plan.ts';
-import { showDeployment } from '../../client/services/progress.ts';
-import { type DeployReport, deployReportOf, unstartedDeployReport } from '../../client/services/result.ts';
+import { planDeployment } from '../../client/rollout-flow.ts';
+import type { ShownPlan } from '../../client/services/plan-text.ts';
+import { unstartedDeployReport } from '../../client/services/result.ts';
 import type { SummaryInput } from '../../client/services/summary.ts';
 import type { Session } from '../../client/session.ts';
 import type { DeployRequest } from '../../deploy/service-api.ts';
-import { asClusterError } from '../../errors.ts';
-import { checkConsent, isConfirmed } from '../consent.ts';
+import { checkConsent } from '../consent.ts';
+import { type Attempt, runRolloutCommand, startAttempt } from '../rollout.ts';
 import { type ChangeOptions, deployOptionsOf } from './flags.ts';
 import { checkSummaryFile, writeSummary } from './summary-file.ts';
 
@@ -28,10 +26,7 @@ const wording: Record<Action, { command: string[]; noun: string; question: strin
   secrets: { command: ['secrets'], noun: 'change of secrets', question: 'Change the secrets?' },
 };
 
-/** How far the command got, for the plan and for the report after an error. */
-export interface Attempt extends SummaryInput {
-  startedMs: number;
-  pushedBytes: number;
+export interface DeployAttempt extends Attempt<ShownPlan>, Pick<SummaryInput, 'action' | 'service'> {
   meter: Meter;
   /** Warnings from packing. Text output has shown them before the upload. */
   notes: string[];
@@ -39,9 +34,9 @@ export interface Attempt extends SummaryInput {
   summaryFile?: string;
 }
 
-export type Subject = Pick<DeployRequest, 'service' | 'release' | 'secrets'>;
+export type DeployTarget = Pick<DeployRequest, 'service' | 'release' | 'secrets'>;
 
-interface Change {
+interface ServiceChange {
   action: Action;
   /** Default: the command of the action. */
   command?: string[];
@@ -50,7 +45,7 @@ interface Change {
   /** Default: unknown until `prepare` has read the manifest. */
   service?: string;
   /** Returns what to change, or null if the user has cancelled. */
-  prepare(session: Session, attempt: Attempt): Promise<Subject | null>;
+  prepare(session: Session, attempt: DeployAttempt): Promise<DeployTarget | null>;
 }
 
 /** Changes a service without an upload. `release` is the version for a rollback. */
@@ -61,111 +56,44 @@ export function changeNamedService(
   options: ChangeOptions,
   release?: string,
 ): Promise<ExitCode> {
-  const prepare = async (): Promise<Subject> => ({
+  const prepare = async (): Promise<DeployTarget> => ({
     service: checkServiceName(service),
     ...(release === undefined ? {} : { release }),
   });
   return changeService(ctx, { action, args: [service, release], service, prepare }, options);
 }
 
-export async function changeService(ctx: Context, change: Change, options: ChangeOptions): Promise<ExitCode> {
+export async function changeService(ctx: Context, change: ServiceChange, options: ChangeOptions): Promise<ExitCode> {
   const { action, args, service = null, command = wording[action].command } = change;
-  const attempt: Attempt = {
-    action,
-    service,
-    startedMs: ctx.clock.nowMs(),
-    pushedBytes: 0,
-    meter: createMeter(ctx.clock, displayOnStderr(ctx, options.verbose)),
-    notes: [],
-    plan: null,
-    record: null,
-    error: null,
-  };
+  const meter = createMeter(ctx.clock, displayOnStderr(ctx, options.verbose));
+  const attempt: DeployAttempt = { ...startAttempt<ShownPlan>(ctx), action, service, meter, notes: [] };
   try {
-    if (options.summary !== undefined) attempt.summaryFile = checkSummaryFile(ctx, options.summary);
-    const given = {
-      action,
-      by: ctx.user,
-      options: deployOptionsOf(options),
-      ...(options.plan ? { planHash: options.plan } : {}),
-    };
-    checkConsent(ctx, options, wording[action].noun, [...command, ...args]);
-    return await withSession(ctx, options, async (session) => {
-      const subject = await change.prepare(session, attempt);
-      return subject === null ? cancel(ctx) : planAndStart(ctx, session, { ...subject, ...given }, options, attempt);
+    return await runRolloutCommand(ctx, options, {
+      attempt,
+      question: wording[action].question,
+      cancelled: 'Cancelled. No service was changed.',
+      parseFlags() {
+        if (options.summary !== undefined) attempt.summaryFile = checkSummaryFile(ctx, options.summary);
+        const flags = { options: deployOptionsOf(options), ...(options.plan && { planHash: options.plan }) };
+        checkConsent(ctx, options, wording[action].noun, [...command, ...args]);
+        return flags;
+      },
+      async plan(session, flags) {
+        const target = await change.prepare(session, attempt);
+        const extras = { notes: attempt.notes, areNotesShown: true, meter };
+        return target && planDeployment(session, { ...target, action, by: ctx.user, ...flags }, extras);
+      },
+      unstartedReport: (elapsedMs) => ({
+        ...unstartedDeployReport(attempt, attempt.plan, attempt.pushedBytes, elapsedMs),
+        commandMs: ctx.commandMs(),
+      }),
+      outcomeOf(error) {
+        const code = exitOfError(error.code);
+        return code === exit.refused || code === exit.usage || error.code === 'denied' ? 'refused' : 'failed';
+      },
     });
-  } catch (thrown) {
-    const error = asClusterError(thrown);
-    attempt.error = error;
-    if (!options.json || attempt.record !== null) throw thrown;
-    // The last JSON line always has an outcome, even if the manifest is invalid or the push or the start failed.
-    const code = exitOfError(error.code);
-    const isRefusal = code === exit.refused || code === exit.usage || error.code === 'denied';
-    await jsonLine(ctx, { ...unstartedReport(ctx, attempt), outcome: isRefusal ? 'refused' : 'failed', error });
-    return code;
   } finally {
     if (attempt.summaryFile !== undefined)
       await writeSummary(ctx, attempt.summaryFile, { ...attempt, commandMs: attempt.commandMs ?? ctx.commandMs() });
   }
-}
-
-function unstartedReport(ctx: Context, attempt: Attempt): DeployReport {
-  const elapsedMs = ctx.clock.nowMs() - attempt.startedMs;
-  return {
-    ...unstartedDeployReport(attempt, attempt.plan, attempt.pushedBytes, elapsedMs),
-    commandMs: ctx.commandMs(),
-  };
-}
-
-async function cancel(ctx: Context): Promise<ExitCode> {
-  await ctx.stderr.write('Cancelled. No service was changed.\n');
-  return exit.done;
-}
-
-async function planAndStart(
-  ctx: Context,
-  session: Session,
-  request: DeployRequest,
-  options: ChangeOptions,
-  attempt: Attempt,
-): Promise<ExitCode> {
-  const { json = false, verbose = false, dryRun = false } = options;
-  const planned = shownPlan(await attempt.meter.during({ verb: 'planning' }, () => session.services.plan(request)));
-  const plan = { ...planned, notes: [...attempt.notes, ...planned.notes] };
-  attempt.plan = plan;
-  if (json) await jsonLine(ctx, dryRun ? plan : { plan });
-  else
-    await ctx.stdout.write(
-      paintAll(deployPlanLines(planned, { detailed: dryRun || verbose, options: request.options }), wantsColor(ctx)),
-    );
-  if (dryRun) return exitOfPlan(plan);
-  if (plan.refusals.length > 0 || plan.unchanged) {
-    if (json) await jsonLine(ctx, unstartedReport(ctx, attempt));
-    return exitOfPlan(plan);
-  }
-  const asks = !isConfirmed(options);
-  if (asks && !(await ctx.ask(`${wording[request.action].question} [y/N] `))) return cancel(ctx);
-  // From here on Ctrl-C stops only the view. An answer at the prompt confirms only the plan that was shown.
-  ctx.interrupts();
-  const confirmed = asks ? { ...request, planHash: plan.planHash } : request;
-  const record = await attempt.meter.during({ verb: 'starting' }, () => session.services.start(confirmed));
-  attempt.record = record;
-  const { startedMs, pushedBytes } = attempt;
-  if (!options.detach)
-    return showDeployment(ctx, session, {
-      updateId: record.id,
-      after: 0,
-      record,
-      pushedBytes,
-      startedMs,
-      json,
-      verbose,
-      commandMs: ctx.commandMs,
-      onEnded: (ended, commandMs) => Object.assign(attempt, { record: ended, commandMs }),
-    });
-  const next = `claudecluster updates watch ${record.id}`;
-  const report = deployReportOf(record, pushedBytes, ctx.clock.nowMs() - startedMs);
-  if (json) await jsonLine(ctx, { ...report, commandMs: ctx.commandMs(), next });
-  else await ctx.stdout.write(paintAll([line(`Started. Watch it: ${next}`)], false));
-  return exit.done;
 }

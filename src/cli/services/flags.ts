@@ -1,16 +1,14 @@
 /** The flags and help texts that all commands which change a service share. */
-import type { Command } from 'commander';
-import { exitCodesHelp } from '../../client/exit-codes.ts';
-import { verboseHelp } from '../../client/follow.ts';
+
+import { verboseHelp } from '../../client/show-progress.ts';
 import type { DeployOptions } from '../../deploy/service-api.ts';
 import { ClusterError } from '../../errors.ts';
-import type { ConsentOptions } from '../consent.ts';
-import { examples, withGlobals, withVia } from '../register.ts';
+import type { CliCommand } from '../register.ts';
+import { withGlobals, withVia } from '../register.ts';
+import type { RolloutOptions } from '../rollout.ts';
 import { updateOptionsOf } from '../update-flags.ts';
 
-export interface ChangeOptions extends ConsentOptions, Record<string, unknown> {
-  detach?: boolean;
-  verbose?: boolean;
+export interface ChangeOptions extends RolloutOptions {
   again?: boolean;
   answer?: string;
   keepData?: boolean;
@@ -18,26 +16,25 @@ export interface ChangeOptions extends ConsentOptions, Record<string, unknown> {
   summary?: string;
 }
 
-export function withChangeFlags(command: Command, ...exampleLines: string[]): Command {
+export function withChangeFlags(command: CliCommand, ...exampleLines: string[]): CliCommand {
   return withVia(withGlobals(command))
     .option('--dry-run', 'print the plan, its hash and any refusals (default: make the change)')
     .option('--yes', 'start without confirmation (default: ask on a terminal, refuse without one)')
     .option('--plan <hash>', 'start without confirmation if the plan still has this hash (default: any plan)')
     .option('--detach', 'exit with code 0 once the change has started (default: show it until it ends)')
     .option('--verbose', `${verboseHelp}, and the whole plan (default: one line for each host)`)
-    .addHelpText('after', examples(...exampleLines))
+    .examples(...exampleLines)
     .addHelpText(
       'after',
-      '\nCtrl-C stops watching; the change continues. To end it: claudecluster updates abort --service NAME',
-    )
-    .addHelpText('after', exitCodesHelp);
+      '\nCtrl-C stops watching; the change continues. To end it: claudecluster deployments abort NAME',
+    );
 }
 
 /** The flags of the commands that switch to another release. */
-export function withRolloutFlags(command: Command): Command {
+export function withRolloutFlags(command: CliCommand): CliCommand {
   return command
     .option('--again', 'try a blocked release once more (default: refuse it)')
-    .option('--canary', 'pause after the first host until `updates resume --service NAME` (default: no pause)')
+    .option('--canary', 'pause after the first host until `deployments resume NAME` (default: no pause)')
     .option('--canary-for <duration>', 'like --canary, but resume after this time, such as 10m (default: no pause)')
     .option('--on-failure <abort|revert>', 'what happens to hosts already changed when one fails (default revert)')
     .option(
@@ -47,15 +44,8 @@ export function withRolloutFlags(command: Command): Command {
 }
 
 /** Only the given flags are sent, because the cluster has the defaults. Throws ClusterError 'usage'. */
-export function deployOptionsOf({
-  onFailure,
-  canary,
-  canaryFor,
-  again,
-  answer,
-  keepData,
-  acceptOld,
-}: ChangeOptions): DeployOptions {
+export function deployOptionsOf(given: ChangeOptions): DeployOptions {
+  const { onFailure, canary, canaryFor, again, answer, keepData, acceptOld } = given;
   if (answer !== undefined && answer !== 'done' && answer !== 'again') {
     throw new ClusterError('usage', 'invalid answer', {
       seen: `"${answer}"`,

@@ -3,9 +3,9 @@ import { existsSync } from 'node:fs';
 import { readBootId } from '../../base/boot.ts';
 import { createDisk } from '../../base/files.ts';
 import { checkServiceName, deploymentId } from '../../base/service-names.ts';
-import { type Context, configFile, jsonLine, wantsColor } from '../../client/context.ts';
+import { type Context, configFile, jsonLine, printResult } from '../../client/context.ts';
 import { type ExitCode, exit, exitOfError } from '../../client/exit-codes.ts';
-import { type Line, line, paintAll, short, span } from '../../client/render/text.ts';
+import { type Line, line, short, span } from '../../client/render/text.ts';
 import { plainOutput } from '../../client/services/error-line.ts';
 import { noteLine } from '../../client/services/plan-text.ts';
 import { isInstalled, loadNodeConfig, type NodeConfig } from '../../daemon/config.ts';
@@ -106,11 +106,9 @@ async function planAndRun(
     const seen = `its services: ${host.names().join(', ') || 'none'}`;
     throw new ClusterError('not-found', `${nodeId} has no service ${service}`, { seen });
   }
-  const print = (document: object, rows: Line[]): Promise<void> =>
-    options.json ? jsonLine(ctx, document) : ctx.stdout.write(paintAll(rows, wantsColor(ctx)));
   const plan = await planLocalRollback(base, service, version);
   const { knownGood, ...shown } = { nodeId, ...plan };
-  await print(options.dryRun ? shown : { plan: shown }, planLines(nodeId, plan, options));
+  await printResult(ctx, options, options.dryRun ? shown : { plan: shown }, planLines(nodeId, plan, options));
   if (options.plan !== undefined) requirePlan(plan, options.plan);
   if (options.dryRun) return exit.done;
   if (!isConfirmed(options)) {
@@ -148,7 +146,12 @@ async function planAndRun(
     { verb: 'rollback', method: 'rollback --local', what, outcomeOf },
     () => runLocalRollback(run),
   );
-  await print({ service, nodeId, target: plan.target, ...result }, resultLines(nodeId, plan, result));
+  await printResult(
+    ctx,
+    options,
+    { service, nodeId, target: plan.target, ...result },
+    resultLines(nodeId, plan, result),
+  );
   return result.outcome === 'committed' ? exit.done : exit.failed;
 }
 

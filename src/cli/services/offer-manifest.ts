@@ -2,8 +2,8 @@
 import { existsSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { errno } from '../../base/files.ts';
-import { type Context, jsonLine, wantsColor } from '../../client/context.ts';
-import { clean, line, paintAll } from '../../client/render/text.ts';
+import { type Context, jsonLine, printLines } from '../../client/context.ts';
+import { clean, line } from '../../client/render/text.ts';
 import { noteLine } from '../../client/services/plan-text.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
 import { findManifest, manifestName } from '../../services/pack/manifest.ts';
@@ -32,7 +32,7 @@ export async function showProposal(
       .split('\n')
       .map((row) => line(`  ${row}`));
     const head = line(`There is no ${manifestName}. Proposed from ${source}:`);
-    await ctx.stdout.write(paintAll([head, [], ...body, [], ...notes.map(noteLine)], wantsColor(ctx)));
+    await printLines(ctx, [head, [], ...body, [], ...notes.map(noteLine)]);
   }
   return { file, text };
 }

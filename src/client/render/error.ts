@@ -1,4 +1,4 @@
-/** Renders an error: the node, what was seen and wanted, and what to do next (P8). */
+/** Renders an error: the node, what was seen and wanted, and what to do next. */
 import type { ClusterError } from '../../errors.ts';
 import { type Line, line, span } from './text.ts';
 

@@ -4,7 +4,7 @@ import type { ReleaseRow, UpdateSummary } from '../../cluster/control/control-ap
 import type { Failure, Outcome, UpdateRecord } from '../../cluster/update/record.ts';
 import { emptyRelease } from '../../services/base-directory.ts';
 import { formatBytes, formatDuration } from '../duration.ts';
-import type { UpdateReport } from '../report.ts';
+import { durationMs, type UpdateReport } from '../report.ts';
 import { fit, type Line, line, releaseText, type Style, short, span, table } from './text.ts';
 
 const outcomeText: Record<Outcome, { text: string; style: Style }> = {
@@ -104,7 +104,7 @@ export function updatesTable(updates: UpdateSummary[]): Line[] {
       line(String(update.nodes)),
       fit(line(userOf(update.startedBy) || '-'), maxUserWidth),
       line(minuteOf(update.startedAt)),
-      line(update.endedAt ? formatDuration(Date.parse(update.endedAt) - Date.parse(update.startedAt)) : '-'),
+      line(update.endedAt ? formatDuration(durationMs(update)) : '-'),
     ]),
   );
 }

@@ -1,4 +1,4 @@
-/** Renders an update plan: the order of the nodes, and every refusal (P8). */
+/** Renders an update plan: the order of the nodes, and every refusal. */
 import type { Refusal, UpdatePlan } from '../../cluster/update/request.ts';
 import { formatBytes, formatDuration } from '../duration.ts';
 import { type Line, line, releaseText, short, span, table } from './text.ts';

@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import { tellingLine, withoutRepeats } from './error-line.ts';
+import { errorLine, withoutRepeats } from './error-line.ts';
 
 it.each([
   [
@@ -24,7 +24,7 @@ it.each([
   ['only a stack', '    at load (node:x:1:2)\nNode.js v22.1.0', ''],
   ['a long line', 'x'.repeat(1e6), `${'x'.repeat(199)}…`],
 ])('finds the line that explains a failure in %s', (_, output, wanted) => {
-  expect(tellingLine(output.split('\n'))).toBe(wanted);
+  expect(errorLine(output.split('\n'))).toBe(wanted);
 });
 
 it.each([

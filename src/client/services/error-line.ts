@@ -31,7 +31,7 @@ const releaseDirectory = /(file:\/\/)?\/[^\s'"]*\/releases\/[0-9a-f]{64}\//g;
 export const plainOutput = (text: string): string => clean(stripVTControlCharacters(text));
 
 /** Returns the last error message, or else the last line that is no part of a stack trace, or else ''. */
-export function tellingLine(output: readonly string[]): string {
+export function errorLine(output: readonly string[]): string {
   const lines = output
     .flatMap((text) => text.split('\n'))
     .map((text) => plainOutput(text.slice(0, 5 * maxLength)).trim())

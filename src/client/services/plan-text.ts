@@ -3,8 +3,13 @@ import type { DeployOptions, DeployPlan, PlannedHost } from '../../deploy/servic
 import { formatBytes } from '../duration.ts';
 import { type Line, line, releaseText, span, table } from '../render/text.ts';
 import { refusalLines } from '../render/update-plan.ts';
-import type { ShownPlan } from './presented-plan.ts';
 import { actionText, hostsText, listText, realRelease, secondsText, versionText } from './words.ts';
+
+/** The plan of a deployment as the command line and MCP present it. */
+export interface ShownPlan extends DeployPlan {
+  /** The release already runs everywhere, so nothing is started. */
+  unchanged?: true;
+}
 
 /** `detailed` adds the order of the hosts and the plan's hash. */
 export function deployPlanLines(

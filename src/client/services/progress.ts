@@ -1,4 +1,4 @@
-/** Shows a deployment until it ends. A terminal and a pipe get the same lines; a terminal also shows the busy hosts. */
+/** Shows a deployment host by host. A terminal and a pipe get the same lines; a terminal also shows the busy hosts. */
 
 import {
   inFlightPhases,
@@ -10,76 +10,53 @@ import {
 } from '../../cluster/update/record.ts';
 import { describeWait, waitCode } from '../../cluster/update/waits.ts';
 import { withVersions } from '../../deploy/task-rules.ts';
-import { type Context, jsonLine, wantsColor } from '../context.ts';
-import { type ExitCode, exitOfRecord } from '../exit-codes.ts';
-import { alreadyEnded, type FollowRequest, redrawMs, reportDetached, showJson, showLog } from '../follow.ts';
-import { disconnectWarningMs, eventText, wholeSeconds } from '../live-view.ts';
+import { type Context, printLines, printRemark, wantsColor } from '../context.ts';
+import { type Followed, followUpdate } from '../follow.ts';
+import { disconnectWarningMs, eventText, redrawMs, wholeSeconds } from '../live-view.ts';
 import { barTiming, besideDisplay, createMeter, type Display, displayOnStderr } from '../meter.ts';
 import { createHeldLine } from '../progress-log.ts';
 import { type Reading, readingLine } from '../render/meter.ts';
-import { type Line, line, paintAll, span } from '../render/text.ts';
+import { type Line, line, span } from '../render/text.ts';
 import type { Session } from '../session.ts';
-import { type Followed, followUpdate } from '../update-flow.ts';
 import { isJobOpen, jobStateLine, jobsOf, outputLines } from './job-text.ts';
-import { deployReportOf, withDroppedTasks } from './result.ts';
-import { deployResultLines, isUntouched, labelled, labelWidth, taskLines } from './result-text.ts';
+import { deployResultLines, isUntouched, labelled, labelWidth, type ResultOptions, taskLines } from './result-text.ts';
 import { withStaging } from './staging.ts';
 import { hostsText, secondsText } from './words.ts';
 
-interface DeploymentRequest extends FollowRequest {
+interface ViewRequest {
   record: UpdateRecord;
-  /** Returns the time of the whole command, if that command began the deployment. */
-  commandMs?(): number;
-  /** Receives the final record, and the time that the report names. */
-  onEnded?(record: UpdateRecord, commandMs: number | undefined): void;
+  /** The number of the last event that the user has seen. */
+  after: number;
+  verbose?: boolean | undefined;
 }
 
-/** Returns the exit code. An interrupt ends only the view. */
-export async function showDeployment(ctx: Context, session: Session, request: DeploymentRequest): Promise<ExitCode> {
-  const signal = ctx.interrupts();
-  const printed = new Set<string>();
-  const followed = alreadyEnded(request) ?? (await follow(ctx, session, request, signal, printed));
-  if (followed.kind === 'lost' && followed.why.code === 'operator-needed') throw followed.why;
-  const record = followed.kind === 'ended' ? withDroppedTasks(followed.record, request.record) : request.record;
-  const report = deployReportOf(record, request.pushedBytes, ctx.clock.nowMs() - request.startedMs);
-  if (followed.kind !== 'ended') {
-    const { service, action, target } = report;
-    return reportDetached(ctx, request, followed, { service, action, target, nodes: [] });
-  }
-  // The current health says nothing about a deployment that ended earlier. The result is complete without it.
-  const isNew = !request.json && request.record.outcome === null;
-  const now = isNew ? await session.services.show(record.service).catch(() => null) : null;
-  const commandMs = request.commandMs?.();
-  request.onEnded?.(record, commandMs);
-  if (request.json) await jsonLine(ctx, { ...report, commandMs });
-  else {
-    const tasks = record.tasks.filter((task) => !printed.has(keyOf(task)));
-    const jobs = request.verbose ? [] : jobsOf(record).filter(({ kind }) => !printed.has(kind));
-    await ctx.stdout.write(paintAll(deployResultLines(record, { now, tasks, jobs, commandMs }), wantsColor(ctx)));
-  }
-  return exitOfRecord(record);
+export interface HostsView {
+  show(signal: AbortSignal): Promise<Followed>;
+  /** The result, without the hosts and the jobs that were printed on the way. */
+  remainingLines(ended: UpdateRecord, options: Pick<ResultOptions, 'now' | 'commandMs'>): Line[];
 }
 
-function follow(
-  ctx: Context,
-  session: Session,
-  request: DeploymentRequest,
-  signal: AbortSignal,
-  printed: Set<string>,
-): Promise<Followed> {
+export function createHostsView(ctx: Context, session: Session, request: ViewRequest): HostsView {
+  const view: ViewState = { printed: new Set(), staging: null };
   const metered = (display: Display): Session => withStaging(session, request.record, createMeter(ctx.clock, display));
-  const display = displayOnStderr(ctx, request.verbose);
-  const show = request.json ? showJson : request.verbose ? showLog : null;
-  if (show !== null) return show(besideDisplay(ctx, display), metered(display), request, signal);
-  const view: HostsView = { printed, staging: null };
-  if (!ctx.stdout.isTty || display.hide === undefined)
-    return showHosts(besideDisplay(ctx, display), metered(display), request, signal, view);
-  // Two live views on one terminal would erase each other, so the bar becomes a line below the hosts.
-  const keep = async (staging: Reading | null = null): Promise<void> => void Object.assign(view, { staging });
-  return showHosts(ctx, metered({ ...barTiming, show: keep, hide: keep }), request, signal, view);
+  return {
+    show(signal) {
+      const display = displayOnStderr(ctx);
+      if (!ctx.stdout.isTty || display.hide === undefined)
+        return showHosts(besideDisplay(ctx, display), metered(display), request, signal, view);
+      // Two live views on one terminal would erase each other, so the bar becomes a line below the hosts.
+      const keep = async (staging: Reading | null = null): Promise<void> => void Object.assign(view, { staging });
+      return showHosts(ctx, metered({ ...barTiming, show: keep, hide: keep }), request, signal, view);
+    },
+    remainingLines(ended, options) {
+      const tasks = ended.tasks.filter((task) => !view.printed.has(keyOf(task)));
+      const jobs = request.verbose ? [] : jobsOf(ended).filter(({ kind }) => !view.printed.has(kind));
+      return deployResultLines(ended, { ...options, tasks, jobs });
+    },
+  };
 }
 
-interface HostsView {
+interface ViewState {
   /** The keys of the tasks and the jobs whose result is printed. */
   printed: Set<string>;
   staging: Reading | null;
@@ -94,9 +71,9 @@ const readPauseMsPerHost = 5;
 async function showHosts(
   ctx: Context,
   session: Session,
-  request: DeploymentRequest,
+  request: ViewRequest,
   signal: AbortSignal,
-  view: HostsView,
+  view: ViewState,
 ): Promise<Followed> {
   const { clock, stdout } = ctx;
   const { printed } = view;
@@ -117,7 +94,7 @@ async function showHosts(
     if (rows.length === 0) return;
     remarks.drop();
     // Both writes are queued at once, so that no frame is drawn between them.
-    await Promise.all([screen?.clear(), stdout.write(paintAll(rows, wantsColor(ctx)))]);
+    await Promise.all([screen?.clear(), printLines(ctx, rows)]);
   };
   const readRecord = async (): Promise<void> => {
     // A failed read is repeated in the next round.
@@ -172,7 +149,7 @@ async function showHosts(
   const painting = repaint();
   // The last read may hang on a lost connection. Its deadline ends it, so it is not awaited.
   void refresh();
-  const followed = await followUpdate(ctx, session, request.updateId, request.after, signal, {
+  const followed = await followUpdate(ctx, session, record.id, request.after, signal, {
     event: async (event) => {
       lost = null;
       lastEvent = event.number;
@@ -195,7 +172,7 @@ async function showHosts(
 /** Without a terminal, stderr reports a pause or a new leader at once, and any other step after a silence. */
 function createRemarks(ctx: Context, record: UpdateRecord) {
   const held = createHeldLine(ctx.clock);
-  const print = (text: string): Promise<void> => ctx.stderr.write(paintAll([line(text)], false));
+  const print = (text: string): Promise<void> => printRemark(ctx, text);
   const hold = (text: string): void => held.hold(() => print(text));
   let lastPauseMs: number | undefined;
   const event = async (next: UpdateEvent): Promise<void> => {
@@ -216,9 +193,9 @@ function waitText(record: UpdateRecord, waiting: Waiting, ageMs = 0): string {
     return `waiting for ${withVersions(record, describeWait(waiting))}: ${waiting.seen}`;
   if (waiting.atMostMs > 0) {
     const left = secondsText(waiting.atMostMs - waiting.waitedMs - ageMs);
-    return `Canary on ${waiting.nodeId}. Continuing in ${left}, or now with: claudecluster updates resume --service ${service}`;
+    return `Canary on ${waiting.nodeId}. Continuing in ${left}, or now with: claudecluster deployments resume ${service}`;
   }
-  return `Paused. Continue with: claudecluster updates resume --service ${service}  (${waiting.seen})`;
+  return `Paused. Continue with: claudecluster deployments resume ${service}  (${waiting.seen})`;
 }
 
 const activities: Partial<Record<TaskPhase, string>> = {

@@ -1,17 +1,19 @@
 /** Renders what a deployment did: a line for each host, then a summary. */
+
 import { shellWord } from '../../base/shell.ts';
 import type { Failure, NodeTask, UpdateRecord } from '../../cluster/update/record.ts';
 import type { ServiceView } from '../../deploy/service-api.ts';
 import { checkResponseMark } from '../../ports/services.ts';
 import { emptyRelease } from '../../services/base-directory.ts';
 import { type Line, line, short, span } from '../render/text.ts';
-import { plainOutput, tellingLine } from './error-line.ts';
+import { durationMs } from '../report.ts';
+import { errorLine, plainOutput } from './error-line.ts';
 import { isJobOpen, type Job, jobStateLine, jobsOf, outputLines, schemaNote } from './job-text.ts';
 import { noteLine } from './plan-text.ts';
 import { deployReportOf, droppedHosts } from './result.ts';
 import { actionText, hostsText, listText, realRelease, secondsText, versionText } from './words.ts';
 
-interface ResultOptions {
+export interface ResultOptions {
   /** The service right after the deployment. */
   now?: ServiceView | null;
   /** The tasks and the jobs that get lines of their own. Default: all. */
@@ -22,8 +24,7 @@ interface ResultOptions {
 }
 
 export function deployResultLines(record: UpdateRecord, options: ResultOptions = {}): Line[] {
-  const { now = null, tasks = record.tasks, jobs = jobsOf(record) } = options;
-  const { commandMs = Date.parse(record.endedAt) - Date.parse(record.startedAt) } = options;
+  const { now = null, tasks = record.tasks, jobs = jobsOf(record), commandMs = durationMs(record) } = options;
   const width = labelWidth(record);
   const linesOf = (kind: Job['kind']): Line[] => jobs.flatMap((job) => (job.kind === kind ? jobLines(job, width) : []));
   return [
@@ -129,8 +130,8 @@ const responseLines = ({ evidence }: Failure): Line[] =>
 /** "failed: started 3 times, exit code 1: Cannot find module 'pg'" */
 export function failureLine({ kind, seen, evidence, excused }: Failure): Line {
   if (kind === 'operator') return [span('interrupted: ', 'warn'), span(seen)];
-  const telling = excused || kind === 'internal' ? '' : tellingLine(evidence.filter((one) => !isResponse(one)));
-  return [span(kind === 'job' ? '' : 'failed: ', 'bad'), span(seen.includes(telling) ? seen : `${seen}: ${telling}`)];
+  const cause = excused || kind === 'internal' ? '' : errorLine(evidence.filter((one) => !isResponse(one)));
+  return [span(kind === 'job' ? '' : 'failed: ', 'bad'), span(seen.includes(cause) ? seen : `${seen}: ${cause}`)];
 }
 
 function untouchedLines(record: UpdateRecord, width: number): Line[] {

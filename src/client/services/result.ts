@@ -1,7 +1,7 @@
 /** The final report of a deployment: the last line of `deploy --json`. */
 import type { Deployment, UpdateRecord } from '../../cluster/update/record.ts';
 import { refusedReport, reportOf, type UpdateReport } from '../report.ts';
-import type { ShownPlan } from './presented-plan.ts';
+import type { ShownPlan } from './plan-text.ts';
 import { realRelease } from './words.ts';
 
 /** A node's `before` and `after` are also null where the service does not run. */

@@ -54,9 +54,12 @@ export function placementText({ names, roles, labels = [] }: Placement): string 
   return [...names, ...roles.map((role) => `all ${role}s`), ...labelled].join(', ') || 'all nodes';
 }
 
-export function deploymentsTable(deployments: DeploymentSummary[], indent = ''): Line[] {
+/** Deployments that name their service get a column for it. */
+export function deploymentsTable(deployments: (DeploymentSummary & { service?: string })[], indent = ''): Line[] {
   if (deployments.length === 0) return [line('No deployments recorded.')];
+  const hasServices = deployments.some(({ service }) => service !== undefined);
   const rows = deployments.map((one) => [
+    ...(hasServices ? [line(one.service ?? '-', 'bold')] : []),
     line(one.id, 'bold'),
     line(one.action),
     outcomeCell(one),
@@ -64,7 +67,8 @@ export function deploymentsTable(deployments: DeploymentSummary[], indent = ''):
     line(userOf(one.startedBy) || '-'),
     line(minuteOf(one.startedAt)),
   ]);
-  return table(['DEPLOYMENT', 'ACTION', 'OUTCOME', 'RELEASE', 'BY', 'STARTED'], rows, indent);
+  const head = [...(hasServices ? ['SERVICE'] : []), 'DEPLOYMENT', 'ACTION', 'OUTCOME', 'RELEASE', 'BY', 'STARTED'];
+  return table(head, rows, indent);
 }
 
 /** One line that names the services with problems first, or nothing without services. */

@@ -7,8 +7,8 @@ import type { ClusterError } from '../../errors.ts';
 import { errorLines } from '../render/error.ts';
 import { fit, type Line, line, paint } from '../render/text.ts';
 import { jobsOf, outputLines } from './job-text.ts';
+import type { ShownPlan } from './plan-text.ts';
 import { deployPlanLines, noteLine } from './plan-text.ts';
-import type { ShownPlan } from './presented-plan.ts';
 import { deployResultLines, failureLine } from './result-text.ts';
 import { realRelease, versionText } from './words.ts';
 
@@ -58,7 +58,7 @@ function headline({ action, plan, record, error }: SummaryInput): string {
 
 function recordParts(record: UpdateRecord, notes: string[], commandMs: number | undefined): string[] {
   const { id, failure, tasks, operatorMust } = record;
-  if (record.outcome === null) return [`Watch it: ${code(`claudecluster updates watch ${id}`)}`];
+  if (record.outcome === null) return [`Watch it: ${code(`claudecluster deployments watch ${id}`)}`];
   const listed = tasks.length > maxListedHosts ? tasks.filter((task) => task.failure !== null) : tasks;
   const jobs = jobsOf(record);
   const withoutOutput = jobs.map((job) => ({ ...job, lines: [], lineCount: 0 }));
@@ -72,7 +72,7 @@ function recordParts(record: UpdateRecord, notes: string[], commandMs: number | 
       details(`Output of ${kind}`, outputLines(lines, lineCount - lines.length), state !== 'succeeded'),
     ),
     ...details('Notes', notes.map(noteLine), true),
-    `Details: ${code(`claudecluster updates show ${id}`)}`,
+    `Details: ${code(`claudecluster deployments show ${id}`)}`,
   ];
 }
 

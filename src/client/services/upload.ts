@@ -2,12 +2,10 @@
 import { ClusterError } from '../../errors.ts';
 import type { PackedService, PackOptions } from '../../services/pack/pack.ts';
 import type { Context } from '../context.ts';
-import type { Meter } from '../meter.ts';
+import { type Meter, noMeter } from '../meter.ts';
+import { pushToLeader } from '../push.ts';
 import { clean } from '../render/text.ts';
 import type { Session } from '../session.ts';
-import { pushToLeader } from '../update-flow.ts';
-
-const noMeter: Meter = { during: (_, work) => work(() => undefined) };
 
 /** Throws ClusterError 'release-invalid' also for a missing or invalid manifest, which makes it a refusal. */
 export async function packApplication(

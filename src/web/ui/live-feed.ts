@@ -73,7 +73,7 @@ export function createLiveFeed(client: LiveClient, clock: Clock): LiveFeed {
 
   /** @param known services that need not be read again */
   const poll = async (known?: ServicesSnapshot): Promise<PageSnapshot> => {
-    const [status, notices, services] = await Promise.all([
+    const [status, notifications, services] = await Promise.all([
       control.status(),
       // 0.1.0 has no notifications.
       control.listNotices(historyRows).catch(() => []),
@@ -90,14 +90,14 @@ export function createLiveFeed(client: LiveClient, clock: Clock): LiveFeed {
     const record = status.update ?? slow.record;
     const made = new Map<string, string>();
     if (record === null)
-      return { status, services, updates, notifications: notices, releases, record, timeline: null, rendered: made };
+      return { status, services, updates, notifications, releases, record, timeline: null, rendered: made };
     const events = await readUpdateEvents({ control }, record, eventCache.id === record.id ? eventCache.events : []);
     eventCache = { id: record.id, events };
     return {
       status,
       services,
       updates,
-      notifications: notices,
+      notifications,
       releases,
       record,
       timeline: timelineOf(record, events),

@@ -1,4 +1,5 @@
 /** The sections of the page, built from the same documents that the CLI prints. Required actions come first. */
+
 import { z } from 'zod';
 import { isNearlyFull } from '../../base/store-limits.ts';
 import { formatBytes, formatDuration } from '../../client/duration.ts';
@@ -6,6 +7,7 @@ import type { LastChanges } from '../../client/last-changes.ts';
 import { html } from '../../client/render/html.ts';
 import { releaseText, short } from '../../client/render/text.ts';
 import type { Tree } from '../../client/render/tree.ts';
+import { durationMs } from '../../client/report.ts';
 import { laneName, timelineChart } from '../../client/timeline/chart.ts';
 import type { Timeline } from '../../client/timeline/timeline.ts';
 import type { ReleaseRow, UpdateSummary } from '../../cluster/control/control-api.ts';
@@ -15,6 +17,9 @@ import type { UpdateRecord } from '../../cluster/update/record.ts';
 import type { UpdatePlan } from '../../cluster/update/request.ts';
 import { describeWait, waitCode } from '../../cluster/update/waits.ts';
 import { withVersions } from '../../deploy/task-rules.ts';
+
+export const table = (heads: readonly string[], rows: readonly Tree[]): Tree =>
+  html`<div class="scroll" tabindex="0"><table><thead><tr>${heads.map((head) => html`<th scope="col">${head}</th>`)}</tr></thead><tbody>${rows}</tbody></table></div>`;
 
 /** A certificate that has fewer days left should have been renewed. */
 const expiryWarningDays = 7;
@@ -80,7 +85,10 @@ export function statusSection(
       : html`<ul class="needs">${found.map((text) => html`<li>${text}</li>`)}</ul>`;
   return html`${list}
 <dl><dt>Quorum</dt><dd>${cluster.healthyVoters} of ${cluster.voters} voters healthy, ${cluster.quorum} needed</dd><dt>Leader</dt><dd>${cluster.leader ?? 'none'}</dd><dt>Raft leader</dt><dd>${cluster.raftLeader ?? 'none'}, term ${cluster.term}</dd><dt>Release</dt><dd>${release === null ? 'as installed (no update yet)' : short(release)}</dd></dl>
-<div class="scroll" tabindex="0"><table><thead><tr><th scope="col">Node</th><th scope="col">Role</th><th scope="col">Status</th><th scope="col">Health</th><th scope="col">Release</th><th scope="col">Trial</th><th scope="col">Raft lag</th><th scope="col">Certificate</th><th scope="col">Last seen</th></tr></thead><tbody>${nodes.map((node) => nodeRow(node, cluster.leader))}</tbody></table></div>`;
+${table(
+  ['Node', 'Role', 'Status', 'Health', 'Release', 'Trial', 'Raft lag', 'Certificate', 'Last seen'],
+  nodes.map((node) => nodeRow(node, cluster.leader)),
+)}`;
 }
 
 /** Younger heartbeats show as "just now". An exact age would resend the section to every user each second. */
@@ -188,14 +196,14 @@ export function failureOf({ failure }: Pick<UpdateRecord, 'failure'>): Tree | nu
 /** @param access whether the user may read the audit log */
 export function historySection(
   updates: readonly UpdateSummary[],
-  notices: readonly ClusterNotification[],
+  notifications: readonly ClusterNotification[],
   access: boolean,
 ): Tree {
   const line = ({ at, text }: ClusterNotification): Tree => html`<li>${whenOf(at)} ${text}</li>`;
   const list =
-    notices.length === 0
+    notifications.length === 0
       ? null
-      : html`<details><summary>Notifications</summary><ul>${notices.map(line)}</ul></details>`;
+      : html`<details><summary>Notifications</summary><ul>${notifications.map(line)}</ul></details>`;
   const who = access ? html`<p><a href="/changes">Audit log</a></p>` : null;
   return html`${updatesTable(updates)}${list}${who}`;
 }
@@ -210,18 +218,16 @@ export function outcomeOf(outcome: UpdateSummary['outcome']): Tree | null {
     : html`<span class="bad">✗ ${outcome}</span>`;
 }
 
-const tookMs = ({ startedAt, endedAt }: UpdateSummary): number => Date.parse(endedAt) - Date.parse(startedAt);
-
 function updatesTable(updates: readonly UpdateSummary[]): Tree {
   if (updates.length === 0) return html`<p>No updates yet.</p>`;
   const row = (update: UpdateSummary): Tree => {
     const { id, outcome, state, target, startedBy, startedAt, endedAt, writeGapMs } = update;
-    const [took, gap] = [endedAt === '' ? undefined : tookMs(update), writeGapMs].map((ms) =>
+    const [took, gap] = [endedAt === '' ? undefined : durationMs(update), writeGapMs].map((ms) =>
       ms === undefined ? '-' : formatDuration(ms),
     );
     return html`<tr><th scope="row"><a href="/updates/${id}">${id}</a></th><td>${outcomeOf(outcome) ?? state}</td><td>${releaseText(target)}</td><td>${startedBy || '-'}</td><td>${whenOf(startedAt)}</td><td>${took}</td><td>${gap}</td></tr>`;
   };
-  return html`<div class="scroll" tabindex="0"><table><thead><tr><th scope="col">Update</th><th scope="col">Outcome</th><th scope="col">Release</th><th scope="col">By</th><th scope="col">Started</th><th scope="col">Duration</th><th scope="col">Write gap</th></tr></thead><tbody>${updates.map(row)}</tbody></table></div>${plotOf(updates)}`;
+  return html`${table(['Update', 'Outcome', 'Release', 'By', 'Started', 'Duration', 'Write gap'], updates.map(row))}${plotOf(updates)}`;
 }
 
 /** Fewer points show no trend. */
@@ -233,7 +239,7 @@ function plotOf(updates: readonly UpdateSummary[]): Tree {
   if (ended.length < minPlotPoints) return null;
   const points = [
     ended.map(({ startedAt }) => Date.parse(startedAt) / 1_000),
-    ended.map((update) => tookMs(update) / 1_000),
+    ended.map((update) => durationMs(update) / 1_000),
     ended.map(({ writeGapMs }) => (writeGapMs === undefined ? null : writeGapMs / 1_000)),
   ];
   const caption = 'Duration of each update and its longest gap between store writes';
@@ -265,7 +271,7 @@ export function releasesSection(
     const plan = access && quarantine === null ? html`<a href="/plan/${buildHash}">show plan</a>` : null;
     return html`<tr><th scope="row">${version} ${short(buildHash)}</th><td>${gitCommit}</td><td>${runningOn.length}</td><td>${onNodes.length}</td><td>${why ?? now ?? '-'}</td><td>${plan}</td></tr>`;
   };
-  return html`<div class="scroll" tabindex="0"><table><thead><tr><th scope="col">Release</th><th scope="col">Commit</th><th scope="col">Running on</th><th scope="col">Stored on</th><th scope="col">State</th><th scope="col">Plan</th></tr></thead><tbody>${releases.map(row)}</tbody></table></div>${backupsOf(backup)}`;
+  return html`${table(['Release', 'Commit', 'Running on', 'Stored on', 'State', 'Plan'], releases.map(row))}${backupsOf(backup)}`;
 }
 
 function backupsOf(backup: ClusterStatus['backup']): Tree {
@@ -300,7 +306,7 @@ export function planSection(plan: UpdatePlan, token: string | null): Tree {
       ? html`<p>To start this plan, run this on a machine with your certificate: <code>${command}</code></p>`
       : html`<form method="post" action="/start"><input type="hidden" name="token" value="${token}" /><input type="hidden" name="release" value="${target.buildHash}" /><input type="hidden" name="plan" value="${plan.planHash}" /><button data-ask="Update ${order.length} nodes to ${releaseText(target)}?">Start this update</button></form>`;
   return html`<p>To <strong>${releaseText(target)}</strong>: ${plan.healthyVoters} of ${plan.voters} voters healthy, ${plan.quorum} needed. It takes ${formatDuration(plan.bestMs)} at best and ${formatDuration(plan.worstMs)} at worst, and transfers at most ${formatBytes(plan.bytesAtMost)} to each node.</p>
-<div class="scroll" tabindex="0"><table><thead><tr><th scope="col">#</th><th scope="col">Node</th><th scope="col">Role</th><th scope="col">Current</th><th scope="col">Target</th></tr></thead><tbody>${order.map(row)}</tbody></table></div>
+${table(['#', 'Node', 'Role', 'Current', 'Target'], order.map(row))}
 ${list('Leader changes', leaderMoves)}${list('Notes', notes)}${list('Refused', refused)}${refused.length === 0 ? begin : null}`;
 }
 
@@ -313,5 +319,5 @@ export function auditSection({ lines, missing }: LastChanges): Tree {
   };
   const unreachable = missing.map(({ nodeId, why }) => html`<li>Cannot read the audit log of ${nodeId}: ${why}</li>`);
   return html`<p>Entries from all voters, newest first. To see the arguments of a command, run this on the host that executed it: <code>claudecluster audit tail</code>.</p>${unreachable.length === 0 ? null : html`<ul>${unreachable}</ul>`}
-<div class="scroll" tabindex="0"><table><thead><tr><th scope="col">When</th><th scope="col">Who</th><th scope="col">What</th><th scope="col">Outcome</th><th scope="col">Node</th><th scope="col">From</th></tr></thead><tbody>${lines.map(row)}</tbody></table></div>`;
+${table(['When', 'Who', 'What', 'Outcome', 'Node', 'From'], lines.map(row))}`;
 }

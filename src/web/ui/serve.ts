@@ -27,11 +27,7 @@ export interface Ui {
 }
 
 /** Throws ClusterError 'unavailable' when the port is taken. */
-export async function serveUi(
-  session: Session,
-  clock: Clock,
-  { port, who, mayControl: steers }: UiOptions,
-): Promise<Ui> {
+export async function serveUi(session: Session, clock: Clock, { port, who, mayControl }: UiOptions): Promise<Ui> {
   const logins = createLocalLogins(clock);
   const site = createSite(session, clock, { who });
   const ending = new AbortController();
@@ -52,7 +48,7 @@ export async function serveUi(
     }
     const visitor = logins.visitor(cookieOf(request, cookieName));
     if (visitor === null) return send(response, path === '/' ? 200 : 403, 'text/html', loginPage(''));
-    await site.answer({ path, form, token: steers ? visitor.token : null }, response);
+    await site.answer({ path, form, token: mayControl ? visitor.token : null }, response);
   };
 
   const server = createServer((request, response) => {

@@ -14,14 +14,11 @@ import type {
   ServiceReleaseRow,
   ServiceView,
 } from '../../deploy/service-api.ts';
-import { failureOf, outcomeOf, updateSection, whenOf } from './sections.ts';
+import { failureOf, outcomeOf, table, updateSection, whenOf } from './sections.ts';
 import type { ServicesSnapshot } from './service-feed.ts';
 
 /** The overview lists this many instances of a service. The service's own page lists all. */
 const instancesShown = 10;
-
-const table = (heads: readonly string[], rows: readonly Tree[]): Tree =>
-  html`<div class="scroll" tabindex="0"><table><thead><tr>${heads.map((head) => html`<th scope="col">${head}</th>`)}</tr></thead><tbody>${rows}</tbody></table></div>`;
 
 /** An adopted service runs before its first deployment. */
 const hasCode = ({ release, nodes }: ServiceView): boolean => release !== null || nodes.some(({ adopted }) => adopted);
@@ -95,7 +92,7 @@ function instanceHealth({ healthy, state, reason, crashLoop }: InstanceView): Tr
 /** Lists at most `limit` instances. If some are left out, those that are unhealthy or on trial come first. */
 function instances({ name, nodes, stopped }: ServiceView, limit: number): Tree {
   if (nodes.length === 0) return null;
-  const isSettled = (node: InstanceView): number => Number(isWell(node) && !node.onTrial);
+  const isIdle = (node: InstanceView): number => Number(isWell(node) && !node.onTrial);
   const row = (node: InstanceView): Tree => {
     const { nodeId, state, release, onTrial, url } = node;
     const health = html`${instanceHealth(node)}${node.restarts ? ` (${restartsText(node)})` : ''}`;
@@ -104,7 +101,7 @@ function instances({ name, nodes, stopped }: ServiceView, limit: number): Tree {
   };
   const heads = ['Host', 'Health', 'Release', 'URL'];
   if (nodes.length <= limit) return table(heads, nodes.map(row));
-  const shown = nodes.toSorted((one, other) => isSettled(one) - isSettled(other)).slice(0, limit);
+  const shown = nodes.toSorted((one, other) => isIdle(one) - isIdle(other)).slice(0, limit);
   return html`${table(heads, shown.map(row))}<p><a href="/services/${name}">All ${nodes.length} hosts of ${name}</a></p>`;
 }
 

@@ -101,13 +101,13 @@ export function createSite(client: PageClient, clock: Clock, options: SiteOption
 
   const partsFor = (token: string | null) => {
     const access = token === null ? null : { token };
-    return ({ status, record, timeline, updates, releases, notifications: notices, services }: PageSnapshot) => ({
+    return ({ status, record, timeline, updates, releases, notifications, services }: PageSnapshot) => ({
       deployments: () => deploymentsSection(services, access),
       services: () => servicesSection(services),
       now: () => statusSection(status, record, serviceProblems(services)),
       update: () => updateSection(record, access),
       story: () => timelineSection(record, timeline),
-      history: () => historySection(updates, notices, access !== null),
+      history: () => historySection(updates, notifications, access !== null),
       releases: () => releasesSection(releases, status, access !== null),
     });
   };

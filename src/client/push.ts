@@ -1,19 +1,14 @@
-/**
- * The client side of an update, shared by CLI and MCP: resolve the release, push it to the leader, follow the events.
- */
+/** Brings a release to the leader, which makes the plan and needs it first. */
 import { statSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { isBuildHash, isHashPrefix, resolveHashPrefix } from '../base/build-hash.ts';
 import type { Endpoints } from '../cluster/control/endpoints.ts';
-import type { UpdateEvent, UpdateRecord } from '../cluster/update/record.ts';
 import { asClusterError, ClusterError } from '../errors.ts';
 import type { Context, InspectedRelease } from './context.ts';
 import type { NodeEndpoint, Session } from './session.ts';
 
 /** How often a push is attempted if the leader keeps changing. */
 const pushAttempts = 5;
-/** How long to poll for the record of a finished update. The leader may be changing at that moment. */
-const recordWaitMs = 20_000;
 
 export interface Target {
   /** Undefined selects the leader's installed release. */
@@ -23,8 +18,8 @@ export interface Target {
 
 /**
  * Resolves `named` to a release on the leader. It may be empty (the leader's installed release), a buildHash on the
- * leader, or a directory or archive, which is verified here (P7) and pushed. Throws ClusterError 'usage',
- * 'release-invalid', 'transfer-failed', …
+ * leader, or a directory or archive, which is verified before any of it is pushed. Throws ClusterError
+ * 'usage', 'release-invalid', 'transfer-failed', …
  */
 export async function ensureReleaseOnLeader(
   ctx: Pick<Context, 'cwd' | 'clock' | 'inspectRelease'>,
@@ -178,78 +173,5 @@ function pathExists(path: string): boolean {
     return stats.isDirectory() || stats.isFile();
   } catch {
     return false;
-  }
-}
-
-/** Receives the events of an update, and the reason for each reconnect. */
-export interface Observer {
-  event(event: UpdateEvent): Promise<void>;
-  reconnecting(why: string): void;
-}
-
-export type Followed =
-  | { kind: 'ended'; record: UpdateRecord }
-  /** The user stopped watching. */
-  | { kind: 'stopped'; lastEvent: number }
-  /** No node responded in time. */
-  | { kind: 'lost'; lastEvent: number; why: ClusterError };
-
-/** Follows an update to its end, across leader changes. Cluster errors are returned as `lost`, never thrown. */
-export async function followUpdate(
-  ctx: Pick<Context, 'clock'>,
-  session: Session,
-  updateId: string,
-  after: number,
-  signal: AbortSignal,
-  observer: Observer,
-): Promise<Followed> {
-  let lastEvent = after;
-  let id = updateId;
-  let ended = false;
-  try {
-    for await (const event of session.watch(updateId, after, signal, (why) => observer.reconnecting(why))) {
-      if (signal.aborted) break;
-      // A resumed stream may repeat events.
-      if (event.number <= lastEvent && event.updateId === id) continue;
-      lastEvent = event.number;
-      id = event.updateId;
-      await observer.event(event);
-      if (event.kind === 'ended') ended = true;
-      if (signal.aborted) break;
-    }
-  } catch (thrown) {
-    if (!signal.aborted) return { kind: 'lost', lastEvent, why: asClusterError(thrown, 'unavailable') };
-  }
-  if (!ended) {
-    if (signal.aborted) return { kind: 'stopped', lastEvent };
-    const why = new ClusterError('unavailable', 'the event stream closed before the update finished');
-    return { kind: 'lost', lastEvent, why };
-  }
-  try {
-    return { kind: 'ended', record: await endedRecord(ctx, session, id, signal) };
-  } catch (thrown) {
-    if (signal.aborted) return { kind: 'stopped', lastEvent };
-    return { kind: 'lost', lastEvent, why: asClusterError(thrown, 'unavailable') };
-  }
-}
-
-/** Polls until the record has an outcome. The 'ended' event may arrive slightly earlier. */
-async function endedRecord(
-  ctx: Pick<Context, 'clock'>,
-  session: Session,
-  updateId: string,
-  signal: AbortSignal,
-): Promise<UpdateRecord> {
-  const until = ctx.clock.nowMs() + recordWaitMs;
-  for (;;) {
-    let failed: unknown = new ClusterError('unavailable', 'the update finished, but its record has no outcome');
-    try {
-      const record = await session.control.getUpdate(updateId);
-      if (record.outcome !== null) return record;
-    } catch (thrown) {
-      failed = thrown;
-    }
-    if (signal.aborted || ctx.clock.nowMs() >= until) throw failed;
-    await ctx.clock.sleep(250, signal);
   }
 }

@@ -1,0 +1,93 @@
+/** `claudecluster deployments …`: the subcommands of `updates`, for the deployments of one service. */
+import { checkServiceName, serviceOfId } from '../../base/service-names.ts';
+import { type Context, printResult, withSession } from '../../client/context.ts';
+import { parseCount } from '../../client/duration.ts';
+import type { ExitCode } from '../../client/exit-codes.ts';
+import { deploymentsTable } from '../../client/services/service-text.ts';
+import type { ControlAction } from '../../cluster/control/control-api.ts';
+import { ClusterError } from '../../errors.ts';
+import { type CliCommand, type Register, refuseUnknownSubcommand, withGlobals } from '../register.ts';
+import {
+  type ListOptions,
+  list,
+  report,
+  requestAction,
+  type ServiceOptions,
+  show,
+  watch,
+  withReportFlags,
+  withWatchFlags,
+} from './updates.ts';
+
+const actions: Record<ControlAction, string> = {
+  pause: 'pause before the next host; a host on trial finishes first',
+  resume: 'resume a paused deployment, or end its canary',
+  abort: 'stop now: a host on trial rolls back, and changed hosts keep the new release',
+  revert: 'return the changed hosts to their previous release, in reverse order',
+};
+
+export const register: Register = (program) => {
+  const deployments = withGlobals(program.command('deployments'))
+    .description('list, inspect, watch and control the deployments of a service')
+    .examples('claudecluster deployments list shop', 'claudecluster deployments watch shop');
+  refuseUnknownSubcommand(deployments);
+  const add = (name: string, description: string): CliCommand =>
+    withGlobals(deployments.command(name))
+      .description(description)
+      .argument(
+        '<NAME|ID>',
+        'a service, for its running or else its latest deployment; or an ID from `deployments list`',
+      );
+
+  withGlobals(deployments.command('list', { isDefault: true }))
+    .description('list deployments, newest first (the default)')
+    .argument('[NAME]', 'the service (default: the running or latest deployment of each service)')
+    .option('--limit <count>', 'maximum number of deployments (default: 20 with NAME, otherwise all)')
+    .examples('claudecluster deployments', 'claudecluster deployments list shop --limit 5 --json')
+    .runs(listDeployments);
+  add('show', 'show a deployment: its state, the step durations of each host, and any failure')
+    .examples('claudecluster deployments show shop', 'claudecluster deployments show d-shop-20260217150000-3f9c0a51')
+    .runs(byNameOrId('show', show));
+  withWatchFlags(add('watch', 'show the progress of a deployment until it ends'))
+    .examples('claudecluster deployments watch shop', 'claudecluster deployments watch shop --from 12 --json')
+    .runs(byNameOrId('watch', watch));
+  for (const [action, help] of Object.entries(actions) as [ControlAction, string][]) {
+    add(action, help)
+      .option('--why <text>', 'the reason, recorded with the deployment (default: none)')
+      .examples(
+        `claudecluster deployments ${action} shop`,
+        `claudecluster deployments ${action} shop --why 'maintenance'`,
+      )
+      .runs(byNameOrId(action, requestAction(action)));
+  }
+  withReportFlags(add('report', 'write a timeline report of a deployment, for a post-mortem or a change ticket'))
+    .examples('claudecluster deployments report shop --html incident.html')
+    .runs(byNameOrId('report', report));
+};
+
+/** Gives a subcommand of `updates` the argument as its ID or as its `--service`. */
+function byNameOrId(
+  name: string,
+  subcommand: (ctx: Context, id: string | undefined, options: ServiceOptions) => Promise<ExitCode>,
+) {
+  return (ctx: Context, given: string, options: ServiceOptions): Promise<ExitCode> => {
+    if (serviceOfId(given) !== null) return subcommand(ctx, given, options);
+    // The ID of an update is also a valid name, and "no such service" would not help.
+    if (/^u-\d{14}-[0-9a-f]+$/.test(given)) {
+      throw new ClusterError('usage', `${given} is an update of claudecluster, not a deployment`, {
+        next: `claudecluster updates ${name} ${given}`,
+      });
+    }
+    return subcommand(ctx, undefined, { ...options, service: checkServiceName(given) });
+  };
+}
+
+async function listDeployments(ctx: Context, service: string | undefined, options: ListOptions): Promise<ExitCode> {
+  if (service !== undefined) return list(ctx, { ...options, service: checkServiceName(service) });
+  const limit = options.limit === undefined ? undefined : parseCount(options.limit, '--limit');
+  const latest = (await withSession(ctx, options, ({ services }) => services.list()))
+    .flatMap(({ name, deployment }) => (deployment === null ? [] : { service: name, ...deployment }))
+    .sort((one, other) => Date.parse(other.startedAt) - Date.parse(one.startedAt))
+    .slice(0, limit);
+  return printResult(ctx, options, latest, deploymentsTable(latest));
+}

@@ -1,0 +1,92 @@
+/**
+ * The steps of every update and deployment: plan, confirm, start, follow. cli/rollout.ts and mcp/rollout-tool.ts each
+ * supply the dialog with their user. Before these steps push.ts brings the release to the leader.
+ */
+import type { StartRequest } from '../cluster/control/control-api.ts';
+import { isDown, type UpdateRecord } from '../cluster/update/record.ts';
+import type { UpdatePlan } from '../cluster/update/request.ts';
+import type { DeployPlan, DeployRequest } from '../deploy/service-api.ts';
+import { type Meter, noMeter } from './meter.ts';
+import type { Line } from './render/text.ts';
+import { planLines } from './render/update-plan.ts';
+import { deployPlanLines, type ShownPlan } from './services/plan-text.ts';
+import type { Session } from './session.ts';
+
+export type RolloutPlan = Pick<ShownPlan, 'planHash' | 'refusals' | 'unchanged'>;
+
+/** An update or a deployment that the leader has planned. */
+export interface Planned<Plan extends RolloutPlan> {
+  plan: Plan;
+  /** `detailed` adds the plan's hash, among other things. */
+  lines(detailed: boolean): Line[];
+  /** Throws ClusterError, such as 'refused' if the plan no longer has `planHash`. */
+  start(only: { planHash?: string }): Promise<UpdateRecord>;
+}
+
+export type WhyUnstarted = 'dry-run' | 'refused' | 'unchanged' | 'unconfirmed';
+
+/** 'in-advance': the request itself has the consent, for any plan or for the one that it names. */
+type Consent = 'in-advance' | 'this-plan' | 'none';
+
+export interface Dialog<Result> {
+  /** Called only if the plan can start. */
+  confirm(): Promise<Consent>;
+  unstarted(why: WhyUnstarted): Promise<Result>;
+  follow(record: UpdateRecord): Promise<Result>;
+}
+
+/** Nothing starts without consent (docs/adr/0017). Throws what the dialog or the start throws. */
+export async function runRollout<Result>(
+  { plan, start }: Planned<RolloutPlan>,
+  isDryRun: boolean,
+  dialog: Dialog<Result>,
+): Promise<Result> {
+  if (isDryRun) return dialog.unstarted('dry-run');
+  if (plan.refusals.length > 0) return dialog.unstarted('refused');
+  if (plan.unchanged) return dialog.unstarted('unchanged');
+  const consent = await dialog.confirm();
+  if (consent === 'none') return dialog.unstarted('unconfirmed');
+  return dialog.follow(await start(consent === 'this-plan' ? { planHash: plan.planHash } : {}));
+}
+
+/** Throws ClusterError. A refusal is part of the plan. */
+export async function planUpdate({ control }: Session, request: StartRequest): Promise<Planned<UpdatePlan>> {
+  const plan = await control.plan(request);
+  return {
+    plan,
+    lines: (detailed) => planLines(plan, { showHash: detailed }),
+    start: (only) => control.start({ ...request, ...only }),
+  };
+}
+
+interface DeploymentExtras {
+  /** Warnings from packing. They join the plan's own notes. */
+  notes: readonly string[];
+  /** The user has seen these warnings already, so the plan's lines omit them. Default false. */
+  areNotesShown?: boolean;
+  /** Shows a slow plan or start. Default: none. */
+  meter?: Meter;
+}
+
+/** Throws ClusterError. A refusal is part of the plan. */
+export async function planDeployment(
+  { services }: Session,
+  request: DeployRequest,
+  { notes, areNotesShown = false, meter = noMeter }: DeploymentExtras,
+): Promise<Planned<ShownPlan>> {
+  const fromLeader = markUnchanged(await meter.during({ verb: 'planning' }, () => services.plan(request)));
+  const plan = { ...fromLeader, notes: [...notes, ...fromLeader.notes] };
+  return {
+    plan,
+    lines: (detailed) => deployPlanLines(areNotesShown ? fromLeader : plan, { detailed, options: request.options }),
+    start: (only) => meter.during({ verb: 'starting' }, () => services.start({ ...request, ...only })),
+  };
+}
+
+/** Pipelines are run again, so deploying the release that already runs is a success, unless an instance is down. */
+function markUnchanged(plan: DeployPlan): ShownPlan {
+  const { action, refusals, order } = plan;
+  const isAtTarget = refusals.length > 0 && refusals.every(({ code }) => code === 'already-at-target');
+  const serves = order.some(({ state }) => state === 'healthy') && !order.some(({ state }) => isDown(state));
+  return action === 'deploy' && isAtTarget && serves ? { ...plan, refusals: [], unchanged: true } : plan;
+}

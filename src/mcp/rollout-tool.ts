@@ -1,0 +1,124 @@
+/**
+ * Runs an update or a deployment for a tool. The client confirms a plan by sending its hash in a second call, which
+ * is answered with a task, or with progress until the end.
+ */
+import type { CallToolResult, ServerContext } from '@modelcontextprotocol/server';
+import type { Context } from '../client/context.ts';
+import { exit, exitOfRecord } from '../client/exit-codes.ts';
+import { reportLines } from '../client/render/report.ts';
+import { line } from '../client/render/text.ts';
+import { durationMs, reportOf, type UpdateReport } from '../client/report.ts';
+import { type Planned, type RolloutPlan, runRollout } from '../client/rollout-flow.ts';
+import { type DeployReport, deployReportOf } from '../client/services/result.ts';
+import { deployResultLines } from '../client/services/result-text.ts';
+import type { Session } from '../client/session.ts';
+import type { UpdateRecord } from '../cluster/update/record.ts';
+import { ClusterError } from '../errors.ts';
+import { createProgress, followWithProgress, type Progress } from './progress.ts';
+import { nameOf, toolResult } from './results.ts';
+import { acceptsTasks, asTask } from './tasks.ts';
+
+export interface ToolCall {
+  ctx: Context;
+  session: Session;
+  request: ServerContext;
+}
+
+/** What differs between the tools. */
+interface PlannedCall {
+  planned: Planned<RolloutPlan>;
+  /** With its article. */
+  noun: string;
+  pushedBytes: number;
+  unstartedReport(elapsedMs: number): UpdateReport;
+  /** The call that runs the plan, or null to offer none. */
+  next: string | null;
+}
+
+export async function runRolloutTool(
+  call: ToolCall,
+  input: { dryRun?: boolean | undefined; plan?: string | undefined },
+  pushAndPlan: (progress: Progress) => Promise<PlannedCall>,
+): Promise<CallToolResult> {
+  const { ctx, request } = call;
+  const startedMs = ctx.clock.nowMs();
+  const elapsedMs = (): number => ctx.clock.nowMs() - startedMs;
+  const progress = createProgress(ctx.clock, request);
+  try {
+    const { planned, noun, pushedBytes, unstartedReport, next } = await pushAndPlan(progress);
+    const { plan } = planned;
+    return await runRollout(planned, input.dryRun === true, {
+      async confirm() {
+        if (input.plan === undefined) return 'none';
+        if (request.mcpReq.signal.aborted)
+          throw new ClusterError('usage', 'the call was cancelled: nothing was started');
+        return 'in-advance';
+      },
+      async unstarted(why) {
+        const rows = planned.lines(true);
+        const output = outputOf(unstartedReport(elapsedMs()), plan);
+        if (why === 'refused' || why === 'unchanged') return toolResult(rows, output, why === 'refused');
+        const planOnly = { ...output, outcome: null, dryRun: true };
+        if (next === null || plan.refusals.length > 0 || plan.unchanged) return toolResult(rows, planOnly);
+        const message = line(`Nothing was started: ${noun} requires a confirmed plan. To run this one: ${next}`);
+        return toolResult([...rows, [], message], { ...planOnly, next });
+      },
+      follow: (record) =>
+        follow(call, progress, record, {
+          running() {
+            const report = record.deployment
+              ? deployReportOf(record, pushedBytes, elapsedMs())
+              : reportOf(record, 0, elapsedMs());
+            return { ...outputOf(report, plan), outcome: null, running: true };
+          },
+          ended: (ended) => endedResult(ended, plan, pushedBytes, elapsedMs()),
+        }),
+    });
+  } finally {
+    progress.end();
+  }
+}
+
+/** @param results builds the tool's output while the record is running, and its result once it has ended */
+async function follow(
+  { ctx, session, request }: ToolCall,
+  progress: Progress,
+  record: UpdateRecord,
+  results: { running(): object; ended(record: UpdateRecord): CallToolResult },
+): Promise<CallToolResult> {
+  const tools = `wait_update {"updateId":"${record.id}"} or get_update`;
+  // This message lets a client find the record again if the call is interrupted.
+  const started = `${nameOf(record)} started. It continues if this call is interrupted: follow it with ${tools}`;
+  if (acceptsTasks(request)) return asTask(record, toolResult([line(started)], results.running()), ctx.clock.wallIso());
+  await progress.send(started);
+  const { followed } = await followWithProgress(ctx, session, record, 0, request.mcpReq.signal, progress);
+  if (followed.kind === 'ended') return results.ended(followed.record);
+  const why = followed.kind === 'stopped' ? 'the call was cancelled' : followed.why.message;
+  const message =
+    `${why}: stopped watching, but ${nameOf(record)} continues. ` +
+    `Follow it with ${tools}; stop it with pause_update, abort_update or revert_update.`;
+  // The protocol sends no result for a cancelled call, so also report it on stderr and as a log message.
+  await ctx.stderr.write(`${message}\n`);
+  await request.mcpReq.log('notice', message).catch(() => undefined);
+  return toolResult([line(message)], results.running(), followed.kind === 'lost');
+}
+
+/** `plan` is null for a client that did not wait, and asks for the result in another call. */
+export function endedResult(
+  record: UpdateRecord,
+  plan: RolloutPlan | null = null,
+  pushedBytes = 0,
+  elapsedMs = durationMs(record),
+): CallToolResult {
+  const report = (record.deployment ? deployReportOf : reportOf)(record, pushedBytes, elapsedMs);
+  const rows = record.deployment ? deployResultLines(record, { commandMs: elapsedMs }) : reportLines(report);
+  return toolResult(rows, outputOf(report, plan), exitOfRecord(record) !== exit.done);
+}
+
+/** The SDK validates it against `updateOutput` or `deployOutput`. */
+function outputOf(report: UpdateReport | DeployReport, plan: RolloutPlan | null): object {
+  const state = { dryRun: false, plan, running: false };
+  if ('service' in report) return { ...report, ...(plan && { commandMs: report.elapsedMs }), ...state };
+  const { outcome, updateId, nodes, raftLeaderChanges, bytesTransferred, elapsedMs, failure, operatorMust } = report;
+  return { ...state, outcome, updateId, nodes, raftLeaderChanges, bytesTransferred, elapsedMs, failure, operatorMust };
+}
