@@ -10,8 +10,24 @@ import { fileURLToPath } from 'node:url';
 import { build as esbuild } from 'esbuild';
 import { chunksFile, packChunks } from './lib/chunks.js';
 import { bundleProtoFiles, smallerZod } from './lib/patch-libraries.js';
-import { isMain, readOptions } from './script-support.js';
+import { isMain, messageOf, readOptions } from './script-support.js';
 import { writeVersion } from './write-version.js';
+
+/** @import { BuildOptions } from 'esbuild' */
+
+/**
+ * @typedef {object} Entry
+ * @property {string} entry The source file, relative to the repository.
+ * @property {string} outfile
+ * @property {boolean} [inBrowser]
+ * @property {boolean} [shebang] It becomes an executable that loads its code in chunks.
+ */
+
+/**
+ * @typedef {object} ReleaseParts
+ * @property {object} packageInfo What the bundle knows of package.json.
+ * @property {Map<string, string>} copies The files to copy (path in the release → source).
+ */
 
 const defaultRepo = dirname(dirname(fileURLToPath(import.meta.url)));
 const help = `Usage: node scripts/build.js [--out DIR] [--repo DIR]
@@ -22,6 +38,7 @@ DIR is replaced only if the build succeeds.
 Exit codes: 0 built, 1 failed, 2 usage.
 `;
 
+/** @type {(parts: ReleaseParts) => BuildOptions} */
 const forNode = ({ packageInfo, copies }) => ({
   platform: 'node',
   target: 'node20',
@@ -38,12 +55,19 @@ const forNode = ({ packageInfo, copies }) => ({
   plugins: [bundleProtoFiles(copies), smallerZod],
 });
 
-/** Browser assets are fully minified. */
+/**
+ * Browser assets are fully minified.
+ * @type {BuildOptions}
+ */
 const forBrowsers = { platform: 'browser', target: 'es2022', format: 'iife', minify: true, charset: 'utf8' };
 
+/** @type {BuildOptions} */
 const inChunks = { format: 'esm', splitting: true, outdir: 'dist', entryNames: 'index', chunkNames: 'chunk-[hash]' };
 
-/** Bundles one entry point. Returns the directories of the bundled packages, relative to `repo`. */
+/**
+ * Bundles one entry point. Returns the directories of the bundled packages, relative to `repo`.
+ * @param {Entry & ReleaseParts & { repo: string }} options
+ */
 async function bundle({ repo, entry, outfile, inBrowser, shebang, ...own }) {
   const result = await esbuild({
     ...(inBrowser ? forBrowsers : forNode(own)),
@@ -80,7 +104,11 @@ async function bundle({ repo, entry, outfile, inBrowser, shebang, ...own }) {
   );
 }
 
-/** Returns the licence texts of the bundled packages. */
+/**
+ * Returns the licence texts of the bundled packages.
+ * @param {string} repo
+ * @param {string[]} packages
+ */
 async function licensesOf(repo, packages) {
   const parts = [];
   for (const dir of [...new Set(packages)].sort()) {
@@ -93,7 +121,11 @@ async function licensesOf(repo, packages) {
   return parts.join(`\n${'-'.repeat(80)}\n\n`);
 }
 
-/** Sets fixed file modes, so that the umask does not affect the hash. */
+/**
+ * Sets fixed file modes, so that the umask does not affect the hash.
+ * @param {string} dir
+ * @param {string[]} executable
+ */
 async function normaliseModes(dir, executable) {
   await chmod(dir, 0o755);
   for (const entry of await readdir(dir, { withFileTypes: true })) {
@@ -103,7 +135,10 @@ async function normaliseModes(dir, executable) {
   }
 }
 
-/** Refuses to replace a directory that a node runs from. */
+/**
+ * Refuses to replace a directory that a node runs from.
+ * @param {string} out
+ */
 async function checkTarget(out) {
   const stats = await lstat(out).catch(() => null);
   if (stats?.isSymbolicLink()) {
@@ -113,6 +148,10 @@ async function checkTarget(out) {
   }
 }
 
+/**
+ * @param {string} directory
+ * @param {{ repo: string, entries: Entry[] }} source
+ */
 async function fill(directory, { repo, entries }) {
   const manifest = JSON.parse(await readFile(join(repo, 'package.json'), 'utf8'));
   const { name, version, engines, claudecluster } = manifest;
@@ -139,6 +178,7 @@ async function fill(directory, { repo, entries }) {
   );
 }
 
+/** @type {Entry[]} */
 const releaseEntries = [
   { entry: 'src/cli/main.ts', outfile: 'index.js', shebang: true },
   { entry: 'src/host/trial/guard-main.ts', outfile: 'guard.js', shebang: false },
@@ -173,6 +213,7 @@ export async function buildRelease({
   }
 }
 
+/** @param {string[]} argv */
 async function main(argv) {
   if (argv.includes('--help') || argv.includes('-h')) {
     process.stdout.write(help);
@@ -189,7 +230,7 @@ async function main(argv) {
     process.stdout.write(`${JSON.stringify(version)}\n`);
     return 0;
   } catch (thrown) {
-    process.stderr.write(`build: ${thrown.message}\n`);
+    process.stderr.write(`build: ${messageOf(thrown)}\n`);
     return 1;
   }
 }

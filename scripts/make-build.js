@@ -3,7 +3,7 @@
 import { existsSync } from 'node:fs';
 import { chmod, cp, lstat, mkdir, readdir, rename, rm, writeFile } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
-import { isMain, readOptions } from './script-support.js';
+import { isMain, messageOf, readOptions } from './script-support.js';
 import { writeVersion } from './write-version.js';
 
 const help = `Usage: node scripts/make-build.js --to DIR [--from DIR] [--note TEXT] [--behaviour WHAT]
@@ -28,9 +28,13 @@ const spoilsGuard = `const guard = join(__dirname, 'guard.js');
   process.stderr.write('this build has truncated ' + guard + '\\n');
   process.exit(1);`;
 
-/** Returns the source of a self-contained entry point that wraps the real one. */
+/**
+ * Returns the source of a self-contained entry point that wraps the real one.
+ * @param {string} behaviour
+ */
 function wrapper(behaviour) {
-  const [kind, number] = behaviour.split('=');
+  const [kind = '', number] = behaviour.split('=');
+  /** @type {Record<string, string>} */
   const acts = {
     crash: `process.stderr.write('this build crashes at start\\n');\n  process.exit(1);`,
     'spoils-guard': spoilsGuard,
@@ -78,7 +82,10 @@ if (command() === '${affectedCommand}') {
 `;
 }
 
-/** Releases in a store are read-only; a copy that is changed must not be. */
+/**
+ * Releases in a store are read-only; a copy that is changed must not be.
+ * @param {string} dir
+ */
 async function makeWritable(dir) {
   await chmod(dir, 0o755);
   for (const entry of await readdir(dir, { withFileTypes: true })) {
@@ -89,6 +96,7 @@ async function makeWritable(dir) {
 /**
  * Copies the build `from` to `to` (which must not exist yet), with a note and a behaviour, and stamps it.
  * Returns the stamp. Throws an Error that says what is wrong.
+ * @param {{ from: string, to: string, note?: string, behaviour?: string }} options
  */
 export async function makeBuild({ from, to, note, behaviour }) {
   const source = resolve(from);
@@ -116,6 +124,7 @@ export async function makeBuild({ from, to, note, behaviour }) {
   }
 }
 
+/** @param {string[]} argv */
 async function main(argv) {
   if (argv.includes('--help') || argv.includes('-h')) {
     process.stdout.write(help);
@@ -128,10 +137,10 @@ async function main(argv) {
     return 2;
   }
   try {
-    process.stdout.write(`${JSON.stringify(await makeBuild({ from: 'dist', ...options }))}\n`);
+    process.stdout.write(`${JSON.stringify(await makeBuild({ from: 'dist', ...options, to: options.to }))}\n`);
     return 0;
   } catch (thrown) {
-    process.stderr.write(`make-build: ${thrown.message}\n`);
+    process.stderr.write(`make-build: ${messageOf(thrown)}\n`);
     return 1;
   }
 }

@@ -28,7 +28,7 @@ import { gzipSync } from 'node:zlib';
 import { buildRelease } from './build.js';
 import { copyManual } from './lib/manual.js';
 import { architectures, nodeFor, runtimeHash } from './lib/runtime.js';
-import { isMain, readOptions } from './script-support.js';
+import { isMain, messageOf, readOptions } from './script-support.js';
 import { writeVersion } from './write-version.js';
 
 const run = promisify(execFile);
@@ -66,36 +66,55 @@ async function sourceTime() {
   return Number(stdout);
 }
 
-/** Gives every entry of a tree the same timestamp, because archives record it. */
-async function settleTimes(dir, seconds) {
+/**
+ * Gives every entry of a tree the same timestamp, because archives record it.
+ * @param {string} dir
+ * @param {number} seconds
+ */
+async function setTimes(dir, seconds) {
   for (const entry of await readdir(dir, { withFileTypes: true })) {
     const path = join(dir, entry.name);
-    if (entry.isDirectory()) await settleTimes(path, seconds);
+    if (entry.isDirectory()) await setTimes(path, seconds);
     else await lutimes(path, seconds, seconds);
   }
   await utimes(dir, seconds, seconds);
 }
 
+/**
+ * @param {string} out
+ * @param {string} dir
+ * @param {string[]} names
+ */
 async function archive(out, dir, names) {
   const argv = ['--sort=name', '--owner=0', '--group=0', '--numeric-owner', '--format=gnu', '-C', dir];
   const gzip = ['--use-compress-program=gzip -n -6'];
   await run('tar', [...gzip, ...argv, '-cf', out, ...names]);
+  return out;
 }
 
+/** @param {string} dir */
 async function kilobytes(dir) {
   let bytes = 0;
   for (const name of await readdir(dir, { recursive: true })) bytes += (await lstat(join(dir, name))).size;
   return Math.ceil(bytes / 1024);
 }
 
-/** Copies the architecture's Node.js binary to `dir`/node. */
+/**
+ * Copies the architecture's Node.js binary to `dir`/node.
+ * @param {string} dir
+ * @param {string} arch
+ */
 async function layOutRuntime(dir, arch) {
   await mkdir(dir, { recursive: true });
   await copyFile(await nodeFor(arch), join(dir, 'node'));
   await chmod(join(dir, 'node'), 0o755);
 }
 
-/** The file system of the package, below `root`. */
+/**
+ * The file system of the package, below `root`.
+ * @param {string} root
+ * @param {{ release: string, built: string, arch: string, version: string }} parts
+ */
 async function layOut(root, { release, built, arch, version }) {
   const home = join(root, 'usr/lib/claudecluster');
   await mkdir(home, { recursive: true });
@@ -108,6 +127,7 @@ async function layOut(root, { release, built, arch, version }) {
   // The host reports this to the cluster. The contract comes from this source tree, even with --release.
   const { hostContract } = JSON.parse(await readFile(join(repo, 'packaging/package.json'), 'utf8'));
   await writeFile(join(home, 'host.json'), `${JSON.stringify({ version, contract: hostContract })}\n`);
+  /** @type {[from: string, to: string][]} */
   const copies = [
     ['bin', 'usr/bin'],
     ['lib', 'usr/lib/claudecluster'],
@@ -124,7 +144,11 @@ async function layOut(root, { release, built, arch, version }) {
   }
 }
 
-/** Adds the manual and the files that Debian expects: copyright, changelog and lintian overrides. */
+/**
+ * Adds the manual and the files that Debian expects: copyright, changelog and lintian overrides.
+ * @param {string} root
+ * @param {number} seconds
+ */
 export async function layOutDocuments(root, seconds) {
   const doc = join(root, 'usr/share/doc/claudecluster');
   const overrides = join(root, 'usr/share/lintian/overrides');
@@ -138,10 +162,16 @@ export async function layOutDocuments(root, seconds) {
   await writeFile(join(doc, 'changelog.gz'), gzipSync(entry, { level: 9 }));
 }
 
-/** Generates the man page and shell completions with the release's own CLI. */
+/**
+ * Generates the man page and shell completions with the release's own CLI.
+ * @param {string} root
+ * @param {string} release
+ */
 async function layOutManual(root, release) {
+  /** @param {string[]} words */
   const runCli = async (...words) =>
     (await run(process.execPath, [join(release, 'index.js'), ...words], { maxBuffer: 1 << 24 })).stdout;
+  /** @type {(path: string, content: string | Buffer) => Promise<void>} */
   const put = async (path, content) => {
     await mkdir(dirname(join(root, path)), { recursive: true });
     await writeFile(join(root, path), content);
@@ -152,7 +182,11 @@ async function layOutManual(root, release) {
   await put('usr/share/fish/vendor_completions.d/claudecluster.fish', await runCli('completion', 'fish'));
 }
 
-/** Lays out the package's files and scripts with an installer that replaces dpkg. Returns the directory to pack. */
+/**
+ * Lays out the package's files and scripts with an installer that replaces dpkg. Returns the directory to pack.
+ * @param {string} work
+ * @param {{ root: string, arch: string, version: string, seconds: number }} parts
+ */
 async function layOutTarball(work, { root, arch, version, seconds }) {
   const dir = join(work, `tarball-${arch}`);
   const inside = join(dir, `claudecluster-${version}`);
@@ -164,10 +198,14 @@ async function layOutTarball(work, { root, arch, version, seconds }) {
   }
   await copyFile(join(files, 'tarball/claudecluster'), join(inside, 'claudecluster'));
   await chmod(join(inside, 'claudecluster'), 0o755);
-  await settleTimes(dir, seconds);
+  await setTimes(dir, seconds);
   return dir;
 }
 
+/**
+ * @param {string} root
+ * @param {{ out: string, version: string, arch: string, seconds: number }} parts
+ */
 async function debianPackage(root, { out, version, arch, seconds }) {
   const control = join(root, 'DEBIAN');
   await mkdir(control);
@@ -183,7 +221,7 @@ async function debianPackage(root, { out, version, arch, seconds }) {
     await copyFile(join(files, 'debian', name), join(control, name));
     await chmod(join(control, name), 0o755);
   }
-  await settleTimes(root, seconds);
+  await setTimes(root, seconds);
   const deb = join(out, `claudecluster_${version}_${arch}.deb`);
   const env = { ...process.env, SOURCE_DATE_EPOCH: String(seconds) };
   await run('dpkg-deb', ['--root-owner-group', '-Zgzip', '-z6', '--build', root, deb], { env });
@@ -194,6 +232,7 @@ async function debianPackage(root, { out, version, arch, seconds }) {
 /**
  * Builds all packages for `archs` in `out` and returns their paths. Builds this tree unless `release` names a stamped
  * build. `debOnly` leaves out the archives, which take most of the time.
+ * @param {{ out: string, archs?: string[], release?: string | undefined, debOnly?: boolean }} options
  */
 export async function makePackages({ out, archs = architectures, release, debOnly = false }) {
   const work = await mkdtemp(join(tmpdir(), 'claudecluster-package-'));
@@ -212,11 +251,9 @@ export async function makePackages({ out, archs = architectures, release, debOnl
     const { version } = given.signature === undefined ? await writeVersion(dist, new Date(seconds * 1000)) : given;
     await mkdir(out, { recursive: true });
     for (const arch of archs) await layOutRuntime(join(archiveDir, 'runtimes', await runtimeHash(arch, dist)), arch);
-    await settleTimes(archiveDir, seconds);
-    if (!debOnly) {
-      made.push(join(out, `claudecluster-${version}-release.tar.gz`));
-      await archive(made.at(-1), archiveDir, ['release', 'runtimes']);
-    }
+    await setTimes(archiveDir, seconds);
+    const releaseArchive = join(out, `claudecluster-${version}-release.tar.gz`);
+    if (!debOnly) made.push(await archive(releaseArchive, archiveDir, ['release', 'runtimes']));
     for (const arch of archs) {
       const root = join(work, arch);
       await layOut(root, { release: dist, built, arch, version });
@@ -224,8 +261,8 @@ export async function makePackages({ out, archs = architectures, release, debOnl
       await layOutManual(root, dist);
       made.push(await debianPackage(root, { out, version, arch, seconds }));
       if (debOnly) continue;
-      made.push(join(out, `claudecluster-${version}-${arch}-install.tar.gz`));
-      await archive(made.at(-1), await layOutTarball(work, { root, arch, version, seconds }), ['.']);
+      const tarball = join(out, `claudecluster-${version}-${arch}-install.tar.gz`);
+      made.push(await archive(tarball, await layOutTarball(work, { root, arch, version, seconds }), ['.']));
     }
     return made;
   } finally {
@@ -234,6 +271,7 @@ export async function makePackages({ out, archs = architectures, release, debOnl
   }
 }
 
+/** @param {string[]} argv */
 async function main(argv) {
   const options = readOptions(argv, ['out', 'arch', 'release']);
   if (options === null || (options.arch !== undefined && !architectures.includes(options.arch))) {
@@ -247,7 +285,7 @@ async function main(argv) {
     process.stdout.write(`${made.join('\n')}\n`);
     return 0;
   } catch (thrown) {
-    process.stderr.write(`package: ${thrown.message}\n`);
+    process.stderr.write(`package: ${messageOf(thrown)}\n`);
     return 1;
   }
 }

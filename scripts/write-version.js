@@ -5,8 +5,8 @@ import { chmod, lstat, open, readdir, readFile, rename, rm } from 'node:fs/promi
 import { dirname, join, resolve } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
-import { hashTree } from '../src/release/tree-hash.js';
-import { isMain } from './script-support.js';
+import { hashTree, TreeError } from '../src/release/tree-hash.js';
+import { isMain, messageOf } from './script-support.js';
 
 const repo = dirname(dirname(fileURLToPath(import.meta.url)));
 const help = `Usage: node scripts/write-version.js [DIR]
@@ -20,7 +20,10 @@ repository; the commit from the git work tree that DIR is in, else from the earl
 Prints one JSON line. Exit codes: 0 stamped, 1 failed, 2 usage.
 `;
 
-/** A JSON object, or {} when there is no such file or it holds something else. */
+/**
+ * A JSON object, or {} when there is no such file or it holds something else.
+ * @param {string} file
+ */
 async function readObject(file) {
   try {
     const value = JSON.parse(await readFile(file, 'utf8'));
@@ -30,6 +33,7 @@ async function readObject(file) {
   }
 }
 
+/** @param {string} dir */
 async function commitOf(dir) {
   try {
     const { stdout } = await promisify(execFile)('git', ['-C', dir, 'rev-parse', '--short', 'HEAD']);
@@ -39,11 +43,13 @@ async function commitOf(dir) {
   }
 }
 
+/** @param {unknown} value */
 const text = (value) => (typeof value === 'string' && value !== '' ? value : undefined);
 
+/** @param {{ min: number, max: number }} [value] As read from a file, so it may be anything. */
 function range(value) {
-  const fits = Number.isInteger(value?.min) && Number.isInteger(value?.max) && value.min >= 0 && value.min <= value.max;
-  return fits ? { min: value.min, max: value.max } : undefined;
+  const { min = Number.NaN, max = Number.NaN } = value ?? {};
+  return Number.isInteger(min) && Number.isInteger(max) && min >= 0 && min <= max ? { min, max } : undefined;
 }
 
 /**
@@ -60,7 +66,11 @@ async function takeWriteBits(dir) {
   }
 }
 
-/** Replaces a file atomically: write a temporary file, fsync, rename. */
+/**
+ * Replaces a file atomically: write a temporary file, fsync, rename.
+ * @param {string} file
+ * @param {string} content
+ */
 async function replaceFile(file, content) {
   const temporary = `${file}.${process.pid}.tmp`;
   try {
@@ -82,6 +92,7 @@ async function replaceFile(file, content) {
 /**
  * Stamps `dir` and returns the stamp. `now` is for builtAt (default: the present time), which is not part of the hash.
  * Throws an Error with code 'release-invalid' for a tree that cannot be a release.
+ * @param {string} dir
  */
 export async function writeVersion(dir, now = new Date()) {
   const target = resolve(dir);
@@ -93,6 +104,7 @@ export async function writeVersion(dir, now = new Date()) {
   const [own, earlier, repository] = await Promise.all(
     [join(target, 'package.json'), stampFile, join(repo, 'package.json')].map(readObject),
   );
+  /** @type {import('../src/ports/release-info.ts').VersionInfo} */
   const version = {
     buildHash: hash,
     builtAt: now.toISOString(),
@@ -113,6 +125,7 @@ export async function writeVersion(dir, now = new Date()) {
   return version;
 }
 
+/** @param {string[]} argv */
 async function main(argv) {
   if (argv.includes('--help') || argv.includes('-h')) {
     process.stdout.write(help);
@@ -130,9 +143,8 @@ async function main(argv) {
     process.stdout.write(`${JSON.stringify(await writeVersion(dirs[0] ?? 'dist'))}\n`);
     return 0;
   } catch (thrown) {
-    process.stderr.write(
-      `write-version: ${thrown.message}${thrown.detail?.next ? `\n  next: ${thrown.detail.next}` : ''}\n`,
-    );
+    const next = thrown instanceof TreeError ? thrown.detail.next : undefined;
+    process.stderr.write(`write-version: ${messageOf(thrown)}${next ? `\n  next: ${next}` : ''}\n`);
     return 1;
   }
 }

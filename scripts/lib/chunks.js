@@ -6,6 +6,8 @@ import { readFile } from 'node:fs/promises';
 import { basename } from 'node:path';
 import { transform } from 'esbuild';
 
+/** @typedef {import('esbuild').Metafile['outputs']} Outputs */
+
 export const chunksFile = 'chunks.txt';
 
 /** Costly builtins that most commands never use. Our imports and commander's read their exports only at a call. */
@@ -16,14 +18,22 @@ const lazyBuiltins =
 const namedExports = 'module.exports={...module.exports.default,default:module.exports.default,__esModule:true};\n';
 
 /** esbuild wraps the getters of a chunk's exports in a second set of getters, which every call would pass. */
-const copiedExports = ['__toCommonJS(stdin_exports)', '__defProp(stdin_exports,"__esModule",{value:true})'];
+const copiedExports = '__toCommonJS(stdin_exports)';
+const ownExports = '__defProp(stdin_exports,"__esModule",{value:true})';
 
-/** A process keeps the source of its chunks in memory. Our own code keeps its names for stack traces. */
+/**
+ * A process keeps the source of its chunks in memory. Our own code keeps its names for stack traces.
+ * @param {string} code
+ */
 const withShortNames = async (code) =>
   (await transform(code, { format: 'cjs', target: 'node20', minifyWhitespace: true, minifyIdentifiers: true })).code;
 
-/** Names each chunk after a source file. With esbuild's hashes, one change would rename all chunks that import it. */
+/**
+ * Names each chunk after a source file. With esbuild's hashes, one change would rename all chunks that import it.
+ * @param {Outputs} outputs
+ */
 function nameChunks(outputs) {
+  /** @type {Map<string, string>} */
   const names = new Map();
   for (const [path, { entryPoint, inputs }] of Object.entries(outputs)) {
     const source = entryPoint ?? Object.keys(inputs).at(-1) ?? 'runtime';
@@ -37,22 +47,31 @@ function nameChunks(outputs) {
 /** The code that a daemon or a supervisor may load long after its start, when its release may be damaged. */
 const longLived = /^src\/(cli\/commands\/(daemon|supervise|node)|client\/connect|adapters\/rsync\/index)\.ts$/;
 
-/** Returns the paths of the outputs that `longLived` reaches. */
+/**
+ * Returns the paths of the outputs that `longLived` reaches.
+ * @param {Outputs} outputs
+ */
 function reachedByLongLived(outputs) {
   const paths = Object.keys(outputs);
-  const reached = new Set(paths.filter((path) => longLived.test(outputs[path].entryPoint ?? '')));
+  const reached = new Set(paths.filter((path) => longLived.test(outputs[path]?.entryPoint ?? '')));
   for (const path of reached)
-    for (const { path: to, external } of outputs[path].imports) if (!external) reached.add(to);
+    for (const { path: to, external } of outputs[path]?.imports ?? []) if (!external) reached.add(to);
   return reached;
 }
 
-/** Returns the texts of the program's two files. The chunks must be named `chunk-[hash]`, and the entry `index`. */
+/**
+ * Returns the texts of the program's two files. The chunks must be named `chunk-[hash]`, and the entry `index`.
+ * @param {{ outputFiles: import('esbuild').OutputFile[], metafile: import('esbuild').Metafile }} result
+ */
 export async function packChunks({ outputFiles, metafile: { inputs, outputs } }) {
   const names = nameChunks(outputs);
   const texts = new Map(outputFiles.map((file) => [basename(file.path), file.text]));
   const kept = reachedByLongLived(outputs);
+  /** @param {[string, Outputs[string]]} output */
   const convert = async ([path, { entryPoint, inputs: sources }]) => {
-    const text = texts.get(basename(path)).replace(/"\.\/(chunk-\w{8}\.js)"/g, (_, to) => `"${names.get(to)}"`);
+    const [name, bundled] = [names.get(basename(path)), texts.get(basename(path))];
+    if (name === undefined || bundled === undefined) throw new Error(`esbuild lists ${path}, but did not make it`);
+    const text = bundled.replace(/"\.\/(chunk-\w{8}\.js)"/g, (_, to) => `"${names.get(to)}"`);
     const { code } = await transform(text, {
       format: 'cjs',
       target: 'node20',
@@ -60,13 +79,13 @@ export async function packChunks({ outputFiles, metafile: { inputs, outputs } })
       minifyWhitespace: true,
       banner: '"use strict";',
     });
-    const lean = code.replace(lazyBuiltins, '$1lazy:$2').replace(...copiedExports);
+    const lean = code.replace(lazyBuiltins, '$1lazy:$2').replace(copiedExports, ownExports);
+    const isCommonJs = entryPoint !== undefined && inputs[entryPoint]?.format === 'cjs';
     const isLibrary = Object.keys(sources).every((source) => source.includes('node_modules/'));
     return {
-      name: names.get(basename(path)),
+      name,
       isKept: kept.has(path),
-      code:
-        (isLibrary ? await withShortNames(lean) : lean) + (inputs[entryPoint]?.format === 'cjs' ? namedExports : ''),
+      code: (isLibrary ? await withShortNames(lean) : lean) + (isCommonJs ? namedExports : ''),
     };
   };
   const chunks = (await Promise.all(Object.entries(outputs).map(convert))).sort((a, b) => (a.name < b.name ? -1 : 1));

@@ -11,7 +11,12 @@ const cpus = /(?:^|-)(arm64|x64|ia32|arm|ppc64|riscv64|s390x)(?:-|$)/;
 const systems = /(?:^|-)(android|darwin|linux|win32|freebsd|openharmony)(?:-|$)/;
 const libcs = /-(musl|gnu)$/;
 
-/** Returns the lock entry of a platform-specific package. The platform comes from its name. */
+/**
+ * Returns the lock entry of a platform-specific package. The platform comes from its name.
+ * @param {string} name
+ * @param {string} version
+ * @param {boolean | undefined} dev
+ */
 function entryFor(name, version, dev) {
   const cpu = cpus.exec(name)?.[1];
   const os = systems.exec(name)?.[1];
@@ -26,8 +31,12 @@ function entryFor(name, version, dev) {
   };
 }
 
-/** Entries that the lock lacks, by their path in node_modules. */
+/**
+ * Entries that the lock lacks, by their path in node_modules.
+ * @param {Record<string, { optionalDependencies?: Record<string, string>, dev?: boolean }>} packages
+ */
 function missingEntries(packages) {
+  /** @type {Record<string, object>} */
   const missing = {};
   for (const [path, { optionalDependencies = {}, dev }] of Object.entries(packages)) {
     for (const [name, version] of Object.entries(optionalDependencies)) {

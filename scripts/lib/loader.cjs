@@ -4,13 +4,20 @@ const { existsSync, fstatSync, openSync, readSync } = require('node:fs');
 const Module = require('node:module');
 const { basename, dirname, join } = require('node:path');
 
+/** @typedef {{ from: number, length: number, checksum?: number, bytes?: Buffer }} Part */
+/** @typedef {{ name: string, source: Buffer, script: import('node:vm').Script, accepted: Buffer | undefined }} Compiled */
+
 const tableBytesMax = 65_536;
 /** A process that lives longer than this keeps the daemon's code in memory, in case the release is damaged later. */
 const keepAfterMs = 2_000;
 
-/** Opens a file of named parts. Each part can be taken once. Throws if the file is incomplete. */
+/**
+ * Opens a file of named parts. Each part can be taken once. Throws if the file is incomplete.
+ * @param {string} path
+ */
 function openParts(path) {
   const fd = openSync(path, 'r');
+  /** @param {Part} part */
   const read = ({ from, length }) => {
     const bytes = Buffer.allocUnsafe(length);
     return bytes.subarray(0, readSync(fd, bytes, 0, length, from));
@@ -18,6 +25,7 @@ function openParts(path) {
   const head = read({ from: 0, length: tableBytesMax });
   let offset = head.indexOf(10) + 1;
   const table = JSON.parse(head.toString('utf8', 0, offset));
+  /** @type {Map<string, Part>} */
   const parts = new Map();
   for (const [name, length, checksum] of table.parts) {
     parts.set(name, { from: offset, length, checksum });
@@ -26,21 +34,30 @@ function openParts(path) {
   if (offset !== fstatSync(fd).size) throw new Error(`${path} is damaged`);
   return {
     table,
+    /** @param {string} name */
     has: (name) => parts.has(name),
+    /** @param {string} name */
     take(name) {
       const part = parts.get(name);
+      if (part === undefined) throw new Error(`${path} has no part ${name}`);
       const bytes = part.bytes ?? read(part);
       if (bytes.length !== part.length) throw new Error(`${path} is damaged`);
       parts.delete(name);
       return { bytes, checksum: part.checksum };
     },
     keepInMemory() {
-      const kept = table.keep.flatMap((at) => parts.get(table.parts[at][0]) ?? []);
-      for (const part of kept) part.bytes = read(part);
+      for (const at of table.keep) {
+        const part = parts.get(table.parts[at][0]);
+        if (part !== undefined) part.bytes = read(part);
+      }
     },
   };
 }
 
+/**
+ * @template T
+ * @param {() => T} work
+ */
 function orNull(work) {
   try {
     return work();
@@ -53,8 +70,10 @@ const chunks = openParts(join(__dirname, 'chunks.txt'));
 setTimeout(() => orNull(chunks.keepInMemory), keepAfterMs).unref();
 
 // The compile cache (src/release/compile-cache.ts). V8 checks its own version and flags, but not the bytes.
+/** @type {(source: Buffer, compiled: Buffer) => number} */
 const checksumOf = (source, compiled) => require('node:zlib').crc32(compiled, require('node:zlib').crc32(source));
 const runtime = `${process.version} ${process.arch}`;
+/** @type {Compiled[] | null} */
 const recorded = process.env.CLAUDECLUSTER_COMPILE === undefined ? null : [];
 const cache = basename(dirname(__dirname)) === 'releases' ? orNull(openCache) : null;
 
@@ -70,23 +89,32 @@ function openCache() {
   return opened.table.runtime === runtime ? opened : null;
 }
 
+/**
+ * @param {string} name
+ * @param {Buffer} source
+ */
 function cachedFor(name, source) {
   const part = cache?.has(name) ? orNull(() => cache.take(name)) : null;
   return part !== null && part.checksum === checksumOf(source, part.bytes) ? part.bytes : undefined;
 }
 
 if (recorded !== null) {
-  globalThis.claudeclusterCompileCache = () => {
-    const data = recorded.map(({ script, accepted }) => accepted ?? script.createCachedData());
-    const parts = recorded.map(({ name, source }, at) => [name, data[at].length, checksumOf(source, data[at])]);
-    return Buffer.concat([Buffer.from(`${JSON.stringify({ runtime, parts })}\n`), ...data]);
+  const claudeclusterCompileCache = () => {
+    const all = recorded.map((one) => ({ ...one, data: one.accepted ?? one.script.createCachedData() }));
+    const parts = all.map(({ name, source, data }) => [name, data.length, checksumOf(source, data)]);
+    return Buffer.concat([Buffer.from(`${JSON.stringify({ runtime, parts })}\n`), ...all.map(({ data }) => data)]);
   };
+  Object.assign(globalThis, { claudeclusterCompileCache });
 }
 
+/**
+ * @param {string} name
+ * @returns {Record<string | symbol, unknown>}
+ */
 function run(name) {
   const { bytes: source } = chunks.take(name);
   const filename = `${__dirname}/${name}`;
-  const chunk = new Module(filename);
+  const chunk = /** @type {Module & { _compile(source: string, filename: string): void }} */ (new Module(filename));
   const cachedData = cachedFor(name, source);
   if (cachedData === undefined && recorded === null) {
     // This is how Node.js loads any CommonJS file, so NODE_COMPILE_CACHE applies.
@@ -102,13 +130,17 @@ function run(name) {
   return chunk.exports;
 }
 
-/** `lazy:node:NAME` is a builtin that loads when one of its exports is first used. */
+/**
+ * `lazy:node:NAME` is a builtin that loads when one of its exports is first used.
+ * @param {string} name
+ */
 function loadBuiltin(name) {
   if (!name.startsWith('lazy:')) return require(name);
   return new Proxy({}, { get: (_, key) => load(name.slice('lazy:'.length))[key] });
 }
 
 const loaded = new Map();
+/** @param {string} name */
 function load(name) {
   if (!loaded.has(name)) loaded.set(name, chunks.has(name) ? run(name) : loadBuiltin(name));
   return loaded.get(name);

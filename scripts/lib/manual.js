@@ -15,6 +15,7 @@ const codeOrLink = /^```.*?^```|`[^`\n]*`|(?<=\]\()(?!\w+:)([^)#\s]+)/gms;
  * @param {string} out
  */
 export async function copyManual(repo, out) {
+  /** @param {string} path */
   const packaged = (path) => join(out, path.replace(/^docs(\/(guides|operating|internals))?(\/|$)/, ''));
   // The loop also visits the paths that it adds.
   const paths = new Set(roots);
@@ -24,6 +25,7 @@ export async function copyManual(repo, out) {
     if ((await stat(from)).isDirectory()) {
       for (const name of await readdir(from)) if (!leftOut.includes(name)) paths.add(join(path, name));
     } else if (path.endsWith('.md')) {
+      /** @type {(code: string, link: string | undefined) => string} */
       const follow = (code, link) => {
         if (link === undefined) return code;
         const target = join(dirname(path), link);

@@ -9,7 +9,10 @@ import { promisify } from 'node:util';
 const run = promisify(execFile);
 const root = fileURLToPath(new URL('../..', import.meta.url));
 
-/** Maps Debian's architecture names to npm's. */
+/**
+ * Maps Debian's architecture names to npm's.
+ * @type {Record<string, string>}
+ */
 const npmNames = { amd64: 'x64', arm64: 'arm64' };
 export const architectures = Object.keys(npmNames);
 

@@ -4,10 +4,26 @@ import { accessSync, constants, existsSync, mkdirSync, readdirSync, readFileSync
 import { delimiter, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 
+/** @typedef {(typeof purposes)[number]} Purpose */
+/** @typedef {{ packages?: Record<string, { version?: string, optional?: boolean }> }} LockFile */
+
+export const purposes = /** @type {const} */ ([
+  'test',
+  'cluster',
+  'versions',
+  'hosts',
+  'page',
+  'demo',
+  'bench',
+  'sim',
+  'ci',
+]);
+
 const root = fileURLToPath(new URL('../..', import.meta.url));
 
 /** Setup cannot continue. The message explains what to do. */
 export class SetupProblem extends Error {
+  /** @param {string} message */
   constructor(message, exitCode = 1) {
     super(message);
     this.exitCode = exitCode;
@@ -41,8 +57,8 @@ const programs = {
 };
 
 /**
- * Prepares the clone for 'test', 'cluster', 'versions', 'hosts', 'page', 'demo', 'bench', 'sim' or 'ci' (which has its
- * own build stage). Throws SetupProblem if the user must act.
+ * Prepares the clone. It builds nothing for 'ci', which has its own build stage. Throws SetupProblem if the user must act.
+ * @param {Purpose} purpose
  */
 export async function setup(purpose) {
   checkNode(process.versions.node);
@@ -71,11 +87,15 @@ export async function setup(purpose) {
   if (purpose !== 'ci') buildIfStale();
 }
 
+/** @param {string} line */
 const logStep = (line) => console.error(`setup: ${line}`);
 
 // ------------------------------------------------------------------------------------------------ Node and its modules
 
-/** Throws SetupProblem unless `version`, such as "20.19.0", is supported. */
+/**
+ * Throws SetupProblem unless `version`, such as "20.19.0", is supported.
+ * @param {string} version
+ */
 export function checkNode(version) {
   const [major = 0, minor = 0] = version.split('.').map(Number);
   if (major > 20 || (major === 20 && minor >= 19)) return;
@@ -86,6 +106,8 @@ export function checkNode(version) {
  * Returns true if `installed` (node_modules/.package-lock.json) has every package of `lock` (package-lock.json). It
  * compares content, because a checkout changes timestamps. Optional packages, such as those of other platforms, may be
  * absent.
+ * @param {LockFile} lock
+ * @param {LockFile} installed
  */
 export function modulesAreCurrent(lock, installed) {
   return Object.entries(lock.packages ?? {}).every(([path, entry]) => {
@@ -136,7 +158,12 @@ function installInspector() {
   logStep('installation failed, so that test will fail. Check that the npm registry is reachable.');
 }
 
-/** Installs a package into its own directory, so that package.json need not list it. Returns false on failure. */
+/**
+ * Installs a package into its own directory, so that package.json need not list it. Returns false on failure.
+ * @param {string} directory
+ * @param {string} wanted
+ * @param {string} purpose
+ */
 function installAside(directory, wanted, purpose) {
   logStep(`npm install ${wanted} (for ${purpose} only)`);
   const quiet = ['--no-save', '--no-package-lock', '--no-audit', '--no-fund', '--ignore-scripts', '--loglevel=error'];
@@ -144,6 +171,10 @@ function installAside(directory, wanted, purpose) {
   return tryRun(['npm', 'install', '--prefix', directory, ...quiet, wanted]);
 }
 
+/**
+ * @param {string} file
+ * @returns {LockFile | null}
+ */
 function readJson(file) {
   try {
     return JSON.parse(readFileSync(file, 'utf8'));
@@ -154,7 +185,10 @@ function readJson(file) {
 
 // ------------------------------------------------------------------------------------------------ programs
 
-/** Returns a program's path, or undefined. Also searches the sbin directories, which are often missing from PATH. */
+/**
+ * Returns a program's path, or undefined. Also searches the sbin directories, which are often missing from PATH.
+ * @param {string} program
+ */
 export function findProgram(program, path = process.env.PATH ?? '') {
   const directories = [...path.split(delimiter), '/usr/local/sbin', '/usr/sbin', '/sbin'].filter(Boolean);
   return directories.map((directory) => join(directory, program)).find(isExecutable);
@@ -166,6 +200,7 @@ function hasPythonWithVenv() {
   return spawnSync(python, ['-c', 'import ensurepip, venv'], { stdio: 'ignore' }).status === 0;
 }
 
+/** @param {string} file */
 function isExecutable(file) {
   try {
     accessSync(file, constants.X_OK);
@@ -177,6 +212,7 @@ function isExecutable(file) {
 
 /**
  * Throws SetupProblem if the output of `etcd --version` shows a version that is too old. Accepts unrecognised output.
+ * @param {string | null} output
  */
 export function checkEtcd(output) {
   const [, version = '', major, minor] = /^etcd Version: ((\d+)\.(\d+)\S*)/m.exec(output ?? '') ?? [];
@@ -187,11 +223,18 @@ export function checkEtcd(output) {
   );
 }
 
-/** Returns the command that installs the packages manually. */
+/**
+ * Returns the command that installs the packages manually.
+ * @param {string[]} packages
+ */
 export function commandByHand(packages) {
   return `sudo apt-get update && sudo apt-get install -y --no-install-recommends ${packages.join(' ')}`;
 }
 
+/**
+ * @param {{ program: string, package: string, isInstalled?: (program: string) => unknown }[]} wanted
+ * @param {{ optional: boolean }} options
+ */
 function installPrograms(wanted, { optional }) {
   const missing = wanted.filter(({ program, isInstalled = findProgram }) => !isInstalled(program));
   if (missing.length === 0) return;
@@ -210,7 +253,7 @@ function installPrograms(wanted, { optional }) {
   const how = findProgram('apt-get')
     ? `run this once, then try again:\n\n  ${commandByHand(packages)}\n`
     : `install ${packages.join(' and ')} with this system's package manager, then try again`;
-  throw new SetupProblem(`${names} not found. ${how[0].toUpperCase()}${how.slice(1)}`);
+  throw new SetupProblem(`${names} not found. ${how.charAt(0).toUpperCase()}${how.slice(1)}`);
 }
 
 /** The beginning of an apt-get command line that needs no password; null when there is none. */
@@ -223,8 +266,13 @@ function aptGet() {
   return spawnSync(sudo, ['-n', 'true'], { stdio: 'ignore' }).status === 0 ? [sudo, '-n', ...env] : null;
 }
 
-/** Installs the packages. Refreshes the package list if a package is unknown or the first attempt fails. */
+/**
+ * Installs the packages. Refreshes the package list if a package is unknown or the first attempt fails.
+ * @param {string[]} prefix
+ * @param {string[]} packages
+ */
 function aptInstall(prefix, packages) {
+  /** @param {string[]} args */
   const apt = (...args) => tryRun([...prefix, 'apt-get', ...args]);
   const install = () => apt('install', '-y', '-q', '--no-install-recommends', ...packages);
   const known = packages.every((name) => spawnSync('apt-cache', ['show', name], { stdio: 'ignore' }).status === 0);
@@ -233,7 +281,10 @@ function aptInstall(prefix, packages) {
   return apt('update', '-q') && install();
 }
 
-/** Stops the etcd service that Debian's package starts. Called only right after setup installed that package. */
+/**
+ * Stops the etcd service that Debian's package starts. Called only right after setup installed that package.
+ * @param {string[]} prefix
+ */
 function stopPackagedEtcd(prefix) {
   if (!existsSync('/run/systemd/system')) return;
   logStep('systemctl disable --now etcd (the service that the package just started; each node runs its own)');
@@ -254,6 +305,7 @@ const sources = [
 
 function buildIfStale() {
   const built = modifiedMs(join(root, 'dist', 'version.json'));
+  /** @param {string} name */
   const isTest = (name) => name.endsWith('.test.ts');
   const newest = Math.max(...sources.map((path) => newestMs(join(root, path), isTest)));
   if (built >= newest) return;
@@ -261,7 +313,12 @@ function buildIfStale() {
   run('npm', ['run', '--silent', 'build']);
 }
 
-/** The latest modification of a file below a path, in ms; 0 when there is nothing. */
+/**
+ * The latest modification of a file below a path, in ms; 0 when there is nothing.
+ * @param {string} path
+ * @param {(name: string) => boolean} leaveOut
+ * @returns {number}
+ */
 function newestMs(path, leaveOut) {
   const entry = statSync(path, { throwIfNoEntry: false });
   if (entry === undefined) return 0;
@@ -270,17 +327,25 @@ function newestMs(path, leaveOut) {
   return Math.max(0, ...below.map((name) => newestMs(join(path, name), leaveOut)));
 }
 
+/** @param {string} file */
 function modifiedMs(file) {
   return statSync(file, { throwIfNoEntry: false })?.mtimeMs ?? 0;
 }
 
 // ------------------------------------------------------------------------------------------------ running things
 
-/** Output goes to stderr: stdout belongs to the caller. */
-function tryRun([command, ...args]) {
+/**
+ * Output goes to stderr: stdout belongs to the caller.
+ * @param {string[]} argv
+ */
+function tryRun([command = '', ...args]) {
   return spawnSync(command, args, { cwd: root, stdio: ['ignore', 2, 2] }).status === 0;
 }
 
+/**
+ * @param {string} command
+ * @param {string[]} args
+ */
 function run(command, args) {
   if (!tryRun([command, ...args])) throw new SetupProblem(`${[command, ...args].join(' ')} failed`);
 }

@@ -1,13 +1,44 @@
 /**
  * Computes the name of a release: a SHA-256 over its whole tree. This is the only implementation. It is plain
- * JavaScript with only Node.js builtins, so that scripts/write-version.js runs the same code as a verifying node (P7).
+ * JavaScript with only Node.js builtins, so that scripts/write-version.js runs the same code as a verifying node.
  *
  * Every path is a Buffer, because a file name on Linux is bytes, not text.
  */
 import { createHash } from 'node:crypto';
 import { closeSync, constants, lstatSync, openSync, readdirSync, readlinkSync, readSync, statSync } from 'node:fs';
 
-/** The directories of a host that a service's release may link to. */
+/** @import { Stats } from 'node:fs' */
+
+/** @typedef {'daemon' | 'service'} TreeKind A release of claudecluster itself, or of a service. */
+
+/**
+ * @typedef {object} TreeEntry
+ * @property {Buffer} path Relative to the root.
+ * @property {'file' | 'dir' | 'link'} kind
+ * @property {number} mode A file's `mode & 0o7777`; 0 for the others.
+ * @property {number} size Bytes of a file; 0 for the others.
+ * @property {string} content Hex: SHA-256 of a file's content, or a link's target; '' for a directory.
+ */
+
+/**
+ * @typedef {object} TreeHash
+ * @property {string} hash 64 lower-case hex digits.
+ * @property {number} totalBytes Sum of the files' sizes.
+ * @property {TreeEntry[]} entries Sorted by the bytes of the path.
+ */
+
+/**
+ * An entry as it was read. A file has the SHA-256 of its content as `digest`, and a link has a `target`.
+ * @typedef {Omit<TreeEntry, 'content'> & { digest?: Buffer, target: Buffer | null }} ReadEntry
+ */
+/** @typedef {ReadEntry & { full: Buffer }} DiskEntry `full` is where the entry is on this disk. */
+/** @typedef {{ path: Buffer, target: Buffer }} Link */
+/** @typedef {{ prefix: string, stamp: Buffer, outside: readonly string[], hasData: boolean }} Rules */
+
+/**
+ * The directories of a host that a service's release may link to.
+ * @type {readonly string[]}
+ */
 export const hostDirectories = ['/usr', '/etc/ssl'];
 export const serviceStampFile = '.claudecluster/version.json';
 /** In a service's base directory. It leads to the `data` directories. */
@@ -15,6 +46,7 @@ export const sharedLink = 'shared';
 /**
  * The stamp contains the hash, so the hash excludes it. The prefixes differ, so a tree that was hashed as one kind never
  * passes verification as the other.
+ * @type {Record<TreeKind, Rules>}
  */
 const rulesOf = {
   daemon: { prefix: 'claudecluster tree 1\n', stamp: Buffer.from('version.json'), outside: [], hasData: false },
@@ -41,6 +73,7 @@ export class TreeError extends Error {
   constructor(message, detail = {}) {
     super(message);
     this.name = 'TreeError';
+    /** @type {'release-invalid'} */
     this.code = 'release-invalid';
     this.detail = detail;
   }
@@ -72,7 +105,12 @@ const forbidden = (name, seen) =>
     next: `remove ${name} from the build and stamp it again`,
   });
 
-/** Returns the kind of an entry. Throws TreeError if it is forbidden. */
+/**
+ * Returns the kind of an entry. Throws TreeError if it is forbidden.
+ * @param {Stats} stats
+ * @param {string} name
+ * @returns {TreeEntry['kind']}
+ */
 function kindOf(stats, name) {
   if (stats.isSymbolicLink()) return 'link';
   if (stats.isDirectory()) {
@@ -90,29 +128,29 @@ function kindOf(stats, name) {
   throw forbidden(name, stats.isBlockDevice() ? 'block device' : 'character device');
 }
 
-/** Describes the entry at `full`. The caller reads the target of a link. */
+/**
+ * Describes the entry at `full`. The caller reads the target of a link.
+ * @param {Buffer} path
+ * @param {Buffer} full
+ * @param {Stats} stats
+ * @returns {DiskEntry}
+ */
 function entryOf(path, full, stats) {
   const kind = kindOf(stats, printable(path));
   return { path, full, kind, mode: stats.mode & 0o7777, size: kind === 'file' ? stats.size : 0, target: null };
 }
 
-/** Adds the content of a directory to `entries`, and its subdirectories to `pending`. */
-function collect(found, entries, pending, { stamp }) {
-  for (const entry of found) {
-    if (entry.path.equals(stamp)) {
-      if (entry.kind !== 'file') throw forbidden(printable(stamp), `a ${entry.kind}, not a file`);
-      continue;
-    }
-    entries.push(entry);
-    if (entry.kind === 'dir') pending.push(entry.path);
-  }
-}
+const bytes = /** @type {const} */ ({ encoding: 'buffer' });
 
-const bytes = { encoding: 'buffer' };
-
-/** Lists every entry below `root`, unsorted, and yields after each. `entry.full` is where it is on this disk. */
-function* walkInSteps(root, rules) {
+/**
+ * Lists every entry below `root` except the stamp, unsorted, and yields after each.
+ * @param {Buffer} root
+ * @param {Rules} rules
+ * @returns {Generator<void, DiskEntry[]>}
+ */
+function* walkInSteps(root, { stamp }) {
   const entries = [];
+  /** @type {Buffer[]} */
   const pending = [Buffer.alloc(0)];
   for (let dir = pending.pop(); dir !== undefined; dir = pending.pop()) {
     for (const name of readdirSync(dir.length === 0 ? root : join(root, dir), bytes)) {
@@ -120,17 +158,26 @@ function* walkInSteps(root, rules) {
       const full = join(root, path);
       const entry = entryOf(path, full, lstatSync(full));
       if (entry.kind === 'link') entry.target = readlinkSync(full, bytes);
-      collect([entry], entries, pending, rules);
+      if (entry.kind === 'dir') pending.push(path);
+      if (!path.equals(stamp)) entries.push(entry);
+      else if (entry.kind !== 'file') throw forbidden(printable(stamp), `a ${entry.kind}, not a file`);
       yield;
     }
   }
   return entries;
 }
 
-/** The components of a path, as latin1 strings: one character for each byte, so that they can be keys of a map. */
+/**
+ * The components of a path, as latin1 strings: one character for each byte, so that they can be keys of a map.
+ * @param {Buffer} path
+ */
 const components = (path) => path.toString('latin1').split('/');
 
-/** Whether an absolute path is in one of the directories. It must have no `..`, which the host's own links would redirect. */
+/**
+ * Whether an absolute path is in one of the directories. It must have no `..`, which the host's own links would redirect.
+ * @param {string[]} parts
+ * @param {readonly string[]} directories
+ */
 function isWithin(parts, directories) {
   const path = `/${parts.filter((part) => part !== '' && part !== '.').join('/')}/`;
   return !parts.includes('..') && directories.some((directory) => path.startsWith(`${directory}/`));
@@ -144,13 +191,20 @@ export function dataLinkTarget(path) {
   return `${'../'.repeat(path.split('/').length + 1)}${sharedLink}/${path}`;
 }
 
+/** @param {DiskEntry} entry @returns {entry is DiskEntry & Link} */
+const isLink = (entry) => entry.kind === 'link';
+
+/** @param {Link} link */
 const isDataLink = ({ path, target }) => target.toString('latin1') === dataLinkTarget(path.toString('latin1'));
 
 /**
  * Resolves a link inside the tree as the kernel would. A textual check is not enough: `a/up/../x` leaves the tree if
  * `a/up` is a link to `..`.
+ * @param {Link} link
+ * @param {Map<string, Link>} links All links of the tree, by their paths in latin1.
+ * @param {Rules} rules
  */
-function leavesTree(link, kinds, { outside, hasData }) {
+function leavesTree(link, links, { outside, hasData }) {
   if (hasData && isDataLink(link)) return false;
   let followed = 0;
   const at = components(link.path).slice(0, -1);
@@ -164,8 +218,8 @@ function leavesTree(link, kinds, { outside, hasData }) {
       continue;
     }
     at.push(part);
-    const next = kinds.get(at.join('/'));
-    if (next === undefined || next.kind !== 'link') continue;
+    const next = links.get(at.join('/'));
+    if (next === undefined) continue;
     if (hasData && isDataLink(next)) return todo.includes('..');
     followed += 1;
     if (next.target[0] === 0x2f) return !isWithin([...components(next.target), ...todo], outside);
@@ -176,13 +230,15 @@ function leavesTree(link, kinds, { outside, hasData }) {
   return false;
 }
 
-function refuseLinksThatLeave(entries, rules) {
+/**
+ * @param {Link[]} links
+ * @param {Rules} rules
+ */
+function refuseLinksThatLeave(links, rules) {
   const { outside } = rules;
-  const links = entries.filter((entry) => entry.kind === 'link');
-  if (links.length === 0) return;
-  const kinds = new Map(entries.map((entry) => [entry.path.toString('latin1'), entry]));
+  const byPath = new Map(links.map((link) => [link.path.toString('latin1'), link]));
   for (const link of links) {
-    if (!leavesTree(link, kinds, rules)) continue;
+    if (!leavesTree(link, byPath, rules)) continue;
     if (outside.length > 0) {
       throw new TreeError(`the link ${printable(link.path)} leaves the release`, {
         seen: `${printable(link.path)} -> ${printable(link.target)}`,
@@ -194,13 +250,21 @@ function refuseLinksThatLeave(entries, rules) {
   }
 }
 
-/** Throws TreeError if one of the links of a service's release leaves it. */
+/**
+ * Throws TreeError if one of the links of a service's release leaves it.
+ * @param {(Link & { kind: 'link' })[]} links
+ */
 export const checkServiceLinks = (links) => refuseLinksThatLeave(links, rulesOf.service);
 
 /** Never follows a link, never waits on a fifo. */
 const toRead = constants.O_RDONLY | constants.O_NOFOLLOW | constants.O_NONBLOCK;
 
-/** SHA-256 of one file's content, and how many bytes that was. Yields after each piece. */
+/**
+ * SHA-256 of one file's content, and how many bytes that was. Yields after each piece.
+ * @param {string | Buffer} full
+ * @param {Buffer} buffer
+ * @returns {Generator<void, { digest: Buffer, size: number }>}
+ */
 function* digestInSteps(full, buffer) {
   const fd = openSync(full, toRead);
   try {
@@ -218,7 +282,10 @@ function* digestInSteps(full, buffer) {
   }
 }
 
-/** SHA-256 of one file's content, and how many bytes that was. */
+/**
+ * Hashes one file, without following a link. Throws errno errors.
+ * @param {string | Buffer} full
+ */
 export function digestFile(full) {
   return inSlices(digestInSteps(full, Buffer.allocUnsafe(chunkBytes)));
 }
@@ -226,11 +293,14 @@ export function digestFile(full) {
 /**
  * What the hash covers of one entry. Contents are prefixed with their lengths, so different trees never feed the same
  * bytes to the hash.
+ * @param {Buffer} path
+ * @param {Omit<TreeEntry, 'path'>} entry
+ * @returns {Buffer}
  */
 export function recordOf(path, { kind, mode, size, content }) {
   const factsBytes = { dir: 0, file: 12, link: 4 }[kind];
   const record = Buffer.allocUnsafe(5 + path.length + factsBytes + content.length / 2);
-  record.write(kind[0], 0, 'latin1');
+  record.writeUInt8(kind.charCodeAt(0), 0);
   record.writeUInt32BE(path.length, 1);
   const at = 5 + path.copy(record, 5);
   if (kind === 'file') record.writeBigUInt64BE(BigInt(size), record.writeUInt32BE(mode, at));
@@ -239,31 +309,33 @@ export function recordOf(path, { kind, mode, size, content }) {
   return record;
 }
 
-/** Computes the hash from the records of all entries, in the order of their paths. */
+/**
+ * Computes the hash from the records of all entries, in the order of their paths.
+ * @param {Buffer} records
+ * @param {TreeKind} treeKind
+ */
 export function hashRecords(records, treeKind) {
   return createHash('sha256').update(rulesOf[treeKind].prefix).update(records).digest('hex');
 }
 
-function refuseNoDirectory(dir, stats) {
-  if (stats?.isDirectory()) return;
-  throw new TreeError(`${dir} is not a directory`, {
-    seen: stats === null ? 'no such directory' : 'a file',
-    wanted: 'a build',
-  });
-}
-
-const isMissing = (cause) => cause.code === 'ENOENT' || cause.code === 'ENOTDIR';
-
-/** Sorts the entries and rejects links that leave the tree, before any content is read. */
-function inOrder(entries, rules = rulesOf.daemon) {
-  entries.sort((a, b) => Buffer.compare(a.path, b.path));
-  refuseLinksThatLeave(entries, rules);
-  return entries;
+/** @param {string} dir */
+function requireDirectory(dir) {
+  let seen = 'a file';
+  try {
+    if (statSync(dir).isDirectory()) return;
+  } catch (cause) {
+    const { code } = /** @type {NodeJS.ErrnoException} */ (cause);
+    if (code !== 'ENOENT' && code !== 'ENOTDIR') throw cause;
+    seen = 'no such directory';
+  }
+  throw new TreeError(`${dir} is not a directory`, { seen, wanted: 'a build' });
 }
 
 /**
  * Computes the hash over sorted entries. The simulation also uses it, for its in-memory trees.
- * @param {object[]} entries
+ * @param {ReadEntry[]} entries
+ * @param {TreeKind} treeKind
+ * @returns {TreeHash}
  */
 export function sum(entries, treeKind = 'daemon') {
   const listed = entries.map(({ path, kind, mode, size, digest, target }) => ({
@@ -271,7 +343,7 @@ export function sum(entries, treeKind = 'daemon') {
     kind,
     mode: kind === 'file' ? mode : 0,
     size,
-    content: kind === 'file' ? digest.toString('hex') : kind === 'link' ? target.toString('hex') : '',
+    content: kind === 'dir' ? '' : /** @type {Buffer} */ (kind === 'file' ? digest : target).toString('hex'),
   }));
   return {
     hash: hashRecords(Buffer.concat(listed.map((entry) => recordOf(entry.path, entry))), treeKind),
@@ -297,12 +369,18 @@ export function hashTreeSync(dir) {
   return atOnce(hashInSteps(dir, 'daemon'));
 }
 
-/** Synchronous `hashServiceTree`. */
+/**
+ * Synchronous `hashServiceTree`.
+ * @param {string} dir
+ */
 export function hashServiceTreeSync(dir) {
   return atOnce(hashInSteps(dir, 'service'));
 }
 
-/** Hashes the release of a service. */
+/**
+ * Hashes the release of a service.
+ * @param {string} dir
+ */
 export function hashServiceTree(dir) {
   return inSlices(hashInSteps(dir, 'service'));
 }
@@ -310,6 +388,9 @@ export function hashServiceTree(dir) {
 /**
  * The thread pool costs more than reading does, so files are read synchronously, with a turn of the event loop every few
  * milliseconds.
+ * @template T
+ * @param {Generator<unknown, T>} steps
+ * @returns {Promise<T>}
  */
 export async function inSlices(steps) {
   let sinceMs = performance.now();
@@ -322,6 +403,11 @@ export async function inSlices(steps) {
   }
 }
 
+/**
+ * @template T
+ * @param {Generator<unknown, T>} steps
+ * @returns {T}
+ */
 function atOnce(steps) {
   for (;;) {
     const { done, value } = steps.next();
@@ -329,16 +415,18 @@ function atOnce(steps) {
   }
 }
 
+/**
+ * @param {string} dir
+ * @param {TreeKind} treeKind
+ * @returns {Generator<void, TreeHash>}
+ */
 function* hashInSteps(dir, treeKind) {
   const rules = rulesOf[treeKind];
-  let stats = null;
-  try {
-    stats = statSync(dir);
-  } catch (cause) {
-    if (!isMissing(cause)) throw cause;
-  }
-  refuseNoDirectory(dir, stats);
-  const entries = inOrder(yield* walkInSteps(Buffer.from(dir), rules), rules);
+  requireDirectory(dir);
+  const entries = yield* walkInSteps(Buffer.from(dir), rules);
+  entries.sort((a, b) => Buffer.compare(a.path, b.path));
+  // A tree with such a link is refused before any content is read.
+  refuseLinksThatLeave(entries.filter(isLink), rules);
   const buffer = Buffer.allocUnsafe(chunkBytes);
   for (const entry of entries) {
     if (entry.kind === 'file') Object.assign(entry, yield* digestInSteps(entry.full, buffer));

@@ -9,12 +9,13 @@ import { readFileSync } from 'node:fs';
 import { connect as connectHttp2 } from 'node:http2';
 import { connect } from 'node:net';
 
-const [what, host, port, count] = process.argv.slice(2);
+const [what = '', host = '', port, count = ''] = process.argv.slice(2);
 const framesEach = 10;
 const atOnce = 40;
 /** The first byte of a TLS alert, the only response that an unauthenticated client may get. */
 const alert = 21;
 
+/** @type {(type: number, length: number, body: Buffer) => Buffer} */
 const record = (type, length, body) => Buffer.concat([Buffer.from([type, 3, 1, length >> 8, length & 0xff]), body]);
 /** Random bytes, TLS records that lie about their length or are cut off, and HTTP/2 where TLS is due. */
 const frames = [
@@ -24,14 +25,19 @@ const frames = [
   () => record(randomInt(256), 0, Buffer.alloc(0)),
   () => Buffer.from('PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0'),
 ];
+const randomFrame = () => /** @type {() => Buffer} */ (frames[randomInt(frames.length)])();
 
-/** Returns the first byte of the response, null if there was none, or undefined if the connection failed. */
+/**
+ * Returns the first byte of the response, null if there was none, or undefined if the connection failed.
+ * @returns {Promise<number | null | undefined>}
+ */
 function sendTo() {
   return new Promise((resolve) => {
+    /** @type {number | null | undefined} */
     let heard;
     const socket = connect({ host, port: Number(port) }, () => {
       heard = null;
-      for (let n = 0; n < framesEach; n += 1) socket.write(frames[randomInt(frames.length)]());
+      for (let n = 0; n < framesEach; n += 1) socket.write(randomFrame());
       socket.end();
     });
     socket.on('data', (chunk) => {
@@ -60,12 +66,13 @@ async function sendFrames() {
 
 async function holdOpen() {
   let open = 0;
+  /** @param {number} n */
   const begin = (n) =>
     new Promise((resolve) => {
       const socket = connect({ host, port: Number(port) }, () => {
         open += 1;
         if (n % 2 === 0) socket.write(record(22, 500, randomBytes(20)));
-        resolve();
+        resolve(undefined);
       });
       socket.on('error', resolve);
       socket.resume();
@@ -86,8 +93,9 @@ function askStatus() {
   session.on('error', tell);
   const headers = { ':method': 'POST', ':path': '/claudecluster.v1.ClusterService/GetStatus', te: 'trailers' };
   const call = session.request({ ...headers, 'content-type': 'application/grpc' });
+  /** @param {import('node:http2').IncomingHttpHeaders} given */
   const note = (given) => {
-    seen.ended = given['grpc-status'] ?? seen.ended;
+    seen.ended = String(given['grpc-status'] ?? seen.ended);
   };
   call.on('response', note).on('trailers', note).on('error', tell).on('close', tell);
   call.on('data', (chunk) => {
@@ -96,4 +104,6 @@ function askStatus() {
   call.end(Buffer.alloc(5)); // one message, and it is empty
 }
 
-await { frames: sendFrames, 'half-open': holdOpen, status: askStatus }[what]();
+const command = { frames: sendFrames, 'half-open': holdOpen, status: askStatus }[what];
+if (command === undefined) throw new Error(`unknown command ${what}`);
+await command();

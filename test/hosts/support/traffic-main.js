@@ -3,13 +3,17 @@
 import { Agent, request } from 'node:http';
 import { setTimeout as sleep } from 'node:timers/promises';
 
-const { address, ports, slowMs, atLeast = 0 } = JSON.parse(process.argv[2]);
+/** @import { Tally, Traffic } from './traffic.ts' */
+
+/** @type {Traffic} */
+const { address, ports, slowMs, atLeast = 0 } = JSON.parse(process.argv[2] ?? '');
 // 50 requests a second for each port. Batches cost less CPU than single requests.
 const [batch, everyMs] = [5, 100];
 const atMost = 50_000;
 const timeoutMs = 60_000;
 
 const agent = new Agent({ keepAlive: true, timeout: 10_000 });
+/** @type {Tally[]} */
 const tallies = ports.map(() => ({
   sent: 0,
   reused: 0,
@@ -21,6 +25,11 @@ const tallies = ports.map(() => ({
   answers: {},
 }));
 
+/**
+ * @param {import('node:http').RequestOptions} options
+ * @param {string} body
+ * @returns {Promise<{ status: number | undefined, text: string, reused: boolean }>}
+ */
 function exchange(options, body) {
   return new Promise((resolve, reject) => {
     const sent = request(options, (response) => {
@@ -36,6 +45,10 @@ function exchange(options, body) {
   });
 }
 
+/**
+ * @param {number | undefined} port
+ * @param {Tally} tally
+ */
 async function send(port, tally) {
   const number = ++tally.sent;
   // These periods and the number of hosts share no factor, so every combination reaches every host.
@@ -48,14 +61,15 @@ async function send(port, tally) {
       { host: address, port, method, path, agent: !isNew && agent },
       body,
     );
-    const [instance, echo] = text.split('\n');
+    const [instance = '', echo] = text.split('\n');
     if (status !== 200 || echo !== body) throw new Error(`status ${status}: ${JSON.stringify(text.slice(0, 50))}`);
     tally.answers[instance] = (tally.answers[instance] ?? 0) + 1;
     if (reused) tally.reused += 1;
   } catch (error) {
     tally.failed += 1;
     if (isPost) tally.failedPosts += 1;
-    if (tally.failed <= 10) tally.failures.push(`${new Date().toISOString()} ${method} ${path}: ${error.message}`);
+    if (tally.failed <= 10)
+      tally.failures.push(`${new Date().toISOString()} ${method} ${path}: ${/** @type {Error} */ (error).message}`);
   }
   const longest = isSlow ? 'longestSlowMs' : 'longestMs';
   tally[longest] = Math.max(tally[longest], Math.round(performance.now() - began));
@@ -66,7 +80,7 @@ console.log('started');
 const requests = [];
 for (let count = 0; count < atLeast || !process.stdin.readableEnded; count += batch) {
   if (count >= atMost) throw new Error(`the client was not stopped after ${atMost} requests for each port`);
-  for (let i = 0; i < batch; i += 1) requests.push(...ports.map((port, at) => send(port, tallies[at])));
+  for (let i = 0; i < batch; i += 1) requests.push(...tallies.map((tally, at) => send(ports[at], tally)));
   await sleep(everyMs);
 }
 await Promise.all(requests);

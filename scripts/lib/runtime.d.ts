@@ -1,1 +1,0 @@
-export function nodeFor(arch: string): Promise<string>;
