@@ -1,10 +1,9 @@
 /** The gRPC handlers of AgentService: tasks, health checks, drains and transfers. All effects are injected. */
 import { PassThrough, type Readable, Writable } from 'node:stream';
-import type { ServerDuplexStream, UntypedServiceImplementation } from '@grpc/grpc-js';
+import type { ServerDuplexStream, UntypedHandleCall } from '@grpc/grpc-js';
 import { errorLine } from '../base/process-output.ts';
 import { checkServiceName } from '../base/service-names.ts';
 import { asClusterError, ClusterError } from '../errors.ts';
-import type { AuditLine } from '../host/audit/line.ts';
 import type { TaskRegistry } from '../host/tasks/registry.ts';
 import { requireUpdateCommand } from '../host/tasks/request.ts';
 import type { TaskStatus } from '../host/tasks/run.ts';
@@ -12,16 +11,15 @@ import type { NodeHealth } from '../ports/agent.ts';
 import type { Logger } from '../ports/logger.ts';
 import type { Direction } from '../ports/transfer.ts';
 import { listCapability } from '../release/exchange.ts';
-import { callerGone, callerOf, fail, send, serverStream, unary } from './calls.ts';
+import { callerGone, callerOf, fail, handlersOf, send, serverStream, unary } from './calls.ts';
 import type { Identity } from './identity.ts';
-import { createInstanceHandlers, type NodeServices, needTransferRight } from './instance-service.ts';
+import { type AgentContext, agentMethods } from './methods.ts';
+import { needTransferRight } from './node-services.ts';
 import type {
-  DocumentMessage,
   DrainReplyMessage,
   DrainRequestMessage,
   HealthCheckReplyMessage,
   HealthCheckRequestMessage,
-  ListRequestMessage,
   TaskEventInput,
   TaskRequestMessage,
   TaskStatusMessage,
@@ -30,6 +28,7 @@ import type {
 } from './proto.ts';
 import { documentFor } from './redact.ts';
 import { checkHash, checkSafeInteger, checkText, checkUpdateId } from './request-checks.ts';
+import { writeInChunks } from './transfer-client.ts';
 
 /** The server side of a transfer: serveRelease in src/release/transfer.ts. */
 type ServeRsync = (options: {
@@ -42,7 +41,7 @@ type ServeRsync = (options: {
   signal: AbortSignal;
 }) => Promise<{ exitCode: number; stderr: string }>;
 
-export interface AgentDeps {
+export interface AgentDeps extends AgentContext {
   /** The node's base directory. */
   base: string;
   tasks: TaskRegistry;
@@ -50,22 +49,15 @@ export interface AgentDeps {
   health: (forNode: boolean) => Promise<NodeHealth> | NodeHealth;
   /** The summaries of its services. Default: they are not reported. */
   instances?: () => object;
-  /** Begins or ends the drain; throws 'stale-epoch' for a former leader (P6). */
+  /** Begins or ends the drain; throws 'stale-epoch' for a former leader. */
   drain: (request: DrainRequestMessage) => Promise<DrainReplyMessage> | DrainReplyMessage;
-  /** Returns at most `count` of the latest changes that users made on this node. */
-  lastChanges: (count: number) => Promise<AuditLine[]>;
-  /** Throws ClusterError 'denied' if the node has no need for this release (P9). */
+  /** Throws ClusterError 'denied' if the node has no need for this release. */
   needFetchRight: (nodeId: string, hash: string) => Promise<void>;
   serveRsync: ServeRsync;
-  /** After a push: verifies the tree that arrived and installs it (P7). */
+  /** After a push: verifies the tree that arrived and installs it. */
   finishPush: (hash: string) => Promise<void>;
-  services: NodeServices;
   logger: Logger;
 }
-
-const maxChanges = 200;
-/** Maximum size of one message, below every receiver's limit. */
-const maxChunkBytes = 256 * 1024;
 
 function wireStatus(status: TaskStatus): TaskStatusMessage {
   return {
@@ -76,7 +68,7 @@ function wireStatus(status: TaskStatus): TaskStatusMessage {
   };
 }
 
-function executeTask(deps: AgentDeps): unknown {
+function executeTask(deps: AgentDeps): UntypedHandleCall {
   return serverStream<TaskRequestMessage, TaskEventInput>(deps.logger, async (call, signal) => {
     const { argv, cwd, env, timeoutMs, stdin } = call.request;
     checkText('argv', argv.join(' '), 1 << 20);
@@ -92,7 +84,7 @@ function executeTask(deps: AgentDeps): unknown {
   });
 }
 
-function healthCheck(deps: AgentDeps): unknown {
+function healthCheck(deps: AgentDeps): UntypedHandleCall {
   return unary<HealthCheckRequestMessage, HealthCheckReplyMessage>(deps.logger, async (request, caller) => {
     const services = request.withServices ? { services: deps.instances?.() } : {};
     const health = { ...(await deps.health(caller.role === 'node')), ...services };
@@ -108,18 +100,12 @@ function healthCheck(deps: AgentDeps): unknown {
   });
 }
 
-function drain(deps: AgentDeps): unknown {
+function drain(deps: AgentDeps): UntypedHandleCall {
   return unary<DrainRequestMessage, DrainReplyMessage>(deps.logger, (request) => {
     checkUpdateId(request.updateId);
     checkSafeInteger('epoch', request.epoch);
     return deps.drain(request);
   });
-}
-
-function listChanges(deps: AgentDeps): unknown {
-  return unary<ListRequestMessage, DocumentMessage>(deps.logger, async ({ limit }) => ({
-    json: JSON.stringify(await deps.lastChanges(Math.min(limit || maxChanges, maxChanges))),
-  }));
 }
 
 type TransferCall = ServerDuplexStream<TransferChunkMessage, TransferChunkMessage>;
@@ -154,15 +140,9 @@ function receive(call: TransferCall): { input: PassThrough; opened: Promise<Tran
 
 function sendingStream(call: TransferCall): Writable {
   return new Writable({
-    write(chunk: Buffer, _encoding, done) {
-      const all = async (): Promise<void> => {
-        for (let at = 0; at < chunk.length; at += maxChunkBytes) {
-          const sent = await send(call, { data: chunk.subarray(at, at + maxChunkBytes) });
-          if (!sent) throw new ClusterError('unavailable', 'the caller disconnected');
-        }
-      };
-      all().then(() => done(), done);
-    },
+    write: writeInChunks(async (data) => {
+      if (!(await send(call, { data }))) throw new ClusterError('unavailable', 'the caller disconnected');
+    }),
   });
 }
 
@@ -260,14 +240,13 @@ function transfer(deps: AgentDeps, select: SelectReleases): (call: TransferCall)
 }
 
 /** Handlers of AgentService, for createGrpcServer. */
-export function createAgentService(deps: AgentDeps): UntypedServiceImplementation {
+export function createAgentService(deps: AgentDeps): Record<keyof typeof agentMethods, UntypedHandleCall> {
   return {
+    ...handlersOf(agentMethods, deps, deps.logger),
     ExecuteTask: executeTask(deps),
     HealthCheck: healthCheck(deps),
     Drain: drain(deps),
-    ListChanges: listChanges(deps),
     Transfer: transfer(deps, ownReleases),
     TransferService: transfer(deps, serviceReleases),
-    ...createInstanceHandlers(deps.services, deps.logger),
-  } as UntypedServiceImplementation;
+  };
 }

@@ -1,14 +1,13 @@
 /** Tests which calls a real gRPC server audits, and what happens when the audit log is not writable. */
 import { afterAll, beforeAll, beforeEach, expect, it } from 'vitest';
 import { auditInMemory } from '../../test/support/audit.ts';
-import { createFixture, type Fixture, tlsFor } from '../../test/support/grpc-fixture.ts';
+import { createFixture, type Fixture, methodRoles, tlsFor } from '../../test/support/grpc-fixture.ts';
 import { ClusterError } from '../errors.ts';
 import type { AuditEvent } from '../host/audit/line.ts';
-import { changes } from './audit-calls.ts';
-import { methodRoles } from './authorise.ts';
 import { createChannel } from './channel.ts';
 import { GrpcClientPool } from './client-pool.ts';
 import type { Role } from './identity.ts';
+import { methodRules } from './methods.ts';
 import { loadProto } from './proto.ts';
 
 const hash = 'a'.repeat(64);
@@ -120,6 +119,7 @@ it("an unwritable audit log blocks changes, except stops, rollbacks and the lead
 it('every gRPC method is classified as audited or read-only', () => {
   const readOnlyMethods =
     /Health|ServerReflection|\/(Get|List|Watch|Plan|Check|Read|Report|Survey)[A-Z]\w+$|\/(Tunnel|Attach)$/;
+  const changes = new Map([...methodRules].filter(([, { audit }]) => audit !== 'read-only'));
   const unknown = [...methodRoles.keys()].filter((path) => !readOnlyMethods.test(path) && !changes.has(path));
   expect(unknown).toEqual([]);
 });

@@ -1,7 +1,4 @@
-/**
- * The server's first interceptor. It writes every change and every refusal to the node's audit log. The descriptions of
- * changes never contain an environment, an input or a secret.
- */
+/** The server's first interceptor. It writes every change and every refusal to the node's audit log. */
 import { randomBytes } from 'node:crypto';
 import {
   ResponderBuilder,
@@ -11,36 +8,13 @@ import {
   ServerListenerBuilder,
   status,
 } from '@grpc/grpc-js';
-import { parseAs } from '../base/parse-as.ts';
-import { memberRequestSchema, sessionRequestSchema } from '../cluster/members/client-requests.ts';
-import { leaveRequestSchema, readvertiseRequestSchema, renewRequestSchema } from '../cluster/members/node-requests.ts';
-import { notificationRequestSchema } from '../cluster/notifications/request.ts';
-import { deployRequestSchema } from '../deploy/service-api.ts';
 import type { ErrorCode } from '../errors.ts';
 import type { Audit } from '../host/audit/audit.ts';
 import type { AuditEvent } from '../host/audit/line.ts';
-import { redactCommand } from '../host/audit/secrets.ts';
-import { isNodeCommand } from '../host/tasks/request.ts';
-import type { SealedSecret, SealedSecrets } from '../ports/services.ts';
 import { fromStatus, toStatus } from './errors.ts';
 import { fingerprintOf, identityOfAltName } from './identity.ts';
+import { methodRules } from './methods.ts';
 import { attachPath } from './node-rights.ts';
-import {
-  type ApproveRequestMessage,
-  agentServiceName,
-  type ControlRequestMessage,
-  type CreateServiceRequestMessage,
-  clusterServiceName,
-  type DocumentMessage,
-  type DrainRequestMessage,
-  type InstanceRequestMessage,
-  type QuarantineRequestMessage,
-  type TaskRequestMessage,
-  type TransferChunkMessage,
-  type UpdateRequestMessage,
-  workerServiceName,
-} from './proto.ts';
-import { labelRequestSchema, parseCommand } from './service-requests.ts';
 
 /** The result in the last message of a task or transfer. */
 interface FinalMessage {
@@ -81,7 +55,8 @@ function auditCall(audit: Audit, path: string, call: ServerInterceptingCallInter
     onRequest(message: unknown): Promise<void> | null {
       if (received) return null;
       received = true;
-      const change = changeOf(path, message);
+      const describe = methodRules.get(path)?.audit;
+      const change = typeof describe === 'function' ? describe(message as never) : null;
       if (change === null) return null;
       begun = { ...caller, what: change.what, outcome: 'begun', call: randomBytes(6).toString('hex') };
       // The leader's commands never wait for the audit log: no operator is present to free disk space, and a node on
@@ -146,160 +121,4 @@ export function auditingInterceptor(audit: Audit): ServerInterceptor {
       .build();
     return new ServerInterceptingCall(call, responder);
   };
-}
-
-export interface Change {
-  what: string;
-  /** The call stops something or rolls back, so it never waits for the audit log. */
-  stopsOrRollsBack?: boolean;
-}
-
-/** null: this message changes nothing. */
-type Describe = (message: never) => Change | null;
-
-const reasonSuffix = (why: string): string => (why === '' ? '' : `: ${why}`);
-
-function describeTask({ argv }: TaskRequestMessage): Change | null {
-  const command = isNodeCommand(argv) ? argv[2] : undefined;
-  if (command === 'status' || command === 'rehearse') return null;
-  return { what: redactCommand(argv), stopsOrRollsBack: command === 'rollback' };
-}
-
-function describeMemberChange({ json }: DocumentMessage): Change | null {
-  const parsed = parseAs(json, memberRequestSchema);
-  if ('problem' in parsed) return { what: 'invalid membership request' };
-  const asked = parsed.value;
-  switch (asked.do) {
-    case 'remove':
-      return { what: `remove ${asked.node}${asked.dead ? ', dead' : ''}` };
-    case 'revoke':
-      return { what: `revoke ${asked.who}${reasonSuffix(asked.why)}` };
-    case 'certify': {
-      const scope = asked.services === undefined ? '' : `, services ${asked.services.join(' ')}`;
-      return { what: `issue a certificate for ${asked.role}/${asked.name}, ${asked.days} days${scope}` };
-    }
-    case 'change-cas':
-      return { what: `CA rotation: ${asked.step}` };
-    case 'list-tokens':
-      return null;
-    case 'revoke-token':
-      return { what: `revoke token ${asked.id}` };
-    case 'create-token':
-      return { what: `create a token for ${asked.uses} ${asked.role}, ${asked.node ?? 'any name'}, ${asked.ttlMs} ms` };
-  }
-}
-
-/** Omits the address and the secret, because either may grant access to another system. */
-function describeNotificationChange({ json }: DocumentMessage): Change | null {
-  const parsed = parseAs(json, notificationRequestSchema);
-  if ('problem' in parsed) return { what: 'invalid notification request' };
-  const wanted = parsed.value;
-  return wanted.do === 'list' ? null : { what: `notifications: ${wanted.do} ${wanted.name}` };
-}
-
-/** Most requests from nodes are queries, which change nothing. */
-function describeNodeRequest({ json }: DocumentMessage): Change | null {
-  const moves = parseAs(json, readvertiseRequestSchema);
-  if ('value' in moves) return { what: `change address to ${moves.value.address}` };
-  if ('value' in parseAs(json, leaveRequestSchema)) return { what: 'leave the cluster' };
-  return 'value' in parseAs(json, renewRequestSchema) ? { what: 'renew node certificate' } : null;
-}
-
-const namesOf = (secrets: SealedSecret[]): string[] => secrets.map(({ name }) => name);
-
-function describeDeployment({ json }: DocumentMessage): Change {
-  const parsed = parseAs(json, deployRequestSchema);
-  if ('problem' in parsed) return { what: 'invalid deployment request' };
-  const { service, action, release, secrets, options, by } = parsed.value;
-  const subject = secrets ? JSON.stringify({ set: namesOf(secrets.set), remove: secrets.remove }) : release;
-  const target = subject === undefined ? '' : ` ${subject}`;
-  return {
-    what: `service ${service}: ${action}${target}, by ${by || 'unknown'} ${JSON.stringify(options) ?? ''}`.trim(),
-    stopsOrRollsBack: action === 'stop' || action === 'rollback',
-  };
-}
-
-function describeLabelChange({ json }: DocumentMessage): Change {
-  const parsed = parseAs(json, labelRequestSchema);
-  if ('problem' in parsed) return { what: 'invalid label request' };
-  return { what: `label ${parsed.value.nodeId} ${JSON.stringify(parsed.value.changes)}` };
-}
-
-/** The audit log outlives a secret, so it gets no ciphertext either. */
-function withoutCiphertext({ sealed, ...request }: { sealed?: SealedSecrets }): object {
-  return sealed === undefined ? request : { ...request, revision: sealed.revision, names: namesOf(sealed.secrets) };
-}
-
-function describeInstanceCommand(message: InstanceRequestMessage): Change | null {
-  if (['report', 'facts', 'inspect', 'job', 'hostKey'].includes(message.command)) return null;
-  try {
-    const { command, request } = parseCommand(message);
-    return { what: `service ${message.service}: ${command} ${JSON.stringify(withoutCiphertext(request as object))}` };
-  } catch {
-    // The handler refuses it, and the outcome has the reason.
-    return { what: `service ${message.service}: invalid command` };
-  }
-}
-
-/** The methods that can change something. */
-export const changes: ReadonlyMap<string, Describe> = new Map<string, Describe>([
-  [`/${agentServiceName}/ExecuteTask`, describeTask],
-  [
-    `/${agentServiceName}/Drain`,
-    ({ draining, updateId, epoch }: DrainRequestMessage) => ({
-      what: `${draining ? 'drain' : 'end drain'}, update ${updateId || 'none'}, epoch ${epoch}`,
-    }),
-  ],
-  [
-    `/${agentServiceName}/Transfer`,
-    ({ open }: TransferChunkMessage) => (open?.direction === 'PUSH' ? { what: `push of ${open.buildHash}` } : null),
-  ],
-  [
-    `/${clusterServiceName}/StartUpdate`,
-    ({ buildHash, optionsJson, by }: UpdateRequestMessage) => ({
-      what: `update to ${buildHash || "the leader's release"}, by ${by || 'unknown'} ${optionsJson}`.trim(),
-    }),
-  ],
-  [
-    `/${clusterServiceName}/ControlUpdate`,
-    ({ updateId, action, why }: ControlRequestMessage) => ({
-      what: `${action} ${updateId || 'the running update'}${reasonSuffix(why)}`,
-      stopsOrRollsBack: action !== 'resume',
-    }),
-  ],
-  [
-    `/${clusterServiceName}/SetQuarantine`,
-    ({ buildHash, quarantined, why }: QuarantineRequestMessage) => ({
-      what: `${quarantined ? 'quarantine' : 'end of the quarantine'} of ${buildHash}${reasonSuffix(why)}`,
-    }),
-  ],
-  [`/${clusterServiceName}/ApproveNode`, ({ nodeId }: ApproveRequestMessage) => ({ what: `approve ${nodeId}` })],
-  [`/${clusterServiceName}/ChangeMembers`, describeMemberChange],
-  [`/${clusterServiceName}/ChangeNotices`, describeNotificationChange],
-  [
-    `/${clusterServiceName}/OpenSession`,
-    ({ json }: DocumentMessage) => {
-      const parsed = parseAs(json, sessionRequestSchema);
-      const renews = 'value' in parsed && parsed.value.renews;
-      return { what: renews ? 'renew own certificate' : 'open a page session for eight hours' };
-    },
-  ],
-  [
-    `/${agentServiceName}/TransferService`,
-    ({ open }: TransferChunkMessage) =>
-      open?.direction === 'PUSH' ? { what: `service ${open.service}: push of ${open.buildHash}` } : null,
-  ],
-  [`/${agentServiceName}/CommandInstance`, describeInstanceCommand],
-  [
-    `/${clusterServiceName}/CreateService`,
-    ({ service }: CreateServiceRequestMessage) => ({ what: `service ${service}: create` }),
-  ],
-  [`/${clusterServiceName}/StartDeployment`, describeDeployment],
-  [`/${clusterServiceName}/ChangeLabels`, describeLabelChange],
-  [`/${workerServiceName}/Ask`, describeNodeRequest],
-]);
-
-/** Describes the change that a call's first message requests, or returns null. */
-export function changeOf(path: string, message: unknown): Change | null {
-  return changes.get(path)?.(message as never) ?? null;
 }

@@ -1,6 +1,6 @@
 /**
- * Which roles may call which methods. A method that is not in the table is denied (P9). node-rights.ts restricts nodes
- * further, and service-rights.ts users.
+ * Enforces the roles in the table of methods (methods.ts), and denies a method that has no row. node-rights.ts restricts
+ * nodes further, and service-rights.ts users.
  */
 import type { PeerCertificate } from 'node:tls';
 import {
@@ -14,78 +14,10 @@ import {
 import { ClusterError } from '../errors.ts';
 import type { Logger } from '../ports/logger.ts';
 import { toStatus } from './errors.ts';
-import { type Identity, identityOfAltName, type Role } from './identity.ts';
+import { type Identity, identityOfAltName } from './identity.ts';
+import { methodRules } from './methods.ts';
 import { checkNode, type NodeRights, withGeneration } from './node-rights.ts';
-import { agentServiceName, clusterServiceName, workerServiceName } from './proto.ts';
 import type { Revoked } from './revoked.ts';
-
-/** The roles that see the whole cluster. */
-export const clusterReaders: readonly Role[] = ['node', 'operator', 'deployer', 'viewer'];
-const deployers: readonly Role[] = ['operator', 'deployer'];
-const serviceDeployers: readonly Role[] = [...deployers, 'app-deployer'];
-/** The roles of people, who may use the page. */
-export const userRoles: readonly Role[] = ['operator', 'deployer', 'viewer'];
-const nodes: readonly Role[] = ['node'];
-
-export const methodRoles: ReadonlyMap<string, readonly Role[]> = new Map([
-  [`/${agentServiceName}/ExecuteTask`, ['node', 'operator']],
-  [`/${agentServiceName}/HealthCheck`, clusterReaders],
-  [`/${agentServiceName}/Drain`, nodes],
-  [`/${agentServiceName}/ListChanges`, deployers],
-  [`/${agentServiceName}/Transfer`, ['node', ...deployers]],
-  [`/${agentServiceName}/TransferService`, ['node', ...serviceDeployers]],
-  [`/${agentServiceName}/ReportInstance`, nodes],
-  [`/${agentServiceName}/CommandInstance`, nodes],
-  [`/${agentServiceName}/ReadServiceLog`, serviceDeployers],
-  [`/${clusterServiceName}/GetStatus`, clusterReaders],
-  [`/${clusterServiceName}/PlanUpdate`, ['node', ...deployers]],
-  [`/${clusterServiceName}/StartUpdate`, ['node', ...deployers]],
-  [`/${clusterServiceName}/WatchUpdate`, [...clusterReaders, 'app-deployer']],
-  [`/${clusterServiceName}/ListUpdates`, clusterReaders],
-  [`/${clusterServiceName}/GetUpdate`, [...clusterReaders, 'app-deployer']],
-  [`/${clusterServiceName}/ControlUpdate`, serviceDeployers],
-  [`/${clusterServiceName}/ListReleases`, clusterReaders],
-  [`/${clusterServiceName}/SetQuarantine`, deployers],
-  [`/${clusterServiceName}/ApproveNode`, ['operator']],
-  [`/${clusterServiceName}/ChangeMembers`, ['operator']],
-  [`/${clusterServiceName}/ListNotices`, userRoles],
-  [`/${clusterServiceName}/ChangeNotices`, ['operator']],
-  [`/${clusterServiceName}/OpenSession`, [...userRoles, 'app-deployer']],
-  [`/${clusterServiceName}/CheckCertificate`, userRoles],
-  [`/${clusterServiceName}/Tunnel`, serviceDeployers],
-  [`/${clusterServiceName}/ListServices`, [...clusterReaders, 'app-deployer']],
-  [`/${clusterServiceName}/GetService`, [...clusterReaders, 'app-deployer']],
-  [`/${clusterServiceName}/CreateService`, ['operator']],
-  [`/${clusterServiceName}/PlanDeployment`, serviceDeployers],
-  [`/${clusterServiceName}/StartDeployment`, serviceDeployers],
-  [`/${clusterServiceName}/GetStaging`, [...userRoles, 'app-deployer']],
-  [`/${clusterServiceName}/ListSecrets`, deployers],
-  [`/${clusterServiceName}/ListRecipients`, ['operator']],
-  [`/${clusterServiceName}/ListLabels`, userRoles],
-  [`/${clusterServiceName}/ChangeLabels`, ['operator']],
-  [`/${clusterServiceName}/ListEndpoints`, ['app-deployer']],
-  [`/${clusterServiceName}/ListTargets`, serviceDeployers],
-  [`/${clusterServiceName}/SurveyHosts`, [...userRoles, 'app-deployer']],
-  [`/${workerServiceName}/Attach`, nodes],
-  [`/${workerServiceName}/Ask`, nodes],
-  ['/grpc.health.v1.Health/Check', clusterReaders],
-  ['/grpc.health.v1.Health/Watch', clusterReaders],
-  ['/grpc.health.v1.Health/List', clusterReaders],
-  ['/grpc.reflection.v1.ServerReflection/ServerReflectionInfo', clusterReaders],
-  ['/grpc.reflection.v1alpha.ServerReflection/ServerReflectionInfo', clusterReaders],
-]);
-
-/** A page session is limited to these methods, because a cookie is easier to steal than a file. */
-const pageMethods: ReadonlySet<string> = new Set([
-  `/${agentServiceName}/HealthCheck`,
-  `/${agentServiceName}/ListChanges`,
-  ...['GetStatus', 'PlanUpdate', 'WatchUpdate', 'ListUpdates', 'GetUpdate', 'ControlUpdate', 'ListReleases'].map(
-    (method) => `/${clusterServiceName}/${method}`,
-  ),
-  `/${clusterServiceName}/ListNotices`,
-  `/${clusterServiceName}/ListServices`,
-  `/${clusterServiceName}/GetService`,
-]);
 
 /**
  * Returns the caller's identity if its role may call this method. Throws ClusterError 'denied' otherwise.
@@ -106,14 +38,15 @@ export function authorise(clusterId: string, subjectAltName: string | undefined,
       wanted: clusterId,
     });
   }
-  const allowed = methodRoles.get(path) ?? [];
+  const rules = methodRules.get(path);
+  const allowed = rules?.roles ?? [];
   if (!allowed.includes(caller.role)) {
     throw new ClusterError('denied', `${caller.role} ${caller.name} may not call ${path}`, {
       seen: `role ${caller.role}`,
       wanted: allowed.length === 0 ? 'a method that is served' : `role ${allowed.join(' or ')}`,
     });
   }
-  if (caller.isPageSession && !pageMethods.has(path)) {
+  if (caller.isPageSession && !rules?.page) {
     throw new ClusterError('denied', `a page session may not call ${path}`, {
       seen: `a session of ${caller.role} ${caller.name}`,
       wanted: 'the certificate that opened the session',

@@ -5,11 +5,15 @@ import type {
   ServerUnaryCall,
   ServerWritableStream,
   sendUnaryData,
+  UntypedHandleCall,
 } from '@grpc/grpc-js';
 import { ClusterError } from '../errors.ts';
 import type { Logger } from '../ports/logger.ts';
 import { toStatus } from './errors.ts';
 import { fingerprintOf, type Identity, identityOfAltName } from './identity.ts';
+import type { Rules, Served } from './methods.ts';
+import type { DocumentMessage } from './proto.ts';
+import { documentFor } from './redact.ts';
 
 /** The part of a server call that identifies its caller. */
 interface Authenticated {
@@ -25,9 +29,9 @@ export function callerOf(call: Authenticated): Identity {
 
 /** Logs internal errors as errors. Other failures are reported to the caller, and logged only at debug level. */
 function logFailure(logger: Logger, method: string, error: unknown): void {
-  const ours = !(error instanceof ClusterError) || error.code === 'internal';
+  const isInternal = !(error instanceof ClusterError) || error.code === 'internal';
   const fields = { method, error: error instanceof Error ? (error.stack ?? error.message) : String(error) };
-  if (ours) logger.error(fields, 'call failed');
+  if (isInternal) logger.error(fields, 'call failed');
   else logger.debug({ method, code: error.code, error: error.message }, 'call refused');
 }
 
@@ -47,6 +51,26 @@ export function unary<Request, Reply>(
       },
     );
   };
+}
+
+/** The methods whose row in the table serves them. */
+type ServedMethod<Rows> = { [M in keyof Rows]: Rows[M] extends { serve: unknown } ? M : never }[keyof Rows];
+
+/** Makes the handlers of these methods. */
+export function handlersOf<Rows extends Record<string, Rules & Partial<Served<never, Context>>>, Context>(
+  table: Rows,
+  context: Context,
+  logger: Logger,
+): Record<ServedMethod<Rows>, UntypedHandleCall> {
+  const handlers: Record<string, UntypedHandleCall> = {};
+  for (const [name, { serve, unredacted }] of Object.entries(table)) {
+    if (serve === undefined) continue;
+    handlers[name] = unary<unknown, DocumentMessage>(logger, async (message, caller, fingerprint) => {
+      const document = await serve(message as never, { ...context, caller, fingerprint });
+      return { json: unredacted ? JSON.stringify(document ?? null) : documentFor(caller, document) };
+    });
+  }
+  return handlers as Record<ServedMethod<Rows>, UntypedHandleCall>;
 }
 
 /** The sending half of a streaming call. */

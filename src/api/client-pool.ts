@@ -1,23 +1,22 @@
 /** A pool of connections to the cluster's nodes, used by the updater, by deployments and by `exec`. */
 import type { ClientReadableStream } from '@grpc/grpc-js';
 import { createTail } from '../base/process-output.ts';
-import { ClusterError } from '../errors.ts';
-import type { AuditLine } from '../host/audit/line.ts';
+import { asClusterError, ClusterError } from '../errors.ts';
 import { defaultTaskTimeoutMs } from '../host/tasks/request.ts';
 import type { AgentClient, ClientPool, NodeHealth, Task, TaskResult } from '../ports/agent.ts';
-import type { LogPage, LogQuery, ServiceAgents } from '../services/messages.ts';
+import { instanceCommands, type ServiceAgents } from '../services/messages.ts';
 import { type Channel, type ChannelSettings, createChannel } from './channel.ts';
-import { readAuditLines, readNodeHealth } from './documents.ts';
-import { fromStatus } from './errors.ts';
-import { createInstanceClient, readServiceLog } from './instance-client.ts';
-import { loadProto, type Proto, type TaskEventMessage, type TaskStatusMessage } from './proto.ts';
+import { readInstanceResult, readNodeHealth } from './documents.ts';
+import { fromStatus, isUnknownCall, olderNodesError } from './errors.ts';
+import { type AgentPorts, agentMethods, agentPorts } from './methods.ts';
+import { documentMethod, loadProto, type Proto, type TaskEventMessage, type TaskStatusMessage } from './proto.ts';
 import type { Tls } from './tls.ts';
 
 export interface GrpcClientPoolOptions {
   tls: Tls;
   proto?: Proto;
   channel?: ChannelSettings;
-  /** Timeout for calls without their own, and the margin added to a task's timeout. Default: 10,000 ms. */
+  /** Replaces the timeouts of the table of methods, ms. */
   callTimeoutMs?: number;
 }
 
@@ -28,23 +27,26 @@ export interface TaskOutput {
   signal?: AbortSignal;
 }
 
-export interface NodeConnection extends AgentClient {
+export interface NodeConnection extends AgentClient, AgentPorts {
   /**
    * Like executeTask, but streams binary-safe output, for `exec`. When the signal aborts, the node kills the whole
    * process group.
    */
   executeTaskStream(task: Task, output: TaskOutput): Promise<Omit<TaskResult, 'stdout' | 'stderr'>>;
-  /** Returns at most `count` of the latest changes that users made on the node. */
-  lastChanges(count: number): Promise<AuditLine[]>;
-  /** Returns one page of a service's log on the node. */
-  serviceLogs(query: LogQuery): Promise<LogPage>;
 }
 
-const defaultCallTimeoutMs = 10_000;
 /** How much of stdout and of stderr executeTask keeps. It keeps the end, where errors are. */
 const maxCollectedBytes = 4 * 1024 * 1024;
 /** Limits how much a node can make the leader parse for one command. */
 const maxInstanceAnswerBytes = 2 * 1024 * 1024;
+
+/** Turns the failure of a node whose release has no services into ClusterError 'refused'. */
+function explainOlder<T>(call: Promise<T>, node: string): Promise<T> {
+  return call.catch((thrown: unknown) => {
+    const error = asClusterError(thrown);
+    throw isUnknownCall(error) ? olderNodesError([node], error) : error;
+  });
+}
 
 function resultOf(
   status: TaskStatusMessage | undefined,
@@ -113,19 +115,16 @@ export class GrpcClientPool implements ClientPool {
       executeTask: (task, options = {}) => this.#executeTask(channel, task, options.signal),
       executeTaskStream: (task, output) => this.#executeTaskStream(channel, task, output),
       healthCheck: (timeoutMs, detail) => this.#healthCheck(channel(), timeoutMs, detail !== undefined),
-      lastChanges: async (count) => {
-        const { json } = await channel().unary(
-          this.#proto.agent.ListChanges,
-          { limit: count },
-          { timeoutMs: this.#callTimeoutMs() },
-        );
-        return readAuditLines(json, address);
-      },
-      serviceLogs: (query) => readServiceLog(channel(), this.#proto, nodeId ?? address, query),
       drain: async (draining, updateId, epoch) => {
-        const limits = { timeoutMs: this.#callTimeoutMs() };
+        const limits = { timeoutMs: this.#timeoutMs(agentMethods.Drain) };
         return channel().unary(this.#proto.agent.Drain, { draining, updateId, epoch }, limits);
       },
+      ...agentPorts((name, row) => async (...args) => {
+        const limits = { timeoutMs: this.#timeoutMs(row) };
+        const call = channel().unary(documentMethod(this.#proto.agent, name), row.send(...args), limits);
+        const { json } = await (row.needsServices ? explainOlder(call, nodeId ?? address) : call);
+        return row.reply(json, address);
+      }),
     };
   }
 
@@ -133,8 +132,19 @@ export class GrpcClientPool implements ClientPool {
    * All services of a node share one channel, which reconnects automatically. `closeConnection` leaves it open, so that
    * an update of claudecluster does not cancel the calls of a deployment.
    */
-  readonly serviceAgents: ServiceAgents = ({ nodeId, address }) =>
-    createInstanceClient(() => this.#serviceChannel(address, nodeId), this.#proto, nodeId);
+  readonly serviceAgents: ServiceAgents = ({ nodeId, address }) => ({
+    call: async (service, command, request, given) => {
+      const { ReportInstance, CommandInstance } = this.#proto.agent;
+      const channel = this.#serviceChannel(address, nodeId);
+      const transferMs = 'timeoutMs' in request ? Number(request.timeoutMs) : 0;
+      const limits = given ?? { timeoutMs: instanceCommands[command].timeoutMs + transferMs };
+      const call =
+        command === 'report'
+          ? channel.unary(ReportInstance, { service }, limits)
+          : channel.unary(CommandInstance, { service, command, json: JSON.stringify(request) }, limits);
+      return readInstanceResult(command, (await explainOlder(call, nodeId)).json, address);
+    },
+  });
 
   /** Fails the active calls to this address with 'unavailable' and closes the connection. */
   closeConnection(address: string): void {
@@ -166,8 +176,8 @@ export class GrpcClientPool implements ClientPool {
     return channel;
   }
 
-  #callTimeoutMs(): number {
-    return this.#options.callTimeoutMs ?? defaultCallTimeoutMs;
+  #timeoutMs(row: { timeoutMs: number }): number {
+    return this.#options.callTimeoutMs ?? row.timeoutMs;
   }
 
   async #healthCheck(channel: Channel, timeoutMs: number, withServices: boolean): Promise<NodeHealth> {
@@ -189,7 +199,8 @@ export class GrpcClientPool implements ClientPool {
     output: TaskOutput,
   ): Promise<Omit<TaskResult, 'stdout' | 'stderr'>> {
     const { argv, cwd = '', env = {}, timeoutMs, stdin = new Uint8Array() } = task;
-    const limits = { timeoutMs: (timeoutMs || defaultTaskTimeoutMs) + this.#callTimeoutMs(), signal: output.signal };
+    const marginMs = this.#timeoutMs(agentMethods.ExecuteTask);
+    const limits = { timeoutMs: (timeoutMs || defaultTaskTimeoutMs) + marginMs, signal: output.signal };
     const request = { argv, cwd, env, timeoutMs, stdin };
     const channel = open();
     const { address } = channel;

@@ -1,4 +1,4 @@
-/** ClusterError ⇄ gRPC status. The whole error travels in a trailer, so that P8 holds across the wire. */
+/** ClusterError ⇄ gRPC status. The whole error travels in a trailer, so that the caller gets all its details. */
 import { Metadata, type StatusObject, status } from '@grpc/grpc-js';
 import { z } from 'zod';
 import { addressPattern } from '../base/address.ts';

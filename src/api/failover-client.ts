@@ -39,9 +39,9 @@ export interface FailoverClient {
   /** Reports a failed node. The next request starts with another one, preferably one that the error names. */
   failed: (channel: Channel, error: ClusterError) => void;
   /** Tries each node until one answers. Use it only for requests that are safe to repeat. */
-  ask: <Request, T>(question: FailoverRequest<Request, T>) => Promise<T>;
+  ask: <Request, T>(call: FailoverRequest<Request, T>) => Promise<T>;
   /** Tries the first node and follows only redirects to the leader. A node that redirects has changed nothing. */
-  askLeader: <Request, T>(question: FailoverRequest<Request, T>) => Promise<T>;
+  askLeader: <Request, T>(call: FailoverRequest<Request, T>) => Promise<T>;
   close: () => void;
 }
 
@@ -68,24 +68,6 @@ export function shouldFailOver(error: ClusterError): boolean {
 }
 
 const namesLeader = ({ code, detail }: ClusterError): boolean => code === 'not-leader' && detail.leader !== undefined;
-
-/**
- * Sends a request that must not run twice.
- * @param next tells the user how to find out whether it ran, if its response is lost
- */
-export async function askLeaderOnce<Request, T>(
-  failover: FailoverClient,
-  question: FailoverRequest<Request, T>,
-  next: string,
-): Promise<T> {
-  try {
-    return await failover.askLeader(question);
-  } catch (thrown) {
-    const error = asClusterError(thrown);
-    if (error.code !== 'unavailable') throw error;
-    throw new ClusterError('unavailable', error.message, { ...error.detail, next }, error);
-  }
-}
 
 /** Maximum number of attempts while the leadership keeps moving. */
 const maxLeaderAttempts = 4;
@@ -142,8 +124,8 @@ export function createFailoverClient(options: FailoverOptions): FailoverClient {
   };
   const order = (): Channel[] => [...channels.slice(at), ...channels.slice(0, at)];
 
-  const askOne = async <Request, T>(channel: Channel, question: FailoverRequest<Request, T>): Promise<T> => {
-    const { method, request, read, timeoutMs } = question;
+  const askOne = async <Request, T>(channel: Channel, call: FailoverRequest<Request, T>): Promise<T> => {
+    const { method, request, read, timeoutMs } = call;
     try {
       const reply = await channel.unary(method, request, { timeoutMs });
       at = channels.indexOf(channel);
@@ -156,7 +138,7 @@ export function createFailoverClient(options: FailoverOptions): FailoverClient {
     }
   };
 
-  const ask: FailoverClient['ask'] = async (question) => {
+  const ask: FailoverClient['ask'] = async (call) => {
     const errors: { address: string; error: ClusterError }[] = [];
     const asked = new Set<Channel>();
     const dialer = createDialer(channels);
@@ -171,7 +153,7 @@ export function createFailoverClient(options: FailoverOptions): FailoverClient {
       asked.add(channel);
       try {
         await dialer.connect(channel);
-        return await askOne(channel, question);
+        return await askOne(channel, call);
       } catch (thrown) {
         const error = asClusterError(thrown);
         // Another node may run a newer build that supports the call.
@@ -185,10 +167,10 @@ export function createFailoverClient(options: FailoverOptions): FailoverClient {
     }
   };
 
-  const askLeader: FailoverClient['askLeader'] = async (question) => {
+  const askLeader: FailoverClient['askLeader'] = async (call) => {
     for (let moves = 1; ; moves += 1) {
       try {
-        return await askOne(channels[at] as Channel, question);
+        return await askOne(channels[at] as Channel, call);
       } catch (thrown) {
         const error = asClusterError(thrown);
         if (!namesLeader(error) || moves === maxLeaderAttempts) throw error;

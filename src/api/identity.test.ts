@@ -3,7 +3,8 @@ import { mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from 'node
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
-import { authorise, methodRoles } from './authorise.ts';
+import { methodRoles } from '../../test/support/grpc-fixture.ts';
+import { authorise } from './authorise.ts';
 import { type Ca, createCa, issueCert } from './ca.ts';
 import { identityOfAltName, identityOfPem, identityUri } from './identity.ts';
 import { issueInto, loadCa, writeCa } from './pem-files.ts';

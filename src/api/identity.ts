@@ -12,12 +12,17 @@ import { ClusterError } from '../errors.ts';
 export const roles = ['node', 'operator', 'deployer', 'app-deployer', 'viewer'] as const;
 export type Role = (typeof roles)[number];
 
+/** The roles that see the whole cluster. */
+export const clusterReaders: readonly Role[] = ['node', 'operator', 'deployer', 'viewer'];
+/** The roles of people, who may use the page. */
+export const userRoles: readonly Role[] = ['operator', 'deployer', 'viewer'];
+
 export interface Identity {
   clusterId: string;
   role: Role;
   /** nodeId for a node, otherwise a person's or a program's name. */
   name: string;
-  /** A page session, which may only watch and control updates (authorise.ts). */
+  /** A page session, which may only watch and control updates (methods.ts). */
   isPageSession?: true;
   /** The services of an app-deployer. */
   services?: readonly string[];

@@ -1,6 +1,6 @@
 /**
  * Admits connections and calls to the gRPC server. A TLS listener below the server, which cannot count handshakes or
- * connections itself, rejects clients without a certificate from the cluster's CA (P9). Per-role quotas limit
+ * connections itself, rejects clients without a certificate from the cluster's CA. Per-role quotas limit
  * concurrent connections and calls, so that no role can starve another, especially nodes.
  */
 import { createServer, type PeerCertificate, type TLSSocket } from 'node:tls';

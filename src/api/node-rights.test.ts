@@ -1,13 +1,12 @@
 /** Tests which gRPC methods each kind of node may call, with real TLS. */
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import { createFixture, type Fixture, tlsFor } from '../../test/support/grpc-fixture.ts';
+import { createFixture, type Fixture, methodRoles, tlsFor } from '../../test/support/grpc-fixture.ts';
 import { steppedClock } from '../../test/support/stepped-clock.ts';
 import { keys } from '../base/store-keys.ts';
 import { callersFromStore, callersFromVoters } from '../cluster/members/callers.ts';
 import { memoryStore } from '../cluster/testing/memory-store.ts';
 import { asClusterError, ClusterError } from '../errors.ts';
 import type { KnownNode } from '../host/cluster-queries.ts';
-import { methodRoles } from './authorise.ts';
 import { type Channel, createChannel } from './channel.ts';
 import { GrpcClientPool } from './client-pool.ts';
 import { checkNode, type NodeRights } from './node-rights.ts';
@@ -197,7 +196,7 @@ describe('node permissions over gRPC', () => {
   });
 
   it('a removed node learns whether the cluster was recovered without it', async () => {
-    const { address } = await served({ ...rightsBy({}), founding: () => '2-aaaaaaaa' });
+    const { address } = await served({ ...rightsBy({}), generation: () => '2-aaaaaaaa' });
     const former = new GrpcClientPool({ tls: fixture.node });
     const refusal = { code: 'denied', detail: { founding: '2-aaaaaaaa' } };
     await expect(former.getConnection(address, 'n1').healthCheck(5_000)).rejects.toMatchObject(refusal);

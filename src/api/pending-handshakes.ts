@@ -1,6 +1,6 @@
 /**
  * Limits connections that have not authenticated yet. At the limit, the oldest one is closed instead of the new one. A
- * legitimate client authenticates in milliseconds, so thousands of idle connections cannot lock it out (P9).
+ * legitimate client authenticates in milliseconds, so thousands of idle connections cannot lock it out.
  */
 
 import type { Server, Socket } from 'node:net';

@@ -4,30 +4,25 @@
  */
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import type { ServiceDefinition } from '@grpc/grpc-js';
+import type { MethodDefinition, ServiceDefinition } from '@grpc/grpc-js';
 import { loadSync, type PackageDefinition } from '@grpc/proto-loader';
 import { ClusterError } from '../errors.ts';
 import type { AgentServiceDefinition } from './generated/claudecluster/v1/AgentService.ts';
 import type { ClusterServiceDefinition } from './generated/claudecluster/v1/ClusterService.ts';
+import type { DocumentMessage } from './generated/claudecluster/v1/Document.ts';
 import type { WorkerServiceDefinition } from './generated/claudecluster/v1/WorkerService.ts';
 
 /** Defined by scripts/build.js in the bundle only. */
 declare const CLAUDECLUSTER_BUNDLED: boolean | undefined;
 
-export type { ApproveRequestMessage } from './generated/claudecluster/v1/ApproveRequest.ts';
 export type { ControlRequestMessage } from './generated/claudecluster/v1/ControlRequest.ts';
-export type { CreateServiceRequestMessage } from './generated/claudecluster/v1/CreateServiceRequest.ts';
 export type { DocumentMessage } from './generated/claudecluster/v1/Document.ts';
 export type { DrainReplyMessage } from './generated/claudecluster/v1/DrainReply.ts';
 export type { DrainRequestMessage } from './generated/claudecluster/v1/DrainRequest.ts';
-export type { GetUpdateRequestMessage } from './generated/claudecluster/v1/GetUpdateRequest.ts';
 export type { HealthCheckReplyMessage } from './generated/claudecluster/v1/HealthCheckReply.ts';
 export type { HealthCheckRequestMessage } from './generated/claudecluster/v1/HealthCheckRequest.ts';
 export type { InstanceRequestMessage } from './generated/claudecluster/v1/InstanceRequest.ts';
-export type { ListRequestMessage } from './generated/claudecluster/v1/ListRequest.ts';
 export type { QuarantineRequestMessage } from './generated/claudecluster/v1/QuarantineRequest.ts';
-export type { ServiceRequestMessage } from './generated/claudecluster/v1/ServiceRequest.ts';
-export type { StatusRequestMessage } from './generated/claudecluster/v1/StatusRequest.ts';
 export type { TaskEventInput, TaskEventMessage } from './generated/claudecluster/v1/TaskEvent.ts';
 export type { TaskRequestMessage } from './generated/claudecluster/v1/TaskRequest.ts';
 export type { TaskStatusMessage } from './generated/claudecluster/v1/TaskStatus.ts';
@@ -49,6 +44,10 @@ export interface Proto {
 export const agentServiceName = 'claudecluster.v1.AgentService';
 export const clusterServiceName = 'claudecluster.v1.ClusterService';
 export const workerServiceName = 'claudecluster.v1.WorkerService';
+
+/** Returns the definition of a method that answers with a document. The table of methods has checked its name. */
+export const documentMethod = (service: ServiceDefinition, name: string): MethodDefinition<object, DocumentMessage> =>
+  service[name] as MethodDefinition<object, DocumentMessage>;
 
 function protoPath(): string {
   // A release has the .proto file next to its CommonJS bundle.

@@ -7,16 +7,11 @@ import {
   type UntypedServiceImplementation,
 } from '@grpc/grpc-js';
 import { rateLimitedWarn } from '../base/rate-limited-warn.ts';
-import type { Control } from '../cluster/control/control-api.ts';
-import type { ServiceControl } from '../deploy/service-api.ts';
-import type { Survey } from '../deploy/survey.ts';
 import type { Audit } from '../host/audit/audit.ts';
-import type { Logger } from '../ports/logger.ts';
 import { auditingInterceptor } from './audit-calls.ts';
 import { authorisingInterceptor } from './authorise.ts';
 import { silenceGrpcLogs } from './channel.ts';
-import { createClusterService } from './cluster-service.ts';
-import { createDeploymentHandlers } from './deployment-service.ts';
+import { type ClusterServiceDeps, createClusterService } from './cluster-service.ts';
 import {
   callQuotas,
   createGrpcListener,
@@ -31,7 +26,6 @@ import { agentServiceName, clusterServiceName, loadProto, type Proto, workerServ
 import type { Revoked } from './revoked.ts';
 import { addReflection, createHealthService, loadStandardProtos } from './standard-services.ts';
 import type { Tls } from './tls.ts';
-import type { NodeAddressLookup } from './tunnel-service.ts';
 
 interface GrpcServerLimits extends ListenerLimits {
   /** Maximum size of one message from a caller. Default 4 MiB. */
@@ -44,7 +38,7 @@ interface GrpcServerLimits extends ListenerLimits {
   calls: Quotas;
 }
 
-export interface GrpcServerDeps {
+export interface GrpcServerDeps extends ClusterServiceDeps {
   /** host:port; port 0 takes a free one. */
   listen: string;
   tls: Tls;
@@ -52,12 +46,6 @@ export interface GrpcServerDeps {
   clusterId?: string;
   /** Handlers of AgentService (createAgentService). */
   agent: UntypedServiceImplementation;
-  control: Control;
-  services: ServiceControl;
-  /** On voters. */
-  survey?: () => Promise<Survey>;
-  /** Resolves the destinations of tunnels. */
-  addressOf: NodeAddressLookup;
   /** Handlers of WorkerService (createWorkerService): on voters. */
   workers?: UntypedServiceImplementation;
   rights: NodeRights;
@@ -65,7 +53,6 @@ export interface GrpcServerDeps {
   revoked?: Pick<Revoked, 'refusal' | 'onChange'>;
   /** This node's audit log, which records every change and every refusal. */
   audit: Audit;
-  logger: Logger;
   limits?: Partial<GrpcServerLimits>;
   proto?: Proto;
 }
@@ -131,10 +118,7 @@ export async function createGrpcServer(deps: GrpcServerDeps): Promise<GrpcServer
     limitingInterceptor(limits.calls, listener.callerAt, warn),
   ]);
   server.addService(proto.agent, deps.agent);
-  server.addService(proto.cluster, {
-    ...createClusterService(deps.control, deps.logger, stopping.signal, deps.addressOf, deps.services, deps.survey),
-    ...createDeploymentHandlers(deps.services, deps.logger),
-  });
+  server.addService(proto.cluster, createClusterService(deps, stopping.signal));
   if (deps.workers) server.addService(proto.worker, deps.workers);
   server.addService(standard.health['grpc.health.v1.Health'] as ServiceDefinition, health.implementation);
   const { [workerServiceName]: _, ...served } = proto.definition;

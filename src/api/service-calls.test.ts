@@ -11,9 +11,9 @@ import { createKeyPair, sealSecret } from '../services/secrets/seal.ts';
 import { GrpcClientPool } from './client-pool.ts';
 import { createControlClient } from './control-client.ts';
 import type { Role } from './identity.ts';
-import type { NodeServices } from './instance-service.ts';
+import type { NodeServices } from './node-services.ts';
+import { lacksServices } from './older-nodes.ts';
 import { loadProto } from './proto.ts';
-import { lacksServices } from './service-client.ts';
 import { openTransferPipe } from './transfer-client.ts';
 
 const proto = loadProto();

@@ -12,7 +12,7 @@ import {
   readServiceViews,
 } from './documents.ts';
 import { checkUpdateId } from './request-checks.ts';
-import { parseCommand } from './service-requests.ts';
+import { parseCommand } from './requests.ts';
 
 const release = 'a'.repeat(64);
 const updateId = 'd-shop-20260217150000-0a1b';

@@ -3,7 +3,7 @@ import { once } from 'node:events';
 import type { MethodDefinition } from '@grpc/grpc-js';
 import { afterAll, beforeAll, expect, it, vi } from 'vitest';
 import { auditInMemory } from '../../test/support/audit.ts';
-import { createFixture, type Fixture, tlsFor } from '../../test/support/grpc-fixture.ts';
+import { createFixture, type Fixture, methodRoles, tlsFor } from '../../test/support/grpc-fixture.ts';
 import { fakeStatus } from '../client/testing/documents.ts';
 import { fakeDeployment, fakeServiceDetail, fakeServices, fakeServiceView } from '../client/testing/services.ts';
 import { fakeSession } from '../client/testing/world.ts';
@@ -12,7 +12,6 @@ import type { Deployment } from '../cluster/update/record.ts';
 import type { ServiceView } from '../deploy/service-api.ts';
 import { ClusterError } from '../errors.ts';
 import type { AuditEvent } from '../host/audit/line.ts';
-import { methodRoles } from './authorise.ts';
 import { issueCert } from './ca.ts';
 import { type Channel, createChannel } from './channel.ts';
 import { fromStatus } from './errors.ts';
@@ -116,7 +115,7 @@ beforeAll(async () => {
       Attach: (call: { end(): void }) => call.end(),
       Ask: (_: unknown, reply: (error: null, answer: object) => void) => reply(null, {}),
     },
-    placeOf: async () => address,
+    addressOf: async () => address,
     rights: { callers: { member: worker, now: worker }, olderBuilds: false },
     audit: auditInMemory(audited),
   });

@@ -1,5 +1,5 @@
 /**
- * What a user may do with a service, beyond the methods of its role (authorise.ts). An app-deployer is limited to the
+ * What a user may do with a service, beyond the methods of its role (methods.ts). An app-deployer is limited to the
  * services in its certificate. Every check throws ClusterError 'denied', whether or not the service exists.
  */
 import { serviceOfId } from '../base/service-names.ts';
@@ -47,7 +47,7 @@ export function needRecord(caller: Identity, id: string): void {
 export function needAction(caller: Identity, { service, action, options }: DeployRequest): void {
   const { role, name } = caller;
   needService(caller, service);
-  // The answer requires a look at the database, and a pipeline would repeat it blindly.
+  // The answer requires a check of the database, and a pipeline would repeat it blindly.
   if (role === 'app-deployer' && options?.answer !== undefined) {
     throw outOfScope(caller, 'decide the result of a releaseCommand');
   }

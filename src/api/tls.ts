@@ -1,4 +1,4 @@
-/** Mutual TLS for clients and servers: loads certificates and checks a peer's identity (P9). */
+/** Mutual TLS for clients and servers: loads certificates and checks a peer's identity. */
 import { createPrivateKey, X509Certificate } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import type { PeerCertificate, Server } from 'node:tls';

@@ -1,10 +1,11 @@
 /** The calling end of AgentService.Transfer: two byte streams, for rsync's remote shell or a service's list. */
-import { Readable, Writable } from 'node:stream';
+import { Readable, Writable, type WritableOptions } from 'node:stream';
 import { type ClientDuplexStream, type StatusObject, status as statusCodes } from '@grpc/grpc-js';
 import { ClusterError } from '../errors.ts';
 import type { OpenPipe } from '../ports/transfer.ts';
 import { type ChannelSettings, createChannel } from './channel.ts';
 import { fromStatus, isUnknownCall, olderNodesError } from './errors.ts';
+import { agentMethods } from './methods.ts';
 import { loadProto, type Proto, type TransferChunkMessage, type TransferEndMessage } from './proto.ts';
 import type { Tls } from './tls.ts';
 
@@ -37,7 +38,7 @@ export interface TransferPipe {
   bytes(): number;
 }
 
-const defaultTimeoutMs = 3_600_000;
+/** Maximum size of one message, below every receiver's limit. */
 const maxChunkBytes = 256 * 1024;
 /** More would be faster over a long distance, but a keepalive waits behind these bytes on a slow link. */
 const windowBytes = 512 * 1024;
@@ -57,17 +58,22 @@ function write(call: Call, message: TransferChunkMessage): Promise<void> {
   });
 }
 
+/** Returns the `write` of a stream that sends its bytes as messages, one at a time. */
+export function writeInChunks(send: (data: Buffer) => Promise<void>): NonNullable<WritableOptions['write']> {
+  return (chunk: Buffer, _encoding, done) => {
+    const all = async (): Promise<void> => {
+      for (let at = 0; at < chunk.length; at += maxChunkBytes) await send(chunk.subarray(at, at + maxChunkBytes));
+    };
+    all().then(() => done(), done);
+  };
+}
+
 function inputOf(call: Call, count: (bytes: number) => void): Writable {
   const input = new Writable({
-    write(chunk: Buffer, _encoding, done) {
-      count(chunk.length);
-      const all = async (): Promise<void> => {
-        for (let at = 0; at < chunk.length; at += maxChunkBytes) {
-          await write(call, { data: chunk.subarray(at, at + maxChunkBytes) });
-        }
-      };
-      all().then(() => done(), done);
-    },
+    write: writeInChunks((data) => {
+      count(data.length);
+      return write(call, { data });
+    }),
     final(done) {
       call.end();
       done();
@@ -97,11 +103,12 @@ function transferError(error: unknown, address: string, { service, channel }: Tr
 export async function openTransferPipe(address: string, tls: Tls, request: TransferRequest): Promise<TransferPipe> {
   const proto = request.proto ?? loadProto();
   const channel = createChannel(address, tls, request.channel);
-  const limits = { timeoutMs: request.timeoutMs ?? defaultTimeoutMs, signal: request.signal };
   const { direction, hash, capabilities, service } = request;
+  const method = service === undefined ? 'Transfer' : 'TransferService';
+  const limits = { timeoutMs: request.timeoutMs ?? agentMethods[method].timeoutMs, signal: request.signal };
   let call: Call;
   try {
-    call = await channel.duplex(service === undefined ? proto.agent.Transfer : proto.agent.TransferService, limits);
+    call = await channel.duplex(proto.agent[method], limits);
   } catch (error) {
     channel.close();
     throw transferError(error, address, request);

@@ -6,10 +6,8 @@ import { createServer, type Server, type Socket } from 'node:net';
 import type { ClientDuplexStream } from '@grpc/grpc-js';
 import type { Channel } from './channel.ts';
 import { fromStatus } from './errors.ts';
+import { clusterMethods } from './methods.ts';
 import type { Proto, TunnelChunkMessage } from './proto.ts';
-
-/** Long enough to watch a whole update. */
-const lifeMs = 24 * 3_600_000;
 
 export interface Tunnels {
   /** Returns a local host:port that leads to the node. Throws errno errors if no port can be opened. */
@@ -22,10 +20,6 @@ export interface Tunnels {
  * @param warn reports why a tunnel failed, because its user sees only a broken connection
  */
 export function createTunnels(through: () => Channel, proto: Proto, warn: (text: string) => void): Tunnels {
-  const report = (thrown: unknown, voter: Channel): void => {
-    const { message, detail } = fromStatus(thrown, voter.address);
-    warn([message, detail.seen].filter(Boolean).join(': '));
-  };
   const listeners = new Map<string, Promise<{ server: Server; address: string }>>();
   const sockets = new Set<Socket>();
   const open = (nodeId: string): Promise<{ server: Server; address: string }> =>
@@ -35,19 +29,14 @@ export function createTunnels(through: () => Channel, proto: Proto, warn: (text:
         socket.on('error', () => {}); // It closes.
         socket.once('close', () => sockets.delete(socket));
         const voter = through();
-        voter.duplex(proto.cluster.Tunnel, { timeoutMs: lifeMs }).then(
-          (call) => {
-            call.on('error', (error) => {
-              if (!socket.destroyed) report(error, voter);
-              socket.destroy();
-            });
-            join(call, socket, nodeId);
-          },
-          (thrown: unknown) => {
-            if (!socket.destroyed) report(thrown, voter);
-            socket.destroy();
-          },
-        );
+        const fail = (thrown: unknown): void => {
+          const { message, detail } = fromStatus(thrown, voter.address);
+          if (!socket.destroyed) warn([message, detail.seen].filter(Boolean).join(': '));
+          socket.destroy();
+        };
+        voter
+          .duplex(proto.cluster.Tunnel, { timeoutMs: clusterMethods.Tunnel.timeoutMs })
+          .then((call) => join(call.on('error', fail), socket, nodeId), fail);
       });
       server.once('error', reject);
       server.listen(0, '127.0.0.1', () => {

@@ -21,13 +21,7 @@ export function connectVoter(proto: Proto, address: string, tls: Tls, settings: 
       const call = await channel.duplex(proto.worker.Attach, { timeoutMs: lifeMs });
       return acceptedStream(call, address, timeoutMs);
     },
-    async ask(json, timeoutMs) {
-      try {
-        return (await channel.unary(proto.worker.Ask, { json }, { timeoutMs })).json;
-      } catch (thrown) {
-        throw fromStatus(thrown, address);
-      }
-    },
+    ask: async (json, timeoutMs) => (await channel.unary(proto.worker.Ask, { json }, { timeoutMs })).json,
     close: channel.close,
   };
 }
@@ -48,7 +42,7 @@ function acceptedStream(call: Call, address: string, timeoutMs: number): Promise
     );
   });
   ended.signal.addEventListener('abort', () => {
-    for (const settle of waiting.splice(0)) settle(ended.signal.reason);
+    for (const deliver of waiting.splice(0)) deliver(ended.signal.reason);
   });
   const report = (record: NodeRecord): Promise<Reply> =>
     new Promise((resolve, reject) => {

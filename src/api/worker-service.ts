@@ -1,4 +1,4 @@
-/** The gRPC handlers of WorkerService, on voters. The certificate identifies the worker, never its report (P9). */
+/** The gRPC handlers of WorkerService, on voters. The certificate identifies the worker, never its report. */
 import { Metadata, type ServerDuplexStream, type UntypedServiceImplementation } from '@grpc/grpc-js';
 import { parseAs } from '../base/parse-as.ts';
 import type { Attached, Attachment } from '../cluster/members/attached.ts';
@@ -21,7 +21,7 @@ import { attachPath, checkNode, type NodeRights } from './node-rights.ts';
 import type { DocumentMessage } from './proto.ts';
 import { checkNodeId, checkText } from './request-checks.ts';
 
-const maxQuestionLength = 4 * 1024;
+const maxQueryLength = 4 * 1024;
 
 export interface WorkerServiceDeps {
   attached: Attached;
@@ -98,7 +98,7 @@ export function createWorkerService(deps: WorkerServiceDeps): UntypedServiceImpl
       }
     },
     Ask: unary<DocumentMessage, DocumentMessage>(logger, async ({ json }, { name }) => {
-      checkText('a query', json, maxQuestionLength);
+      checkText('a query', json, maxQueryLength);
       const moves = parseAs(json, readvertiseRequestSchema);
       if ('value' in moves) return { json: JSON.stringify(await deps.readvertise(name, moves.value)) };
       if ('value' in parseAs(json, leaveRequestSchema)) return { json: JSON.stringify(await deps.leave(name)) };

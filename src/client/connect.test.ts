@@ -49,7 +49,7 @@ async function viaN2(leader: string, client: Tls, via = 'n2'): Promise<Session> 
   });
   const voter = await fixture.serve({
     tls: await tlsFor(fixture.ca, 'node', 'n2'),
-    placeOf: async (nodeId) => (nodeId === 'n1' ? there.address : null),
+    addressOf: async (nodeId) => (nodeId === 'n1' ? there.address : null),
     control: {
       status,
       start: async () => {

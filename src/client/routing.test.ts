@@ -38,7 +38,7 @@ async function world() {
     tls: await tlsFor(fixture.ca, 'node', 'n2'),
     control,
     services: fakeServices({ start: () => Promise.reject(new ClusterError('not-leader', 'ask n1', { leader })) }),
-    placeOf: async () => n1.address,
+    addressOf: async () => n1.address,
   });
   const connect = async (settings: object, env = {}, role: Role = 'app-deployer') => {
     const { ca, cert, key } = await tlsFor(fixture.ca, role, 'ci');

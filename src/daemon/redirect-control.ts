@@ -1,6 +1,7 @@
 /**
  * The Control API of workers and excluded voters. Every call redirects the client to a voter (api/failover-client.ts).
  */
+import { clusterPorts } from '../api/methods.ts';
 import type { Control } from '../cluster/control/control-api.ts';
 import type { VoterList } from '../cluster/members/ask-voters.ts';
 import { describeExclusion } from '../cluster/members/bootstrap.ts';
@@ -16,7 +17,7 @@ export function workerControl(
   const redirectError = (): ClusterError => {
     const [known, voterIds] = [voterList.dialOrder(), voterList.voterIds()];
     const list = known.length === 0 ? 'none known yet' : known.join(', ');
-    // With `unavailable`, older clients that do not know `voters` try their next address (P11).
+    // With `unavailable`, older clients that do not know `voters` try their next address.
     return new ClusterError(
       'unavailable',
       `${nodeId} is a worker and does not answer for the cluster; voters: ${list}`,
@@ -50,34 +51,16 @@ function redirectingControl(redirectError: () => ClusterError): Control & Servic
   const refuse = async (): Promise<never> => {
     throw redirectError();
   };
+  const { own, services } = clusterPorts(() => refuse);
   return {
-    status: refuse,
-    endpoints: refuse,
-    targets: refuse,
+    ...own,
+    ...services,
+    // Both ports have these two, with different types.
     plan: refuse,
     start: refuse,
     // biome-ignore lint/correctness/useYield: it throws before the first event
     watch: async function* () {
       throw redirectError();
     },
-    listUpdates: refuse,
-    getUpdate: refuse,
-    controlUpdate: refuse,
-    listReleases: refuse,
-    setQuarantine: refuse,
-    approveNode: refuse,
-    changeMembers: refuse,
-    listNotices: refuse,
-    changeNotices: refuse,
-    openSession: refuse,
-    checkCertificate: refuse,
-    list: refuse,
-    show: refuse,
-    create: refuse,
-    staging: refuse,
-    secrets: refuse,
-    recipients: refuse,
-    labels: refuse,
-    label: refuse,
   };
 }

@@ -56,7 +56,7 @@ export interface DamageView {
   inUse: boolean;
 }
 
-/** What the leader of an update is waiting for right now. The copy in the record is a few seconds old (P12). */
+/** What the leader of an update is waiting for right now. The copy in the record is seconds old, to save writes. */
 export interface LiveWait {
   updateId: string;
   nodeId: string | null;

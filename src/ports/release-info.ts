@@ -39,7 +39,7 @@ export interface ReleaseRef {
 /** The releases on the leader's disk, as preflight needs them. */
 export interface LocalReleases {
   /**
-   * Verifies the whole tree of a release on this node (P7); by default the one that `dist` points to. For an invalid
+   * Verifies the whole tree of a release on this node; by default the one that `dist` points to. For an invalid
    * release it returns the problem and what to do. `inodes` counts files, links and directories.
    */
   inspect(

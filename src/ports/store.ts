@@ -43,10 +43,10 @@ export interface Watch {
   close(): Promise<void>;
 }
 
-/** All methods throw ClusterError 'unavailable' when the store does not answer in `requestTimeoutMs` (default 3,000). */
 /** The value of a deleted key is ''. */
 export type ChangedKey = Pick<KeyValue, 'key' | 'value' | 'modRevision'>;
 
+/** All methods throw ClusterError 'unavailable' when the store does not answer in `requestTimeoutMs` (default 3,000). */
 export interface Store {
   get(key: string): Promise<KeyValue | null>;
   /** Every key below the prefix, sorted, of one revision. `limit` 0: all. */
@@ -55,7 +55,7 @@ export interface Store {
     options?: { limit?: number; descending?: boolean; keysOnly?: boolean; after?: string },
   ): Promise<KeyValue[]>;
   /**
-   * Every key below the prefix written after revision `since` (0: all). The response grows only with the changes (P12).
+   * Every key below the prefix written after revision `since` (0: all). The response grows only with the changes.
    */
   changes(prefix: string, since: number): Promise<Changes>;
   /** Like `changes` for several prefixes, in one request and at one revision. Results are in the order of `asked`. */

@@ -3,8 +3,7 @@
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http';
 import { createServer as createSecureServer } from 'node:https';
 import type { TLSSocket } from 'node:tls';
-import { clusterReaders } from '../api/authorise.ts';
-import { identityOfAltName } from '../api/identity.ts';
+import { clusterReaders, identityOfAltName } from '../api/identity.ts';
 import type { Revoked } from '../api/revoked.ts';
 import { serveRenewedCertificates, type Tls } from '../api/tls.ts';
 import { hostAndPort, isLoopback, listenAt } from '../base/address.ts';

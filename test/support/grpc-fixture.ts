@@ -5,8 +5,9 @@ import { join } from 'node:path';
 import { type AgentDeps, createAgentService } from '../../src/api/agent-service.ts';
 import { type Ca, createCa, issueCert } from '../../src/api/ca.ts';
 import type { Role } from '../../src/api/identity.ts';
-import type { NodeServices } from '../../src/api/instance-service.ts';
+import { methodRules } from '../../src/api/methods.ts';
 import type { NodeRights } from '../../src/api/node-rights.ts';
+import type { NodeServices } from '../../src/api/node-services.ts';
 import type { Proto } from '../../src/api/proto.ts';
 import { createGrpcServer, type GrpcServer, type GrpcServerDeps } from '../../src/api/server.ts';
 import { type Tls, tlsFromPem } from '../../src/api/tls.ts';
@@ -29,6 +30,9 @@ const silentLogger: Logger = {
   error: () => {},
   child: () => silentLogger,
 };
+
+/** The roles of every served method, by its path. */
+export const methodRoles = new Map([...methodRules].map(([path, { roles }]) => [path, roles]));
 
 /** An app-deployer gets the service shop. */
 export async function tlsFor(ca: Ca, role: Role, name: string): Promise<Tls> {
@@ -138,7 +142,7 @@ export interface Fixture {
     workers?: NonNullable<GrpcServerDeps['workers']>;
     rights?: NodeRights;
     revoked?: NonNullable<GrpcServerDeps['revoked']>;
-    placeOf?: NodeAddressLookup;
+    addressOf?: NodeAddressLookup;
     /** The methods to serve, for a server that acts as an older release. */
     proto?: Proto;
     audit?: Audit;
@@ -201,7 +205,7 @@ export async function createFixture(): Promise<Fixture> {
           label: no,
           ...options.services,
         },
-        addressOf: options.placeOf ?? (async () => null),
+        addressOf: options.addressOf ?? (async () => null),
         rights: options.rights ?? leading,
         ...(options.revoked ? { revoked: options.revoked } : {}),
         ...(options.workers ? { workers: options.workers } : {}),

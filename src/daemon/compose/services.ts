@@ -1,6 +1,6 @@
 /** Assembles the services of a voter or worker: the host that runs them, their agent, and their transfers. */
 import { join } from 'node:path';
-import type { NodeServices } from '../../api/instance-service.ts';
+import type { NodeServices } from '../../api/node-services.ts';
 import { transfersWith } from '../../api/transfer-client.ts';
 import { readBootId } from '../../base/boot.ts';
 import { nodePaths } from '../../base/paths.ts';

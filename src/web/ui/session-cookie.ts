@@ -1,7 +1,7 @@
 /** The session cookie of a voter's page. It contains only a short-lived certificate and its key. */
 import { createPrivateKey, X509Certificate } from 'node:crypto';
 import type { PeerCertificate } from 'node:tls';
-import { userRoles } from '../../api/authorise.ts';
+import { userRoles } from '../../api/identity.ts';
 import type { Revoked } from '../../api/revoked.ts';
 import { type Tls, tlsFromPem } from '../../api/tls.ts';
 import { findIssuingCa } from '../../api/trust.ts';

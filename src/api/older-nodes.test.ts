@@ -2,7 +2,7 @@ import { status } from '@grpc/grpc-js';
 import { describe, expect, it, vi } from 'vitest';
 import { ClusterError } from '../errors.ts';
 import { olderNodesError } from './errors.ts';
-import { rememberRefusal } from './service-client.ts';
+import { rememberRefusal } from './older-nodes.ts';
 
 const failingOnce = (error: ClusterError) => vi.fn(async () => ['shop']).mockRejectedValueOnce(error);
 

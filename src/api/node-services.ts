@@ -1,15 +1,9 @@
-/** The handlers of AgentService for the services on this node: reports, the leader's commands, logs and transfers. */
-import type { UntypedServiceImplementation } from '@grpc/grpc-js';
-import { checkServiceName } from '../base/service-names.ts';
+/** What AgentService needs from the services on this node, and who may transfer their releases. */
 import { ClusterError } from '../errors.ts';
-import type { Logger } from '../ports/logger.ts';
 import type { Direction, ServeRequest } from '../ports/transfer.ts';
-import { type LogPage, type LogQuery, logQuerySchema, type ServiceAgent } from '../services/messages.ts';
-import { unary } from './calls.ts';
+import type { LogPage, LogQuery, ServiceAgent } from '../services/messages.ts';
 import type { Identity } from './identity.ts';
-import type { DocumentMessage, InstanceRequestMessage, ServiceRequestMessage, TransferEndMessage } from './proto.ts';
-import { parseRequest } from './request-checks.ts';
-import { parseCommand } from './service-requests.ts';
+import type { TransferEndMessage } from './proto.ts';
 import { needService, outOfScope } from './service-rights.ts';
 
 type ServiceTransfer = Omit<ServeRequest, 'directory' | 'have'> & { hash: string; signal: AbortSignal };
@@ -24,11 +18,11 @@ export interface NodeServices {
   mayFetch(nodeId: string, service: string): Promise<boolean>;
   /** Serves a transfer within the service's own releases. */
   serveTransfer(service: string, transfer: ServiceTransfer): Promise<TransferEndMessage>;
-  /** After a push: verifies the tree that arrived and installs it (P7). */
+  /** After a push: verifies the tree that arrived and installs it. */
   finishPush(service: string, hash: string, capabilities: string): Promise<void>;
 }
 
-/** Throws ClusterError 'denied' unless the caller may transfer releases of this service (P9). */
+/** Throws ClusterError 'denied' unless the caller may transfer releases of this service. */
 export async function needTransferRight(
   services: NodeServices,
   caller: Identity,
@@ -53,26 +47,4 @@ export async function needTransferRight(
       next: `ask an operator to run \`claudecluster services create ${service}\``,
     });
   }
-}
-
-/** Nothing is redacted, because only voters, operators and deployers reach these handlers. */
-const document = (value: unknown): DocumentMessage => ({ json: JSON.stringify(value ?? null) });
-
-export function createInstanceHandlers(services: NodeServices, logger: Logger): UntypedServiceImplementation {
-  return {
-    ReportInstance: unary<ServiceRequestMessage, DocumentMessage>(logger, async ({ service }) =>
-      document(await services.agent.call(checkServiceName(service), 'report', {})),
-    ),
-    // A command continues if the leader disconnects. The next leader repeats it and finds the work done.
-    CommandInstance: unary<InstanceRequestMessage, DocumentMessage>(logger, async (message) => {
-      const service = checkServiceName(message.service);
-      const { command, request } = parseCommand(message);
-      return document(await services.agent.call(service, command, request));
-    }),
-    ReadServiceLog: unary<DocumentMessage, DocumentMessage>(logger, async ({ json }, caller) => {
-      const query = parseRequest(json, logQuerySchema, 'log');
-      needService(caller, query.service);
-      return document(await services.logs(query));
-    }),
-  };
 }

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
-import { optionsOf, recordedBy } from './cluster-service.ts';
 import { checkHash, checkSafeInteger, checkUpdateId } from './request-checks.ts';
+import { optionsOf, recordedBy } from './requests.ts';
 
 describe('update options in a gRPC request', () => {
   it('are accepted if every name is known and every value has the right type', () => {

@@ -1,0 +1,136 @@
+/**
+ * What the audit log says about the first message of a call. A text never contains an environment, an input or a
+ * secret. A function returns null if the message changes nothing.
+ */
+import { parseAs } from '../base/parse-as.ts';
+import { memberRequestSchema, sessionRequestSchema } from '../cluster/members/client-requests.ts';
+import { leaveRequestSchema, readvertiseRequestSchema, renewRequestSchema } from '../cluster/members/node-requests.ts';
+import { notificationRequestSchema } from '../cluster/notifications/request.ts';
+import { deployRequestSchema } from '../deploy/service-api.ts';
+import { redactCommand } from '../host/audit/secrets.ts';
+import { isNodeCommand } from '../host/tasks/request.ts';
+import type { SealedSecret, SealedSecrets } from '../ports/services.ts';
+import { instanceCommands } from '../services/messages.ts';
+import type {
+  ControlRequestMessage,
+  DocumentMessage,
+  DrainRequestMessage,
+  InstanceRequestMessage,
+  QuarantineRequestMessage,
+  TaskRequestMessage,
+  UpdateRequestMessage,
+} from './proto.ts';
+import { isCommand, labelChangeSchema, parseCommand } from './requests.ts';
+
+export interface AuditText {
+  what: string;
+  /** The call stops something or rolls back, so it never waits for the audit log. */
+  stopsOrRollsBack?: boolean;
+}
+
+const reasonSuffix = (why: string): string => (why === '' ? '' : `: ${why}`);
+
+export function task({ argv }: TaskRequestMessage): AuditText | null {
+  const command = isNodeCommand(argv) ? argv[2] : undefined;
+  if (command === 'status' || command === 'rehearse') return null;
+  return { what: redactCommand(argv), stopsOrRollsBack: command === 'rollback' };
+}
+
+export const drain = ({ draining, updateId, epoch }: DrainRequestMessage): AuditText => ({
+  what: `${draining ? 'drain' : 'end drain'}, update ${updateId || 'none'}, epoch ${epoch}`,
+});
+
+export const update = ({ buildHash, optionsJson, by }: UpdateRequestMessage): AuditText => ({
+  what: `update to ${buildHash || "the leader's release"}, by ${by || 'unknown'} ${optionsJson}`.trim(),
+});
+
+export const control = ({ updateId, action, why }: ControlRequestMessage): AuditText => ({
+  what: `${action} ${updateId || 'the running update'}${reasonSuffix(why)}`,
+  stopsOrRollsBack: action !== 'resume',
+});
+
+export const quarantine = ({ buildHash, quarantined, why }: QuarantineRequestMessage): AuditText => ({
+  what: `${quarantined ? 'quarantine' : 'end of the quarantine'} of ${buildHash}${reasonSuffix(why)}`,
+});
+
+export function session({ json }: DocumentMessage): AuditText {
+  const parsed = parseAs(json, sessionRequestSchema);
+  const renews = 'value' in parsed && parsed.value.renews;
+  return { what: renews ? 'renew own certificate' : 'open a page session for eight hours' };
+}
+
+export function memberChange({ json }: DocumentMessage): AuditText | null {
+  const parsed = parseAs(json, memberRequestSchema);
+  if ('problem' in parsed) return { what: 'invalid membership request' };
+  const asked = parsed.value;
+  switch (asked.do) {
+    case 'remove':
+      return { what: `remove ${asked.node}${asked.dead ? ', dead' : ''}` };
+    case 'revoke':
+      return { what: `revoke ${asked.who}${reasonSuffix(asked.why)}` };
+    case 'certify': {
+      const scope = asked.services === undefined ? '' : `, services ${asked.services.join(' ')}`;
+      return { what: `issue a certificate for ${asked.role}/${asked.name}, ${asked.days} days${scope}` };
+    }
+    case 'change-cas':
+      return { what: `CA rotation: ${asked.step}` };
+    case 'list-tokens':
+      return null;
+    case 'revoke-token':
+      return { what: `revoke token ${asked.id}` };
+    case 'create-token':
+      return { what: `create a token for ${asked.uses} ${asked.role}, ${asked.node ?? 'any name'}, ${asked.ttlMs} ms` };
+  }
+}
+
+/** Omits the address and the secret, because either may grant access to another system. */
+export function notificationChange({ json }: DocumentMessage): AuditText | null {
+  const parsed = parseAs(json, notificationRequestSchema);
+  if ('problem' in parsed) return { what: 'invalid notification request' };
+  const wanted = parsed.value;
+  return wanted.do === 'list' ? null : { what: `notifications: ${wanted.do} ${wanted.name}` };
+}
+
+/** Most requests from nodes are queries, which change nothing. */
+export function nodeRequest({ json }: DocumentMessage): AuditText | null {
+  const moves = parseAs(json, readvertiseRequestSchema);
+  if ('value' in moves) return { what: `change address to ${moves.value.address}` };
+  if ('value' in parseAs(json, leaveRequestSchema)) return { what: 'leave the cluster' };
+  return 'value' in parseAs(json, renewRequestSchema) ? { what: 'renew node certificate' } : null;
+}
+
+const namesOf = (secrets: SealedSecret[]): string[] => secrets.map(({ name }) => name);
+
+export function deployment({ json }: DocumentMessage): AuditText {
+  const parsed = parseAs(json, deployRequestSchema);
+  if ('problem' in parsed) return { what: 'invalid deployment request' };
+  const { service, action, release, secrets, options, by } = parsed.value;
+  const subject = secrets ? JSON.stringify({ set: namesOf(secrets.set), remove: secrets.remove }) : release;
+  const target = subject === undefined ? '' : ` ${subject}`;
+  return {
+    what: `service ${service}: ${action}${target}, by ${by || 'unknown'} ${JSON.stringify(options) ?? ''}`.trim(),
+    stopsOrRollsBack: action === 'stop' || action === 'rollback',
+  };
+}
+
+export function labelChange({ json }: DocumentMessage): AuditText {
+  const parsed = parseAs(json, labelChangeSchema);
+  if ('problem' in parsed) return { what: 'invalid label request' };
+  return { what: `label ${parsed.value.nodeId} ${JSON.stringify(parsed.value.changes)}` };
+}
+
+/** The audit log outlives a secret, so it gets no ciphertext either. */
+function withoutCiphertext({ sealed, ...request }: { sealed?: SealedSecrets }): object {
+  return sealed === undefined ? request : { ...request, revision: sealed.revision, names: namesOf(sealed.secrets) };
+}
+
+export function instanceCommand(message: InstanceRequestMessage): AuditText | null {
+  if (isCommand(message.command) && 'readOnly' in instanceCommands[message.command]) return null;
+  try {
+    const { command, request } = parseCommand(message);
+    return { what: `service ${message.service}: ${command} ${JSON.stringify(withoutCiphertext(request as object))}` };
+  } catch {
+    // The handler refuses it, and the outcome has the reason.
+    return { what: `service ${message.service}: invalid command` };
+  }
+}

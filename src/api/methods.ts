@@ -1,0 +1,573 @@
+/**
+ * The table of API methods. A row says who may call a method, what the audit log records, how long a client waits, and
+ * how the arguments and the result cross the wire. Clients, handlers, rights and redirects are derived from it.
+ *
+ * A new method needs its line in proto/claudecluster.proto (then `npm run proto`), a row, and the function that the row
+ * serves. The compiler asks for a missing row, and a method without one is denied.
+ */
+import type { MethodDefinition } from '@grpc/proto-loader';
+import { checkServiceName } from '../base/service-names.ts';
+import type { Control } from '../cluster/control/control-api.ts';
+import {
+  certificateCheckSchema,
+  memberRequestSchema,
+  sessionRequestSchema,
+  verdictSchema,
+} from '../cluster/members/client-requests.ts';
+import { notificationRequestSchema } from '../cluster/notifications/request.ts';
+import type { ServiceControl } from '../deploy/service-api.ts';
+import type { Survey } from '../deploy/survey.ts';
+import type { AuditLine } from '../host/audit/line.ts';
+import { type LogPage, type LogQuery, logQuerySchema } from '../services/messages.ts';
+import * as describe from './audit-texts.ts';
+import * as documents from './documents.ts';
+import { clusterReaders, type Identity, type Role, userRoles } from './identity.ts';
+import type { NodeServices } from './node-services.ts';
+import { agentServiceName, clusterServiceName, type Proto, workerServiceName } from './proto.ts';
+import { checkHash, checkNodeId, checkUpdateId, parseRequest } from './request-checks.ts';
+import * as requests from './requests.ts';
+import { mayUseService, type NodeScope, needControl, needRecord, needService, outOfScope } from './service-rights.ts';
+
+/** What the interceptors enforce before a handler gets a message. */
+export interface Rules<Message = never> {
+  roles: readonly Role[];
+  /** A page session may call it. Few methods allow that, because a cookie is easier to steal than a file. */
+  page?: true;
+  /** Which callers of role node it accepts (node-rights.ts). Default: every approved node of the cluster. */
+  nodes?: {
+    only?: 'leader' | 'voters';
+    /** Only where nodes of 0.1.0 may exist, which forward an operator's request to the leader. */
+    onlyForwarded?: true;
+    /** The caller must be known even where nodes of 0.1.0 may exist, because no such cluster deploys services. */
+    mustBeKnown?: true;
+    /** Also if the called node cannot check the caller's membership. */
+    evenUnchecked?: true;
+    evenUnapproved?: true;
+  };
+  /** Describes the change that the first message requests; it returns null for none. */
+  audit: 'read-only' | ((message: Message) => describe.AuditText | null);
+}
+
+/** The server's side of a method that answers with a document. Other methods have a handler of their own. */
+export interface Served<Message, Context> {
+  /** Validates the request, checks the rights that depend on it, and returns the document. */
+  serve(message: Message, context: Context & { caller: Identity; fingerprint: string }): Promise<unknown>;
+  /** By default, only some roles get the log excerpts in it (redact.ts). */
+  unredacted?: true;
+}
+
+/** The client's side of such a method. */
+export interface Sent<Args extends unknown[] = unknown[], Input = object, Result = unknown> {
+  /** The function of the client that calls it. */
+  port: string;
+  send(...args: Args): Input;
+  reply(json: string, address: string): Result;
+  /** For one node's answer. */
+  timeoutMs: number;
+  /**
+   * By default, the client tries one node after another, so the call must be safe to repeat. 'once': it finds a node
+   * that responds, and never repeats the call. 'same-node': it asks only the node that responded last.
+   */
+  delivery?: 'once' | 'same-node';
+  /** Tells the user how to find out whether the call ran, if its response is lost. */
+  ifLost?(...args: Args): string;
+  /** If a node does not know the method, the error names the nodes whose release has no services. */
+  needsServices?: true;
+}
+
+type SentBy<Ports, Input> = {
+  [P in keyof Ports]: Ports[P] extends (...args: infer Args) => Promise<infer Result>
+    ? Sent<Args, Input, Result> & { port: P }
+    : never;
+}[keyof Ports];
+
+/** One row for each method of a gRPC service. Without a `timeoutMs`, each caller chooses its own. */
+type Table<Service, Ports, Context> = {
+  [M in keyof Service as string extends M ? never : M]: Service[M] extends MethodDefinition<
+    infer Input,
+    infer _ReplyInput,
+    infer Message,
+    infer _Reply
+  >
+    ? Rules<Message> &
+        Partial<Served<Message, Context>> &
+        (SentBy<Ports, Input> | { port?: undefined; timeoutMs?: number })
+    : never;
+};
+
+const nodes: readonly Role[] = ['node'];
+const operators: readonly Role[] = ['operator'];
+const deployers: readonly Role[] = ['operator', 'deployer'];
+const serviceDeployers: readonly Role[] = [...deployers, 'app-deployer'];
+const everyone: readonly Role[] = [...clusterReaders, 'app-deployer'];
+const allButNodes: readonly Role[] = [...userRoles, 'app-deployer'];
+
+const queryMs = 10_000;
+const changeMs = 30_000;
+/** Preflight hashes a whole release and asks every host. */
+const preflightMs = 120_000;
+const hourMs = 3_600_000;
+
+const maxChanges = 200;
+const noFields = (): object => ({});
+const asJson = (request: object): { json: string } => ({ json: JSON.stringify(request) });
+const ignore = (): void => {};
+
+export interface AgentPorts {
+  /** Returns at most `count` of the latest changes that users made on the node. */
+  lastChanges(count: number): Promise<AuditLine[]>;
+  /** Returns one page of a service's log on the node. */
+  serviceLogs(query: LogQuery): Promise<LogPage>;
+}
+
+export interface AgentContext extends Pick<AgentPorts, 'lastChanges'> {
+  services: NodeServices;
+}
+
+export const agentMethods = {
+  // The timeout is added to that of the task.
+  ExecuteTask: { roles: ['node', 'operator'], nodes: { only: 'leader' }, audit: describe.task, timeoutMs: queryMs },
+  // A node that cannot reach its cluster must still be able to report its health and the reason.
+  HealthCheck: { roles: clusterReaders, page: true, nodes: { evenUnchecked: true }, audit: 'read-only' },
+  Drain: { roles: nodes, nodes: { only: 'leader' }, audit: describe.drain, timeoutMs: queryMs },
+  ListChanges: {
+    port: 'lastChanges',
+    roles: deployers,
+    page: true,
+    audit: 'read-only',
+    timeoutMs: queryMs,
+    send: (limit) => ({ limit }),
+    serve: ({ limit }, { lastChanges }) => lastChanges(Math.min(limit || maxChanges, maxChanges)),
+    reply: documents.readAuditLines,
+  },
+  Transfer: {
+    roles: ['node', ...deployers],
+    audit: ({ open }) => (open?.direction === 'PUSH' ? { what: `push of ${open.buildHash}` } : null),
+    timeoutMs: hourMs,
+  },
+  TransferService: {
+    roles: ['node', ...serviceDeployers],
+    nodes: { mustBeKnown: true },
+    audit: ({ open }) =>
+      open?.direction === 'PUSH' ? { what: `service ${open.service}: push of ${open.buildHash}` } : null,
+    timeoutMs: hourMs,
+  },
+  // The leader polls this call, so the cached membership decides. A report quotes logs, which workers may not read.
+  ReportInstance: {
+    roles: nodes,
+    nodes: { only: 'voters', mustBeKnown: true },
+    audit: 'read-only',
+    serve: ({ service }, { services }) => services.agent.call(checkServiceName(service), 'report', {}),
+    unredacted: true,
+  },
+  // Each command has its schemas and its timeout in services/messages.ts. It continues if the leader disconnects: the
+  // next leader repeats it and finds the work done.
+  CommandInstance: {
+    roles: nodes,
+    nodes: { only: 'leader', mustBeKnown: true },
+    audit: describe.instanceCommand,
+    serve(message, { services }) {
+      const service = checkServiceName(message.service);
+      const { command, request } = requests.parseCommand(message);
+      return services.agent.call(service, command, request);
+    },
+    unredacted: true,
+  },
+  ReadServiceLog: {
+    port: 'serviceLogs',
+    roles: serviceDeployers,
+    audit: 'read-only',
+    // A node may have to search a large journal.
+    timeoutMs: 60_000,
+    needsServices: true,
+    send: asJson,
+    serve({ json }, { services, caller }) {
+      const query = parseRequest(json, logQuerySchema, 'log');
+      needService(caller, query.service);
+      return services.logs(query);
+    },
+    reply: documents.readLogPage,
+  },
+} satisfies Table<Proto['agent'], AgentPorts, AgentContext>;
+
+type ControlPorts = Omit<Control, 'watch'> & { survey(): Promise<Survey> };
+type ServicePorts = { [P in keyof ServiceControl as `services.${P}`]: ServiceControl[P] };
+
+interface ClusterContext {
+  control: Control;
+  services: ServiceControl;
+  scope: NodeScope;
+}
+
+export const clusterMethods = {
+  GetStatus: {
+    port: 'status',
+    roles: clusterReaders,
+    page: true,
+    audit: 'read-only',
+    timeoutMs: queryMs,
+    send: noFields,
+    async serve({ endpointsOnly }, { control }) {
+      if (!endpointsOnly) return control.status();
+      const { leader, nodes } = await control.endpoints();
+      return { cluster: { leader }, nodes };
+    },
+    reply: documents.readClusterStatus,
+  },
+  PlanUpdate: {
+    port: 'plan',
+    roles: ['node', ...deployers],
+    page: true,
+    nodes: { only: 'voters', onlyForwarded: true },
+    audit: 'read-only',
+    timeoutMs: preflightMs,
+    send: requests.updateMessage,
+    serve: (message, { control, caller }) => control.plan(requests.parseUpdate(message, caller)),
+    unredacted: true,
+    reply: documents.readUpdatePlan,
+  },
+  StartUpdate: {
+    port: 'start',
+    roles: ['node', ...deployers],
+    nodes: { only: 'voters', onlyForwarded: true },
+    audit: describe.update,
+    timeoutMs: preflightMs,
+    delivery: 'once',
+    ifLost: () => 'check with `claudecluster status` whether the update started before you try again',
+    send: requests.updateMessage,
+    serve: (message, { control, caller }) => control.start(requests.parseUpdate(message, caller)),
+    unredacted: true,
+    reply: documents.readUpdateRecord,
+  },
+  // A watch lasts as long as an update. Keepalive detects a node that hangs.
+  WatchUpdate: { roles: everyone, page: true, audit: 'read-only', timeoutMs: 24 * hourMs },
+  ListUpdates: {
+    port: 'listUpdates',
+    roles: clusterReaders,
+    page: true,
+    audit: 'read-only',
+    timeoutMs: queryMs,
+    send: (limit) => ({ limit }),
+    serve: ({ limit }, { control }) => control.listUpdates(requests.listLimit(limit)),
+    reply: documents.readUpdateSummaries,
+  },
+  GetUpdate: {
+    port: 'getUpdate',
+    roles: everyone,
+    page: true,
+    audit: 'read-only',
+    timeoutMs: queryMs,
+    send: (updateId) => ({ updateId }),
+    serve({ updateId }, { control, caller }) {
+      checkUpdateId(updateId);
+      needRecord(caller, updateId);
+      return control.getUpdate(updateId);
+    },
+    reply: documents.readUpdateRecord,
+  },
+  ControlUpdate: {
+    port: 'controlUpdate',
+    roles: serviceDeployers,
+    page: true,
+    audit: describe.control,
+    timeoutMs: queryMs,
+    send: (updateId, action, by, why) => ({ updateId, action, by, why }),
+    async serve({ updateId, action: text, by, why }, { control, services, caller }) {
+      checkUpdateId(updateId);
+      requests.checkReason(why);
+      const action = requests.actionOf(text);
+      await needControl(control, services, caller, updateId, action);
+      return control.controlUpdate(updateId, action, requests.recordedBy(caller, by), why);
+    },
+    reply: documents.readUpdateRecord,
+  },
+  ListReleases: {
+    port: 'listReleases',
+    roles: clusterReaders,
+    page: true,
+    audit: 'read-only',
+    timeoutMs: queryMs,
+    send: () => ({ limit: 0 }),
+    serve: (_, { control }) => control.listReleases(),
+    reply: documents.readReleaseRows,
+  },
+  SetQuarantine: {
+    port: 'setQuarantine',
+    roles: deployers,
+    audit: describe.quarantine,
+    timeoutMs: queryMs,
+    send: (buildHash, quarantined, by, why) => ({ buildHash, quarantined, by, why }),
+    async serve({ buildHash, quarantined, by, why }, { control, caller }) {
+      checkHash(buildHash);
+      requests.checkReason(why);
+      await control.setQuarantine(buildHash, quarantined, requests.recordedBy(caller, by), why);
+    },
+    reply: ignore,
+  },
+  ApproveNode: {
+    port: 'approveNode',
+    roles: operators,
+    audit: ({ nodeId }) => ({ what: `approve ${nodeId}` }),
+    timeoutMs: queryMs,
+    send: (nodeId) => ({ nodeId }),
+    async serve({ nodeId }, { control }) {
+      checkNodeId(nodeId);
+      await control.approveNode(nodeId);
+    },
+    reply: ignore,
+  },
+  ChangeMembers: {
+    port: 'changeMembers',
+    roles: operators,
+    audit: describe.memberChange,
+    timeoutMs: changeMs,
+    // A token whose response was lost is harmless, but a repeated removal would be refused although it succeeded.
+    delivery: 'once',
+    send: asJson,
+    serve: ({ json }, { control, caller }) =>
+      control.changeMembers(parseRequest(json, memberRequestSchema, 'membership'), requests.recordedBy(caller, '')),
+    reply: (json) => JSON.parse(json),
+  },
+  ListNotices: {
+    port: 'listNotices',
+    roles: userRoles,
+    page: true,
+    audit: 'read-only',
+    timeoutMs: queryMs,
+    send: (limit) => ({ limit }),
+    serve: ({ limit }, { control }) => control.listNotices(requests.listLimit(limit)),
+    reply: documents.readNotifications,
+  },
+  ChangeNotices: {
+    port: 'changeNotices',
+    roles: operators,
+    audit: describe.notificationChange,
+    timeoutMs: changeMs,
+    delivery: 'once',
+    send: asJson,
+    serve({ json }, { control, caller }) {
+      const request = parseRequest(json, notificationRequestSchema, 'notification');
+      return control.changeNotices(request, requests.recordedBy(caller, ''));
+    },
+    reply: (json) => JSON.parse(json),
+  },
+  OpenSession: {
+    port: 'openSession',
+    roles: allButNodes,
+    audit: describe.session,
+    timeoutMs: changeMs,
+    delivery: 'once',
+    send: asJson,
+    serve({ json }, { control, caller, fingerprint }) {
+      const request = parseRequest(json, sessionRequestSchema, 'session');
+      const { role, name, services } = caller;
+      if (role === 'app-deployer' && !request.renews) throw outOfScope(caller, 'open the page');
+      return control.openSession(request, { role, name, fingerprint, ...(services && { services }) });
+    },
+    reply: (json) => JSON.parse(json),
+  },
+  CheckCertificate: {
+    port: 'checkCertificate',
+    roles: userRoles,
+    audit: 'read-only',
+    timeoutMs: queryMs,
+    send: asJson,
+    serve: ({ json }, { control }) =>
+      control.checkCertificate(parseRequest(json, certificateCheckSchema, 'certificate check')),
+    reply: (json) => verdictSchema.parse(JSON.parse(json)),
+  },
+  // A tunnel lasts long enough to watch a whole update.
+  Tunnel: { roles: serviceDeployers, audit: 'read-only', timeoutMs: 24 * hourMs },
+  ListServices: {
+    port: 'services.list',
+    roles: everyone,
+    page: true,
+    audit: 'read-only',
+    timeoutMs: queryMs,
+    needsServices: true,
+    send: noFields,
+    serve: async (_, { services, caller }) => (await services.list()).filter(({ name }) => mayUseService(caller, name)),
+    reply: documents.readServiceViews,
+  },
+  GetService: {
+    port: 'services.show',
+    roles: everyone,
+    page: true,
+    audit: 'read-only',
+    timeoutMs: queryMs,
+    needsServices: true,
+    send: (service) => ({ service }),
+    serve: ({ service }, { services, caller }) => services.show(needService(caller, checkServiceName(service))),
+    reply: documents.readServiceDetail,
+  },
+  CreateService: {
+    port: 'services.create',
+    roles: operators,
+    audit: ({ service }) => ({ what: `service ${service}: create` }),
+    timeoutMs: queryMs,
+    needsServices: true,
+    send: (service, by) => ({ service, by }),
+    serve: ({ service, by }, { services, caller }) =>
+      services.create(checkServiceName(service), requests.recordedBy(caller, by)),
+    reply: ignore,
+  },
+  PlanDeployment: {
+    port: 'services.plan',
+    roles: serviceDeployers,
+    audit: 'read-only',
+    timeoutMs: preflightMs,
+    needsServices: true,
+    send: asJson,
+    serve: ({ json }, { services, caller }) => services.plan(requests.parseDeployment(json, caller)),
+    reply: documents.readDeployPlan,
+  },
+  StartDeployment: {
+    port: 'services.start',
+    roles: serviceDeployers,
+    audit: describe.deployment,
+    timeoutMs: preflightMs,
+    delivery: 'once',
+    ifLost: ({ service }) =>
+      `check with \`claudecluster services show ${service}\` whether the deployment started before you try again`,
+    needsServices: true,
+    send: asJson,
+    serve: ({ json }, { services, caller }) => services.start(requests.parseDeployment(json, caller)),
+    reply: documents.readUpdateRecord,
+  },
+  GetStaging: {
+    port: 'services.staging',
+    roles: allButNodes,
+    audit: 'read-only',
+    timeoutMs: queryMs,
+    send: (service) => ({ service }),
+    serve: ({ service }, { services, caller }) => services.staging(needService(caller, checkServiceName(service))),
+    reply: documents.readStaging,
+  },
+  ListSecrets: {
+    port: 'services.secrets',
+    roles: deployers,
+    audit: 'read-only',
+    timeoutMs: queryMs,
+    needsServices: true,
+    send: (service) => ({ service }),
+    serve: ({ service }, { services }) => services.secrets(checkServiceName(service)),
+    reply: documents.readSecretsView,
+  },
+  ListRecipients: {
+    port: 'services.recipients',
+    roles: operators,
+    audit: 'read-only',
+    timeoutMs: preflightMs,
+    needsServices: true,
+    send: (service, hosts) => asJson({ service, hosts }),
+    serve({ json }, { services }) {
+      const { service, hosts } = parseRequest(json, requests.recipientsSchema, 'recipients', requests.maxLength);
+      return services.recipients(service, hosts);
+    },
+    reply: documents.readRecipients,
+  },
+  ListLabels: {
+    port: 'services.labels',
+    roles: userRoles,
+    audit: 'read-only',
+    timeoutMs: queryMs,
+    needsServices: true,
+    send: noFields,
+    serve: (_, { services }) => services.labels(),
+    // A node or a label may have the name of a redacted field.
+    unredacted: true,
+    reply: documents.readLabelsByNode,
+  },
+  ChangeLabels: {
+    port: 'services.label',
+    roles: operators,
+    audit: describe.labelChange,
+    timeoutMs: queryMs,
+    needsServices: true,
+    send: (nodeId, changes) => asJson({ nodeId, changes }),
+    serve({ json }, { services }) {
+      const { nodeId, changes } = parseRequest(json, requests.labelChangeSchema, 'label');
+      return services.label(nodeId, changes);
+    },
+    reply: documents.readLabels,
+  },
+  ListEndpoints: {
+    port: 'endpoints',
+    roles: ['app-deployer'],
+    audit: 'read-only',
+    timeoutMs: queryMs,
+    send: noFields,
+    serve: (_, { scope, caller }) => scope.endpoints(caller),
+    reply: documents.readEndpoints,
+  },
+  ListTargets: {
+    port: 'targets',
+    roles: serviceDeployers,
+    audit: 'read-only',
+    timeoutMs: queryMs,
+    send: noFields,
+    serve: (_, { control }) => control.targets(),
+    reply: documents.readTargets,
+  },
+  SurveyHosts: {
+    port: 'survey',
+    roles: allButNodes,
+    audit: 'read-only',
+    timeoutMs: queryMs,
+    delivery: 'same-node',
+    send: noFields,
+    serve: (_, { scope, caller }) => scope.survey(caller),
+    reply: documents.readSurvey,
+  },
+} satisfies Table<Proto['cluster'], ControlPorts & ServicePorts, ClusterContext>;
+
+const workerMethods = {
+  // A worker registers through this call, so it is allowed while approval is pending.
+  Attach: { roles: nodes, nodes: { evenUnapproved: true }, audit: 'read-only' },
+  Ask: { roles: nodes, audit: describe.nodeRequest },
+} satisfies Table<Proto['worker'], object, object>;
+
+const standard: Rules = { roles: clusterReaders, audit: 'read-only' };
+
+/** The rules of every served method, by its path `/service/Method`. */
+export const methodRules: ReadonlyMap<string, Rules> = new Map(
+  Object.entries<Record<string, Rules>>({
+    [agentServiceName]: agentMethods,
+    [clusterServiceName]: clusterMethods,
+    [workerServiceName]: workerMethods,
+    'grpc.health.v1.Health': { Check: standard, Watch: standard, List: standard },
+    'grpc.reflection.v1.ServerReflection': { ServerReflectionInfo: standard },
+    'grpc.reflection.v1alpha.ServerReflection': { ServerReflectionInfo: standard },
+  }).flatMap(([service, rows]) => Object.entries(rows).map(([name, row]) => [`/${service}/${name}`, row] as const)),
+);
+
+/** Returns the function that a client has for one method. */
+type MakePort = (name: string, row: Sent) => (...args: unknown[]) => Promise<unknown>;
+
+/** Makes the ports of a table: those named `services.…`, and all others. */
+function portsOf(table: Record<string, Rules>, make: MakePort): { own: object; services: object } {
+  const own: Record<string, unknown> = {};
+  const services: Record<string, unknown> = {};
+  for (const [name, row] of Object.entries(table as Record<string, Rules & Partial<Sent>>)) {
+    if (row.port === undefined) continue;
+    const group = row.port.startsWith('services.') ? services : own;
+    group[row.port.replace('services.', '')] = make(name, row as Sent);
+  }
+  return { own, services };
+}
+
+/** Only the ports that have a row, so that a client with a missing one does not compile. */
+type InTable<Ports, Rows, Prefix extends string = ''> = {
+  [P in keyof Ports & string as Extract<Rows[keyof Rows], { port: `${Prefix}${P}` }> extends never
+    ? never
+    : P]: Ports[P];
+};
+
+export const agentPorts = (make: MakePort) =>
+  portsOf(agentMethods, make).own as InTable<AgentPorts, typeof agentMethods>;
+
+export const clusterPorts = (make: MakePort) =>
+  portsOf(clusterMethods, make) as {
+    own: InTable<ControlPorts, typeof clusterMethods>;
+    services: InTable<ServiceControl, typeof clusterMethods, 'services.'>;
+  };

@@ -1,0 +1,136 @@
+/** Turns the messages of requests into the arguments of the ports. An invalid one throws ClusterError 'usage'. */
+import { z } from 'zod';
+import { nodeIdPattern } from '../base/address.ts';
+import { checkHashPrefix } from '../base/build-hash.ts';
+import { serviceOfId } from '../base/service-names.ts';
+import type { ControlAction, StartRequest } from '../cluster/control/control-api.ts';
+import { parseUpdateOptions } from '../cluster/control/update-options.ts';
+import type { RequestedOptions } from '../cluster/update/options.ts';
+import { type DeployRequest, deployRequestSchema } from '../deploy/service-api.ts';
+import { ClusterError } from '../errors.ts';
+import { labelsMax, specPatterns } from '../release/service-spec.ts';
+import {
+  type InstanceCommand,
+  type InstanceCommands,
+  instanceCommands,
+  serviceNameSchema,
+} from '../services/messages.ts';
+import { maxSealedBytes } from '../services/secrets/format.ts';
+import type { Identity } from './identity.ts';
+import type { InstanceRequestMessage, UpdateRequestMessage } from './proto.ts';
+import { checkHash, checkText, parseObject, parseRequest } from './request-checks.ts';
+import { needAction } from './service-rights.ts';
+
+const actions: readonly ControlAction[] = ['pause', 'resume', 'abort', 'revert'];
+const maxOptionsLength = 16 * 1024;
+const maxByLength = 256;
+const maxWhyLength = 2000;
+const defaultListLimit = 20;
+const maxListLimit = 1000;
+/** The longest requests carry all secrets of a service. */
+export const maxLength = maxSealedBytes + 16 * 1024;
+
+/**
+ * Returns the name to record for an action. A node forwards the name that it received. Every other caller is named by
+ * its certificate, which prevents impersonation.
+ */
+export function recordedBy(caller: Identity, by: string): string {
+  checkText('by', by, maxByLength);
+  if (caller.role === 'node' && by !== '') return by;
+  const certified = `${caller.role}/${caller.name}`;
+  return by === '' || by === certified ? certified : `${certified} (as ${by})`;
+}
+
+/** Options of an update; '' for none. */
+export function optionsOf(json: string): RequestedOptions {
+  return json === '' ? {} : parseUpdateOptions(parseObject('options', json, maxOptionsLength));
+}
+
+export function checkReason(why: string): void {
+  checkText('why', why, maxWhyLength);
+}
+
+export function updateMessage({ buildHash = '', planHash = '', options, by }: StartRequest): UpdateRequestMessage {
+  return { buildHash, planHash, optionsJson: options === undefined ? '' : JSON.stringify(options), by };
+}
+
+export function parseUpdate(request: UpdateRequestMessage, caller: Identity): StartRequest {
+  if (request.buildHash !== '') checkHash(request.buildHash);
+  if (request.planHash !== '') checkHashPrefix(request.planHash, 'the hash of a plan');
+  return {
+    ...(request.buildHash === '' ? {} : { buildHash: request.buildHash }),
+    ...(request.planHash === '' ? {} : { planHash: request.planHash }),
+    options: optionsOf(request.optionsJson),
+    by: recordedBy(caller, request.by),
+  };
+}
+
+export function actionOf(text: string): ControlAction {
+  const action = actions.find((one) => one === text);
+  if (action === undefined) {
+    throw new ClusterError('usage', 'invalid action', {
+      seen: JSON.stringify(text.slice(0, 40)),
+      wanted: actions.join(', '),
+    });
+  }
+  return action;
+}
+
+export function listLimit(limit: number): number {
+  return limit === 0 ? defaultListLimit : Math.min(limit, maxListLimit);
+}
+
+/** The certificate decides the caller's name and rights. Also throws ClusterError 'denied'. */
+export function parseDeployment(json: string, caller: Identity): DeployRequest {
+  const request = parseRequest(json, deployRequestSchema, 'deployment', maxLength);
+  needAction(caller, request);
+  // Without `canary`, `canaryMs` would be ignored and all hosts would change.
+  if (request.options?.canaryMs) request.options.canary = true;
+  return { ...request, by: recordedBy(caller, request.by), isOperator: caller.role === 'operator' };
+}
+
+const labelKey = z.string().regex(specPatterns.labelKey);
+const labelValue = z.string().regex(specPatterns.labelValue);
+
+export const recipientsSchema = z.object({
+  service: serviceNameSchema,
+  hosts: z
+    .object({
+      names: z.array(z.string().regex(specPatterns.nodeId)),
+      roles: z.array(z.enum(['voter', 'worker'])),
+      labels: z.array(z.record(labelKey, labelValue)).exactOptional(),
+    })
+    .exactOptional(),
+});
+
+export const labelChangeSchema = z.object({
+  nodeId: z.string().regex(nodeIdPattern),
+  // One request can replace every label of a node.
+  changes: z
+    .record(labelKey, labelValue.nullable())
+    .refine((changes) => Object.keys(changes).length <= 2 * labelsMax, `at most ${2 * labelsMax} changes`),
+});
+
+export const isCommand = (name: string): name is InstanceCommand => Object.hasOwn(instanceCommands, name);
+
+/** Reads a command of the leader. */
+export function parseCommand(message: InstanceRequestMessage): {
+  command: InstanceCommand;
+  request: InstanceCommands[InstanceCommand]['request'];
+} {
+  const { command, json } = message;
+  if (!isCommand(command)) {
+    throw new ClusterError('usage', 'unknown service command', {
+      seen: JSON.stringify(command.slice(0, 40)),
+      wanted: Object.keys(instanceCommands).join(', '),
+    });
+  }
+  const request = parseRequest<object>(json, instanceCommands[command].request, command, maxLength);
+  if ('updateId' in request && serviceOfId(String(request.updateId)) !== message.service) {
+    throw new ClusterError('usage', 'invalid deployment ID', {
+      seen: JSON.stringify(request.updateId),
+      wanted: `a deployment of ${message.service}`,
+    });
+  }
+  return { command, request };
+}
