@@ -93,7 +93,7 @@ export interface AgentServiceClient extends grpc.Client {
   listChanges(argument: _claudecluster_v1_ListRequestInput, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
   
   /**
-   * Returns a page of a service's log (LogQuery and LogPage in src/ports/services.ts). Roles: operator, deployer,
+   * Returns a page of a service's log (LogQuery and LogPage in src/services/messages.ts). Roles: operator, deployer,
    * and an app-deployer of that service.
    */
   ReadServiceLog(argument: _claudecluster_v1_DocumentInput, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
@@ -101,7 +101,7 @@ export interface AgentServiceClient extends grpc.Client {
   ReadServiceLog(argument: _claudecluster_v1_DocumentInput, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
   ReadServiceLog(argument: _claudecluster_v1_DocumentInput, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
   /**
-   * Returns a page of a service's log (LogQuery and LogPage in src/ports/services.ts). Roles: operator, deployer,
+   * Returns a page of a service's log (LogQuery and LogPage in src/services/messages.ts). Roles: operator, deployer,
    * and an app-deployer of that service.
    */
   readServiceLog(argument: _claudecluster_v1_DocumentInput, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
@@ -110,14 +110,14 @@ export interface AgentServiceClient extends grpc.Client {
   readServiceLog(argument: _claudecluster_v1_DocumentInput, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
   
   /**
-   * Returns the node's view of its instance of a service (InstanceReport in src/ports/services.ts). Only for voters.
+   * Returns the node's view of its instance of a service (InstanceReport in src/services/messages.ts). Only for voters.
    */
   ReportInstance(argument: _claudecluster_v1_ServiceRequestInput, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
   ReportInstance(argument: _claudecluster_v1_ServiceRequestInput, metadata: grpc.Metadata, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
   ReportInstance(argument: _claudecluster_v1_ServiceRequestInput, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
   ReportInstance(argument: _claudecluster_v1_ServiceRequestInput, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
   /**
-   * Returns the node's view of its instance of a service (InstanceReport in src/ports/services.ts). Only for voters.
+   * Returns the node's view of its instance of a service (InstanceReport in src/services/messages.ts). Only for voters.
    */
   reportInstance(argument: _claudecluster_v1_ServiceRequestInput, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
   reportInstance(argument: _claudecluster_v1_ServiceRequestInput, metadata: grpc.Metadata, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
@@ -182,13 +182,13 @@ export interface AgentServiceHandlers extends grpc.UntypedServiceImplementation 
   ListChanges: grpc.handleUnaryCall<_claudecluster_v1_ListRequestMessage, _claudecluster_v1_DocumentInput>;
   
   /**
-   * Returns a page of a service's log (LogQuery and LogPage in src/ports/services.ts). Roles: operator, deployer,
+   * Returns a page of a service's log (LogQuery and LogPage in src/services/messages.ts). Roles: operator, deployer,
    * and an app-deployer of that service.
    */
   ReadServiceLog: grpc.handleUnaryCall<_claudecluster_v1_DocumentMessage, _claudecluster_v1_DocumentInput>;
   
   /**
-   * Returns the node's view of its instance of a service (InstanceReport in src/ports/services.ts). Only for voters.
+   * Returns the node's view of its instance of a service (InstanceReport in src/services/messages.ts). Only for voters.
    */
   ReportInstance: grpc.handleUnaryCall<_claudecluster_v1_ServiceRequestMessage, _claudecluster_v1_DocumentInput>;
   

@@ -4,7 +4,7 @@
 export interface InstanceRequestInput {
   'service'?: (string);
   /**
-   * A name in InstanceCommands (src/ports/services.ts), and its request as JSON.
+   * A name in instanceCommands (src/services/messages.ts), and its request as JSON.
    */
   'command'?: (string);
   'json'?: (string);
@@ -13,7 +13,7 @@ export interface InstanceRequestInput {
 export interface InstanceRequestMessage {
   'service': (string);
   /**
-   * A name in InstanceCommands (src/ports/services.ts), and its request as JSON.
+   * A name in instanceCommands (src/services/messages.ts), and its request as JSON.
    */
   'command': (string);
   'json': (string);
