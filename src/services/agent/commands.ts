@@ -168,10 +168,9 @@ export function createChangeCommands(
       });
       return null;
     },
-    async activate(service, { updateId, epoch, release, trialMs, healthTimeoutMs, bootsMax, secrets }) {
-      await fence({ updateId, epoch });
-      const trial = { release, trialMs, healthTimeoutMs, bootsMax, ...(secrets !== undefined && { secrets }) };
-      return disrupt(service, { verb: 'activate', updateId, epoch, ...trial });
+    async activate(service, trial) {
+      await fence(trial);
+      return disrupt(service, { verb: 'activate', ...trial });
     },
     async commit(service, { updateId, epoch, incarnation }) {
       const monitor = monitorOf(service);
