@@ -12,7 +12,7 @@ import type { RaftAdmin, RaftMember } from '../src/ports/raft.ts';
 import type { DevCluster } from '../test/support/dev-cluster.ts';
 import { waitFor } from '../test/support/wait.ts';
 
-const settleMs = 60_000;
+const restartMs = 60_000;
 
 /** Restarts the members of these nodes in turn. Returns when all members serve again. */
 export async function rollMembers(cluster: DevCluster, nodes = cluster.nodes): Promise<void> {
@@ -24,12 +24,12 @@ export async function rollMembers(cluster: DevCluster, nodes = cluster.nodes): P
   try {
     for (const { base, nodeId } of nodes) {
       await waitFor(`another Raft leader than ${nodeId}`, () => ensureNotRaftLeader(admin, nodeId), {
-        timeoutMs: settleMs,
+        timeoutMs: restartMs,
       });
       const before = memberPid(base);
       process.kill(before, 'SIGTERM');
-      await waitFor(`another etcd on ${nodeId}`, () => memberPid(base) !== before, { timeoutMs: settleMs });
-      await waitFor('every member to serve', () => allServe(admin), { timeoutMs: settleMs });
+      await waitFor(`another etcd on ${nodeId}`, () => memberPid(base) !== before, { timeoutMs: restartMs });
+      await waitFor('every member to serve', () => allServe(admin), { timeoutMs: restartMs });
     }
   } finally {
     await admin.close();

@@ -7,7 +7,7 @@ import { traceNode } from './trace.ts';
 
 const idleMs = 60_000;
 /** Within this time after its start a daemon verifies its release, and V8 frees what the start needed. */
-const settleMs = 20_000;
+const warmUpMs = 20_000;
 
 /** Measures a daemon's idle CPU and memory, excluding its etcd process, and its startup time. */
 export const idle: Benchmark = {
@@ -48,7 +48,7 @@ export const idle: Benchmark = {
         await sleep(idleMs, undefined, { signal: bench.signal });
         return (Math.max(...daemons.map((pid, i) => cpuMs(pid) - (before[i] ?? 0))) / (nowMs() - beganMs)) * 100;
       };
-      const [cpuAtFirst, cpu] = await Promise.all([busiest(0), busiest(settleMs)]);
+      const [cpuAtFirst, cpu] = await Promise.all([busiest(0), busiest(warmUpMs)]);
       const resident = Math.max(...daemons.map(residentBytes)) / 1e6;
       const node = cluster.nodes[n % cluster.nodes.length];
       if (node === undefined) throw new Error('the cluster has no nodes');

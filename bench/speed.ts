@@ -14,7 +14,7 @@ import { timesOf } from './updates.ts';
 
 const baseline = { version: '0.4.0', commit: '8e8ad94' };
 /** A node verifies its release within 15 s of its start. */
-const settleMs = 16_000;
+const warmUpMs = 16_000;
 /** An error in the idle rate counts for the whole update. */
 const idleMs = 9_000;
 
@@ -47,7 +47,7 @@ export const speed: Benchmark = {
     if (release === undefined) throw new Error(`test/versions/releases.json lacks ${baseline.commit}`);
     const before = await startSide(bench, baseline.version, (await buildOf(release)).dir);
     const now = await startSide(bench, 'this-build', dist);
-    await sleep(settleMs, undefined, { signal: bench.signal });
+    await sleep(warmUpMs, undefined, { signal: bench.signal });
     return async (n) => {
       const old = await measure(bench, before, n);
       const own = await measure(bench, now, n);

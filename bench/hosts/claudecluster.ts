@@ -33,7 +33,7 @@ export const claudecluster: UpdateMethod = {
     writeFileSync(join(desk.root, 'root/ann.yaml'), file, { mode: 0o600 });
   },
   // A node verifies its release within 15 s of its start.
-  settle: () => sleep(17_000),
+  untilIdle: () => sleep(17_000),
   update({ desk }, { name }) {
     const wait = ['--health-timeout', `${methodTimeouts.healthSeconds}s`];
     const argv = ['claudecluster', '--config', '/root/ann.yaml', 'update', `${builds}/${name}`, '--yes', ...wait];

@@ -37,7 +37,7 @@ export async function measureGoodUpdate(
   restart: number,
 ): Promise<GoodUpdateResult> {
   const { hosts } = testbed;
-  await method.settle?.();
+  await method.untilIdle?.();
   const probe = await testbed.write();
   try {
     await Promise.all(hosts.map(countBytes));

@@ -21,7 +21,7 @@ export interface UpdateMethod {
   /** Prepares the hosts for this method. */
   prepare(ground: Testbed): Promise<void>;
   /** Waits for work that a restart causes in the background, and that a cluster in service has behind it. */
-  settle?(): Promise<void>;
+  untilIdle?(): Promise<void>;
   /** Runs the update as a single operator command. */
   update(ground: Testbed, build: Build): Promise<Ran>;
   /** Kills the processes that drive the update, as the out-of-memory killer would. */

@@ -27,10 +27,10 @@ function freshClone(programs: Record<string, string> = {}): void {
   }
 }
 
-function runSetup(...args: string[]): { code: number | null; said: string } {
+function runSetup(...args: string[]): { code: number | null; output: string } {
   const env = { ...process.env, PATH: join(dir, 'bin') };
   const ran = spawnSync(process.execPath, [join(dir, 'scripts/setup.js'), ...args], { env, encoding: 'utf8' });
-  return { code: ran.status, said: ran.stdout + ran.stderr };
+  return { code: ran.status, output: ran.stdout + ran.stderr };
 }
 
 const everything = {
@@ -52,8 +52,8 @@ const everything = {
 describe('setup of a fresh clone', () => {
   it('prints its usage without any installed package', () => {
     freshClone();
-    const { code, said } = runSetup('--for', 'nothing');
-    expect(said).toContain('test|cluster|versions|hosts|page|demo|bench|sim|ci');
+    const { code, output } = runSetup('--for', 'nothing');
+    expect(output).toContain('test|cluster|versions|hosts|page|demo|bench|sim|ci');
     expect(code).toBe(2);
   });
 
@@ -65,18 +65,18 @@ describe('setup of a fresh clone', () => {
     freshClone({ ...everything, npm });
     expect(runSetup('--for', 'ci')).toMatchObject({
       code: 0,
-      said: expect.stringContaining('npm ci (there is no node_modules)'),
+      output: expect.stringContaining('npm ci (there is no node_modules)'),
     });
     mkdirSync(join(dir, 'node_modules'), { recursive: true });
     writeFileSync(join(dir, 'node_modules/.package-lock.json'), '{"packages":{}}');
-    expect(runSetup('--for', 'ci')).toEqual({ code: 0, said: '' });
+    expect(runSetup('--for', 'ci')).toEqual({ code: 0, output: '' });
   });
 
   it('ends with a clear message when npm ci fails', () => {
     freshClone({ ...everything, npm: 'exit 1' });
-    const { code, said } = runSetup('--for', 'ci');
-    expect(said).toContain('npm ci');
-    expect(said).toContain('failed');
+    const { code, output } = runSetup('--for', 'ci');
+    expect(output).toContain('npm ci');
+    expect(output).toContain('failed');
     expect(code).toBe(1);
   });
 
@@ -87,9 +87,9 @@ describe('setup of a fresh clone', () => {
 
   it('rejects an old etcd and names the minimum version', () => {
     freshClone({ ...everything, etcd: 'echo "etcd Version: 3.3.25"; echo "Git SHA: x"' });
-    const { code, said } = runSetup('--for', 'ci');
-    expect(said).toContain('etcd 3.3.25 is too old: 3.4 or newer is needed');
-    expect(said).toContain('first in PATH');
+    const { code, output } = runSetup('--for', 'ci');
+    expect(output).toContain('etcd 3.3.25 is too old: 3.4 or newer is needed');
+    expect(output).toContain('first in PATH');
     expect(code).toBe(1);
     for (const version of ['3.4.23', '3.5.16', '3.10.0-rc.1', '4.0.0']) {
       expect(() => checkEtcd(`etcd Version: ${version}\n`)).not.toThrow();
@@ -99,15 +99,15 @@ describe('setup of a fresh clone', () => {
 
   it('asks for python3-venv if Python cannot create a virtual environment', () => {
     freshClone({ ...everything, python3: 'exit 1' });
-    expect(runSetup('--for', 'cluster')).toMatchObject({ code: 1, said: expect.stringContaining('python3-venv') });
+    expect(runSetup('--for', 'cluster')).toMatchObject({ code: 1, output: expect.stringContaining('python3-venv') });
   });
 
   it('prints the manual command if apt-get fails', () => {
     const { npm, rsync } = everything;
     freshClone({ npm, rsync, 'apt-get': 'echo "E: no network" >&2; exit 100', env: '/usr/bin/env "$@"' });
-    const { code, said } = runSetup('--for', 'demo');
-    expect(said).toContain('sudo apt-get update && sudo apt-get install -y --no-install-recommends etcd-server');
-    expect(said).not.toContain('    at ');
+    const { code, output } = runSetup('--for', 'demo');
+    expect(output).toContain('sudo apt-get update && sudo apt-get install -y --no-install-recommends etcd-server');
+    expect(output).not.toContain('    at ');
     expect(code).toBe(1);
   });
 });

@@ -44,7 +44,7 @@ export function answerHealth(world: World, daemon: Daemon): NodeHealth {
     reasons,
     release: { buildHash, version, gitCommit },
     ...disk,
-    ...daemon.look.looked(),
+    ...daemon.look.lastResult(),
     appliedIndex: host.role === 'voter' ? world.group.index() - world.group.lag(host.id) : null,
     draining: daemon.draining || daemon.stopping,
     runningTasks: daemon.tasksUntilMs > world.sched.now() ? 1 : 0,

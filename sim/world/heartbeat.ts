@@ -89,7 +89,7 @@ function recordOf(world: World, daemon: Daemon, seq: number, leaseId: string): B
     status: daemon.draining || daemon.stopping ? 'draining' : 'active',
     release: { buildHash, version, gitCommit },
     trial: host.disk.root.entries.has('trial.json') ? (readTrial(host.base)?.release ?? null) : null,
-    ...(daemon.look.looked().damage.length > 0 ? { damaged: true } : {}),
+    ...(daemon.look.lastResult().damage.length > 0 ? { damaged: true } : {}),
     ...(daemon.side.protocol.max >= 2 ? { healthy: reasonsOf(world, daemon).length === 0 } : {}),
     protocol: daemon.side.protocol,
     memberId: null,

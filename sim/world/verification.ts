@@ -8,7 +8,7 @@ import { damaged } from './releases.ts';
 import type { Proc } from './scheduler.ts';
 import type { Host, World } from './types.ts';
 
-type Looked = ReturnType<ReleaseVerifier['looked']>;
+type LastResult = ReturnType<ReleaseVerifier['lastResult']>;
 
 /** Hashes the release, which takes its time. Throws as src/release/store.ts does. */
 export async function verifyOn(world: World, host: Host, proc: Proc, hash: string): Promise<void> {
@@ -24,7 +24,7 @@ export async function verifyAllOn(world: World, host: Host, proc: Proc): Promise
   const rotAtMs = lastRotMs(host);
   const clock = clockOf(world, host, proc);
   const verifyRelease = (_base: string, hash: string): Promise<void> => verifyOn(world, host, proc, hash);
-  const looked = await verifyNodeReleases({
+  const result = await verifyNodeReleases({
     base: host.base,
     nodeId: host.id,
     clock,
@@ -32,10 +32,10 @@ export async function verifyAllOn(world: World, host: Host, proc: Proc): Promise
     verifyRelease,
   });
   // Damage counts as detected only if the verification finished and its result reached the disk.
-  const noted = looked.damaged.length === 0 || host.disk.find('/data/damaged.json') !== null;
+  const noted = result.damaged.length === 0 || host.disk.find('/data/damaged.json') !== null;
   if (rotAtMs === lastRotMs(host) && noted) host.lookDue = false;
   if (host.daemon !== null) world.sched.after(host.daemon.proc, 2, () => host.onLooked());
-  return looked;
+  return result;
 }
 
 export function verificationWatchOf(
@@ -47,27 +47,30 @@ export function verificationWatchOf(
   const [clock, logger] = [clockOf(world, host, proc), loggerOf(world, host.id)];
   // Both values are read often, so they are cached until the disk changes or a verification ends.
   let known: { version: number; why: string } | null = null;
-  let seen: { version: number; atMs: number; looked: Looked } | null = null;
+  let seen: { version: number; atMs: number; result: LastResult } | null = null;
   /** The watcher handles a result in the turn in which the verification ends. */
   let endedAt = -1;
   const runVerification = async (): Promise<VerificationResult> => {
-    const looked = await verifyAllOn(world, host, proc);
+    const result = await verifyAllOn(world, host, proc);
     seen = null;
     endedAt = world.sched.turn();
     world.sched.after(proc, 1, () => {
       known = null;
     });
-    return looked;
+    return result;
   };
-  const watch = createReleaseVerifier({
+  const created = createReleaseVerifier({
     base: host.base,
     running,
     clock,
     logger,
-    told,
-    look: runVerification,
-    lookHere: runVerification,
+    damageAtStart: told,
+    verifyAsRoot: runVerification,
+    verifyHere: runVerification,
+    // Released versions have other names for these three, and for `lastResult`.
+    ...{ told, look: runVerification, lookHere: runVerification },
   });
+  const watch = 'looked' in created ? { ...created, lastResult: created.looked as () => LastResult } : created;
   const why = (): string => {
     if (known?.version !== host.disk.version) {
       // Run as this host's process, because the result depends on its boot ID.
@@ -75,14 +78,14 @@ export function verificationWatchOf(
     }
     return known.why;
   };
-  const looked = (): Looked => {
-    if (globalThis.simExact || world.sched.turn() === endedAt) return watch.looked();
+  const lastResult = (): LastResult => {
+    if (globalThis.simExact || world.sched.turn() === endedAt) return watch.lastResult();
     const nowMs = world.sched.now();
     if (seen?.version !== host.disk.version) {
-      seen = { version: host.disk.version, atMs: nowMs, looked: watch.looked() };
+      seen = { version: host.disk.version, atMs: nowMs, result: watch.lastResult() };
     }
-    const { damage, lastLookMsAgo } = seen.looked;
+    const { damage, lastLookMsAgo } = seen.result;
     return { damage, lastLookMsAgo: lastLookMsAgo === null ? null : lastLookMsAgo + nowMs - seen.atMs };
   };
-  return { ...watch, damaged: why, looked };
+  return { ...watch, damaged: why, lastResult };
 }

@@ -58,18 +58,16 @@ export interface BaseWatchDeps {
   logger: Logger;
   /** Path of this process's lock. It identifies the directory after its file system was remounted. */
   lock: string;
-  /** Poll interval, in ms. Default 2,500. */
-  pollMs?: number;
-  /** The directory counts as gone after it was missing for this many ms. Default 10,000. */
-  goneAfterMs?: number;
 }
+
+/** Poll interval, in ms. */
+const pollMs = 2_500;
 
 /** Polls until the base directory is permanently gone, and returns the reason. Returns null if `signal` aborts. */
 export async function watchBase(deps: BaseWatchDeps, signal: AbortSignal): Promise<string | null> {
-  const { base, clock, logger, lock, goneAfterMs } = deps;
+  const { base, clock, logger, lock } = deps;
   const isOurs = (): boolean => lockHolder(lock)?.pid === process.pid;
-  const times = goneAfterMs === undefined ? {} : { goneAfterMs };
-  const check = createBaseCheck({ base, nowMs: clock.nowMs, isOurs, ...times });
+  const check = createBaseCheck({ base, nowMs: clock.nowMs, isOurs });
   let lastReason = '';
   while (!signal.aborted) {
     const seen = check.check();
@@ -77,7 +75,7 @@ export async function watchBase(deps: BaseWatchDeps, signal: AbortSignal): Promi
     if (seen !== 'there' && lastReason !== check.why())
       logger.warn({ seen: check.why() }, 'the base directory is not accessible');
     lastReason = check.why();
-    await clock.sleep(deps.pollMs ?? 2_500, signal, 'poll');
+    await clock.sleep(pollMs, signal, 'poll');
   }
   return null;
 }

@@ -16,7 +16,7 @@ beforeAll(() => {
 afterAll(() => removeDir(base));
 
 const rights = (mayFetch: () => Promise<boolean>, clock = steppedClock()) =>
-  createFetchRights({ base, questions: { mayFetch }, clock });
+  createFetchRights({ base, queries: { mayFetch }, clock });
 
 it('fetching a release that the cluster denies is refused with instructions', async () => {
   const refusal = { code: 'denied', detail: { next: `update to it: claudecluster update ${hash} --only w1` } };

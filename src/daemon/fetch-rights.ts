@@ -1,4 +1,5 @@
-/** Asks the cluster whether a node may fetch a release (P9, cluster/may-fetch.ts). Without an answer, it may. */
+/** Asks the cluster whether a node may fetch a release (cluster/may-fetch.ts). Without an answer, it may. */
+import { within } from '../base/within.ts';
 import { ClusterError } from '../errors.ts';
 import type { ClusterQueries } from '../host/cluster-queries.ts';
 import type { Clock } from '../ports/clock.ts';
@@ -7,7 +8,7 @@ import { isDirectory, releasePath } from '../release/store.ts';
 
 export interface FetchRightsDeps {
   base: string;
-  questions: Pick<ClusterQueries, 'mayFetch'>;
+  queries: Pick<ClusterQueries, 'mayFetch'>;
   clock: Clock;
 }
 
@@ -15,16 +16,14 @@ export interface FetchRightsDeps {
 const answerMs = 5_000;
 
 /** The returned function throws ClusterError 'denied'. */
-export function createFetchRights({ base, questions, clock }: FetchRightsDeps) {
+export function createFetchRights({ base, queries, clock }: FetchRightsDeps) {
   return async (nodeId: string, hash: string): Promise<void> => {
     // The transfer reports a missing release, and a Node.js runtime is not secret.
     if (!(await isDirectory(releasePath(base, hash)))) return;
-    const over = new AbortController();
-    const asked = questions.mayFetch({ nodeId, release: hash, revoked: isRevoked(base, hash) });
-    const late = clock.sleep(answerMs, over.signal).then(() => true);
+    const asked = queries.mayFetch({ nodeId, release: hash, revoked: isRevoked(base, hash) });
     // There is no answer without a quorum or from older voters. Leaving a node without code is the greater risk.
-    const may = await Promise.race([asked.catch(() => true), late]).finally(() => over.abort());
-    if (may) return;
+    const may = await within(clock, answerMs, asked).catch(() => null);
+    if (may ?? true) return;
     throw new ClusterError('denied', `${nodeId} is a worker, and may not fetch release ${hash.slice(0, 12)}`, {
       nodeId,
       seen: 'neither the cluster nor this worker runs it, and no update installs it there',

@@ -14,7 +14,7 @@ export interface NodeSocketDeps {
   clock: Clock;
   logger: Logger;
   /** Answers this node's cluster queries. */
-  questions: ClusterQueries;
+  queries: ClusterQueries;
   /** Renews the node's certificates now. */
   renew: Renew;
   /** Uses every connection that the final quorum check needs. */
@@ -23,7 +23,7 @@ export interface NodeSocketDeps {
 }
 
 export interface NodeSocket {
-  /** Accepts the epoch of a drain, or throws as admitEpoch does (P6). */
+  /** Accepts the epoch of a drain, or throws as admitEpoch does if a newer leader exists. */
   admit(epoch: number): Promise<void>;
   /** Keeps connections open during a drain, so that the final quorum check need not wait for them. */
   keepWarm(): void;
@@ -36,7 +36,7 @@ export interface NodeSocket {
 const warmMs = 500;
 
 export function createNodeSocket(deps: NodeSocketDeps): NodeSocket {
-  const { base, nodeId, clock, logger, questions, renew } = deps;
+  const { base, nodeId, clock, logger, queries, renew } = deps;
   let server: { close(): Promise<void> } | null = null;
   let warming = false;
   let closed = false;
@@ -48,14 +48,14 @@ export function createNodeSocket(deps: NodeSocketDeps): NodeSocket {
     warming = false;
   };
   return {
-    admit: (epoch) => admitEpoch({ base, nodeId, storeEpoch: questions.storeEpoch }, epoch),
+    admit: (epoch) => admitEpoch({ base, nodeId, storeEpoch: queries.storeEpoch }, epoch),
     keepWarm: () => {
       if (!warming) void warm();
       warming = true;
     },
     listen: async () => {
       try {
-        server = await serveClusterQueries(base, questions, renew);
+        server = await serveClusterQueries(base, queries, renew);
       } catch (thrown) {
         logger.warn(
           { nodeId, err: asClusterError(thrown, 'disk').toJSON() },

@@ -1,6 +1,6 @@
 /**
  * Verifies the node's known-good release soon after the start and then about hourly. A node with a damaged release is
- * unhealthy and does not lead (P7). The leader stages the release again (cluster/reconcilers/damaged-releases.ts) and
+ * unhealthy and does not lead. The leader stages the release again (cluster/reconcilers/damaged-releases.ts) and
  * requests a verification at once.
  */
 import {
@@ -30,11 +30,11 @@ export interface ReleaseVerifierDeps {
   clock: Clock;
   logger: Logger;
   /** Damage that the guard found before this start and may not have recorded on disk, or null. */
-  told: string | null;
+  damageAtStart: string | null;
   /** Has the root helper verify. Returns null if there is none, or if it gives no result. */
-  look(signal: AbortSignal): Promise<UnrecordedDamage | null>;
+  verifyAsRoot(signal: AbortSignal): Promise<UnrecordedDamage | null>;
   /** Verifies in this process. Hashing yields to the event loop, so heartbeats continue. */
-  lookHere(): Promise<UnrecordedDamage>;
+  verifyHere(): Promise<UnrecordedDamage>;
 }
 
 export interface ReleaseVerifier {
@@ -42,8 +42,8 @@ export interface ReleaseVerifier {
   damaged(): string;
   /** Whether any release of this node is damaged. */
   hasDamage(): boolean;
-  /** For the health report. */
-  looked(): { damage: DamageView[]; lastLookMsAgo: number | null };
+  /** The damaged releases and the age of the last verification, for the health report. */
+  lastResult(): { damage: DamageView[]; lastLookMsAgo: number | null };
   /** Runs until `signal` aborts. `stepDown` gives up the leadership; the node may lead again once it is healthy. */
   run(signal: AbortSignal, stepDown: () => Promise<void>): Promise<void>;
 }
@@ -51,16 +51,16 @@ export interface ReleaseVerifier {
 export function createReleaseVerifier(deps: ReleaseVerifierDeps): ReleaseVerifier {
   const { base, running, clock, logger, pollMs = 1_000 } = deps;
   let unwritten: UnrecordedDamage | null =
-    deps.told === null
+    deps.damageAtStart === null
       ? null
-      : { damaged: [{ release: running, why: deps.told, at: clock.wallIso() }], atMs: clock.nowMs() };
+      : { damaged: [{ release: running, why: deps.damageAtStart, at: clock.wallIso() }], atMs: clock.nowMs() };
   const damaged = (): string => whyDamaged(base, running, unwritten);
 
   /** A random time from 0 to `maxMs`. */
   const jitter = (maxMs: number): number => (Number.parseInt(clock.randomId(4), 16) / 2 ** 32) * maxMs;
 
   const verify = async (signal: AbortSignal): Promise<void> => {
-    const answer = (await deps.look(signal)) ?? (signal.aborted ? null : await deps.lookHere());
+    const answer = (await deps.verifyAsRoot(signal)) ?? (signal.aborted ? null : await deps.verifyHere());
     if (answer === null) return;
     const before = damaged();
     unwritten = answer;
@@ -91,7 +91,7 @@ export function createReleaseVerifier(deps: ReleaseVerifierDeps): ReleaseVerifie
   return {
     damaged,
     hasDamage: () => damageOf(base, unwritten).length > 0,
-    looked: () => {
+    lastResult: () => {
       const last = readLastVerification(base);
       const lastLookMsAgo = last === null ? null : Math.max(0, clock.nowMs() - last.atMs);
       return { damage: damageOf(base, unwritten), lastLookMsAgo };

@@ -6,10 +6,10 @@ import { agreedProtocol, firstProtocol } from '../cluster/journal/agreed-protoco
 import type { LiveMembership } from '../cluster/members/membership.ts';
 import { holdersOf, type News, votersOf } from '../cluster/members/news.ts';
 import { maxReportBytes } from '../cluster/members/records.ts';
-import { asClusterError } from '../errors.ts';
 import type { Clock } from '../ports/clock.ts';
 import type { Logger } from '../ports/logger.ts';
 import type { Store } from '../ports/store.ts';
+import { keepPolling, logAsDebug } from './polling.ts';
 
 export interface WorkerNewsDeps {
   store: Pick<Store, 'get'>;
@@ -36,7 +36,7 @@ export interface WorkerNews {
 
 const largeReportsProtocol = 3;
 
-/** Only the head of the record is parsed, so the cost does not grow with the cluster (P12). */
+/** Only the head of the record is parsed, so the cost does not grow with the cluster. */
 const headSchema = z.looseObject({ id: z.string(), target: z.looseObject({ buildHash: z.string() }) });
 
 export function createWorkerNews(deps: WorkerNewsDeps): WorkerNews {
@@ -71,6 +71,7 @@ export function createWorkerNews(deps: WorkerNewsDeps): WorkerNews {
     // An unreadable record counts as an unknown update, so that workers clean nothing up.
     applyChange({ update: 'value' in head ? { id: head.value.id, target: head.value.target.buildHash } : undefined });
   };
+  const onFailure = logAsDebug(logger, 'cannot read the cluster state for workers, retrying');
 
   return {
     news: () => news,
@@ -80,16 +81,6 @@ export function createWorkerNews(deps: WorkerNewsDeps): WorkerNews {
     hint: () => {
       isStale = true;
     },
-    run: async (signal) => {
-      while (!signal.aborted) {
-        await poll().catch((thrown: unknown) => {
-          logger.debug(
-            { error: asClusterError(thrown).message },
-            'cannot read the cluster state for workers, retrying',
-          );
-        });
-        await clock.sleep(heartbeatMs, signal, 'poll');
-      }
-    },
+    run: (signal) => keepPolling({ clock, everyMs: heartbeatMs, poll, onFailure }, signal),
   };
 }

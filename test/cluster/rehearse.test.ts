@@ -38,7 +38,7 @@ function depsOf(of: FakeNode): RehearseDeps {
 }
 
 /** Lists every path below the base directory with its content or link target. */
-function picture(base: string): string {
+function listingOf(base: string): string {
   const list = execFileSync('find', ['.', '-printf', '%p %y %m %s %l\n'], { cwd: base, encoding: 'utf8' });
   const sizes = list.split('\n').filter((line) => !/ d /.test(line));
   return sizes.sort().join('\n');
@@ -49,14 +49,14 @@ const failed = (result: Awaited<ReturnType<typeof rehearse>>): string[] =>
 
 describe('a rehearsal', () => {
   it('runs the real guard on a copy, passes, and leaves the node unchanged', async () => {
-    const before = picture(node.base);
+    const before = listingOf(node.base);
     const result = await rehearse(deps, { release: bad });
     expect(result.checks.map((one) => [one.name, one.ok])).toEqual(
       ['known-good', 'release', 'guard', 'space', 'write', 'service-manager'].map((name) => [name, true]),
     );
     expect(result).toMatchObject({ ok: true, verb: 'rehearse', nodeId: 'n1', release: bad });
     expect(result.checks[2]?.seen).toBe(`the guard reported rolled-back, releases/${good}; dist -> ${good}`);
-    expect(picture(node.base)).toBe(before);
+    expect(listingOf(node.base)).toBe(before);
   });
 
   it('also passes for an unstaged release, for the running release, and during probation', async () => {
@@ -66,10 +66,10 @@ describe('a rehearsal', () => {
     symlinkSync(`releases/${bad}`, join(node.base, 'dist'));
     beginProbation(node.base, { ...node.putOnTrial(), release: bad, knownGood: good }, 'x');
     for (const name of ['trial.json', 'dist.bak']) unlinkSync(join(node.base, name));
-    const before = picture(node.base);
+    const before = listingOf(node.base);
     const result = await rehearse(deps, { release: good });
     expect(result.checks[2]?.seen).toContain(`dist -> ${bad}`);
-    expect([result.ok, picture(node.base)]).toEqual([true, before]);
+    expect([result.ok, listingOf(node.base)]).toEqual([true, before]);
   });
 
   const broken: [string, string[], () => void][] = [
@@ -95,13 +95,13 @@ describe('a rehearsal', () => {
 
   it.each(broken)('where %s reports which check failed, and leaves nothing behind', async (_, names, breakIt) => {
     breakIt();
-    const before = picture(node.base);
+    const before = listingOf(node.base);
     const result = await rehearse({ ...deps, guardTimeoutMs: 1_500 }, { release: bad });
     expect(failed(result)).toEqual(names);
     expect(result).toMatchObject({ ok: false, error: { code: 'refused', detail: { nodeId: 'n1' } } });
     expect(result.error?.message).toContain(names.join(', '));
     for (const one of result.checks) expect(one.next === '').toBe(one.ok);
-    expect(picture(node.base)).toBe(before);
+    expect(listingOf(node.base)).toBe(before);
   });
 
   it('reports a tampered release, low disk space and an unreachable service manager', async () => {

@@ -121,12 +121,12 @@ describe('MCP over HTTP', () => {
       const name = 'initiate_rolling_update';
       const dry = await client.callTool({ name, arguments: { release: dir, dryRun: true } });
       const { plan } = dry.structuredContent as { plan: UpdatePlan };
-      const said: string[] = [];
+      const output: string[] = [];
       const running = client.callTool(
         { name, arguments: { release: plan.target.buildHash, plan: plan.planHash } },
-        { onprogress: ({ message }) => void said.push(message ?? ''), resetTimeoutOnProgress: true, timeout: 60_000 },
+        { onprogress: ({ message }) => void output.push(message ?? ''), resetTimeoutOnProgress: true, timeout: 60_000 },
       );
-      await waitFor('a trial', () => said.some((line) => line.includes('on trial')), { timeoutMs: 120_000 });
+      await waitFor('a trial', () => output.some((line) => line.includes('on trial')), { timeoutMs: 120_000 });
       const { leader } = (await cluster.status()).cluster;
       const { base = '?' } = cluster.nodes.find(({ nodeId }) => nodeId === leader) ?? {};
       killHard(daemonOf(base)?.pid);
@@ -184,12 +184,12 @@ describe('MCP over HTTP', () => {
     const main = join(repoRoot, 'node_modules/@modelcontextprotocol/conformance/dist/index.js');
     const failures = fileURLToPath(new URL('conformance.yaml', import.meta.url));
     const argv = [main, 'server', '--url', plain, '--expected-failures', failures];
-    const { code, said } = await new Promise<{ code: number; said: string }>((done) => {
+    const { code, output } = await new Promise<{ code: number; output: string }>((done) => {
       execFile(simulationNode(), argv, { cwd: work, timeout: 120_000 }, (error, stdout, stderr) =>
-        done({ code: error === null ? 0 : 1, said: stdout + stderr }),
+        done({ code: error === null ? 0 : 1, output: stdout + stderr }),
       );
     });
-    expect(code, said.slice(-6_000)).toBe(0);
+    expect(code, output.slice(-6_000)).toBe(0);
   }, 150_000);
 
   it("passes the inspector's strict schema check over stdio", async () => {

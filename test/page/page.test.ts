@@ -23,10 +23,10 @@ import type { AuditLine } from '../../src/host/audit/line.ts';
 import { serveUi, type Ui } from '../../src/web/ui/serve.ts';
 
 const axe = createRequire(import.meta.url).resolve('axe-core/axe.min.js');
-const pictures = fileURLToPath(new URL('../../.cache/page/', import.meta.url));
+const screenshots = fileURLToPath(new URL('../../.cache/page/', import.meta.url));
 let browser: Browser;
 beforeAll(async () => {
-  mkdirSync(pictures, { recursive: true });
+  mkdirSync(screenshots, { recursive: true });
   const executablePath = findProgram('chromium') ?? 'chromium';
   browser = await chromium.launch({ executablePath, args: ['--disable-background-networking', '--disable-sync'] });
 });
@@ -93,7 +93,7 @@ describe('the page', () => {
     const before = await wait.textContent();
     await expect.poll(() => wait.textContent(), { timeout: 10_000 }).not.toBe(before);
     await page.getByRole('img', { name: /Timeline of u-1 by node/ }).waitFor();
-    await page.screenshot({ path: `${pictures}update.png`, fullPage: true });
+    await page.screenshot({ path: `${screenshots}update.png`, fullPage: true });
     page.once('dialog', (dialog) => void dialog.dismiss());
     await page.getByRole('button', { name: 'pause' }).click();
     page.once('dialog', (dialog) => void dialog.accept());
@@ -114,7 +114,7 @@ describe('the page', () => {
     await page.getByText('No services yet').waitFor();
     services.list = async () => [fakeServiceView({ deployment: { ...record, action: 'deploy', nodes: 3 } })];
     await page.getByText('healthy on 3 of 3 hosts').waitFor();
-    await page.screenshot({ path: `${pictures}services.png`, fullPage: true });
+    await page.screenshot({ path: `${screenshots}services.png`, fullPage: true });
     page.once('dialog', (dialog) => void dialog.accept());
     await page.getByRole('button', { name: 'pause' }).click();
     await expect.poll(() => asked, { timeout: 10_000 }).toEqual([`${record.id} pause`]);
@@ -133,7 +133,7 @@ describe('the page', () => {
     });
     await page.getByRole('link', { name: 'show plan' }).click();
     await page.getByRole('heading', { name: 'Update plan' }).waitFor();
-    await page.screenshot({ path: `${pictures}plan.png`, fullPage: true });
+    await page.screenshot({ path: `${screenshots}plan.png`, fullPage: true });
     const begin = page.getByRole('button', { name: 'Start this update' });
     const dialogShown = page.waitForEvent('dialog');
     const clicked = begin.click();
@@ -192,7 +192,7 @@ describe('the page', () => {
     updates.unshift({ ...(updates[0] as (typeof updates)[0]), id: 'u-new' });
     await page.getByRole('link', { name: 'u-new' }).waitFor({ timeout: 40_000 });
     expect(await page.locator('figure canvas').count()).toBe(1);
-    await page.screenshot({ path: `${pictures}history.png`, fullPage: true });
+    await page.screenshot({ path: `${screenshots}history.png`, fullPage: true });
     expect(problems).toEqual([]);
   });
 
@@ -306,7 +306,7 @@ describe('the page', () => {
     await page.emulateMedia({ colorScheme });
     for (const width of [1_280, 390]) {
       await page.setViewportSize({ width, height: 800 });
-      await page.screenshot({ path: `${pictures}${colorScheme}-${width}.png`, fullPage: true });
+      await page.screenshot({ path: `${screenshots}${colorScheme}-${width}.png`, fullPage: true });
       // The page's content security policy would block axe.
       await page
         .context()

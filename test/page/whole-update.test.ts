@@ -21,7 +21,7 @@ import { reconfigure } from '../support/reconfigure.ts';
 import { removeDir, tempDir } from '../support/temp.ts';
 import { waitFor } from '../support/wait.ts';
 
-const pictures = fileURLToPath(new URL('../../.cache/page/', import.meta.url));
+const screenshots = fileURLToPath(new URL('../../.cache/page/', import.meta.url));
 const work = tempDir('page');
 /** Alerts that fired at any time so far. */
 const fired = new Set<string>();
@@ -123,7 +123,7 @@ describe('monitoring a real cluster', () => {
     await page.getByRole('row', { name: /^u-.* committed .* [\d.]+m?s$/ }).waitFor({ timeout: 30_000 });
     // The page did not reload, although the leader restarted.
     expect(await page.evaluate('document.body.dataset.since')).toBe('the canary');
-    await page.screenshot({ path: `${pictures}whole-update.png`, fullPage: true });
+    await page.screenshot({ path: `${screenshots}whole-update.png`, fullPage: true });
     expect((await running).code).toBe(0);
     expect((await cluster.status()).cluster.leader).not.toBe(leader);
     expect([...fired], 'alerts of an update that went well').toEqual([]);
@@ -147,7 +147,7 @@ describe('monitoring a real cluster', () => {
       await tab?.reload();
       await tab?.getByText('User: deployer/').waitFor();
       await tab?.getByRole('heading', { name: 'Status' }).waitFor();
-      await tab?.screenshot({ path: `${pictures}voter.png`, fullPage: true });
+      await tab?.screenshot({ path: `${screenshots}voter.png`, fullPage: true });
       await tab?.getByRole('button', { name: 'Log out' }).click();
       await tab?.getByText('User: anonymous viewer').waitFor();
     },
@@ -173,7 +173,7 @@ describe('monitoring a real cluster', () => {
       const report = await browser?.newPage({ viewport: { width: 1_000, height: 760 } });
       await report?.goto(`file://${file}`);
       await report?.getByText('this build crashes at start').first().waitFor();
-      await report?.screenshot({ path: `${pictures}report.png` });
+      await report?.screenshot({ path: `${screenshots}report.png` });
       await waitFor('the alert', async () => (await alerts()).includes('UpdateFailed'), { timeoutMs: 60_000 });
       expect([...fired]).toEqual(['UpdateFailed']);
     },

@@ -137,7 +137,7 @@ function next<Kind extends ProbeToParent['kind']>(
     };
     const onExit = (code: number | null): void => {
       finish();
-      reject(new Error(`the write probe ended (exit code ${code}) before it said '${kind}'`));
+      reject(new Error(`the write probe ended (exit code ${code}) before it reported '${kind}'`));
     };
     const finish = (): void => {
       child.off('message', onMessage);

@@ -18,30 +18,28 @@ import { joinAsLearner } from '../../cluster/voters/change.ts';
 import { refuseEtcd } from '../../cluster/voters/etcd-versions.ts';
 import { ClusterError } from '../../errors.ts';
 import type { Audit } from '../../host/audit/audit.ts';
-import type { Clock } from '../../ports/clock.ts';
-import type { Logger } from '../../ports/logger.ts';
-import type { Membership, NodeRole } from '../../ports/membership.ts';
+import type { Membership, NodeInfo, NodeRole } from '../../ports/membership.ts';
 import type { RaftAdmin } from '../../ports/raft.ts';
-import type { Store } from '../../ports/store.ts';
-import { issueNodeCertificates } from '../certificates/issue.ts';
+import { type IssuerDeps, issueNodeCertificates } from '../certificates/issue.ts';
 import { issuedAfter, recordIssued } from '../certificates/revoke.ts';
 
-export interface AdmitDeps {
-  store: Store;
+/** What a voter needs for any change of the cluster's nodes. */
+export interface MembersDeps extends IssuerDeps {
   admin: RaftAdmin;
   membership: Pick<Membership, 'getAllNodes'>;
-  /** data/ of this voter. */
-  data: string;
   /** Lifetime of node certificates. */
   certificateLifeMs: number;
+}
+
+export interface AdmitDeps extends MembersDeps {
   /** The keys that releases must be signed with, or null if no signature is required. */
   trustedKeys(): object | null;
   /** A token is not enough: an operator has to approve the host as well. */
   needsApproval: boolean;
   audit: Pick<Audit, 'write' | 'note'>;
-  clock: Clock;
-  logger: Logger;
 }
+
+export const isOnline = ({ status }: NodeInfo): boolean => status !== 'offline' && status !== 'pending_approval';
 
 /**
  * Lifetime of root's certificate on the host. It is not renewed automatically, and is revoked when the node is removed.
@@ -58,8 +56,7 @@ export async function admit(deps: AdmitDeps, request: JoinRequest, peer: string)
   const { role, leaseId } = await checkJoinToken(deps, request, nodeId);
   const nodes = await membership.getAllNodes();
   const known = nodes.find((one) => one.nodeId === nodeId);
-  const isOnline = known !== undefined && known.status !== 'offline' && known.status !== 'pending_approval';
-  if (isOnline) throw nameTaken(nodeId, known.address);
+  if (known !== undefined && isOnline(known)) throw nameTaken(nodeId, known.address);
   if (role === 'worker') await refuseVotersName(deps, nodeId, known?.role);
   const etcd = role === 'worker' ? null : await etcdOf(deps, request);
   await refuseDuringCaRotation(store);

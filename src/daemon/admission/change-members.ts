@@ -11,26 +11,14 @@ import { type Revocation, rootAt } from '../../cluster/members/revocations.ts';
 import { createToken, listTokens, revokeToken, tokenText } from '../../cluster/members/tokens.ts';
 import { forgetNode, removeVoter } from '../../cluster/voters/change.ts';
 import { ClusterError } from '../../errors.ts';
-import type { Clock } from '../../ports/clock.ts';
-import type { Logger } from '../../ports/logger.ts';
-import type { Membership } from '../../ports/membership.ts';
-import type { Raft, RaftAdmin } from '../../ports/raft.ts';
-import type { Store } from '../../ports/store.ts';
+import type { Raft } from '../../ports/raft.ts';
 import { advanceCaRotation, trustedByClients } from '../certificates/ca-rotation.ts';
 import { etcdSerialsOf } from '../certificates/etcd-revoked.ts';
 import { forgetIssued, hasPerson, recordIssued, revoke } from '../certificates/revoke.ts';
+import { isOnline, type MembersDeps } from './admit.ts';
 
-export interface ChangeMembersDeps {
-  store: Store;
-  admin: RaftAdmin;
+export interface ChangeMembersDeps extends MembersDeps {
   raft: Pick<Raft, 'getPeers' | 'moveRaftLeader'>;
-  membership: Pick<Membership, 'getAllNodes'>;
-  clock: Clock;
-  logger: Logger;
-  /** data/ of this voter. */
-  data: string;
-  /** Lifetime of node certificates. */
-  certificateLifeMs: number;
   /** Address of the join listener. Default: none. */
   join?: string | undefined;
 }
@@ -149,8 +137,7 @@ async function removeNode(
       next: 'run `claudecluster status` to list the nodes',
     });
   }
-  const isOnline = known !== undefined && known.status !== 'offline' && known.status !== 'pending_approval';
-  if (!dead && isOnline) {
+  if (!dead && known !== undefined && isOnline(known)) {
     throw new ClusterError('refused', `${nodeId} is alive`, {
       nodeId,
       seen: known.status,

@@ -23,7 +23,7 @@ import type { Audit } from '../../host/audit/audit.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Logger } from '../../ports/logger.ts';
 import type { Store } from '../../ports/store.ts';
-import { whenChanged } from '../when-changed.ts';
+import { whenChanged } from '../polling.ts';
 import { joining } from './admit.ts';
 
 export interface ListenerDeps {

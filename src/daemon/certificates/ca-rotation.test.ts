@@ -173,7 +173,7 @@ describe('a CA rotation', () => {
     });
     const running = [
       ...[...voters, out].map((one) =>
-        runVoter(one, stop.signal, { store, forwardToWorkers: (cas) => own.hear({ cas } as News) }),
+        runVoter(one, stop.signal, { store, forwardToWorkers: (cas) => own.onNews({ cas } as News) }),
       ),
       own.run(stop.signal),
     ];

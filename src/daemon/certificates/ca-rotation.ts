@@ -15,10 +15,9 @@ import {
 } from '../../cluster/members/ca-steps.ts';
 import type { MemberRequest } from '../../cluster/members/client-requests.ts';
 import { ClusterError } from '../../errors.ts';
-import type { Clock } from '../../ports/clock.ts';
-import type { Logger } from '../../ports/logger.ts';
 import type { Membership, NodeInfo } from '../../ports/membership.ts';
 import type { Store } from '../../ports/store.ts';
+import type { IssuerDeps } from './issue.ts';
 
 const pems = z.string().min(1).max(32_768);
 export const caRotationSchema = z.looseObject({
@@ -59,13 +58,8 @@ export async function trustedByClients(store: Pick<Store, 'get'>, nodes: { certP
   return (await readCaRotation(store))?.change.trusted.nodes ?? nodes.certPem;
 }
 
-export interface CaRotationDeps {
-  store: Store;
+export interface CaRotationDeps extends IssuerDeps {
   membership: Pick<Membership, 'getAllNodes'>;
-  clock: Clock;
-  logger: Logger;
-  /** data/ of this voter. */
-  data: string;
 }
 
 /**
@@ -122,9 +116,7 @@ async function begin(
     throw new ClusterError('usage', 'these CAs are not valid for this cluster', { wanted: `CAs for ${old.clusterId}` });
   }
   checkTrust(parsed.data, fingerprint(parsed.data.root));
-  refuseOfflineVoters(
-    (await membership.getAllNodes()).filter(({ role, status }) => role === 'voter' && status === 'offline'),
-  );
+  refuseOfflineVoters(await membership.getAllNodes());
   const trusted = both(old, parsed.data);
   return { v: 1, id: clock.randomId(4), step: 'trust', at: '', by: '', trust: parsed.data, trusted, issuing };
 }
@@ -138,7 +130,8 @@ function cancel(now: CaRotationRecord, data: string): CaRotationRecord {
   return { ...now, step: 'done', trust: old, trusted: old.authorities, issuing: '' };
 }
 
-function refuseOfflineVoters(offlineVoters: readonly NodeInfo[]): void {
+function refuseOfflineVoters(nodes: readonly NodeInfo[]): void {
+  const offlineVoters = nodes.filter(({ role, status }) => role === 'voter' && status === 'offline');
   if (offlineVoters.length === 0) return;
   const names = offlineVoters.map(({ nodeId }) => nodeId).join(', ');
   throw new ClusterError('refused', `${names} would miss the CA rotation`, {
@@ -161,7 +154,7 @@ function follow(now: CaRotationRecord | undefined, step: CaStep, nodes: readonly
       next: 'claudecluster ca status',
     });
   }
-  refuseOfflineVoters(nodes.filter(({ role, status }) => role === 'voter' && status === 'offline'));
+  refuseOfflineVoters(nodes);
   const late = lateNodes(nodes, now);
   if (late.length > 0) {
     throw new ClusterError('refused', `not every node is at "${now.step}" yet`, {

@@ -5,29 +5,19 @@ import type { Role } from '../../api/identity.ts';
 import { readIssuingCas } from '../../api/trust.ts';
 import type { SessionAnswer, SessionOwner, SessionRequest } from '../../cluster/members/client-requests.ts';
 import { ClusterError } from '../../errors.ts';
-import type { Clock } from '../../ports/clock.ts';
-import type { Logger } from '../../ports/logger.ts';
-import type { Store } from '../../ports/store.ts';
 import { trustedByClients } from './ca-rotation.ts';
+import { dayMs, type IssuerDeps } from './issue.ts';
 import { expiryOfIssued, isSession, recordIssued } from './revoke.ts';
 
 /** Lifetime of a page session. */
 const sessionDays = 8 / 24;
-
-export interface ClientCertificateDeps {
-  store: Store;
-  clock: Clock;
-  logger: Logger;
-  /** data/ of this voter. */
-  data: string;
-}
 
 /**
  * Issues a certificate in the user's name that allows only what the page does. Throws ClusterError 'denied', 'usage',
  * 'unavailable'.
  */
 export async function openPageSession(
-  { store, clock, logger, data }: ClientCertificateDeps,
+  { store, clock, logger, data }: IssuerDeps,
   { csr }: SessionRequest,
   { role, name, fingerprint }: SessionOwner,
 ): Promise<SessionAnswer> {
@@ -49,14 +39,12 @@ export async function openPageSession(
   return { certificate: certPem };
 }
 
-const dayMs = 86_400_000;
-
 /**
  * Reissues a client certificate with the current CA and the same name, rights and expiry. Throws ClusterError 'denied',
  * 'usage', 'unavailable'.
  */
 export async function renewClientCertificate(
-  { store, clock, logger, data }: ClientCertificateDeps,
+  { store, clock, logger, data }: IssuerDeps,
   { csr }: SessionRequest,
   { role, name, fingerprint, services }: SessionOwner,
 ): Promise<SessionAnswer> {

@@ -16,7 +16,7 @@ afterAll(() => removeDir(data));
 
 const revoked = (...etcd: string[]): Revocation => ({ etcd }) as Revocation;
 const warnings: unknown[] = [];
-const logger = { warn: (...said: unknown[]) => void warnings.push(said), debug: () => undefined };
+const logger = { warn: (...logged: unknown[]) => void warnings.push(logged), debug: () => undefined };
 const file = etcdRevokedFile(data);
 
 it("etcd's revocation list exists from the start and is rewritten only when a serial number is missing", async () => {

@@ -17,6 +17,7 @@ import type { Clock } from '../../ports/clock.ts';
 import type { Logger } from '../../ports/logger.ts';
 import type { Store } from '../../ports/store.ts';
 import type { NodeConfig } from '../config.ts';
+import { keepPolling, logAsDebug } from '../polling.ts';
 import { readEtcdCertificates } from './own-files.ts';
 import { putUntil } from './revoke.ts';
 
@@ -89,22 +90,16 @@ export interface OwnSerials {
 }
 
 /** Records this voter's serial numbers whenever they change, until `signal` aborts. Never rejects. */
-export async function recordOwnSerials(own: OwnSerials, signal: AbortSignal): Promise<void> {
+export function recordOwnSerials(own: OwnSerials, signal: AbortSignal): Promise<void> {
   let recordedPems = '';
-  while (!signal.aborted) {
+  const poll = async (): Promise<void> => {
     await own.keepList();
-    try {
-      const pems = readEtcdCertificates(own.config);
-      if (pems.join('') !== recordedPems) await recordSerials(own, pems);
-      recordedPems = pems.join('');
-    } catch (thrown) {
-      own.logger.debug(
-        { error: asClusterError(thrown).message },
-        "cannot record this node's etcd certificates, retrying",
-      );
-    }
-    await own.clock.sleep(pollMs, signal, 'poll');
-  }
+    const pems = readEtcdCertificates(own.config);
+    if (pems.join('') !== recordedPems) await recordSerials(own, pems);
+    recordedPems = pems.join('');
+  };
+  const onFailure = logAsDebug(own.logger, "cannot record this node's etcd certificates, retrying");
+  return keepPolling({ clock: own.clock, everyMs: pollMs, poll, onFailure }, signal);
 }
 
 async function recordSerials({ config, store, clock }: OwnSerials, pems: readonly string[]): Promise<void> {

@@ -3,9 +3,7 @@
  * repeats an interrupted step: files are replaced atomically, and only if they differ.
  */
 import { createPublicKey, X509Certificate } from 'node:crypto';
-import { loadPems, loadTls, type Tls } from '../../api/tls.ts';
 import { type IssuingKeys, readIssuingCas, readTrust, writeIssuingKeys, writeTrust } from '../../api/trust.ts';
-import type { LivePem } from '../../base/live-tls.ts';
 import { unseal } from '../../base/sealed.ts';
 import { keys } from '../../base/store-keys.ts';
 import { caProgressMarker, caSteps } from '../../cluster/members/ca-steps.ts';
@@ -14,16 +12,12 @@ import { asClusterError } from '../../errors.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Logger } from '../../ports/logger.ts';
 import type { Store } from '../../ports/store.ts';
-import { etcdTlsPaths, type NodeConfig } from '../config.ts';
-import { whenChanged } from '../when-changed.ts';
+import { keepPolling, whenChanged } from '../polling.ts';
 import { type CaRotationRecord, readCaRotation } from './ca-rotation.ts';
 import { readAuthorities, writeAuthorities } from './own-files.ts';
+import { type Credentials, reloadCredentials } from './renew.ts';
 
-export interface FollowRotationDeps {
-  config: NodeConfig;
-  /** The live credentials of this process: the node's, and on a voter those for etcd. */
-  tls: Tls;
-  etcdTls?: LivePem;
+export interface FollowRotationDeps extends Credentials {
   clock: Clock;
   logger: Logger;
   renew(): Promise<string>;
@@ -54,11 +48,6 @@ function isIssuedBy(cert: Buffer, authority: string): boolean {
   return new X509Certificate(cert).verify(new X509Certificate(authority).publicKey);
 }
 
-function reload({ config, tls, etcdTls }: FollowRotationDeps): void {
-  Object.assign(tls, loadTls(config.tls));
-  if (etcdTls !== undefined) Object.assign(etcdTls, loadPems(etcdTlsPaths(config)));
-}
-
 /** Follows rotations on a voter until `signal` aborts. Never rejects. */
 export function followCaRotation(deps: VoterRotationDeps, signal: AbortSignal): Promise<void> {
   const { store, clock, logger, config, tls, data, hasMember } = deps;
@@ -71,7 +60,7 @@ export function followCaRotation(deps: VoterRotationDeps, signal: AbortSignal): 
     if (found === null || (await store.get(keys.member(config.nodeId))) === null) return;
     const { change } = found;
     const { id, step, trust, trusted } = change;
-    if (writeAuthorities(config, trusted)) reload(deps);
+    if (writeAuthorities(config, trusted)) reloadCredentials(deps);
     if (step !== 'trust') installIssuingKeys(data, change);
     if (reissues(step) && !isIssuedBy(tls.cert, trust.authorities.nodes)) await deps.renew();
     deps.forwardToWorkers({ id, step, trusted: trusted.nodes, issuer: trust.authorities.nodes });
@@ -107,31 +96,28 @@ function installIssuingKeys(data: string, { trust, issuing }: CaRotationRecord):
 export function createWorkerCaRotation(deps: FollowRotationDeps) {
   const { config, tls, clock, logger } = deps;
   let wanted: News['cas'];
-  let wake = new AbortController();
+  let reported = '';
+  let wake = (): void => undefined;
   const follow = async ({ id, step, trusted, issuer }: NonNullable<News['cas']>): Promise<string> => {
-    if (writeAuthorities(config, { nodes: trusted })) reload(deps);
+    if (writeAuthorities(config, { nodes: trusted })) reloadCredentials(deps);
     if (reissues(step) && !isIssuedBy(tls.cert, issuer)) await deps.renew();
     return caProgressMarker({ id, step });
   };
+  const poll = async (): Promise<void> => {
+    if (wanted !== undefined && reported !== caProgressMarker(wanted)) reported = await follow(wanted);
+    if (reported !== '') deps.reportProgress(reported);
+  };
+  const watch = (onChange: () => void): void => {
+    wake = onChange;
+  };
+  const onFailure = (thrown: unknown): void =>
+    logger.info({ error: asClusterError(thrown).message }, 'CA rotation step not completed, retrying');
   return {
-    hear({ cas }: News): void {
+    onNews({ cas }: News): void {
       wanted = cas;
-      wake.abort();
+      wake();
     },
     /** Runs until `signal` aborts. Never rejects. */
-    async run(signal: AbortSignal): Promise<void> {
-      let reported = '';
-      signal.addEventListener('abort', () => wake.abort(), { once: true });
-      while (!signal.aborted) {
-        wake = new AbortController();
-        try {
-          if (wanted !== undefined && reported !== caProgressMarker(wanted)) reported = await follow(wanted);
-          if (reported !== '') deps.reportProgress(reported);
-        } catch (thrown) {
-          logger.info({ error: asClusterError(thrown).message }, 'CA rotation step not completed, retrying');
-        }
-        if (!signal.aborted) await clock.sleep(pollMs, wake.signal, 'poll');
-      }
-    },
+    run: (signal: AbortSignal) => keepPolling({ clock, everyMs: pollMs, poll, watch, onFailure }, signal),
   };
 }

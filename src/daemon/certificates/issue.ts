@@ -3,8 +3,20 @@ import { isIP } from 'node:net';
 import { issueCert } from '../../api/ca.ts';
 import { readIssuingCas } from '../../api/trust.ts';
 import { hostAndPort } from '../../base/address.ts';
+import type { Clock } from '../../ports/clock.ts';
+import type { Logger } from '../../ports/logger.ts';
+import type { Store } from '../../ports/store.ts';
 
-const dayMs = 86_400_000;
+export const dayMs = 86_400_000;
+
+/** What a voter needs to issue certificates and to record them. */
+export interface IssuerDeps {
+  store: Store;
+  clock: Clock;
+  logger: Logger;
+  /** data/ of this voter. */
+  data: string;
+}
 
 export interface NodeCertificateRequest {
   nodeId: string;

@@ -23,11 +23,20 @@ import { readKeys, requestsFor, writeCertificates } from './own-files.ts';
 /** Bounds of the poll interval, in ms. Within them it is a hundredth of the lifetime, which is short in tests. */
 const pollMs = { least: 200, most: 60_000 };
 
-export interface RenewalDeps {
+/** The live credentials of this process: the node's, and on a voter those for etcd. */
+export interface Credentials {
   config: NodeConfig;
-  /** The live credentials of this process: the node's, and on a voter those for etcd. */
   tls: Tls;
   etcdTls?: LivePem;
+}
+
+/** Reads the certificate files again. The next handshake uses them. */
+export function reloadCredentials({ config, tls, etcdTls }: Credentials): void {
+  Object.assign(tls, loadTls(config.tls));
+  if (etcdTls !== undefined) Object.assign(etcdTls, loadPems(etcdTlsPaths(config)));
+}
+
+export interface RenewalDeps extends Credentials {
   /** Throws ClusterError; the renewal is then retried later. */
   issue(requests: NodeCertificateRequest['requests']): Promise<NodeCertificates>;
   clock: Clock;
@@ -52,13 +61,12 @@ const wallMs = (clock: Pick<Clock, 'wallIso'>): number => Date.parse(clock.wallI
 const randomFraction = (clock: Pick<Clock, 'randomId'>): number => Number.parseInt(clock.randomId(4), 16) / 2 ** 32;
 
 export function createRenewal(deps: RenewalDeps): Renewal {
-  const { config, tls, etcdTls, issue, clock, logger } = deps;
+  const { config, tls, issue, clock, logger } = deps;
   let lastError = '';
 
   const renew = async (): Promise<string> => {
     writeCertificates(config, await issue(await requestsFor(readKeys(config))));
-    Object.assign(tls, loadTls(config.tls));
-    if (etcdTls !== undefined) Object.assign(etcdTls, loadPems(etcdTlsPaths(config)));
+    reloadCredentials(deps);
     const until = new Date(lifetimeOf(tls.cert).endsMs).toISOString();
     logger.info({ until }, 'the certificates of this node were renewed');
     lastError = '';
@@ -157,9 +165,8 @@ export function issueByVoter(nodeId: string, voters: VoterExchange): RenewalDeps
 const isAnswer = (text: string): boolean => 'value' in parseAs(text, renewAnswerSchema);
 
 /**
- * Handles a worker's renewal on a voter, with the registered name and address. Never issues a certificate for etcd
- * (P9).
- * Throws ClusterError 'not-found', 'usage', 'config'.
+ * Handles a worker's renewal on a voter, with the registered name and address. Never issues a certificate for etcd,
+ * which would give the worker the whole store. Throws ClusterError 'not-found', 'usage', 'config'.
  */
 export async function renewWorkerCertificate(
   { store, data, lifeMs }: { store: Pick<Store, 'get'>; data: string; lifeMs: number },

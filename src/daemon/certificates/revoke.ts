@@ -7,13 +7,13 @@ import { lifetimeOf } from '../../api/validity.ts';
 import { parseAs } from '../../base/parse-as.ts';
 import { keys } from '../../base/store-keys.ts';
 import { type Revocation, revocationSchema, rootAt } from '../../cluster/members/revocations.ts';
-import { asClusterError, ClusterError } from '../../errors.ts';
+import { ClusterError } from '../../errors.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Logger } from '../../ports/logger.ts';
 import type { Store } from '../../ports/store.ts';
-import { whenChanged } from '../when-changed.ts';
+import { logAsDebug, whenChanged } from '../polling.ts';
+import { dayMs } from './issue.ts';
 
-const dayMs = 86_400_000;
 /** The longest lifetime of a user's certificate (cluster/members/client-requests.ts). */
 const longestMs = 3_650 * dayMs;
 /** Poll interval, in ms. It catches changes that the watch misses. Every second poll shares a request with others. */
@@ -192,13 +192,7 @@ function derivedFrom(issued: readonly Issued[], certFingerprint: string): Issued
   return issued.filter((one) => one.fingerprint !== certFingerprint && found.has(one.fingerprint));
 }
 
-interface Issued {
-  name: string;
-  until: string;
-  of: string;
-  renews: string;
-  fingerprint: string;
-}
+type Issued = z.infer<typeof issuedSchema> & { fingerprint: string };
 
 async function readIssued(store: Pick<Store, 'list'>): Promise<Issued[]> {
   return (await store.list(keys.certificates)).flatMap(({ key, value }) => {
@@ -241,7 +235,6 @@ export function followRevoked({ store, clock, logger, learn }: FollowDeps, signa
     });
     learn(all.filter(({ until }) => Date.parse(until) > nowMs));
   };
-  const onFailure = (thrown: unknown): void =>
-    logger.debug({ error: asClusterError(thrown).message }, 'cannot read the revoked certificates, retrying');
+  const onFailure = logAsDebug(logger, 'cannot read the revoked certificates, retrying');
   return whenChanged({ store, clock, prefix: keys.revocations, everyMs: pollMs, poll, onFailure }, signal);
 }

@@ -6,48 +6,32 @@
 import { createAgentService } from '../../api/agent-service.ts';
 import { cachedFor } from '../../base/cached.ts';
 import { nodePaths } from '../../base/paths.ts';
-import { recoveredGeneration } from '../../cluster/members/generation.ts';
+import { within } from '../../base/within.ts';
 import { lastChanges } from '../../host/audit/files.ts';
 import type { ClusterQueries } from '../../host/cluster-queries.ts';
 import { type VerificationResult, verifyNodeReleases } from '../../host/commands/verify.ts';
-import { readEpoch } from '../../host/epoch.ts';
 import { createHooks, type Hooks } from '../../host/hooks.ts';
-import { createSupervisorClient } from '../../host/managers/supervisor/control-socket.ts';
 import { callRootHelper } from '../../host/managers/systemd/helper-client.ts';
 import { hostPaths, sandboxOf } from '../../host/managers/systemd/host-paths.ts';
-import { probeSystemd } from '../../host/managers/systemd/systemctl.ts';
 import { runSandboxed } from '../../host/sandbox/client.ts';
 import { createTaskRegistry, type RunInDaemon, type TaskRegistry } from '../../host/tasks/registry.ts';
 import { calledByDaemon } from '../../host/tasks/request.ts';
-import { createRollbackReadinessCheck } from '../../host/trial/rollback-readiness.ts';
-import { readInstalled } from '../../host/trial/trial-view.ts';
-import type { LiveWait, NextEtcd } from '../../ports/agent.ts';
-import { releaseHashes, verifyRelease } from '../../release/store.ts';
+import { verifyRelease } from '../../release/store.ts';
 import { idleCheckMs, isInstalled } from '../config.ts';
 import { createFetchRights } from '../fetch-rights.ts';
 import type { NodeSocket } from '../node-socket.ts';
 import { createReleaseVerifier, type ReleaseVerifier } from '../release-verifier.ts';
-import { healthReport } from '../self-health.ts';
 import type { NodeContext } from './context.ts';
-import type { SelfStatus } from './self.ts';
+import { createHealthReport, type HealthReportParts } from './health-report.ts';
 import { composeReleases } from './serve-releases.ts';
-import type { LocalServices } from './services.ts';
 
-export interface AgentParts {
-  self: SelfStatus;
+export interface AgentParts extends HealthReportParts {
   /** Sends a heartbeat now, to report a change. */
   touch(): Promise<void>;
   /** The applied index of its etcd member, or null if it has none or gets no response. */
   appliedIndex(): Promise<number | null>;
-  verifier: ReleaseVerifier;
-  tasks: TaskRegistry;
   nodeSocket: NodeSocket;
-  questions: ClusterQueries;
-  services: LocalServices;
-  /** What the update waits for, if this node is the leader. */
-  waitsFor(): LiveWait | null;
-  /** The etcd that its next start would use. Absent if it runs none. */
-  nextEtcd?: () => Promise<NextEtcd | undefined>;
+  queries: ClusterQueries;
 }
 
 /** The maximum age of the applied index that a node gets with a health check, in ms. */
@@ -55,60 +39,29 @@ const appliedIndexMs = 5_000;
 
 type AgentService = ReturnType<typeof createAgentService>;
 
-export function composeAgent(
-  context: NodeContext,
-  { self, touch, appliedIndex, verifier, tasks, nodeSocket, questions, services, waitsFor, nextEtcd }: AgentParts,
-): AgentService {
-  const { config, clock, logger, incarnation, release } = context;
-  const { nodeId, base, own, service, heartbeatMs } = config;
+export function composeAgent(context: NodeContext, parts: AgentParts): AgentService {
+  const { config, clock, logger } = context;
+  const { base, own } = config;
+  const { touch, appliedIndex, tasks, nodeSocket, queries, services } = parts;
   const releases = composeReleases(config);
-  const checkRollbackReadiness = createRollbackReadinessCheck({
-    base,
-    clock,
-    supervised: process.env.CLAUDECLUSTER_SUPERVISOR_PID !== undefined,
-    serviceManagerAnswers: () => (isInstalled(config) ? probeSystemd() : createSupervisorClient(base, 1_000).status()),
-  });
+  const healthReport = createHealthReport(context, parts, releases.diskSpace);
   const recentIndex = cachedFor(clock, appliedIndexMs, appliedIndex);
   return createAgentService({
     base,
     tasks,
     logger,
-    health: (forNode) =>
-      healthReport({
-        nodeId,
-        service,
-        base,
-        incarnation,
-        release,
-        heartbeatMs,
-        clock,
-        facts: self.facts,
-        // Leaders ask the members themselves how far they are.
-        appliedIndex: forNode ? recentIndex : appliedIndex,
-        staged: () => releaseHashes(base),
-        installed: () => readInstalled(base),
-        epoch: () => readEpoch(own),
-        draining: self.isDraining,
-        runningTasks: () => tasks.running(),
-        diskSpace: releases.diskSpace,
-        wayBack: checkRollbackReadiness,
-        looked: verifier.looked,
-        waitsFor,
-        needsVoter: config.etcd === undefined,
-        founding: () => recoveredGeneration(context.boot.data),
-        nextEtcd,
-        heldBy: services.heldBy,
-      }),
+    // Leaders ask the members themselves how far they are.
+    health: (forNode) => healthReport(forNode ? recentIndex : appliedIndex),
     instances: services.summaries,
     drain: async ({ draining, epoch }) => {
-      await nodeSocket.admit(Number(epoch)); // P6
+      await nodeSocket.admit(Number(epoch)); // A former leader must not drain the node.
       const runningTasks = tasks.drain(draining);
       if (draining) nodeSocket.keepWarm();
-      await Promise.race([touch(), clock.sleep(1_000)]);
+      await within(clock, 1_000, touch());
       return { runningTasks };
     },
     lastChanges: (count) => lastChanges(nodePaths(own).audit, count),
-    needFetchRight: createFetchRights({ base, questions, clock }),
+    needFetchRight: createFetchRights({ base, queries, clock }),
     services: services.served,
     serveRsync: releases.serve,
     finishPush: releases.finishPush,
@@ -141,7 +94,7 @@ export function composeLocalWork(context: NodeContext, runInDaemon: RunInDaemon)
   };
 }
 
-export function composeVerifier({ config, clock, logger, release }: NodeContext): ReleaseVerifier {
+function composeVerifier({ config, clock, logger, release }: NodeContext): ReleaseVerifier {
   const { base, own, nodeId } = config;
   const root = { own, run: hostPaths().run, clock };
   return createReleaseVerifier({
@@ -150,9 +103,9 @@ export function composeVerifier({ config, clock, logger, release }: NodeContext)
     logger,
     running: release.buildHash,
     pollMs: idleCheckMs(config),
-    told: process.env.CLAUDECLUSTER_DAMAGED ?? null,
-    look: async () =>
+    damageAtStart: process.env.CLAUDECLUSTER_DAMAGED ?? null,
+    verifyAsRoot: async () =>
       isInstalled(config) ? callRootHelper<VerificationResult>(root, { verb: 'verify' }).catch(() => null) : null,
-    lookHere: () => verifyNodeReleases({ base, nodeId, clock, verifyRelease }),
+    verifyHere: () => verifyNodeReleases({ base, nodeId, clock, verifyRelease }),
   });
 }

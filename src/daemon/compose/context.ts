@@ -86,7 +86,7 @@ export async function nodeContext(config: NodeConfig, bundle: string, logger: Lo
   };
 }
 
-/** Every background job listens for the shutdown, and Node.js warns of a leak above ten listeners. */
+/** Every background loop listens for the shutdown, and Node.js warns of a leak above ten listeners. */
 function withoutListenerLimit(ending: AbortController): AbortController {
   setMaxListeners(0, ending.signal);
   return ending;

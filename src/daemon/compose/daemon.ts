@@ -7,11 +7,12 @@ import { stderrDestination } from '../../base/stderr.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
 import { dropRequests } from '../../host/managers/systemd/helper-client.ts';
 import type { RunInDaemon } from '../../host/tasks/registry.ts';
+import { isOnTrialOrProbation } from '../../host/trial/trial-view.ts';
 import { acquireDaemonLock, daemonLock, watchBase } from '../base-directory.ts';
 import { isInstalled, type NodeConfig } from '../config.ts';
 import { createLog, isJournal, withPriorities } from '../log.ts';
 import { findInsecurePaths, refusalOf } from '../permissions.ts';
-import { createEtcdFinder, exitsWithoutEtcd, requireEtcd, startsCount } from './etcd-binary.ts';
+import { createEtcdFinder, exitsWithoutEtcd, requireEtcd } from './etcd-binary.ts';
 import { composeNode } from './node.ts';
 
 /** Deadline of the shutdown, in ms. systemd and operators expect an exit within 10 s. */
@@ -78,7 +79,7 @@ function refuseInsecureKeys(config: NodeConfig, logger: Pino): void {
   const found = findInsecurePaths(config);
   for (const { path, seen, next } of found)
     logger.warn({ path, seen, next }, 'insecure permissions: other users on this host can access this path');
-  const refusal = isInstalled(config) && !startsCount(config.base) ? refusalOf(found) : null;
+  const refusal = isInstalled(config) && !isOnTrialOrProbation(config.base) ? refusalOf(found) : null;
   if (refusal !== null) throw refusal;
 }
 

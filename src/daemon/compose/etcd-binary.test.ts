@@ -65,10 +65,10 @@ describe('a voter that is about to stop', () => {
 
   it("checks the host's etcd version before the quorum", async () => {
     const log: string[] = [];
-    const questions = { quorumCheck: async () => void log.push('quorum') } as unknown as ClusterQueries;
+    const queries = { quorumCheck: async () => void log.push('quorum') } as unknown as ClusterQueries;
     const raft = { getPeers: async () => [{ nodeId: 'n1', version: '3.5.16' }] as never };
     const nextEtcd = watchNextEtcd(watchProgram({ name: 'etcd', binary }, { path: '', cwd: '/' }), systemClock);
-    const { quorumCheck } = withEtcdCheck(questions, { nodeId: 'n1', nextEtcd, raft });
+    const { quorumCheck } = withEtcdCheck(queries, { nodeId: 'n1', nextEtcd, raft });
     install('3.5.16');
     await quorumCheck(asked);
     expect(log).toEqual(['quorum']);

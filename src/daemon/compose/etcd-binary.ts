@@ -1,9 +1,8 @@
-/** Checks a voter's etcd binary, which comes with the host and not with a release. */
-import { existsSync } from 'node:fs';
-import { nodePaths } from '../../base/paths.ts';
+import { within } from '../../base/within.ts';
 import { requireEtcdRestarts } from '../../cluster/voters/etcd-versions.ts';
 import { ClusterError } from '../../errors.ts';
 import type { ClusterQueries } from '../../host/cluster-queries.ts';
+import { isOnTrialOrProbation } from '../../host/trial/trial-view.ts';
 import type { NextEtcd } from '../../ports/agent.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Raft } from '../../ports/raft.ts';
@@ -31,19 +30,17 @@ const versionMs = 1_000;
 /** Reports the etcd that the next start would use, since the host can be upgraded at any time. Undefined on timeout. */
 export function watchNextEtcd(find: FindEtcd, clock: Pick<Clock, 'sleep'>): () => Promise<NextEtcd | undefined> {
   return async () => {
-    const answered = new AbortController();
-    const found = await Promise.race([find(), clock.sleep(versionMs, answered.signal)]);
-    answered.abort();
-    return found === undefined ? undefined : toNextEtcd(found);
+    const found = await within(clock, versionMs, find());
+    return found === null ? undefined : toNextEtcd(found);
   };
 }
 
 /**
  * Adds the host's etcd to a voter's last check before it stops, because the host may have been upgraded since
- * preflight. A voter that cannot restart endangers the quorum (P1), through no fault of the release on trial.
+ * preflight. A voter that cannot restart endangers the quorum, through no fault of the release on trial.
  */
 export function withEtcdCheck(
-  questions: ClusterQueries,
+  queries: ClusterQueries,
   {
     nodeId,
     nextEtcd,
@@ -51,12 +48,12 @@ export function withEtcdCheck(
   }: { nodeId: string; nextEtcd: ReturnType<typeof watchNextEtcd>; raft: Pick<Raft, 'getPeers'> },
 ): ClusterQueries {
   return {
-    ...questions,
+    ...queries,
     quorumCheck: async (asked) => {
       // If no member responds, the quorum check below retries until one does.
       const peers = await raft.getPeers().catch(() => []);
       requireEtcdRestarts(nodeId, await nextEtcd(), peers);
-      await questions.quorumCheck(asked);
+      await queries.quorumCheck(asked);
     },
   };
 }
@@ -64,14 +61,8 @@ export function withEtcdCheck(
 /**
  * True if the daemon should exit when etcd is missing. Under a supervisor it stays up and reports the problem in the
  * cluster's status, since it would only be restarted. It also stays up during a trial or probation: the release is not
- * at fault, and etcd may return after a package upgrade. The trial's deadlines still apply (P3).
+ * at fault, and etcd may return after a package upgrade. The trial's deadlines still apply.
  */
 export function exitsWithoutEtcd(base: string): boolean {
-  return process.env.CLAUDECLUSTER_SUPERVISOR_PID === undefined && !startsCount(base);
-}
-
-/** True if a failed start would count against a trial or a probation. */
-export function startsCount(base: string): boolean {
-  const { trial, probation } = nodePaths(base);
-  return existsSync(trial) || existsSync(probation); // An unreadable file counts too.
+  return process.env.CLAUDECLUSTER_SUPERVISOR_PID === undefined && !isOnTrialOrProbation(base);
 }

@@ -34,7 +34,7 @@ import type { NodeContext } from './context.ts';
 import { transferOf } from './serve-releases.ts';
 
 export interface LocalServicesDeps {
-  questions: ClusterQueries;
+  queries: ClusterQueries;
   draining(): boolean;
   touch(): Promise<void>;
   /** Whether the cluster has this service. null on a worker, which cannot read the store. */
@@ -47,7 +47,7 @@ export interface LocalServices extends Pick<ServiceNode, 'run' | 'summaries' | '
   /** What other nodes and clients call. */
   served: NodeServices;
   /** Makes `node activate` wait for a deployment that holds the host. */
-  withHostHold(questions: ClusterQueries): ClusterQueries;
+  withHostHold(queries: ClusterQueries): ClusterQueries;
 }
 
 const cleanUpMs = 600_000;
@@ -57,7 +57,7 @@ const listsContract = 3;
 
 export function composeServices(
   { config, bundle, clock, logger, tls, proto }: NodeContext,
-  { questions, draining, touch, exists, locate }: LocalServicesDeps,
+  { queries, draining, touch, exists, locate }: LocalServicesDeps,
 ): LocalServices {
   const { nodeId, base, own, keepReleases, diskReserveBytes: reserveBytes, pushBytesMax } = config;
   const program = [process.execPath, bundle];
@@ -77,7 +77,7 @@ export function composeServices(
     pushBytesMax,
     transfersWith: (service, from) => transfersWith(from, tls, { service, proto }),
   });
-  const { storeEpoch, updateEnded } = questions;
+  const { storeEpoch, updateEnded } = queries;
   const cluster = { storeEpoch, updateEnded, draining, touch };
   const node = createServiceNode({
     ...shared,
@@ -119,7 +119,7 @@ export function composeServices(
         return host.logs(query);
       },
       exists: exists ?? (async () => false),
-      mayFetch: (caller, service) => questions.mayFetch({ nodeId: caller, service, release: '', revoked: false }),
+      mayFetch: (caller, service) => queries.mayFetch({ nodeId: caller, service, release: '', revoked: false }),
       serveTransfer: releases.serve,
       finishPush: (...pushed) => releases.finishPush(...pushed).finally(node.rescan),
     },

@@ -56,7 +56,7 @@ export function composeVoterServices(
     nodeId,
     clock,
     logger,
-    questions: local.withHostHold(
+    queries: local.withHostHold(
       nextEtcd === undefined ? answers(nodeId) : withEtcdCheck(answers(nodeId), { nodeId, nextEtcd, raft }),
     ),
     warm: () => Promise.allSettled([raft.getPeers(), readClusterEpoch(store)]),
@@ -69,7 +69,7 @@ export function composeVoterServices(
     verifier,
     tasks,
     nodeSocket,
-    questions: answers(nodeId),
+    queries: answers(nodeId),
     services: local,
     waitsFor: () => core.updater.waitsFor(),
     ...(nextEtcd === undefined ? {} : { nextEtcd }),
@@ -109,7 +109,7 @@ export function composeVoterServices(
         agent,
         control,
         services: deployments.control,
-        addressOf: addressOf,
+        addressOf,
         survey: core.survey,
         workers,
         rights,

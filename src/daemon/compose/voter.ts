@@ -60,9 +60,9 @@ export function composeVoter(context: StoreContext, work: LocalWork, { findEtcd,
   const control = redirect ?? ownControl;
   const { raft, journal } = cluster;
   const deployments = { ...cluster.deployments, control: redirect ?? cluster.deployments.control };
-  const questions = cluster.answers(nodeId);
+  const queries = cluster.answers(nodeId);
   const local: LocalServices = composeServices(context, {
-    questions,
+    queries,
     touch: presence.heartbeat.touch,
     draining: presence.isDraining,
     exists: deployments.exists,
@@ -116,7 +116,7 @@ export function composeVoter(context: StoreContext, work: LocalWork, { findEtcd,
         runSelfMaintenance({ ...mine, store, clock, logger, heartbeatMs }, signal),
         probe?.run(signal),
         certificates.follow(signal),
-        reportAuditHead({ audit, questions, clock, logger, everyMs: heartbeatMs }, signal),
+        reportAuditHead({ audit, queries, clock, logger, everyMs: heartbeatMs }, signal),
       ]);
     },
     disconnect: async () => {

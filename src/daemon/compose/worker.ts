@@ -71,28 +71,28 @@ export function composeWorker(context: NodeContext, { tasks, hooks, verifier }: 
       failedReports = 0;
     },
   });
-  const { questions } = link;
+  const queries = link.questions;
   const { touch } = heartbeat;
-  const services = composeServices(context, { questions, touch, draining: self.isDraining, exists: null });
+  const services = composeServices(context, { queries, touch, draining: self.isDraining, exists: null });
   const certificates = createRenewal({ ...context, issue: issueByVoter(nodeId, link.voters) });
   const cas = createWorkerCaRotation({
     ...context,
     renew: certificates.renew,
     reportProgress: reportCaRotation(context, heartbeat),
   });
-  link.onNews(cas.hear);
+  link.onNews(cas.onNews);
   const nodeSocket = createNodeSocket({
     base,
     renew: certificates.renew,
     nodeId,
     clock,
     logger,
-    questions: services.withHostHold(questions),
+    queries: services.withHostHold(queries),
     warm: async () => undefined, // The stream to its voter is always open.
     draining: self.isDraining,
   });
-  const nothing = { appliedIndex: async () => null, waitsFor: () => null };
-  const agent = composeAgent(context, { self, touch, verifier, tasks, nodeSocket, questions, services, ...nothing });
+  const notOnWorker = { appliedIndex: async () => null, waitsFor: () => null };
+  const agent = composeAgent(context, { self, touch, verifier, tasks, nodeSocket, queries, services, ...notOnWorker });
   return createWorkerLifecycle({
     ...context,
     ...self,
@@ -107,7 +107,7 @@ export function composeWorker(context: NodeContext, { tasks, hooks, verifier }: 
       void services.run(context.ending.signal);
       void serveMetrics(context, self, null, context.ending.signal);
       const control = workerControl(nodeId, voterList);
-      const rights = { callers: callersFromVoters(questions.whoIs, clock), olderBuilds: !isInstalled(config) };
+      const rights = { callers: callersFromVoters(queries.whoIs, clock), olderBuilds: !isInstalled(config) };
       const addressOf = (): Promise<never> => {
         throw new ClusterError('unavailable', `${nodeId} is a worker and does not relay connections`, {
           next: 'use --via with a voter',
@@ -120,7 +120,7 @@ export function composeWorker(context: NodeContext, { tasks, hooks, verifier }: 
         agent,
         control,
         services: control,
-        addressOf: addressOf,
+        addressOf,
         rights,
         revoked,
         audit,
@@ -130,8 +130,8 @@ export function composeWorker(context: NodeContext, { tasks, hooks, verifier }: 
     upkeep: async (signal) => {
       await Promise.all([
         cas.run(signal),
-        repairEpochWithRetry(context, questions.storeEpoch, signal),
-        reportAuditHead({ audit, questions, clock, logger, everyMs: heartbeatMs }, signal),
+        repairEpochWithRetry(context, queries.storeEpoch, signal),
+        reportAuditHead({ audit, queries, clock, logger, everyMs: heartbeatMs }, signal),
       ]);
     },
     disconnect: async () => {
@@ -162,7 +162,7 @@ function composeLink(
   });
 }
 
-/** Repairs a stored epoch that the cluster never reached, which would make this node refuse every leader (P6). */
+/** Repairs a stored epoch that the cluster never reached, which would make this node refuse every leader. */
 async function repairEpochWithRetry(
   context: NodeContext,
   storeEpoch: () => Promise<number>,

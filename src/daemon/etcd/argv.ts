@@ -1,12 +1,7 @@
 /** Builds the arguments and environment of etcd. Pure. */
 import { isIP } from 'node:net';
+import type { TlsPaths } from '../../api/pem-files.ts';
 import { quotaBytes } from '../../base/store-limits.ts';
-
-interface PemFiles {
-  ca: string;
-  cert: string;
-  key: string;
-}
 
 export interface EtcdArgvInput {
   /** The nodeId: a member's name tells which node runs it. */
@@ -16,9 +11,9 @@ export interface EtcdArgvInput {
   client: string;
   peer: string;
   /** PEM files; the node's own certificate is server and client on both sides. */
-  tls: PemFiles;
+  tls: TlsPaths;
   /** For traffic between members. Default: `tls`. */
-  peerTls?: PemFiles | undefined;
+  peerTls?: TlsPaths | undefined;
   /**
    * Path of the revocation list (DER). It must keep existing, because etcd reads it at each handshake. Default: none.
    */
@@ -89,7 +84,7 @@ export function etcdArgv(input: EtcdArgvInput): string[] {
     `--listen-peer-urls=${listenUrl(input.peer)}`,
     `--initial-advertise-peer-urls=https://${input.peer}`,
     ...group,
-    // P9: no client and no peer without a certificate of this cluster's CA.
+    // Every client and every peer needs a certificate of this cluster's CA.
     '--client-cert-auth=true',
     `--trusted-ca-file=${tls.ca}`,
     `--cert-file=${tls.cert}`,

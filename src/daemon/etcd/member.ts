@@ -6,6 +6,7 @@ import type { ChildProcess } from 'node:child_process';
 import { mkdirSync } from 'node:fs';
 import { request } from 'node:https';
 import { dirname } from 'node:path';
+import { hostAndPort } from '../../base/address.ts';
 import { identify } from '../../base/boot.ts';
 import { type LivePem, secureContextOf } from '../../base/live-tls.ts';
 import { prioritizeMember } from '../../base/priority.ts';
@@ -23,11 +24,19 @@ import {
   writePidFile,
 } from './process.ts';
 
-export interface EtcdMemberOptions extends EtcdProgram, OrphanOptions, CrashLimits {
+export interface EtcdMemberOptions extends EtcdProgram, OrphanOptions {
   probe: EtcdProbeTarget;
   /** Time from SIGTERM to SIGKILL, in ms. Default 5,000. */
   stopGraceMs?: number;
+  /** First and longest pause after a crash, in ms. Default 100 and 3,000. */
+  backoffMs?: { first: number; most: number };
+  /** Pause between starts of a member that crashes too often, in ms. Default 30,000. */
+  retryMs?: number;
 }
+
+/** Restarts slow down after this many crashes within the window. */
+const maxCrashes = 5;
+const crashWindowMs = 60_000;
 
 export interface EtcdMemberState {
   phase: 'idle' | 'starting' | 'serving' | 'crashed' | 'failing' | 'stopping' | 'stopped';
@@ -51,8 +60,7 @@ export interface EtcdMember {
 }
 
 export function createEtcdMember(options: EtcdMemberOptions): EtcdMember {
-  const { clock, logger, stopGraceMs = 5_000 } = options;
-  const crashes = createCrashCount(options);
+  const { clock, logger, stopGraceMs = 5_000, backoffMs = { first: 100, most: 3_000 }, retryMs = 30_000 } = options;
   const stopping = new AbortController();
   let current: EtcdMemberState = { phase: 'idle', pid: null, restarts: 0, reason: 'etcd was not started' };
   let running: Promise<void> = Promise.resolve();
@@ -99,10 +107,15 @@ export function createEtcdMember(options: EtcdMemberOptions): EtcdMember {
   };
 
   const supervise = async (): Promise<void> => {
+    let crashesMs: number[] = [];
     while (!stopping.signal.aborted) {
       const why = await runOnce();
       if (stopping.signal.aborted) break;
-      const { failing, pauseMs, often } = crashes.count(clock.nowMs());
+      const nowMs = clock.nowMs();
+      crashesMs = [...crashesMs.filter((atMs) => atMs > nowMs - crashWindowMs), nowMs];
+      const failing = crashesMs.length >= maxCrashes;
+      const pauseMs = failing ? retryMs : Math.min(backoffMs.first * 2 ** (crashesMs.length - 1), backoffMs.most);
+      const often = `${crashesMs.length} times in ${crashWindowMs / 1000} s, retrying every ${Math.round(retryMs / 1000)} s`;
       const reason = failing
         ? `etcd exited ${often}: ${why}; see ${options.logFile}`
         : `etcd exited: ${why}; restarting it`;
@@ -139,41 +152,6 @@ export function createEtcdMember(options: EtcdMemberOptions): EtcdMember {
   };
 }
 
-export interface CrashLimits {
-  /** Number of crashes within `crashWindowMs` after which restarts slow down. Default 5. */
-  maxCrashes?: number;
-  /** Default 60,000. */
-  crashWindowMs?: number;
-  /** Pause between attempts after that, ms. Default 30,000. */
-  retryMs?: number;
-  /** First and longest pause after a crash, ms. Default 100 and 3,000. */
-  backoffMs?: { first: number; most: number };
-}
-
-export interface Crashes {
-  /** The process crashed too often, and is restarted only after `retryMs`. */
-  failing: boolean;
-  pauseMs: number;
-  /** For messages: "5 times in 60 s, retrying every 30 s". */
-  often: string;
-}
-
-export function createCrashCount(limits: CrashLimits): { count(nowMs: number): Crashes } {
-  const { maxCrashes = 5, crashWindowMs = 60_000, retryMs = 30_000, backoffMs } = limits;
-  const backoff = backoffMs ?? { first: 100, most: 3_000 };
-  const atMs: number[] = [];
-  return {
-    count(nowMs) {
-      atMs.push(nowMs);
-      while ((atMs[0] ?? nowMs) <= nowMs - crashWindowMs) atMs.shift();
-      const failing = atMs.length >= maxCrashes;
-      const pauseMs = failing ? retryMs : Math.min(backoff.first * 2 ** (atMs.length - 1), backoff.most);
-      const [window, retry] = [crashWindowMs, retryMs].map((ms) => Math.round(ms / 1000));
-      return { failing, pauseMs, often: `${atMs.length} times in ${window} s, retrying every ${retry} s` };
-    },
-  };
-}
-
 export interface EtcdProbeTarget {
   /** host:port for clients. */
   address: string;
@@ -199,11 +177,9 @@ export async function probeEtcd(target: EtcdProbeTarget, clock: Clock, signal: A
 }
 
 function answers(target: EtcdProbeTarget, signal: AbortSignal): Promise<boolean> {
-  const at = target.address.lastIndexOf(':');
   return new Promise((resolve) => {
     const call = request({
-      host: target.address.slice(0, at).replace(/^\[|\]$/g, ''),
-      port: Number(target.address.slice(at + 1)),
+      ...hostAndPort(target.address),
       path: '/health',
       agent: false,
       timeout: probeTimeoutMs,

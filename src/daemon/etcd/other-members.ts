@@ -7,10 +7,10 @@ import { z } from 'zod';
 import { isAddress } from '../../base/address.ts';
 import { readTextOrNull, writeJsonAtomic } from '../../base/files.ts';
 import { parseAs } from '../../base/parse-as.ts';
-import { asClusterError } from '../../errors.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Logger } from '../../ports/logger.ts';
 import type { RaftAdmin } from '../../ports/raft.ts';
+import { keepPolling, logAsDebug } from '../polling.ts';
 
 /** Poll interval, in ms. The result is used at the next start. */
 const pollMs = 60_000;
@@ -45,19 +45,13 @@ export interface FollowOthersDeps {
 }
 
 /** Runs until `signal` aborts. Never rejects. */
-export async function followOtherMembers(deps: FollowOthersDeps, signal: AbortSignal): Promise<void> {
+export function followOtherMembers(deps: FollowOthersDeps, signal: AbortSignal): Promise<void> {
   const { admin, nodeId, data, clock, logger } = deps;
-  while (!signal.aborted) {
-    try {
-      const members = await admin.members();
-      const clients = members.filter((one) => one.name !== nodeId).flatMap((one) => one.addresses.slice(0, 1));
-      if (clients.join() !== readSeen(data)?.join()) writeJsonAtomic(fileOf(data), { v: 1, clients });
-    } catch (thrown) {
-      logger.debug(
-        { error: asClusterError(thrown).message },
-        'cannot save the addresses of the other etcd members, retrying',
-      );
-    }
-    await clock.sleep(pollMs, signal);
-  }
+  const poll = async (): Promise<void> => {
+    const members = await admin.members();
+    const clients = members.filter((one) => one.name !== nodeId).flatMap((one) => one.addresses.slice(0, 1));
+    if (clients.join() !== readSeen(data)?.join()) writeJsonAtomic(fileOf(data), { v: 1, clients });
+  };
+  const onFailure = logAsDebug(logger, 'cannot save the addresses of the other etcd members, retrying');
+  return keepPolling({ clock, everyMs: pollMs, poll, onFailure }, signal);
 }

@@ -35,8 +35,6 @@ export interface EtcdProgram {
   comparesData?: () => boolean;
   /** log/etcd.log. */
   logFile: string;
-  /** The size at which the log is rotated to etcd.log.1. Default 8 MiB. */
-  logMaxBytes?: number;
   logger: Logger;
 }
 
@@ -85,12 +83,14 @@ function lastFatalError(logFile: string): string {
   return 'value' in parsed ? `, ${parsed.value.error.slice(0, 300)}` : '';
 }
 
+/** The size at which the log is rotated to etcd.log.1. */
+const logMaxBytes = 8 * 1024 * 1024;
+
 /** etcd writes in append mode, so its log can be copied and cut while it runs. */
 export async function trimLog(options: EtcdProgram, clock: Clock, life: AbortSignal): Promise<void> {
-  const maxBytes = options.logMaxBytes ?? 8 * 1024 * 1024;
   while (!life.aborted) {
     try {
-      if (statSync(options.logFile).size > maxBytes) {
+      if (statSync(options.logFile).size > logMaxBytes) {
         copyFileSync(options.logFile, `${options.logFile}.1`);
         truncateSync(options.logFile);
       }

@@ -6,11 +6,12 @@ import { asClusterError } from '../../errors.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Logger } from '../../ports/logger.ts';
 import { type PurgeOptions, purgeStale, separateIfSpaceAllows } from '../../release/cleanup.ts';
+import { logAsDebug } from '../polling.ts';
 
 /** Interval between cleanups, in ms. */
 const intervalMs = 600_000;
 /** Delay from a hint to reading the update, in ms, so that one read covers the many hints of a step. */
-const settleMs = 2_000;
+const hintDelayMs = 2_000;
 /** A partial release younger than this many ms may belong to a push, which takes several calls and needs no update. */
 const pushMs = 60_000;
 
@@ -78,6 +79,8 @@ export function createReleaseCleanup(parts: ReleaseCleanupDeps): ReleaseCleanup 
     }
   };
 
+  const logRetry = logAsDebug(logger, 'cannot tell whether an update is running, retrying');
+
   const cleanUp = async (signal: AbortSignal, first: boolean): Promise<void> => {
     dueMs = clock.nowMs() + intervalMs;
     await separate(signal);
@@ -97,17 +100,14 @@ export function createReleaseCleanup(parts: ReleaseCleanupDeps): ReleaseCleanup 
         if (hinted) {
           hinted = false;
           await follow().catch((thrown: unknown) => {
-            logger.debug(
-              { error: asClusterError(thrown).message },
-              'cannot tell whether an update is running, retrying',
-            );
+            logRetry(thrown);
             hinted = true;
           });
         }
         wake = new AbortController();
         if (signal.aborted) return;
         if (!hinted) await clock.sleep(Math.max(0, dueMs - clock.nowMs()), wake.signal);
-        if (hinted) await clock.sleep(settleMs, signal);
+        if (hinted) await clock.sleep(hintDelayMs, signal);
       }
     },
   };

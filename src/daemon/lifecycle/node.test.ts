@@ -184,7 +184,7 @@ function setup(
     supersede: async () => undefined,
     disconnect: recordCall('disconnected'),
   } as unknown as VoterParts;
-  return { parts, state, watch, told: callLog };
+  return { parts, state, watch, callLog };
 }
 
 /** Runs the node, and stops it at the end of the test at the latest. */
@@ -357,7 +357,7 @@ describe('the lifecycle of a voter', () => {
   });
 
   it('closes a watch that opens only after the shutdown began', async () => {
-    const { parts, state, told: callLog } = setup();
+    const { parts, state, callLog } = setup();
     let grant = (_: Watch): void => undefined;
     const granted = new Promise<Watch>((done) => {
       grant = done;
@@ -399,7 +399,7 @@ describe('the lifecycle of a voter', () => {
   });
 
   it('shuts down in the least disruptive order', async () => {
-    const { parts, state, watch, told: callLog } = setup({ member: { start: async () => undefined } });
+    const { parts, state, watch, callLog } = setup({ member: { start: async () => undefined } });
     bootstrapped(parts);
     const { stop } = run(createVoterLifecycle(parts));
     await expect.poll(() => watch.open.length).toBe(2);
