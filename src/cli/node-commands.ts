@@ -4,7 +4,7 @@
  */
 import { join } from 'node:path';
 import { checkHashPrefix, isBuildHash, resolveHashPrefix } from '../base/build-hash.ts';
-import { type Context, configFile, type GlobalOptions, jsonLine } from '../client/context.ts';
+import { type Context, configFile, type GlobalOptions, jsonLine, withSession } from '../client/context.ts';
 import { parseCount, parseDuration } from '../client/duration.ts';
 import { type ExitCode, exit, exitOfError } from '../client/exit-codes.ts';
 import { errorLines } from '../client/render/error.ts';
@@ -148,8 +148,7 @@ function updateAndEpoch(options: NodeCommandOptions): { updateId: string; epoch:
 /** Looks up the address of a node name. Returns an address unchanged. */
 export async function addressOf(ctx: Context, file: string, from: string): Promise<string> {
   if (/:\d{1,5}$/.test(from)) return from;
-  const session = await ctx.connect(file);
-  try {
+  return withSession(ctx, { config: file }, async (session) => {
     const { nodes } = await session.control.status();
     const node = nodes.find(({ nodeId }) => nodeId === from);
     if (node) return node.address;
@@ -157,24 +156,19 @@ export async function addressOf(ctx: Context, file: string, from: string): Promi
       seen: nodes.map(({ nodeId }) => nodeId).join(', '),
       wanted: '--from with a node name or host:port',
     });
-  } finally {
-    await session.close();
-  }
+  });
 }
 
 /** Resolves a hash prefix against the releases of the source node. */
 export async function resolveRemoteHash(ctx: Context, file: string, from: string, given: string): Promise<string> {
   if (isBuildHash(checkHashPrefix(given, 'HASH'))) return given;
-  const session = await ctx.connect(file);
-  try {
+  return withSession(ctx, { config: file }, async (session) => {
     const { nodes } = await session.control.status();
     const source = nodes.find(({ nodeId, address }) => nodeId === from || address === from)?.nodeId ?? from;
     const rows = await session.control.listReleases();
     const there = rows.filter((row) => row.onNodes.includes(source)).map((row) => row.buildHash);
     return resolveHashPrefix(given, there, `on ${source}`);
-  } finally {
-    await session.close();
-  }
+  });
 }
 
 /** Resolves a hash prefix against the releases on this host. */

@@ -20,7 +20,7 @@ export interface ListenerDeps {
   /** Handles all other paths, with any method. Default: none. */
   others?: (request: IncomingMessage, response: ServerResponse) => Promise<void>;
   /** Maximum concurrent connections. Default 32; a scrape needs one. */
-  connectionsMost?: number;
+  maxConnections?: number;
 }
 
 export interface HttpListener {
@@ -34,7 +34,7 @@ const timeoutMs = 10_000;
 
 /** Throws ClusterError 'unavailable' when the address cannot be listened on. */
 export async function listenHttp(deps: ListenerDeps): Promise<HttpListener> {
-  const { listen, tls, revoked, routes, others, connectionsMost = 32 } = deps;
+  const { listen, tls, revoked, routes, others, maxConnections = 32 } = deps;
   const { host } = hostAndPort(listen);
   const answer = async (request: IncomingMessage, response: ServerResponse): Promise<void> => {
     const refused = isLoopback(host)
@@ -53,7 +53,7 @@ export async function listenHttp(deps: ListenerDeps): Promise<HttpListener> {
     answer(request, response).catch(() => plain(response, 500, 'internal error'));
   };
   const server = isLoopback(host) ? createServer(serve) : secure(tls, serve);
-  server.maxConnections = connectionsMost;
+  server.maxConnections = maxConnections;
   server.requestTimeout = timeoutMs;
   server.headersTimeout = timeoutMs;
   const port = await listenAt(server, listen, 'check which process uses the address, or configure another one');

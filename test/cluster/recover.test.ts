@@ -50,7 +50,7 @@ beforeAll(async () => {
   if (config.etcd === undefined || 'endpoints' in config.etcd) throw new Error('the node has no etcd member');
   const tool = (): Promise<SnapshotTool> => requireSnapshotTool({ path: 'etcd', version: null });
   const emit = async (text: string): Promise<void> => void output.push(text);
-  deps = { config, etcd: config.etcd, paths, owner, id: 'first', foundingId: 'aaaaaaaa', tool, report: emit };
+  deps = { config, etcd: config.etcd, paths, owner, id: 'first', generationId: 'aaaaaaaa', tool, report: emit };
 });
 afterAll(() => removeDir(root));
 
@@ -156,7 +156,7 @@ it('recovery from an encrypted backup drops later writes, and refuses a backup o
     return saved;
   });
   const file = join(data, 'backups', made.file);
-  const again = { ...deps, id: 'second', foundingId: 'bbbbbbbb' };
+  const again = { ...deps, id: 'second', generationId: 'bbbbbbbb' };
   await expect(prepareRecovery(again, { kind: 'snapshot', file })).rejects.toThrow('is not an intact snapshot');
   await prepareRecovery(again, { kind: 'snapshot', file, key });
   await switchOver(again);

@@ -1,5 +1,8 @@
 /** `claudecluster bootstrap`: records once which cluster a node creates or joins. A node never decides that itself. */
+
 import { existsSync, mkdirSync, readFileSync } from 'node:fs';
+import { writeJsonAtomic } from '../../base/files.ts';
+import { nodePaths } from '../../base/paths.ts';
 import { type Context, configFile, type GlobalOptions, printResult } from '../../client/context.ts';
 import type { ExitCode } from '../../client/exit-codes.ts';
 import { line } from '../../client/render/text.ts';
@@ -28,17 +31,9 @@ export const register: Register = (program) => {
 };
 
 async function bootstrap(ctx: Context, options: BootstrapOptions): Promise<ExitCode> {
-  const [
-    { loadNodeConfig },
-    { nodePaths },
-    { bootstrapPaths, bootstrapSchema },
-    { writeJsonAtomic },
-    { identityOfPem },
-  ] = await Promise.all([
+  const [{ loadNodeConfig }, { bootstrapPaths, bootstrapSchema }, { identityOfPem }] = await Promise.all([
     import('../../daemon/config.ts'),
-    import('../../base/paths.ts'),
     import('../../cluster/members/bootstrap-files.ts'),
-    import('../../base/files.ts'),
     import('../../api/identity.ts'),
   ]);
   const config = loadNodeConfig(configFile(ctx, options));
@@ -76,8 +71,9 @@ async function bootstrap(ctx: Context, options: BootstrapOptions): Promise<ExitC
   const kind = options.join === true ? ('join' as const) : ('new' as const);
   mkdirSync(paths.data, { recursive: true });
   writeJsonAtomic(paths.bootstrap, bootstrapSchema.parse({ clusterId: options.cluster, kind, initialCluster, nodes }));
+  const text = line(`${config.nodeId} will ${kind === 'new' ? 'create' : 'join'} ${options.cluster}: start its daemon`);
   return printResult(ctx, options, { nodeId: config.nodeId, clusterId: options.cluster, file: paths.bootstrap }, [
-    line(`${config.nodeId} will ${kind === 'new' ? 'create' : 'join'} ${options.cluster}: start its daemon`),
+    text,
   ]);
 }
 

@@ -3,6 +3,8 @@
  * (docs/internals/adr/0038). The client drives the rotation step by step. The cluster stores the progress
  * (daemon/certificates/ca-rotation.ts).
  */
+import { rmSync, writeFileSync } from 'node:fs';
+import { resolve } from 'node:path';
 import { errno } from '../../base/files.ts';
 import {
   type Context,
@@ -148,23 +150,14 @@ async function startRotation(
   { cluster }: ClusterStatus,
   options: RotateOptions,
 ): Promise<void> {
-  const [
-    { createAuthorities, issuingKeysOf },
-    { seal },
-    { loadClientConfig },
-    { loadTls },
-    { findIssuingCa },
-    { rmSync, writeFileSync },
-    { resolve },
-  ] = await Promise.all([
-    import('../host/new-cluster.ts'),
-    import('../../base/sealed.ts'),
-    import('../../daemon/config.ts'),
-    import('../../api/tls.ts'),
-    import('../../api/trust.ts'),
-    import('node:fs'),
-    import('node:path'),
-  ]);
+  const [{ createAuthorities, issuingKeysOf }, { seal }, { loadClientConfig }, { loadTls }, { findIssuingCa }] =
+    await Promise.all([
+      import('../host/new-cluster.ts'),
+      import('../../base/sealed.ts'),
+      import('../../daemon/config.ts'),
+      import('../../api/tls.ts'),
+      import('../../api/trust.ts'),
+    ]);
   // Encrypt for the CA that issued our certificate. Only the voters have its key.
   const { ca, cert } = loadTls(loadClientConfig(file).tls);
   const sealFor = findIssuingCa(String(cert), String(ca));

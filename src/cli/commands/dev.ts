@@ -1,7 +1,7 @@
 /** `claudecluster dev …`: runs a development cluster on this machine. */
 import { Option } from 'commander';
 import { shellWord } from '../../base/shell.ts';
-import { type Context, type GlobalOptions, jsonLine } from '../../client/context.ts';
+import { type Context, type GlobalOptions, jsonLine, printResult } from '../../client/context.ts';
 import { parseCount, parseDuration } from '../../client/duration.ts';
 import { type ExitCode, exit } from '../../client/exit-codes.ts';
 import { ClusterError } from '../../errors.ts';
@@ -69,19 +69,12 @@ async function up(ctx: Context, options: UpOptions): Promise<ExitCode> {
   const signal = ctx.interrupts('ignore');
   const [{ devDir }, { devUp }] = await Promise.all([import('../dev/directory.ts'), import('../dev/up.ts')]);
   const dir = devDir(ctx, options.dir);
-  const cluster = await devUp(ctx, {
-    dir,
-    healthyWithinMs,
-    signal,
-    ...(voters === undefined ? {} : { voters }),
-    ...(workers === undefined ? {} : { workers }),
-    ...(heartbeatMs === undefined ? {} : { heartbeatMs }),
-    ...(options.certificateLife === undefined
-      ? {}
-      : { certificateLifeMs: parseDuration(options.certificateLife, '--certificate-life') }),
-    ...(options.release === undefined ? {} : { release: options.release }),
-    ...(options.etcd === undefined ? {} : { etcd: await readSection(options.etcd) }),
-  });
+  const { certificateLife, release } = options;
+  const certificateLifeMs =
+    certificateLife === undefined ? undefined : parseDuration(certificateLife, '--certificate-life');
+  const etcd = options.etcd === undefined ? undefined : await readSection(options.etcd);
+  const request = { dir, healthyWithinMs, signal, voters, workers, heartbeatMs, certificateLifeMs, release, etcd };
+  const cluster = await devUp(ctx, request);
   const { devPaths } = await import('../dev/layout.ts');
   const { config } = devPaths(dir);
   const { readinessAddress } = await import('../../services/supervisor/ports.ts');
@@ -91,23 +84,15 @@ async function up(ctx: Context, options: UpOptions): Promise<ExitCode> {
     base,
     readiness: readinessAddress(base),
   }));
-  if (options.json) {
-    await jsonLine(ctx, { dir, config, nodes });
-  } else {
-    const names = nodes
-      .map(
-        ({ nodeId, address, readiness }) =>
-          `  ${nodeId}  ${address}${readiness === null ? '' : `  readiness of services: http://${readiness}/ready/NAME`}\n`,
-      )
-      .join('');
-    await ctx.stdout.write(
-      `${cluster.nodes.length} nodes are healthy in ${dir}\n${names}\n` +
-        `  export CLAUDECLUSTER_CONFIG=${shellWord(config)}\n  claudecluster status\n` +
-        (options.detach
-          ? `  claudecluster dev down --dir ${shellWord(dir)}\n`
-          : '  Press Ctrl-C to stop the cluster.\n'),
-    );
-  }
+  const rows = nodes.map(
+    ({ nodeId, address, readiness }) =>
+      `  ${nodeId}  ${address}${readiness === null ? '' : `  readiness of services: http://${readiness}/ready/NAME`}\n`,
+  );
+  const text =
+    `${nodes.length} nodes are healthy in ${dir}\n${rows.join('')}\n` +
+    `  export CLAUDECLUSTER_CONFIG=${shellWord(config)}\n  claudecluster status\n` +
+    (options.detach ? `  claudecluster dev down --dir ${shellWord(dir)}\n` : '  Press Ctrl-C to stop the cluster.\n');
+  await printResult(ctx, options, { dir, config, nodes }, text);
   return options.detach ? exit.done : inForeground(ctx, dir, signal);
 }
 

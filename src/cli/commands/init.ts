@@ -1,6 +1,8 @@
 /** `claudecluster init`: creates a cluster with this host as its first node. */
 
-import { type Context, deliver, type GlobalOptions } from '../../client/context.ts';
+import { writeFileSync } from 'node:fs';
+import { dirname, join } from 'node:path';
+import { type Context, deliver, type GlobalOptions, withSession } from '../../client/context.ts';
 import { type ExitCode, exit } from '../../client/exit-codes.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
 import { type Register, withGlobals } from '../register.ts';
@@ -29,7 +31,7 @@ async function init(ctx: Context, options: InitOptions): Promise<ExitCode> {
     { addressesOf, checkEtcd, checkHost },
     { createClusterFiles },
     { certificateLifeSet, writeNodeFiles },
-    { waitUntilReady },
+    { startNode },
   ] = await Promise.all([
     import('../host/host-check.ts'),
     import('../host/new-cluster.ts'),
@@ -41,19 +43,16 @@ async function init(ctx: Context, options: InitOptions): Promise<ExitCode> {
     import('../host/interrupted-init.ts'),
     import('../host/own-address.ts'),
   ]);
-  const [{ daemonUnit, daemonUser, hostPaths }, { systemctl }, { lookUpUser }, { writeFileSync }, { dirname, join }] =
-    await Promise.all([
-      import('../../host/managers/systemd/host-paths.ts'),
-      import('../../host/managers/systemd/systemctl.ts'),
-      import('../../host/managers/systemd/as-owner.ts'),
-      import('node:fs'),
-      import('node:path'),
-    ]);
+  const [{ daemonUser, hostPaths }, { systemctl }, { lookUpUser }] = await Promise.all([
+    import('../../host/managers/systemd/host-paths.ts'),
+    import('../../host/managers/systemd/systemctl.ts'),
+    import('../../host/managers/systemd/as-owner.ts'),
+  ]);
   const paths = hostPaths();
   const addresses = addressesOf(options);
   const report = (text: string): Promise<void> => ctx.stderr.write(`${text}\n`);
   await checkOwnAddress(options.advertise, report);
-  await undoInterruptedInit(ctx, { paths, systemctl, undoInit: undoInit });
+  await undoInterruptedInit(ctx, { paths, systemctl, undoInit });
   await checkHost(paths, systemctl);
   await checkEtcd();
   const clusterId = options.cluster ?? `cluster-${ctx.clock.randomId(4)}`;
@@ -70,14 +69,11 @@ async function init(ctx: Context, options: InitOptions): Promise<ExitCode> {
   try {
     writeNodeFiles(paths, lookUpUser(daemonUser), files);
     writeFileSync(rootKey, sealedRoot, { mode: 0o600 });
-    await report(`starting ${daemonUnit}`);
-    await systemctl(['enable', '--quiet', daemonUnit]);
-    // The first start may take longer than the timeout for systemctl.
-    await systemctl(['restart', '--no-block', daemonUnit]);
-    await waitUntilReady(ctx, { config: paths.operatorConfig, nodeId, withinMs: startMs });
-    const session = await ctx.connect(paths.operatorConfig);
+    await startNode(ctx, 'restart', { config: paths.operatorConfig, nodeId, withinMs: startMs });
     const request = { do: 'create-token', role: 'voter', uses: 2, ttlMs: 3_600_000 } as const;
-    ({ token = '' } = await session.control.changeMembers(request, ctx.user).finally(() => session.close()));
+    ({ token = '' } = await withSession(ctx, { config: paths.operatorConfig }, ({ control }) =>
+      control.changeMembers(request, ctx.user),
+    ));
   } catch (thrown) {
     // No host has joined and the keys were never shown. A partial cluster would only block the next attempt.
     const isUndone = await undoInit(paths, ctx.clock).then(

@@ -1,9 +1,11 @@
 /** `claudecluster join`: makes this host a node of a running cluster. */
+
 import { existsSync } from 'node:fs';
 import { Option } from 'commander';
 import { type Context, type GlobalOptions, printResult } from '../../client/context.ts';
 import type { ExitCode } from '../../client/exit-codes.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
+import { requireRoot } from '../host/preconditions.ts';
 import { type Register, withGlobals } from '../register.ts';
 import { readSecretInput } from '../secret-input.ts';
 
@@ -45,10 +47,10 @@ export const register: Register = (program) => {
 
 async function join(ctx: Context, host: string, options: JoinOptions): Promise<ExitCode> {
   const [
-    { addressesOf, checkEtcd, checkHost, joinAddress, requireRoot },
+    { addressesOf, checkEtcd, checkHost, joinAddress },
     { requestJoin },
     { writeNodeFiles },
-    { waitUntilReady },
+    { startNode },
     { checkOwnAddress, ownAddress },
   ] = await Promise.all([
     import('../host/host-check.ts'),
@@ -57,12 +59,12 @@ async function join(ctx: Context, host: string, options: JoinOptions): Promise<E
     import('../host/wait-until-ready.ts'),
     import('../host/own-address.ts'),
   ]);
-  const [{ lockedOutWorker }, { undoInit }, { undoInterruptedInit }] = await Promise.all([
+  const [{ leavePreviousGeneration, lockedOutWorker }, { undoInit }, { undoInterruptedInit }] = await Promise.all([
     import('../host/rejoin.ts'),
     import('../host/archive-node.ts'),
     import('../host/interrupted-init.ts'),
   ]);
-  const [{ daemonUnit, daemonUser, hostPaths }, { systemctl }, { lookUpUser }, { ownVersion }] = await Promise.all([
+  const [{ daemonUser, hostPaths }, { systemctl }, { lookUpUser }, { ownVersion }] = await Promise.all([
     import('../../host/managers/systemd/host-paths.ts'),
     import('../../host/managers/systemd/systemctl.ts'),
     import('../../host/managers/systemd/as-owner.ts'),
@@ -75,16 +77,14 @@ async function join(ctx: Context, host: string, options: JoinOptions): Promise<E
   requireRoot();
   if (options.advertise !== undefined) await checkOwnAddress(options.advertise, report);
   const token = await readSecretInput(ctx, { what: 'token', flag: '--token-file', file: options.tokenFile });
-  await undoInterruptedInit(ctx, { paths, systemctl, undoInit: undoInit });
+  await undoInterruptedInit(ctx, { paths, systemctl, undoInit });
   const lockedOut = isNode ? null : await lockedOutWorker(paths, ctx.clock, { at, token });
   const isReadmission = lockedOut !== null;
   if (!isNode) await checkHost(paths, systemctl, isReadmission);
   const version = await ownVersion(ctx.bundle);
   if (version === null) throw new ClusterError('release-invalid', 'version.json is missing beside this program');
   const etcd = await checkEtcd().catch((thrown: unknown) => asClusterError(thrown));
-  const former = isNode
-    ? await (await import('../host/rejoin.ts')).leavePreviousGeneration(ctx, paths, { at, token })
-    : null;
+  const former = isNode ? await leavePreviousGeneration(ctx, paths, { at, token }) : null;
   if (isNode) await checkHost(paths, systemctl);
   const node = options.node ?? former?.nodeId;
   const advertise = options.advertise ?? former?.advertise ?? (await ownAddress(at));
@@ -94,11 +94,8 @@ async function join(ctx: Context, host: string, options: JoinOptions): Promise<E
   const files = await requestJoin({ at, token, addresses, version, isWorker: isReadmission, etcd, untilNextTry });
   await report(`${nodeId} was admitted as a ${files.role}`);
   writeNodeFiles(paths, lookUpUser(daemonUser), files, isReadmission);
-  await report(`starting ${daemonUnit}`);
-  await systemctl(['enable', '--quiet', daemonUnit]);
   // Restart, because a running daemon still uses the expired certificate.
-  await systemctl(['restart', '--no-block', daemonUnit]);
-  await waitUntilReady(ctx, { config: paths.operatorConfig, nodeId, withinMs: startMs });
+  await startNode(ctx, 'restart', { config: paths.operatorConfig, nodeId, withinMs: startMs });
   const { clusterId } = files.trust;
   return printResult(
     ctx,

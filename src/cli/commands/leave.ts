@@ -1,4 +1,5 @@
 /** `claudecluster leave`: removes this host from a cluster that keeps running. */
+
 import { existsSync, renameSync, rmSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { hostAndPort } from '../../base/address.ts';
@@ -7,6 +8,7 @@ import { type Context, type GlobalOptions, printResult } from '../../client/cont
 import { type ExitCode, exit } from '../../client/exit-codes.ts';
 import type { ClusterStatus } from '../../cluster/control/status.ts';
 import { ClusterError } from '../../errors.ts';
+import { requireNode } from '../host/preconditions.ts';
 import { type Register, withGlobals } from '../register.ts';
 
 interface LeaveOptions extends GlobalOptions {
@@ -32,9 +34,7 @@ async function leave(ctx: Context, options: LeaveOptions): Promise<ExitCode> {
       import('../../daemon/config.ts'),
     ]);
   const paths = hostPaths();
-  if (!existsSync(paths.nodeConfig)) {
-    throw new ClusterError('refused', 'this host is not a node', { seen: `no ${paths.nodeConfig}` });
-  }
+  requireNode(paths);
   const config = loadNodeConfig(paths.nodeConfig);
   const { nodeId, base } = config;
   const [{ leaveCluster, refuseRunningServices, statusUnlessRemoved }, { issuingKeysFile }] = await Promise.all([

@@ -1,4 +1,5 @@
 /** `claudecluster recover`: recovers the cluster on this host after a permanent loss of quorum. */
+
 import { existsSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { hostAndPort } from '../../base/address.ts';
@@ -8,6 +9,7 @@ import { type ExitCode, exit } from '../../client/exit-codes.ts';
 import { ClusterError } from '../../errors.ts';
 import type { SnapshotTool } from '../../host/backup/snapshot-tool.ts';
 import type { Recovery } from '../../host/recover/progress.ts';
+import { requireNode, requireRoot } from '../host/preconditions.ts';
 import type { RecoverDeps, Recovered, RecoverySource } from '../host/recover.ts';
 import { type Register, withGlobals } from '../register.ts';
 
@@ -85,15 +87,11 @@ async function loadRecoverDeps(): Promise<RecoverDeps> {
     import('../../host/managers/systemd/as-owner.ts'),
   ]);
   const paths = hostPaths();
-  if (process.getuid?.() !== 0) {
-    throw new ClusterError('operator-needed', 'only root can recover a cluster', { next: 'run the command with sudo' });
-  }
+  requireRoot('recover a cluster');
   // The daemon must be able to read its configuration, regardless of root's umask.
   process.umask(0o022);
   const next = 'run this on an installed host that was a voter; on a new host, run `claudecluster init` first';
-  if (!existsSync(paths.nodeConfig)) {
-    throw new ClusterError('refused', 'this host is not a node', { seen: `no ${paths.nodeConfig}`, next });
-  }
+  requireNode(paths, next);
   const config = loadNodeConfig(paths.nodeConfig);
   const { etcd, nodeId, role } = config;
   if (!isInstalled(config) || role !== 'voter' || etcd === undefined || 'endpoints' in etcd) {

@@ -1,8 +1,10 @@
 /** `claudecluster supervise` */
+
 import { existsSync } from 'node:fs';
 import { dirname } from 'node:path';
 import { Option } from 'commander';
 import { nodePaths } from '../../base/paths.ts';
+import { stderrDestination } from '../../base/stderr.ts';
 import { type Context, configFile, type GlobalOptions } from '../../client/context.ts';
 import { type ExitCode, exit } from '../../client/exit-codes.ts';
 import type { NodeConfig } from '../../daemon/config.ts';
@@ -38,11 +40,7 @@ async function supervise(ctx: Context, options: SuperviseOptions): Promise<ExitC
       import('../compose/transfer.ts'),
     ],
   );
-  const [{ verifyRelease }, { stderrDestination }, { pino }] = await Promise.all([
-    import('../../release/store.ts'),
-    import('../../base/stderr.ts'),
-    import('pino'),
-  ]);
+  const [{ verifyRelease }, { pino }] = await Promise.all([import('../../release/store.ts'), import('pino')]);
   const config = loadNodeConfig(configFile(ctx, options));
   const logger = pino({ level: config.logLevel, base: { nodeId: config.nodeId } }, stderrDestination());
   for (const warning of config.warnings) logger.warn({ file: config.file }, warning);
@@ -69,9 +67,8 @@ async function supervise(ctx: Context, options: SuperviseOptions): Promise<ExitC
 }
 
 async function superviseServices(ctx: Context, base: string, toHash: string | undefined): Promise<ExitCode> {
-  const [{ runServiceSupervisor }, { stderrDestination }, { pino }] = await Promise.all([
+  const [{ runServiceSupervisor }, { pino }] = await Promise.all([
     import('../../services/supervisor/supervise.ts'),
-    import('../../base/stderr.ts'),
     import('pino'),
   ]);
   const logger = pino({ base: null }, stderrDestination());
@@ -93,7 +90,7 @@ async function superviseServices(ctx: Context, base: string, toHash: string | un
 /**
  * Reports missing host programs once at startup, instead of at every failed start of the daemon.
  * Throws ClusterError 'operator-needed' if a voter has no etcd, except during a trial or probation, which must be able
- * to end regardless (P3).
+ * to end, because a node rolls back without any help (P3).
  */
 async function checkHostPrograms(ctx: Context, config: NodeConfig, logger: Logger): Promise<void> {
   const { findPrograms } = await import('../../daemon/etcd/find.ts');

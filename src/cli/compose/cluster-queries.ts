@@ -10,8 +10,8 @@ import type { Clock } from '../../ports/clock.ts';
 import type { Logger } from '../../ports/logger.ts';
 import type { Store } from '../../ports/store.ts';
 
-/** A node command prints only its result, so log messages are discarded. */
-const quiet: Logger = {
+/** A command prints only its result, so log messages are discarded. */
+export const quiet: Logger = {
   debug: () => undefined,
   info: () => undefined,
   warn: () => undefined,
@@ -26,9 +26,21 @@ export function createNodeCommandQueries(config: NodeConfig, clock: Clock): Clus
   );
 }
 
+/** Passes every query to `run`, which provides the queries that answer it. */
+function forwardQueries(run: <T>(ask: (queries: ClusterQueries) => Promise<T>) => Promise<T>): ClusterQueries {
+  return {
+    quorumCheck: (asked) => run((queries) => queries.quorumCheck(asked)),
+    storeEpoch: () => run((queries) => queries.storeEpoch()),
+    updateEnded: (updateId) => run((queries) => queries.updateEnded(updateId)),
+    whoIs: (nodeId) => run((queries) => queries.whoIs(nodeId)),
+    mayFetch: (query) => run((queries) => queries.mayFetch(query)),
+    auditHeads: (head) => run((queries) => queries.auditHeads(head)),
+  };
+}
+
 /** Each query opens and closes its own connection. */
 function queriesViaStore(config: NodeConfig, clock: Clock): ClusterQueries {
-  const runQuery = <T>(ask: (queries: ClusterQueries) => Promise<T>): Promise<T> =>
+  return forwardQueries((ask) =>
     withCluster(config, clock, async (deps) => {
       const [{ answerClusterQueries }, { createJournal }] = await Promise.all([
         import('../../cluster/answer-queries.ts'),
@@ -36,19 +48,12 @@ function queriesViaStore(config: NodeConfig, clock: Clock): ClusterQueries {
       ]);
       const journal = createJournal(deps.store, clock, config.nodeId, quiet);
       return ask(answerClusterQueries({ ...deps, journal }, config.nodeId));
-    });
-  return {
-    quorumCheck: (asked) => runQuery((queries) => queries.quorumCheck(asked)),
-    storeEpoch: () => runQuery((queries) => queries.storeEpoch()),
-    updateEnded: (updateId) => runQuery((queries) => queries.updateEnded(updateId)),
-    whoIs: (nodeId) => runQuery((queries) => queries.whoIs(nodeId)),
-    mayFetch: (query) => runQuery((queries) => queries.mayFetch(query)),
-    auditHeads: (head) => runQuery((queries) => queries.auditHeads(head)),
-  };
+    }),
+  );
 }
 
 function queriesViaVoters(config: NodeConfig, clock: Clock, inStore: ClusterQueries): ClusterQueries {
-  const asked = async (): Promise<ClusterQueries> => {
+  return forwardQueries(async (ask) => {
     const [{ askVoters, createVoterList }, { connectVoter }, { loadProto }, { loadTls }] = await Promise.all([
       import('../../cluster/members/ask-voters.ts'),
       import('../../api/voter-client.ts'),
@@ -59,20 +64,13 @@ function queriesViaVoters(config: NodeConfig, clock: Clock, inStore: ClusterQuer
     const voterList = createVoterList({ base, configured: config, clock, logger: quiet });
     const proto = loadProto();
     const tls = loadTls(config.tls);
-    return askVoters({
+    const voters = askVoters({
       addresses: () => voterList.dialOrder(),
       dial: (address) => connectVoter(proto, address, tls, { connectTimeoutMs: 1_000, nodes: voterList.voterIds() }),
       otherwise: () => (etcd === undefined ? null : inStore),
     });
-  };
-  return {
-    quorumCheck: async (query) => (await asked()).quorumCheck(query),
-    storeEpoch: async () => (await asked()).storeEpoch(),
-    updateEnded: async (updateId) => (await asked()).updateEnded(updateId),
-    whoIs: async (nodeId) => (await asked()).whoIs(nodeId),
-    mayFetch: async (query) => (await asked()).mayFetch(query),
-    auditHeads: async (head) => (await asked()).auditHeads(head),
-  };
+    return ask(voters);
+  });
 }
 
 /**

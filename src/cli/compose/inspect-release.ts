@@ -1,5 +1,5 @@
 /**
- * Verifies a build against its version.json before any of it is uploaded (P7). An archive is extracted into a temporary
+ * Verifies a build against its version.json, so that no damaged one is uploaded. An archive is extracted into a temporary
  * directory first.
  */
 import { statSync } from 'node:fs';

@@ -25,7 +25,7 @@ function supervisorLog(node: DevNode): string {
 
 /**
  * Starts a node's supervisor in a new session, so that it outlives this process and its terminal. Like everything that
- * watches a trial, it runs from the known-good release (P3).
+ * watches a trial, it runs from the known-good release, so that a broken release cannot prevent its own rollback.
  */
 export function startSupervisor(node: DevNode, execPath: string, env: Record<string, string | undefined>): Supervised {
   const paths = nodePaths(node.base);

@@ -3,7 +3,7 @@ import { existsSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
 import { quietly } from '../../base/files.ts';
 import { shellWord } from '../../base/shell.ts';
-import type { Context } from '../../client/context.ts';
+import { type Context, withSession } from '../../client/context.ts';
 import { formatDuration } from '../../client/duration.ts';
 import type { ClusterStatus } from '../../cluster/control/status.ts';
 import { findPrograms } from '../../daemon/etcd/find.ts';
@@ -28,14 +28,14 @@ import { isSupervised, type Supervised, startSupervisor, stopNodes } from './pro
 
 export interface UpRequest extends HealthyWait {
   /** Default: as in the existing cluster, or 3 voters and 0 workers. */
-  voters?: number;
-  workers?: number;
-  heartbeatMs?: number;
-  certificateLifeMs?: number;
+  voters?: number | undefined;
+  workers?: number | undefined;
+  heartbeatMs?: number | undefined;
+  certificateLifeMs?: number | undefined;
   /** The `etcd` section of the voters. Applies only to a new cluster. */
-  etcd?: object;
+  etcd?: object | undefined;
   /** Directory of the nodes' initial build. */
-  release?: string;
+  release?: string | undefined;
 }
 
 /**
@@ -179,10 +179,9 @@ export async function untilHealthy(
   started: Supervised[],
   request: HealthyWait,
 ): Promise<void> {
-  const session = await ctx.connect(devPaths(request.dir).config);
   const until = ctx.clock.nowMs() + request.healthyWithinMs;
   let seen = 'no node is responding yet';
-  try {
+  return withSession(ctx, { config: devPaths(request.dir).config }, async (session) => {
     for (;;) {
       if (request.signal.aborted)
         throw new ClusterError('unavailable', 'interrupted before every node was healthy', { seen });
@@ -211,9 +210,7 @@ export async function untilHealthy(
       }
       await ctx.clock.sleep(pollMs, request.signal);
     }
-  } finally {
-    await session.close();
-  }
+  });
 }
 
 /** Describes why the cluster is not ready yet. Returns '' if it is ready. */

@@ -9,6 +9,7 @@ import { findProgram } from '../../daemon/etcd/find.ts';
 import { ClusterError } from '../../errors.ts';
 import type { HostPaths } from '../../host/managers/systemd/host-paths.ts';
 import { type Systemctl, showUnit } from '../../host/managers/systemd/systemctl.ts';
+import { requireRoot } from './preconditions.ts';
 
 /** Ports of an installed node: gRPC, admission, and etcd's standard ports. */
 const ports = { node: 7420, join: 7421, etcdClient: 2379, etcdPeer: 2380 };
@@ -62,15 +63,6 @@ export function hostOf(given: string): string {
 export function joinAddress(given: string): string {
   if (/:\d{1,5}$/.test(given) && (given.startsWith('[') || given.split(':').length === 2)) return given;
   return `${hostOf(given)}:${ports.join}`;
-}
-
-/** Throws ClusterError 'operator-needed'. */
-export function requireRoot(): void {
-  if (process.getuid?.() !== 0) {
-    throw new ClusterError('operator-needed', 'only root can set up this host as a node', {
-      next: 'run the command with sudo',
-    });
-  }
 }
 
 /**

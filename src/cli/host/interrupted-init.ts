@@ -5,7 +5,7 @@
 import { existsSync, rmSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { lockHolder, tryLock } from '../../base/lock.ts';
-import type { Context } from '../../client/context.ts';
+import { type Context, withSession } from '../../client/context.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
 import { daemonUnit, type HostPaths } from '../../host/managers/systemd/host-paths.ts';
 import { type Systemctl, showUnit } from '../../host/managers/systemd/systemctl.ts';
@@ -43,7 +43,7 @@ export interface InterruptedInitDeps {
  */
 export async function undoInterruptedInit(
   ctx: Context,
-  { paths, systemctl, undoInit: unmake }: InterruptedInitDeps,
+  { paths, systemctl, undoInit }: InterruptedInitDeps,
 ): Promise<void> {
   const mark = markerPath(paths);
   if (!existsSync(mark)) return;
@@ -55,15 +55,14 @@ export async function undoInterruptedInit(
     if ((await countNodes(ctx, paths)) > 1) return rmSync(mark, { force: true });
   }
   await ctx.stderr.write('an earlier init was interrupted before it printed its keys; removing its files\n');
-  await unmake(paths, ctx.clock);
+  await undoInit(paths, ctx.clock);
 }
 
 async function countNodes(ctx: Context, { operatorConfig }: HostPaths): Promise<number> {
   const until = ctx.clock.nowMs() + answerMs;
   for (;;) {
     try {
-      const session = await ctx.connect(operatorConfig);
-      return (await session.control.status().finally(() => session.close())).nodes.length;
+      return (await withSession(ctx, { config: operatorConfig }, ({ control }) => control.status())).nodes.length;
     } catch (thrown) {
       if (ctx.clock.nowMs() >= until) throw notRespondingError(thrown);
       await ctx.clock.sleep(500);

@@ -3,7 +3,7 @@ import { rmSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { parse, stringify } from 'yaml';
 import { readUserText } from '../../base/user-text.ts';
-import type { Context } from '../../client/context.ts';
+import { type Context, withSession } from '../../client/context.ts';
 import type { Session } from '../../client/session.ts';
 import type { ClusterStatus } from '../../cluster/control/status.ts';
 import { refuseWithServices } from '../../cluster/members/instances.ts';
@@ -28,16 +28,13 @@ export async function statusUnlessRemoved(
   paths: HostPaths,
   config: NodeConfig,
 ): Promise<ClusterStatus | null> {
-  const own = await ctx.connect(paths.operatorConfig);
   try {
-    return await own.control.status();
+    return await withSession(ctx, { config: paths.operatorConfig }, ({ control }) => control.status());
   } catch (thrown) {
     if (asClusterError(thrown).code !== 'denied') throw thrown;
     // Perhaps only root's certificate was revoked. Ask the other nodes whether they still accept this node.
     if (!(await isRemoved(ctx, paths, config))) throw thrown;
     return null;
-  } finally {
-    await own.close();
   }
 }
 
@@ -144,11 +141,5 @@ async function withSessionTo<T>(
   const { nodes: _, ...config } = parse(readUserText(operatorConfig)) as ClientTarget;
   const file = join(dirname(operatorConfig), 'leaving.yaml');
   writeFileSync(file, stringify({ ...config, ...asked }), { mode: 0o600 });
-  const session = await ctx.connect(file);
-  try {
-    return await ask(session);
-  } finally {
-    await session.close();
-    rmSync(file, { force: true });
-  }
+  return withSession(ctx, { config: file }, ask).finally(() => rmSync(file, { force: true }));
 }

@@ -44,7 +44,7 @@ async function listen(serve: RequestListener): Promise<string> {
 const pageOf = (tls: Tls): Promise<string> => {
   const client = { ...fakeSession(), close: () => undefined };
   const page = createVoterPage({
-    ...{ clock: systemClock, tls, revoked: { refusal: () => null }, connect: () => client, anybody: null },
+    ...{ clock: systemClock, tls, revoked: { refusal: () => null }, connect: () => client, anonymous: null },
     refused: () => undefined,
   });
   return listen((asked, response) => void page.answer(asked, response));

@@ -12,7 +12,7 @@ import { provenVoter } from '../../api/page-proof.ts';
 import { loadTls, type Tls } from '../../api/tls.ts';
 import { isLoopback } from '../../base/address.ts';
 import { parseAs } from '../../base/parse-as.ts';
-import type { Context } from '../../client/context.ts';
+import { type Context, withSession } from '../../client/context.ts';
 import { loadClientConfig } from '../../daemon/config.ts';
 import { ClusterError } from '../../errors.ts';
 
@@ -26,8 +26,7 @@ const codeSchema = z.looseObject({ code: z.string().min(1) });
 export async function openPage(ctx: Context, configFile: string, at: string): Promise<string> {
   const page = pageOf(at);
   const own = loadTls(loadClientConfig(configFile).tls);
-  const session = await ctx.connect(configFile);
-  try {
+  return withSession(ctx, { config: configFile }, async (session) => {
     const { nodes } = await session.control.status();
     const voters = nodes.filter(({ role }) => role === 'voter').map(({ nodeId }) => nodeId);
     await checkPage(page, own, voters);
@@ -40,9 +39,7 @@ export async function openPage(ctx: Context, configFile: string, at: string): Pr
       seen: body.slice(0, 200),
       next: 'see the log of that voter',
     });
-  } finally {
-    await session.close();
-  }
+  });
 }
 
 /** Throws ClusterError 'denied' unless one of these voters serves the page. */

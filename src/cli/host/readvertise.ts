@@ -2,7 +2,7 @@
  * Changes this node's address: gets certificates for it from a voter, writes the configuration, and restarts the
  * daemon. Each file is replaced atomically and the keys do not change, so the command can be repeated after a crash.
  */
-import { existsSync } from 'node:fs';
+
 import { parse, parseDocument, stringify } from 'yaml';
 import { hostAndPort } from '../../base/address.ts';
 import { writeTextAtomic } from '../../base/files.ts';
@@ -27,6 +27,7 @@ import { askAsNode, type VoterRequest } from './ask-as-node.ts';
 import { hostOf } from './host-check.ts';
 import { listenAt } from './node-files.ts';
 import { checkOwnAddress } from './own-address.ts';
+import { refuseOnTrial, requireRoot } from './preconditions.ts';
 import { waitUntilReady } from './wait-until-ready.ts';
 
 /** Allows time for the node to stop, start and catch up. */
@@ -44,20 +45,14 @@ export interface ReadvertiseOptions {
 export async function readvertise(ctx: Context, { paths, advertise, via }: ReadvertiseOptions): Promise<object> {
   const host = hostOf(advertise);
   await checkOwnAddress(advertise, (text) => ctx.stderr.write(`${text}\n`));
-  if (process.getuid?.() !== 0) {
-    const next = 'sudo claudecluster node readvertise ADDRESS';
-    throw new ClusterError('operator-needed', "only root can change the node's configuration", { next });
-  }
+  requireRoot("change the node's configuration", 'sudo claudecluster node readvertise ADDRESS');
   // The daemon must be able to read its configuration, regardless of root's umask.
   process.umask(0o022);
   const config = loadNodeConfig(paths.nodeConfig);
   if (!isInstalled(config))
     throw new ClusterError('refused', `${paths.nodeConfig} does not belong to an installed host`);
-  const { nodeId, own, base } = config;
-  if (existsSync(nodePaths(base).trial)) {
-    const next = 'wait for the trial to end, or run: claudecluster node rollback';
-    throw new ClusterError('trial-busy', `${nodeId} is on trial`, { nodeId, next });
-  }
+  const { nodeId, own } = config;
+  refuseOnTrial(config);
   const owner = lookUpUser(daemonUser);
   // While this lock is held, the daemon does not release this node's voter hold (cluster/self-maintenance.ts).
   const lock = asOwner(owner, () => tryLock(nodePaths(own).commandLock, 'readvertise'));

@@ -22,7 +22,7 @@ import { writeJsonAtomic, writeTextAtomic } from '../../base/files.ts';
 import { nodePaths } from '../../base/paths.ts';
 import { unsealChunks } from '../../base/sealed.ts';
 import { readPemFile, readUserText } from '../../base/user-text.ts';
-import type { Context } from '../../client/context.ts';
+import { type Context, withSession } from '../../client/context.ts';
 import {
   firstGeneration,
   isGeneration,
@@ -39,7 +39,6 @@ import type { SnapshotTool } from '../../host/backup/snapshot-tool.ts';
 import { readSnapshot } from '../../host/backup/verify.ts';
 import { asOwnerAsync, type Owner } from '../../host/managers/systemd/as-owner.ts';
 import { daemonUnit, type HostPaths } from '../../host/managers/systemd/host-paths.ts';
-import { systemctl } from '../../host/managers/systemd/systemctl.ts';
 import { appliedIndexOf, readDatabaseOrigin } from '../../host/recover/database.ts';
 import {
   asideDir,
@@ -55,7 +54,7 @@ import { type LogEntry, writesAfter } from '../../host/recover/wal.ts';
 import { stopDaemon } from './archive-node.ts';
 import { createClusterFiles } from './new-cluster.ts';
 import { writeVoterFiles } from './node-files.ts';
-import { waitUntilReady } from './wait-until-ready.ts';
+import { startNode } from './wait-until-ready.ts';
 
 /** Allows time for the first start of the new store on a slow host. */
 const startMs = 120_000;
@@ -77,7 +76,7 @@ export interface Recovered {
   recoveryKey: string;
 }
 
-export type RecoverDeps = Omit<PrepareRecoveryDeps, 'id' | 'foundingId' | 'report'>;
+export type RecoverDeps = Omit<PrepareRecoveryDeps, 'id' | 'generationId' | 'report'>;
 
 /** Throws ClusterError. @param progressRecord the contents of `recovery.json` */
 export async function recover(
@@ -89,7 +88,7 @@ export async function recover(
   const { config, owner } = deps;
   const { data, audit: dir, auditLock: lock } = nodePaths(config.own);
   const report = (text: string): Promise<void> => ctx.stderr.write(`${text}\n`);
-  const prepareDeps = { ...deps, id: progressRecord.id, foundingId: ctx.clock.randomId(4), report };
+  const prepareDeps = { ...deps, id: progressRecord.id, generationId: ctx.clock.randomId(4), report };
   const recordPhase = (phase: Recovery['phase']): Promise<void> =>
     asOwnerAsync(owner, async () => writeRecovery(data, { ...progressRecord, phase }));
   const warn = (fields: object, message: string): void => void report(`${message}: ${JSON.stringify(fields)}`);
@@ -138,21 +137,15 @@ export async function endRecover({ config, paths, owner }: RecoverDeps): Promise
 async function start(ctx: Context, { config, paths }: RecoverDeps): Promise<Omit<Recovered, 'aside' | 'newHost'>> {
   const { nodeId } = config;
   const keyFile = recoveryKeyFile(paths);
-  await ctx.stderr.write(`starting ${daemonUnit}\n`);
-  await systemctl(['enable', '--quiet', daemonUnit]);
-  await systemctl(['start', '--no-block', daemonUnit]);
-  await waitUntilReady(ctx, { config: paths.operatorConfig, nodeId, withinMs: startMs });
-  const session = await ctx.connect(paths.operatorConfig);
-  try {
+  await startNode(ctx, 'start', { config: paths.operatorConfig, nodeId, withinMs: startMs });
+  return withSession(ctx, { config: paths.operatorConfig }, async (session) => {
     const { nodes, cluster } = await session.control.status();
     const others = nodes.filter((one) => one.role === 'voter' && one.nodeId !== nodeId).map((one) => one.nodeId);
     const request = { do: 'create-token', role: 'voter', uses: Math.max(2, others.length), ttlMs: tokenMs } as const;
     const { token = '' } = await session.control.changeMembers(request, ctx.user);
     const recoveryKey = existsSync(keyFile) ? readFileSync(keyFile, 'utf8').trim() : '';
     return { clusterId: cluster.id, nodeId, address: config.advertise, others, token, recoveryKey };
-  } finally {
-    await session.close();
-  }
+  });
 }
 
 /** Where a cluster's data is taken from. */
@@ -166,7 +159,7 @@ export interface PrepareRecoveryDeps {
   /** Used in the names of archived directories. */
   id: string;
   /** Random, 8 hex digits. */
-  foundingId: string;
+  generationId: string;
   /** Finds the tool that restores snapshots. Throws ClusterError 'operator-needed' if etcd or the tool is missing. */
   tool(): Promise<SnapshotTool>;
   /** Prints a progress message. */
@@ -215,7 +208,7 @@ export async function isNewHost({ config, owner }: PrepareRecoveryDeps, aside: s
  * Throws ClusterError 'verify-failed', 'refused', 'operator-needed' or 'disk'.
  */
 export async function prepareRecovery(deps: PrepareRecoveryDeps, source: RecoverySource): Promise<void> {
-  const { config, etcd, paths, owner, foundingId } = deps;
+  const { config, etcd, paths, owner, generationId } = deps;
   const { data } = nodePaths(config.own);
   const [recovery, fresh] = [recoveryDir(data), freshDir(data)];
   const snapshot = snapshotOf(data);
@@ -232,7 +225,7 @@ export async function prepareRecovery(deps: PrepareRecoveryDeps, source: Recover
     if (before === null) throw otherCluster(clusterId, source);
     const newGeneration = nextGeneration(
       latest([readGeneration(data) ?? firstGeneration, ...before.foundings.filter(isGeneration)]),
-      foundingId,
+      generationId,
     );
     const hashed = source.kind === 'snapshot';
     const { nodeId: name } = config;

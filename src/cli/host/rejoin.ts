@@ -17,7 +17,7 @@ import { asOwner, lookUpUser } from '../../host/managers/systemd/as-owner.ts';
 import { daemonUser, type HostPaths } from '../../host/managers/systemd/host-paths.ts';
 import type { Clock } from '../../ports/clock.ts';
 import { archiveNode, stampOf } from './archive-node.ts';
-import { requireRoot } from './host-check.ts';
+import { refuseOnTrial, requireRoot } from './preconditions.ts';
 import { fetchTrust } from './request-join.ts';
 
 /**
@@ -27,7 +27,7 @@ import { fetchTrust } from './request-join.ts';
 export async function lockedOutWorker(
   paths: HostPaths,
   clock: Pick<Clock, 'wallIso'>,
-  target: { at: string; token: string },
+  target: JoinTarget,
 ): Promise<{ node: string; advertise: string } | null> {
   // Only root can read these files, and only root may join.
   if (process.getuid?.() !== 0 || !existsSync(paths.nodeConfig)) return null;
@@ -39,7 +39,7 @@ export async function lockedOutWorker(
 }
 
 /** Checks whether the token belongs to the same cluster but to a different root CA. */
-async function hasOtherCas(data: string, { at, token }: { at: string; token: string }): Promise<boolean> {
+async function hasOtherCas(data: string, { at, token }: JoinTarget): Promise<boolean> {
   const [own, now] = [readTrust(data), await fetchTrust(at, token)];
   return own.clusterId === now.clusterId && own.root !== now.root;
 }
@@ -74,10 +74,7 @@ export async function leavePreviousGeneration(
       next: 'remove this host from its cluster first: claudecluster leave',
     });
   }
-  if (existsSync(nodePaths(base).trial)) {
-    const next = 'wait for the trial to end, or run: claudecluster node rollback';
-    throw new ClusterError('trial-busy', `${nodeId} is on trial`, { nodeId, next });
-  }
+  refuseOnTrial({ nodeId, base });
   const operator = dirname(paths.operatorConfig);
   const kept = `${operator}.former-${stampOf(ctx.clock)}`;
   copyFileSync(paths.nodeConfig, `${operator}/node-config.yaml`);

@@ -8,7 +8,7 @@ import { lifetimeOf } from '../../api/validity.ts';
 import { createDisk, renameDurable, writeTextAtomic } from '../../base/files.ts';
 import { inlineConfig } from '../../base/inline-config.ts';
 import { readUserText } from '../../base/user-text.ts';
-import type { Context } from '../../client/context.ts';
+import { type Context, withSession } from '../../client/context.ts';
 import { loadClientConfig } from '../../daemon/config.ts';
 import { ClusterError } from '../../errors.ts';
 
@@ -39,13 +39,11 @@ export async function renewOperator(
   const { issuedMs, endsMs } = lifetimeOf(own.cert);
   const days = Math.max(1, Math.round((endsMs - issuedMs) / dayMs));
   const { csr, keyPem } = await createRequest();
-  const session = await ctx.connect(file);
-  const { control } = session;
-  const asked =
+  const { certificate = '', ca = '' } = await withSession(ctx, { config: file }, async ({ control }) =>
     role === 'operator'
       ? control.changeMembers({ do: 'certify', name, role, days, csr, renews: fingerprint(String(own.cert)) }, ctx.user)
-      : control.openSession({ csr, renews: true }, { role, name, fingerprint: '' });
-  const { certificate = '', ca = '' } = await asked.finally(() => session.close());
+      : control.openSession({ csr, renews: true }, { role, name, fingerprint: '' }),
+  );
   const fresh = { ca, cert: certificate, key: keyPem };
   if (isPem(tls.cert)) {
     const document = parseDocument(readUserText(file));

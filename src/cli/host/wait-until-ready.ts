@@ -1,9 +1,12 @@
 /** Waits until this host's node is healthy and active, and prints each new reason for waiting. */
 
-import type { Context } from '../../client/context.ts';
+import { type Context, withSession } from '../../client/context.ts';
 import { formatDuration } from '../../client/duration.ts';
+import type { Session } from '../../client/session.ts';
 import type { NodeStatusView } from '../../cluster/control/status.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
+import { daemonUnit } from '../../host/managers/systemd/host-paths.ts';
+import { systemctl } from '../../host/managers/systemd/systemctl.ts';
 
 const pollMs = 500;
 /** A node that was registered counts as removed after it is missing from this many consecutive polls. */
@@ -18,15 +21,23 @@ export interface ReadyWait {
   address?: string;
 }
 
+/** Enables the daemon's unit, starts or restarts it, and waits for the node. Throws like `waitUntilReady`. */
+export async function startNode(ctx: Context, verb: 'start' | 'restart', wait: ReadyWait): Promise<void> {
+  await ctx.stderr.write(`starting ${daemonUnit}\n`);
+  await systemctl(['enable', '--quiet', daemonUnit]);
+  // The first start may take longer than the timeout for systemctl.
+  await systemctl([verb, '--no-block', daemonUnit]);
+  await waitUntilReady(ctx, wait);
+}
+
 /** Throws ClusterError 'unavailable' with the last reason for waiting. The node keeps trying in the background. */
 export async function waitUntilReady(ctx: Context, { config, nodeId, withinMs, address }: ReadyWait): Promise<void> {
-  const session = await ctx.connect(config);
   const until = ctx.clock.nowMs() + withinMs;
   const signal = ctx.interrupts();
   let printed = '';
   let wasKnown = false;
   let missedPolls = 0;
-  try {
+  return withSession(ctx, { config }, async (session) => {
     for (;;) {
       const { missing, isKnown } = await pollNode(session, nodeId, address);
       if (missing === '') return;
@@ -45,9 +56,7 @@ export async function waitUntilReady(ctx: Context, { config, nodeId, withinMs, a
       }
       await ctx.clock.sleep(pollMs, signal);
     }
-  } finally {
-    await session.close();
-  }
+  });
 }
 
 /** The leader removes a learner that makes no progress. The host then has to join again. */
@@ -62,7 +71,7 @@ function removedError(nodeId: string): ClusterError {
 
 /** `missing` is '' if the node is ready. `isKnown` says whether it is registered, and is null if no node responds. */
 async function pollNode(
-  session: Awaited<ReturnType<Context['connect']>>,
+  session: Session,
   nodeId: string,
   address: string | undefined,
 ): Promise<{ missing: string; isKnown: boolean | null }> {

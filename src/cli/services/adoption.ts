@@ -1,4 +1,5 @@
 /** Shows the changes of an adoption or its return, asks, and makes them. */
+
 import { spawnSync } from 'node:child_process';
 import { existsSync } from 'node:fs';
 import { basename } from 'node:path';
@@ -18,6 +19,7 @@ import { dropInOf, formatDropIn } from '../../services/adopt/record.ts';
 import { backupsOf, planReturn, type ReturnPlan, releaseToHost } from '../../services/adopt/release-to-host.ts';
 import { servicePaths, servicesOf } from '../../services/systemd/paths.ts';
 import type { ConsentOptions } from '../consent.ts';
+import { requireRoot } from '../host/preconditions.ts';
 
 export type AdoptFlags = ConsentOptions & Omit<AdoptOptions, 'unit' | 'port'> & { port?: string };
 
@@ -27,10 +29,7 @@ const programMs = 600_000;
 
 function createDeps({ clock }: Context): AdoptDeps {
   const host = hostPaths();
-  if (process.getuid?.() !== 0)
-    throw new ClusterError('operator-needed', 'only root can change the units of this host', {
-      next: 'run the command with sudo',
-    });
+  requireRoot('change the units of this host');
   if (!existsSync(servicesOf(host.base)))
     throw new ClusterError('refused', 'the claudecluster package is not installed here', {
       next: 'run the command on the host of the unit',

@@ -1,4 +1,5 @@
 /** `claudecluster rollback --local`: plans, asks, and rolls a service back on this host alone (ADR 53). */
+
 import { existsSync } from 'node:fs';
 import { readBootId } from '../../base/boot.ts';
 import { createDisk } from '../../base/files.ts';
@@ -12,7 +13,6 @@ import { isInstalled, loadNodeConfig, type NodeConfig } from '../../daemon/confi
 import { asClusterError, ClusterError } from '../../errors.ts';
 import { hostPaths } from '../../host/managers/systemd/host-paths.ts';
 import { createHostDisk } from '../../host/managers/systemd/root-ports.ts';
-import type { Logger } from '../../ports/logger.ts';
 import { probeLoopback } from '../../services/agent/probe.ts';
 import { asRequestError } from '../../services/guard/requests.ts';
 import { type LocalPlan, planLocalRollback } from '../../services/local-rollback/choose-release.ts';
@@ -22,7 +22,9 @@ import type { ServiceHost } from '../../services/service-host.ts';
 import { createSupervisedHost } from '../../services/supervisor/host.ts';
 import { createSystemdHost } from '../../services/systemd/host.ts';
 import { withAuditEntries } from '../compose/audit-manual-command.ts';
+import { quiet } from '../compose/cluster-queries.ts';
 import { checkConsent, isConfirmed } from '../consent.ts';
+import { requireRoot } from '../host/preconditions.ts';
 import type { ChangeOptions } from './flags.ts';
 
 const clusterFlags = {
@@ -35,8 +37,6 @@ const clusterFlags = {
   summary: '--summary',
 };
 const shownLines = 10;
-const nothing = (): void => {};
-const logger: Logger = { debug: nothing, info: nothing, warn: nothing, error: nothing, child: () => logger };
 
 export async function rollBackLocally(
   ctx: Context,
@@ -66,12 +66,9 @@ export async function rollBackLocally(
 }
 
 function loadConfig(ctx: Context, options: ChangeOptions): NodeConfig {
-  const needsRoot = new ClusterError('operator-needed', 'only root can roll a service back on this host', {
-    next: 'run the command with sudo',
-  });
-  const isRoot = process.getuid?.() === 0;
+  const what = 'roll a service back on this host';
   const isDefault = !(options.config ?? ctx.env.CLAUDECLUSTER_CONFIG);
-  if (isDefault && !isRoot && existsSync(hostPaths().package)) throw needsRoot;
+  if (isDefault && existsSync(hostPaths().package)) requireRoot(what);
   const file = configFile(ctx, options, 'node');
   let config: NodeConfig;
   try {
@@ -82,13 +79,13 @@ function loadConfig(ctx: Context, options: ChangeOptions): NodeConfig {
     const detail = { seen: asClusterError(thrown).message, next };
     throw isDefault ? thrown : new ClusterError('config', '--local needs the configuration of a node', detail, thrown);
   }
-  if (isInstalled(config) && !isRoot) throw needsRoot;
+  if (isInstalled(config)) requireRoot(what);
   return config;
 }
 
 function hostOf({ clock, program }: Context, config: NodeConfig): ServiceHost {
   if (isInstalled(config)) return createSystemdHost({ paths: hostPaths(), clock });
-  return createSupervisedHost({ base: config.base, program, clock, logger, keepReleases: config.keepReleases });
+  return createSupervisedHost({ base: config.base, program, clock, logger: quiet, keepReleases: config.keepReleases });
 }
 
 async function planAndRun(
@@ -134,7 +131,7 @@ async function planAndRun(
     id,
     host,
     clock,
-    logger,
+    logger: quiet,
     probe: probeLoopback,
     bootId: readBootId(),
     interrupted: ctx.interrupts(),

@@ -36,7 +36,7 @@ export async function serveVoterPage(context: NodeContext, api: LocalApi, signal
       tls,
       revoked,
       routes: {},
-      connectionsMost: maxConnections,
+      maxConnections,
       others: async (request, response) => {
         page ??= openPage(context, api);
         await (await page).answer(request, response);
@@ -80,7 +80,7 @@ async function openPage(
     },
     refused: (peer, why) =>
       audit.refusal({ who: '', fingerprint: '', peer, method: 'log in', what: 'the page', outcome: 'denied', why }),
-    anybody: isOpen ? { asks: forViewers(api), who: `anonymous viewer on ${nodeId}` } : null,
+    anonymous: isOpen ? { client: forViewers(api), who: `anonymous viewer on ${nodeId}` } : null,
   });
 }
 

@@ -29,7 +29,7 @@ export interface SiteOptions {
   /** Whether the user can log out. Default: false. */
   mayLeave?: boolean;
   /** Whether a user who may control updates may also start them. The cluster checks this too. Default: true. */
-  begins?: boolean;
+  mayStart?: boolean;
   /** Whether the login has ended. Default: never. */
   isOver?(): boolean;
   /** A poller shared with other users. Default: a private one. */
@@ -95,7 +95,7 @@ export type PageClient = Pick<Session, 'control' | 'lastChanges'> & {
 
 export function createSite(client: PageClient, clock: Clock, options: SiteOptions): Site {
   const { control } = client;
-  const { who, begins = true } = options;
+  const { who, mayStart = true } = options;
   const own = createLiveFeed(client, clock);
   const live = options.live ?? own;
 
@@ -159,7 +159,7 @@ export function createSite(client: PageClient, clock: Clock, options: SiteOption
       const [, kind, id = ''] = /^\/(updates|plan|services)\/([\w-]+)$/.exec(path) ?? [];
       if (kind === 'plan' && token !== null) {
         const plan = await control.plan({ buildHash: id, by: who });
-        return answerWith(onePage('Update plan', planSection(plan, begins ? token : null)));
+        return answerWith(onePage('Update plan', planSection(plan, mayStart ? token : null)));
       }
       if (kind === 'services' && isServiceName(id)) {
         return answerWith(onePage(`Service ${id}`, serviceSection(await client.services.show(id))));

@@ -42,7 +42,7 @@ async function visit({ anonymous = false } = {}) {
       return { ...session, control, close: () => void asked.push('closed') };
     },
     refused: (_peer, why) => void asked.push(`refused: ${why}`),
-    anybody: anonymous ? { asks: session, who: 'anonymous' } : null,
+    anonymous: anonymous ? { client: session, who: 'anonymous' } : null,
   });
   const server = createServer((request, response) => void page.answer(request, response));
   const origin = `http://127.0.0.1:${await listenAt(server, '127.0.0.1:0', '')}`;

@@ -29,7 +29,7 @@ export interface VoterPageDeps {
   /** Reports a failed login. `peer` is address:port. */
   refused(peer: string, why: string): void;
   /** The connection and display name for anonymous users, or null if a login is required. */
-  anybody: { asks: PageClient; who: string } | null;
+  anonymous: { client: PageClient; who: string } | null;
 }
 
 export interface VoterPage {
@@ -42,7 +42,7 @@ const sessionSchema = z.strictObject({ certificate: z.string(), key: z.string() 
 const loginHelp =
   'To log in, run `claudecluster ui --at` with the address of this page on a machine that has your certificate.';
 
-export function createVoterPage({ clock, tls, revoked, connect, refused, anybody }: VoterPageDeps): VoterPage {
+export function createVoterPage({ clock, tls, revoked, connect, refused, anonymous }: VoterPageDeps): VoterPage {
   const codes = createLoginCodes<string>(clock);
   const sites = createSiteCache();
   const feeds = createSharedFeeds(clock);
@@ -50,14 +50,14 @@ export function createVoterPage({ clock, tls, revoked, connect, refused, anybody
   const sessionBy = (cookie: string): PageSession | null => openSession(cookie, { tls, revoked, clock });
 
   const siteFor = (session: PageSession) => (): UserSite => {
-    const asks = connect(session.tls);
+    const client = connect(session.tls);
     const { role, name } = session.tls.identity;
-    const { live, leave } = feeds.join(role, asks);
+    const { live, leave } = feeds.join(role, client);
     const isOver = (): boolean => !session.isValid();
-    const site = createSite(asks, clock, { who: `${role}/${name}`, mayLeave: true, begins: false, isOver, live });
+    const site = createSite(client, clock, { who: `${role}/${name}`, mayLeave: true, mayStart: false, isOver, live });
     const close = (): void => {
       leave();
-      asks.close();
+      client.close();
     };
     return { site, close };
   };
@@ -108,11 +108,11 @@ export function createVoterPage({ clock, tls, revoked, connect, refused, anybody
       return sites.use(cookie, siteFor(session), response).answer({ path, form, token }, response);
     }
     if (cookie !== '') sites.end(cookie);
-    if (anybody === null || form !== null) {
+    if (anonymous === null || form !== null) {
       return send(response, path === '/' && form === null ? 200 : 403, 'text/html', loginPage(loginHelp));
     }
-    const { asks, who } = anybody;
-    const make = (): UserSite => ({ site: createSite(asks, clock, { who }), close: () => undefined });
+    const { client, who } = anonymous;
+    const make = (): UserSite => ({ site: createSite(client, clock, { who }), close: () => undefined });
     return sites.use('', make, response).answer({ path, form: null, token: null }, response);
   };
 
