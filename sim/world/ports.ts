@@ -5,7 +5,7 @@ import type { LeadershipHandle } from '../../src/cluster/leadership/leadership.t
 import { type NodeRecord, nodeRecordSchema } from '../../src/cluster/members/records.ts';
 import { quorumCheck } from '../../src/cluster/quorum-check.ts';
 import { ClusterError } from '../../src/errors.ts';
-import type { NodeCommandDeps } from '../../src/host/commands/context.ts';
+import type { NodeCommandDeps } from '../../src/host/commands/in-cluster.ts';
 import type { Clock } from '../../src/ports/clock.ts';
 import type { Logger } from '../../src/ports/logger.ts';
 import type { Membership, NodeInfo } from '../../src/ports/membership.ts';

@@ -1,4 +1,4 @@
-/** Limits how often a frequently asked question is really asked. */
+/** Caches the result of a frequent query. */
 import type { Clock } from '../ports/clock.ts';
 
 /** Returns a function that repeats the last result of `ask`, also a rejection, until it is `ms` old. */

@@ -201,6 +201,15 @@ export function readTextOrNull(path: string): string | null {
   }
 }
 
+/** Returns null if the file is missing. An unreadable file yields '', because it is safer to treat it as corrupt. */
+export function readOrEmpty(path: string): string | null {
+  try {
+    return readTextOrNull(path);
+  } catch {
+    return '';
+  }
+}
+
 /** Removes temporary files left by a crash. Keeps those of running processes. */
 export function removeStrayTmp(dir: string): void {
   quietly(() => {
@@ -232,5 +241,14 @@ export function quietly(action: () => void): void {
     action();
   } catch {
     // The caller continues either way.
+  }
+}
+
+/** Returns the result of `read`, or `fallback` if it throws. */
+export function orElse<T>(read: () => T, fallback: T): T {
+  try {
+    return read();
+  } catch {
+    return fallback;
   }
 }

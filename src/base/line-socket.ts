@@ -5,6 +5,7 @@ import { closeSync, constants, mkdirSync, openSync, renameSync, statSync, unlink
 import { connect, createServer, type Server, type Socket } from 'node:net';
 import { basename, dirname } from 'node:path';
 import { quietly, restrict } from './files.ts';
+import { createQueue } from './queue.ts';
 
 const maxLine = 64 * 1024;
 /** sun_path holds 108 bytes with the final zero. */
@@ -61,7 +62,7 @@ export async function serveLines(
   mkdirSync(directory, { recursive: true, mode: 0o700 });
   let bound = await bind();
   const home = statSync(directory).ino;
-  let checking = Promise.resolve();
+  const checks = createQueue();
   const checkSocketFile = async (): Promise<void> => {
     const seen = statSync(socketPath, { throwIfNoEntry: false });
     if (seen === undefined && statSync(directory).ino === home) {
@@ -74,13 +75,13 @@ export async function serveLines(
   };
   const timer = setInterval(() => {
     // A disk error is retried at the next check.
-    checking = checking.then(checkSocketFile).catch(() => undefined);
+    checks.run(checkSocketFile).catch(() => undefined);
   }, checkIntervalMs);
   timer.unref();
   return {
     close: async () => {
       clearInterval(timer);
-      await checking;
+      await checks.drained();
       quietly(() => {
         if (statSync(socketPath).ino === bound.inode) unlinkSync(socketPath);
       });

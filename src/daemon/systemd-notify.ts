@@ -3,6 +3,7 @@
  * this runs `systemd-notify`, which waits for delivery. Without systemd it does nothing.
  */
 import { execFile } from 'node:child_process';
+import { createQueue } from '../base/queue.ts';
 
 export interface SystemdNotifier {
   /** Reports that the daemon is serving. */
@@ -21,9 +22,9 @@ export function createSystemdNotifier(env: NodeJS.ProcessEnv, program = 'systemd
   if (!env.NOTIFY_SOCKET) return disabled;
   let lastStatus = '';
   // Send messages one at a time, to keep their order.
-  let last: Promise<void> = Promise.resolve();
+  const queue = createQueue();
   const send = (...words: string[]): void => {
-    last = last.then(() => new Promise((done) => void execFile(program, words, { timeout: 10_000 }, () => done())));
+    void queue.run(() => new Promise<void>((done) => void execFile(program, words, { timeout: 10_000 }, () => done())));
   };
   const watchdogMs = Number(env.WATCHDOG_USEC) / 1_000;
   // A blocked event loop sends no pings, so systemd restarts the daemon.

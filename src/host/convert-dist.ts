@@ -4,15 +4,13 @@
  * intent is on disk, so either this function or the guard can finish after a crash (P2).
  */
 
-import { existsSync, lstatSync, readlinkSync } from 'node:fs';
+import { existsSync, lstatSync } from 'node:fs';
 import { join } from 'node:path';
-import { isBuildHash } from '../base/build-hash.ts';
 import {
   createDisk,
   type Disk,
   errno,
   quietly,
-  readTextOrNull,
   removeDurable,
   renameDurable,
   switchLink,
@@ -22,8 +20,9 @@ import { nodePaths } from '../base/paths.ts';
 import { ClusterError } from '../errors.ts';
 import { noteCommitted } from '../release/committed.ts';
 import { removeTree } from '../release/tree.ts';
+import { isLink } from './trial/guard.ts';
 import { completeReleases } from './trial/release-integrity.ts';
-import { convertFile, convertingDir } from './trial/trial-file.ts';
+import { convertFile, convertingDir, readHashField } from './trial/trial-file.ts';
 
 export interface ConvertDeps {
   base: string;
@@ -64,14 +63,6 @@ function stateOf(path: string): 'directory' | 'missing' | 'other' {
   }
 }
 
-function isLink(path: string): boolean {
-  try {
-    return readlinkSync(path) !== '';
-  } catch {
-    return false;
-  }
-}
-
 async function convert({ base, importDirectory, atIso = '' }: ConvertDeps, disk: Disk): Promise<string> {
   const { dist } = nodePaths(base);
   const aside = join(base, convertingDir);
@@ -94,22 +85,13 @@ async function convert({ base, importDirectory, atIso = '' }: ConvertDeps, disk:
 /** Handles a crash while dist was missing: links the release named in the intent, or else restores the directory. */
 function resume(base: string, disk: Disk): string | null {
   const { dist } = nodePaths(base);
-  const hash = intended(base);
+  const hash = readHashField(join(base, convertFile), 'hash');
   if (hash !== null && completeReleases(base).includes(hash)) {
     switchLink(dist, join('releases', hash), disk);
     return hash;
   }
   if (existsSync(join(base, convertingDir))) renameDurable(join(base, convertingDir), dist, disk);
   return null;
-}
-
-function intended(base: string): string | null {
-  try {
-    const { hash } = JSON.parse(readTextOrNull(join(base, convertFile)) ?? '{}') as { hash?: unknown };
-    return isBuildHash(hash) ? hash : null;
-  } catch {
-    return null;
-  }
 }
 
 async function cleanUp(base: string, disk: Disk): Promise<void> {

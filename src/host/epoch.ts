@@ -8,6 +8,7 @@ import { createDisk, type Disk, errno, readTextOrNull, writeJsonAtomic } from '.
 import { inheritLock, type LockAttempt, tryLock } from '../base/lock.ts';
 import { nodePaths } from '../base/paths.ts';
 import { ClusterError } from '../errors.ts';
+import { fieldsOf, isCount } from './trial/trial-file.ts';
 
 /**
  * Returns the saved epoch, or 0 if there is none. Throws ClusterError 'operator-needed' if the file is invalid:
@@ -22,22 +23,13 @@ export function readEpoch(base: string): number {
     throw new ClusterError('disk', `cannot read ${path}`, { seen: errno(cause) }, cause);
   }
   if (text === null) return 0;
-  const epoch = parseEpoch(text);
-  if (epoch !== null) return epoch;
+  const epoch = fieldsOf(text)?.epoch;
+  if (isCount(epoch)) return epoch;
   throw new ClusterError('operator-needed', "cannot parse this node's epoch file", {
     seen: `${path}: ${JSON.stringify(text.slice(0, 60))}`,
     wanted: '{"epoch":N}',
     next: `write {"epoch":N} into ${path}, where N is the epoch that "claudecluster status" shows`,
   });
-}
-
-function parseEpoch(text: string): number | null {
-  try {
-    const { epoch } = JSON.parse(text) as { epoch?: unknown };
-    return typeof epoch === 'number' && Number.isSafeInteger(epoch) && epoch >= 0 ? epoch : null;
-  } catch {
-    return null;
-  }
 }
 
 export interface EpochDeps {
@@ -68,6 +60,15 @@ export async function admitEpoch(deps: EpochDeps, epoch: number): Promise<void> 
       throw stale(deps.nodeId, `${deps.nodeId} has seen epoch ${clusterEpoch}`, clusterEpoch, epoch);
     if (epoch > clusterEpoch) throw unknownEpochError(deps.nodeId, clusterEpoch, epoch);
     if (exchangeEpoch(deps, savedEpoch, epoch)) return;
+  }
+}
+
+/** Saves an epoch that another process of this node has admitted. Throws ClusterError 'usage', 'operator-needed' or 'disk'. */
+export function saveEpoch(deps: Omit<EpochDeps, 'storeEpoch'>, epoch: number): void {
+  requireValidEpoch(deps.nodeId, epoch);
+  for (;;) {
+    const savedEpoch = readEpoch(deps.base);
+    if (savedEpoch === epoch || exchangeEpoch(deps, savedEpoch, epoch)) return;
   }
 }
 
@@ -105,7 +106,11 @@ function requireValidEpoch(nodeId: string, epoch: number): void {
 }
 
 /** Replaces `savedEpoch` with `next`. Returns false if another command changed the file in the meantime. */
-function exchangeEpoch({ base, nodeId, disk = createDisk() }: EpochDeps, savedEpoch: number, next: number): boolean {
+function exchangeEpoch(
+  { base, nodeId, disk = createDisk() }: Omit<EpochDeps, 'storeEpoch'>,
+  savedEpoch: number,
+  next: number,
+): boolean {
   const path = nodePaths(base).epoch;
   try {
     disk.mkdir(dirname(path));

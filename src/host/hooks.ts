@@ -4,13 +4,14 @@
  * happened. The notification hook receives notifications.
  */
 import { join } from 'node:path';
-import { errno, quietly, readTextOrNull, removeDurable, writeJsonAtomic } from '../base/files.ts';
+import { errno, quietly, readOrEmpty, removeDurable, writeJsonAtomic } from '../base/files.ts';
 import { nodePaths } from '../base/paths.ts';
 import { ClusterError } from '../errors.ts';
 import type { Clock } from '../ports/clock.ts';
 import type { Logger } from '../ports/logger.ts';
 import type { Delivery } from '../ports/webhooks.ts';
 import { runTask } from './tasks/run.ts';
+import { fieldsOf } from './trial/trial-file.ts';
 
 interface Hook {
   argv: string[];
@@ -23,13 +24,13 @@ export interface HooksConfig {
   afterRestart?: Hook | undefined;
 }
 
-interface HookSubject {
+interface HookedRestart {
   updateId: string;
   release: string;
 }
 
 /** `data/last-hook.json`: the result of the last hook. */
-export interface HookOutcome extends HookSubject {
+export interface HookOutcome extends HookedRestart {
   hook: 'beforeRestart' | 'afterRestart';
   argv: string[];
   ok: boolean;
@@ -48,7 +49,7 @@ export interface Hooks {
    * Throws ClusterError 'refused' with the hook's name, exit status and output if it fails. Throws 'disk' if the
    * pending afterRestart hook cannot be recorded; afterRestart has then already run.
    */
-  beforeRestart(subject: HookSubject): Promise<void>;
+  beforeRestart(restart: HookedRestart): Promise<void>;
   /**
    * Runs once for each beforeRestart call, whichever release runs now. A failure is only logged and recorded. Never
    * rejects.
@@ -75,20 +76,20 @@ const pendingHookFile = (base: string): string => join(nodePaths(base).data, 'ho
 export function createHooks(deps: HooksDeps): Hooks {
   const { base, config } = deps;
   return {
-    async beforeRestart(subject) {
+    async beforeRestart(restart) {
       if (config.beforeRestart !== undefined) {
-        const outcome = await runHook(deps, 'beforeRestart', config.beforeRestart, subject);
+        const outcome = await runHook(deps, 'beforeRestart', config.beforeRestart, restart);
         if (!outcome.ok) throw refusal(deps, config.beforeRestart, outcome);
       }
-      if (config.afterRestart !== undefined) await recordPendingHook(deps, config.afterRestart, subject);
+      if (config.afterRestart !== undefined) await recordPendingHook(deps, config.afterRestart, restart);
     },
     async afterRestart() {
       try {
-        const subject = readPendingHook(base);
-        if (subject === null || config.afterRestart === undefined) return;
+        const restart = readPendingHook(base);
+        if (restart === null || config.afterRestart === undefined) return;
         // Remove the file first, so that a hook that crashes the daemon does not run forever.
         removeDurable(pendingHookFile(base));
-        await runAfter(deps, config.afterRestart, subject);
+        await runAfter(deps, config.afterRestart, restart);
       } catch (thrown) {
         deps.logger?.warn({ seen: String(thrown) }, 'the afterRestart hook was not run');
       }
@@ -97,11 +98,11 @@ export function createHooks(deps: HooksDeps): Hooks {
 }
 
 /** The next process learns of the pending hook only from this file. Without it the node would stay out of service. */
-async function recordPendingHook(deps: HooksDeps, after: Hook, subject: HookSubject): Promise<void> {
+async function recordPendingHook(deps: HooksDeps, after: Hook, restart: HookedRestart): Promise<void> {
   try {
-    writeJsonAtomic(pendingHookFile(deps.base), subject);
+    writeJsonAtomic(pendingHookFile(deps.base), restart);
   } catch (cause) {
-    if (deps.config.beforeRestart !== undefined) await runAfter(deps, after, subject);
+    if (deps.config.beforeRestart !== undefined) await runAfter(deps, after, restart);
     const next = 'free up disk space or make the disk writable; the node still runs the same release';
     const seen = `${pendingHookFile(deps.base)}: ${errno(cause) || String(cause)}`;
     const what = 'cannot record the pending afterRestart hook';
@@ -109,25 +110,23 @@ async function recordPendingHook(deps: HooksDeps, after: Hook, subject: HookSubj
   }
 }
 
-async function runAfter(deps: HooksDeps, after: Hook, subject: HookSubject): Promise<void> {
-  const outcome = await runHook(deps, 'afterRestart', after, subject);
+async function runAfter(deps: HooksDeps, after: Hook, restart: HookedRestart): Promise<void> {
+  const outcome = await runHook(deps, 'afterRestart', after, restart);
   if (!outcome.ok) deps.logger?.warn({ ...outcome }, 'the afterRestart hook failed');
 }
 
-function readPendingHook(base: string): HookSubject | null {
-  try {
-    const value = JSON.parse(readTextOrNull(pendingHookFile(base)) ?? 'null') as Partial<HookSubject> | null;
-    return value === null ? null : { updateId: String(value.updateId ?? ''), release: String(value.release ?? '') };
-  } catch {
-    return { updateId: '', release: '' };
-  }
+function readPendingHook(base: string): HookedRestart | null {
+  const text = readOrEmpty(pendingHookFile(base));
+  if (text === null) return null;
+  const { updateId, release } = fieldsOf(text) ?? {};
+  return { updateId: String(updateId ?? ''), release: String(release ?? '') };
 }
 
 async function runHook(
   deps: HooksDeps,
   name: HookOutcome['hook'],
   hook: Hook,
-  subject: HookSubject,
+  restart: HookedRestart,
 ): Promise<HookOutcome> {
   let tail = '';
   const keep = (chunk: Uint8Array): void => {
@@ -136,8 +135,8 @@ async function runHook(
   const env = {
     CLAUDECLUSTER_HOOK: name,
     CLAUDECLUSTER_NODE: deps.nodeId,
-    CLAUDECLUSTER_UPDATE: subject.updateId,
-    CLAUDECLUSTER_RELEASE: subject.release,
+    CLAUDECLUSTER_UPDATE: restart.updateId,
+    CLAUDECLUSTER_RELEASE: restart.release,
   };
   const { argv, timeoutMs } = hook;
   const signal = deps.signal?.();
@@ -150,7 +149,7 @@ async function runHook(
   const outcome: HookOutcome = {
     hook: name,
     argv,
-    ...subject,
+    ...restart,
     ok,
     ...status,
     outputTail: tail,

@@ -1,8 +1,7 @@
 /** A directory of JSON files that keeps the newest ones. Each file has a serial number, so the clock does not matter. */
 import { existsSync, readdirSync } from 'node:fs';
 import { dirname, join } from 'node:path';
-import { type Disk, quietly, removeDurable, removeStrayTmp, writeJsonAtomic } from '../base/files.ts';
-import { readOrEmpty } from '../host/trial/guard.ts';
+import { type Disk, quietly, readOrEmpty, removeDurable, removeStrayTmp, writeJsonAtomic } from '../base/files.ts';
 import { fieldsOf, isCount } from '../host/trial/trial-file.ts';
 
 export interface NumberedFile {

@@ -3,24 +3,23 @@
  * (systemd/), or the service supervisor of `dev up` (supervisor/). Services run and roll back without the daemon.
  */
 import type { Adoption, JobKind } from '../ports/services.ts';
-import type { Fenced, HostFacts, JobStatus, LogPage, LogQuery, SecretCommands } from './messages.ts';
+import type { HostFacts, InstanceCommands, JobStatus, LogPage, LogQuery, SecretCommands } from './messages.ts';
 
-/** A change of one service's base directory. It has only names, hashes and numbers, because root may read it. */
+/** A request with the fields of the leader's command. */
+type Forwarded<Verb, Command extends keyof InstanceCommands> = { verb: Verb } & InstanceCommands[Command]['request'];
+
+/**
+ * A change of one service's base directory. It has only names, hashes and numbers, because root may read it.
+ * host-request.ts validates it.
+ */
 export type HostRequest =
   /** Imports a release from the service's inbox. The first import creates the base directory. */
   | { verb: 'import'; release: string }
-  | ({
-      verb: 'activate';
-      release: string;
-      trialMs: number;
-      healthTimeoutMs: number;
-      bootsMax: number;
-      secrets?: string;
-    } & Fenced)
-  | ({ verb: 'commit'; incarnation: string } & Fenced)
-  | ({ verb: 'rollback' | 'restart' | 'stop' | 'start' } & Fenced)
-  | ({ verb: 'start-job'; kind: JobKind; release: string; secrets: string } & Fenced)
-  | ({ verb: 'stop-job'; kind: JobKind } & Fenced)
+  | Forwarded<'activate', 'activate'>
+  | Forwarded<'commit', 'commit'>
+  | Forwarded<'rollback' | 'restart' | 'stop' | 'start', 'rollback'>
+  | Forwarded<'start-job', 'startJob'>
+  | Forwarded<'stop-job', 'stopJob'>
   | { verb: 'remove'; keepData?: boolean };
 
 /** The daemon's latest health check of a release on trial. The guard reads it as untrusted data. */

@@ -8,7 +8,7 @@ export function auditInMemory(events: AuditEvent[] = []): Audit {
     write: async (event) => keep(event),
     note: keep,
     refusal: keep,
-    settle: () => undefined,
+    flushRefusals: () => undefined,
     head: async () => null,
     close: async () => undefined,
   };

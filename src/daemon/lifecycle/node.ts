@@ -15,7 +15,7 @@ import { idleCheckMs, isInstalled } from '../config.ts';
 import { unhealthyReasons } from '../self-health.ts';
 import { createReleaseCleanup } from './cleanup.ts';
 import type { LifecycleParts, NodeLifecycle, RoleLifecycle, VoterParts } from './parts.ts';
-import { shutDownNode, shutdownStepMs, within } from './shutdown.ts';
+import { attemptStep, shutDownNode, shutdownStepMs } from './shutdown.ts';
 import { createVoterRole } from './voter.ts';
 import { createWorkerRole, type WorkerParts } from './worker.ts';
 
@@ -48,7 +48,7 @@ function createLifecycle(parts: LifecycleParts, role: RoleLifecycle): NodeLifecy
       // The node is healthy now, and must not wait for its next check.
       void Promise.all([started, whenAborted(parts.heartbeat.firstWritten)]).then(() => ready.abort());
       await whenAborted(signal);
-      await within(clock, shutdownStepMs, Promise.all([self, started]));
+      await attemptStep(clock, shutdownStepMs, Promise.all([self, started]));
     },
     shutDown: () => shutDownNode(parts, role, server),
   };

@@ -1,5 +1,6 @@
 /** Shuts a node down in the least disruptive order: drain, hand over, stop tasks, stop heartbeats, stop the server. */
 import type { GrpcServer } from '../../api/server.ts';
+import { within } from '../../base/within.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { LifecycleParts, RoleLifecycle } from './parts.ts';
 
@@ -23,7 +24,7 @@ export async function shutDownNode(
   server?.setServing(false);
   tasks.drain(true);
   parts.ending.abort();
-  await within(clock, shutdownStepMs / 2, heartbeat.touch());
+  await attemptStep(clock, shutdownStepMs / 2, heartbeat.touch());
   await waitForTasks(parts);
   await role.handOver();
   const ended = await tasks.endAll();
@@ -34,15 +35,12 @@ export async function shutDownNode(
   await role.leave();
   await server?.stop(serverGraceMs);
   await role.close();
-  await within(clock, shutdownStepMs, parts.disconnect());
+  await attemptStep(clock, shutdownStepMs, parts.disconnect());
 }
 
-/** Waits for `work` for at most `ms`, and ignores its failure. */
-export function within(clock: Clock, ms: number, work: Promise<unknown>): Promise<unknown> {
-  return Promise.race([
-    work.catch(() => undefined), // The other nodes still see the lease expire.
-    clock.sleep(ms),
-  ]);
+/** Waits for a step of the shutdown for at most `ms`. If it fails, the other nodes still see the lease expire. */
+export async function attemptStep(clock: Clock, ms: number, step: Promise<unknown>): Promise<void> {
+  await within(clock, ms, step).catch(() => undefined);
 }
 
 async function waitForTasks({ clock, tasks }: LifecycleParts): Promise<void> {

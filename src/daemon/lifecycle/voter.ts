@@ -17,7 +17,7 @@ import type { ChangedKey, Store, Watch } from '../../ports/store.ts';
 import type { NodeConfig } from '../config.ts';
 import { rememberHolders, rememberOtherVoters } from './known-nodes.ts';
 import type { RoleLifecycle, VoterParts } from './parts.ts';
-import { shutdownStepMs, within } from './shutdown.ts';
+import { attemptStep, shutdownStepMs } from './shutdown.ts';
 
 /** Deadline for moving the Raft leader away, in ms. */
 const moveAwayMs = 3_000;
@@ -51,15 +51,15 @@ export function createVoterRole(parts: VoterParts): RoleLifecycle {
       if (!signal.aborted) jobs = startJobs(parts, onUpdate);
     },
     async handOver() {
-      if (member !== null) await within(clock, moveAwayMs, moveRaftLeaderAway(parts));
-      await within(clock, shutdownStepMs, Promise.all([jobs?.stopKeeper(), jobs?.leading]));
-      await within(clock, shutdownStepMs, leadership.resign());
+      if (member !== null) await attemptStep(clock, moveAwayMs, moveRaftLeaderAway(parts));
+      await attemptStep(clock, shutdownStepMs, Promise.all([jobs?.stopKeeper(), jobs?.leading]));
+      await attemptStep(clock, shutdownStepMs, leadership.resign());
       // Move the workers before their records expire with this lease, so that they never appear offline.
-      await within(clock, sendAwayMs, parts.attached.sendAway(sendAwayMs));
+      await attemptStep(clock, sendAwayMs, parts.attached.sendAway(sendAwayMs));
     },
     async leave() {
       const stopping = [leadership.stop(), membership.stop(), jobs?.hints.end()];
-      await within(clock, shutdownStepMs, Promise.all([...stopping, heartbeat.stop({ revoke: true })]));
+      await attemptStep(clock, shutdownStepMs, Promise.all([...stopping, heartbeat.stop({ revoke: true })]));
     },
     async close() {
       await member?.stop();

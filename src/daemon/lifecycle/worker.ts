@@ -5,7 +5,7 @@ import type { Link } from '../../cluster/members/link.ts';
 import { ClusterError } from '../../errors.ts';
 import { rememberHolders } from './known-nodes.ts';
 import type { LifecycleParts, RoleLifecycle } from './parts.ts';
-import { shutdownStepMs, within } from './shutdown.ts';
+import { attemptStep, shutdownStepMs } from './shutdown.ts';
 
 export interface WorkerParts extends LifecycleParts {
   heartbeat: HeartbeatLoop;
@@ -41,8 +41,8 @@ export function createWorkerRole(parts: WorkerParts): RoleLifecycle {
     handOver: async () => undefined,
     async leave() {
       over.abort();
-      await within(clock, shutdownStepMs, heartbeat.stop());
-      await within(clock, shutdownStepMs, link.goodbye());
+      await attemptStep(clock, shutdownStepMs, heartbeat.stop());
+      await attemptStep(clock, shutdownStepMs, link.goodbye());
     },
     close: async () => undefined,
   };

@@ -6,6 +6,7 @@
 import { writeFileSync } from 'node:fs';
 import { createDisk, errno } from '../../base/files.ts';
 import { tryLock } from '../../base/lock.ts';
+import { createQueue } from '../../base/queue.ts';
 import { rateLimitedWarn } from '../../base/rate-limited-warn.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
 import type { Clock } from '../../ports/clock.ts';
@@ -21,7 +22,7 @@ export interface Audit {
   /** Like `note`, but repeated refusals are only counted. */
   refusal(event: AuditEvent): void;
   /** Writes the refusal counts if their time window has ended. */
-  settle(): void;
+  flushRefusals(): void;
   /** Returns the last line, or null if there is none or it is unreadable. */
   head(): Promise<AuditHead | null>;
   /** Resolves when every queued write has succeeded or failed. */
@@ -60,11 +61,11 @@ export function createAudit(deps: AuditDeps): Audit {
   const { dir, clock, append = appendDurably } = deps;
   const warn = rateLimitedWarn(deps.logger);
   const refusals = createRefusalCounter(clock);
-  let queue: Promise<unknown> = Promise.resolve();
+  const queue = createQueue();
 
   const write = (event: AuditEvent): Promise<void> => {
     const at = clock.wallIso();
-    const written = queue.then(async () => {
+    const written = queue.run(async () => {
       const unlock = await lockAuditLog(deps);
       try {
         await appendEvent(deps, event, at, append);
@@ -72,7 +73,6 @@ export function createAudit(deps: AuditDeps): Audit {
         unlock();
       }
     });
-    queue = written.catch(() => undefined);
     return written.catch((cause: unknown) => {
       throw new ClusterError(
         'refused',
@@ -97,12 +97,12 @@ export function createAudit(deps: AuditDeps): Audit {
     write,
     note,
     refusal: (event) => refusals.add(event).forEach(note),
-    settle: () => refusals.settle().forEach(note),
+    flushRefusals: () => refusals.flush().forEach(note),
     // Always read from disk, because manually run node commands also write to the log.
     head: () => headOf(dir).catch(() => null),
     close: async () => {
-      refusals.settle(true).forEach(note);
-      await queue;
+      refusals.flush(true).forEach(note);
+      await queue.drained();
     },
   };
 }
@@ -111,7 +111,7 @@ export interface RefusalCounter {
   /** Returns the events to write now. A repeated refusal is not among them. */
   add(event: AuditEvent): AuditEvent[];
   /** Returns the repeat count of each refusal when the window has ended, or immediately with `all`. */
-  settle(all?: boolean): AuditEvent[];
+  flush(all?: boolean): AuditEvent[];
 }
 
 export interface RefusalCounterDeps {
@@ -131,7 +131,7 @@ export function createRefusalCounter({ nowMs, wallIso }: RefusalCounterDeps): Re
   let since = wallIso();
   const kinds = new Map<string, { event: AuditEvent; more: number }>();
   let others = 0;
-  const settle = (all = false): AuditEvent[] => {
+  const flush = (all = false): AuditEvent[] => {
     if (!all && nowMs() - sinceMs < refusalWindowMs) return [];
     const repeated = [...kinds.values()].filter(({ more }) => more > 0);
     const left = {
@@ -153,9 +153,9 @@ export function createRefusalCounter({ nowMs, wallIso }: RefusalCounterDeps): Re
     return summaries;
   };
   return {
-    settle,
+    flush,
     add(event) {
-      const before = settle();
+      const before = flush();
       const kind = kindOf(event);
       const known = kinds.get(kind);
       if (known !== undefined) known.more += 1;

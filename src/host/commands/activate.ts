@@ -5,45 +5,48 @@ import { createDisk, quietly } from '../../base/files.ts';
 import { nodePaths } from '../../base/paths.ts';
 import { ClusterError } from '../../errors.ts';
 import { noteCommitted } from '../../release/committed.ts';
-import { admitEpoch } from '../epoch.ts';
 import { armTrial, disarm, switchTo, type TrialOptions, trialOptions } from '../trial/arm.ts';
 import { endProbation } from '../trial/probation-lifecycle.ts';
 import { completeReleases } from '../trial/release-integrity.ts';
 import type { Trial } from '../trial/trial-file.ts';
 import { readInstalled, readLastRollback, readTrial, readTrialView } from '../trial/trial-view.ts';
 import {
+  acceptEpoch,
   exclusively,
   guard,
-  type NodeCommandDeps,
   type NodeCommandResult,
   requireBuildHash,
   requireUpdateId,
   result,
+  type TrialCommandDeps,
 } from './context.ts';
 
-export interface ActivateRequest extends Partial<TrialOptions> {
+export interface TrialRequest extends Partial<TrialOptions> {
   release: string;
   updateId: string;
   epoch: number;
-  acceptDowntime?: boolean;
 }
 
 /**
- * Puts a staged release on trial: verify (P7), epoch (P6), quorum (P1), hook, arm, switch, request the restart. A
- * repeated call for the same trial requests the restart again if the release has not started yet.
- * Throws ClusterError 'usage' | 'not-found' | 'verify-failed' | 'stale-epoch' | 'quorum-unsafe' (the check failed) |
- * 'unavailable' (no response; retry) | 'trial-busy' | 'quarantined' | 'refused' (signature, hook or unknown epoch) |
- * 'operator-needed' | 'service-manager' | 'disk'. After an error nothing is switched, unless only the restart request
- * failed: then the trial stays open, with its limits.
+ * Puts a staged release on trial: verify (P7), epoch (P6), arm, switch, request the restart. A repeated call for the
+ * same trial requests the restart again if the release has not started yet.
+ * Throws ClusterError 'usage' | 'not-found' | 'verify-failed' | 'stale-epoch' | 'trial-busy' | 'quarantined' |
+ * 'refused' (signature or unknown epoch) | 'operator-needed' | 'service-manager' | 'disk'. After an error nothing is
+ * switched, unless only the restart request failed: then the trial stays open, with its limits.
+ * @param aroundStop surrounds the steps that stop the running release, and may refuse them
  */
-export async function activate(deps: NodeCommandDeps, request: ActivateRequest): Promise<NodeCommandResult> {
+export async function beginTrial(
+  deps: TrialCommandDeps,
+  request: TrialRequest,
+  aroundStop: (stop: () => Promise<void>) => Promise<void> = (stop) => stop(),
+): Promise<NodeCommandResult> {
   const { release, updateId, epoch } = request;
   requireUpdateId(updateId);
   requireBuildHash(release);
   const options = trialOptions(request);
   return exclusively(deps, `activate ${updateId}`, async () => {
     await deps.verifyRelease(deps.base, release);
-    await admitEpoch(deps, epoch);
+    await acceptEpoch(deps, epoch);
     guard(deps);
     const trial = readTrial(deps.base);
     if (trial !== null) return activateAgain(deps, request, trial);
@@ -53,40 +56,22 @@ export async function activate(deps: NodeCommandDeps, request: ActivateRequest):
     refuseFailedBefore(deps, request);
     await deps.admit?.(join(nodePaths(deps.base).releases, release), release);
     const knownGood = requireRollbackTarget(deps);
-    const checkQuorum = () => deps.quorumCheck({ updateId, acceptDowntime: request.acceptDowntime ?? false, epoch });
-    await checkQuorum();
-    if (deps.hooks !== undefined) {
-      await deps.hooks.beforeRestart({ updateId, release });
-      // The hook may be slow, and the last quorum check must come right before the stop (P1).
-      await undoHookOnFailure(deps, checkQuorum);
-    }
-    await deps.notifyUsers?.(`claudecluster: ${deps.nodeId} is restarting now for update ${updateId}.`);
     const { nodeId, service, clock } = deps;
-    const stamp = {
-      id: clock.randomId(8),
-      bootId: deps.bootId ?? readBootId(),
-      startedAtMs: clock.nowMs(),
-      armedAt: clock.wallIso(),
-      ...(deps.secrets === undefined ? {} : { secrets: deps.secrets }),
-    };
-    await undoHookOnFailure(deps, () =>
-      putOnTrial(deps, { v: 1, service, updateId, release, knownGood, epoch, ...stamp, ...options }),
-    );
+    await aroundStop(() => {
+      const stamp = {
+        id: clock.randomId(8),
+        bootId: deps.bootId ?? readBootId(),
+        startedAtMs: clock.nowMs(),
+        armedAt: clock.wallIso(),
+        ...(deps.secrets === undefined ? {} : { secrets: deps.secrets }),
+      };
+      return putOnTrial(deps, { v: 1, service, updateId, release, knownGood, epoch, ...stamp, ...options });
+    });
     return result(deps, 'activate', updateId, true, `${nodeId} is on trial with releases/${release}`);
   });
 }
 
-/** Runs the afterRestart hook to undo beforeRestart if `work` fails and no restart follows. */
-async function undoHookOnFailure(deps: NodeCommandDeps, work: () => Promise<void>): Promise<void> {
-  try {
-    await work();
-  } catch (cause) {
-    if (readTrial(deps.base) === null) await deps.hooks?.afterRestart();
-    throw cause;
-  }
-}
-
-async function putOnTrial(deps: NodeCommandDeps, trial: Trial): Promise<void> {
+async function putOnTrial(deps: TrialCommandDeps, trial: Trial): Promise<void> {
   const disk = deps.disk ?? createDisk();
   // The running release was committed here, possibly by an older build that keeps no list.
   quietly(() => noteCommitted(deps.base, trial.knownGood, trial.armedAt, disk));
@@ -106,11 +91,7 @@ async function putOnTrial(deps: NodeCommandDeps, trial: Trial): Promise<void> {
   await deps.serviceManager.requestRestart(`update ${trial.updateId}: trial of ${trial.release}`);
 }
 
-async function activateAgain(
-  deps: NodeCommandDeps,
-  request: ActivateRequest,
-  trial: Trial,
-): Promise<NodeCommandResult> {
+async function activateAgain(deps: TrialCommandDeps, request: TrialRequest, trial: Trial): Promise<NodeCommandResult> {
   const { release, updateId } = request;
   if (trial.updateId !== updateId || trial.release !== release || trial.secrets !== deps.secrets) {
     throw new ClusterError('trial-busy', `${deps.nodeId} is on trial for another update or release`, {
@@ -129,7 +110,7 @@ async function activateAgain(
 }
 
 /** A late or duplicate command of the same update must not reactivate a release that this node just rolled back. */
-function refuseFailedBefore(deps: NodeCommandDeps, request: ActivateRequest): void {
+function refuseFailedBefore(deps: TrialCommandDeps, request: TrialRequest): void {
   const last = readLastRollback(deps.base);
   if (last === null || last.updateId !== request.updateId || last.release !== request.release) return;
   throw new ClusterError(
@@ -145,7 +126,7 @@ function refuseFailedBefore(deps: NodeCommandDeps, request: ActivateRequest): vo
 }
 
 /** Returns the installed release, and throws if it cannot serve as the rollback target. */
-function requireRollbackTarget(deps: NodeCommandDeps): string {
+function requireRollbackTarget(deps: TrialCommandDeps): string {
   const installed = readInstalled(deps.base);
   if (installed !== null && completeReleases(deps.base).includes(installed)) return installed;
   throw new ClusterError('operator-needed', `${deps.nodeId} has no release to roll back to`, {

@@ -5,19 +5,19 @@ import { createDisk, errno, quietly, removeDurable, renameDurable, writeJsonAtom
 import { nodePaths } from '../../base/paths.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
 import { noteCommitted } from '../../release/committed.ts';
-import { admitEpoch } from '../epoch.ts';
 import { beginProbation } from '../trial/probation-lifecycle.ts';
 import { markDamaged } from '../trial/release-integrity.ts';
 import { committedTrialFile, lastCommitFile, progressPath, type Trial } from '../trial/trial-file.ts';
 import { readHealthyMarker, readInstalled, readLastRollback, readTrial } from '../trial/trial-view.ts';
 import {
+  acceptEpoch,
   exclusively,
   guard,
-  type NodeCommandDeps,
   type NodeCommandResult,
   otherTrialError,
   requireUpdateId,
   result,
+  type TrialCommandDeps,
 } from './context.ts';
 
 export interface CommitRequest {
@@ -35,11 +35,11 @@ export interface CommitRequest {
  * 'verify-failed' | 'release-invalid' | 'disk' | 'unavailable' (the epoch could not be read; the trial continues, so
  * retry).
  */
-export async function commit(deps: NodeCommandDeps, request: CommitRequest): Promise<NodeCommandResult> {
+export async function commitTrial(deps: TrialCommandDeps, request: CommitRequest): Promise<NodeCommandResult> {
   const { updateId, epoch } = request;
   requireUpdateId(updateId);
   return exclusively(deps, `commit ${updateId}`, async () => {
-    await admitEpoch(deps, epoch);
+    await acceptEpoch(deps, epoch);
     guard(deps);
     const trial = readTrial(deps.base);
     if (trial === null) return commitAgain(deps, updateId);
@@ -60,7 +60,7 @@ export async function commit(deps: NodeCommandDeps, request: CommitRequest): Pro
  * Verifies the release again, because the process on trial may have modified it (P7). A damaged release is marked. That
  * makes the node unhealthy, so the trial ends immediately and with the right reason.
  */
-async function requireIntact(deps: NodeCommandDeps, { release }: Trial): Promise<void> {
+async function requireIntact(deps: TrialCommandDeps, { release }: Trial): Promise<void> {
   try {
     await deps.verifyRelease(deps.base, release);
   } catch (thrown) {
@@ -71,7 +71,7 @@ async function requireIntact(deps: NodeCommandDeps, { release }: Trial): Promise
 }
 
 /** The update relies on probation, so the commit fails if probation cannot be recorded. */
-function startProbation(deps: NodeCommandDeps, trial: Trial): void {
+function startProbation(deps: TrialCommandDeps, trial: Trial): void {
   if (deps.probation === false) return;
   try {
     beginProbation(deps.base, trial, deps.clock.wallIso(), deps.disk);
@@ -82,7 +82,7 @@ function startProbation(deps: NodeCommandDeps, trial: Trial): void {
   }
 }
 
-function claimCommit(deps: NodeCommandDeps, { secrets }: Trial): boolean {
+function claimCommit(deps: TrialCommandDeps, { secrets }: Trial): boolean {
   try {
     if (secrets === undefined) return removeDurable(nodePaths(deps.base).trial, deps.disk);
     renameDurable(nodePaths(deps.base).trial, join(deps.base, committedTrialFile), deps.disk);
@@ -100,7 +100,7 @@ function claimCommit(deps: NodeCommandDeps, { secrets }: Trial): boolean {
 }
 
 /** The commit is complete. If this cleanup fails or is interrupted, the guard finishes it. */
-async function afterCommit(deps: NodeCommandDeps, trial: Trial): Promise<void> {
+async function afterCommit(deps: TrialCommandDeps, trial: Trial): Promise<void> {
   const { base, clock } = deps;
   const disk = deps.disk ?? createDisk();
   const { updateId, release } = trial;
@@ -113,7 +113,7 @@ async function afterCommit(deps: NodeCommandDeps, trial: Trial): Promise<void> {
 }
 
 /** The last healthy process must run the trial release, and must be the one that the leader checked (P4). */
-function requireRunning(deps: NodeCommandDeps, trial: Trial, incarnation: string | undefined): void {
+function requireRunning(deps: TrialCommandDeps, trial: Trial, incarnation: string | undefined): void {
   const marker = readHealthyMarker(deps.base);
   const runs = marker !== null && marker.release === trial.release && marker.bootId === (deps.bootId ?? readBootId());
   if (runs && (incarnation === undefined || marker.incarnation === incarnation)) return;
@@ -129,7 +129,7 @@ function requireRunning(deps: NodeCommandDeps, trial: Trial, incarnation: string
   });
 }
 
-function commitAgain(deps: NodeCommandDeps, updateId: string): NodeCommandResult {
+function commitAgain(deps: TrialCommandDeps, updateId: string): NodeCommandResult {
   const last = readLastRollback(deps.base);
   if (last?.updateId === updateId && readInstalled(deps.base) !== last.release) {
     throw new ClusterError('refused', `update ${updateId} has been rolled back on ${deps.nodeId}`, {

@@ -10,33 +10,27 @@ import type { TrialView } from '../../ports/agent.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { ServiceManager } from '../../ports/service-manager.ts';
 import type { Admit } from '../../release/signed/admit.ts';
-import type { Hooks } from '../hooks.ts';
+import { saveEpoch } from '../epoch.ts';
 import { type GuardResult, runGuard } from '../trial/guard.ts';
 import type { RollbackCause, Trial } from '../trial/trial-file.ts';
+import { isIdentifier } from '../trial/trial-file.ts';
 import { readInstalled, readTrialView } from '../trial/trial-view.ts';
 
-export interface NodeCommandDeps {
+/** What the commands need to change one base directory. They know neither the quorum nor the store. */
+export interface TrialCommandDeps {
   base: string;
   nodeId: string;
   service: string;
   clock: Clock;
   serviceManager: Omit<ServiceManager, 'kind'> & Partial<Pick<ServiceManager, 'kind'>>;
-  /**
-   * The node's final, linearizable check before it stops (P1). Throws ClusterError 'quorum-unsafe' or 'unavailable'.
-   */
-  quorumCheck(options: { updateId: string; acceptDowntime: boolean; epoch: number }): Promise<void>;
-  /** Reads the cluster's epoch linearizably (P6). Throws ClusterError 'unavailable'. */
-  storeEpoch(): Promise<number>;
   /** Hashes the whole tree of releases/<hash> on this disk (P7). Throws ClusterError 'verify-failed' or 'not-found'. */
   verifyRelease(base: string, hash: string): Promise<unknown>;
   /** Checks the release's signature, if one is required. Throws ClusterError 'refused'. Default: no check. */
   admit?: Admit;
   /** Removes releases that are no longer needed. */
   prune(base: string): Promise<unknown>;
-  /** The hooks to run around a restart. Default: none. */
-  hooks?: Hooks;
-  /** Notifies the users logged in on this host. Default: no message. Never rejects. */
-  notifyUsers?(text: string): Promise<void>;
+  /** Accepts or refuses a command's epoch (P6). Default: the caller has checked it, so it is only saved. */
+  admitEpoch?(epoch: number): Promise<void>;
   /** How long to wait for another node command to finish, in ms. Default 10,000. */
   lockWaitMs?: number;
   /** Replaces the daemon's guard with that of a service. */
@@ -68,7 +62,7 @@ export interface NodeCommandResult {
 
 /** Builds a command's result from the current state on disk. */
 export function result(
-  deps: NodeCommandDeps,
+  deps: TrialCommandDeps,
   verb: NodeCommandResult['verb'],
   updateId: string,
   changed: boolean,
@@ -80,7 +74,11 @@ export function result(
 }
 
 /** Runs `action` under the node command lock. */
-export async function exclusively<T>(deps: NodeCommandDeps, what: string, action: () => Promise<T>): Promise<T> {
+export async function exclusively<T>(
+  deps: Pick<TrialCommandDeps, 'base' | 'clock' | 'lockWaitMs'>,
+  what: string,
+  action: () => Promise<T>,
+): Promise<T> {
   const unlock = await takeCommandLock(nodePaths(deps.base).commandLock, what, deps.clock, deps.lockWaitMs ?? 10_000);
   try {
     return await action();
@@ -89,8 +87,14 @@ export async function exclusively<T>(deps: NodeCommandDeps, what: string, action
   }
 }
 
+/** See `TrialCommandDeps.admitEpoch`. */
+export async function acceptEpoch(deps: TrialCommandDeps, epoch: number): Promise<void> {
+  if (deps.admitEpoch === undefined) saveEpoch(deps, epoch);
+  else await deps.admitEpoch(epoch);
+}
+
 /** Runs the guard under the node command lock, to finish or clear what a crash left. `rollback` also ends the trial. */
-export function guard(deps: NodeCommandDeps, rollback?: { cause: RollbackCause; why: string }): GuardResult {
+export function guard(deps: TrialCommandDeps, rollback?: { cause: RollbackCause; why: string }): GuardResult {
   if (deps.guard !== undefined) return deps.guard(rollback);
   const { base, clock } = deps;
   const bootId = deps.bootId ?? readBootId();
@@ -101,7 +105,7 @@ export function guard(deps: NodeCommandDeps, rollback?: { cause: RollbackCause; 
 
 /** Throws ClusterError 'usage' for an invalid update id. */
 export function requireUpdateId(updateId: string): void {
-  if (/^[A-Za-z0-9][A-Za-z0-9._:-]{0,99}$/.test(updateId)) return;
+  if (isIdentifier(updateId)) return;
   throw new ClusterError('usage', `invalid update id: ${JSON.stringify(updateId)}`, {
     next: 'see "claudecluster updates list"',
   });
@@ -114,7 +118,7 @@ export function requireBuildHash(release: string): void {
 }
 
 /** The error for a command whose update differs from that of the open trial. */
-export function otherTrialError(deps: NodeCommandDeps, trial: Trial, updateId: string): ClusterError {
+export function otherTrialError(deps: TrialCommandDeps, trial: Trial, updateId: string): ClusterError {
   return new ClusterError('trial-busy', `${deps.nodeId} is on trial for another update`, {
     nodeId: deps.nodeId,
     seen: `update ${trial.updateId}`,

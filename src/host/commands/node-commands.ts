@@ -4,6 +4,7 @@
  * release.
  * - activate.ts, commit.ts, rollback.ts, rehearse.ts, verify.ts: one command each
  * - context.ts: their shared parts
+ * - in-cluster.ts: the checks of epoch and quorum, which root's helper and the guard of a service do without
  * - host/trial/arm.ts: the disk changes of an activation
  * - host/trial/guard.ts: the rollback
  * - cli/node-commands.ts: the command-line options
@@ -18,11 +19,10 @@ import { readProbationView } from '../trial/probation-lifecycle.ts';
 import { completeReleases, readDamage } from '../trial/release-integrity.ts';
 import { parseTrial } from '../trial/trial-file.ts';
 import { readHealthyMarker, readInstalled, readLastRollback, readTrialView } from '../trial/trial-view.ts';
-import { type NodeCommandDeps, requireBuildHash } from './context.ts';
+import { requireBuildHash, type TrialCommandDeps } from './context.ts';
 
-export { type ActivateRequest, activate } from './activate.ts';
-export { commit } from './commit.ts';
-export type { NodeCommandDeps, NodeCommandResult } from './context.ts';
+export type { NodeCommandResult } from './context.ts';
+export { type ActivateRequest, activate, commit, type NodeCommandDeps } from './in-cluster.ts';
 export { type RehearsalResult, rehearse } from './rehearse.ts';
 export { type RollbackRequest, rollback } from './rollback.ts';
 export { verifyNodeReleases } from './verify.ts';
@@ -48,7 +48,7 @@ export interface NodeCommandStatus {
   notes: string[];
 }
 
-export interface StatusDeps extends Pick<NodeCommandDeps, 'base' | 'nodeId' | 'service' | 'clock'> {
+export interface StatusDeps extends Pick<TrialCommandDeps, 'base' | 'nodeId' | 'service' | 'clock'> {
   /** The directory that the daemon writes to. Default: base. */
   own?: string;
 }

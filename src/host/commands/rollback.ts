@@ -1,20 +1,19 @@
 /** `node rollback`: runs the guard's rollback at the request of the leader or an operator. */
 import { join } from 'node:path';
 import { readBootId } from '../../base/boot.ts';
-import { readTextOrNull } from '../../base/files.ts';
 import { ClusterError } from '../../errors.ts';
 import { refuseStaleEpoch } from '../epoch.ts';
 import type { GuardResult } from '../trial/guard.ts';
-import { lastCommitFile, type Trial } from '../trial/trial-file.ts';
+import { lastCommitFile, readFields, type Trial } from '../trial/trial-file.ts';
 import { readHealthyMarker, readInstalled, readLastRollback, readTrial } from '../trial/trial-view.ts';
 import {
   exclusively,
   guard,
-  type NodeCommandDeps,
   type NodeCommandResult,
   otherTrialError,
   requireUpdateId,
   result,
+  type TrialCommandDeps,
 } from './context.ts';
 
 export interface RollbackRequest {
@@ -29,7 +28,7 @@ export interface RollbackRequest {
  * Throws ClusterError 'usage' | 'stale-epoch' | 'trial-busy' | 'refused' | 'operator-needed' | 'disk' |
  * 'service-manager'.
  */
-export async function rollback(deps: NodeCommandDeps, request: RollbackRequest): Promise<NodeCommandResult> {
+export async function rollback(deps: TrialCommandDeps, request: RollbackRequest): Promise<NodeCommandResult> {
   const { updateId, epoch } = request;
   if (updateId !== undefined) requireUpdateId(updateId);
   return exclusively(deps, `rollback ${updateId ?? ''}`.trim(), async () => {
@@ -58,7 +57,7 @@ export async function rollback(deps: NodeCommandDeps, request: RollbackRequest):
   });
 }
 
-function notRolledBack(deps: NodeCommandDeps, trial: Trial, done: GuardResult): ClusterError {
+function notRolledBack(deps: TrialCommandDeps, trial: Trial, done: GuardResult): ClusterError {
   const { nodeId } = deps;
   const seen = done.notes.join('; ');
   if (done.action === 'disk-refused') {
@@ -81,7 +80,7 @@ function notRolledBack(deps: NodeCommandDeps, trial: Trial, done: GuardResult): 
  * writable. The leader may then have moved on to the next node, and a restart would stop a second voter (P1). If this
  * is wrong, the supervisor still detects that the running release differs from the installed one.
  */
-function runsKnownGood(deps: NodeCommandDeps, armed: Trial | null): boolean {
+function runsKnownGood(deps: TrialCommandDeps, armed: Trial | null): boolean {
   const marker = readHealthyMarker(deps.base);
   if (marker === null || marker.release !== readInstalled(deps.base)) return false;
   return marker.bootId === (deps.bootId ?? readBootId()) && (armed === null || marker.atMs > armed.startedAtMs);
@@ -95,7 +94,7 @@ interface InitialGuardRun {
 }
 
 async function rollbackAgain(
-  deps: NodeCommandDeps,
+  deps: TrialCommandDeps,
   updateId: string | undefined,
   { first, armed }: InitialGuardRun,
 ): Promise<NodeCommandResult> {
@@ -121,7 +120,7 @@ async function rollbackAgain(
       next: 'to return to an earlier release: claudecluster releases list, then claudecluster update HASH',
     });
   }
-  if (last?.updateId !== updateId && committedUpdate(base) === updateId) {
+  if (last?.updateId !== updateId && readFields(join(base, lastCommitFile)).updateId === updateId) {
     throw new ClusterError('refused', `update ${updateId} is committed on ${nodeId}`, {
       nodeId,
       seen: 'its trial has ended in a commit',
@@ -141,14 +140,4 @@ async function rollbackAgain(
     await deps.serviceManager.requestRestart(`rollback of update ${updateId}`);
   }
   return result(deps, 'rollback', updateId, false, 'nothing is on trial');
-}
-
-function committedUpdate(base: string): string | null {
-  try {
-    const text = readTextOrNull(join(base, lastCommitFile));
-    const { updateId } = JSON.parse(text ?? '{}') as { updateId?: unknown };
-    return typeof updateId === 'string' ? updateId : null;
-  } catch {
-    return null;
-  }
 }

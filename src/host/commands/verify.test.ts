@@ -62,7 +62,7 @@ describe('verification of the known-good release', () => {
     expect(damageOf(base, null)).toEqual([]);
   });
 
-  it('checks the rollback target during a rollback, and does not record the trial release as committed (seed 7237401)', async () => {
+  it('checks the rollback target during a rollback, and does not record the trial release as committed', async () => {
     rmSync(join(base, 'dist'));
     symlinkSync(`releases/${other}`, join(base, 'dist'));
     symlinkSync(`releases/${good}`, join(base, 'dist.bak'));

@@ -5,15 +5,23 @@
 import { join } from 'node:path';
 import { readBootId } from '../../base/boot.ts';
 import { isBuildHash } from '../../base/build-hash.ts';
-import { createDisk, type Disk, quietly, readLinkHash, readTextOrNull, writeJsonAtomic } from '../../base/files.ts';
+import {
+  createDisk,
+  type Disk,
+  orElse,
+  quietly,
+  readLinkHash,
+  readTextOrNull,
+  writeJsonAtomic,
+} from '../../base/files.ts';
 import { nodePaths } from '../../base/paths.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
 import type { DamageView } from '../../ports/agent.ts';
 import type { Clock } from '../../ports/clock.ts';
 import { noteCommitted } from '../../release/committed.ts';
 import { completeReleases, type Damage, markDamaged, readDamage, unmarkDamaged } from '../trial/release-integrity.ts';
-import { fieldsOf, isCount, parseTrial, type Trial } from '../trial/trial-file.ts';
-import { readInstalled, readTrial } from '../trial/trial-view.ts';
+import { isCount, readFields } from '../trial/trial-file.ts';
+import { openTrial, readInstalled } from '../trial/trial-view.ts';
 
 export interface VerificationDeps {
   base: string;
@@ -34,6 +42,7 @@ export interface VerificationResult {
    * release.
    */
   release: string | null;
+  /** The known-good release is intact. The name is released. */
   whole: boolean;
   /** Every verified release that is damaged. */
   damaged: Damage[];
@@ -54,24 +63,14 @@ const lastVerificationFile = join('data', 'last-look.json');
 
 /** Returns the last verification of the current known-good release in this boot, or null. Never throws. */
 export function readLastVerification(base: string, bootId: string = readBootId()): LastVerification | null {
-  try {
-    const { release, bootId: boot, atMs } = fieldsOf(readTextOrNull(join(base, lastVerificationFile)) ?? '') ?? {};
-    if (!isBuildHash(release) || boot !== bootId || !isCount(atMs) || release !== knownGoodOf(base)) return null;
-    return { release, bootId, atMs };
-  } catch {
-    return null;
-  }
+  const { release, bootId: boot, atMs } = readFields(join(base, lastVerificationFile));
+  if (!isBuildHash(release) || boot !== bootId || !isCount(atMs)) return null;
+  return release === orElse(() => knownGoodOf(base), null) ? { release, bootId, atMs } : null;
 }
 
-/** Returns the rollback target during a trial, and the installed release otherwise. */
+/** Returns the rollback target during a trial, and the installed release otherwise. Throws errno errors. */
 export function knownGoodOf(base: string): string | null {
-  return openTrial(base)?.knownGood ?? readInstalled(base);
-}
-
-/** Includes a trial that is rolling back: until the switch, `dist` still points to the trial release (seed 7237401). */
-function openTrial(base: string): Trial | null {
-  const ending = readTextOrNull(nodePaths(base).trialEnding);
-  return readTrial(base) ?? (ending === null ? null : parseTrial(ending));
+  return openTrial(base, readTextOrNull)?.knownGood ?? readInstalled(base);
 }
 
 /**
@@ -94,17 +93,17 @@ export async function verifyNodeReleases(deps: VerificationDeps): Promise<Verifi
       quietly(() => markDamaged(base, damage, disk));
     } else quietly(() => unmarkDamaged(base, hash, disk));
   }
-  const whole = release !== null && damaged.every((one) => one.release !== release);
+  const isIntact = release !== null && damaged.every((one) => one.release !== release);
   const last: LastVerification | null =
     release === null ? null : { release, bootId: deps.bootId ?? readBootId(), atMs };
   quietly(() => {
     if (last === null) return;
     writeJsonAtomic(join(base, lastVerificationFile), { v: 1, ...last }, disk);
     // Add a release that an older build committed to the list.
-    if (whole && openTrial(base) === null) noteCommitted(base, last.release, clock.wallIso(), disk);
+    if (isIntact && openTrial(base, readTextOrNull) === null) noteCommitted(base, last.release, clock.wallIso(), disk);
   });
-  const result: VerificationResult = { ok: whole, verb: 'verify', nodeId, release, whole, damaged, atMs };
-  return whole ? result : { ...result, error: verificationError(result) };
+  const result: VerificationResult = { ok: isIntact, verb: 'verify', nodeId, release, whole: isIntact, damaged, atMs };
+  return isIntact ? result : { ...result, error: verificationError(result) };
 }
 
 function verificationError({ nodeId, release, damaged }: VerificationResult): ClusterError {

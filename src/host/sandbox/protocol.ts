@@ -3,6 +3,7 @@
  * daemon and root can connect, but they forward requests from others, so every request is untrusted.
  */
 import type { Readable, Writable } from 'node:stream';
+import { parseStrictly } from '../../base/strict-fields.ts';
 import { checkTaskRequest, type TaskRequest } from '../tasks/request.ts';
 
 export const frameKinds = {
@@ -108,17 +109,8 @@ const fields: Record<keyof SandboxRequest, (value: unknown) => boolean> = {
 
 /** Returns the parsed request, or the reason why it is invalid. */
 export function parseSandboxRequest(text: string): SandboxRequest | string {
-  let value: unknown;
-  try {
-    value = JSON.parse(text);
-  } catch {
-    return 'it is not JSON';
-  }
-  if (!isRecord(value)) return 'it is not an object';
-  for (const [name, given] of Object.entries(value)) {
-    if (!Object.hasOwn(fields, name)) return 'it has an unknown field';
-    if (!fields[name as keyof SandboxRequest](given)) return `its ${name} is invalid`;
-  }
+  const value = parseStrictly(text, fields);
+  if (typeof value === 'string') return value;
   if (!('argv' in value && 'stdin' in value)) return 'it has no argv or no stdin field';
   const request = value as unknown as SandboxRequest;
   const { stdin: _, ...task } = request;

@@ -3,7 +3,8 @@
  * process of its unit, so systemd kills all remaining processes when it exits, including those in other sessions.
  */
 import { type Duplex, PassThrough } from 'node:stream';
-import { runTask, type TaskStatus, within } from '../tasks/run.ts';
+import { realTimers, within } from '../../base/within.ts';
+import { runTask, type TaskStatus } from '../tasks/run.ts';
 import { type Frame, frame, frameKinds, framesOf, parseSandboxRequest, waitForDrain, writeData } from './protocol.ts';
 
 /** The time limit for receiving the request, in ms, so that an idle client does not hold a slot. */
@@ -34,7 +35,7 @@ export async function serveSandbox(connection: Duplex, run: typeof runTask = run
   try {
     const status = await answer(connection, frames, closed, run);
     connection.write(frame(frameKinds.end, Buffer.from(JSON.stringify(status))));
-    await within(closed, closeWaitMs);
+    await within(realTimers, closeWaitMs, closed);
   } finally {
     clearInterval(keepalive);
     connection.destroy();
@@ -48,8 +49,8 @@ async function answer(
   run: typeof runTask,
 ): Promise<TaskStatus> {
   const first = frames.next().catch((error: Error) => error.message);
-  if (!(await within(first, requestWaitMs))) return notStarted('it did not arrive in time');
-  const opening = await first;
+  const opening = await within(realTimers, requestWaitMs, first);
+  if (opening === null) return notStarted('it did not arrive in time');
   if (typeof opening === 'string') return notStarted(opening);
   if (opening.done || opening.value.kind !== frameKinds.request) return notStarted('it must be the first frame');
   const request = parseSandboxRequest(opening.value.payload.toString('utf8'));

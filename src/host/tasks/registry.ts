@@ -1,8 +1,9 @@
 /** Tracks the running tasks of a node and decides whether new ones may start. */
 import { withSignals } from '../../base/signals.ts';
+import { realTimers, within } from '../../base/within.ts';
 import { ClusterError } from '../../errors.ts';
 import { isNodeCommand, requirePlainNodeCommand, type TaskRequest } from './request.ts';
-import { runTask, type TaskDeps, type TaskIo, type TaskStatus, within } from './run.ts';
+import { runTask, type TaskDeps, type TaskIo, type TaskStatus } from './run.ts';
 
 export interface TaskRegistry {
   /** Like runTask. Throws ClusterError 'draining' while the node accepts no new tasks. */
@@ -92,7 +93,7 @@ export function createTaskRegistry(deps: RegistryDeps): TaskRegistry {
     draining: () => draining,
     nodeCommandsEnded: async (ms) => {
       const nodeCommands = [...tasks.values()].filter((task) => task.nodeCommand);
-      await within(Promise.all(nodeCommands.map((task) => task.done)), ms);
+      await within(realTimers, ms, Promise.all(nodeCommands.map((task) => task.done)));
     },
     endAll: async (options = {}) => {
       const ended = [...tasks].filter(([, task]) => options.nodeCommands === true || !task.nodeCommand);

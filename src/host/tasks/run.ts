@@ -5,8 +5,10 @@
 import { type ChildProcess, spawn } from 'node:child_process';
 import { statSync } from 'node:fs';
 import type { Readable } from 'node:stream';
+import { quietly } from '../../base/files.ts';
 import { nodeCommandNice, setNice } from '../../base/priority.ts';
 import { whenAborted, withSignals } from '../../base/signals.ts';
+import { realTimers, within } from '../../base/within.ts';
 import { checkTaskRequest, defaultTaskTimeoutMs, isNodeCommand, type TaskRequest } from './request.ts';
 
 export interface TaskStatus {
@@ -127,7 +129,7 @@ export async function runTask(deps: TaskDeps, request: TaskRequest, io: TaskIo):
     // A stopped task has not finished its work, whatever its exit code. The caller must see that.
     const cutShort = group.stopped() && !timedOut && !isNodeCommand(request.argv);
     const drainMs = deps.drainMs ?? 500;
-    await within(Promise.all(pumps.map((one) => one.ended)), drainMs);
+    await within(realTimers, drainMs, Promise.all(pumps.map((one) => one.ended)));
     group.kill(); // Kill leftover processes, whether or not they hold the pipes.
     await drained(pumps, drainMs, group.stopped);
     if ('spawnError' in end) return notStarted(end.spawnError);
@@ -198,36 +200,18 @@ export function pump(stream: Readable | null, consume: Consume, onConsumerGone: 
   return state;
 }
 
-/** Waits at most `ms` for `done`. Returns false on timeout. */
-export async function within(done: Promise<unknown>, ms: number): Promise<boolean> {
-  let timer: NodeJS.Timeout | undefined;
-  const late = new Promise<boolean>((resolve) => {
-    timer = setTimeout(resolve, ms, false);
-  });
-  try {
-    return await Promise.race([done.then(() => true), late]);
-  } finally {
-    clearTimeout(timer);
-  }
-}
-
 /** Waits until the pipes close, or until they are idle for `quietMs` without a slow consumer being the cause. */
 export async function drained(pumps: Pump[], quietMs: number, wasStopped: () => boolean): Promise<void> {
   const ended = Promise.all(pumps.map((one) => one.ended));
   const moves = (): number => pumps.reduce((sum, one) => sum + one.moves, 0);
-  for (let before = moves(); !(await within(ended, quietMs)); before = moves()) {
+  for (let before = moves(); (await within(realTimers, quietMs, ended)) === null; before = moves()) {
     const consumerIsSlow = pumps.some((one) => one.blocked) && !wasStopped();
     if (!consumerIsSlow && moves() === before) return;
   }
 }
 
-function signalGroup(pid: number, signal: NodeJS.Signals): void {
-  try {
-    process.kill(-pid, signal);
-  } catch {
-    // ESRCH: the group has already exited.
-  }
-}
+/** The group may have exited already. */
+const signalGroup = (pid: number, signal: NodeJS.Signals): void => quietly(() => process.kill(-pid, signal));
 
 /** Stops a process group with SIGTERM, then SIGKILL. `stopped` returns whether a stop was requested. */
 export function createGroupStopper(

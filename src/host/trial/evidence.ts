@@ -3,7 +3,7 @@
  */
 import { closeSync, fstatSync, openSync, readSync } from 'node:fs';
 import { join } from 'node:path';
-import { readTextOrNull } from '../../base/files.ts';
+import { readOrEmpty } from '../../base/files.ts';
 import { nodePaths } from '../../base/paths.ts';
 import type { RollbackView } from '../../ports/agent.ts';
 import type { EndedTrial } from './decision.ts';
@@ -99,11 +99,6 @@ export function rollbackRecord(
 }
 
 function lastExitOf(file: string, release: string | null): LastExit | null {
-  try {
-    const text = readTextOrNull(file);
-    const exit = text === null ? null : parseLastExit(text);
-    return exit !== null && (release === null || exit.release === release) ? exit : null;
-  } catch {
-    return null;
-  }
+  const exit = parseLastExit(readOrEmpty(file) ?? '');
+  return exit !== null && (release === null || exit.release === release) ? exit : null;
 }

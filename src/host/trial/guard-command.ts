@@ -4,7 +4,7 @@
  */
 import { resolve } from 'node:path';
 import { monotonicMs, readBootId } from '../../base/boot.ts';
-import { type GuardResult, runGuard } from './guard.ts';
+import { type GuardResult, needsRestart, runGuard } from './guard.ts';
 
 const usage = 'usage: guard.js start|check --base BASE [--json]';
 
@@ -16,20 +16,19 @@ export function guardCommand(args: string[]): number {
     process.stderr.write(`${usage}\n`);
     return 2;
   }
-  const result = runGuard({
-    base: resolve(base),
-    reason: command === 'start' ? 'start' : 'tick',
-    bootId: readBootId(),
-    nowMs: monotonicMs(),
-    wallIso: new Date().toISOString(),
-  });
+  const result = runGuardNow(resolve(base), command);
   process.stdout.write(`${JSON.stringify(result)}\n`);
   return exitCode(command, result);
+}
+
+/** Runs the guard in this process, by this machine's clocks. */
+export function runGuardNow(base: string, command: 'start' | 'check'): GuardResult {
+  const reason = command === 'start' ? 'start' : 'tick';
+  return runGuard({ base, reason, bootId: readBootId(), nowMs: monotonicMs(), wallIso: new Date().toISOString() });
 }
 
 function exitCode(command: 'start' | 'check', result: GuardResult): number {
   if (result.run === null) return 1;
   // A start runs whichever release was chosen. After a check, the service manager must restart the daemon.
-  const mustRestart = result.action === 'rolled-back' || result.action === 'disk-refused';
-  return command === 'check' && mustRestart ? 10 : 0;
+  return command === 'check' && needsRestart(result) ? 10 : 0;
 }

@@ -6,6 +6,7 @@ import { quietly } from '../../base/files.ts';
 import { nodePaths } from '../../base/paths.ts';
 import type { GuardResult } from './guard.ts';
 import { completeReleases } from './release-integrity.ts';
+import { fieldsOf } from './trial-file.ts';
 
 export interface GuardAnswer {
   result: GuardResult;
@@ -76,16 +77,10 @@ function guardEnvironment(from: NodeJS.ProcessEnv): NodeJS.ProcessEnv {
 
 /** Parses the output of any release's guard. It validates only the fields that are used here. */
 function parseGuardResult(stdout: string): GuardResult | null {
-  try {
-    const value = JSON.parse(stdout) as Partial<GuardResult> | null;
-    if (typeof value !== 'object' || value === null || typeof value.action !== 'string') return null;
-    if (value.run !== null && typeof value.run !== 'string') return null;
-    const { action, run, damaged } = value;
-    const release = typeof value.release === 'string' ? value.release : null;
-    const notes = Array.isArray(value.notes) ? value.notes.map(String) : [];
-    const { trial = null, rolledBack = null } = value;
-    return { action, run, release, trial, rolledBack, damaged: damaged ?? null, notes };
-  } catch {
-    return null;
-  }
+  const value = fieldsOf(stdout) as Partial<GuardResult> | null;
+  if (typeof value?.action !== 'string' || (value.run !== null && typeof value.run !== 'string')) return null;
+  const { action, run, damaged, trial = null, rolledBack = null } = value;
+  const release = typeof value.release === 'string' ? value.release : null;
+  const notes = Array.isArray(value.notes) ? value.notes.map(String) : [];
+  return { action, run, release, trial, rolledBack, damaged: damaged ?? null, notes };
 }

@@ -5,14 +5,13 @@
  */
 import { existsSync, lstatSync, mkdirSync, readlinkSync } from 'node:fs';
 import { dirname, join } from 'node:path';
-import { isBuildHash } from '../../base/build-hash.ts';
 import {
   createDisk,
   type Disk,
   errno,
   hashOfTarget,
   readLinkHash,
-  readTextOrNull,
+  readOrEmpty,
   removeDurable,
   removeStrayTmp,
   renameDurable,
@@ -40,6 +39,7 @@ import {
   progressFile,
   progressOf,
   type RollbackCause,
+  readHashField,
 } from './trial-file.ts';
 
 export interface GuardDeps {
@@ -77,6 +77,9 @@ export interface GuardResult {
   damaged?: { release: string; why: string } | null;
   notes: string[];
 }
+
+/** Whether the result of a check asks the service manager for a restart. */
+export const needsRestart = ({ action }: GuardResult): boolean => action === 'rolled-back' || action === 'disk-refused';
 
 interface GuardTrial {
   updateId: string;
@@ -171,7 +174,7 @@ class GuardRun {
     const { deps } = this;
     const gathered = gather(deps, this.commandRunning, this.verified);
     const input = deps.adaptInput?.(gathered) ?? gathered;
-    const decision = this.settle(input);
+    const decision = this.decideVerified(input);
     this.last = decision;
     if (decision.needsLock && !this.haveLock) {
       try {
@@ -206,7 +209,7 @@ class GuardRun {
   }
 
   /** Decides, and verifies the releases that the decision depends on. */
-  private settle(input: TrialInput): Decision {
+  private decideVerified(input: TrialInput): Decision {
     for (;;) {
       const decision = (this.forced === null ? null : planForced(input, this.forced)) ?? decide(input);
       if (decision.verify === undefined) return decision;
@@ -282,9 +285,9 @@ export function gather(deps: GatherOptions, commandRunning: boolean, verified: T
     committed: committedHere(deps.base),
     verified,
     holders: readHolders(deps.base),
-    convertingTo: hashIn(readOrEmpty(join(deps.base, convertFile)), 'hash'),
+    convertingTo: readHashField(join(deps.base, convertFile), 'hash'),
     convertingDir: existsSync(join(deps.base, convertingDir, 'index.js')),
-    avoid: [hashIn(readOrEmpty(paths.lastRollback), 'release')].filter((hash) => hash !== null),
+    avoid: [readHashField(paths.lastRollback, 'release')].filter((hash) => hash !== null),
     bootId: deps.bootId,
     nowMs: deps.nowMs,
     marker: markerText === null ? null : parseMarker(markerText),
@@ -293,26 +296,7 @@ export function gather(deps: GatherOptions, commandRunning: boolean, verified: T
   };
 }
 
-/** Returns null if the file is missing. An unreadable file yields '', because it is safer to treat it as corrupt. */
-export function readOrEmpty(path: string): string | null {
-  try {
-    return readTextOrNull(path);
-  } catch {
-    return '';
-  }
-}
-
-function hashIn(text: string | null, field: string): string | null {
-  if (text === null) return null;
-  try {
-    const value: unknown = (JSON.parse(text) as Record<string, unknown>)[field];
-    return isBuildHash(value) ? value : null;
-  } catch {
-    return null;
-  }
-}
-
-function isLink(path: string): boolean {
+export function isLink(path: string): boolean {
   try {
     return lstatSync(path).isSymbolicLink();
   } catch {

@@ -5,7 +5,7 @@
  */
 import { dirname, join } from 'node:path';
 import { isBuildHash } from '../../base/build-hash.ts';
-import { createDisk, type Disk, readTextOrNull, writeJsonAtomic } from '../../base/files.ts';
+import { createDisk, type Disk, readOrEmpty, writeJsonAtomic } from '../../base/files.ts';
 import { fieldsOf } from './trial-file.ts';
 
 /** Relative to the base. */
@@ -35,11 +35,7 @@ export function parseHolders(text: string): Holder[] {
 
 /** Returns [] if the file is unreadable. Never throws. */
 export function readHolders(base: string): Holder[] {
-  try {
-    return parseHolders(readTextOrNull(join(base, holdersFile)) ?? '');
-  } catch {
-    return [];
-  }
+  return parseHolders(readOrEmpty(join(base, holdersFile)) ?? '');
 }
 
 /** Writes the list if it has changed. Throws errno errors. */

@@ -7,11 +7,11 @@
 import { readdirSync, readFileSync, statSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { isBuildHash } from '../../base/build-hash.ts';
-import { createDisk, type Disk, quietly, readTextOrNull, removeDurable, writeJsonAtomic } from '../../base/files.ts';
+import { createDisk, type Disk, quietly, removeDurable, writeJsonAtomic } from '../../base/files.ts';
 import { nodePaths } from '../../base/paths.ts';
 import { checkServiceTree, isCompleteServiceTree, serviceOfBase } from '../../release/service-tree.ts';
 import { hashServiceTreeSync, hashTreeSync } from '../../release/tree-hash.js';
-import { fieldsOf } from './trial-file.ts';
+import { fieldsOf, readFields } from './trial-file.ts';
 
 /** Lists the releases that have all files needed to start, newest first. It does not verify their content. */
 export function completeReleases(base: string): string[] {
@@ -75,13 +75,7 @@ export interface Damage {
 
 /** Returns the releases marked as damaged, oldest first, or [] if the file is unreadable. Never throws. */
 export function readDamage(base: string): Damage[] {
-  let text: string | null;
-  try {
-    text = readTextOrNull(join(base, damageFile));
-  } catch {
-    return [];
-  }
-  const { releases } = (text === null ? null : fieldsOf(text)) ?? {};
+  const { releases } = readFields(join(base, damageFile));
   if (!Array.isArray(releases)) return [];
   return releases.flatMap((one: Partial<Damage> | null) =>
     isBuildHash(one?.release) ? [{ release: one.release, why: String(one.why ?? ''), at: String(one.at ?? '') }] : [],

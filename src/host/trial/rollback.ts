@@ -3,6 +3,7 @@ import { isBuildHash } from '../../base/build-hash.ts';
 import { type Decision, distHash, type Effect, noEffects, type TrialInput } from './decision.ts';
 import {
   endedTrialFile,
+  initialProgress,
   parseTrial,
   progressFile,
   progressOf,
@@ -142,7 +143,7 @@ export function planRollback(input: TrialInput, trial: Trial, cause: RollbackCau
   if (target === null) return null;
   if ('verify' in target) return requestVerification(target.verify);
   const progress = progressOf(trial, input.progressText);
-  const counted: TrialProgress = progress === 'unreadable' ? { ...emptyProgress(trial) } : progress;
+  const counted: TrialProgress = progress === 'unreadable' ? initialProgress(trial) : progress;
   return {
     ...noEffects,
     kind: 'roll-back',
@@ -156,11 +157,6 @@ export function planRollback(input: TrialInput, trial: Trial, cause: RollbackCau
     fallback: target.hash,
     rollback: { trial, cause, why: withTargetNotes(why, target, input) },
   };
-}
-
-function emptyProgress(trial: Trial): TrialProgress {
-  const { id, bootId, startedAtMs } = trial;
-  return { v: 1, trial: id, bootsUsed: 0, bootId, startedAtMs, healthyFromMs: startedAtMs, ending: null };
 }
 
 /** The rollback target of a trial: the target of dist.bak, else the release in the trial file, else a substitute. */
@@ -197,12 +193,20 @@ export function finishRollback(input: TrialInput, endingText: string): Decision 
   const progress = progressOf(trial, input.progressText);
   const ending = progress === 'unreadable' ? null : progress.ending;
   const cause = ending?.cause ?? 'trial-unreadable';
-  const why = withTargetNotes(
-    ending?.why ?? 'a rollback was started, but its reason could not be saved',
-    target,
-    input,
-  );
+  const why = ending?.why ?? 'a rollback was started, but its reason could not be saved';
+  return finishWith(input, target, { trial, cause, why });
+}
+
+/** `trial` is null if its file is unreadable. */
+function finishWith(
+  input: TrialInput,
+  target: RollbackTarget | null,
+  ended: { trial: Trial | null; cause: RollbackCause; why: string },
+): Decision {
+  const { trial, cause } = ended;
+  const why = withTargetNotes(ended.why, target, input);
   const to = target?.hash ?? null;
+  const keptAs = trial === null ? unreadableTrialFile : endedTrialFile;
   return {
     ...noEffects,
     kind: 'finish',
@@ -213,7 +217,7 @@ export function finishRollback(input: TrialInput, endingText: string): Decision 
       ...switchBack(input, to),
       { do: 'remove', name: progressFile, bestEffort: true },
       // Rename the file instead of removing it: on a full disk it is the only evidence.
-      { do: 'rename', from: 'trial.ending.json', to: endedTrialFile, bestEffort: true },
+      { do: 'rename', from: 'trial.ending.json', to: keptAs, bestEffort: true },
       { do: 'remove', name: 'trial.ending.json' },
     ],
     again: true,
@@ -245,25 +249,7 @@ export function rollBackUnreadableTrial(input: TrialInput): Decision {
 function finishUnreadable(input: TrialInput): Decision {
   const target = targetWithoutTrial(input);
   if (target !== null && 'verify' in target) return requestVerification(target.verify);
-  const run = target?.hash ?? null;
-  const why = withTargetNotes(unreadableWhy, target, input);
-  return {
-    ...noEffects,
-    kind: 'finish',
-    why,
-    effects: [
-      { do: 'evidence', trial: null, cause: 'trial-unreadable', why, to: run, bestEffort: true },
-      ...damageMarks(target),
-      ...switchBack(input, run),
-      { do: 'remove', name: progressFile, bestEffort: true },
-      { do: 'rename', from: 'trial.ending.json', to: unreadableTrialFile, bestEffort: true },
-      { do: 'remove', name: 'trial.ending.json' },
-    ],
-    again: true,
-    run,
-    fallback: run,
-    rollback: { trial: null, cause: 'trial-unreadable', why },
-  };
+  return finishWith(input, target, { trial: null, cause: 'trial-unreadable', why: unreadableWhy });
 }
 
 /**

@@ -7,6 +7,7 @@
  */
 import { join } from 'node:path';
 import { isBuildHash } from '../../base/build-hash.ts';
+import { readOrEmpty } from '../../base/files.ts';
 
 export interface Trial {
   v: 1;
@@ -102,6 +103,9 @@ export const convertingDir = 'dist.converting';
 export const isText = (value: unknown, max = 200): value is string => typeof value === 'string' && value.length <= max;
 export const isCount = (value: unknown): value is number =>
   typeof value === 'number' && Number.isSafeInteger(value) && value >= 0;
+/** The form of an update's id and of an incarnation. */
+export const isIdentifier = (value: unknown): boolean =>
+  typeof value === 'string' && /^[A-Za-z0-9][A-Za-z0-9._:-]{0,99}$/.test(value);
 export const isRevision = (value: unknown): value is string =>
   typeof value === 'string' && /^([0-9a-f]{16,64})?$/.test(value);
 
@@ -115,6 +119,18 @@ export function fieldsOf(text: string): Fields | null {
   } catch {
     return null;
   }
+}
+
+/** The fields of a JSON file. A missing, unreadable or corrupt file has none. */
+export function readFields(path: string): Fields {
+  const text = readOrEmpty(path);
+  return (text === null ? null : fieldsOf(text)) ?? {};
+}
+
+/** The buildHash in a field of a JSON file, or null. Never throws. */
+export function readHashField(path: string, field: string): string | null {
+  const value = readFields(path)[field];
+  return isBuildHash(value) ? value : null;
 }
 
 /** Parses a trial. Returns null if any field is invalid. */
@@ -202,7 +218,7 @@ export function parseLastExit(text: string): LastExit | null {
 }
 
 /** The progress that a trial starts with. */
-function initialProgress(trial: Trial): TrialProgress {
+export function initialProgress(trial: Trial): TrialProgress {
   return {
     v: 1,
     trial: trial.id,

@@ -3,14 +3,14 @@
  */
 import { join } from 'node:path';
 import { readBootId } from '../../base/boot.ts';
-import { makeDir, readLinkHash, readTextOrNull, writeJsonAtomic } from '../../base/files.ts';
+import { makeDir, readLinkHash, readOrEmpty, readTextOrNull, writeJsonAtomic } from '../../base/files.ts';
 import { nodePaths } from '../../base/paths.ts';
 import { ClusterError } from '../../errors.ts';
 import type { RollbackView, TrialView } from '../../ports/agent.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { EndedTrial } from './decision.ts';
 import type { RollbackRecord } from './evidence.ts';
-import { parseProbation } from './probation-file.ts';
+import { type Probation, parseProbation } from './probation-file.ts';
 import {
   deadlines,
   endedTrialFile,
@@ -20,6 +20,7 @@ import {
   parseTrial,
   progressOf,
   progressPath,
+  readFields,
   type Trial,
 } from './trial-file.ts';
 
@@ -27,6 +28,34 @@ import {
 export function readTrial(base: string): Trial | null {
   const text = readTextOrNull(nodePaths(base).trial);
   return text === null ? null : parseTrial(text);
+}
+
+/**
+ * The trial, even if a rollback has claimed it: until the switch, `dist` still points to its release. Throws only if
+ * `read` does.
+ */
+export function openTrial(base: string, read = readOrEmpty): Trial | null {
+  const text = openTrialText(base, read);
+  return text === null ? null : parseTrial(text);
+}
+
+/** A rollback renames the first file to the second, so they are read in this order. */
+export function openTrialText(base: string, read = readOrEmpty): string | null {
+  const paths = nodePaths(base);
+  return read(paths.trial) ?? read(paths.trialEnding);
+}
+
+/** The probation, even if a rollback has claimed it. Never throws. */
+export function openProbation(base: string): Probation | null {
+  const paths = nodePaths(base);
+  const text = readOrEmpty(paths.probation) ?? readOrEmpty(paths.probationEnding);
+  return text === null ? null : parseProbation(text);
+}
+
+/** Whether there is a trial or a probation, or an unfinished rollback of either. */
+export function hasTrialOrProbation(base: string): boolean {
+  const { trial, trialEnding, probation, probationEnding } = nodePaths(base);
+  return [trial, trialEnding, probation, probationEnding].some((path) => readOrEmpty(path) !== null);
 }
 
 /** The trial as the node reports it, with the milliseconds left (never below 0); null: no trial. */
@@ -93,15 +122,8 @@ function parseEnded(text: string): (EndedTrial & { at: string; cause: string }) 
 }
 
 function readRecord(path: string): RollbackRecord | null {
-  try {
-    const text = readTextOrNull(path);
-    const value: unknown = text === null ? null : JSON.parse(text);
-    if (typeof value !== 'object' || value === null) return null;
-    const record = value as RollbackRecord;
-    return typeof record.cause === 'string' && Array.isArray(record.logTail) ? record : null;
-  } catch {
-    return null;
-  }
+  const record = readFields(path) as Partial<RollbackRecord>;
+  return typeof record.cause === 'string' && Array.isArray(record.logTail) ? (record as RollbackRecord) : null;
 }
 
 function viewOf(record: RollbackRecord): RollbackView {

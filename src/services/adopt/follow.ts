@@ -7,7 +7,7 @@ import { readTextOrNull, writeTextAtomic } from '../../base/files.ts';
 import { readInstalled } from '../../host/trial/trial-view.ts';
 import { afterExit, type ServiceExit } from '../guard/start.ts';
 import { eventFile, readUnitStart } from '../systemd/events.ts';
-import { createJournal } from '../systemd/journal.ts';
+import { createJournalReader } from '../systemd/journal.ts';
 import { type SystemdGuard, withProcessLock } from '../systemd/unit.ts';
 import { adoptedFiles } from './record.ts';
 import { isLive, readUnit, type UnitSettings } from './unit-settings.ts';
@@ -19,7 +19,7 @@ const journalTimeoutMs = 1_500;
 function hadStopJob(invocation: string): boolean {
   const matches = ['_PID=1', `MESSAGE_ID=${stoppingMessage}`, `INVOCATION_ID=${invocation}`];
   try {
-    return createJournal(journalTimeoutMs)({ matches, reverse: true, count: 1 }).entries.length > 0;
+    return createJournalReader(journalTimeoutMs)({ matches, reverse: true, count: 1 }).entries.length > 0;
   } catch {
     return false;
   }

@@ -1,9 +1,9 @@
 /** The daemon's side of adopted units. It reads root's record, and asks the monitor for what only root can see. */
 import { monotonicMs } from '../../base/boot.ts';
+import { readOrEmpty } from '../../base/files.ts';
 import { asClusterError } from '../../errors.ts';
 import { readAnswer } from '../../host/managers/systemd/helper-client.ts';
 import type { HostPaths } from '../../host/managers/systemd/host-paths.ts';
-import { readOrEmpty } from '../../host/trial/guard.ts';
 import type { Adoption } from '../../ports/services.ts';
 import { emptyRelease } from '../base-directory.ts';
 import type { ServiceHost } from '../service-host.ts';

@@ -6,11 +6,10 @@ import { checkServiceName, isServiceName, serviceNameRule } from '../../base/ser
 import { ClusterError } from '../../errors.ts';
 import type { HostPaths } from '../../host/managers/systemd/host-paths.ts';
 import type { Systemctl } from '../../host/managers/systemd/systemctl.ts';
-import { readInstalled } from '../../host/trial/trial-view.ts';
+import { openTrial, readInstalled } from '../../host/trial/trial-view.ts';
 import type { ServiceSpec } from '../../ports/services.ts';
 import { specPatterns, specRanges } from '../../release/service-spec.ts';
 import { emptyRelease } from '../base-directory.ts';
-import { openTrial } from '../guard/instance.ts';
 import { parseManifest } from '../pack/manifest.ts';
 import { readPackageJson } from '../pack/project.ts';
 import { reachedByChecks } from '../systemd/listeners.ts';

@@ -1,7 +1,7 @@
 /** Reads the settings and the state of a unit as systemd has loaded them, with all drop-ins and specifiers resolved. */
 
+import { readOrEmpty } from '../../base/files.ts';
 import type { Systemctl } from '../../host/managers/systemd/systemctl.ts';
-import { readOrEmpty } from '../../host/trial/guard.ts';
 import { readEnvFile } from '../env-file.ts';
 
 export interface UnitCommand {

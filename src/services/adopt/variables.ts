@@ -2,11 +2,11 @@
 import { mkdirSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { createDisk, writeJsonAtomic, writeTextAtomic } from '../../base/files.ts';
+import { readFields } from '../../host/trial/trial-file.ts';
 import type { ServiceSpec } from '../../ports/services.ts';
 import { formatEnvFile, readEnvFile } from '../env-file.ts';
 import { nodeVariables, releaseVariables, type Variables } from '../environment.ts';
 import { expandValues } from '../expand.ts';
-import { readFields } from '../guard/files.ts';
 import type { HostFacts } from '../messages.ts';
 import type { ServicePaths } from '../systemd/paths.ts';
 import type { SystemdGuard } from '../systemd/unit.ts';

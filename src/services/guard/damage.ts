@@ -7,12 +7,12 @@ import { join } from 'node:path';
 import { isBuildHash } from '../../base/build-hash.ts';
 import { nodePaths } from '../../base/paths.ts';
 import { readDamage } from '../../host/trial/release-integrity.ts';
+import { readFields } from '../../host/trial/trial-file.ts';
 import { readInstalled } from '../../host/trial/trial-view.ts';
 import type { InstanceSummary } from '../../ports/services.ts';
 import { committedHere } from '../../release/committed.ts';
 import { emptyRelease } from '../base-directory.ts';
 import type { ServiceRollback } from '../messages.ts';
-import { readFields } from './files.ts';
 
 /** The installed release, and the three that a host keeps for a rollback. */
 const neededMax = 4;

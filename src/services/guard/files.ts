@@ -2,9 +2,9 @@
 import { existsSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { isBuildHash } from '../../base/build-hash.ts';
-import { quietly, writeJsonAtomic } from '../../base/files.ts';
+import { quietly, readOrEmpty, writeJsonAtomic } from '../../base/files.ts';
 import { nodePaths } from '../../base/paths.ts';
-import { type GuardResult, readOrEmpty } from '../../host/trial/guard.ts';
+import type { GuardResult } from '../../host/trial/guard.ts';
 import {
   committedTrialFile,
   fieldsOf,
@@ -14,6 +14,7 @@ import {
   parseTrial,
   progressOf,
   progressPath,
+  readFields,
   type Trial,
   type TrialProgress,
 } from '../../host/trial/trial-file.ts';
@@ -31,6 +32,7 @@ export interface ProcessRecord extends ServiceProcess {
   /** Whether this start used up one of the trial's starts. */
   counted: boolean;
   crashes: number;
+  /** A process of the trial was stopped manually. The name is stored. */
   byHand: boolean;
   /** Another program had the port at a start or a crash. It may be gone at the rollback. */
   portWasTaken: boolean;
@@ -40,12 +42,6 @@ type RunFile = 'process.json' | 'last-rollback.json' | 'last-job.json';
 
 export const runFile = ({ base, runDir }: InstanceFiles, name: RunFile): string =>
   join(runDir ?? nodePaths(base).run, name);
-
-/** The fields of a JSON file. A missing or corrupt file has none. */
-export function readFields(path: string): Record<string, unknown> {
-  const text = readOrEmpty(path);
-  return (text === null ? null : fieldsOf(text)) ?? {};
-}
 
 /** Never throws. A full disk has no room for a second copy, so the file is then overwritten in place. */
 export function writeRunFile(deps: ServiceGuardDeps, name: RunFile, value: object): void {

@@ -2,18 +2,17 @@
 import { join } from 'node:path';
 import { nodePaths } from '../../base/paths.ts';
 import type { RollbackRecord } from '../../host/trial/evidence.ts';
-import { readOrEmpty } from '../../host/trial/guard.ts';
 import { completeReleases, readDamage } from '../../host/trial/release-integrity.ts';
-import { endedTrialFile, isCount, parseTrial, type Trial } from '../../host/trial/trial-file.ts';
-import { readInstalled, readLastRollback, readTrialView } from '../../host/trial/trial-view.ts';
+import { endedTrialFile, isCount, readFields, type Trial } from '../../host/trial/trial-file.ts';
+import { openTrial, readInstalled, readLastRollback, readTrialView } from '../../host/trial/trial-view.ts';
 import type { TrialView } from '../../ports/agent.ts';
 import type { Clock } from '../../ports/clock.ts';
 import { emptyRelease } from '../base-directory.ts';
 import type { InstanceReport, ServiceRollback } from '../messages.ts';
 import type { CheckNote } from '../service-host.ts';
 import { readVerdict } from './damage.ts';
-import { diskFullExcuse, type ExcuseInput, findExcuse } from './excuse.ts';
-import { isStopped, readFields, readProcess, readProgress, readRevisions, runFile, specOf } from './files.ts';
+import { diskFullCause, findExternalCause, type TrialFacts } from './external-cause.ts';
+import { isStopped, readProcess, readProgress, readRevisions, runFile, specOf } from './files.ts';
 import type { InstanceFiles, UnitFacts } from './ports.ts';
 
 type Reader = InstanceFiles & { clock: Clock };
@@ -40,7 +39,7 @@ export function readInstance(
   const secrets = { ...readRevisions(base), running: readProcess(reader)?.secrets ?? '' };
   return {
     trial: readTrialView(base, trialClock(reader), reader.bootId) ?? unfinishedRollback(trial, installed),
-    excuse: trial === null ? null : findExcuse(observeTrial(reader, trial, options.note ?? null)),
+    excuse: trial === null ? null : findExternalCause(observeTrial(reader, trial, options.note ?? null)),
     lastRollback: readServiceRollback(reader),
     installed,
     staged: [...new Set([...complete.filter((hash) => !changed.some((one) => one.release === hash)), emptyRelease])],
@@ -67,13 +66,6 @@ function unfinishedRollback(claimed: Trial | null, installed: string): TrialView
   };
 }
 
-/** The trial, even if a rollback has claimed it. Never throws. */
-export function openTrial(base: string): Trial | null {
-  const paths = nodePaths(base);
-  const text = readOrEmpty(paths.trial) ?? readOrEmpty(paths.trialEnding);
-  return text === null ? null : parseTrial(text);
-}
-
 /** The time from SIGKILL to the next start on a busy host. */
 const killMarginMs = 10_000;
 
@@ -96,7 +88,7 @@ export function trialClock(reader: Reader): Clock {
 }
 
 /** Gathers what the files say about a trial. The guard adds the cause, the host's facts and the log. */
-export function observeTrial(reader: Reader, trial: Trial, note: CheckNote | null): ExcuseInput {
+export function observeTrial(reader: Reader, trial: Trial, note: CheckNote | null): TrialFacts {
   const latest = readProcess(reader);
   const own = latest?.trialId === trial.id ? latest : null;
   const rebooted = trial.bootId !== reader.bootId;
@@ -112,7 +104,7 @@ export function observeTrial(reader: Reader, trial: Trial, note: CheckNote | nul
     modified: readDamage(reader.base).some((one) => one.release === trial.release),
     portWasTaken: own?.portWasTaken ?? false,
     rebooted,
-    byHand: own?.byHand ?? false,
+    stoppedManually: own?.byHand ?? false,
     note: current ? note : null,
     facts: noFacts,
     logTail: [],
@@ -136,5 +128,5 @@ export function readServiceRollback(files: InstanceFiles): ServiceRollback | nul
     return { ...rollback, ...readVerdict(files.base, trialId) };
   }
   const bare = readLastRollback(files.base);
-  return bare === null ? null : { excuse: diskFullExcuse, starts: 0, lastCheck: '', ...bare };
+  return bare === null ? null : { excuse: diskFullCause, starts: 0, lastCheck: '', ...bare };
 }

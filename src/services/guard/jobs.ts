@@ -5,19 +5,20 @@
 import { createHash } from 'node:crypto';
 import { join } from 'node:path';
 import { isBuildHash } from '../../base/build-hash.ts';
+import { orElse } from '../../base/files.ts';
 import { nodePaths } from '../../base/paths.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
 import { requireBuildHash } from '../../host/commands/context.ts';
-import { isCount, isRevision, isText } from '../../host/trial/trial-file.ts';
+import { isCount, isRevision, isText, readFields } from '../../host/trial/trial-file.ts';
 import type { JobKind } from '../../ports/services.ts';
 import type { JobStatus } from '../messages.ts';
 import { listNumbered, type NumberedFile, pruneNumbered, readNumbered, writeNumbered } from '../numbered-files.ts';
 import { openRevision } from '../secrets/revisions.ts';
 import type { HostRequest } from '../service-host.ts';
-import { environmentExcuse } from './excuse.ts';
-import { readFields, runFile, specOf, writeRunFile } from './files.ts';
+import { environmentCause } from './external-cause.ts';
+import { runFile, specOf, writeRunFile } from './files.ts';
 import type { InstanceFiles, JobPlan, JobRunner, ServiceGuardDeps } from './ports.ts';
-import { factsOf, maskedTail, orElse } from './run.ts';
+import { factsOf, maskedTail } from './run.ts';
 import { describeExit, type ServiceExit } from './start.ts';
 
 const keptJobs = 40;
@@ -57,7 +58,7 @@ async function planJob(deps: ServiceGuardDeps, request: HostRequest & { verb: 's
   const argv = spec?.name === deps.service && isJobKind(kind) ? spec[kind] : undefined;
   if (spec === null || argv === undefined) throw new ClusterError('refused', `the release has no ${kind}`);
   const secrets = openRevision(deps, request.secrets);
-  const excuse = environmentExcuse(factsOf(deps, release, request.secrets));
+  const excuse = environmentCause(factsOf(deps, release, request.secrets));
   if (excuse !== null) throw new ClusterError('refused', excuse.seen);
   const dir = join(nodePaths(deps.base).releases, release);
   return { id: jobId(updateId, kind), kind, release, dir, spec, argv, secrets };

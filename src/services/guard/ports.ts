@@ -7,7 +7,7 @@
  * - start.ts: before each start, and after each exit
  * - watch.ts: the deadline watcher
  * - run.ts: one run of the guard, with the evidence of a rollback
- * - excuse.ts: failures that do not count against a release
+ * - external-cause.ts: failures that do not count against a release
  * - verify.ts, damage.ts: damaged releases
  * - files.ts, instance.ts: the state on disk, and the daemon's view of it
  */

@@ -4,25 +4,25 @@ import { join } from 'node:path';
 import { errno, quietly, removeDurable, writeJsonAtomic } from '../../base/files.ts';
 import { nodePaths } from '../../base/paths.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
-import { activate } from '../../host/commands/activate.ts';
-import { commit } from '../../host/commands/commit.ts';
+import { beginTrial } from '../../host/commands/activate.ts';
+import { commitTrial } from '../../host/commands/commit.ts';
 import {
   guard,
-  type NodeCommandDeps,
   otherTrialError,
   requireBuildHash,
   requireUpdateId,
+  type TrialCommandDeps,
 } from '../../host/commands/context.ts';
 import { rollback } from '../../host/commands/rollback.ts';
 import { unmarkDamaged } from '../../host/trial/release-integrity.ts';
-import { readInstalled, readLastRollback } from '../../host/trial/trial-view.ts';
+import { readFields } from '../../host/trial/trial-file.ts';
+import { openTrial, readInstalled, readLastRollback } from '../../host/trial/trial-view.ts';
 import { createServiceBase, emptyRelease } from '../base-directory.ts';
 import type { Fenced } from '../messages.ts';
 import { openRevision } from '../secrets/revisions.ts';
 import type { HostRequest } from '../service-host.ts';
 import { readSpec } from '../spec.ts';
-import { hasInstalledSecrets, isStopped, readFields, readProcess, readRevisions, stopMark } from './files.ts';
-import { openTrial } from './instance.ts';
+import { hasInstalledSecrets, isStopped, readProcess, readRevisions, stopMark } from './files.ts';
 import { requireNoJob, startJob, stopJob, unfinishedJob } from './jobs.ts';
 import type { ServiceGuardDeps } from './ports.ts';
 import { markHealthy, runServiceGuard } from './run.ts';
@@ -46,7 +46,7 @@ export async function applyRequest(deps: ServiceGuardDeps, request: HostRequest)
     // A node that has never seen the service runs the empty release, so there is nothing to change.
     if (request.verb !== 'activate' && !existsSync(deps.base)) return;
     await deps.unit.refresh?.().catch(() => {});
-    await withCommands(deps, request.epoch, (commands) => {
+    await withCommands(deps, (commands) => {
       if (request.verb === 'activate') return activateRelease(deps, commands, request);
       if (request.verb === 'commit') return commitRelease(deps, commands, request);
       if (request.verb === 'rollback') return rollBack(deps, commands, request);
@@ -72,12 +72,11 @@ async function prune(deps: ServiceGuardDeps, ...protect: string[]): Promise<unkn
 /** Adapts the node commands. Any of them may find an expired trial, and every rollback ends with a start. */
 async function withCommands(
   deps: ServiceGuardDeps,
-  epoch: number,
-  work: (commands: NodeCommandDeps) => Promise<void>,
+  work: (commands: TrialCommandDeps) => Promise<void>,
 ): Promise<void> {
   const { base, service, clock, disk, bootId, unit } = deps;
   let restartDue = false;
-  const commands: NodeCommandDeps = {
+  const commands: TrialCommandDeps = {
     base,
     service,
     clock,
@@ -85,8 +84,6 @@ async function withCommands(
     bootId,
     nodeId: 'this node',
     probation: false,
-    quorumCheck: async () => {},
-    storeEpoch: async () => epoch,
     verifyRelease: (_base, hash) => verifyForUse(deps, hash),
     prune: () => prune(deps),
     guard(forced) {
@@ -124,7 +121,7 @@ async function importRelease(deps: ServiceGuardDeps, release: string): Promise<v
 
 async function activateRelease(
   deps: ServiceGuardDeps,
-  commands: NodeCommandDeps,
+  commands: TrialCommandDeps,
   request: Request<'activate'>,
 ): Promise<void> {
   const { base, disk, service } = deps;
@@ -150,13 +147,13 @@ async function activateRelease(
     else removeDurable(stopMark(base), disk);
     return 'unasked';
   };
-  const { changed, trial } = await activate({ ...commands, admit, secrets }, request);
+  const { changed, trial } = await beginTrial({ ...commands, admit, secrets }, request);
   if (!changed && trial === null && release !== emptyRelease) await operate(deps, commands, 'start', updateId);
 }
 
 async function commitRelease(
   deps: ServiceGuardDeps,
-  commands: NodeCommandDeps,
+  commands: TrialCommandDeps,
   request: Request<'commit'>,
 ): Promise<void> {
   const checked = () => {
@@ -180,7 +177,7 @@ async function commitRelease(
   const healthy = checked();
   if (healthy !== null) markHealthy(deps, healthy);
   try {
-    const { changed } = await commit({ ...commands, beforeCommit, verifyRelease }, request);
+    const { changed } = await commitTrial({ ...commands, beforeCommit, verifyRelease }, request);
     if (!changed) refuseIfRolledBack(deps, request.updateId);
   } catch (thrown) {
     if (!isMismatch(thrown)) throw thrown;
@@ -203,7 +200,11 @@ function refuseIfRolledBack({ base }: ServiceGuardDeps, updateId: string): void 
   throw new ClusterError('refused', `deployment ${updateId} has been rolled back on this node`, { seen: last.why });
 }
 
-async function rollBack(deps: ServiceGuardDeps, commands: NodeCommandDeps, { updateId, epoch }: Fenced): Promise<void> {
+async function rollBack(
+  deps: ServiceGuardDeps,
+  commands: TrialCommandDeps,
+  { updateId, epoch }: Fenced,
+): Promise<void> {
   const trial = openTrial(deps.base);
   // Otherwise the watcher has begun with that at the switch.
   if (trial !== null && verifiesQuickly(deps)) await verifyRollbackTargets(deps, trial);
@@ -224,7 +225,7 @@ async function rollBack(deps: ServiceGuardDeps, commands: NodeCommandDeps, { upd
 
 async function operate(
   deps: ServiceGuardDeps,
-  commands: NodeCommandDeps,
+  commands: TrialCommandDeps,
   action: 'restart' | 'stop' | 'start',
   updateId: string,
 ): Promise<void> {

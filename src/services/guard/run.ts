@@ -1,12 +1,12 @@
 /** One run of the guard on a service's base directory. It never hashes a release, so it takes milliseconds. */
-import { type Disk, errno, quietly, writeJsonAtomic } from '../../base/files.ts';
+import { type Disk, errno, orElse, quietly, writeJsonAtomic } from '../../base/files.ts';
 import { nodePaths } from '../../base/paths.ts';
 import type { TrialInput } from '../../host/trial/decision.ts';
 import type { RollbackRecord } from '../../host/trial/evidence.ts';
 import { type GuardDeps, type GuardResult, runGuard } from '../../host/trial/guard.ts';
 import { readDamage } from '../../host/trial/release-integrity.ts';
 import type { Trial } from '../../host/trial/trial-file.ts';
-import { readHealthyMarker } from '../../host/trial/trial-view.ts';
+import { openTrial, readHealthyMarker } from '../../host/trial/trial-view.ts';
 import { checkResponseMark } from '../../ports/services.ts';
 import { emptyRelease } from '../base-directory.ts';
 import type { ExternalCause } from '../messages.ts';
@@ -14,7 +14,7 @@ import { createMask } from '../secrets/mask.ts';
 import { readRevision, storedValues } from '../secrets/revisions.ts';
 import type { CheckNote, ServiceProcess } from '../service-host.ts';
 import { unverifiedFile } from './damage.ts';
-import { diskFullExcuse, findExcuse } from './excuse.ts';
+import { diskFullCause, findExternalCause } from './external-cause.ts';
 import {
   hasInstalledSecrets,
   parseNote,
@@ -24,14 +24,7 @@ import {
   specOf,
   writeRunFile,
 } from './files.ts';
-import {
-  noFacts,
-  observeTrial,
-  openTrial,
-  readRollbackRecords,
-  type ServiceRollbackRecord,
-  trialClock,
-} from './instance.ts';
+import { noFacts, observeTrial, readRollbackRecords, type ServiceRollbackRecord, trialClock } from './instance.ts';
 import type { ServiceGuardDeps, UnitFacts } from './ports.ts';
 import { shortenStackTraces } from './stack-traces.ts';
 
@@ -88,6 +81,7 @@ function adaptInput(base: string, input: TrialInput): TrialInput {
   };
 }
 
+/** Missing evidence must not prevent a rollback (P3), so whatever cannot be read is left out. */
 function collectEvidence(deps: ServiceGuardDeps, record: RollbackRecord, writeFailed: boolean): ServiceRollbackRecord {
   const trial = openTrial(deps.base);
   if (trial === null) return { ...record, excuse: null, starts: 0, lastCheck: '' };
@@ -99,21 +93,21 @@ function collectEvidence(deps: ServiceGuardDeps, record: RollbackRecord, writeFa
   const lines = starts === 0 ? [] : orElse(() => deps.unit.logTail(trial.release), []);
   const logTail = maskedTail(deps, shortenStackTraces(lines), 30);
   const [lastCheck = ''] = maskedTail(deps, [seen.note?.seen ?? ''], 1);
-  const excuse = findExcuse({ ...seen, cause: record.cause, facts, logTail }) ?? requestHash(deps, trial);
+  const excuse = findExternalCause({ ...seen, cause: record.cause, facts, logTail }) ?? requestHash(deps, trial);
   const response = maskedExcerpt(deps, seen.note?.excerpt ?? []);
   return { ...record, logTail: [...logTail, ...response].slice(-30), excuse, starts, lastCheck };
 }
 
 /**
- * Has the watcher hash the release before it is blamed. Returns an excuse if the disk refuses that. A release that can
- * change its files was hashed at the switch, and later damage counts against it.
+ * Has the watcher hash the release before it is blamed. Returns an external cause if the disk refuses that. A release
+ * that can change its files was hashed at the switch, and later damage counts against it.
  */
 function requestHash({ base, disk, readOnlyReleases }: ServiceGuardDeps, { id, release }: Trial): ExternalCause | null {
   if (!readOnlyReleases || release === emptyRelease) return null;
   return orElse(() => {
     writeJsonAtomic(unverifiedFile(base), { v: 1, trialId: id, release }, disk);
     return null;
-  }, diskFullExcuse);
+  }, diskFullCause);
 }
 
 /** The mask misses up to this much of a secret that the end of an excerpt has cut. */
@@ -144,15 +138,6 @@ export function factsOf(deps: ServiceGuardDeps, release: string, revision?: stri
 }
 
 const noteOf = (deps: ServiceGuardDeps): CheckNote | null => orElse(() => parseNote(deps.unit.readNote()), null);
-
-/** Missing evidence must not prevent a rollback (P3). */
-export function orElse<T>(read: () => T, fallback: T): T {
-  try {
-    return read();
-  } catch {
-    return fallback;
-  }
-}
 
 /** A passed check of the latest process meets the trial's health deadline. Never throws. */
 export function acceptNote(deps: ServiceGuardDeps): void {

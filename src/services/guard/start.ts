@@ -4,11 +4,11 @@ import { nodePaths } from '../../base/paths.ts';
 import { asClusterError } from '../../errors.ts';
 import type { GuardDeps } from '../../host/trial/guard.ts';
 import { progressPath, type Trial, type TrialProgress } from '../../host/trial/trial-file.ts';
-import { readInstalled } from '../../host/trial/trial-view.ts';
+import { openTrial, readInstalled } from '../../host/trial/trial-view.ts';
 import { crashCounting, type ServiceSpec } from '../../ports/services.ts';
 import { emptyRelease } from '../base-directory.ts';
 import { openRevision } from '../secrets/revisions.ts';
-import { environmentExcuse } from './excuse.ts';
+import { environmentCause } from './external-cause.ts';
 import {
   isStopped,
   type ProcessRecord,
@@ -18,7 +18,7 @@ import {
   specOf,
   writeRunFile,
 } from './files.ts';
-import { openTrial, stopDelayMs } from './instance.ts';
+import { stopDelayMs } from './instance.ts';
 import type { ServiceGuardDeps } from './ports.ts';
 import { factsOf, markHealthy, runServiceGuard } from './run.ts';
 
@@ -94,8 +94,8 @@ function prepareTrial(deps: ServiceGuardDeps, trial: Trial): GuardDeps['rollback
   if (readInstalled(deps.base) !== trial.release) return undefined;
   const startedAtMs = trial.startedAtMs + stopDelayMs(deps, trial);
   if (startedAtMs > trial.startedAtMs) changeProgress(deps, trial, () => ({ startedAtMs, healthyFromMs: startedAtMs }));
-  const excuse = environmentExcuse(factsOf(deps, trial.release, trial.secrets));
-  return excuse === null ? undefined : { cause: 'operator', why: `not started: ${excuse.seen}` };
+  const cause = environmentCause(factsOf(deps, trial.release, trial.secrets));
+  return cause === null ? undefined : { cause: 'operator', why: `not started: ${cause.seen}` };
 }
 
 function changeProgress(
@@ -129,24 +129,24 @@ export function afterExit(deps: ServiceGuardDeps, exit: ServiceExit): void {
   const latest = readProcess(deps);
   if (latest?.state !== 'running' || (exit.incarnation ?? latest.incarnation) !== latest.incarnation) return;
   const { how, exitCode, signal } = exit;
-  const byHand = how === 'by-hand';
+  const stoppedManually = how === 'by-hand';
   const trial = openTrial(deps.base);
   const why = describeExit(exit).slice(0, 500);
   const atMs = [...(latest.recentCrashes?.atMs ?? []), deps.clock.nowMs()].slice(-crashCounting.max);
   writeRunFile(deps, 'process.json', {
     ...latest,
     ...(how === 'itself' && trial?.id !== latest.trialId && { recentCrashes: { atMs, why } }),
-    state: byHand ? 'stopped' : 'exited',
+    state: stoppedManually ? 'stopped' : 'exited',
     why,
     crashes: latest.crashes + Number(how === 'itself'),
-    byHand: latest.byHand || byHand,
+    byHand: latest.byHand || stoppedManually,
     portWasTaken:
       latest.portWasTaken ||
       (how === 'itself' && latest.trialId !== '' && factsOf(deps, latest.release).portTaken === true),
   } satisfies ProcessRecord);
   if (trial?.id !== latest.trialId) return;
   if (how !== 'never-ran') {
-    const lastExit = { release: latest.release, exitCode, signal, at: deps.clock.wallIso(), outside: byHand };
+    const lastExit = { release: latest.release, exitCode, signal, at: deps.clock.wallIso(), outside: stoppedManually };
     quietly(() => writeJsonAtomic(nodePaths(deps.base).lastExit, lastExit, deps.disk));
   } else if (latest.counted)
     changeProgress(deps, trial, ({ bootsUsed }) => ({ bootsUsed: Math.max(0, bootsUsed - 1) }));

@@ -5,12 +5,11 @@ import { quietly, removeDurable, writeJsonAtomic } from '../../base/files.ts';
 import { asClusterError } from '../../errors.ts';
 import { completeReleases, markDamaged, readDamage, unmarkDamaged } from '../../host/trial/release-integrity.ts';
 import type { Trial } from '../../host/trial/trial-file.ts';
-import { readInstalled } from '../../host/trial/trial-view.ts';
+import { readFields } from '../../host/trial/trial-file.ts';
+import { openTrial, readInstalled } from '../../host/trial/trial-view.ts';
 import { committedHere } from '../../release/committed.ts';
 import { emptyRelease } from '../base-directory.ts';
 import { damagedTrialFile, isOnDisk, neededReleases, unverifiedFile } from './damage.ts';
-import { readFields } from './files.ts';
-import { openTrial } from './instance.ts';
 import type { ServiceGuardDeps, ServiceReleases } from './ports.ts';
 
 type HashDeps = Pick<ServiceGuardDeps, 'base' | 'clock' | 'disk'> & { releases: Pick<ServiceReleases, 'hash'> };

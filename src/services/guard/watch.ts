@@ -1,11 +1,11 @@
-/** The deadline watcher of one service. It needs no daemon, no leader and nothing of the release on trial (P3). */
+/** Applies the deadline watcher to a service, and verifies the releases that its trial may need or blame. */
 import { asClusterError } from '../../errors.ts';
-import { checkDueInMs } from '../../host/trial/check-due.ts';
 import type { GuardResult } from '../../host/trial/guard.ts';
 import type { Trial } from '../../host/trial/trial-file.ts';
-import { readInstalled } from '../../host/trial/trial-view.ts';
-import { hasInstalledSecrets, readProcess } from './files.ts';
-import { openTrial, trialClock } from './instance.ts';
+import { openTrial, readInstalled } from '../../host/trial/trial-view.ts';
+import { watchDeadlines } from '../../host/trial/watch.ts';
+import { hasInstalledSecrets, type ProcessRecord, readProcess } from './files.ts';
+import { trialClock } from './instance.ts';
 import type { ServiceGuardDeps } from './ports.ts';
 import { acceptNote, runServiceGuard } from './run.ts';
 import { hashFailedRelease, hasUnverifiedTrial, verifiesQuickly, verifyRollbackTargets } from './verify.ts';
@@ -36,7 +36,6 @@ export async function watchTrial(
     if (line !== '' && line !== logged) log?.(line);
     logged = line;
   };
-  const poll = createPoll(deps, report);
   let watched: Trial | null = null;
   let verifiedFor = '';
   let verifying = 0;
@@ -51,25 +50,42 @@ export async function watchTrial(
     }
     isHashing = false;
   };
-  while (!signal?.aborted) {
-    watched = openTrial(deps.base) ?? watched;
-    const dueInMs = await poll().catch((thrown: unknown) => {
-      report(`${asClusterError(thrown).message}; retrying`);
-      return pollMs;
-    });
-    if (watched !== null && watched.id !== verifiedFor && needsRollbackTarget(deps, watched, dueInMs)) {
-      verifiedFor = watched.id;
-      verifying += 1;
-      // Hashing can take longer than the trial, so it must not delay a deadline.
-      void verifyRollbackTargets(deps, watched).then(() => verifying--);
-    }
-    if (dueInMs === null && !isHashing && openTrial(deps.base) === null) {
+  await watchDeadlines<Check>({
+    base: deps.base,
+    bootId: deps.bootId,
+    clock: deps.clock,
+    deadlineClock: trialClock(deps),
+    pollMs,
+    async refresh() {
+      watched = openTrial(deps.base) ?? watched;
+      await deps.unit.refresh?.().catch(() => {});
+      acceptNote(deps);
+      return true;
+    },
+    runGuard() {
+      const latest = readProcess(deps);
+      const result = runServiceGuard(deps, 'tick');
+      report(result.notes.join('; '));
+      return { latest, result };
+    },
+    restartIfNeeded: createRestarter(deps),
+    afterPoll(dueInMs) {
+      if (watched !== null && watched.id !== verifiedFor && needsRollbackTarget(deps, watched, dueInMs)) {
+        verifiedFor = watched.id;
+        verifying += 1;
+        // Hashing can take longer than the trial, so it must not delay a deadline.
+        void verifyRollbackTargets(deps, watched).then(() => verifying--);
+      }
       // The rollback and its restart come first (P3).
-      if (hasUnverifiedTrial(deps.base)) void hashFailed();
-      else if (verifying === 0) return;
-    }
-    await deps.clock.sleep(Math.min(pollMs, dueInMs || pollMs), signal);
-  }
+      if (dueInMs !== null || isHashing || openTrial(deps.base) !== null) return false;
+      if (!hasUnverifiedTrial(deps.base)) return verifying === 0;
+      void hashFailed();
+      return false;
+    },
+    isStopped: () => signal?.aborted === true,
+    sleep: (ms) => deps.clock.sleep(ms, signal),
+    onError: (thrown) => report(`${asClusterError(thrown).message}; retrying`),
+  });
 }
 
 /** A trial that goes well never needs its rollback target, and comparing that would slow the new release's start. */
@@ -80,22 +96,20 @@ function needsRollbackTarget(deps: ServiceGuardDeps, trial: Trial, dueInMs: numb
   return hasCrashed || (dueInMs !== null && dueInMs <= compareAheadMs) || !verifiesQuickly(deps);
 }
 
-/** Creates one poll, which returns the ms until the next deadline, or null if there is none. */
-function createPoll(deps: ServiceGuardDeps, report: (line: string) => void): () => Promise<number | null> {
+/** The guard's result, and the latest start before the guard ran. */
+interface Check {
+  result: GuardResult;
+  latest: ProcessRecord | null;
+}
+
+/** A restart that fails is still due at the next poll. */
+function createRestarter(deps: ServiceGuardDeps): (dueInMs: number | null, check: Check | null) => Promise<void> {
   let restartDue = false;
   let restarted: string | undefined;
-  return async () => {
-    await deps.unit.refresh?.().catch(() => {});
-    acceptNote(deps);
-    const dueInMs = nextCheckInMs(deps);
-    const latest = readProcess(deps);
-    let refused: GuardResult | undefined;
-    if (dueInMs === 0) {
-      const result = runServiceGuard(deps, 'tick');
-      report(result.notes.join('; '));
-      restartDue ||= result.rolledBack !== null;
-      if (result.action === 'disk-refused') refused = result;
-    }
+  return async (dueInMs, check) => {
+    const latest = check === null ? readProcess(deps) : check.latest;
+    restartDue ||= check !== null && check.result.rolledBack !== null;
+    const refused = check?.result.action === 'disk-refused' ? check.result : undefined;
     const wanted = dueInMs === null ? readInstalled(deps.base) : (refused?.release ?? null);
     // Another guard may have died between its switch and its restart.
     restartDue ||=
@@ -103,20 +117,9 @@ function createPoll(deps: ServiceGuardDeps, report: (line: string) => void): () 
       latest?.state === 'running' &&
       (latest.release !== wanted || !hasInstalledSecrets(deps.base, latest, refused)) &&
       latest.incarnation !== restarted;
-    if (restartDue) {
-      await deps.unit.restart();
-      restartDue = false;
-      restarted = latest?.incarnation;
-    }
-    return dueInMs;
+    if (!restartDue) return;
+    await deps.unit.restart();
+    restartDue = false;
+    restarted = latest?.incarnation;
   };
-}
-
-function nextCheckInMs(deps: ServiceGuardDeps): number | null {
-  try {
-    return checkDueInMs(deps.base, trialClock(deps), deps.bootId);
-  } catch {
-    // The guard decides from what it can read.
-    return 0;
-  }
 }

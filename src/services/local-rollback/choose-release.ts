@@ -1,17 +1,17 @@
 /** Chooses the release that `rollback --local` returns to, from the files of one host. It changes nothing. */
 import { createHash } from 'node:crypto';
 import { isHashPrefix } from '../../base/build-hash.ts';
+import { orElse } from '../../base/files.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
 import { completeReleases } from '../../host/trial/release-integrity.ts';
-import { readInstalled } from '../../host/trial/trial-view.ts';
+import { openTrial, readInstalled } from '../../host/trial/trial-view.ts';
 import type { ReleaseRef, VersionInfo } from '../../ports/release-info.ts';
 import { committedHere } from '../../release/committed.ts';
 import { readServiceVersion } from '../../release/service-tree.ts';
 import { releasePath, verifyRelease } from '../../release/store.ts';
+import { releaseRef } from '../../release/version.ts';
 import { emptyRelease } from '../base-directory.ts';
 import { isStopped, readRevisions, specOf } from '../guard/files.ts';
-import { openTrial } from '../guard/instance.ts';
-import { orElse } from '../guard/run.ts';
 import { readLocalRollback } from './mark.ts';
 
 export interface LocalPlan {
@@ -26,7 +26,6 @@ export interface LocalPlan {
   notes: string[];
 }
 
-const releaseRef = ({ buildHash, version, gitCommit }: ReleaseRef): ReleaseRef => ({ buildHash, version, gitCommit });
 const nameOf = ({ version, buildHash }: ReleaseRef): string => `${version} (${buildHash.slice(0, 12)})`;
 
 /** A damaged release has no readable stamp, and must still be replaceable. */
@@ -79,9 +78,10 @@ export async function planLocalRollback(base: string, service: string, given?: s
       next: `when the cluster has a quorum: claudecluster rollback ${service}`,
     });
   }
+  // Nothing runs as good that was not verified (P7).
   await verifyRelease(base, target.buildHash).catch((thrown: unknown) => {
     const others = candidates.filter((one) => one !== target);
-    throw refuse(`${service} ${target.version} is damaged on this host`, asClusterError(thrown).message, others); // P7
+    throw refuse(`${service} ${target.version} is damaged on this host`, asClusterError(thrown).message, others);
   });
 
   const endsTrial = trial?.updateId ?? null;

@@ -5,8 +5,7 @@
 import { join } from 'node:path';
 import { type Disk, writeJsonAtomic } from '../../base/files.ts';
 import { nodePaths } from '../../base/paths.ts';
-import { isText } from '../../host/trial/trial-file.ts';
-import { readFields } from '../guard/files.ts';
+import { isText, readFields } from '../../host/trial/trial-file.ts';
 
 interface Mark {
   /** Has the form of a deployment's id. */

@@ -8,7 +8,7 @@ import { readEpoch } from '../../host/epoch.ts';
 import type { InstanceState } from '../../ports/services.ts';
 import { releasePath } from '../../release/store.ts';
 import { openTrialOf } from '../agent/hold.ts';
-import { createMonitor, type InstanceStatus, type Monitor, type MonitorDeps } from '../agent/monitor.ts';
+import { createMonitor, filesOf, type InstanceStatus, type Monitor, type MonitorDeps } from '../agent/monitor.ts';
 import { readInstance } from '../guard/instance.ts';
 import type { ServiceRollback } from '../messages.ts';
 import type { HostRequest } from '../service-host.ts';
@@ -39,7 +39,7 @@ const marginMs = 60_000;
 
 /** Throws ClusterError if the guard refuses a request or does not respond. */
 export async function runLocalRollback(run: Run): Promise<LocalResult> {
-  const { plan, host, clock, bootId, id } = run;
+  const { plan, host, clock, id } = run;
   const { service, target, knownGood, endsTrial } = plan;
   const base = host.baseOf(service);
   const monitor = createMonitor({ ...run, onChange: () => {} }, service);
@@ -61,8 +61,7 @@ export async function runLocalRollback(run: Run): Promise<LocalResult> {
     }
     const { state, reason, spec, installed, onTrial } = await untilStarted(run, monitor);
     const instance = { version: spec?.version ?? 'unknown', state, reason };
-    const runDir = host.runDirOf?.(service);
-    const { lastRollback } = readInstance(base, { clock, bootId, ...(runDir && { runDir }) });
+    const { lastRollback } = readInstance(base, { clock, ...filesOf(run, service) });
     if (lastRollback?.updateId === id) {
       const failure = { seen: seen ?? describeRollback(lastRollback), evidence: lastRollback.logTail };
       return { outcome: 'rolled-back', instance, failure };

@@ -26,7 +26,7 @@ export interface AnswerDeps extends RotationPaths {
 /** Takes a valid service name. Never rejects. */
 export type Answer = (service: string) => Promise<State>;
 
-/** A flood of questions causes no more file reads and checks than these intervals allow. */
+/** A flood of requests causes no more file reads and checks than these intervals allow. */
 const answerMs = 100;
 const checkMs = 2_000;
 /** A daemon has this long to judge a new process. A crash loop never reaches this age. */

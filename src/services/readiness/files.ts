@@ -8,11 +8,9 @@
 import { chmodSync, existsSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { isAddress } from '../../base/address.ts';
-import { makeDir, quietly, writeTextAtomic } from '../../base/files.ts';
+import { makeDir, quietly, readOrEmpty, writeTextAtomic } from '../../base/files.ts';
 import type { HostPaths } from '../../host/managers/systemd/host-paths.ts';
-import { readOrEmpty } from '../../host/trial/guard.ts';
-import { isCount, isText } from '../../host/trial/trial-file.ts';
-import { readFields } from '../guard/files.ts';
+import { isCount, isText, readFields } from '../../host/trial/trial-file.ts';
 import type { Rotation } from '../messages.ts';
 
 export interface Verdict {

@@ -52,7 +52,7 @@ export async function runReadiness(deps: ReadinessDeps): Promise<void> {
   }
 }
 
-/** Answers one question on each connection. Throws ClusterError 'unavailable'. */
+/** Answers one request on each connection. Throws ClusterError 'unavailable'. */
 export async function listenForBalancers(
   address: string,
   answer: Answer,

@@ -8,6 +8,7 @@ import { join } from 'node:path';
 import type { Readable } from 'node:stream';
 import { readBootId, readStat } from '../../base/boot.ts';
 import { errno, quietly } from '../../base/files.ts';
+import { within } from '../../base/within.ts';
 import type { Exit } from '../../host/managers/supervisor/daemon-process.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { ServiceLimits, ServiceSpec } from '../../ports/services.ts';
@@ -97,10 +98,4 @@ function openPipe(): { reader: Readable; writer: number } | null {
   } finally {
     quietly(() => rmSync(path));
   }
-}
-
-/** Returns null if `work` takes longer than `ms`. */
-export async function within<T>(clock: Clock, ms: number, work: Promise<T>): Promise<T | null> {
-  const done = new AbortController();
-  return Promise.race([work, clock.sleep(ms, done.signal).then(() => null)]).finally(() => done.abort());
 }

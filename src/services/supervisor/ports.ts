@@ -2,9 +2,8 @@
 import { existsSync, readlinkSync, symlinkSync } from 'node:fs';
 import { basename, dirname, join } from 'node:path';
 import { isSameProcess } from '../../base/boot.ts';
-import { errno, makeDir } from '../../base/files.ts';
+import { errno, makeDir, readOrEmpty } from '../../base/files.ts';
 import { ClusterError } from '../../errors.ts';
-import { readOrEmpty } from '../../host/trial/guard.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { ServiceHost } from '../service-host.ts';
 import { listeningSockets } from '../sockets.ts';

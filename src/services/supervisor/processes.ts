@@ -3,11 +3,10 @@
  * its environment, shares the session of the main process, or descends from such a process.
  */
 import { asIdentity, type ProcessIdentity, readBootId, statFields } from '../../base/boot.ts';
-import { quietly } from '../../base/files.ts';
-import { readOrEmpty } from '../../host/trial/guard.ts';
+import { quietly, readOrEmpty } from '../../base/files.ts';
+import { readFields } from '../../host/trial/trial-file.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { ServiceLimits } from '../../ports/services.ts';
-import { readFields } from '../guard/files.ts';
 import { namesIn, type ServicePaths } from './layout.ts';
 
 export const markVariable = 'CLAUDECLUSTER_INSTANCE';

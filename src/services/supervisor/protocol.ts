@@ -1,34 +1,17 @@
 /** The messages on the service supervisor's socket. It outlives updates of the daemon, so fields may only be added. */
 import { z } from 'zod';
-import { isBuildHash } from '../../base/build-hash.ts';
 import { isServiceName } from '../../base/service-names.ts';
 import { errorCodes } from '../../errors.ts';
-import { isRevision } from '../secrets/format.ts';
+import { parseHostRequest } from '../host-request.ts';
+import type { HostRequest } from '../service-host.ts';
 
 const service = z.string().refine(isServiceName);
-const release = z.string().refine(isBuildHash);
-const secrets = z.string().refine(isRevision);
 const kind = z.enum(['releaseCommand', 'afterCommand']);
 const count = z.int().min(0);
-const fenced = { updateId: z.string(), epoch: count };
-
-const request = z.discriminatedUnion('verb', [
-  z.object({ verb: z.literal('import'), release }),
-  z.object({
-    verb: z.literal('activate'),
-    release,
-    trialMs: count,
-    healthTimeoutMs: count,
-    bootsMax: count,
-    secrets: secrets.exactOptional(),
-    ...fenced,
-  }),
-  z.object({ verb: z.literal('commit'), incarnation: z.string(), ...fenced }),
-  z.object({ verb: z.enum(['rollback', 'restart', 'stop', 'start']), ...fenced }),
-  z.object({ verb: z.literal('start-job'), kind, release, secrets, ...fenced }),
-  z.object({ verb: z.literal('stop-job'), kind, ...fenced }),
-  z.object({ verb: z.literal('remove'), keepData: z.boolean().exactOptional() }),
-]);
+const request = z
+  .looseObject({})
+  .transform(parseHostRequest)
+  .pipe(z.custom<HostRequest>((value) => value !== null));
 
 export const messageSchema = z.discriminatedUnion('cmd', [
   z.object({ cmd: z.literal('request'), service, request, keepReleases: count }),

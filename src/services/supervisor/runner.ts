@@ -4,19 +4,20 @@ import { totalmem } from 'node:os';
 import { dirname, relative } from 'node:path';
 import { quietly } from '../../base/files.ts';
 import { whenAborted } from '../../base/signals.ts';
+import { within } from '../../base/within.ts';
 import { asClusterError } from '../../errors.ts';
+import { openTrial } from '../../host/trial/trial-view.ts';
 import type { Logger } from '../../ports/logger.ts';
 import type { ServiceSpec } from '../../ports/services.ts';
 import { createData, linkData } from '../data.ts';
 import { defaultPath, nodeVariables, pruneBytecode, serviceEnvironment } from '../environment.ts';
-import { openTrial } from '../guard/instance.ts';
 import type { ServiceGuardDeps } from '../guard/ports.ts';
 import { logTailLines } from '../guard/stack-traces.ts';
 import { afterExit, beforeStart, describeExit, type StartPlan } from '../guard/start.ts';
 import { createMask } from '../secrets/mask.ts';
 import { copyOf, ensureCopy } from '../writable.ts';
 import { type HeldSocket, holdSocket } from './held-socket.ts';
-import { type Launched, type LaunchOptions, launch, within } from './launch.ts';
+import { type Launched, type LaunchOptions, launch } from './launch.ts';
 import type { ServicePaths } from './layout.ts';
 import { createLogWriter } from './log-files.ts';
 import { exceededLimit, membersOf, type ProcessRow } from './processes.ts';
@@ -107,7 +108,7 @@ export class Runner {
     return this.tail.release === release ? this.tail.lines : [];
   }
 
-  /** Kills the service if it exceeds a limit. A settled service is searched for new processes only if `thorough`. */
+  /** Kills the service if it exceeds a limit. An older service is searched for new processes only if `thorough`. */
   enforceLimits(table: () => ProcessRow[], thorough: boolean): void {
     const { run } = this;
     if (run === null || run.exceeded !== '') return;

@@ -2,6 +2,7 @@
 import { statfsSync } from 'node:fs';
 import { readBootId } from '../../base/boot.ts';
 import { createDisk, quietly, readTextOrNull } from '../../base/files.ts';
+import { createQueue } from '../../base/queue.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Logger } from '../../ports/logger.ts';
@@ -50,8 +51,8 @@ export function createSupervisedService(deps: ServiceDeps, service: string): Sup
   const closed = new AbortController();
   let port: number | null = null;
   let keep = 0;
-  let queue: Promise<unknown> = Promise.resolve();
-  let watching = Promise.resolve();
+  const messages = createQueue();
+  const watchers = createQueue();
 
   const claimPort = (): void => {
     try {
@@ -68,8 +69,8 @@ export function createSupervisedService(deps: ServiceDeps, service: string): Sup
     jobs,
     restart: async () => runner.restart(),
     async watch() {
-      watching = watching
-        .then(() => watchTrial(guard, { signal: closed.signal, log: (line) => logger.warn({}, line) }))
+      void watchers
+        .run(() => watchTrial(guard, { signal: closed.signal, log: (line) => logger.warn({}, line) }))
         .catch((thrown: unknown) => logger.error({ seen: String(thrown) }, 'the deadline watcher failed'));
     },
     logTail: (release) => runner.logTail(release),
@@ -124,14 +125,10 @@ export function createSupervisedService(deps: ServiceDeps, service: string): Sup
       runner.restart();
       void unit.watch();
     },
-    handle(message) {
-      const done = queue.then(() => carryOut(message));
-      queue = done.catch(() => {});
-      return done;
-    },
+    handle: (message) => messages.run(() => carryOut(message)),
     async close() {
       closed.abort();
-      await Promise.all([runner.close(), queue.then(jobs.close), watching]);
+      await Promise.all([runner.close(), messages.drained().then(jobs.close), watchers.drained()]);
     },
   };
 }

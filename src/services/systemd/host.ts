@@ -1,7 +1,7 @@
 /**
  * The daemon's side of services on an installed host. It needs no group and no writable path that the daemon of an
  * older package lacks, so services work as soon as the package is upgraded.
- * - paths.ts, events.ts, request.ts: what the daemon, root's programs and the package's scripts share
+ * - paths.ts, events.ts: what the daemon, root's programs and the package's scripts share
  * - unit.ts: the guard's connection to systemd
  * - launch.ts: the environment and the program of a service
  * - credentials.ts, jobs.ts: its decrypted secrets, and its jobs
@@ -15,6 +15,7 @@ import { readBootId } from '../../base/boot.ts';
 import { errno, makeDir, quietly } from '../../base/files.ts';
 import { parseAs } from '../../base/parse-as.ts';
 import { nodePaths } from '../../base/paths.ts';
+import { createKeyedQueue } from '../../base/queue.ts';
 import { isServiceName } from '../../base/service-names.ts';
 import { asClusterError } from '../../errors.ts';
 import { callQueue, callRootHelper, dropRequestsIn, readAnswer } from '../../host/managers/systemd/helper-client.ts';
@@ -28,13 +29,13 @@ import { hasData } from '../data.ts';
 import { readProcess, specOf } from '../guard/files.ts';
 import { jobId } from '../guard/jobs.ts';
 import { describeExit } from '../guard/start.ts';
+import type { QueueRequest, VariablesAnswer } from '../host-request.ts';
 import type { JobStatus, LogPage } from '../messages.ts';
 import type { ServiceHost, ServiceProcess } from '../service-host.ts';
 import { eventFile, readEvent, readHeldPort, readUnitStart } from './events.ts';
 import { findListener } from './listeners.ts';
 import { callOnDemand } from './on-demand.ts';
 import { logsSocket, queueUnit, type ServicePaths, servicePaths, servicesOf, serviceUnit } from './paths.ts';
-import type { QueueRequest, VariablesAnswer } from './request.ts';
 
 export interface SystemdHostDeps {
   paths: HostPaths;
@@ -48,7 +49,7 @@ const workMs = 900_000;
 /** The time that systemd may take to start a program on a busy host. */
 const startMs = 5_000;
 const logsTimeoutMs = 30_000;
-/** Each question about a job starts a root program, so an answer about a running one is reused for this time. */
+/** Each query about a job starts a root program, so an answer about a running one is reused for this time. */
 const jobStatusMs = 2_000;
 
 /** The check's server runs as the service, so its answer is untrusted. */
@@ -164,7 +165,7 @@ function createVariablesReader(send: ReturnType<typeof createSender>) {
 
 /** Sends each service's requests in order. Only the first one needs the root helper, which opens the queue. */
 function createSender({ paths: { own, run }, clock }: SystemdHostDeps) {
-  const tails = new Map<string, Promise<unknown>>();
+  const queue = createKeyedQueue();
   // Someone may have stopped the queue of these services.
   const unanswered = new Set<string>();
   const deliver = async <T extends object>(
@@ -188,13 +189,8 @@ function createSender({ paths: { own, run }, clock }: SystemdHostDeps) {
       throw thrown;
     }
   };
-  return <T extends object>(paths: ServicePaths, request: QueueRequest): Promise<T> => {
-    const answer = Promise.resolve(tails.get(paths.name)).then(() => deliver<T>(paths, request));
-    const forget = (): boolean => tails.get(paths.name) === tail && tails.delete(paths.name);
-    const tail = answer.then(forget, forget);
-    tails.set(paths.name, tail);
-    return answer;
-  };
+  return <T extends object>(paths: ServicePaths, request: QueueRequest): Promise<T> =>
+    queue.run(paths.name, () => deliver<T>(paths, request));
 }
 
 /** Combines the guard's record with what systemd has done since. */

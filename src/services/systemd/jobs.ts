@@ -44,13 +44,13 @@ export async function startJobUnit(guard: JobHost, { id, release, argv, spec, se
 }
 
 export async function stopJobUnit(guard: JobHost, id: string): Promise<void> {
-  if ((await settleJob(guard)) !== id) return;
+  if ((await recordEndedJob(guard)) !== id) return;
   writeTextAtomic(eventFile(guard.paths.events, 'job-stopped'), id, guard.disk);
   await guard.systemctl(['stop', '--no-block', jobUnit(guard.service)]);
 }
 
 /** Records the result of a job that has ended. Returns the id of a job that still runs, or ''. */
-export async function settleJob(guard: JobHost): Promise<string> {
+export async function recordEndedJob(guard: JobHost): Promise<string> {
   const { service, paths } = guard;
   const id = readEvent(paths.events, 'job');
   if (id === '') return '';

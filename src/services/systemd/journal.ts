@@ -18,14 +18,14 @@ export interface JournalRead {
 }
 
 /** `cut` is true if the size limit ended the read. Throws ClusterError 'service-manager'. */
-export type Journal = (read: JournalRead) => { entries: JournalEntry[]; cut: boolean };
+export type JournalReader = (read: JournalRead) => { entries: JournalEntry[]; cut: boolean };
 
 /** It holds many lines of 48 KB, even in the journal's encoding as arrays of numbers. */
 const outputBytesMax = 8 << 20;
 const outputFields = 'MESSAGE,_UID,_SYSTEMD_UNIT,CLAUDECLUSTER_MARK,CLAUDECLUSTER_PREVIOUS';
 
 /** `timeoutMs` limits each read. */
-export function createJournal(timeoutMs: number): Journal {
+export function createJournalReader(timeoutMs: number): JournalReader {
   return ({ matches, from, reverse, count }) => {
     const argv = ['--all', '--quiet', '--no-pager', '--output=json', `--output-fields=${outputFields}`];
     if (reverse) argv.push('--reverse');

@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
 import type { LogQuery } from '../messages.ts';
-import { isBefore, type Journal } from './journal.ts';
+import { isBefore, type JournalReader } from './journal.ts';
 import { readServiceLog } from './logs.ts';
 
 const [one, two] = ['1'.repeat(64), '2'.repeat(64)];
@@ -14,7 +14,7 @@ const mark = (release: string) => ({
 
 /** Reads a journal that has one of `rows` per second. */
 function read(rows: Record<string, unknown>[], query: Partial<LogQuery> = {}) {
-  const journal: Journal = ({ matches, from, reverse, count }) => {
+  const journal: JournalReader = ({ matches, from, reverse, count }) => {
     const all = rows.map((row, at) => ({
       cursor: `s=1;i=${at.toString(16)};b=1;m=1;t=1`,
       fields: { ...row, __REALTIME_TIMESTAMP: `${at}000000` },

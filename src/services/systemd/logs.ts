@@ -8,7 +8,7 @@ import { readTextOrNull } from '../../base/files.ts';
 import { ClusterError } from '../../errors.ts';
 import type { LogLine, LogPage, LogQuery } from '../messages.ts';
 import { eventFile, parseUid, readEvent } from './events.ts';
-import { isBefore, isCursor, type Journal, type JournalEntry, textOf } from './journal.ts';
+import { isBefore, isCursor, type JournalEntry, type JournalReader, textOf } from './journal.ts';
 import { checkUnit, serviceUnit } from './paths.ts';
 
 /** The part of the journal that one release wrote. A missing cursor is an open end. */
@@ -21,7 +21,7 @@ interface Span {
 }
 
 export interface LogSource {
-  journal: Journal;
+  journal: JournalReader;
   /** See `ServicePaths`. */
   events: string;
   /** The wall clock, in ms. */

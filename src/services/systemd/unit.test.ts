@@ -8,6 +8,7 @@ import type { ServiceSpec } from '../../ports/services.ts';
 import { createServiceBase } from '../base-directory.ts';
 import { jobId, jobStatus } from '../guard/jobs.ts';
 import { applyRequest } from '../guard/requests.ts';
+import { parseQueueRequest } from '../host-request.ts';
 import { addServiceRelease } from '../testing/service-tree.ts';
 import { credentialFile } from './credentials.ts';
 import { eventFile } from './events.ts';
@@ -16,7 +17,6 @@ import { readJobOutput } from './jobs.ts';
 import { prepareLaunch, whyNotRunnable } from './launch.ts';
 import { findListener } from './listeners.ts';
 import { servicePaths } from './paths.ts';
-import { parseQueueRequest } from './request.ts';
 import { createSystemdGuard, formatLimits, prepareStart } from './unit.ts';
 
 const root = tempDir('systemd-service');

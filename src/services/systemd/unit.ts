@@ -10,19 +10,19 @@ import type { HostPaths } from '../../host/managers/systemd/host-paths.ts';
 import { createHostDisk, type RootLog, rootClock } from '../../host/managers/systemd/root-ports.ts';
 import { type Systemctl, showUnit, systemctl } from '../../host/managers/systemd/systemctl.ts';
 import { writeDropIn } from '../../host/managers/systemd/unit-conf.ts';
+import { openTrial } from '../../host/trial/trial-view.ts';
 import type { ServiceSpec } from '../../ports/services.ts';
 import { linkData } from '../data.ts';
 import { envFacts } from '../env-file.ts';
 import { readProcess } from '../guard/files.ts';
-import { openTrial } from '../guard/instance.ts';
 import type { ServiceGuardDeps, ServiceReleases, UnitFacts } from '../guard/ports.ts';
 import { logTailLines } from '../guard/stack-traces.ts';
 import { afterExit, beforeStart, type StartPlan } from '../guard/start.ts';
 import { ensureCopy } from '../writable.ts';
 import { writeCredential } from './credentials.ts';
 import { eventFile, formatPlan, readHeldPort, readUnitStart } from './events.ts';
-import { readJobOutput, settleJob, startJobUnit, stopJobUnit } from './jobs.ts';
-import { createJournal } from './journal.ts';
+import { readJobOutput, recordEndedJob, startJobUnit, stopJobUnit } from './jobs.ts';
+import { createJournalReader } from './journal.ts';
 import { findListener } from './listeners.ts';
 import { readServiceLog } from './logs.ts';
 import { formatWritable } from './mounts.ts';
@@ -94,7 +94,7 @@ export function createSystemdGuard(
       watch: async () => void (await run(['start', watchUnit(service)])),
       refresh: () => refresh(guard),
       logTail(release) {
-        const source = { journal: createJournal(journalTimeoutMs), events, nowMs: Date.now() };
+        const source = { journal: createJournalReader(journalTimeoutMs), events, nowMs: Date.now() };
         return readServiceLog(source, { service, release, limit: logTailLines }).lines.map((line) => line.text);
       },
       // The owner of the daemon's directory is the daemon's user. Looking it up by name would start a process.
@@ -103,7 +103,7 @@ export function createSystemdGuard(
       jobs: {
         start: (job) => startJobUnit(guard, job),
         stop: (id) => stopJobUnit(guard, id),
-        isRunning: async (id) => (await settleJob(guard)) === id,
+        isRunning: async (id) => (await recordEndedJob(guard)) === id,
         output: (id) => readJobOutput(paths, id),
       },
     },

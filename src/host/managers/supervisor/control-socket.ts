@@ -7,6 +7,7 @@ import { exchangeLine, type LineServer, serveLines } from '../../../base/line-so
 import { nodePaths } from '../../../base/paths.ts';
 import { asClusterError, ClusterError } from '../../../errors.ts';
 import type { ServiceManager } from '../../../ports/service-manager.ts';
+import { fieldsOf } from '../../trial/trial-file.ts';
 
 export type SupervisorRequest =
   | { cmd: 'status' }
@@ -35,14 +36,9 @@ export type SupervisorReply =
   | { ok: false; error: { code: 'trial-busy' | 'service-manager' | 'usage'; message: string } };
 
 function parseRequest(line: string): SupervisorRequest | null {
-  try {
-    const value = JSON.parse(line) as Record<string, unknown>;
-    const { cmd, why } = value;
-    if (cmd === 'restart') return { cmd, why: typeof why === 'string' ? why : '' };
-    return cmd === 'status' || cmd === 'stop' || cmd === 'arm' || cmd === 'disarm' ? { cmd } : null;
-  } catch {
-    return null;
-  }
+  const { cmd, why } = fieldsOf(line) ?? {};
+  if (cmd === 'restart') return { cmd, why: typeof why === 'string' ? why : '' };
+  return cmd === 'status' || cmd === 'stop' || cmd === 'arm' || cmd === 'disarm' ? { cmd } : null;
 }
 
 type Handle = (request: SupervisorRequest) => SupervisorReply | Promise<SupervisorReply>;

@@ -19,10 +19,12 @@ import {
   type ProcessIdentity,
   readBootId,
 } from '../../../base/boot.ts';
-import { makeDir, quietly, readTextOrNull, removeDurable, writeJsonAtomic } from '../../../base/files.ts';
+import { makeDir, quietly, removeDurable, writeJsonAtomic } from '../../../base/files.ts';
 import { nodePaths } from '../../../base/paths.ts';
+import { within } from '../../../base/within.ts';
 import type { Clock } from '../../../ports/clock.ts';
 import { startLine } from '../../trial/evidence.ts';
+import { readFields } from '../../trial/trial-file.ts';
 
 export interface Exit {
   exitCode: number | null;
@@ -119,10 +121,8 @@ export async function stopDaemon(daemon: Daemon, graceMs: number, clock: Clock):
   // A child keeps its pid until we reap it, but the pid of an adopted daemon may have been reused.
   const isSameDaemon = (): boolean => !daemon.adopted || isSameProcess(daemon.identity);
   if (isSameDaemon()) signalTo(daemon.pid, 'SIGTERM');
-  const grace = new AbortController();
-  const exit = await Promise.race([daemon.exited, clock.sleep(graceMs, grace.signal)]);
-  grace.abort();
-  if (exit !== undefined) return exit;
+  const exit = await within(clock, graceMs, daemon.exited);
+  if (exit !== null) return exit;
   if (isSameDaemon()) signalTo(-daemon.pid, 'SIGKILL');
   return daemon.exited;
 }
@@ -152,10 +152,7 @@ async function gone(leader: ProcessIdentity, withinMs: number, clock: Clock): Pr
 
 /** Stops the group that a previous supervisor left behind, after checking its identity. Returns the process count. */
 export async function stopLeftovers(base: string, graceMs: number, clock: Clock): Promise<number> {
-  let identity: ProcessIdentity | null = null;
-  quietly(() => {
-    identity = asIdentity(JSON.parse(readTextOrNull(daemonFile(base)) ?? 'null'));
-  });
+  const identity = asIdentity(readFields(daemonFile(base)));
   const left = identity === null ? 0 : await endLeader(identity, graceMs, clock);
   forgetDaemon(base);
   return left;

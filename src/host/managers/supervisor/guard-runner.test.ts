@@ -5,7 +5,7 @@ import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { systemClock } from '../../../adapters/system-clock.ts';
 import { beginProbation } from '../../trial/probation-lifecycle.ts';
 import type { Trial } from '../../trial/trial-file.ts';
-import { checkDueInMs, runsOtherRelease } from './guard-runner.ts';
+import { checkDueInMs, runsOtherRelease } from '../../trial/watch.ts';
 
 const [good, next, old] = ['a', 'b', 'c'].map((one) => one.repeat(64)) as [string, string, string];
 let base = '';
@@ -70,7 +70,7 @@ describe('the supervisor during a trial', () => {
     expect(checkDueInMs(base, { ...systemClock, nowMs: () => 1_000 }, 'b1')).toBe(59_000);
   });
 
-  it('runs the guard immediately if the start of this boot was not recorded (simulation seed 148197)', () => {
+  it('runs the guard immediately if the start of this boot was not recorded', () => {
     arm();
     expect(checkDueInMs(base, { ...systemClock, nowMs: () => 1_000 }, 'b2')).toBe(0);
   });

@@ -2,9 +2,10 @@
  * One run of the daemon: run the guard, start the daemon, watch it until it exits or an order arrives, and clean up.
  * Watching covers trial deadlines, the installed release, the base directory and a due handover.
  */
-import { quietly } from '../../../base/files.ts';
+import { orElse } from '../../../base/files.ts';
 import { nodePaths } from '../../../base/paths.ts';
 import { guardLimitMs } from '../../trial/guard-process.ts';
+import { checkDueInMs, runsOtherRelease, watchDeadlines } from '../../trial/watch.ts';
 import {
   type Daemon,
   type Exit,
@@ -15,7 +16,7 @@ import {
   startDaemon,
   stopDaemon,
 } from './daemon-process.ts';
-import { checkDueInMs, damageEnv, guardRun, runsOtherRelease } from './guard-runner.ts';
+import { damageEnv, type GuardRun, guardRun } from './guard-runner.ts';
 import { orderOf, type SupervisorState, sendHeartbeat, setOrder, stopping, wakeUp } from './state.ts';
 
 /** Starts the daemon unless it is running, and supervises it until it exits or is handed over. */
@@ -120,10 +121,7 @@ async function pause(state: SupervisorState): Promise<void> {
 
 /** An overdue check does not shorten the backoff, because the previous start already failed to resolve it. */
 function deadlineInMs({ base, clock, bootId }: SupervisorState): number {
-  let dueInMs = 0;
-  quietly(() => {
-    dueInMs = checkDueInMs(base, clock, bootId) ?? 0;
-  });
+  const dueInMs = orElse(() => checkDueInMs(base, clock, bootId), null) ?? 0;
   return dueInMs > 0 ? Math.ceil(dueInMs) : Number.POSITIVE_INFINITY;
 }
 
@@ -150,37 +148,41 @@ export function guardTakesMs({ base, settings }: SupervisorState): number {
 
 /** Returns when the daemon has exited or there is an order, from outside or from this loop. */
 export async function watch(state: SupervisorState, daemon: Daemon, ended: AbortSignal): Promise<void> {
-  const { clock, settings } = state;
-  const poll = createPoll(state, daemon);
-  while (!ended.aborted && state.order === null) {
-    const waitMs = await poll();
-    sendHeartbeat(state, settings.pollMs);
-    if (state.order === null && !ended.aborted) await clock.sleep(waitMs, state.wake.signal);
-  }
-}
-
-/** Creates one poll, which returns the ms until the next one. It never throws for disk errors. */
-function createPoll(state: SupervisorState, daemon: Daemon): () => Promise<number> {
-  const { base, clock, settings } = state;
-  let notBeforeMs = 0;
+  const { base, bootId, clock, settings, problems } = state;
+  const isStopped = (): boolean => ended.aborted || state.order !== null;
   let otherSeen = 0;
-  return async () => {
-    if (!baseExists(state)) return settings.pollMs;
-    await state.ownership.ensure();
-    const dueInMs = dueIn(state);
-    if (dueInMs !== null && dueInMs <= 0 && clock.nowMs() >= notBeforeMs) {
-      await check(state, daemon);
-      // Delay the next check. One that changed nothing has logged the reason, and needs an operator.
-      notBeforeMs = clock.nowMs() + 2 * settings.pollMs;
-      return 0;
-    }
-    // Require two polls in a row, because a node command may be between its switch and its restart request.
-    otherSeen = runsOtherRelease(base, daemon.release) ? otherSeen + 1 : 0;
-    if (otherSeen >= 2) setOrder(state, { kind: 'restart', why: 'dist no longer points to the running release' });
-    rotateLog(nodePaths(base).daemonLog, settings.logMaxBytes);
-    state.pollSuccessor();
-    return dueInMs === null || dueInMs <= 0 ? settings.pollMs : Math.min(settings.pollMs, dueInMs + 1);
-  };
+  await watchDeadlines({
+    base,
+    bootId,
+    clock,
+    pollMs: settings.pollMs,
+    async refresh() {
+      if (!baseExists(state)) return false;
+      await state.ownership.ensure();
+      return true;
+    },
+    runGuard: () => runCheck(state),
+    // A check that changed nothing has logged the reason, and needs an operator.
+    holdOffMs: () => 2 * settings.pollMs,
+    restartIfNeeded(_dueInMs, check) {
+      // On a read-only disk every check requests a restart, even if the wanted release is already running.
+      if (check?.restart && check.result.run !== daemon.run && check.result.run !== null)
+        setOrder(state, { kind: 'rolled-back', why: check.result.notes.join('; ') });
+      if (check !== null && isStopped()) return;
+      // Require two polls in a row, because a node command may be between its switch and its restart request.
+      otherSeen = runsOtherRelease(base, daemon.release) ? otherSeen + 1 : 0;
+      if (otherSeen >= 2) setOrder(state, { kind: 'restart', why: 'dist no longer points to the running release' });
+      rotateLog(nodePaths(base).daemonLog, settings.logMaxBytes);
+      state.pollSuccessor();
+    },
+    afterPoll() {
+      sendHeartbeat(state, settings.pollMs);
+      return isStopped();
+    },
+    isStopped,
+    sleep: (ms) => clock.sleep(ms, state.wake.signal),
+    onRead: (error) => (error === null ? problems.resolved(readProblem) : problems.report(readProblem, error)),
+  });
 }
 
 /**
@@ -200,25 +202,11 @@ export function baseExists(state: SupervisorState): boolean {
   return seen === 'there' || seen === 'unreadable';
 }
 
-/** Returns the ms until the next guard check. A read error makes it due now: the guard uses what it can read (P3). */
-function dueIn(state: SupervisorState): number | null {
-  try {
-    const dueInMs = checkDueInMs(state.base, state.clock, state.bootId);
-    state.problems.resolved(readProblem);
-    return dueInMs;
-  } catch (error) {
-    state.problems.report(readProblem, error);
-    return 0;
-  }
-}
-
-async function check(state: SupervisorState, daemon: Daemon): Promise<void> {
+async function runCheck(state: SupervisorState): Promise<GuardRun> {
   sendHeartbeat(state, guardTakesMs(state));
-  const { result, restart, by } = await guardRun(state.base, 'check', state.settings.guardTimeoutMs, state.logger);
-  state.lastGuard = [result.action, ...result.notes].join('; ');
-  if (result.action !== 'nothing')
-    state.logger.warn({ guard: by, action: result.action, notes: result.notes }, 'guard check');
-  // On a read-only disk every check requests a restart, even if the wanted release is already running.
-  if (!restart || result.run === daemon.run || result.run === null) return;
-  setOrder(state, { kind: 'rolled-back', why: result.notes.join('; ') });
+  const check = await guardRun(state.base, 'check', state.settings.guardTimeoutMs, state.logger);
+  const { action, notes } = check.result;
+  state.lastGuard = [action, ...notes].join('; ');
+  if (action !== 'nothing') state.logger.warn({ guard: check.by, action, notes }, 'guard check');
+  return check;
 }

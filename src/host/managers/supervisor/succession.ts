@@ -7,11 +7,12 @@
 import { existsSync, lstatSync } from 'node:fs';
 import { join } from 'node:path';
 import { asIdentity, identify, isSameProcess } from '../../../base/boot.ts';
-import { quietly, readLinkHash, readTextOrNull } from '../../../base/files.ts';
+import { orElse, readLinkHash } from '../../../base/files.ts';
 import { lockHolder } from '../../../base/lock.ts';
 import { nodePaths } from '../../../base/paths.ts';
 import type { Clock } from '../../../ports/clock.ts';
 import { completeReleases } from '../../trial/release-integrity.ts';
+import { readFields } from '../../trial/trial-file.ts';
 import { readHealthyMarker } from '../../trial/trial-view.ts';
 import { type Daemon, daemonFile, type Exit } from './daemon-process.ts';
 import { type DaemonRecord, type Successor, startSuccessor } from './handover.ts';
@@ -116,9 +117,9 @@ function successorArgs(state: SupervisorState, release: string): string[] {
 /** Returns '' if the successor took over. Otherwise kills it and returns the reason. Requests wait for the outcome. */
 async function transfer(state: SupervisorState, successor: Successor): Promise<string> {
   const { clock, settings, logger } = state;
-  let settle: (over: boolean) => void = () => {};
+  let announceOutcome: (over: boolean) => void = () => {};
   state.handing = new Promise((done) => {
-    settle = done;
+    announceOutcome = done;
   });
   successor.send({ t: 'go', daemon: daemonRecordOf(state.daemon), starts: state.starts });
   const until = clock.nowMs() + settings.takeOverMs;
@@ -137,7 +138,7 @@ async function transfer(state: SupervisorState, successor: Successor): Promise<s
     void child?.exited.then((exit) => successor.send({ t: 'exit', pid: child.pid, ...exit }));
     state.daemon?.detach();
   }
-  settle(failed === '');
+  announceOutcome(failed === '');
   state.handing = null;
   // Pending requests finish in the background.
   if (failed === '') void state.ownership.leave();
@@ -198,13 +199,10 @@ export function successorDue(base: string, own: string | null, running: string |
   const paths = nodePaths(base);
   const installed = readLinkHash(paths.dist);
   if (own === null || installed === null || installed === own || installed !== running) return null;
-  const unsettled = [paths.trial, paths.trialEnding, paths.distBak, paths.probation, paths.probationEnding];
-  if (unsettled.some(mayExist) || lockHolder(paths.commandLock) !== null) return null;
+  const signsOfUpdate = [paths.trial, paths.trialEnding, paths.distBak, paths.probation, paths.probationEnding];
+  if (signsOfUpdate.some(mayExist) || lockHolder(paths.commandLock) !== null) return null;
   if (!completeReleases(base).includes(installed)) return null;
-  let marker = null as ReturnType<typeof readHealthyMarker>;
-  quietly(() => {
-    marker = readHealthyMarker(base);
-  });
+  const marker = orElse(() => readHealthyMarker(base), null);
   return marker?.release === installed && marker.bootId === bootId ? installed : null;
 }
 
@@ -251,20 +249,16 @@ export function adoptDaemon(
 
 /** Reads the record that the supervisor wrote when it started the daemon. Returns null if there is none. */
 function readDaemonRecord(base: string, clock: Clock): DaemonRecord | null {
-  try {
-    const value: unknown = JSON.parse(readTextOrNull(daemonFile(base)) ?? 'null');
-    const identity = asIdentity(value);
-    if (identity === null) return null;
-    const { release, run, startedAtMs } = value as Record<string, unknown>;
-    return {
-      ...identity,
-      release: typeof release === 'string' ? release : null,
-      run: typeof run === 'string' ? run : '',
-      startedAtMs: typeof startedAtMs === 'number' ? startedAtMs : clock.nowMs(),
-    };
-  } catch {
-    return null;
-  }
+  const fields = readFields(daemonFile(base));
+  const identity = asIdentity(fields);
+  if (identity === null) return null;
+  const { release, run, startedAtMs } = fields;
+  return {
+    ...identity,
+    release: typeof release === 'string' ? release : null,
+    run: typeof run === 'string' ? run : '',
+    startedAtMs: typeof startedAtMs === 'number' ? startedAtMs : clock.nowMs(),
+  };
 }
 
 /**

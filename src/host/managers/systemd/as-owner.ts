@@ -13,31 +13,35 @@ export interface Owner {
   gid: number;
 }
 
-/** Runs `work` as `owner` if this process is root, and as the current user otherwise. */
-export function asOwner<T>({ uid, gid }: Owner, work: () => T): T {
+/** Takes the ids of `owner` if this process is root. Returns a function that undoes that. */
+function become({ uid, gid }: Owner): () => void {
   const { seteuid, setegid, geteuid } = process;
-  if (seteuid === undefined || setegid === undefined || geteuid?.() !== 0) return work();
+  if (seteuid === undefined || setegid === undefined || geteuid?.() !== 0) return () => {};
   setegid(gid);
   seteuid(uid);
+  return () => {
+    seteuid(0);
+    setegid(0);
+  };
+}
+
+/** Runs `work` as `owner` if this process is root, and as the current user otherwise. */
+export function asOwner<T>(owner: Owner, work: () => T): T {
+  const restore = become(owner);
   try {
     return work();
   } finally {
-    seteuid(0);
-    setegid(0);
+    restore();
   }
 }
 
 /** The asynchronous variant. Use it only in a command that does nothing else in the meantime. */
-export async function asOwnerAsync<T>({ uid, gid }: Owner, work: () => Promise<T>): Promise<T> {
-  const { seteuid, setegid, geteuid } = process;
-  if (seteuid === undefined || setegid === undefined || geteuid?.() !== 0) return work();
-  setegid(gid);
-  seteuid(uid);
+export async function asOwnerAsync<T>(owner: Owner, work: () => Promise<T>): Promise<T> {
+  const restore = become(owner);
   try {
     return await work();
   } finally {
-    seteuid(0);
-    setegid(0);
+    restore();
   }
 }
 

@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import { type Disk, quietly, readTextOrNull, writeJsonAtomic } from '../../../base/files.ts';
 import { nodePaths } from '../../../base/paths.ts';
 import { holdersFile, parseHolders, writeHolders } from '../../trial/holders-file.ts';
-import { fieldsOf, isCount, parseMarker } from '../../trial/trial-file.ts';
+import { isCount, parseMarker, readFields } from '../../trial/trial-file.ts';
 import { type Owner, readSmall } from './as-owner.ts';
 import { daemonUnit, type HostPaths } from './host-paths.ts';
 
@@ -33,13 +33,9 @@ export function recordDaemonStart(run: string, startRecord: StartRecord, disk: D
 
 /** Returns null if no start is recorded. Never throws. */
 export function readStart(run: string): StartRecord | null {
-  try {
-    const { bootId, atMs, release } = fieldsOf(readTextOrNull(startedFile(run)) ?? '') ?? {};
-    if (typeof bootId !== 'string' || !isCount(atMs)) return null;
-    return { bootId, atMs, release: typeof release === 'string' ? release : null };
-  } catch {
-    return null;
-  }
+  const { bootId, atMs, release } = readFields(startedFile(run));
+  if (typeof bootId !== 'string' || !isCount(atMs)) return null;
+  return { bootId, atMs, release: typeof release === 'string' ? release : null };
 }
 
 /**

@@ -18,6 +18,9 @@ export interface RootHelperClientDeps {
   cancelled?: AbortSignal | undefined;
 }
 
+/** JSON leaves out a field that is undefined. */
+type Sent<R> = { [K in keyof R]: R[K] | undefined };
+
 /** The time limit once the helper has started a request, in ms. It may have to hash a release on a slow disk. */
 const helperWorkMs = 120_000;
 const pollMs = 20;
@@ -42,7 +45,7 @@ const reply = z.union([
  * starts, the request is withdrawn, because the cluster may have moved on. Throws the helper's ClusterError if it
  * refuses, 'service-manager' if it does not respond, and 'disk' if the request cannot be written.
  */
-export function callRootHelper<T extends object>(deps: RootHelperClientDeps, request: RootRequest): Promise<T> {
+export function callRootHelper<T extends object>(deps: RootHelperClientDeps, request: Sent<RootRequest>): Promise<T> {
   const queue = { dir: requestsOf(deps.own), unit: helperUnit, workMs: helperWorkMs, withdrawOnSignal };
   return callQueue(deps, queue, request);
 }

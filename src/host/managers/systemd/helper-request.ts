@@ -4,6 +4,10 @@
  */
 import { isBuildHash } from '../../../base/build-hash.ts';
 import { isServiceName } from '../../../base/service-names.ts';
+import { type FieldCheck, parseStrictly } from '../../../base/strict-fields.ts';
+import type { TrialRequest } from '../../commands/activate.ts';
+import type { CommitRequest } from '../../commands/commit.ts';
+import { isCount, isIdentifier } from '../../trial/trial-file.ts';
 
 /**
  * 'take-in' imports a fetched release or its Node.js, 'settle' ends a probation, and 'open-service' starts a service's
@@ -11,18 +15,10 @@ import { isServiceName } from '../../../base/service-names.ts';
  */
 export const rootCommands = ['take-in', 'activate', 'commit', 'rollback', 'verify', 'settle', 'open-service'] as const;
 
-export interface RootRequest {
+export interface RootRequest extends Partial<TrialRequest & CommitRequest> {
   verb: (typeof rootCommands)[number];
-  /** buildHash. */
-  release?: string;
   /** The SHA-256 of a Node.js binary. */
   runtime?: string;
-  updateId?: string;
-  epoch?: number;
-  incarnation?: string;
-  trialMs?: number;
-  healthTimeoutMs?: number;
-  bootsMax?: number;
   service?: string;
 }
 
@@ -47,22 +43,16 @@ export function whyStale({ writtenMs, nowMs, upMs }: { writtenMs: number; nowMs:
     : "the host's clock was set back after it was written";
 }
 
-const isIdentifier = (value: unknown): boolean =>
-  typeof value === 'string' && /^[A-Za-z0-9][A-Za-z0-9._:-]{0,99}$/.test(value);
-const isNumber = (value: unknown): boolean => typeof value === 'number' && Number.isSafeInteger(value) && value >= 0;
-
-export type FieldCheck = (value: unknown) => boolean;
-
 export const requestFields: Record<keyof RootRequest, FieldCheck> = {
   verb: (value) => rootCommands.some((one) => one === value),
   release: isBuildHash,
   runtime: isBuildHash,
   updateId: isIdentifier,
-  epoch: isNumber,
+  epoch: isCount,
   incarnation: isIdentifier,
-  trialMs: isNumber,
-  healthTimeoutMs: isNumber,
-  bootsMax: isNumber,
+  trialMs: isCount,
+  healthTimeoutMs: isCount,
+  bootsMax: isCount,
   service: isServiceName,
 };
 
@@ -75,18 +65,8 @@ export function parseRequest(text: string): RootRequest | string {
 
 /** Returns an object that has a verb and only valid `fields`, or the reason why `text` is none. */
 export function parseFields(text: string, fields: Record<string, FieldCheck>): object | string {
-  let value: unknown;
-  try {
-    value = JSON.parse(text);
-  } catch {
-    return 'it is not JSON';
-  }
-  if (typeof value !== 'object' || value === null || Array.isArray(value)) return 'it is not an object';
-  for (const [name, given] of Object.entries(value)) {
-    if (!Object.hasOwn(fields, name)) return 'it has an unknown field';
-    if (!fields[name]?.(given)) return `its ${name} is invalid`;
-  }
-  return 'verb' in value ? value : 'it has no verb field';
+  const value = parseStrictly(text, fields);
+  return typeof value === 'string' || 'verb' in value ? value : 'it has no verb field';
 }
 
 /** The helper answers only files with such a name. */

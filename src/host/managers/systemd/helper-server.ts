@@ -5,12 +5,13 @@
 import { execFileSync } from 'node:child_process';
 import { join } from 'node:path';
 import type { Disk } from '../../../base/files.ts';
-import { takeCommandLock } from '../../../base/lock.ts';
 import { nodePaths } from '../../../base/paths.ts';
 import { runtimeProgram } from '../../../release/runtime.ts';
 import { partialPath } from '../../../release/store.ts';
-import { type NodeCommandDeps, requireBuildHash } from '../../commands/context.ts';
-import { activate, commit, rollback } from '../../commands/node-commands.ts';
+import { beginTrial } from '../../commands/activate.ts';
+import { commitTrial } from '../../commands/commit.ts';
+import { exclusively, requireBuildHash, type TrialCommandDeps } from '../../commands/context.ts';
+import { rollback } from '../../commands/rollback.ts';
 import { verifyNodeReleases } from '../../commands/verify.ts';
 import { endProbation } from '../../trial/probation-lifecycle.ts';
 import { readTrial } from '../../trial/trial-view.ts';
@@ -23,7 +24,7 @@ import { serveQueue } from './request-queue.ts';
 import type { RootLog } from './root-ports.ts';
 
 export interface HelperDeps {
-  commands: NodeCommandDeps & { disk: Disk };
+  commands: TrialCommandDeps & { disk: Disk };
   own: string;
   run: string;
   owner: Owner;
@@ -43,10 +44,8 @@ export function serveRequests(deps: HelperDeps): Promise<boolean> {
 }
 
 async function work(deps: HelperDeps, request: RootRequest): Promise<object> {
-  const { own, run, owner } = deps;
-  const { verb, release = '', updateId = '', epoch = 0, incarnation } = request;
-  // This process has no network access. The caller has already checked the epoch with the cluster.
-  const commands = { ...deps.commands, storeEpoch: async () => epoch };
+  const { own, run, owner, commands } = deps;
+  const { verb, release = '', updateId = '', epoch = 0 } = request;
   const { base, disk } = commands;
   // Commits and rollbacks need to know which start of the daemon is healthy.
   copyHealthMarker({ base, own, run }, owner, disk);
@@ -71,36 +70,26 @@ async function work(deps: HelperDeps, request: RootRequest): Promise<object> {
       return { release, alreadyThere };
     }
     case 'activate':
-      return activate(commands, { ...request, release, updateId, epoch });
+      return beginTrial(commands, { ...request, release, updateId, epoch });
     case 'commit':
-      return commit(commands, { updateId, epoch, ...(incarnation === undefined ? {} : { incarnation }) });
-    case 'rollback': {
-      const ofLeader = request.epoch === undefined ? {} : { epoch };
-      return rollback(commands, { ...ofLeader, ...(updateId === '' ? {} : { updateId }) });
-    }
+      return commitTrial(commands, { ...request, updateId, epoch });
+    case 'rollback':
+      return rollback(commands, request);
     case 'open-service':
       execFileSync(join(hostPaths().package, 'service-units'), ['open', request.service ?? ''], { timeout: 30_000 });
       return {};
     case 'verify':
       return verifyNodeReleases(commands);
     case 'settle':
-      return { ended: await settle(commands, updateId) };
+      return { ended: await endProbationOf(commands, updateId) };
   }
 }
 
 /** Ends the probation of the update's release, unless a trial is open. */
-async function settle({ base, clock, disk }: HelperDeps['commands'], updateId: string): Promise<boolean> {
-  const unlock = await takeCommandLock(
-    nodePaths(base).commandLock,
-    `end of the probation of ${updateId}`,
-    clock,
-    5_000,
-  );
-  try {
+function endProbationOf({ base, clock, disk }: HelperDeps['commands'], updateId: string): Promise<boolean> {
+  return exclusively({ base, clock, lockWaitMs: 5_000 }, `end of the probation of ${updateId}`, async () => {
     if (readTrial(base) !== null) return false;
     endProbation(base, disk);
     return true;
-  } finally {
-    unlock();
-  }
+  });
 }

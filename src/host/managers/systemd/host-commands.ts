@@ -2,15 +2,9 @@
  * The node commands on an installed host. Cluster queries and hooks run here, as the daemon's user. The root helper
  * then changes the disk by running the same commands (helper-server.ts).
  */
-import { takeCommandLock } from '../../../base/lock.ts';
-import { nodePaths } from '../../../base/paths.ts';
 import type { CommitRequest } from '../../commands/commit.ts';
-import {
-  type NodeCommandDeps,
-  type NodeCommandResult,
-  requireBuildHash,
-  requireUpdateId,
-} from '../../commands/context.ts';
+import { exclusively, type NodeCommandResult, requireBuildHash, requireUpdateId } from '../../commands/context.ts';
+import { type ClusterChecks, stopSafely } from '../../commands/in-cluster.ts';
 import type { ActivateRequest, RollbackRequest } from '../../commands/node-commands.ts';
 import type { VerificationResult } from '../../commands/verify.ts';
 import { admitEpoch, refuseStaleEpoch } from '../../epoch.ts';
@@ -20,7 +14,7 @@ import { callRootHelper, type RootHelperClientDeps } from './helper-client.ts';
 
 export interface HostNodeCommands {
   /**
-   * Throws like `activate` (host/commands/activate.ts). All methods throw 'service-manager' if the root helper does not
+   * Throws like `activate` (host/commands/in-cluster.ts). All methods throw 'service-manager' if the root helper does not
    * respond.
    */
   activate(request: ActivateRequest): Promise<NodeCommandResult>;
@@ -33,23 +27,11 @@ export interface HostNodeCommands {
   importRuntime(runtime: string): Promise<void>;
 }
 
-export type HostNodeCommandDeps = Pick<
-  NodeCommandDeps,
-  'base' | 'nodeId' | 'clock' | 'quorumCheck' | 'storeEpoch' | 'hooks' | 'notifyUsers'
-> &
-  RootHelperClientDeps;
-
-export function createHostNodeCommands(deps: HostNodeCommandDeps): HostNodeCommands {
+export function createHostNodeCommands(deps: ClusterChecks & RootHelperClientDeps): HostNodeCommands {
   const { own, nodeId, clock, storeEpoch } = deps;
   const admit = (epoch: number): Promise<void> => admitEpoch({ base: own, nodeId, storeEpoch }, epoch);
-  const withLock = async <T>(what: string, work: () => Promise<T>): Promise<T> => {
-    const unlock = await takeCommandLock(nodePaths(own).commandLock, what, clock, 10_000);
-    try {
-      return await work();
-    } finally {
-      unlock();
-    }
-  };
+  const withLock = <T>(what: string, work: () => Promise<T>): Promise<T> =>
+    exclusively({ base: own, clock }, what, work);
   // The root helper does not know the node's id.
   const named = <T extends object>(answer: T): T => ({ ...answer, nodeId });
   return {
@@ -61,21 +43,18 @@ export function createHostNodeCommands(deps: HostNodeCommandDeps): HostNodeComma
         return named(await activateHere(deps, request));
       });
     },
-    commit: (request) => {
-      const { updateId, epoch, incarnation } = request;
+    commit: ({ updateId, epoch, incarnation }) => {
       requireUpdateId(updateId);
       return withLock(`commit ${updateId}`, async () => {
         await admit(epoch);
-        const which = incarnation === undefined ? {} : { incarnation };
-        return named(await callRootHelper<NodeCommandResult>(deps, { verb: 'commit', updateId, epoch, ...which }));
+        return named(await callRootHelper<NodeCommandResult>(deps, { verb: 'commit', updateId, epoch, incarnation }));
       });
     },
     rollback: ({ updateId, epoch }) => {
       if (updateId !== undefined) requireUpdateId(updateId);
       return withLock(`rollback ${updateId ?? ''}`.trim(), async () => {
         if (epoch !== undefined) refuseStaleEpoch(own, epoch, nodeId);
-        const which = { ...(updateId === undefined ? {} : { updateId }), ...(epoch === undefined ? {} : { epoch }) };
-        return named(await callRootHelper<NodeCommandResult>(deps, { verb: 'rollback', ...which }));
+        return named(await callRootHelper<NodeCommandResult>(deps, { verb: 'rollback', updateId, epoch }));
       });
     },
     verify: async () => named(await callRootHelper<VerificationResult>(deps, { verb: 'verify' })),
@@ -88,27 +67,15 @@ export function createHostNodeCommands(deps: HostNodeCommandDeps): HostNodeComma
   };
 }
 
-/** Runs the final checks before the stop, like commands/activate.ts. A repeated call stops nothing and skips them. */
-async function activateHere(deps: HostNodeCommandDeps, request: ActivateRequest): Promise<NodeCommandResult> {
-  const { base, nodeId, hooks } = deps;
-  const { release, updateId, epoch, acceptDowntime = false, trialMs, healthTimeoutMs, bootsMax } = request;
-  const limits = Object.fromEntries(
-    Object.entries({ trialMs, healthTimeoutMs, bootsMax }).filter(([, value]) => value !== undefined),
-  );
+/** A repeated call stops nothing, so it skips the checks. */
+function activateHere(
+  deps: ClusterChecks & RootHelperClientDeps,
+  request: ActivateRequest,
+): Promise<NodeCommandResult> {
+  const { release, updateId, epoch, trialMs, healthTimeoutMs, bootsMax } = request;
   const ask = (): Promise<NodeCommandResult> =>
-    callRootHelper<NodeCommandResult>(deps, { verb: 'activate', release, updateId, epoch, ...limits });
-  if (readTrial(base) !== null || readInstalled(base) === release) return ask();
-  const checkQuorum = (): Promise<void> => deps.quorumCheck({ updateId, acceptDowntime, epoch }); // P1
-  await checkQuorum();
-  await hooks?.beforeRestart({ updateId, release });
-  try {
-    if (hooks !== undefined) await checkQuorum();
-    await deps.notifyUsers?.(`claudecluster: ${nodeId} is restarting now for update ${updateId}.`);
-    return await ask();
-  } catch (cause) {
-    if (readTrial(base) === null) await hooks?.afterRestart();
-    throw cause;
-  }
+    callRootHelper(deps, { verb: 'activate', release, updateId, epoch, trialMs, healthTimeoutMs, bootsMax });
+  return readTrial(deps.base) !== null || readInstalled(deps.base) === release ? ask() : stopSafely(deps, request, ask);
 }
 
 /** Lets the daemon's probation watcher end a probation through the root helper. */

@@ -10,9 +10,9 @@ import { type Disk, quietly, readLinkHash } from '../../../base/files.ts';
 import { nodePaths } from '../../../base/paths.ts';
 import type { Clock } from '../../../ports/clock.ts';
 import { startLine } from '../../trial/evidence.ts';
-import { type GuardResult, runGuard } from '../../trial/guard.ts';
-import { parseTrial } from '../../trial/trial-file.ts';
-import { checkDueInMs, probationOn, runsOtherRelease, textOf } from '../supervisor/guard-runner.ts';
+import { type GuardResult, needsRestart, runGuard } from '../../trial/guard.ts';
+import { hasTrialOrProbation, openProbation, openTrial } from '../../trial/trial-view.ts';
+import { runsOtherRelease, watchDeadlines } from '../../trial/watch.ts';
 import type { Owner } from './as-owner.ts';
 import {
   copyHealthMarker,
@@ -58,20 +58,13 @@ function guard(deps: HostGuardDeps, reason: 'start' | 'tick'): GuardResult {
   const { base, owner, disk, clock } = deps;
   copyHealthMarker(deps, owner, disk);
   copyHolders(deps, owner, disk);
-  if (trialOrProbationExists(base)) copyJournal(base, disk);
+  if (hasTrialOrProbation(base)) copyJournal(base, disk);
   return runGuard({ base, reason, bootId: readBootId(), nowMs: monotonicMs(), wallIso: clock.wallIso(), disk });
-}
-
-/** Returns whether there is a trial or a probation, or an unfinished rollback of either. */
-function trialOrProbationExists(base: string): boolean {
-  const { trial, trialEnding, probation, probationEnding } = nodePaths(base);
-  return [trial, trialEnding, probation, probationEnding].some((path) => textOf(path) !== null);
 }
 
 /** Returns the log fields of the open update; empty if there is none or its file is damaged. Never throws. */
 export function openUpdate(base: string): LogContext {
-  const { trial, trialEnding } = nodePaths(base);
-  const open = parseTrial(textOf(trial) ?? textOf(trialEnding) ?? '') ?? probationOn(base);
+  const open = openTrial(base) ?? openProbation(base);
   return open === null ? {} : { updateId: open.updateId, epoch: open.epoch };
 }
 
@@ -124,25 +117,31 @@ export function onDaemonExit(base: string, onExit: () => void): void {
 /** Watches the deadlines until the trial has ended and the installed release runs (P3). Failed steps are retried. */
 export async function watchTrial(deps: HostGuardDeps): Promise<void> {
   const { base, run, owner, disk, clock, log } = deps;
-  const bootId = readBootId();
-  for (;;) {
-    copyHealthMarker(deps, owner, disk);
-    const dueInMs = dueIn(deps, bootId);
-    if (dueInMs === null) break;
-    if (dueInMs > 0) {
-      await clock.sleep(Math.min(pollMs, dueInMs + 1));
-      continue;
-    }
-    const about = openUpdate(base);
-    const result = guard(deps, 'tick');
-    const back = result.action === 'rolled-back' || result.action === 'disk-refused';
-    if (result.action !== 'nothing') log(`${result.action}: ${result.notes.join('; ')}`, about);
-    if (back) await restartUntilRunning(deps, result.release, about);
-    else await clock.sleep(result.action === 'nothing' ? pollMs : retryMs);
-  }
-  // The process that rolled back may have been killed before it requested the restart.
-  if (runsOtherRelease(base, readStart(run)?.release ?? null))
-    await restartUntilRunning(deps, readLinkHash(nodePaths(base).dist));
+  await watchDeadlines({
+    base,
+    bootId: readBootId(),
+    clock,
+    pollMs,
+    refresh() {
+      copyHealthMarker(deps, owner, disk);
+      return true;
+    },
+    runGuard() {
+      // Read this first, because the guard may end the trial.
+      const about = openUpdate(base);
+      const result = guard(deps, 'tick');
+      if (result.action !== 'nothing') log(`${result.action}: ${result.notes.join('; ')}`, about);
+      return { result, about };
+    },
+    holdOffMs: ({ result }) => (result.action === 'nothing' || needsRestart(result) ? 0 : retryMs),
+    async restartIfNeeded(dueInMs, check) {
+      if (check !== null && needsRestart(check.result))
+        await restartUntilRunning(deps, check.result.release, check.about);
+      if (dueInMs === null && runsOtherRelease(base, readStart(run)?.release ?? null))
+        await restartUntilRunning(deps, readLinkHash(nodePaths(base).dist));
+    },
+    afterPoll: (dueInMs) => dueInMs === null,
+  });
 }
 
 /** Restarts the daemon until `release` is the one that started last. */
@@ -157,13 +156,4 @@ async function restartUntilRunning(
     for (let waited = 0; waited < restarts.eachMs && !runs(); waited += pollMs) await clock.sleep(pollMs);
   }
   if (!runs()) log(`the daemon was not restarted; run: systemctl restart ${daemonUnit}`, about);
-}
-
-/** A read error makes the check due now: the guard uses what it can read. */
-function dueIn({ base, clock }: HostGuardDeps, bootId: string): number | null {
-  try {
-    return checkDueInMs(base, clock, bootId);
-  } catch {
-    return 0;
-  }
 }

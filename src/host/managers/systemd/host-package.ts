@@ -7,10 +7,9 @@ import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { z } from 'zod';
 import { readTextOrNull } from '../../../base/files.ts';
-import { parseAs } from '../../../base/parse-as.ts';
 import { ClusterError } from '../../../errors.ts';
 import type { HostPackage } from '../../../ports/membership.ts';
-import { fieldsOf } from '../../trial/trial-file.ts';
+import { fieldsOf, readFields } from '../../trial/trial-file.ts';
 
 /**
  * The contract version that this package provides, as in packaging/package.json. Contract 2 adds services, and contract 3
@@ -54,10 +53,5 @@ export function readHostPackage(home: string): HostPackage | null {
 }
 
 function readPrograms(dir: string): z.infer<typeof programs> | null {
-  try {
-    const parsed = parseAs(readTextOrNull(join(dir, 'host.json')) ?? '', programs);
-    return 'value' in parsed ? parsed.value : null;
-  } catch {
-    return null; // This must not fail a heartbeat.
-  }
+  return programs.safeParse(readFields(join(dir, 'host.json'))).data ?? null;
 }

@@ -57,3 +57,14 @@ export const rootClock: Clock = {
   sleep: (ms, signal) => sleep(ms, undefined, { signal }).catch(() => {}),
   randomId: (bytes) => randomBytes(bytes).toString('hex'),
 };
+
+/** Sets the exit code of a program: the result of its `main`, or 1 after `report` has received its error. */
+export function exitWith(main: Promise<number>, report: (thrown: unknown) => void): void {
+  const failed = (thrown: unknown): number => {
+    report(thrown);
+    return 1;
+  };
+  void main.catch(failed).then((code) => {
+    process.exitCode = code;
+  });
+}

@@ -13,7 +13,8 @@ import { daemonUser, hostPaths, receivingUser } from '../../../host/managers/sys
 import { importHostRelease } from '../../../host/managers/systemd/import-release.ts';
 import { readReleaseRules } from '../../../host/managers/systemd/release-rules.ts';
 import { type QueueDeps, serveQueue } from '../../../host/managers/systemd/request-queue.ts';
-import { createHostDisk, createRootLog, rootClock } from '../../../host/managers/systemd/root-ports.ts';
+import { createHostDisk, createRootLog, exitWith, rootClock } from '../../../host/managers/systemd/root-ports.ts';
+import { openTrial } from '../../../host/trial/trial-view.ts';
 import { removeStale } from '../../../release/cleanup.ts';
 import { defaultPushBytesMax } from '../../../release/disk-space.ts';
 import { prune } from '../../../release/prune.ts';
@@ -25,18 +26,22 @@ import { admitRequest, withAdoption } from '../../adopt/guard.ts';
 import { readAdoption } from '../../adopt/record.ts';
 import { dataRoot, hasData, listData } from '../../data.ts';
 import { readEnvFile } from '../../env-file.ts';
-import { openTrial } from '../../guard/instance.ts';
 import { jobStatus } from '../../guard/jobs.ts';
 import type { ServiceReleases } from '../../guard/ports.ts';
 import { applyRequest } from '../../guard/requests.ts';
 import { applySecretCommand } from '../../guard/secret-commands.ts';
 import { watchTrial } from '../../guard/watch.ts';
+import {
+  parseQueueRequest,
+  type QueueRequest,
+  queueRequestBytesMax,
+  type VariablesAnswer,
+} from '../../host-request.ts';
 import { importList } from '../../import.ts';
 import { ensureCopy, pruneCopies } from '../../writable.ts';
-import { settleJob } from '../jobs.ts';
+import { recordEndedJob } from '../jobs.ts';
 import { serveAndLinger } from '../linger.ts';
 import { type ServicePaths, servicePaths, servicesOf, sweepUnit } from '../paths.ts';
-import { parseQueueRequest, type QueueRequest, queueRequestBytesMax, type VariablesAnswer } from '../request.ts';
 import { createSystemdGuard, type SystemdGuard } from '../unit.ts';
 import { verifyService } from '../verify.ts';
 
@@ -142,7 +147,7 @@ async function main([command, name]: string[]): Promise<number> {
     },
   };
   const guard = createGuard();
-  const serve = (): Promise<boolean> => serveQueue(queue).finally(() => settleJob(guard));
+  const serve = (): Promise<boolean> => serveQueue(queue).finally(() => recordEndedJob(guard));
   const expectsMore = (): boolean => awaited === 'activate' || (awaited === 'commit' && openTrial(paths.base) !== null);
   const served = await serveAndLinger({ dir: queue.dir, clock: rootClock, serve, expectsMore });
   // The deletion waits until now, so that it takes nothing from the start of the new release.
@@ -150,12 +155,4 @@ async function main([command, name]: string[]): Promise<number> {
   return served ? 0 : 1;
 }
 
-main(process.argv.slice(2)).then(
-  (code) => {
-    process.exitCode = code;
-  },
-  (thrown: unknown) => {
-    log(`the service helper failed: ${String(thrown)}`);
-    process.exitCode = 1;
-  },
-);
+exitWith(main(process.argv.slice(2)), (thrown) => log(`the service helper failed: ${String(thrown)}`));

@@ -5,8 +5,8 @@
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { constants } from 'node:os';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { quietly, writeJsonAtomic } from '../../../base/files.ts';
+import { realTimers, within } from '../../../base/within.ts';
 import { hostPaths } from '../../../host/managers/systemd/host-paths.ts';
 import { readLines } from '../../read-lines.ts';
 import { createMask } from '../../secrets/mask.ts';
@@ -52,7 +52,7 @@ async function run(): Promise<number> {
   });
   const read = readLines(child.stdout, print);
   const [code, signal] = (await once(child, 'exit')) as [number | null, NodeJS.Signals];
-  await Promise.race([read, sleep(lastOutputMs)]);
+  await within(realTimers, lastOutputMs, read);
   return code ?? 128 + constants.signals[signal];
 }
 

@@ -5,12 +5,12 @@ import { isCount, isText } from '../../../host/trial/trial-file.ts';
 import type { LogQuery } from '../../messages.ts';
 import { createMask } from '../../secrets/mask.ts';
 import { readMasks } from '../credentials.ts';
-import { createJournal } from '../journal.ts';
+import { createJournalReader } from '../journal.ts';
 import { readServiceLog } from '../logs.ts';
 import { serveOnDemand } from '../on-demand.ts';
 import { servicePaths } from '../paths.ts';
 
-const journal = createJournal(10_000);
+const journal = createJournalReader(10_000);
 
 function isQuery(value: unknown): value is LogQuery {
   const { service, release = '', cursor = '', sinceMs = 0, limit } = Object(value) as Record<string, unknown>;

@@ -2,6 +2,8 @@
  * `guard start|ended|watch`, which runs as root on an installed host. With `--base BASE` it acts like a release's own
  * guard, for rehearsals. Exit codes: 0 success, 1 failure (the reason is logged), 2 usage.
  */
+
+import { asClusterError } from '../../../../errors.ts';
 import { guardCommand } from '../../../trial/guard-command.ts';
 import { lookUpUser } from '../as-owner.ts';
 import {
@@ -14,7 +16,7 @@ import {
   watchTrial,
 } from '../host-guard.ts';
 import { daemonUser, hostPaths } from '../host-paths.ts';
-import { createHostDisk, createRootLog, rootClock } from '../root-ports.ts';
+import { createHostDisk, createRootLog, exitWith, rootClock } from '../root-ports.ts';
 import { createSystemdManager, hastenRestart, stopWasRequested, systemctl } from '../systemctl.ts';
 import { setDropIn } from '../unit-conf.ts';
 
@@ -60,12 +62,6 @@ async function main(args: string[]): Promise<number> {
   return 0;
 }
 
-main(process.argv.slice(2)).then(
-  (code) => {
-    process.exitCode = code;
-  },
-  (thrown: unknown) => {
-    log(`the guard failed: ${thrown instanceof Error ? thrown.message : String(thrown)}`, openUpdate(base));
-    process.exitCode = 1;
-  },
+exitWith(main(process.argv.slice(2)), (thrown) =>
+  log(`the guard failed: ${asClusterError(thrown).message}`, openUpdate(base)),
 );

@@ -12,6 +12,7 @@ import { join } from 'node:path';
 import { switchLink } from '../../../../base/files.ts';
 import { takeCommandLock } from '../../../../base/lock.ts';
 import { nodePaths } from '../../../../base/paths.ts';
+import { asClusterError } from '../../../../errors.ts';
 import { removeStale } from '../../../../release/cleanup.ts';
 import { noteCommitted } from '../../../../release/committed.ts';
 import { saveCompileCache } from '../../../../release/compile-cache.ts';
@@ -37,7 +38,7 @@ import { daemonUser, hostPaths, receivingUser } from '../host-paths.ts';
 import { type HostImportOptions, importHostRelease, importHostRuntime } from '../import-release.ts';
 import { refusePurge } from '../refuse-purge.ts';
 import { readReleaseRules } from '../release-rules.ts';
-import { createHostDisk, createRootLog, rootClock } from '../root-ports.ts';
+import { createHostDisk, createRootLog, exitWith, rootClock } from '../root-ports.ts';
 import { runSandboxedSelfTest } from '../sandboxed-jobs.ts';
 import { selectRuntime } from '../select-runtime.ts';
 import { createSystemdManager } from '../systemctl.ts';
@@ -73,9 +74,6 @@ async function serve(): Promise<number> {
     clock: rootClock,
     serviceManager: createSystemdManager(),
     disk,
-    // The caller has already queried the cluster.
-    quorumCheck: async () => undefined,
-    storeEpoch: async () => 0,
     // A release is intact only together with its Node.js runtime (P7).
     verifyRelease: async (store: string, hash: string) =>
       requireRuntime(store, (await verifyRelease(store, hash)).path),
@@ -169,12 +167,4 @@ async function main([command, dir, ...rest]: string[]): Promise<number> {
   return 2;
 }
 
-main(process.argv.slice(2)).then(
-  (code) => {
-    process.exitCode = code;
-  },
-  (thrown: unknown) => {
-    process.stderr.write(`helper: ${thrown instanceof Error ? thrown.message : String(thrown)}\n`);
-    process.exitCode = 1;
-  },
-);
+exitWith(main(process.argv.slice(2)), (thrown) => process.stderr.write(`helper: ${asClusterError(thrown).message}\n`));

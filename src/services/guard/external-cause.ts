@@ -3,7 +3,7 @@ import type { ExternalCause } from '../messages.ts';
 import type { CheckNote } from '../service-host.ts';
 import type { UnitFacts } from './ports.ts';
 
-export interface ExcuseInput {
+export interface TrialFacts {
   /** The cause of the rollback; null while the trial is open. */
   cause: string | null;
   nowMs: number;
@@ -18,25 +18,25 @@ export interface ExcuseInput {
   /** Another program had the port when a process of the trial started or crashed. */
   portWasTaken: boolean;
   rebooted: boolean;
-  byHand: boolean;
+  stoppedManually: boolean;
   /** The daemon's latest check in this trial. */
   note: CheckNote | null;
   facts: UnitFacts;
   logTail: string[];
 }
 
-export const diskFullExcuse: ExternalCause = {
+export const diskFullCause: ExternalCause = {
   code: 'disk-full',
   seen: 'the disk is full or not writable',
   next: 'free up disk space on the host, then deploy again',
 };
 
 /** Returns null if the failure counts against the release. */
-export function findExcuse(input: ExcuseInput): ExternalCause | null {
+export function findExternalCause(input: TrialFacts): ExternalCause | null {
   if (input.modified) return null;
-  const environment = environmentExcuse(input.facts);
+  const environment = environmentCause(input.facts);
   if (environment !== null) return environment;
-  if (input.facts.diskFull) return diskFullExcuse;
+  if (input.facts.diskFull) return diskFullCause;
   if (failedOnPort(input)) {
     const seen = `another process listens on ${input.port === null ? 'its port' : `port ${input.port}`}`;
     return {
@@ -49,7 +49,7 @@ export function findExcuse(input: ExcuseInput): ExternalCause | null {
   if (input.crashes > 0) return null;
   const next = 'deploy again';
   if (input.rebooted) return { code: 'reboot', seen: 'the host rebooted during the trial', next };
-  if (input.byHand)
+  if (input.stoppedManually)
     return { code: 'by-hand', seen: 'the service was stopped or restarted by hand during the trial', next };
   if (daemonWasAway(input)) {
     const seen = 'the daemon did not check the service throughout the trial';
@@ -63,20 +63,20 @@ export function findExcuse(input: ExcuseInput): ExternalCause | null {
 }
 
 /** Returns why the host's environment file does not allow a trial, or null. */
-export function environmentExcuse({ missing, envFile, envProblem }: UnitFacts): ExternalCause | null {
+export function environmentCause({ missing, envFile, envProblem }: UnitFacts): ExternalCause | null {
   if (envProblem === '' && missing.length === 0) return null;
   const seen = envProblem || `${missing.join(', ')} ${missing.length === 1 ? 'is' : 'are'} not set`;
   return { code: 'missing-variable', seen, next: `edit ${envFile} on the host, then deploy again` };
 }
 
-/** A release's output can rule out the port as the cause of a crash. It can never establish an excuse. */
-function failedOnPort({ facts, note, portWasTaken, crashes, logTail }: ExcuseInput): boolean {
+/** A release's output can rule out the port as the cause of a crash. It can never establish an external cause. */
+function failedOnPort({ facts, note, portWasTaken, crashes, logTail }: TrialFacts): boolean {
   if (!facts.portTaken && !note?.portTaken && !(portWasTaken && crashes > 0)) return false;
   const mentionsPort = (line: string): boolean => /in ?use|\bbind|\blisten|\bport\b/i.test(line);
   return crashes === 0 || logTail.length === 0 || logTail.some(mentionsPort);
 }
 
-function daemonWasAway({ cause, note, nowMs, startedAtMs, healthTimeoutMs }: ExcuseInput): boolean {
+function daemonWasAway({ cause, note, nowMs, startedAtMs, healthTimeoutMs }: TrialFacts): boolean {
   if (note === null || startedAtMs === null) return true;
   const maxGapMs = Math.min(10_000, Math.max(3_000, healthTimeoutMs / 2));
   if (nowMs - note.atMs > maxGapMs) return true;

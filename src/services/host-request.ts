@@ -1,10 +1,10 @@
-/** The requests in a service's queue. Root treats each one as untrusted. */
-import { parseFields, requestBytesMax, requestFields } from '../../host/managers/systemd/helper-request.ts';
-import type { JobKind } from '../../ports/services.ts';
-import { isJobKind } from '../guard/jobs.ts';
-import type { SecretCommands } from '../messages.ts';
-import { isPublicKey, isRevision, isSealedSecrets, maxSealedBytes } from '../secrets/format.ts';
-import type { HostRequest } from '../service-host.ts';
+/** Validates the daemon's requests for a service, for root's queue and for the service supervisor. Builtins only. */
+import { parseFields, requestBytesMax, requestFields } from '../host/managers/systemd/helper-request.ts';
+import type { JobKind } from '../ports/services.ts';
+import { isJobKind } from './guard/jobs.ts';
+import type { SecretCommands } from './messages.ts';
+import { isPublicKey, isRevision, isSealedSecrets, maxSealedBytes } from './secrets/format.ts';
+import type { HostRequest } from './service-host.ts';
 
 type SecretRequest = { [C in keyof SecretCommands]: { verb: C } & SecretCommands[C]['request'] }[keyof SecretCommands];
 
@@ -23,8 +23,11 @@ export interface VariablesAnswer {
   problem: string;
 }
 
-const fenced = ['updateId', 'epoch'];
-const fieldsOfVerb: Record<QueueRequest['verb'], string[]> = {
+type Verb = QueueRequest['verb'];
+type FieldOf<V extends Verb> = keyof (QueueRequest & { verb: V });
+
+const fenced = ['updateId', 'epoch'] as const;
+const fieldsOfChange: { [V in HostRequest['verb']]: readonly FieldOf<V>[] } = {
   import: ['release'],
   activate: [...fenced, 'release', 'trialMs', 'healthTimeoutMs', 'bootsMax'],
   commit: [...fenced, 'incarnation'],
@@ -33,10 +36,13 @@ const fieldsOfVerb: Record<QueueRequest['verb'], string[]> = {
   stop: fenced,
   start: fenced,
   remove: [],
-  variables: [],
-  data: [],
   'start-job': [...fenced, 'kind', 'release', 'secrets'],
   'stop-job': [...fenced, 'kind'],
+};
+const fieldsOfVerb: Record<Verb, readonly string[]> = {
+  ...fieldsOfChange,
+  variables: [],
+  data: [],
   job: ['updateId', 'kind'],
   hostKey: [],
   storeSecrets: ['sealed'],
@@ -54,7 +60,7 @@ const fields = {
   keepData: (value: unknown) => typeof value === 'boolean',
 };
 
-/** Returns the request, or the reason why it is invalid. */
+/** Root treats each request as untrusted. Returns the request, or the reason why it is invalid. */
 export function parseQueueRequest(text: string): QueueRequest | string {
   const request = parseFields(text, fields) as QueueRequest | string;
   if (typeof request === 'string') return request;
@@ -62,4 +68,13 @@ export function parseQueueRequest(text: string): QueueRequest | string {
   const given = Object.keys(request).filter((name) => !optionalFields[request.verb]?.includes(name));
   const exact = given.length === wanted.length && wanted.every((name) => name in request);
   return exact ? request : `it must have exactly these fields: ${wanted.join(', ')}`;
+}
+
+/** Drops unknown fields first, because the service supervisor outlives updates of the daemon. Returns null if invalid. */
+export function parseHostRequest(value: Record<string, unknown>): HostRequest | null {
+  const verb = value.verb as Verb;
+  if (!Object.hasOwn(fieldsOfChange, verb)) return null;
+  const known = ['verb', ...fieldsOfVerb[verb], ...(optionalFields[verb] ?? [])];
+  const request = parseQueueRequest(JSON.stringify(value, known));
+  return typeof request === 'string' ? null : (request as HostRequest);
 }

@@ -1,0 +1,28 @@
+import { expect, it } from 'vitest';
+import { parseHostRequest, parseQueueRequest } from './host-request.ts';
+import { messageSchema } from './supervisor/protocol.ts';
+
+const activate = {
+  verb: 'activate',
+  release: 'a'.repeat(64),
+  updateId: 'd-1',
+  epoch: 3,
+  trialMs: 9_000,
+  healthTimeoutMs: 5_000,
+  bootsMax: 3,
+  secrets: 'b'.repeat(16),
+};
+
+it('root refuses a field of a newer daemon, and the service supervisor drops it', () => {
+  const request = { ...activate, added: true };
+  expect(parseQueueRequest(JSON.stringify(activate))).toEqual(activate);
+  expect(parseQueueRequest(JSON.stringify(request))).toBe('it has an unknown field');
+  const message = { cmd: 'request', service: 'shop', keepReleases: 3 };
+  expect(messageSchema.parse({ ...message, request })).toEqual({ ...message, request: activate });
+  expect(messageSchema.safeParse({ ...message, request: { verb: 'activate' } }).success).toBe(false);
+});
+
+it.each([{}, { verb: 'data' }, { verb: 'constructor' }, { verb: ['remove'] }, { ...activate, release: '../x' }])(
+  'the service supervisor refuses the request %j',
+  (request) => expect(parseHostRequest(request)).toBeNull(),
+);
