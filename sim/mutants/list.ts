@@ -98,7 +98,7 @@ export const mutants: Mutant[] = [
   one(
     'the node does not ask for the quorum itself',
     'P1',
-    activate,
+    'src/host/commands/in-cluster.ts',
     'const checkQuorum = () => deps.quorumCheck({ updateId, acceptDowntime: request.acceptDowntime ?? false, epoch });',
     'const checkQuorum = async () => undefined;',
   ),

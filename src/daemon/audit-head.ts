@@ -8,7 +8,7 @@ import type { Logger } from '../ports/logger.ts';
 import { keepPolling, logAsDebug } from './polling.ts';
 
 export interface AuditHeadDeps {
-  audit: Pick<Audit, 'head' | 'settle'>;
+  audit: Pick<Audit, 'head' | 'flushRefusals'>;
   queries: Pick<ClusterQueries, 'auditHeads'>;
   clock: Clock;
   logger: Pick<Logger, 'debug' | 'warn'>;
@@ -21,7 +21,7 @@ export function reportAuditHead(deps: AuditHeadDeps, signal: AbortSignal): Promi
   const { audit, queries, clock, logger, everyMs } = deps;
   let reported = 0;
   const poll = async (): Promise<void> => {
-    audit.settle();
+    audit.flushRefusals();
     const head = await audit.head();
     if (head === null || head.seq <= reported) return;
     const seen = (await queries.auditHeads(head)).at(-1);

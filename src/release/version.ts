@@ -135,6 +135,6 @@ function knownFields({
 }
 
 /** The short form that records and statuses carry. */
-export function releaseRef(version: VersionInfo): ReleaseRef {
+export function releaseRef(version: ReleaseRef): ReleaseRef {
   return { buildHash: version.buildHash, version: version.version, gitCommit: version.gitCommit };
 }

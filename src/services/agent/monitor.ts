@@ -1,4 +1,6 @@
 /** Follows the health of one instance: closely while it starts or is on trial, and cheaply while it is idle. */
+
+import { orElse } from '../../base/files.ts';
 import { asClusterError } from '../../errors.ts';
 import { readInstalled } from '../../host/trial/trial-view.ts';
 import {
@@ -14,7 +16,6 @@ import { summariseDamage } from '../guard/damage.ts';
 import { isStopped, readRevisions } from '../guard/files.ts';
 import { readServiceRollback } from '../guard/instance.ts';
 import type { InstanceFiles } from '../guard/ports.ts';
-import { orElse } from '../guard/run.ts';
 import { describeExit } from '../guard/start.ts';
 import { readLocalRollback } from '../local-rollback/mark.ts';
 import type { InstanceReport } from '../messages.ts';
