@@ -5,10 +5,11 @@
  * (api/voter-client.ts).
  */
 import { z } from 'zod';
+import { errorOfReply, errorReply } from '../base/error-reply.ts';
 import { exchangeLine, serveLines } from '../base/line-socket.ts';
 import { nodePaths } from '../base/paths.ts';
 import { isServiceName } from '../base/service-names.ts';
-import { asClusterError, ClusterError, type ErrorDetail, errorCodes } from '../errors.ts';
+import { asClusterError, ClusterError } from '../errors.ts';
 import type { NodeRole } from '../ports/membership.ts';
 import { type AuditHead, auditHeadSchema } from './audit/line.ts';
 
@@ -75,7 +76,6 @@ const knownNode = z.object({
   leader: z.string().nullable(),
 });
 
-const text = z.string().optional();
 const reply = z.discriminatedUnion('ok', [
   z.looseObject({
     ok: z.literal(true),
@@ -86,10 +86,7 @@ const reply = z.discriminatedUnion('ok', [
     heads: z.array(auditHeadSchema).optional(),
     until: z.string().optional(),
   }),
-  z.looseObject({
-    ok: z.literal(false),
-    error: z.looseObject({ code: z.enum(errorCodes), message: z.string(), seen: text, wanted: text, next: text }),
-  }),
+  z.looseObject({ ok: z.literal(false), error: errorReply }),
 ]);
 type Reply = z.infer<typeof reply>;
 
@@ -124,8 +121,7 @@ export async function requestRenewal(base: string): Promise<string> {
   const text = await exchangeLine(nodePaths(base).nodeSocket, '{"ask":"renew"}', answerTimeoutMs).catch(() => null);
   const response = readReply(text);
   if (response?.ok && response.until !== undefined) return response.until;
-  if (response !== null && !response.ok && response.error.code !== 'usage')
-    throw new ClusterError(response.error.code, response.error.message, detailOf(response.error));
+  if (response !== null && !response.ok && response.error.code !== 'usage') throw errorOfReply(response.error);
   throw new ClusterError('unavailable', "this node's daemon is not responding", {
     next: 'start the daemon; a voter then renews old certificates automatically',
   });
@@ -139,15 +135,7 @@ function parse(line: string): Query {
   }
 }
 
-interface Answer {
-  epoch?: number;
-  ended?: boolean;
-  who?: KnownNode;
-  may?: boolean;
-  heads?: AuditHead[];
-}
-
-async function answer(query: Query, queries: ClusterQueries): Promise<Answer> {
+async function answer(query: Query, queries: ClusterQueries): Promise<Partial<Reply & { ok: true }>> {
   switch (query.ask) {
     case 'epoch':
       return { epoch: await queries.storeEpoch() };
@@ -184,9 +172,8 @@ export function queriesThrough(
     const response = readReply(await exchange(JSON.stringify(query)));
     if (response === null) return fallback();
     if (response.ok) return read(response) ?? fallback();
-    const { code, message } = response.error;
-    if (code === 'usage') return fallback();
-    throw new ClusterError(code, message, detailOf(response.error));
+    if (response.error.code === 'usage') return fallback();
+    throw errorOfReply(response.error);
   };
   return {
     quorumCheck: async (query) => {
@@ -227,10 +214,6 @@ export function queriesThrough(
         ({ heads }) => heads,
       ),
   };
-}
-
-function detailOf({ code: _, message: __, ...detail }: (Reply & { ok: false })['error']): ErrorDetail {
-  return Object.fromEntries(Object.entries(detail).filter(([, one]) => one));
 }
 
 /** Returns null for a missing or invalid reply. */

@@ -3,7 +3,7 @@ import { existsSync, readlinkSync, rmSync } from 'node:fs';
 import { constants } from 'node:os';
 import { basename } from 'node:path';
 import { isBuildHash } from '../../base/build-hash.ts';
-import { readTextOrNull, writeTextAtomic } from '../../base/files.ts';
+import { orElse, readTextOrNull, writeTextAtomic } from '../../base/files.ts';
 import { readInstalled } from '../../host/trial/trial-view.ts';
 import { afterExit, type ServiceExit } from '../guard/start.ts';
 import { eventFile, readUnitStart } from '../systemd/events.ts';
@@ -18,11 +18,8 @@ const journalTimeoutMs = 1_500;
 
 function hadStopJob(invocation: string): boolean {
   const matches = ['_PID=1', `MESSAGE_ID=${stoppingMessage}`, `INVOCATION_ID=${invocation}`];
-  try {
-    return createJournalReader(journalTimeoutMs)({ matches, reverse: true, count: 1 }).entries.length > 0;
-  } catch {
-    return false;
-  }
+  const read = createJournalReader(journalTimeoutMs);
+  return orElse(() => read({ matches, reverse: true, count: 1 }).entries.length > 0, false);
 }
 
 /**

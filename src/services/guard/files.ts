@@ -1,5 +1,5 @@
 /** The files that a service has in addition to those of a trial, with their parsers. */
-import { existsSync, writeFileSync } from 'node:fs';
+import { existsSync, renameSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { isBuildHash } from '../../base/build-hash.ts';
 import { quietly, readOrEmpty, writeJsonAtomic } from '../../base/files.ts';
@@ -74,6 +74,14 @@ export function readProcess(files: InstanceFiles): ProcessRecord | null {
 function isCrashes(value: unknown): value is NonNullable<ServiceProcess['recentCrashes']> {
   const { atMs, why } = (value ?? {}) as Record<string, unknown>;
   return Array.isArray(atMs) && atMs.every(isCount) && isText(why, 500);
+}
+
+/** A note is worthless after a reboot, so it is not synced. Never throws. */
+export function writeNote(path: string, note: CheckNote): void {
+  quietly(() => {
+    writeFileSync(`${path}.new`, JSON.stringify({ ...note, seen: note.seen.slice(0, 500) }));
+    renameSync(`${path}.new`, path);
+  });
 }
 
 /** Parses a note of the daemon. Returns null if any field is invalid. */

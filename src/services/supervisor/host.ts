@@ -1,7 +1,7 @@
 /** The daemon's ServiceHost on a node without systemd. It reads files, and sends changes to the service supervisor. */
-import { renameSync, writeFileSync } from 'node:fs';
 import { resolve } from 'node:path';
 import { readBootId } from '../../base/boot.ts';
+import { errorOfReply } from '../../base/error-reply.ts';
 import { errno, makeDir, quietly } from '../../base/files.ts';
 import { exchangeLine } from '../../base/line-socket.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
@@ -12,7 +12,7 @@ import { readDiskSpace } from '../../release/disk-space.ts';
 import { createServiceBase } from '../base-directory.ts';
 import { listData } from '../data.ts';
 import { envFacts } from '../env-file.ts';
-import { readProcess } from '../guard/files.ts';
+import { readProcess, writeNote } from '../guard/files.ts';
 import type { ServiceHost } from '../service-host.ts';
 import { hasNodeSupervisor, hasServiceSupervisor, startServiceSupervisor } from './control.ts';
 import { serviceNames, servicePaths, supervisorPaths } from './layout.ts';
@@ -63,13 +63,7 @@ export function createSupervisedHost(deps: SupervisedHostDeps): ServiceHost {
       if (latest === null || ensureRunning() || latest.state !== 'running') return latest;
       return { ...latest, state: 'exited', why: 'the service supervisor is not running' };
     },
-    note(name, note) {
-      quietly(() => {
-        const file = pathsOf(name).note;
-        writeFileSync(`${file}.tmp`, JSON.stringify(note));
-        renameSync(`${file}.tmp`, file);
-      });
-    },
+    note: (name, note) => writeNote(pathsOf(name).note, note),
     listener: async (name, port) => findListener(pathsOf(name), port),
     execCheck: (service, timeoutMs) => ask({ cmd: 'check', service, timeoutMs }, timeoutMs + 5_000),
     async facts(name, requires) {
@@ -126,8 +120,7 @@ function createClient({ base, program, clock, logger }: SupervisedHostDeps) {
   const ask = async (message: Message, timeoutMs: number): Promise<string> => {
     const reply = await exchange(message, timeoutMs);
     if ('result' in reply) return reply.result;
-    const { code, message: text, ...detail } = reply.error;
-    throw new ClusterError(code, text, detail);
+    throw errorOfReply(reply.error);
   };
   return { ensureRunning, ask };
 }

@@ -1,7 +1,7 @@
 /** The messages on the service supervisor's socket. It outlives updates of the daemon, so fields may only be added. */
 import { z } from 'zod';
+import { errorReply } from '../../base/error-reply.ts';
 import { isServiceName } from '../../base/service-names.ts';
-import { errorCodes } from '../../errors.ts';
 import { parseHostRequest } from '../host-request.ts';
 import type { HostRequest } from '../service-host.ts';
 
@@ -22,14 +22,8 @@ export const messageSchema = z.discriminatedUnion('cmd', [
 ]);
 export type Message = z.infer<typeof messageSchema>;
 
-const detail = z.string().exactOptional();
-const error = z.object({
-  code: z.enum(errorCodes).catch('internal'),
-  message: z.string(),
-  seen: detail,
-  wanted: detail,
-  next: detail,
-});
+// The other side may know error codes that this one does not.
+const error = z.object({ ...errorReply.omit({ nodeId: true }).shape, code: errorReply.shape.code.catch('internal') });
 export const replySchema = z.union([z.object({ result: z.string() }), z.object({ error })]);
 
 /** It has room for the largest set of secrets. */

@@ -9,7 +9,7 @@
  * - listeners.ts: its ports
  * - programs/, on-demand.ts: the package's programs
  */
-import { chmodSync, existsSync, readdirSync, renameSync, statSync, writeFileSync } from 'node:fs';
+import { chmodSync, existsSync, readdirSync, statSync } from 'node:fs';
 import { z } from 'zod';
 import { readBootId } from '../../base/boot.ts';
 import { errno, makeDir, quietly } from '../../base/files.ts';
@@ -26,7 +26,7 @@ import { discard, emptyTrash } from '../../release/trash.ts';
 import { withAdoptedUnits } from '../adopt/host.ts';
 import { createServiceInbox } from '../base-directory.ts';
 import { hasData } from '../data.ts';
-import { readProcess, specOf } from '../guard/files.ts';
+import { readProcess, specOf, writeNote } from '../guard/files.ts';
 import { jobId } from '../guard/jobs.ts';
 import { describeExit } from '../guard/start.ts';
 import type { QueueRequest, VariablesAnswer } from '../host-request.ts';
@@ -80,14 +80,7 @@ export function createSystemdHost(deps: SystemdHostDeps): ServiceHost {
         await discard(of(name).inbox, of(name).inbox).then(() => void emptyTrash(of(name).inbox));
     },
     process: (name) => currentProcess(of(name), bootId, clock.nowMs()),
-    note(name, note) {
-      // A note is worthless after a reboot, so it is not synced.
-      quietly(() => {
-        const path = of(name).note;
-        writeFileSync(`${path}.new`, JSON.stringify({ ...note, seen: note.seen.slice(0, 500) }));
-        renameSync(`${path}.new`, path);
-      });
-    },
+    note: (name, note) => writeNote(of(name).note, note),
     listener: async (name, port) =>
       findListener('/proc/net', readUnitStart(of(name).events)?.uid ?? null, port, readHeldPort(of(name).events)),
     async execCheck(name, timeoutMs) {

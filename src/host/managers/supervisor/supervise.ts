@@ -1,7 +1,7 @@
 /**
  * The service manager for hosts without systemd (`claudecluster supervise`). It runs the guard and the daemon in a
  * loop. The known-good release's guard makes all decisions about a trial, at every start and deadline (P3).
- * - run.ts: one run of the daemon
+ * - run.ts: one run of the daemon, under the deadline watcher (host/trial/watch.ts)
  * - daemon-process.ts: the daemon's process
  * - guard-runner.ts: selects and runs the guard
  * - ownership.ts, control-socket.ts: the lock and the control socket

@@ -46,7 +46,7 @@ async function serve(): Promise<string[]> {
     own,
     run,
     owner,
-    releaseBytesMax: 1,
+    limits: { bytesMax: 1 },
     log: (text) => void logged.push(text),
   });
   return logged;

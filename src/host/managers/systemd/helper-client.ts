@@ -2,10 +2,11 @@
 import { lstatSync, readdirSync, unlinkSync } from 'node:fs';
 import { basename, join } from 'node:path';
 import { z } from 'zod';
+import { errorOfReply, errorReply } from '../../../base/error-reply.ts';
 import { errno, quietly, readTextOrNull, writeJsonAtomic } from '../../../base/files.ts';
 import { parseAs } from '../../../base/parse-as.ts';
 import { onTermination } from '../../../base/termination.ts';
-import { ClusterError, errorCodes } from '../../../errors.ts';
+import { ClusterError } from '../../../errors.ts';
 import type { Clock } from '../../../ports/clock.ts';
 import { type RootRequest, requestTtlMs } from './helper-request.ts';
 import { answersOf, helperUnit, requestsOf } from './host-paths.ts';
@@ -25,20 +26,7 @@ type Sent<R> = { [K in keyof R]: R[K] | undefined };
 const helperWorkMs = 120_000;
 const pollMs = 20;
 
-const text = z.string().optional();
-const reply = z.union([
-  z.object({ answer: z.looseObject({}) }),
-  z.object({
-    error: z.looseObject({
-      code: z.enum(errorCodes),
-      message: z.string(),
-      nodeId: text,
-      seen: text,
-      wanted: text,
-      next: text,
-    }),
-  }),
-]);
+const reply = z.union([z.object({ answer: z.looseObject({}) }), z.object({ error: errorReply })]);
 
 /**
  * Sends a request to the root helper and returns its answer. If the caller times out or is terminated before the helper
@@ -164,6 +152,5 @@ export function readAnswer<T>(response: string): T {
     throw new ClusterError('internal', 'invalid response from the root helper', { seen: parsed.problem });
   const { value } = parsed;
   if ('answer' in value) return value.answer as T;
-  const { code, message, ...detail } = value.error;
-  throw new ClusterError(code, message, Object.fromEntries(Object.entries(detail).filter(([, one]) => one)));
+  throw errorOfReply(value.error);
 }

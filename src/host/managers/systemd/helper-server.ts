@@ -20,6 +20,7 @@ import { copyHealthMarker, copyHolders } from './daemon-state.ts';
 import { parseRequest, type RootRequest } from './helper-request.ts';
 import { hostPaths, requestsOf } from './host-paths.ts';
 import { importHostRelease, importHostRuntime } from './import-release.ts';
+import type { ImportLimits } from './release-rules.ts';
 import { serveQueue } from './request-queue.ts';
 import type { RootLog } from './root-ports.ts';
 
@@ -28,10 +29,7 @@ export interface HelperDeps {
   own: string;
   run: string;
   owner: Owner;
-  /** See HostImportOptions. */
-  receiver?: number;
-  releaseBytesMax: number;
-  reserveBytes?: number | undefined;
+  limits: ImportLimits;
   /** See HostImportOptions. */
   selfTest?: (dir: string) => Promise<void>;
   log: RootLog;
@@ -52,8 +50,7 @@ async function work(deps: HelperDeps, request: RootRequest): Promise<object> {
   copyHolders({ base, own }, owner, disk);
   switch (verb) {
     case 'take-in': {
-      const { receiver, releaseBytesMax: bytesMax, reserveBytes, selfTest } = deps;
-      const fetched = { base, owner, receiver, bytesMax, reserveBytes };
+      const fetched = { base, owner, ...deps.limits };
       if (request.runtime !== undefined) {
         const from = join(partialPath(own, request.runtime), runtimeProgram);
         return importHostRuntime({ ...fetched, from, hash: request.runtime });
@@ -64,7 +61,7 @@ async function work(deps: HelperDeps, request: RootRequest): Promise<object> {
         ...fetched,
         from,
         hash: release,
-        selfTest,
+        selfTest: deps.selfTest,
         admit: commands.admit,
       });
       return { release, alreadyThere };

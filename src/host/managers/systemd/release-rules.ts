@@ -4,8 +4,12 @@
 import { parse } from 'yaml';
 import { z } from 'zod';
 import { readUserTextOrNull } from '../../../base/user-text.ts';
+import { defaultPushBytesMax } from '../../../release/disk-space.ts';
 import { releaseLimits } from '../../../release/limits.ts';
 import { releaseRules } from '../../../release/signed/admit.ts';
+import { lookUpUser } from './as-owner.ts';
+import { receivingUser } from './host-paths.ts';
+import type { HostImportOptions } from './import-release.ts';
 
 const signed = { require: 'signed' } as const;
 const bounds = z.object(releaseLimits);
@@ -28,4 +32,13 @@ export function readReleaseRules(nodeConfig: string): HostReleaseRules {
   } catch {
     return config.parse({ releases: signed });
   }
+}
+
+export type ImportLimits = Pick<HostImportOptions, 'receiver' | 'bytesMax' | 'reserveBytes'>;
+
+/** The limits of an import from the daemon's directory. Throws like `lookUpUser`. */
+export function importLimits({ pushBytesMax, diskReserveBytes: reserveBytes }: HostReleaseRules): ImportLimits {
+  // A lower limit was already enforced at the push, by this node or by the node that the release comes from.
+  const bytesMax = Math.max(pushBytesMax, defaultPushBytesMax);
+  return { receiver: lookUpUser(receivingUser).uid, bytesMax, reserveBytes };
 }

@@ -9,14 +9,13 @@ import { existsSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { ClusterError } from '../../../errors.ts';
 import { asOwner, lookUpUser, openRegularFile } from '../../../host/managers/systemd/as-owner.ts';
-import { daemonUser, hostPaths, receivingUser } from '../../../host/managers/systemd/host-paths.ts';
+import { daemonUser, hostPaths } from '../../../host/managers/systemd/host-paths.ts';
 import { importHostRelease } from '../../../host/managers/systemd/import-release.ts';
-import { readReleaseRules } from '../../../host/managers/systemd/release-rules.ts';
+import { importLimits, readReleaseRules } from '../../../host/managers/systemd/release-rules.ts';
 import { type QueueDeps, serveQueue } from '../../../host/managers/systemd/request-queue.ts';
 import { createHostDisk, createRootLog, exitWith, rootClock } from '../../../host/managers/systemd/root-ports.ts';
 import { openTrial } from '../../../host/trial/trial-view.ts';
 import { removeStale } from '../../../release/cleanup.ts';
-import { defaultPushBytesMax } from '../../../release/disk-space.ts';
 import { prune } from '../../../release/prune.ts';
 import { incomingFiles } from '../../../release/receive.ts';
 import { releasePath, verifyRelease } from '../../../release/store.ts';
@@ -58,16 +57,14 @@ function createReleases({ name, base, inbox, events, runDir, state }: ServicePat
     },
     hash: (hash) => verifyRelease(base, hash),
     async import(hash) {
-      const { diskReserveBytes: reserveBytes, pushBytesMax } = readReleaseRules(host.nodeConfig);
-      const [owner, receiver] = [lookUpUser(daemonUser), lookUpUser(receivingUser).uid];
-      // A lower limit was already enforced at the push.
-      const limits = { bytesMax: Math.max(pushBytesMax, defaultPushBytesMax), reserveBytes };
+      const limits = importLimits(readReleaseRules(host.nodeConfig));
+      const owner = lookUpUser(daemonUser);
       const from = releasePath(inbox, hash);
       // Older daemons, nodes and clients deliver a whole tree.
       if (asOwner(owner, () => existsSync(from) || !existsSync(incomingFiles(inbox, hash).list))) {
-        await importHostRelease({ base, from, hash, owner, receiver, ...limits });
+        await importHostRelease({ base, from, hash, owner, ...limits });
       } else {
-        const open = (path: string): number => openRegularFile(path, owner, receiver);
+        const open = (path: string): number => openRegularFile(path, owner, limits.receiver);
         await importList({ base, inbox, hash, share: isReadOnly(), open, ...limits }, createHostDisk());
       }
       await ensureCopy(base, hash, 'writable');

@@ -34,10 +34,10 @@ import { rehearseRollback } from '../../../commands/rehearse.ts';
 import { readInstalled } from '../../../trial/trial-view.ts';
 import { lookUpUser } from '../as-owner.ts';
 import { serveRequests } from '../helper-server.ts';
-import { daemonUser, hostPaths, receivingUser } from '../host-paths.ts';
+import { daemonUser, hostPaths } from '../host-paths.ts';
 import { type HostImportOptions, importHostRelease, importHostRuntime } from '../import-release.ts';
 import { refusePurge } from '../refuse-purge.ts';
-import { readReleaseRules } from '../release-rules.ts';
+import { importLimits, readReleaseRules } from '../release-rules.ts';
 import { createHostDisk, createRootLog, exitWith, rootClock } from '../root-ports.ts';
 import { runSandboxedSelfTest } from '../sandboxed-jobs.ts';
 import { selectRuntime } from '../select-runtime.ts';
@@ -66,7 +66,7 @@ async function compile(dir: string): Promise<number> {
 }
 
 async function serve(): Promise<number> {
-  const { releases, keepReleases, diskReserveBytes: reserveBytes, pushBytesMax } = readReleaseRules(nodeConfig);
+  const rules = readReleaseRules(nodeConfig);
   const commands = {
     base,
     nodeId: 'this node',
@@ -78,9 +78,9 @@ async function serve(): Promise<number> {
     verifyRelease: async (store: string, hash: string) =>
       requireRuntime(store, (await verifyRelease(store, hash)).path),
     // The daemon's user has already checked the signature, but root does not trust that.
-    admit: createAdmit({ base, required: releases.require === 'signed', keeps: true }),
+    admit: createAdmit({ base, required: rules.releases.require === 'signed', keeps: true }),
     prune: async () => {
-      await prune(base, keepReleases);
+      await prune(base, rules.keepReleases);
       await pruneRuntimes(base, runtimeGraceMs);
       await removeStale(base);
     },
@@ -90,11 +90,8 @@ async function serve(): Promise<number> {
   const known = runs === null ? null : async () => void (await testInSandbox(releasePath(base, runs)));
   const selfTest = (dir: string): Promise<void> => selfTestWithControl(() => testAndCompile(dir), known);
   const owner = lookUpUser(daemonUser);
-  const receiver = lookUpUser(receivingUser).uid;
-  // A lower limit was already enforced at the push, by this node or by the node that the release comes from.
-  const limits = { releaseBytesMax: Math.max(pushBytesMax, defaultPushBytesMax), reserveBytes };
   // systemd waits after a failure (claudecluster-helper.service).
-  return (await serveRequests({ commands, own, run, owner, receiver, ...limits, selfTest, log })) ? 0 : 1;
+  return (await serveRequests({ commands, own, run, owner, limits: importLimits(rules), selfTest, log })) ? 0 : 1;
 }
 
 async function seed(dir: string): Promise<number> {
