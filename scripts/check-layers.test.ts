@@ -81,12 +81,12 @@ describe('the layer check', () => {
     },
     {
       rule: 'a clock in the pure core',
-      files: { 'src/cluster/update/plan.ts': 'export const at = () => Date.now();\n' },
+      files: { 'src/cluster/update/plan-update.ts': 'export const at = () => Date.now();\n' },
       says: /^src\/cluster\/update\/plan\.ts:1: Date\.now: time and randomness must come from a port here$/,
     },
     {
       rule: 'randomness in the pure core',
-      files: { 'src/cluster/update/plan.ts': 'export const any = () => Math.random();\n' },
+      files: { 'src/cluster/update/plan-update.ts': 'export const any = () => Math.random();\n' },
       says: /Math\.random: time and randomness/,
     },
     {

@@ -28,7 +28,7 @@ const panels = [
   },
   {
     title: 'An update',
-    table: 'updateTransitions',
+    table: 'stateTransitions',
     places: {
       refused: [0, 0],
       running: [1, 0],

@@ -35,36 +35,36 @@ export function nodePaths(base: string): NodePaths {
 function makePaths(base: string): NodePaths {`,
   },
   {
-    file: 'src/cluster/journal/stored-record.ts',
+    file: 'src/rollout/journal/stored-record.ts',
     old: `parse<UpdateRecord>(record, text, "the update's record")`,
     new: 'globalThis.simValue(text) as UpdateRecord',
     passesValues: true,
   },
   {
-    file: 'src/cluster/journal/stored-record.ts',
+    file: 'src/rollout/journal/stored-record.ts',
     old: `parse<UpdateEvent>(event, text, 'an event of the update')`,
     new: 'globalThis.simValue(text) as UpdateEvent',
     passesValues: true,
   },
   {
-    file: 'src/cluster/journal/stored-record.ts',
+    file: 'src/rollout/journal/stored-record.ts',
     old: `parse<UpdateRecord | Head>(running, text, "the update's record")`,
     new: 'globalThis.simValue(text) as UpdateRecord | Head',
     passesValues: true,
   },
   {
-    file: 'src/cluster/journal/stored-record.ts',
+    file: 'src/rollout/journal/stored-record.ts',
     old: `parse<NodeTasks>(nodeTasks, text, "a node's task list")`,
     new: 'globalThis.simValue(text) as NodeTasks',
     passesValues: true,
   },
   ...(
     [
-      ['src/cluster/journal/stored-record.ts', 'record'],
-      ['src/cluster/journal/stored-record.ts', 'head'],
-      ['src/cluster/journal/stored-record.ts', 'tasks'],
-      ['src/cluster/journal/write-queue.ts', 'record'],
-      ['src/cluster/journal/write-queue.ts', 'event'],
+      ['src/rollout/journal/stored-record.ts', 'record'],
+      ['src/rollout/journal/stored-record.ts', 'head'],
+      ['src/rollout/journal/stored-record.ts', 'tasks'],
+      ['src/rollout/journal/write-queue.ts', 'record'],
+      ['src/rollout/journal/write-queue.ts', 'event'],
     ] as const
   ).map(([file, name]) => ({
     file,

@@ -1,6 +1,8 @@
 /** Checks that ended records are consistent and that each node finally runs the release that they name. */
+
 import { keys } from '../../src/base/store-keys.ts';
-import { inFlightPhases, type NodeTask, type UpdateRecord } from '../../src/cluster/update/record.ts';
+import type { NodeTask, UpdateRecord } from '../../src/cluster/update/record.ts';
+import { inFlightPhases } from '../../src/rollout/record.ts';
 import { damaged } from '../world/releases.ts';
 import type { Checker, Host, World } from '../world/types.ts';
 import { recordOf } from './parse.ts';

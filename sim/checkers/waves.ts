@@ -1,6 +1,7 @@
 /** Checks an update's limits on unavailable workers and on failed workers. */
+
 import { keys } from '../../src/base/store-keys.ts';
-import { inFlightPhases } from '../../src/cluster/update/record.ts';
+import { inFlightPhases } from '../../src/rollout/record.ts';
 import type { Checker, World } from '../world/types.ts';
 import { recordOf } from './parse.ts';
 

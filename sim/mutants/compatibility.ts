@@ -4,7 +4,7 @@
  */
 import type { Mutant } from './list.ts';
 
-const journalWrite = 'src/cluster/journal/write-queue.ts';
+const journalWrite = 'src/rollout/journal/write-queue.ts';
 
 /** The record goes to the store in another form and comes back from it; both are expressions of `value`. */
 function recordForm(name: string, promise: string, toStore: string, fromStore: string): Mutant {
@@ -24,9 +24,9 @@ function recordForm(name: string, promise: string, toStore: string, fromStore: s
     mixed: true,
     changes: [
       write(journalWrite, '{ put: keys.updateRecord(record.id), value: ', 'record', ' }'),
-      write('src/cluster/journal/stored-record.ts', '{ put: keys.update, value: ', 'record', ' };'),
+      write('src/rollout/journal/stored-record.ts', '{ put: keys.update, value: ', 'record', ' };'),
       ...reads.map((read) => ({
-        file: 'src/cluster/journal/stored-record.ts',
+        file: 'src/rollout/journal/stored-record.ts',
         old: read,
         new: read
           .replace('text', 'JSON.stringify(((value) => (FROM))(JSON.parse(text)))')
@@ -64,7 +64,7 @@ export const compatibility: Mutant[] = [
     mixed: true,
     changes: [
       {
-        file: 'src/cluster/journal/stored-record.ts',
+        file: 'src/rollout/journal/stored-record.ts',
         old: "speaks(record, 'record in parts') ? name : null;",
         new: 'record.id === name ? null : name;',
       },

@@ -19,11 +19,11 @@ const one = (name: string, promise: string, file: string, old: string, fresh: st
 });
 
 const journal = 'src/cluster/journal/journal.ts';
-const journalWrite = 'src/cluster/journal/write-queue.ts';
-const act = 'src/cluster/drive.ts';
-const drive = 'src/cluster/drive.ts';
+const journalWrite = 'src/rollout/journal/write-queue.ts';
+const act = 'src/rollout/drive.ts';
+const drive = 'src/rollout/drive.ts';
 const mayFetch = 'src/cluster/may-fetch.ts';
-const runningRecord = 'src/cluster/journal/stored-record.ts';
+const runningRecord = 'src/rollout/journal/stored-record.ts';
 const observe = 'src/cluster/observe.ts';
 const stability = 'src/cluster/update/plan-node.ts';
 const planActive = 'src/cluster/update/plan-node.ts';
@@ -59,7 +59,7 @@ export const mutants: Mutant[] = [
     promise: 'P6',
     changes: [
       {
-        file: 'src/cluster/journal/write-queue.ts',
+        file: 'src/rollout/journal/write-queue.ts',
         old: 'if (kv !== null && seen === epoch) {',
         new: 'if (kv !== null) {',
       },
@@ -164,7 +164,7 @@ export const mutants: Mutant[] = [
   one(
     'a node on trial does not keep the next one waiting',
     'P3',
-    'src/cluster/update/plan.ts',
+    'src/cluster/update/plan-update.ts',
     '(task) => inFlightPhases.includes(task.phase) || ',
     "(task) => (inFlightPhases.includes(task.phase) && task.phase !== 'trial') || ",
   ),
@@ -313,14 +313,14 @@ export const mutants: Mutant[] = [
   one(
     'too many workers are taken out of service',
     'waves',
-    'src/cluster/update/plan.ts',
+    'src/cluster/update/plan-update.ts',
     ' || active.length >= maxUnavailableWorkers) return null;',
     ') return null;',
   ),
   one(
     'the first voter switches before all voters are staged',
     'staging',
-    'src/cluster/update/plan.ts',
+    'src/cluster/update/plan-update.ts',
     "role === 'worker' && nodeId !== self;",
     "role === 'worker' || nodeId !== first.nodeId;",
   ),

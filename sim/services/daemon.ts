@@ -1,7 +1,7 @@
 /** One run of a daemon: the real service node and the real deployments, on simulated ports. */
+
 import { serviceOfId } from '../../src/base/service-names.ts';
 import { keys } from '../../src/base/store-keys.ts';
-import { isEnded } from '../../src/cluster/update/record.ts';
 import { createDeployments, type Deployments } from '../../src/deploy/deployments.ts';
 import { ClusterError } from '../../src/errors.ts';
 import { readDamage } from '../../src/host/trial/release-integrity.ts';
@@ -9,6 +9,7 @@ import type { Clock } from '../../src/ports/clock.ts';
 import type { Logger } from '../../src/ports/logger.ts';
 import type { NodeInfo } from '../../src/ports/membership.ts';
 import type { InstanceSummary } from '../../src/ports/services.ts';
+import { isEnded } from '../../src/rollout/record.ts';
 import { createServiceNode, type ServiceNode, type ServiceNodeDeps } from '../../src/services/agent/node.ts';
 import type { ProbeRequest } from '../../src/services/agent/probe.ts';
 import type { ServiceAgent } from '../../src/services/messages.ts';

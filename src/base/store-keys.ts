@@ -4,8 +4,26 @@
  */
 const root = '/claudecluster';
 
+/** The keys of a journal. Updates have theirs at the root, and the deployments of each service below its prefix. */
+const journalKeys = (prefix: string) => ({
+  update: `${prefix}/update`,
+  /** The per-node tasks of a running update whose head has `v: 2`. A set is written all at once or node by node. */
+  tasks: (id: string): string => `${prefix}/tasks/${id}/`,
+  taskSet: (id: string, set: string): string => `${prefix}/tasks/${id}/${set}/`,
+  task: (id: string, set: string, nodeId: string): string => `${prefix}/tasks/${id}/${set}/${nodeId}`,
+  updates: `${prefix}/updates/`,
+  updateRecord: (id: string): string => `${prefix}/updates/${id}`,
+  events: (id: string): string => `${prefix}/events/${id}/`,
+  event: (id: string, number: number): string => `${prefix}/events/${id}/${String(number).padStart(8, '0')}`,
+  quarantine: `${prefix}/quarantine/`,
+  quarantined: (hash: string): string => `${prefix}/quarantine/${hash}`,
+});
+
+export type JournalKeys = ReturnType<typeof journalKeys>;
+
 export const keys = {
   root,
+  ...journalKeys(root),
   cluster: `${root}/cluster`,
   leader: `${root}/leader`,
   /** Grows with every change of leader; survives the leader key. */
@@ -19,13 +37,8 @@ export const keys = {
   /** Only operators set labels, so they are not part of a record that the node writes (P9). */
   labels: `${root}/labels/`,
   labelsOf: (nodeId: string): string => `${root}/labels/${nodeId}`,
-  update: `${root}/update`,
   /** The voter hold (ADR 14). */
   byHand: `${root}/by-hand`,
-  /** The per-node tasks of a running update whose head has `v: 2`. A set is written all at once or node by node. */
-  tasks: (id: string): string => `${root}/tasks/${id}/`,
-  taskSet: (id: string, set: string): string => `${root}/tasks/${id}/${set}/`,
-  task: (id: string, set: string, nodeId: string): string => `${root}/tasks/${id}/${set}/${nodeId}`,
   /** The state of a CA rotation (daemon/certificates/ca-rotation.ts). */
   cas: `${root}/cas`,
   /** The agreed protocol, which all nodes speak (P11). */
@@ -54,10 +67,6 @@ export const keys = {
   probe: (nodeId: string): string => `${root}/probe/${nodeId}`,
   writeGaps: `${root}/write-gaps/`,
   writeGap: (nodeId: string): string => `${root}/write-gaps/${nodeId}`,
-  updates: `${root}/updates/`,
-  updateRecord: (id: string): string => `${root}/updates/${id}`,
-  events: (id: string): string => `${root}/events/${id}/`,
-  event: (id: string, number: number): string => `${root}/events/${id}/${String(number).padStart(8, '0')}`,
   release: `${root}/release`,
   /** The result of the last backup (cluster/backups.ts). */
   backup: `${root}/backup`,
@@ -74,8 +83,8 @@ export const keys = {
   },
   /** Each node's last evaluated probation rollback. It is outside `quarantine`, which older releases list. */
   fall: (nodeId: string): string => `${root}/falls/${nodeId}`,
-  /** Everything below this prefix has the layout of the keys above (deploy/service-journal.ts). */
   service: (name: string): string => `${root}/services/${name}/`,
+  journalOf: (name: string): JournalKeys => journalKeys(`${root}/services/${name}`),
   /** The definitions of all services share a prefix, so that one read finds every change (P12). */
   definitions: `${root}/service-definitions/`,
   definition: (name: string): string => `${root}/service-definitions/${name}`,
@@ -87,6 +96,4 @@ export const keys = {
   secretSets: (name: string): string => `${root}/secrets/${name}/`,
   secretSet: (name: string, revision: string): string => `${root}/secrets/${name}/${revision}`,
   hostKey: (nodeId: string): string => `${root}/host-keys/${nodeId}`,
-  quarantine: `${root}/quarantine/`,
-  quarantined: (hash: string): string => `${root}/quarantine/${hash}`,
 };

@@ -2,19 +2,14 @@
  * The live view of an update on a terminal: a summary and one line per node. The view is a plain value that records and
  * events change and a pure function draws. All times in it come from this machine's monotonic clock.
  */
+
 import type { ClusterStatus } from '../cluster/control/status.ts';
-import {
-  inFlightPhases,
-  type StepKind,
-  type TaskPhase,
-  type UpdateEvent,
-  type UpdateRecord,
-  type Waiting,
-} from '../cluster/update/record.ts';
-import { describeWait, waitCode } from '../cluster/update/waits.ts';
+import type { StepKind, UpdateEvent, UpdateRecord } from '../cluster/update/record.ts';
+import { inFlightPhases, type TaskPhase, type Waiting } from '../rollout/record.ts';
 import { formatDuration } from './duration.ts';
 import { clusterLine } from './render/status.ts';
 import { type Line, line, releaseText, type Style, span } from './render/text.ts';
+import { describeWait, waitCode } from './waits.ts';
 
 interface NodeView {
   nodeId: string;

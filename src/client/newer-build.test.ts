@@ -1,6 +1,7 @@
 import { describe, expect, it } from 'vitest';
 import { record } from '../../test/scenarios/sample-record.ts';
-import type { TaskPhase, UpdateRecord } from '../cluster/update/record.ts';
+import type { UpdateRecord } from '../cluster/update/record.ts';
+import type { TaskPhase } from '../rollout/record.ts';
 import { exitOfRecord } from './exit-codes.ts';
 import { applyRecord, startView, viewLines } from './live-view.ts';
 import { reportLines, updatesTable } from './render/report.ts';

@@ -2,10 +2,12 @@
  * Chooses the few lines that an update prints when the output is not a terminal: start and end, the first occurrence of
  * each wait, each node's result, failures, leader changes and operator requests. `--verbose` prints all events instead.
  */
-import type { UpdateEvent, UpdateRecord, Waiting } from '../cluster/update/record.ts';
-import { describeWait, waitCode } from '../cluster/update/waits.ts';
+
+import type { UpdateEvent, UpdateRecord } from '../cluster/update/record.ts';
 import type { Clock } from '../ports/clock.ts';
+import type { Waiting } from '../rollout/record.ts';
 import { eventText } from './live-view.ts';
+import { describeWait, waitCode } from './waits.ts';
 
 /** In a larger update, workers get lines of their own only if they fail or are slow. */
 const maxNamedNodes = 20;

@@ -1,11 +1,12 @@
 /** Answers a node's cluster queries (host/cluster-queries.ts) with linearizable reads. */
+
 import type { ClusterQueries } from '../host/cluster-queries.ts';
+import { isEnded } from '../rollout/record.ts';
 import type { Journal } from './journal/journal.ts';
 import { type MayFetchDeps, mayFetch } from './may-fetch.ts';
 import { auditHeads } from './members/audit-heads.ts';
 import { whoIs } from './members/callers.ts';
 import { type QuorumDeps, quorumCheck, readClusterEpoch } from './quorum-check.ts';
-import { isEnded } from './update/record.ts';
 
 /** @param nodeId the node that sends the queries */
 export function answerClusterQueries(

@@ -2,12 +2,15 @@
  * Executes steps, mostly as node commands through ExecuteTask. The table of executors is exhaustive by type.
  * Executors report what happened. They decide nothing and do not write the record.
  */
-import { asClusterError, ClusterError, type ErrorCode, isTransient } from '../errors.ts';
+
+import { ClusterError, type ErrorCode } from '../errors.ts';
 import type { ClientPool } from '../ports/agent.ts';
 import type { Clock } from '../ports/clock.ts';
 import type { Raft } from '../ports/raft.ts';
-import { stageAttempts } from './update/plan.ts';
-import type { Failure, FailureKind, NodeTask, Step, StepKind, StepOutcome, UpdateRecord } from './update/record.ts';
+import { asRetry, attempt, bestEffort, failureFrom } from '../rollout/attempt.ts';
+import type { StepOutcome } from '../rollout/record.ts';
+import { outcomeOfStaging } from '../rollout/staging.ts';
+import type { UpdateRecord, UpdateStep } from './update/record.ts';
 
 /** Timeout of a node command that only writes a few small files and requests a restart, ms. */
 const commandTimeoutMs = 30_000;
@@ -22,15 +25,17 @@ export interface ExecuteDeps {
   signal?: AbortSignal;
 }
 
-type Executor<K extends StepKind> = (
-  step: Extract<Step, { kind: K }>,
+type Kind = UpdateStep['kind'];
+
+type Executor<K extends Kind> = (
+  step: Extract<UpdateStep, { kind: K }>,
   record: UpdateRecord,
   deps: ExecuteDeps,
 ) => Promise<StepOutcome>;
 
 const nothing = async (): Promise<StepOutcome> => ({ kind: 'ok', ms: 0 });
 
-const executors: { [K in StepKind]: Executor<K> } = {
+const executors: { [K in Kind]: Executor<K> } = {
   stage: (step, record, deps) => stageNode(step, record, deps),
 
   rehearse: async (step, record, deps) => {
@@ -124,26 +129,25 @@ const executors: { [K in StepKind]: Executor<K> } = {
     return { kind: 'ok', ms: 0 };
   },
 
-  handOver: async (step, _record, deps) =>
-    asRetry(
-      await attempt(deps, async () => {
-        // The Raft leader of an external etcd is not a node and is not moved.
-        const peers = await deps.raft.getPeers();
-        if (peers.some(({ nodeId }) => nodeId === step.to)) await deps.raft.moveRaftLeader(step.to);
-        if (await deps.raft.handOver(step.to)) return;
-        throw new ClusterError('unavailable', `the leadership did not move to ${step.to}`);
-      }),
-    ),
+  handOver: async (step, _record, deps) => {
+    const outcome = await attempt(deps, async () => {
+      // The Raft leader of an external etcd is not a node and is not moved.
+      const peers = await deps.raft.getPeers();
+      if (peers.some(({ nodeId }) => nodeId === step.to)) await deps.raft.moveRaftLeader(step.to);
+      if (await deps.raft.handOver(step.to)) return;
+      throw new ClusterError('unavailable', `the leadership did not move to ${step.to}`);
+    });
+    return outcome.kind === 'ok' ? { ...outcome, kind: 'handed-over' } : asRetry(outcome);
+  },
 
-  job: nothing, // Only deployments have jobs.
   revert: nothing,
   finish: nothing,
   await: nothing,
 };
 
 /** Executes the step. Throws only 'stale-epoch'; every other error is returned as an outcome. */
-export async function execute(step: Step, record: UpdateRecord, deps: ExecuteDeps): Promise<StepOutcome> {
-  const executor = executors[step.kind] as Executor<StepKind>;
+export async function execute(step: UpdateStep, record: UpdateRecord, deps: ExecuteDeps): Promise<StepOutcome> {
+  const executor = executors[step.kind] as Executor<Kind>;
   return executor(step as never, record, deps);
 }
 
@@ -152,7 +156,7 @@ export async function execute(step: Step, record: UpdateRecord, deps: ExecuteDep
  * succeed. Never throws.
  */
 export async function stageNode(
-  step: Extract<Step, { kind: 'stage' }>,
+  step: Extract<UpdateStep, { kind: 'stage' }>,
   record: UpdateRecord,
   deps: { clientPool: ClientPool; clock: Clock; signal?: AbortSignal },
 ): Promise<StepOutcome> {
@@ -167,106 +171,6 @@ export async function stageNode(
     const answer = await executeNodeCommand(deps, node, argv, timeoutMs, deps.signal);
     return Number(answer.bytesTransferred ?? 0);
   });
-}
-
-/** Runs `fetch`, which returns the bytes that it transferred. `advice` is as for `failureFrom`. Never throws. */
-export async function outcomeOfStaging(
-  step: Extract<Step, { kind: 'stage' }>,
-  deps: { clock: Clock },
-  fetch: () => Promise<number>,
-  advice?: string,
-): Promise<StepOutcome> {
-  const nodeId = step.nodes[0]?.nodeId ?? '';
-  const startMs = deps.clock.nowMs();
-  try {
-    const bytesTransferred = await fetch();
-    const ms = deps.clock.nowMs() - startMs;
-    return { kind: 'staged', ms, results: [{ nodeId, ms, bytesTransferred, failure: null }] };
-  } catch (thrown) {
-    const error = asClusterError(thrown);
-    const ms = deps.clock.nowMs() - startMs;
-    const failure = failureFrom(nodeId, 'pending', error, 'fetch', advice);
-    // A node that does not respond may be restarting, so it gets the gate timeout.
-    const again = step.attempt < stageAttempts || (error.code === 'unavailable' && step.patient);
-    // If the node's own copy is damaged, it can fetch the release from another node (P7).
-    const isDamaged = failure.kind === 'verify' && step.from === nodeId;
-    if ((failure.kind === 'fetch' || isDamaged) && again) return { kind: 'retry', ms, seen: failure.seen };
-    return { kind: 'staged', ms, results: [{ nodeId, ms, bytesTransferred: 0, failure }] };
-  }
-}
-
-/** The kind of failure for each error code of a node command. The kind decides whether the release is to blame. */
-const kindOfCode: Partial<Record<ErrorCode, FailureKind>> = {
-  'verify-failed': 'verify',
-  'release-invalid': 'verify',
-  'self-test-failed': 'self-test',
-  'transfer-failed': 'fetch',
-  unavailable: 'fetch',
-  disk: 'fetch',
-  'quorum-unsafe': 'quorum',
-};
-
-/**
- * @param otherwise the kind of failure for any other error code
- * @param advice what to do next if the error does not say
- */
-export function failureFrom(
-  nodeId: string,
-  phase: NodeTask['phase'],
-  error: ClusterError,
-  otherwise: FailureKind,
-  advice = `check the log of ${nodeId}, fix the cause, then start the update again`,
-): Failure {
-  const { seen, wanted, next, evidence = [] } = error.detail;
-  return {
-    nodeId,
-    kind: kindOfCode[error.code] ?? otherwise,
-    phase,
-    seen: seen === undefined ? error.message : `${error.message}: ${seen}`,
-    wanted: wanted ?? 'the step to succeed',
-    next: next ?? advice,
-    evidence: [`${error.code}: ${error.message}`, ...evidence],
-  };
-}
-
-/** The immediate result of a call. The caller decides what follows from it. */
-export type Attempt =
-  | { kind: 'ok'; ms: number }
-  | { kind: 'retry'; ms: number; seen: string }
-  | { kind: 'refused'; ms: number; error: ClusterError };
-
-/**
- * Runs a call. A transient error becomes `retry`, 'stale-epoch' is thrown (P6), and any other error becomes `refused`.
- */
-export async function attempt(deps: { clock: Clock }, act: () => Promise<void>): Promise<Attempt> {
-  const startMs = deps.clock.nowMs();
-  try {
-    await act();
-    return { kind: 'ok', ms: deps.clock.nowMs() - startMs };
-  } catch (thrown) {
-    const error = asClusterError(thrown);
-    const ms = deps.clock.nowMs() - startMs;
-    if (error.code === 'stale-epoch') throw error;
-    if (isTransient(error.code)) {
-      const { seen } = error.detail;
-      return { kind: 'retry', ms, seen: seen === undefined ? error.message : `${error.message}: ${seen}` };
-    }
-    return { kind: 'refused', ms, error };
-  }
-}
-
-/** Turns a refusal into a retry, for steps whose result the leader learns by observing the node. */
-export function asRetry(outcome: Attempt): StepOutcome {
-  return outcome.kind === 'refused' ? { kind: 'retry', ms: outcome.ms, seen: outcome.error.message } : outcome;
-}
-
-/** Runs a best-effort call whose result decides nothing. */
-export async function bestEffort(act: () => Promise<unknown>): Promise<void> {
-  try {
-    await act();
-  } catch {
-    // The node is restarting or gone. In both cases it does not stay drained.
-  }
 }
 
 /**

@@ -81,7 +81,7 @@ describe('an observation', () => {
 
   it('reuses the answers of the Raft group only if it may, for at most 5 s, and says so', async () => {
     const { observer, rounds } = observerOf({ n1: () => ({ afterMs: 400, healthy: true }) });
-    const isOld = async (mayReuse: boolean) => (await observer.observe({}, undefined, () => mayReuse)).hasOldPeers;
+    const isOld = async (mayReuse: boolean) => (await observer.observe({}, undefined, () => mayReuse)).isPartlyOld;
     expect([await isOld(true), await isOld(false), await isOld(true)]).toEqual([undefined, undefined, true]);
     for (let polls = 0; polls < 12; polls += 1) await isOld(true);
     expect(rounds).toEqual([0, 400, 5_600]);

@@ -3,15 +3,17 @@
  * Heartbeat counts and lag history are kept only in this leader's memory. The next leader starts from zero, which
  * costs a few heartbeats and can only make it more careful.
  */
+
 import pMap from 'p-map';
 import { asClusterError } from '../errors.ts';
 import type { ClientPool, NodeHealth } from '../ports/agent.ts';
 import type { Clock } from '../ports/clock.ts';
 import type { Membership, NodeInfo } from '../ports/membership.ts';
 import type { Raft, RaftPeer } from '../ports/raft.ts';
+import { inFlightPhases } from '../rollout/record.ts';
 import { executeNodeCommand } from './execute.ts';
 import type { NodeObservation, Observation } from './update/observation.ts';
-import { inFlightPhases, type NodeTask, type UpdateRecord } from './update/record.ts';
+import type { NodeTask, UpdateRecord } from './update/record.ts';
 
 export interface ObserverDeps {
   membership: Membership;
@@ -124,7 +126,7 @@ export function createObserver(deps: ObserverDeps): Observer {
         epoch: leadership.leader === deps.selfNodeId && deps.raft.isLeader() ? leadership.epoch : 0,
         nodes,
         peers,
-        ...(isReused ? { hasOldPeers: true } : {}),
+        ...(isReused ? { isPartlyOld: true } : {}),
         raftLeader: peers.find((peer) => peer.isRaftLeader)?.nodeId ?? null,
         heartbeatMs: deps.heartbeatMs,
         waits,

@@ -7,7 +7,7 @@ import { asClusterError, ClusterError } from '../errors.ts';
 import type { Clock } from '../ports/clock.ts';
 import type { Raft, RaftPeer } from '../ports/raft.ts';
 import type { Store } from '../ports/store.ts';
-import { parseRunningRecord } from './journal/stored-record.ts';
+import { parseRunningRecord } from '../rollout/journal/stored-record.ts';
 import { quorumOf } from './update/observation.ts';
 import { acquireVoterHold, readVoterHold, releaseVoterHold, voterHoldError } from './voter-hold.ts';
 
@@ -41,7 +41,7 @@ async function refuseWithoutRecord(store: Store, nodeId: string, isVoter: boolea
     const seen = 'the update has ended';
     throw unsafe(`update ${updateId} has ended`, { seen, wanted, next: 'start a new update' });
   }
-  const { reservation, id } = parseRunningRecord(text);
+  const { reservation, id } = parseRunningRecord(text) as Pick<UpdateRecord, 'reservation' | 'id'> & Head;
   const next = `wait for it: \`claudecluster updates watch ${id}\``;
   if (updateId !== '' && updateId !== id) {
     const seen = `update ${id} is running`;

@@ -3,33 +3,33 @@
  * It repeats one cycle: observe, plan, record, act.
  *
  * One update runs through these files, in this order:
- *    1. updater.ts                 accepts the request
- *    2. update/preflight.ts        computes the plan and the initial record (pure)
- *    3. update/refusals.ts         finds every reason not to begin (pure)
- *    4. journal/journal.ts         creates the record in etcd
- *    5. drive.ts                   runs the cycle until the update ends
- *    6. journal/stored-record.ts   reads the record
- *    7. observe.ts                 gathers the state of the cluster into one plain value
- *    8. update/plan.ts             chooses the next step: staging, the next node, or the end (pure)
- *    9. update/plan-node.ts        chooses the next step of one node, up to its commit or rollback (pure)
- *   10. update/change.ts           computes the record before and after the step (pure)
- *   11. journal/write-queue.ts     writes the record, fenced by the epoch
- *   12. execute.ts                 runs the step on a node
- *   13. quorum-check.ts            checks the quorum again, on the node that is about to stop
- *   14. raft.ts                    moves the Raft leader off that node
- *   15. leadership/leadership.ts   hands the leadership over, so that the leader is updated last
+ *    1. updater.ts                      accepts the request
+ *    2. update/preflight.ts             computes the plan and the initial record (pure)
+ *    3. update/refusals.ts              finds every reason not to begin (pure)
+ *    4. journal/journal.ts              creates the record in etcd
+ *    5. strategy.ts                     hands the files below to the engine (../rollout/), which runs the cycle
+ *    6. observe.ts                      gathers the state of the cluster into one plain value
+ *    7. update/plan-update.ts           chooses the next step: staging, the next node, or the end (pure)
+ *    8. update/gates.ts                 decides whether that node may stop now (pure)
+ *    9. update/plan-node.ts             chooses the next step of that node (pure)
+ *   10. update/stability.ts             decides whether it may be committed (pure)
+ *   11. update/change.ts                adds the reserved voter and the blame to the record (pure)
+ *   12. execute.ts                      runs the step on a node
+ *   13. quorum-check.ts                 checks the quorum again, on the node that is about to stop
+ *   14. raft.ts                         moves the Raft leader off that node
+ *   15. leadership/leadership.ts        hands the leadership over, so that the leader is updated last
  *
- * The data that they pass to each other is defined, with pure helpers, in:
+ * A node that fails continues in update/plan-rollback.ts. The data that they pass to each other is defined in:
  *   update/record.ts, update/observation.ts, update/options.ts, update/waits.ts, update/features.ts
  *
  * They also use cluster state that outlives the update:
- *   journal/quarantine.ts, journal/committed-release.ts, journal/agreed-protocol.ts, journal/service-formats.ts,
- *   leadership/leader-state.ts
+ *   journal/committed-release.ts, journal/agreed-protocol.ts, journal/service-formats.ts,
+ *   journal/probation-rollbacks.ts, leadership/leader-state.ts
  *
  * Other subsystems are only consulted (voter-hold.ts, backups.ts, members/, voters/) or run between updates (reconcilers/).
- * Only deployments use update/change-job.ts.
  */
-import { asClusterError, ClusterError, errorMeanings } from '../errors.ts';
+
+import { asClusterError, ClusterError } from '../errors.ts';
 import type { ClientPool, LiveWait } from '../ports/agent.ts';
 import type { Clock } from '../ports/clock.ts';
 import type { Logger } from '../ports/logger.ts';
@@ -37,20 +37,23 @@ import type { Membership, NodeInfo } from '../ports/membership.ts';
 import type { Raft } from '../ports/raft.ts';
 import type { LocalReleases } from '../ports/release-info.ts';
 import { format2Needs } from '../release/service-spec.ts';
+import { backOffMs, Drive } from '../rollout/drive.ts';
+import { currentTask, inFlightPhases } from '../rollout/record.ts';
+import { createStallLogger, type StallLogger } from '../rollout/stalls.ts';
 import type { Backups } from './backups.ts';
-import { backOffMs, createDaemonSubject, Drive } from './drive.ts';
 import type { Journal } from './journal/journal.ts';
-import { observeVerified } from './observe.ts';
+import { createObserver, observeVerified } from './observe.ts';
 import { createDrainReconciler } from './reconcilers/drained-nodes.ts';
 import { createProtocolReconciler } from './reconcilers/protocol.ts';
 import { createStragglerReconciler, type StragglerReconciler } from './reconcilers/stragglers.ts';
+import { createUpdateStrategy } from './strategy.ts';
 import { servicesProtocol, updateProtocol } from './update/features.ts';
 import type { Observation } from './update/observation.ts';
 import { defaultOptions, resolveUpdateOptions } from './update/options.ts';
-import { judgeNode } from './update/plan-node.ts';
 import { newRecord, preflight, refusedBy } from './update/preflight.ts';
-import { currentTask, inFlightPhases, type NodeTask, type UpdateRecord } from './update/record.ts';
+import type { NodeTask, UpdateRecord, UpdateStep } from './update/record.ts';
 import type { UpdatePlan, UpdateRequest, UpdateResult } from './update/request.ts';
+import { judgeNode } from './update/stability.ts';
 import { describeVoterHold, voterHoldRemedy } from './voter-hold.ts';
 
 /** The shortest pause between two rounds of `lead`, ms. A request or a change of the leader ends it immediately. */
@@ -79,7 +82,9 @@ export interface RollingUpdaterDeps {
 
 export class RollingUpdater {
   private readonly deps: RollingUpdaterDeps;
-  private readonly drive: Drive;
+  private readonly drive: Drive<UpdateRecord, Observation, UpdateStep>;
+  /** Polls every node, without a record. */
+  private readonly poller: StabilityPoller;
   private readonly stragglers: StragglerReconciler;
   private readonly leftDrained: ReturnType<typeof createDrainReconciler>;
   private readonly agreement: ReturnType<typeof createProtocolReconciler>;
@@ -89,7 +94,9 @@ export class RollingUpdater {
 
   constructor(deps: RollingUpdaterDeps) {
     this.deps = deps;
-    this.drive = new Drive({ ...deps, subject: createDaemonSubject(deps) });
+    const observer = createObserver(deps);
+    this.drive = new Drive({ ...deps, leadership: deps.raft, strategy: createUpdateStrategy(deps, observer) });
+    this.poller = { observe: () => observer.observe({}), sleep: (ms) => this.drive.sleep(ms) };
     this.stallLogger = createStallLogger(deps.logger);
     this.leftDrained = createDrainReconciler(deps);
     this.agreement = createProtocolReconciler(deps);
@@ -110,7 +117,7 @@ export class RollingUpdater {
   /** Phase 0: returns what the update would do, and every reason why it cannot begin. Changes nothing. */
   async preflight(request: UpdateRequest = {}): Promise<UpdatePlan> {
     const [{ observation, unverified }, release, running, leadership, held, cas, warning] = await Promise.all([
-      observeVerified(this.drive, this.deps.clientPool),
+      observeVerified(this.poller, this.deps.clientPool),
       this.deps.releases.inspect(request.buildHash),
       this.deps.journal.current(),
       this.deps.raft.leadership(),
@@ -221,7 +228,7 @@ export class RollingUpdater {
    * Waits until a node is stable on its current release (P4). On timeout, throws 'refused' with the unmet condition.
    */
   waitForStabilization(node: Pick<NodeInfo, 'nodeId'>, timeoutMs: number): Promise<void> {
-    return waitUntilStable(this.drive, this.deps.clock, node.nodeId, timeoutMs);
+    return waitUntilStable(this.poller, this.deps.clock, node.nodeId, timeoutMs);
   }
 
   /** The daemon's loop. While this node is the leader, it drives any running update, including another leader's. */
@@ -327,33 +334,4 @@ export async function waitUntilStable(
     }
     await poller.sleep(stabilityPollMs);
   }
-}
-
-/** Logs why the leader cannot continue. A lasting cause is logged only once. */
-export interface StallLogger {
-  report(error: ClusterError): void;
-  /** Call this after progress, so that the same cause is logged again if it returns. */
-  reset(): void;
-}
-
-export function createStallLogger(logger: Logger): StallLogger {
-  let lastLogged = '';
-  return {
-    report(error) {
-      const err = error.toJSON();
-      const meaning = errorMeanings[error.code];
-      if (meaning === 'superseded') {
-        logger.info({ err }, 'another node is now the leader; this node stops driving the update'); // P6
-      } else if (meaning === 'passing') {
-        logger.warn({ err }, 'update is waiting: the store or a peer did not respond');
-      } else if (JSON.stringify(err) !== lastLogged) {
-        lastLogged = JSON.stringify(err);
-        if (meaning === 'held-up') logger.warn({ err }, 'update is blocked until this error is resolved');
-        else logger.error({ err }, 'the leader cannot continue; operator action required');
-      }
-    },
-    reset() {
-      lastLogged = '';
-    },
-  };
 }

@@ -3,6 +3,7 @@
  * operators on two hosts could each stop a voter. It is a plain key without a lease, because a node revokes its lease
  * when it stops. It is written and removed with compare-and-swap. An update keeps its own reservation in its record.
  */
+
 import { keys } from '../base/store-keys.ts';
 import { ClusterError } from '../errors.ts';
 import type { NextEtcd } from '../ports/agent.ts';
@@ -10,8 +11,9 @@ import type { Clock } from '../ports/clock.ts';
 import type { Membership } from '../ports/membership.ts';
 import type { Raft, RaftPeer } from '../ports/raft.ts';
 import type { KeyValue, Op, Store } from '../ports/store.ts';
+import { inFlightPhases } from '../rollout/record.ts';
 import { describeQuorum, quorumWithout } from './update/observation.ts';
-import { inFlightPhases, type UpdateRecord } from './update/record.ts';
+import type { UpdateRecord } from './update/record.ts';
 import { requireEtcdRestarts } from './voters/etcd-versions.ts';
 
 const voterChanges = ['voter-join', 'voter-promote', 'voter-remove'] as const;

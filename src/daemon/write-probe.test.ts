@@ -2,10 +2,10 @@ import { expect, it } from 'vitest';
 import { steppedClock } from '../../test/support/stepped-clock.ts';
 import { keys } from '../base/store-keys.ts';
 import { fakeRecord } from '../client/testing/documents.ts';
-import { summarise } from '../cluster/journal/journal.ts';
 import { memoryStore } from '../cluster/testing/memory-store.ts';
 import { withGap, withGaps } from '../cluster/write-gaps.ts';
 import { ClusterError } from '../errors.ts';
+import { summarise } from '../rollout/journal/history.ts';
 import { createWriteProbe } from './write-probe.ts';
 
 const everyMs = 200;

@@ -2,24 +2,26 @@
  * The definition of a service says which release should run where. It changes in the transactions that begin and end
  * a deployment, so it never disagrees with the records (P5).
  */
+
 import { z } from 'zod';
 import { parseAs } from '../base/parse-as.ts';
 import { createPrefixReader } from '../base/prefix-reader.ts';
 import { keys } from '../base/store-keys.ts';
 import { generationOfEpoch } from '../cluster/complete-recovery.ts';
-import { summarise } from '../cluster/journal/journal.ts';
-import { releaseFailureKinds } from '../cluster/update/change.ts';
-import type { ReleaseSettings, UpdateRecord } from '../cluster/update/record.ts';
 import { ClusterError } from '../errors.ts';
+import type { ReleaseSettings } from '../ports/deployment.ts';
 import type { ReleaseRef, VersionInfo } from '../ports/release-info.ts';
 import type { Adoption, Placement } from '../ports/services.ts';
 import type { Compare, Op, Store } from '../ports/store.ts';
+import { summarise } from '../rollout/journal/history.ts';
+import { releaseFailureKinds } from '../rollout/record.ts';
 import { emptyRelease, emptyReleaseRef } from '../services/base-directory.ts';
 import type { ServiceRelease } from '../services/messages.ts';
 import { type LocalRollback, withRollbacks } from './local-rollbacks.ts';
 import { type Pace, paceAfter, paceSchema } from './pace.ts';
+import type { DeploymentRecord } from './record.ts';
 import type { DeploymentSummary } from './service-api.ts';
-import { defaultTiming, deploymentOf, isDone } from './task-rules.ts';
+import { defaultTiming, isDone } from './task-rules.ts';
 
 export interface KnownRelease {
   version: VersionInfo;
@@ -183,13 +185,13 @@ export function releasesWith({ releases, current, previous }: Definition, releas
   );
 }
 
-export const summariseDeployment = (record: UpdateRecord): DeploymentSummary => ({
+export const summariseDeployment = (record: DeploymentRecord): DeploymentSummary => ({
   ...summarise(record),
-  action: deploymentOf(record).action,
+  action: record.deployment.action,
 });
 
-export function definitionAtBegin(stored: Definition | null, record: UpdateRecord): Definition {
-  const { action, hosts, settings, isFirst } = deploymentOf(record);
+export function definitionAtBegin(stored: Definition | null, record: DeploymentRecord): Definition {
+  const { action, hosts, settings, isFirst } = record.deployment;
   const before =
     (record.kind === 'straggler' ? stored : unlessRemoved(stored)) ??
     newDefinition(record.service, record.startedBy, stored);
@@ -213,12 +215,12 @@ export function definitionAtBegin(stored: Definition | null, record: UpdateRecor
   return { ...next, releases, ...(isFirst ? { hosts, generation: generationOfEpoch(record.epoch) } : {}) };
 }
 
-export function definitionAtEnd(before: Definition, record: UpdateRecord): Definition {
+export function definitionAtEnd(before: Definition, record: DeploymentRecord): Definition {
   const next: Definition = { ...afterJobs(before, record), running: null, last: summariseDeployment(record) };
   next.installedOn = installedAfter(before, record);
   const pace = paceAfter(before.pace, record);
   if (pace !== undefined) next.pace = pace;
-  const { action, hosts, later = [], keepData, secrets, isOriginal, localRollbacks } = deploymentOf(record);
+  const { action, hosts, later = [], keepData, secrets, isOriginal, localRollbacks } = record.deployment;
   if (action === 'restart') return next;
   // A rollback skips a host without starting or stopping it.
   const reached = record.tasks.filter((task) => (action === 'rollback' ? task.phase === 'committed' : isDone(task)));
@@ -258,8 +260,8 @@ export function definitionAtEnd(before: Definition, record: UpdateRecord): Defin
 }
 
 /** A node leaves the list when it has retired the service, or when a whole deployment finds that it has no instance. */
-function installedAfter({ installedOn = [] }: Definition, record: UpdateRecord): string[] {
-  const { action, later = [] } = deploymentOf(record);
+function installedAfter({ installedOn = [] }: Definition, record: DeploymentRecord): string[] {
+  const { action, later = [] } = record.deployment;
   const sawAll = record.kind === 'update' && action === 'deploy' && record.outcome === 'committed';
   const offline = new Set(later);
   const nodes = new Set(sawAll ? installedOn.filter((nodeId) => offline.has(nodeId)) : installedOn);
@@ -271,8 +273,8 @@ function installedAfter({ installedOn = [] }: Definition, record: UpdateRecord):
 }
 
 /** Keeps what later deployments must know about the jobs, however this one has ended. */
-function afterJobs(before: Definition, record: UpdateRecord): Definition {
-  const { action, hosts, jobs = {}, jobsDue = [], migratedBy } = deploymentOf(record);
+function afterJobs(before: Definition, record: DeploymentRecord): Definition {
+  const { action, hosts, jobs = {}, jobsDue = [], migratedBy } = record.deployment;
   const release = record.target.buildHash;
   const next = { ...before };
   const { nodeId = '', state = 'failed' } = jobs.releaseCommand ?? {};
@@ -285,18 +287,18 @@ function afterJobs(before: Definition, record: UpdateRecord): Definition {
 }
 
 /** New secrets may cure a host on which the release has failed. Hosts that an abort left on another release stay. */
-function afterSecrets(before: Definition, record: UpdateRecord): Definition {
+function afterSecrets(before: Definition, record: DeploymentRecord): Definition {
   const onOther = new Set(record.tasks.filter(({ to }) => to !== before.current).map(({ nodeId }) => nodeId));
   const kept = before.attempts.filter(([nodeId]) => onOther.has(nodeId));
   return {
     ...before,
-    secrets: { revision: deploymentOf(record).secrets?.revision ?? '', generation: generationOfEpoch(record.epoch) },
+    secrets: { revision: record.deployment.secrets?.revision ?? '', generation: generationOfEpoch(record.epoch) },
     attempts: [...new Map([...countAttempts([], record), ...kept])],
   };
 }
 
 /** After an abort the changed hosts keep what they have. All others return to the definition. */
-function afterFailure(before: Definition, record: UpdateRecord): Definition {
+function afterFailure(before: Definition, record: DeploymentRecord): Definition {
   const attempts = new Map(before.attempts);
   const missed = new Set(before.missed);
   const isAborted = record.tasks.some(({ direction, failure }) => direction === 'back' && failure?.kind === 'operator');
@@ -313,7 +315,7 @@ function afterFailure(before: Definition, record: UpdateRecord): Definition {
 }
 
 /** A failure of the release on a host is final. Other failures get a few more attempts. */
-function countAttempts(before: Definition['attempts'], record: UpdateRecord): Definition['attempts'] {
+function countAttempts(before: Definition['attempts'], record: DeploymentRecord): Definition['attempts'] {
   const attempts = new Map(before);
   const endedAll = record.failure?.kind === 'operator' || record.failure?.kind === 'internal';
   for (const task of record.tasks) {

@@ -1,15 +1,16 @@
 /** The leader's work for one service: it begins deployments, drives them, and reconciles between them. */
 
+import { createQueue } from '../base/queue.ts';
 import { generationOfEpoch } from '../cluster/complete-recovery.ts';
-import { Drive } from '../cluster/drive.ts';
 import { agreeOn } from '../cluster/journal/agreed-protocol.ts';
-import { createFence } from '../cluster/journal/write-queue.ts';
-import { finish } from '../cluster/update/change.ts';
-import { lowestProtocol } from '../cluster/update/features.ts';
+import { lowestProtocol, refuseNewerRecord } from '../cluster/update/features.ts';
 import { refusedBy } from '../cluster/update/preflight.ts';
-import { isEnded, type UpdateRecord } from '../cluster/update/record.ts';
-import { createStallLogger } from '../cluster/updater.ts';
 import { asClusterError, ClusterError } from '../errors.ts';
+import { createChanges } from '../rollout/change.ts';
+import { Drive } from '../rollout/drive.ts';
+import { isEnded } from '../rollout/record.ts';
+import { createStallLogger } from '../rollout/stalls.ts';
+import { deploymentChangeRules } from './change.ts';
 import type { Definition } from './definition.ts';
 import { createInstanceExecutor } from './execute.ts';
 import { type GatherDeps, gather } from './gather.ts';
@@ -19,22 +20,34 @@ import { calmPollMs, createInstanceObserver, untilDueMs } from './observe.ts';
 import { deploymentRules } from './plan-deployment.ts';
 import { newDeployment, preflight } from './preflight.ts';
 import { createReconciler, type Snapshot } from './reconcile.ts';
+import type { DeploymentRecord, DeploymentStep, DeploymentStrategy } from './record.ts';
 import { createRepairer } from './repair.ts';
 import { secretsOp } from './secrets/sets.ts';
 import type { DeployRequest, StagingView } from './service-api.ts';
-import { sharedOps } from './service-journal.ts';
 import { createStagingTracker } from './staging.ts';
+import { withVersions } from './task-rules.ts';
 import { createUnblocker } from './unblock.ts';
+import { noteDeploymentWait } from './waits.ts';
 
 export interface Deployer {
   /** Writes the record of a user's deployment. Throws 'refused', 'update-running' or 'stale-epoch'. */
-  start(request: DeployRequest): Promise<UpdateRecord>;
+  start(request: DeployRequest): Promise<DeploymentRecord>;
   /** Begins any work that is due, in the background. */
   tend(definition: Definition | null, snapshot: Snapshot, signal: AbortSignal): void;
   staging(): Promise<StagingView | null>;
   isIdle(): boolean;
   wake(): void;
 }
+
+const concurrentSteps: readonly DeploymentStep['kind'][] = [
+  'stage',
+  'drain',
+  'activate',
+  'trial',
+  'commit',
+  'rollback',
+];
+const { finish } = createChanges(deploymentChangeRules);
 
 type Work = 'drive' | 'reconcile' | 'last-resort' | 'unblock' | 'repair';
 
@@ -44,12 +57,16 @@ export function createDeployer(deps: GatherDeps, service: string, onChange: () =
   const journal = deps.journalOf(service);
   const logger = deps.logger.child({ service });
   const staging = createStagingTracker(deps, service);
-  const subject = {
+  const strategy: DeploymentStrategy = {
     rules: deploymentRules,
+    changes: deploymentChangeRules,
+    admit: (record) => refuseNewerRecord(record, deps.selfNodeId),
     observe: createInstanceObserver(deps, service),
     execute: staging.following(createInstanceExecutor(deps)),
+    runsConcurrently: (_record, { kind }) => concurrentSteps.includes(kind),
     dueInMs: untilDueMs,
     calmPollMs,
+    noteAwait: noteDeploymentWait,
   };
   // A user's deployment ends a straggler's at any moment. The loop then gets the ended record, and stops.
   const change: typeof journal.change = (id, epoch, apply) =>
@@ -58,40 +75,30 @@ export function createDeployer(deps: GatherDeps, service: string, onChange: () =
       if (ended === null || !isEnded(ended)) throw thrown;
       return ended;
     });
-  const drive = new Drive({ ...deps, journal: { ...journal, change }, logger, subject });
+  const drive = new Drive({ ...deps, journal: { ...journal, change }, leadership: raft, logger, strategy });
   const reconciler = createReconciler(deps, service);
   const lastResort = createLastResortKeeper(deps, service);
   const unblocker = createUnblocker(deps, service);
   const repairer = createRepairer(deps, service);
   const stalls = createStallLogger(logger);
   const background = new Set<Work>();
-  let queue: Promise<unknown> = Promise.resolve();
-  let queued = 0;
+  /** Deployments begin one after another, so that no plan is older than the deployment before it. */
+  const beginnings = createQueue();
   /** Counts the requests of users. A plan for stragglers that is older than the latest request is dropped. */
   let requests = 0;
-
-  /** Deployments begin one after another, so that no plan is older than the deployment before it. */
-  const inTurn = <T>(work: () => Promise<T>): Promise<T> => {
-    queued += 1;
-    const mine = queue.then(work).finally(() => {
-      queued -= 1;
-    });
-    queue = mine.catch(() => undefined);
-    return mine;
-  };
 
   const end = async (id: string, epoch: number, text: string): Promise<void> => {
     try {
       await journal.change(id, epoch, (now) => {
         const ended = finish(now, 'failed', null);
-        return { ...ended, events: [{ kind: 'step', nodeId: null, text }, ...ended.events] };
+        return { ...ended, events: [{ kind: 'step', nodeId: null, text: withVersions(now, text) }, ...ended.events] };
       });
     } catch (thrown) {
       if (asClusterError(thrown).code !== 'not-found') throw thrown;
     }
   };
 
-  const begin = async (input: DeployInput, epoch: number): Promise<UpdateRecord> => {
+  const begin = async (input: DeployInput, epoch: number): Promise<DeploymentRecord> => {
     const plan = preflight(input);
     const [first] = plan.refusals;
     if (first?.code === 'update-running') {
@@ -101,12 +108,7 @@ export function createDeployer(deps: GatherDeps, service: string, onChange: () =
     if (first !== undefined) throw refusedBy(plan);
     if (input.running !== null) await end(input.running.id, epoch, `replaced by a deployment of ${input.request.by}`);
     // From this agreement on, a leader that cannot manage services is replaced (leadership/supersede.ts).
-    await agreeOn(
-      deps.store,
-      clock,
-      lowestProtocol(input.members),
-      await createFence(deps.store, deps.selfNodeId).read(epoch),
-    );
+    await agreeOn(deps.store, clock, lowestProtocol(input.members), await journal.fence(epoch));
     const startedAt = clock.wallIso();
     // The milliseconds keep the ids of one second in order.
     const suffix = startedAt.slice(20, 23) + clock.randomId(2);
@@ -114,8 +116,7 @@ export function createDeployer(deps: GatherDeps, service: string, onChange: () =
     const hosts = record.tasks.filter(({ phase }) => phase !== 'skipped').map(({ nodeId }) => nodeId);
     const what = plan.action === 'remove' ? service : `${service} ${plan.target.version}`;
     const text = `${plan.action === 'secrets' ? `change the secrets of ${service}` : `${plan.action} ${what}`}: ${hosts.join(', ') || 'no host changes'}`;
-    const writes =
-      plan.action === 'secrets' && input.secrets !== null ? sharedOps([secretsOp(service, input.secrets)]) : [];
+    const writes = plan.action === 'secrets' && input.secrets !== null ? [secretsOp(service, input.secrets)] : [];
     const created = await journal.create(record, text, { liftsQuarantine: input.blocked !== null, writes });
     logger.info({ updateId: created.id, epoch, by: created.startedBy }, text);
     drive.wake();
@@ -138,7 +139,7 @@ export function createDeployer(deps: GatherDeps, service: string, onChange: () =
   const reconcile = async (snapshot: Snapshot): Promise<boolean> => {
     const before = requests;
     const input = await reconciler.reconcile(snapshot);
-    if (input !== null && requests === before) await inTurn(() => begin(input, snapshot.epoch));
+    if (input !== null && requests === before) await beginnings.run(() => begin(input, snapshot.epoch));
     return false;
   };
 
@@ -153,14 +154,14 @@ export function createDeployer(deps: GatherDeps, service: string, onChange: () =
     }
   };
 
-  const isIdle = (): boolean => background.size === 0 && queued === 0;
+  const isIdle = (): boolean => background.size === 0 && beginnings.size() === 0;
   /** A repair may take minutes, and must not delay a straggler. */
-  const mayReconcile = (): boolean => queued === 0 && [...background].every((kind) => kind === 'repair');
+  const mayReconcile = (): boolean => beginnings.size() === 0 && [...background].every((kind) => kind === 'repair');
 
   return {
     start(request) {
       requests += 1;
-      return inTurn(async () => {
+      return beginnings.run(async () => {
         const { epoch, leader } = await raft.leadership();
         if (leader !== deps.selfNodeId)
           throw new ClusterError('no-leader', 'the leader has just changed', { next: 'try again in a few seconds' }); // P6

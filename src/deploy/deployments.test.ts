@@ -2,8 +2,9 @@ import { describe, expect, it } from 'vitest';
 import { record as anUpdate, observation } from '../../test/scenarios/sample-record.ts';
 import { fakeServices, runningShop } from '../../test/support/fake-services.ts';
 import { createJournal } from '../cluster/journal/journal.ts';
-import { plan } from '../cluster/update/plan.ts';
-import { currentTask, type TaskPhase, type UpdateRecord } from '../cluster/update/record.ts';
+import { plan } from '../cluster/update/plan-update.ts';
+import type { UpdateRecord } from '../cluster/update/record.ts';
+import { currentTask, type TaskPhase } from '../rollout/record.ts';
 import type { DeployRequest } from './service-api.ts';
 
 const reaches = (nodeId: string, phase: TaskPhase) => (record: UpdateRecord) =>

@@ -18,14 +18,14 @@
  *   local-rollbacks.ts                     leaves hosts alone that root has rolled back
  *   views.ts, route.ts                     serve clients (service-api.ts)
  */
+
 import { checkServiceName, isServiceName } from '../base/service-names.ts';
 import { atLeader } from '../cluster/control/control.ts';
 import type { Control } from '../cluster/control/control-api.ts';
-import type { Journal } from '../cluster/journal/journal.ts';
 import { changeLabels, createLabelReader, withLabels } from '../cluster/members/labels.ts';
-import { createStallLogger } from '../cluster/updater.ts';
 import { asClusterError, ClusterError } from '../errors.ts';
 import type { NodeInfo } from '../ports/membership.ts';
+import { createStallLogger } from '../rollout/stalls.ts';
 import { matchesPlacement } from '../services/spec.ts';
 import { manageable, scopeOf } from './adopted.ts';
 import {
@@ -46,7 +46,8 @@ import { routeDeployments } from './route.ts';
 import { findRecipients } from './secrets/hosts.ts';
 import { readSecrets, viewSecrets } from './secrets/sets.ts';
 import type { ServiceControl } from './service-api.ts';
-import { createServiceJournal } from './service-journal.ts';
+import { createServiceJournal, type ServiceJournal } from './service-journal.ts';
+import { storedForm } from './stored-form.ts';
 import { listServices, showService } from './views.ts';
 
 export interface Deployments {
@@ -62,7 +63,7 @@ export interface Deployments {
   locate(name: string): Promise<{ current: string; holdersOf(release: string): Promise<NodeInfo[]> }>;
   /** Voters may fetch any service's releases, and workers those of the services that they should run (P9). */
   mayFetch(nodeId: string, name: string): Promise<boolean>;
-  journalOf(name: string): Journal;
+  journalOf(name: string): ServiceJournal;
 }
 
 /** Bounds the cache of journals, and the definitions that reports of hosts can create. */
@@ -71,12 +72,12 @@ const maxTombstones = 100;
 
 export function createDeployments(ports: DeploymentsDeps): Deployments {
   const { store, raft, clock } = ports;
-  const journals = new Map<string, Journal>();
+  const journals = new Map<string, ServiceJournal>();
   const deployers = new Map<string, Deployer>();
   let wakeUp = new AbortController();
   const wake = (): void => wakeUp.abort();
 
-  const journalOf = (name: string): Journal => {
+  const journalOf = (name: string): ServiceJournal => {
     if (journals.size > maxServices) journals.clear();
     const journal = journals.get(name) ?? createServiceJournal(ports, checkServiceName(name));
     journals.set(name, journal);
@@ -199,7 +200,8 @@ function createServiceControl(
       }
     },
     plan: (request) => withAdoptions(request.service, async () => preflight(await gather(deps, request, null))),
-    start: (request) => withAdoptions(request.service, () => deployerOf(request.service).start(request)),
+    start: (request) =>
+      withAdoptions(request.service, () => deployerOf(request.service).start(request)).then(storedForm),
     staging: (name) => asLeader(async () => (await existing(name)).running && deployerOf(name).staging()),
     secrets: async (name) =>
       viewSecrets(await readSecrets(store, name, (await existing(name)).secrets?.revision ?? '')),

@@ -1,6 +1,6 @@
 /** Compares the definition of a service with the heartbeats, and names the next correction. Pure. */
 
-import type { Deployment } from '../cluster/update/record.ts';
+import type { Deployment } from '../ports/deployment.ts';
 import type { NodeInfo } from '../ports/membership.ts';
 import { emptyRelease } from '../services/base-directory.ts';
 import { matchesPlacement } from '../services/spec.ts';

@@ -1,5 +1,5 @@
 /** Estimates the time of a deployment from the bytes to send, and from what the service's last one took. Pure. */
-import type { RotationTiming } from '../cluster/update/record.ts';
+import type { RotationTiming } from '../ports/deployment.ts';
 import { changeOn, type DeployInput, releaseFor } from './input.ts';
 import { guessPace, roundsOf, sum, waitsMs } from './pace.ts';
 import type { DeployPlan, PlannedHost } from './service-api.ts';

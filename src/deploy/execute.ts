@@ -1,27 +1,20 @@
-/** Executes the steps of a deployment as calls to a host's daemon. Like ../execute.ts, it decides nothing. */
+/** Executes the steps of a deployment as calls to a host's daemon. It decides nothing. */
 
-import type { Subject } from '../cluster/drive.ts';
-import { asRetry, attempt, bestEffort, failureFrom, outcomeOfStaging } from '../cluster/execute.ts';
 import { withLabels } from '../cluster/members/labels.ts';
-import {
-  currentTask,
-  isEnded,
-  type JobStep,
-  type NodeTask,
-  nodeOf,
-  type Step,
-  type StepOutcome,
-  type UpdateRecord,
-} from '../cluster/update/record.ts';
 import { asClusterError } from '../errors.ts';
+import type { JobStep } from '../ports/deployment.ts';
+import { asRetry, attempt, bestEffort, failureFrom } from '../rollout/attempt.ts';
+import { currentTask, isEnded, nodeOf, type StepOutcome } from '../rollout/record.ts';
+import { outcomeOfStaging } from '../rollout/staging.ts';
 import { emptyRelease } from '../services/base-directory.ts';
 import type { Fenced, Rotation, ServiceAgent } from '../services/messages.ts';
 import { matchesPlacement } from '../services/spec.ts';
 import { readDefinition } from './definition.ts';
 import type { GatherDeps } from './gather.ts';
 import { type DeploymentsDeps, readNodes } from './hosts.ts';
+import type { DeploymentRecord, DeploymentStep, DeploymentStrategy, HostTask } from './record.ts';
 import { deliverSecrets } from './secrets/hosts.ts';
-import { checkLogAdvice, deploymentOf, limitsOf, operationOf, retires, secretsOf, timingOf } from './task-rules.ts';
+import { checkLogAdvice, limitsOf, operationOf, retires, secretsOf, timingOf } from './task-rules.ts';
 
 /** Timeout of a command that may hash a large release, without the time to stop the service, ms. */
 const commandTimeoutMs = 60_000;
@@ -30,13 +23,13 @@ const quick = { timeoutMs: 3_000 };
 /** One task's connection to its host. */
 interface Host {
   agent: ServiceAgent;
-  record: UpdateRecord;
-  task: NodeTask;
+  record: DeploymentRecord;
+  task: HostTask;
   fenced: Fenced;
   limits: { timeoutMs: number; signal?: AbortSignal };
 }
 
-export function createInstanceExecutor(deps: GatherDeps): Subject['execute'] {
+export function createInstanceExecutor(deps: GatherDeps): DeploymentStrategy['execute'] {
   return async (step, record, signal) => {
     const nodeId = nodeOf(step);
     if (nodeId === null || isEnded(record)) return { kind: 'ok', ms: 0 };
@@ -83,7 +76,7 @@ export function createInstanceExecutor(deps: GatherDeps): Subject['execute'] {
   };
 }
 
-function stage(deps: GatherDeps, host: Host, step: Extract<Step, { kind: 'stage' }>): Promise<StepOutcome> {
+function stage(deps: GatherDeps, host: Host, step: Extract<DeploymentStep, { kind: 'stage' }>): Promise<StepOutcome> {
   const { agent, record, task, limits } = host;
   const timeoutMs = record.options.stageTimeoutMs;
   const fetch = async (): Promise<number> => {
@@ -92,7 +85,7 @@ function stage(deps: GatherDeps, host: Host, step: Extract<Step, { kind: 'stage'
     const { nodeId, address } =
       record.tasks.find(isSource) ?? (await deps.membership.getAllNodes()).find(isSource) ?? task;
     const { buildHash, builtAt } = record.target;
-    const isUpload = deploymentOf(record).action === 'deploy' && step.release === buildHash;
+    const isUpload = record.deployment.action === 'deploy' && step.release === buildHash;
     const request = { release: step.release, from: { nodeId, address }, timeoutMs, ...(isUpload && { builtAt }) };
     return (await agent.call(record.service, 'stage', request, { ...limits, timeoutMs })).bytesTransferred;
   };
@@ -110,7 +103,7 @@ async function stageSecrets(deps: GatherDeps, { record, task, limits }: Host, re
   const { service, epoch } = record;
   const members = withLabels(await readNodes(deps), await deps.labels());
   const node = members.find(({ nodeId }) => nodeId === task.nodeId);
-  const placements = [deploymentOf(record).hosts];
+  const placements = [record.deployment.hosts];
   if (task.direction === 'back') {
     const { definition } = await readDefinition(deps.store, service);
     if (definition !== null) placements.push(definition.hosts);
@@ -132,7 +125,7 @@ async function controlJob(deps: DeploymentsDeps, host: Host, { job: kind, does }
   const { agent, record, task, fenced, limits } = host;
   const { service, id: updateId } = record;
   // A write whose response was lost may have recorded another host after this step was planned (P5).
-  if (does === 'record' || deploymentOf(record).jobs?.[kind]?.nodeId !== task.nodeId) return { kind: 'ok', ms: 0 };
+  if (does === 'record' || record.deployment.jobs?.[kind]?.nodeId !== task.nodeId) return { kind: 'ok', ms: 0 };
   const stop = async (): Promise<void> => void (await agent.call(service, 'stopJob', { ...fenced, kind }, limits));
   if (does === 'stop') return asRetry(await attempt(deps, stop));
   const request = { ...fenced, kind, release: task.to, secrets: secretsOf(record, task) ?? task.secretsBefore ?? '' };
@@ -198,7 +191,7 @@ async function activate({ agent, record, task, fenced, limits }: Host): Promise<
       ...fenced,
       release: task.to,
       // The guard must not end the trial during the drain before a rollback.
-      trialMs: trialMs + (deploymentOf(record).rotation?.drainMs ?? 0),
+      trialMs: trialMs + (record.deployment.rotation?.drainMs ?? 0),
       healthTimeoutMs,
       bootsMax: record.options.bootsMax,
       ...(secrets === undefined ? {} : { secrets }),

@@ -3,7 +3,7 @@ import { record as anUpdate } from '../../test/scenarios/sample-record.ts';
 import { fakeServices, intercept, runningShop, type World } from '../../test/support/fake-services.ts';
 import { readTargets } from '../cluster/control/targets.ts';
 import { createJournal } from '../cluster/journal/journal.ts';
-import { currentTask } from '../cluster/update/record.ts';
+import { currentTask } from '../rollout/record.ts';
 
 const v2 = { v: 2 } as const;
 const olderRelease = { protocol: { min: 1, max: 3 } };

@@ -2,9 +2,9 @@
 
 import { outdatedPart } from '../cluster/control/targets.ts';
 import { servicesProtocol } from '../cluster/update/features.ts';
-import type { Deployment, ReleaseSettings } from '../cluster/update/record.ts';
 import { refusal } from '../cluster/update/refusals.ts';
 import type { Refusal } from '../cluster/update/request.ts';
+import type { Deployment, ReleaseSettings } from '../ports/deployment.ts';
 import type { NodeInfo } from '../ports/membership.ts';
 import { format2Needs } from '../release/service-spec.ts';
 import type { TargetNode } from '../services/pack/pack.ts';

@@ -1,7 +1,7 @@
 /** Gathers everything that the plan of a deployment depends on into one plain value. It changes nothing. */
+
 import pMap from 'p-map';
 import { isBuildHash } from '../base/build-hash.ts';
-import type { Journal } from '../cluster/journal/journal.ts';
 import { refusal } from '../cluster/update/refusals.ts';
 import type { Refusal } from '../cluster/update/request.ts';
 import { asClusterError, isTransient } from '../errors.ts';
@@ -34,12 +34,12 @@ import { refuseOlderNodes } from './refusals.ts';
 import { findNewerSecrets } from './secrets/recovered.ts';
 import { changeSecrets, readSecrets, type SecretSet } from './secrets/sets.ts';
 import type { DeployRequest } from './service-api.ts';
-import { checkOwnUpdate } from './service-journal.ts';
+import { checkOwnUpdate, type ServiceJournal } from './service-journal.ts';
 
 export interface GatherDeps extends DeploymentsDeps {
   definitions(): Promise<Definition[]>;
   labels(): Promise<Map<string, Labels>>;
-  journalOf(name: string): Journal;
+  journalOf(name: string): ServiceJournal;
 }
 
 /** Time to hash a large release on a slow disk, ms. */

@@ -1,15 +1,15 @@
 /** The input of preflight, and the conclusions from it that the plan, its notes and its refusals share. Pure. */
 
-import type { QuarantineEntry } from '../cluster/journal/quarantine.ts';
-import type { UpdateRecord } from '../cluster/update/record.ts';
 import type { Refusal } from '../cluster/update/request.ts';
 import type { NodeInfo } from '../ports/membership.ts';
 import type { JobKind, Placement } from '../ports/services.ts';
+import type { QuarantineEntry } from '../rollout/journal/quarantine.ts';
 import type { HostFacts, InstanceReport, JobStatus, ReleaseChange, ServiceRelease } from '../services/messages.ts';
 import type { Scope } from './adopted.ts';
 import type { Definition, KnownRelease } from './definition.ts';
 import { summaryOf } from './hosts.ts';
 import { keepsRelease } from './local-rollbacks.ts';
+import type { DeploymentRecord } from './record.ts';
 import type { SecretSet } from './secrets/sets.ts';
 import type { DeployRequest, PlannedHost } from './service-api.ts';
 
@@ -23,7 +23,7 @@ export interface DeployInput {
   /** null if the service does not exist. */
   definition: Definition | null;
   others: Definition[];
-  running: UpdateRecord | null;
+  running: DeploymentRecord | null;
   target: KnownRelease;
   /** For an upload: how it differs from the releases that the hosts have. */
   comparison?: Pick<ServiceRelease, 'changes' | 'writableBytes'>;

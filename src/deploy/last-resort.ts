@@ -2,9 +2,10 @@
  * Keeps one instance in rotation while none is healthy. A load balancer without hosts rejects every request, whereas an
  * application whose health check fails often still serves some.
  */
+
 import pMap from 'p-map';
-import { bestEffort } from '../cluster/execute.ts';
 import type { NodeInfo } from '../ports/membership.ts';
+import { bestEffort } from '../rollout/attempt.ts';
 import { matchesPlacement } from '../services/spec.ts';
 import type { Definition } from './definition.ts';
 import { concurrency, type DeploymentsDeps, hasInstance, isOnline, pollReports, summaryOf } from './hosts.ts';

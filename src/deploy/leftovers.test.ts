@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 import { runningShop, type World } from '../../test/support/fake-services.ts';
 import type { Observation } from '../cluster/update/observation.ts';
-import { plan } from '../cluster/update/plan.ts';
+import { plan } from '../cluster/update/plan-update.ts';
 import { deploymentRules } from './plan-deployment.ts';
 
 describe('a staging step that is recorded but has not returned', () => {
@@ -10,17 +10,9 @@ describe('a staging step that is recorded but has not returned', () => {
     const record = await world.control.start(world.upload('2', { atOnce: 2, releaseCommand: ['migrate'] }));
     const tasks = record.tasks.map((task) => ({ ...task, phase: 'staged' as const }));
     const release = record.target.buildHash;
-    const observation: Observation = {
-      self: 'h1',
-      epoch: 1,
-      nodes: [],
-      peers: [],
-      raftLeader: null,
-      heartbeatMs: 1_000,
-      waits: {},
-      underWay: [{ kind: 'stage', nodes: tasks.slice(0, 1), release, from: 'h1', attempt: 1, patient: true }],
-    };
-    expect(plan(observation, { ...record, tasks }, deploymentRules).kind).toBe('await');
+    const stage: Step = { kind: 'stage', nodes: tasks.slice(0, 1), release, from: 'h1', attempt: 1, patient: true };
+    const observation = { self: 'h1', epoch: 1, nodes: [], waits: {}, underWay: [stage] };
+    expect(planStep(deploymentRules, observation, { ...record, tasks } as DeploymentRecord).kind).toBe('await');
   });
 });
 

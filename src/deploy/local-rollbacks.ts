@@ -3,12 +3,14 @@
  * `rollback` is committed. The host reports the id of its local rollback, and the definition says which have ended. Pure.
  */
 
-import { failureOf } from '../cluster/update/plan-node.ts';
-import type { Deployment, Failure, NodeTask, UpdateRecord } from '../cluster/update/record.ts';
+import type { Deployment } from '../ports/deployment.ts';
 import type { NodeInfo } from '../ports/membership.ts';
+import { failureOf } from '../rollout/plan.ts';
+import type { Failure } from '../rollout/record.ts';
 import type { InstanceReport } from '../services/messages.ts';
 import { summaryOf } from './hosts.ts';
-import { deploymentOf, nameSome } from './task-rules.ts';
+import type { DeploymentRecord, HostTask } from './record.ts';
+import { nameSome } from './task-rules.ts';
 
 /** The latest local rollback of a node. */
 export interface LocalRollback {
@@ -55,9 +57,9 @@ export function plannedRollbacks(reports: Map<string, InstanceReport>): Pick<Dep
 }
 
 /** Returns a failure if the task would undo a local rollback that is newer than its deployment. */
-export function yieldToLocalRollback(record: UpdateRecord, task: NodeTask, report: InstanceReport): Failure | null {
+export function yieldToLocalRollback(record: DeploymentRecord, task: HostTask, report: InstanceReport): Failure | null {
   const { localRollback: id, installed } = report;
-  const isPlanned = deploymentOf(record).localRollbacks?.some((one) => one.id === id) === true;
+  const isPlanned = record.deployment.localRollbacks?.some((one) => one.id === id) === true;
   // A host reports an old local rollback again if this deployment has installed the same release.
   const isOwnWork = task.direction === 'back' && installed === task.from?.buildHash;
   if (id === undefined || isPlanned || isOwnWork || installed === task.to) return null;

@@ -1,17 +1,24 @@
 /** Observes the instances of one service. A few hosts are polled, and heartbeats describe the others (P12). */
 
-import type { Subject } from '../cluster/drive.ts';
-import { isUnfinished } from '../cluster/update/change-job.ts';
-import { findNode, isResponding, type NodeObservation, type Observation } from '../cluster/update/observation.ts';
-import { inFlightPhases, type NodeTask, type UpdateRecord } from '../cluster/update/record.ts';
-import { noteAwait, waitsAt } from '../cluster/update/waits.ts';
-import type { NodeHealth } from '../ports/agent.ts';
 import type { NodeInfo } from '../ports/membership.ts';
+import type { ReleaseRef } from '../ports/release-info.ts';
+import { findNode } from '../rollout/observation.ts';
+import { inFlightPhases } from '../rollout/record.ts';
+import { noteAwait, type Timers, waitsAt } from '../rollout/timers.ts';
 import { emptyRelease, emptyReleaseRef } from '../services/base-directory.ts';
 import type { InstanceReport, JobStatus } from '../services/messages.ts';
+import { isUnfinished } from './change-job.ts';
 import { type DeploymentsDeps, isOnline, pollReports, readNodes, reportTimeoutMs, summaryOf } from './hosts.ts';
 import { asksToStop, jobCandidates, latestJob } from './plan-job.ts';
-import { deploymentOf, runsTarget, shouldServe, timingOf } from './task-rules.ts';
+import {
+  type DeploymentRecord,
+  type DeploymentStrategy,
+  type HostTask,
+  hostResponds,
+  type InstanceObservation,
+  type ServiceObservation,
+} from './record.ts';
+import { runsTarget, shouldServe, timingOf } from './task-rules.ts';
 
 /** Maximum number of deployed hosts that are polled because they are suspect, and because they are recent. */
 const maxRechecked = 8;
@@ -23,49 +30,36 @@ const witnesses = 3;
 const jobPollMs = 1_000;
 const jobTimeoutMs = 5 * reportTimeoutMs;
 
-export function createInstanceObserver(deps: DeploymentsDeps, service: string): Subject['observe'] {
-  const { selfNodeId, raft, clock, heartbeatMs } = deps;
+export function createInstanceObserver(deps: DeploymentsDeps, service: string): DeploymentStrategy['observe'] {
+  const { selfNodeId, raft, clock } = deps;
   const observeJob = createJobObserver(deps);
-  return async (since, record, busy) => {
+  return async (timers, record, busy) => {
     const [members, leadership] = await Promise.all([readNodes(deps), raft.leadership()]);
-    const wanted = record === undefined ? null : hostsToPoll(record, members, since);
-    const asked = members.filter(
-      (node) => isOnline(node) && !busy.has(node.nodeId) && (wanted?.has(node.nodeId) ?? true),
-    );
+    const wanted = hostsToPoll(record, members, timers);
+    const asked = members.filter((node) => isOnline(node) && !busy.has(node.nodeId) && wanted.has(node.nodeId));
     const askedAtMs = clock.nowMs();
     const { reports, errors } = await pollReports(deps, service, asked);
-    const nodes = members.map((node): NodeObservation => {
-      const { nodeId, address, status, lastSeenMsAgo, protocol } = node;
+    const nodes = members.map((node): InstanceObservation => {
+      const { nodeId, address, status } = node;
       const instance = reports.get(nodeId);
       return {
         nodeId,
         address,
-        role: 'worker',
         status,
-        lastSeenMsAgo,
-        protocol,
-        release: null,
         asked: instance !== undefined || errors.has(nodeId),
-        health: instance === undefined ? null : asHealth(node, service, instance),
         healthError: errors.get(nodeId) ?? (isOnline(node) ? '' : 'offline'),
-        heartbeats: 0,
-        lag: null,
-        lagStandsStillMs: null,
-        ...(instance === undefined ? {} : { instance }),
+        ...(instance === undefined ? {} : { instance, installed: installedOf(node, service, instance) }),
         ...(isOnline(node) ? { instanceState: (instance ?? summaryOf(node, service))?.state ?? 'absent' } : {}),
       };
     });
-    if (record !== undefined) runTimers(since, record, nodes, { busy, nowMs: clock.nowMs() });
-    const job = record?.deployment?.jobs === undefined ? undefined : await observeJob(record, nodes, since);
+    runTimers(timers, record, nodes, { busy, nowMs: clock.nowMs() });
+    const job = record.deployment.jobs === undefined ? undefined : await observeJob(record, nodes, timers);
     const epoch = leadership.leader === selfNodeId && raft.isLeader() ? leadership.epoch : 0;
     return {
       self: selfNodeId,
       epoch,
       nodes,
-      peers: [],
-      raftLeader: null,
-      heartbeatMs,
-      waits: waitsOfReports(since, askedAtMs, clock.nowMs()),
+      waits: waitsOfReports(timers, askedAtMs, clock.nowMs()),
       ...(job === undefined ? {} : { job }),
     };
   };
@@ -74,7 +68,7 @@ export function createInstanceObserver(deps: DeploymentsDeps, service: string): 
 /** The observer returns the status of the unfinished job, and runs its timers. */
 function createJobObserver({ agents, clock }: DeploymentsDeps) {
   let last: { key: string; atMs: number; status: JobStatus | undefined } | null = null;
-  return async (record: UpdateRecord, nodes: NodeObservation[], since: Map<string, number>) => {
+  return async (record: DeploymentRecord, nodes: InstanceObservation[], timers: Timers) => {
     const job = latestJob(record);
     if (job === null || !isUnfinished(job)) return undefined;
     const key = `${record.id} ${job.kind}`;
@@ -88,38 +82,38 @@ function createJobObserver({ agents, clock }: DeploymentsDeps) {
       last = { key, atMs: clock.nowMs(), status };
     }
     const { status } = last;
-    runTimer(since, 'job-silent', status === undefined, clock.nowMs());
-    runTimer(since, 'job-ignored', status?.state === 'none' || asksToStop(record), clock.nowMs());
+    runTimer(timers, 'job-silent', status === undefined, clock.nowMs());
+    runTimer(timers, 'job-ignored', status?.state === 'none' || asksToStop(record), clock.nowMs());
     return status;
   };
 }
 
 /** One silent host delays all reports by seconds. A report proves a missed deadline only if it was requested after it. */
-function waitsOfReports(since: ReadonlyMap<string, number>, askedAtMs: number, nowMs: number): Observation['waits'] {
-  const waits = { ...waitsAt(since, nowMs) };
-  for (const [key, sinceMs] of since) {
+function waitsOfReports(timers: Timers, askedAtMs: number, nowMs: number): ServiceObservation['waits'] {
+  const waits = { ...waitsAt(timers, nowMs) };
+  for (const [key, sinceMs] of timers) {
     if (/^(?:health|ready|stable|unwell):/.test(key)) waits[key] = Math.max(0, askedAtMs - sinceMs);
   }
   return waits;
 }
 
-function hostsToPoll(record: UpdateRecord, members: NodeInfo[], since: ReadonlyMap<string, number>): Set<string> {
-  const idsOf = (which: (task: NodeTask) => boolean): string[] =>
+function hostsToPoll(record: DeploymentRecord, members: NodeInfo[], timers: Timers): Set<string> {
+  const idsOf = (which: (task: HostTask) => boolean): string[] =>
     record.tasks.filter(which).map(({ nodeId }) => nodeId);
   const inFlight = idsOf(({ phase }) => inFlightPhases.includes(phase));
   const job = latestJob(record);
   if (job !== null && isUnfinished(job)) return new Set([job.nodeId]);
   const always = [...inFlight, ...rotationWitnesses(record, members, inFlight), ...bystanders(record, inFlight)];
   if (record.revertBegun) return new Set(always);
-  const sources = record.tasks.some(({ phase }) => phase === 'pending') ? (deploymentOf(record).sources ?? []) : [];
+  const sources = record.tasks.some(({ phase }) => phase === 'pending') ? (record.deployment.sources ?? []) : [];
   const deployed = idsOf((task) => task.phase === 'committed' && shouldServe(record, task));
   const states = new Map(members.filter(isOnline).map((node) => [node.nodeId, summaryOf(node, record.service)?.state]));
   const suspects = deployed.filter(
-    (nodeId) => since.has(`unwell:${nodeId}`) || ['unhealthy', 'starting'].includes(states.get(nodeId) ?? ''),
+    (nodeId) => timers.has(`unwell:${nodeId}`) || ['unhealthy', 'starting'].includes(states.get(nodeId) ?? ''),
   );
   // A heartbeat may be seconds old, so the latest hosts are asked before the next one begins and before the end.
   const recent = inFlight.length === 0 ? deployed.slice(-maxRechecked) : [];
-  const forJobs = (inFlight.length === 0 ? (deploymentOf(record).jobsDue ?? []) : []).flatMap((kind) =>
+  const forJobs = (inFlight.length === 0 ? (record.deployment.jobsDue ?? []) : []).flatMap((kind) =>
     jobCandidates(record, kind)
       .map(({ nodeId }) => nodeId)
       .filter((nodeId) => states.has(nodeId))
@@ -129,14 +123,14 @@ function hostsToPoll(record: UpdateRecord, members: NodeInfo[], since: ReadonlyM
 }
 
 /** Before a failed deployment ends, untouched hosts are asked whether they have passed every check since its start. */
-function bystanders(record: UpdateRecord, inFlight: string[]): string[] {
+function bystanders(record: DeploymentRecord, inFlight: string[]): string[] {
   const isEnding = record.state !== 'running' || record.requested === 'abort';
-  return isEnding && inFlight.length === 0 ? (deploymentOf(record).passingSince ?? []).map(([nodeId]) => nodeId) : [];
+  return isEnding && inFlight.length === 0 ? (record.deployment.passingSince ?? []).map(([nodeId]) => nodeId) : [];
 }
 
 /** Heartbeats do not show the rotation, so the next host, the latest ones and a few that should serve are asked. */
-function rotationWitnesses(record: UpdateRecord, members: NodeInfo[], inFlight: string[]): string[] {
-  if (deploymentOf(record).rotation === undefined) return [];
+function rotationWitnesses(record: DeploymentRecord, members: NodeInfo[], inFlight: string[]): string[] {
+  if (record.deployment.rotation === undefined) return [];
   const next = record.tasks.filter(({ phase }) => phase === 'staged').slice(0, 1);
   const changed = record.tasks.filter(({ phase }) => phase === 'committed' || phase === 'rolled-back');
   const healthy = members.filter(
@@ -147,9 +141,9 @@ function rotationWitnesses(record: UpdateRecord, members: NodeInfo[], inFlight: 
 
 /** Runs each timer for exactly as long as its condition holds. */
 function runTimers(
-  since: Map<string, number>,
-  record: UpdateRecord,
-  nodes: NodeObservation[],
+  timers: Timers,
+  record: DeploymentRecord,
+  nodes: InstanceObservation[],
   { busy, nowMs }: { busy: ReadonlySet<string>; nowMs: number },
 ): void {
   for (const [nodeId, task] of new Map(record.tasks.map((one) => [one.nodeId, one]))) {
@@ -157,59 +151,40 @@ function runTimers(
     const node = findNode({ nodes }, nodeId);
     const report = node?.instance;
     const conditions = {
-      silent: !isResponding(node),
+      silent: !hostResponds(node),
       health: task.phase === 'activating' && report !== undefined,
       ready: task.phase === 'activating' && report !== undefined && hasStarted(record, task, report),
       stable: task.phase === 'trial' && report !== undefined,
       rollback: task.phase === 'rolling-back',
       unwell: task.incarnationTrial !== '' && report !== undefined && !isSteady(record, task, report),
     };
-    for (const [timer, holds] of Object.entries(conditions)) runTimer(since, `${timer}:${nodeId}`, holds, nowMs);
+    for (const [timer, holds] of Object.entries(conditions)) runTimer(timers, `${timer}:${nodeId}`, holds, nowMs);
   }
 }
 
-function runTimer(since: Map<string, number>, key: string, holds: boolean, nowMs: number): void {
-  if (holds) noteAwait(since, key, nowMs);
-  else since.delete(key);
+function runTimer(timers: Timers, key: string, holds: boolean, nowMs: number): void {
+  if (holds) noteAwait(timers, key, nowMs);
+  else timers.delete(key);
 }
 
-export function hasStarted(record: UpdateRecord, task: NodeTask, report: InstanceReport): boolean {
+export function hasStarted(record: DeploymentRecord, task: HostTask, report: InstanceReport): boolean {
   return report.incarnation !== task.incarnationBefore && runsTarget(record, task, report);
 }
 
 /** Whether the process that was checked is still healthy, or its successor has been healthy for a whole soak. */
-export function isSteady(record: UpdateRecord, task: NodeTask, report: InstanceReport): boolean {
+export function isSteady(record: DeploymentRecord, task: HostTask, report: InstanceReport): boolean {
   if (report.state !== 'healthy') return false;
   return report.incarnation === task.incarnationTrial || report.healthyForMs >= timingOf(record, task).soakMs;
 }
 
-/** The record takes a task's `from` from `release`, so that is the installed release even if it has not started. */
-function asHealth(node: NodeInfo, service: string, report: InstanceReport): NodeHealth {
-  const { incarnation, installed, trial, lastRollback, staged, state, reason } = report;
+function installedOf(node: NodeInfo, service: string, { release, installed }: InstanceReport): ReleaseRef {
+  if (release.buildHash === installed) return release;
   const version = summaryOf(node, service)?.version ?? '';
-  const notStarted = installed === emptyRelease ? emptyReleaseRef : { buildHash: installed, version, gitCommit: '' };
-  return {
-    nodeId: node.nodeId,
-    service,
-    incarnation,
-    installed,
-    trial,
-    lastRollback,
-    staged,
-    release: report.release.buildHash === installed ? report.release : notStarted,
-    healthy: state === 'healthy',
-    reasons: reason === '' ? [] : [reason],
-    epoch: 0,
-    appliedIndex: null,
-    draining: false,
-    runningTasks: 0,
-    diskFreeBytes: 0,
-    heartbeatMs: 0,
-  };
+  return installed === emptyRelease ? emptyReleaseRef : { buildHash: installed, version, gitCommit: '' };
 }
 
 /** Returns the time until the first soak, drain or settling ends, in ms. */
-export function untilDueMs(observation: Observation, record: UpdateRecord): number {
+export function untilDueMs(observation: ServiceObservation, record: DeploymentRecord): number {
   const exact: number[] = [];
   const left: number[] = [];
   for (const task of record.tasks.filter(({ phase }) => phase === 'trial')) {
@@ -218,7 +193,7 @@ export function untilDueMs(observation: Observation, record: UpdateRecord): numb
     if (report?.soakLeftMs !== undefined) exact.push(report.soakLeftMs);
     else if (report?.state === 'healthy') left.push(timingOf(record, task).soakMs - report.healthyForMs);
   }
-  const { drainMs = 0, settleMs = 0 } = deploymentOf(record).rotation ?? {};
+  const { drainMs = 0, settleMs = 0 } = record.deployment.rotation ?? {};
   for (const { instance } of observation.nodes) {
     const { state = 'out', forMs = 0 } = instance?.rotation ?? {};
     const leftMs = { draining: drainMs, in: settleMs, out: 0 }[state] - forMs;

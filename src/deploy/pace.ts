@@ -1,8 +1,9 @@
 /** Learns from a service's deployments how long their parts take. Pure. */
+
 import { z } from 'zod';
-import type { NodeTask, ReleaseSettings, RotationTiming, UpdateRecord } from '../cluster/update/record.ts';
+import type { ReleaseSettings, RotationTiming } from '../ports/deployment.ts';
 import { emptyRelease } from '../services/base-directory.ts';
-import { deploymentOf } from './task-rules.ts';
+import type { DeploymentRecord, HostTask } from './record.ts';
 
 const ms = z.number().nonnegative();
 
@@ -45,13 +46,13 @@ export const waitsMs = (soakMs: number, { drainMs = 0, settleMs = 0 }: Partial<R
 const maxGapsMs = 3_000;
 
 /** Returns the pace after a deployment has ended. Only a user's successful `deploy` changes it. */
-export function paceAfter(before: Pace | undefined, record: UpdateRecord): Pace | undefined {
-  const { action, settings, sources = [], sendBytes = 0, soakMs, rotation, jobs } = deploymentOf(record);
+export function paceAfter(before: Pace | undefined, record: DeploymentRecord): Pace | undefined {
+  const { action, settings, sources = [], sendBytes = 0, soakMs, rotation, jobs } = record.deployment;
   const tasks = record.tasks.filter(({ phase, to }) => phase === 'committed' && to !== emptyRelease);
   const counts = action === 'deploy' && record.kind === 'update' && record.outcome === 'committed';
   // A new leader has measured only a part of each wait.
   if (!counts || settings === undefined || tasks.length === 0 || record.leaderMoves > 0) return before;
-  const typical = (of: NodeTask[], ...parts: string[]): number =>
+  const typical = (of: HostTask[], ...parts: string[]): number =>
     median(of.map(({ durations }) => sum(parts.map((part) => durations[part] ?? 0))));
   const pace = { ...(before ?? guessPace(settings)), startMs: typical(tasks, 'activate', 'health') };
 

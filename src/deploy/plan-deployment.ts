@@ -1,47 +1,53 @@
 /** The planner's rules for a deployment as a whole: the order of hosts, when it stops, and how it ends. Pure. */
-import { isRevertible, releaseFailureKinds } from '../cluster/update/change.ts';
-import { busyNodes, findNode, isResponding, type Observation, waited } from '../cluster/update/observation.ts';
-import { type PlanRules, planCanary, planStaging, waitForAnswer } from '../cluster/update/plan.ts';
-import { failureOf, waitFor } from '../cluster/update/plan-node.ts';
-import {
-  type Failure,
-  inFlightPhases,
-  isDown,
-  type NodeTask,
-  type Step,
-  type UpdateRecord,
-} from '../cluster/update/record.ts';
-import { waitReason } from '../cluster/update/waits.ts';
+
+import { busyNodes, findNode, waited } from '../rollout/observation.ts';
+import { failureOf, planCanary, waitForAnswer } from '../rollout/plan.ts';
+import { type Failure, inFlightPhases, isOpen, releaseFailureKinds } from '../rollout/record.ts';
+import { planStaging } from '../rollout/staging.ts';
+import { waitFor } from '../rollout/waits.ts';
 import { isSteady } from './observe.ts';
 import { planHost, planUnreachable, stopAt } from './plan-host.ts';
 import { jobCandidates, planAfterCommand, planJob, planJobStart } from './plan-job.ts';
 import { drainStep, isLastInRotation, waitForOthers } from './plan-rotation.ts';
-import { checkLogAdvice, deploymentOf, retires, shouldServe, timingOf } from './task-rules.ts';
+import {
+  type DeploymentRecord,
+  type DeploymentStep,
+  type DeploymentStrategy,
+  type HostTask,
+  hostResponds,
+  isDown,
+  type ServiceObservation,
+} from './record.ts';
+import { checkLogAdvice, isRevertible, retires, shouldServe, timingOf } from './task-rules.ts';
+import { waitReason } from './waits.ts';
+import { deploymentStepWaitReason } from './words.ts';
 
-export const deploymentRules: PlanRules = { planActive: planHost, planNext: planAnother, planBetweenNodes };
-
-const isOpen = ({ phase }: NodeTask): boolean => phase === 'pending' || phase === 'staged';
+export const deploymentRules: DeploymentStrategy['rules'] = {
+  planBetweenHosts,
+  planActive: planHost,
+  planAnother,
+  stepWaitReason: deploymentStepWaitReason,
+};
 
 /** Plans a further host while others are in flight (`atOnce`). */
-function planAnother(observation: Observation, record: UpdateRecord, task: NodeTask): Step {
-  const { jobs, jobsDue } = deploymentOf(record);
+function planAnother(observation: ServiceObservation, record: DeploymentRecord, task: HostTask): DeploymentStep | null {
+  const { jobs, jobsDue } = record.deployment;
   // A host also counts as in flight while its staging step returns, which is before the migration.
-  if (jobsDue?.includes('releaseCommand') && jobs?.releaseCommand?.state !== 'succeeded')
-    return waitForAnswer(observation);
-  const comesFirst = (other: NodeTask): boolean =>
+  if (jobsDue?.includes('releaseCommand') && jobs?.releaseCommand?.state !== 'succeeded') return null;
+  const comesFirst = (other: HostTask): boolean =>
     other.phase === 'pending' ||
     (retires(task) && !retires(other) && (isOpen(other) || inFlightPhases.includes(other.phase)));
-  if (record.tasks.some(comesFirst) || isLastInRotation(observation, record, task)) return waitForAnswer(observation);
+  if (record.tasks.some(comesFirst) || isLastInRotation(observation, record, task)) return null;
   return checkDeployed(observation, record) ?? beginHost(observation, record, task);
 }
 
-const beginHost = (observation: Observation, record: UpdateRecord, task: NodeTask): Step =>
+const beginHost = (observation: ServiceObservation, record: DeploymentRecord, task: HostTask): DeploymentStep =>
   waitForOthers(observation, record, task) ?? drainStep(observation, record, task);
 
-function planBetweenNodes(observation: Observation, record: UpdateRecord): Step {
+function planBetweenHosts(observation: ServiceObservation, record: DeploymentRecord): DeploymentStep {
   const busy = busyNodes(observation);
   if (record.tasks.some(({ nodeId, phase }) => phase === 'committed' && busy.has(nodeId)) && !record.revertBegun)
-    return waitForAnswer(observation);
+    return waitForAnswer(observation, deploymentStepWaitReason);
   if (record.state === 'stopping') return planStop(record);
   if (record.revertBegun && record.tasks.some(stopsRevert)) return finishRevert(record);
   const open = record.tasks.filter(isOpen);
@@ -58,22 +64,23 @@ function planBetweenNodes(observation: Observation, record: UpdateRecord): Step 
   );
 }
 
-function planOpen(observation: Observation, record: UpdateRecord, open: NodeTask[]): Step {
-  const responds = ({ nodeId }: NodeTask): boolean => isResponding(findNode(observation, nodeId));
+function planOpen(observation: ServiceObservation, record: DeploymentRecord, open: HostTask[]): DeploymentStep {
+  const responds = ({ nodeId }: HostTask): boolean => hostResponds(findNode(observation, nodeId));
   const unstaged = open.filter((task) => task.phase === 'pending' && responds(task));
   if (unstaged.length > 0) {
-    const { sources = [] } = deploymentOf(record);
+    const { sources = [] } = record.deployment;
     // Hosts that have the release, and may lack only their secrets, must not wait for a source.
     const needsSource = unstaged.some(({ nodeId, from, to }) => from?.buildHash !== to && !sources.includes(nodeId));
-    const mayWait = needsSource && deploymentOf(record).isOriginal !== true;
+    const mayWait = needsSource && record.deployment.isOriginal !== true;
     // A host that failed may not have the release, so it is no source.
     return planStaging(
+      { hasCopy: ({ instance }, release) => instance?.staged.includes(release) === true },
       mayWait ? observation : { ...observation, waits: { ...observation.waits, source: Number.POSITIVE_INFINITY } },
       { ...record, tasks: record.tasks.filter(({ phase }) => phase !== 'failed') },
       unstaged,
     );
   }
-  const rankOf = (task: NodeTask): number => {
+  const rankOf = (task: HostTask): number => {
     if (!responds(task)) return retires(task) ? 4 : 2;
     if (retires(task)) return 3;
     return isDown(findNode(observation, task.nodeId)?.instanceState) ? 0 : 1;
@@ -95,9 +102,9 @@ function planOpen(observation: Observation, record: UpdateRecord, open: NodeTask
 }
 
 /** Stops if a deployed host has turned unhealthy, and waits while one proves itself after a restart. */
-function checkDeployed(observation: Observation, record: UpdateRecord): Step | null {
+function checkDeployed(observation: ServiceObservation, record: DeploymentRecord): DeploymentStep | null {
   if (record.revertBegun) return null;
-  let waiting: Step | null = null;
+  let waiting: DeploymentStep | null = null;
   for (const task of record.tasks) {
     const { nodeId } = task;
     const report = findNode(observation, nodeId)?.instance;
@@ -115,7 +122,6 @@ function checkDeployed(observation: Observation, record: UpdateRecord): Step | n
           `became unhealthy after its commit: ${seen}`,
           wanted,
           checkLogAdvice(record, nodeId),
-          [],
         ),
       );
     }
@@ -132,8 +138,12 @@ function checkDeployed(observation: Observation, record: UpdateRecord): Step | n
 }
 
 /** Stops before the end, and before any host retires, if the deployment has succeeded nowhere. */
-function checkProgress(observation: Observation, record: UpdateRecord, open: NodeTask[]): Step | null {
-  const main = record.tasks.filter((task) => !retires(task) || deploymentOf(record).action === 'remove');
+function checkProgress(
+  observation: ServiceObservation,
+  record: DeploymentRecord,
+  open: HostTask[],
+): DeploymentStep | null {
+  const main = record.tasks.filter((task) => !retires(task) || record.deployment.action === 'remove');
   if (record.revertBegun || main.some((task) => isOpen(task) || task.phase === 'committed')) return null;
   const failures = main.flatMap(({ failure }) => failure ?? []);
   const failure = failures.find(({ kind }) => releaseFailureKinds.includes(kind)) ?? failures[0];
@@ -153,36 +163,35 @@ function checkProgress(observation: Observation, record: UpdateRecord, open: Nod
       'no remaining host is healthy',
       'a healthy host before others retire',
       checkLogAdvice(record, first.nodeId),
-      [],
     ),
   );
 }
 
-const canRevert = (record: UpdateRecord): boolean =>
+const canRevert = (record: DeploymentRecord): boolean =>
   record.tasks.some((task) => task.phase === 'committed' && isRevertible(record, task));
 
 /** @param failure the reason, if the record does not have it yet */
-function planStop(record: UpdateRecord, failure?: Failure): Step {
+function planStop(record: DeploymentRecord, failure?: Failure): DeploymentStep {
   const reason = failure === undefined ? {} : { failure };
   const reverts =
     record.requested === 'revert' || (record.options.onFailure === 'revert' && record.requested !== 'abort');
   if (reverts && canRevert(record)) return { kind: 'revert', ...reason };
-  const isRolledBack = !deploymentOf(record).isFirst && record.tasks.some(({ phase }) => phase === 'rolled-back');
+  const isRolledBack = !record.deployment.isFirst && record.tasks.some(({ phase }) => phase === 'rolled-back');
   return { kind: 'finish', outcome: isRolledBack ? 'rolled-back' : 'failed', operatorMust: null, ...reason };
 }
 
 /** A revert passes hosts that are down or unreachable. It stops if the old release fails on a host that served. */
-function stopsRevert({ direction, phase, failure, stateBefore }: NodeTask): boolean {
+function stopsRevert({ direction, phase, failure, stateBefore }: HostTask): boolean {
   if (direction !== 'back' || failure === null) return false;
   return failure.kind === 'operator' || (phase === 'rolled-back' && !isDown(stateBefore) && failure.excused !== true);
 }
 
-function finishRevert(record: UpdateRecord): Step {
+function finishRevert(record: DeploymentRecord): DeploymentStep {
   const left = record.tasks.filter(
     ({ direction, phase, failure }) => direction === 'back' && phase !== 'committed' && failure?.postponed !== true,
   );
   const { service, failure } = record;
-  const { isFirst, action } = deploymentOf(record);
+  const { isFirst, action } = record.deployment;
   if (left.length === 0) {
     const hasFailed = isFirst && failure !== null && failure.kind !== 'operator';
     return { kind: 'finish', outcome: hasFailed ? 'failed' : 'reverted', operatorMust: null };

@@ -4,26 +4,24 @@
  * does not respond says nothing about the release, and only the host's own report of a rollback can blame it (P10).
  */
 
-import { releaseFailureKinds } from '../cluster/update/change.ts';
-import { findNode, noAnswer, type Observation, waited } from '../cluster/update/observation.ts';
-import { failureOf, kindOfCause, waitFor, waitForHost } from '../cluster/update/plan-node.ts';
-import {
-  type Failure,
-  type FailureKind,
-  isDown,
-  type NodeTask,
-  type Step,
-  type UpdateRecord,
-} from '../cluster/update/record.ts';
-import { type WaitReason, waitReason } from '../cluster/update/waits.ts';
+import { findNode, noAnswer, waited } from '../rollout/observation.ts';
+import { failedStep, failureOf, kindOfCause, rollbackStep } from '../rollout/plan.ts';
+import { type Failure, type FailureKind, releaseFailureKinds } from '../rollout/record.ts';
+import { type WaitReason, waitFor, waitForHost } from '../rollout/waits.ts';
 import type { InstanceReport, ServiceRollback } from '../services/messages.ts';
 import { yieldToLocalRollback } from './local-rollbacks.ts';
 import { hasStarted } from './observe.ts';
 import { drainMsOf, drainStep, needsLastResort, waitForDrain } from './plan-rotation.ts';
 import {
+  type DeploymentRecord,
+  type DeploymentStep,
+  type HostTask,
+  isDown,
+  type ServiceObservation,
+} from './record.ts';
+import {
   checkLogAdvice,
   commandOf,
-  deploymentOf,
   isDue,
   limitsOf,
   matchesSecrets,
@@ -35,6 +33,7 @@ import {
   staysStopped,
   timingOf,
 } from './task-rules.ts';
+import { waitReason } from './waits.ts';
 
 /** An unchanged host is postponed after it has not responded for this long. A daemon restarts faster, ms. */
 const postponeAfterMs = 20_000;
@@ -44,15 +43,15 @@ const guardFirstMs = 1_000;
 const evidenceLimits = { failures: 5, lines: 30, lineLength: 400 };
 
 interface Host {
-  observation: Observation;
-  record: UpdateRecord;
-  task: NodeTask;
+  observation: ServiceObservation;
+  record: DeploymentRecord;
+  task: HostTask;
   report: InstanceReport;
   /** Returns one of this host's timers, in ms. */
   timer(name: string): number;
 }
 
-export function planHost(observation: Observation, record: UpdateRecord, task: NodeTask): Step {
+export function planHost(observation: ServiceObservation, record: DeploymentRecord, task: HostTask): DeploymentStep {
   const isStopping =
     record.state === 'stopping' ||
     record.requested === 'abort' ||
@@ -70,25 +69,29 @@ export function planHost(observation: Observation, record: UpdateRecord, task: N
   if (task.phase === 'draining') return planActivation(host);
   if (task.phase === 'rolling-back') return planRollingBack(host);
   const reported = reportedFailure(host);
-  if (reported !== null) return rollBack(task, reported);
+  if (reported !== null) return rollbackStep(task, reported);
   if (record.requested === 'abort' && !hasCommitted(host)) return giveUp(host, 'operator', 'aborted by an operator');
   return task.phase === 'activating' ? planStarting(host) : planSoak(host);
 }
 
 /** Ends a task that has not changed its host, because the deployment stops. */
-export function stopAt(record: UpdateRecord, task: NodeTask): Step {
+export function stopAt(record: DeploymentRecord, task: HostTask): DeploymentStep {
   const asked = record.requested === 'abort' ? 'aborted by an operator' : 'an operator requested a revert';
   const [kind, seen] =
     record.state === 'stopping'
       ? (['unknown', `not touched: the deployment stopped at ${record.failure?.nodeId}`] as const)
       : (['operator', asked] as const);
-  return fail(
-    failureOf(task, kind, seen, 'the deployment to continue', `run ${commandOf(record)} when you are ready`, []),
+  return failedStep(
+    failureOf(task, kind, seen, 'the deployment to continue', `run ${commandOf(record)} when you are ready`),
   );
 }
 
 /** Waits for a host, then leaves it to its guard (P3) and to the reconciler. */
-export function planUnreachable(observation: Observation, record: UpdateRecord, task: NodeTask): Step {
+export function planUnreachable(
+  observation: ServiceObservation,
+  record: DeploymentRecord,
+  task: HostTask,
+): DeploymentStep {
   const { nodeId, phase } = task;
   const isUnchanged = phase === 'pending' || phase === 'staged' || phase === 'draining';
   const limitMs = isUnchanged ? postponeAfterMs : record.options.gateTimeoutMs;
@@ -99,31 +102,24 @@ export function planUnreachable(observation: Observation, record: UpdateRecord, 
   const then = isUnchanged
     ? 'it is brought up to date when it returns'
     : `it rolls an open trial back automatically. Then run ${commandOf(record)} again`;
-  const failure = failureOf(
-    task,
-    'unknown',
-    seen,
-    `${nodeId} to respond`,
-    `check the daemon of ${nodeId}; ${then}`,
-    [],
-  );
-  return fail(isUnchanged ? { ...failure, postponed: true } : failure);
+  const failure = failureOf(task, 'unknown', seen, `${nodeId} to respond`, `check the daemon of ${nodeId}; ${then}`);
+  return failedStep(isUnchanged ? { ...failure, postponed: true } : failure);
 }
 
 /** Takes the host hold, drains and activates. The commands are repeated if they were lost. */
-function planActivation(host: Host): Step {
+function planActivation(host: Host): DeploymentStep {
   const { observation, record, task, report, timer } = host;
   const { nodeId, address } = task;
   const { heldBy } = report;
   const overtaken = yieldToLocalRollback(record, task, report);
-  if (overtaken !== null) return fail(overtaken);
+  if (overtaken !== null) return failedStep(overtaken);
   const drain = drainStep(observation, record, task);
   if (heldBy !== null && heldBy.updateId !== record.id) {
     const isLeftOver = heldBy.service === record.service;
     return isLeftOver && isDue(timer('last:drain')) ? drain : waitForHost(observation, task, heldBy);
   }
   // A daemon that restarts has to drain once more.
-  const drainsMs = 2 * (deploymentOf(record).rotation?.drainMs ?? 0);
+  const drainsMs = 2 * (record.deployment.rotation?.drainMs ?? 0);
   const limitMs = record.options.gateTimeoutMs + timingOf(record, task).stopMs + drainsMs;
   if (timer(heldBy === null ? 'first:drain' : 'first:activate') >= limitMs) {
     return giveUp(host, 'activate', `${nodeId} did not accept the ${heldBy === null ? 'host hold' : 'activation'}`);
@@ -138,7 +134,7 @@ function planActivation(host: Host): Step {
   return report.rotation?.state !== 'draining' && isDue(timer('last:drain')) ? drain : draining;
 }
 
-function planStarting(host: Host): Step {
+function planStarting(host: Host): DeploymentStep {
   const { record, task, report, timer } = host;
   const operation = operationOf(record, task);
   const isNew = report.incarnation !== task.incarnationBefore;
@@ -163,12 +159,12 @@ function planStarting(host: Host): Step {
   );
 }
 
-function planSoak(host: Host): Step {
+function planSoak(host: Host): DeploymentStep {
   const { record, task, report, timer } = host;
   if (hasCommitted(host)) return commit(host);
   const timing = timingOf(record, task);
   const limitMs = limitsOf(timing).stabilizeTimeoutMs;
-  const soak = (seen: string): Step => wait(host, 'stable', reasonOf(host, 'stability'), seen, limitMs);
+  const soak = (seen: string): DeploymentStep => wait(host, 'stable', reasonOf(host, 'stability'), seen, limitMs);
   const isSame = report.incarnation === task.incarnationTrial;
   if (isSame && isAsWanted(host) && report.healthyForMs >= timing.soakMs) {
     // P4
@@ -189,25 +185,26 @@ function planSoak(host: Host): Step {
   return giveUp(host, 'stability', `${before}, then ${isSame ? `failed: ${report.reason}` : 'ended'}`);
 }
 
-function planRollingBack(host: Host): Step {
+function planRollingBack(host: Host): DeploymentStep {
   const { record, task, report, timer } = host;
   const { nodeId } = task;
   const recorded = task.failure ?? failureFor(host, 'unknown', 'no reason recorded');
   const limitMs = record.options.rollbackTimeoutMs;
   const isOverdue = timer('rollback') >= limitMs;
-  const waitOn = (seen: string): Step => wait(host, 'rollback', waitReason('rollback', nodeId), seen, limitMs);
+  const waitOn = (seen: string): DeploymentStep =>
+    wait(host, 'rollback', waitReason('rollback', nodeId), seen, limitMs);
   if (isOnTrial(host)) {
     if (isOverdue)
-      return fail(failureFor(host, 'unknown', `${recorded.seen}; not rolled back within ${seconds(limitMs)}`));
-    const mayDrain = timer('rollback') < (deploymentOf(record).rotation?.drainMs ?? 0) + 2 * repeatMs;
+      return failedStep(failureFor(host, 'unknown', `${recorded.seen}; not rolled back within ${seconds(limitMs)}`));
+    const mayDrain = timer('rollback') < (record.deployment.rotation?.drainMs ?? 0) + 2 * repeatMs;
     const draining = mayDrain ? waitForDrain(host.observation, record, task) : null;
     if (!isDue(timer('last:rollback'))) return draining ?? waitOn('still on trial');
-    if (draining === null) return rollBack(task, recorded);
+    if (draining === null) return rollbackStep(task, recorded);
     return report.rotation?.state === 'draining' ? draining : drainAndRollBack(host, recorded);
   }
   if (hasCommitted(host)) return commit(host); // The response to the commit was lost (P5).
   const failure = reportedFailure(host);
-  if (failure === null) return fail(recorded);
+  if (failure === null) return failedStep(recorded);
   if (report.lastRollback?.verifying && failure.kind !== 'operator') {
     // Hashing the release takes no longer than staging it did.
     const hashMs = record.options.stageTimeoutMs;
@@ -254,14 +251,14 @@ function reportedFailure(host: Host): Failure | null {
   return { ...failure, kind: 'unknown', seen: last.excuse.seen, next: last.excuse.next, excused: true };
 }
 
-function excusedByOutage(record: UpdateRecord, failure: Failure): Failure {
+function excusedByOutage(record: DeploymentRecord, failure: Failure): Failure {
   const seen = `${failure.seen}; the previous release failed in the same way and then recovered, so a dependency was probably down`;
   const next = `check what ${record.service} depends on, such as its database, then run ${commandOf(record)} again`;
   return { ...failure, kind: 'unknown', seen, next, excused: true };
 }
 
 /** @param damage undefined if the host has not hashed its copy */
-function excusedByDamage(record: UpdateRecord, failure: Failure, damage: string | undefined): Failure {
+function excusedByDamage(record: DeploymentRecord, failure: Failure, damage: string | undefined): Failure {
   const finding = damage === undefined ? 'was not verified afterwards' : `was damaged: ${damage.slice(0, 300)}`;
   const seen = `${failure.seen}; this host's copy of the release ${finding}`;
   const next = `run ${commandOf(record)} again${damage === undefined ? '' : ', and check the disk of that host'}`;
@@ -269,7 +266,7 @@ function excusedByDamage(record: UpdateRecord, failure: Failure, damage: string 
 }
 
 const checksProcessOnly = ({ record, task }: Host): boolean =>
-  task.direction === 'forward' && deploymentOf(record).settings?.checksProcessOnly === true;
+  task.direction === 'forward' && record.deployment.settings?.checksProcessOnly === true;
 
 function describeRollback(
   { cause, starts, signal, exitCode, lastCheck, why }: ServiceRollback,
@@ -310,19 +307,19 @@ function failureFor({ record, task }: Host, kind: FailureKind, seen: string): Fa
   else if (releaseFailureKinds.includes(kind) && task.from?.buildHash !== task.to && !retires(task)) {
     next = `check \`claudecluster logs ${record.service} --release ${task.to.slice(0, 12)}\`, then deploy a fixed release`;
   }
-  return failureOf(task, kind, seen.slice(0, 300), wanted, next, []);
+  return failureOf(task, kind, seen.slice(0, 300), wanted, next);
 }
 
 /** Rolls an open trial back. Without one there is nothing to undo. */
-function giveUp(host: Host, kind: FailureKind, seen: string): Step {
+function giveUp(host: Host, kind: FailureKind, seen: string): DeploymentStep {
   const failure = failureFor(host, kind, seen);
-  return isOnTrial(host) ? drainAndRollBack(host, failure) : fail(failure);
+  return isOnTrial(host) ? drainAndRollBack(host, failure) : failedStep(failure);
 }
 
 /** An instance that serves leaves the rotation first. */
-function drainAndRollBack({ observation, record, task }: Host, failure: Failure): Step {
+function drainAndRollBack({ observation, record, task }: Host, failure: Failure): DeploymentStep {
   const drainMs = drainMsOf(observation, record, task);
-  return { ...rollBack(task, failure), ...(drainMs > 0 ? { drainMs } : {}) };
+  return { ...rollbackStep(task, failure), ...(drainMs > 0 ? { drainMs } : {}) };
 }
 
 function reasonOf({ record, task }: Host, code: 'health' | 'stability'): WaitReason {
@@ -336,25 +333,18 @@ function wait(
   reason: WaitReason,
   seen: string,
   atMostMs: number,
-): Step {
+): DeploymentStep {
   return waitFor(observation, `${timer}:${nodeId}`, nodeId, reason, seen, atMostMs);
 }
 
-function commit(host: Host): Step {
+function commit(host: Host): DeploymentStep {
   const { nodeId, address } = host.task;
   return { kind: 'commit', nodeId, address, ...(isOnTrial(host) ? {} : { done: true }) };
 }
 
-const beginSoak = ({ task, report }: Host): Step => ({
+const beginSoak = ({ task, report }: Host): DeploymentStep => ({
   kind: 'trial',
   nodeId: task.nodeId,
   incarnation: report.incarnation,
 });
-const rollBack = ({ nodeId, address }: NodeTask, failure: Failure): Step => ({
-  kind: 'rollback',
-  nodeId,
-  address,
-  failure,
-});
-const fail = (failure: Failure): Step => ({ kind: 'failed', nodeId: failure.nodeId, failure });
 const seconds = (ms: number): string => `${ms / 1000}s`;

@@ -3,14 +3,17 @@
  * starts it at most once. Any leader may therefore repeat the command, but none may choose another host.
  */
 
-import { hasProgress, isUnfinished, notStarted } from '../cluster/update/change-job.ts';
-import { findNode, noAnswer, type Observation, waited } from '../cluster/update/observation.ts';
-import { failureOf, waitFor } from '../cluster/update/plan-node.ts';
-import { currentTask, type JobRecord, type NodeTask, type Step, type UpdateRecord } from '../cluster/update/record.ts';
-import { waitReason } from '../cluster/update/waits.ts';
+import type { JobRecord } from '../ports/deployment.ts';
 import type { JobKind } from '../ports/services.ts';
+import { findNode, noAnswer, waited } from '../rollout/observation.ts';
+import { failureOf } from '../rollout/plan.ts';
+import { currentTask } from '../rollout/record.ts';
+import { waitFor } from '../rollout/waits.ts';
 import type { JobStatus } from '../services/messages.ts';
-import { answerAdvice, deploymentOf, isDone, isDue, nameSome, retires, timingOf } from './task-rules.ts';
+import { hasProgress, isUnfinished, notStarted } from './change-job.ts';
+import type { DeploymentRecord, DeploymentStep, HostTask, ServiceObservation } from './record.ts';
+import { answerAdvice, isDone, isDue, nameSome, retires, timingOf } from './task-rules.ts';
+import { waitReason } from './waits.ts';
 
 /** After an abort, a silent host gets only this long, ms. */
 const abortSilenceMs = 5_000;
@@ -18,26 +21,30 @@ const abortSilenceMs = 5_000;
 export type Job = JobRecord & { kind: JobKind };
 
 /** Returns the job that was given a host last. */
-export function latestJob(record: UpdateRecord): Job | null {
-  const { jobs = {} } = deploymentOf(record);
+export function latestJob(record: DeploymentRecord): Job | null {
+  const { jobs = {} } = record.deployment;
   const kind = jobs.afterCommand === undefined ? 'releaseCommand' : 'afterCommand';
   const job = jobs[kind];
   return job === undefined ? null : { ...job, kind };
 }
 
 /** Returns the tasks whose hosts have the release and the secrets for a job, or none if the job is not waiting to start. */
-export function jobCandidates(record: UpdateRecord, kind: JobKind): NodeTask[] {
-  const { jobs = {}, jobsDue = [] } = deploymentOf(record);
+export function jobCandidates(record: DeploymentRecord, kind: JobKind): HostTask[] {
+  const { jobs = {}, jobsDue = [] } = record.deployment;
   if (!jobsDue.includes(kind) || jobs[kind] !== undefined || record.revertBegun) return [];
   return record.tasks.filter(
     (task) => !retires(task) && (kind === 'releaseCommand' ? task.phase === 'staged' : isDone(task)),
   );
 }
 
-export const asksToStop = ({ requested }: UpdateRecord): boolean => requested === 'abort' || requested === 'revert';
+export const asksToStop = ({ requested }: DeploymentRecord): boolean => requested === 'abort' || requested === 'revert';
 
 /** Chooses a host that has just responded. The leader comes last, so that its loss does not also lose the result. */
-export function planJobStart(observation: Observation, record: UpdateRecord, job: JobKind): Step | null {
+export function planJobStart(
+  observation: ServiceObservation,
+  record: DeploymentRecord,
+  job: JobKind,
+): DeploymentStep | null {
   const ranked = jobCandidates(record, job).flatMap(({ nodeId }) => {
     const report = findNode(observation, nodeId)?.instance;
     if (report === undefined) return [];
@@ -49,7 +56,7 @@ export function planJobStart(observation: Observation, record: UpdateRecord, job
 }
 
 /** Follows a job to its end. Returns null if there is none, or if the deployment continues after it. */
-export function planJob(observation: Observation, record: UpdateRecord): Step | null {
+export function planJob(observation: ServiceObservation, record: DeploymentRecord): DeploymentStep | null {
   const job = latestJob(record);
   if (job === null || record.revertBegun) return null;
   if (isUnfinished(job)) return planUnfinished(observation, record, job);
@@ -57,12 +64,12 @@ export function planJob(observation: Observation, record: UpdateRecord): Step | 
   return finishAfter(record, job);
 }
 
-function planUnfinished(observation: Observation, record: UpdateRecord, job: Job): Step {
+function planUnfinished(observation: ServiceObservation, record: DeploymentRecord, job: Job): DeploymentStep {
   const { nodeId, kind } = job;
   const step = { kind: 'job', job: kind, nodeId } as const;
-  const note = (status: JobStatus): Step => ({ ...step, does: 'record', status });
-  const unknown = (why: string): Step => note({ ...notStarted, state: 'unknown', why });
-  const wait = (key: string, seen: string, atMostMs: number): Step =>
+  const note = (status: JobStatus): DeploymentStep => ({ ...step, does: 'record', status });
+  const unknown = (why: string): DeploymentStep => note({ ...notStarted, state: 'unknown', why });
+  const wait = (key: string, seen: string, atMostMs: number): DeploymentStep =>
     waitFor(observation, key, nodeId, waitReason('job', kind, nodeId), seen, atMostMs);
   const { gateTimeoutMs } = record.options;
   const status = observation.job;
@@ -84,7 +91,7 @@ function planUnfinished(observation: Observation, record: UpdateRecord, job: Job
   return wait(`job-${kind}`, stops ? 'stopping it' : 'starting it', 0);
 }
 
-function finishAfter(record: UpdateRecord, { kind, nodeId, state, why, lines }: Job): Step {
+function finishAfter(record: DeploymentRecord, { kind, nodeId, state, why, lines }: Job): DeploymentStep {
   if (state === 'succeeded') return { kind: 'finish', outcome: 'committed', operatorMust: null };
   const isBefore = kind === 'releaseCommand';
   const isUnknown = state === 'unknown';
@@ -105,15 +112,15 @@ function finishAfter(record: UpdateRecord, { kind, nodeId, state, why, lines }: 
 }
 
 /** An `afterCommand` may remove what older releases need, so it runs only if no host can still run one. */
-export function planAfterCommand(observation: Observation, record: UpdateRecord): Step | null {
+export function planAfterCommand(observation: ServiceObservation, record: DeploymentRecord): DeploymentStep | null {
   const [first] = jobCandidates(record, 'afterCommand');
   if (first === undefined) return null;
-  const omit = (why: string): Step => {
+  const omit = (why: string): DeploymentStep => {
     const next = 'when all hosts run this release, deploy it again: that runs only its afterCommand';
-    const failure = failureOf(first, 'job', `afterCommand did not run: ${why}`, 'afterCommand to run', next, []);
+    const failure = failureOf(first, 'job', `afterCommand did not run: ${why}`, 'afterCommand to run', next);
     return { kind: 'finish', outcome: 'committed', operatorMust: null, failure };
   };
-  const { behind = [] } = deploymentOf(record);
+  const { behind = [] } = record.deployment;
   const left = [...behind, ...record.tasks.filter((task) => !isDone(task)).map(({ nodeId }) => nodeId)];
   if (left.length > 0) return omit(`not committed on ${nameSome(left)}`);
   if (asksToStop(record)) return omit('stopped by an operator');

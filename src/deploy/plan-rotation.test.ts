@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 import { intercept, runningShop, type World } from '../../test/support/fake-services.ts';
-import { currentTask } from '../cluster/update/record.ts';
 import type { ServiceSpec } from '../ports/services.ts';
+import { currentTask } from '../rollout/record.ts';
 
 const all = ['h1', 'h2', 'h3'];
 const short = { drainMs: 2_000, settleMs: 3_000 };

@@ -1,58 +1,60 @@
 /** The planner's rules behind a load balancer: drain before a stop, settle before the next host, keep one in. Pure. */
+
+import { busyNodes, findNode, waited } from '../rollout/observation.ts';
+import { inFlightPhases } from '../rollout/record.ts';
+import { waitFor } from '../rollout/waits.ts';
 import {
-  busyNodes,
-  findNode,
-  isResponding,
-  type NodeObservation,
-  type Observation,
-  waited,
-} from '../cluster/update/observation.ts';
-import { waitFor } from '../cluster/update/plan-node.ts';
-import { inFlightPhases, type NodeTask, type Step, type UpdateRecord } from '../cluster/update/record.ts';
-import { waitReason } from '../cluster/update/waits.ts';
-import { deploymentOf, operationOf, shouldServe } from './task-rules.ts';
+  type DeploymentRecord,
+  type DeploymentStep,
+  type HostTask,
+  hostResponds,
+  type InstanceObservation,
+  type ServiceObservation,
+} from './record.ts';
+import { operationOf, shouldServe } from './task-rules.ts';
+import { waitReason } from './waits.ts';
 
 /** The last host in rotation waits this long for another one that is starting, or whose daemon is away, ms. */
 const reliefMs = 20_000;
 
 /** A last resort is in rotation without being healthy, and the heartbeat of a silent host proves nothing. */
-const serves = (node: NodeObservation | undefined): boolean =>
-  node?.instanceState === 'healthy' && isResponding(node) && (node.instance?.rotation?.state ?? 'in') === 'in';
+const serves = (node: InstanceObservation | undefined): boolean =>
+  node?.instanceState === 'healthy' && hostResponds(node) && (node.instance?.rotation?.state ?? 'in') === 'in';
 
 /** Returns the other nodes, without those that this deployment is changing. */
-function othersOf(observation: Observation, record: UpdateRecord, task: NodeTask): NodeObservation[] {
+function othersOf(observation: ServiceObservation, record: DeploymentRecord, task: HostTask): InstanceObservation[] {
   const changing = busyNodes(observation).add(task.nodeId);
   for (const { nodeId, phase } of record.tasks) if (inFlightPhases.includes(phase)) changing.add(nodeId);
   return observation.nodes.filter(({ nodeId }) => !changing.has(nodeId));
 }
 
 /** Whether another host of the service does not respond. Its instance may well serve, because it needs no daemon. */
-function hasSilentHost(record: UpdateRecord, others: NodeObservation[]): boolean {
-  const hosts = new Set([...record.tasks.map(({ nodeId }) => nodeId), ...(deploymentOf(record).serving ?? [])]);
-  return others.some((node) => !isResponding(node) && hosts.has(node.nodeId));
+function hasSilentHost(record: DeploymentRecord, others: InstanceObservation[]): boolean {
+  const hosts = new Set([...record.tasks.map(({ nodeId }) => nodeId), ...(record.deployment.serving ?? [])]);
+  return others.some((node) => !hostResponds(node) && hosts.has(node.nodeId));
 }
 
 /** After a restart of the daemon or of the instance, requests can arrive before the first check has passed. */
-function mayHaveRequests(node: NodeObservation | undefined): boolean {
+function mayHaveRequests(node: InstanceObservation | undefined): boolean {
   if (node?.instanceState !== 'starting') return node?.instanceState === 'healthy';
   return (node.instance?.rotation?.state ?? 'out') !== 'out';
 }
 
 /** Whether the task stops an instance to which a load balancer sends requests. */
-function interrupts(observation: Observation, record: UpdateRecord, task: NodeTask): boolean {
+function interrupts(observation: ServiceObservation, record: DeploymentRecord, task: HostTask): boolean {
   return (
-    deploymentOf(record).rotation !== undefined &&
+    record.deployment.rotation !== undefined &&
     findNode(observation, task.nodeId)?.instanceState === 'healthy' &&
     operationOf(record, task) !== 'start'
   );
 }
 
-export function isLastInRotation(observation: Observation, record: UpdateRecord, task: NodeTask): boolean {
+export function isLastInRotation(observation: ServiceObservation, record: DeploymentRecord, task: HostTask): boolean {
   return interrupts(observation, record, task) && !othersOf(observation, record, task).some(serves);
 }
 
 /** Whether the instance has to stay in rotation while it restarts, because all others are down. */
-export function needsLastResort(observation: Observation, record: UpdateRecord, task: NodeTask): boolean {
+export function needsLastResort(observation: ServiceObservation, record: DeploymentRecord, task: HostTask): boolean {
   if (!shouldServe(record, task) || !isLastInRotation(observation, record, task)) return false;
   const others = observation.nodes.filter(({ nodeId }) => nodeId !== task.nodeId);
   if (others.some(serves) || hasSilentHost(record, others)) return false;
@@ -60,9 +62,9 @@ export function needsLastResort(observation: Observation, record: UpdateRecord, 
 }
 
 /** Returns how long the instance must be out of rotation before it stops, in ms. With 0 it is not drained. */
-export function drainMsOf(observation: Observation, record: UpdateRecord, task: NodeTask): number {
+export function drainMsOf(observation: ServiceObservation, record: DeploymentRecord, task: HostTask): number {
   const node = findNode(observation, task.nodeId);
-  const { rotation } = deploymentOf(record);
+  const { rotation } = record.deployment;
   if (rotation === undefined || !mayHaveRequests(node) || operationOf(record, task) === 'start') return 0;
   const others = othersOf(observation, record, task);
   const hasBegun = node?.instance?.rotation?.state === 'draining';
@@ -71,13 +73,17 @@ export function drainMsOf(observation: Observation, record: UpdateRecord, task: 
 }
 
 /** Returns the step that takes the host hold, and begins the drain if there is one. */
-export function drainStep(observation: Observation, record: UpdateRecord, task: NodeTask): Step {
+export function drainStep(observation: ServiceObservation, record: DeploymentRecord, task: HostTask): DeploymentStep {
   const drainMs = drainMsOf(observation, record, task);
   return { kind: 'drain', nodeId: task.nodeId, address: task.address, ...(drainMs > 0 ? { drainMs } : {}) };
 }
 
 /** Returns null once the instance may stop. The host measures the drain, so a new leader does not repeat it. */
-export function waitForDrain(observation: Observation, record: UpdateRecord, task: NodeTask): Step | null {
+export function waitForDrain(
+  observation: ServiceObservation,
+  record: DeploymentRecord,
+  task: HostTask,
+): DeploymentStep | null {
   const { nodeId } = task;
   const drainMs = drainMsOf(observation, record, task);
   const rotation = findNode(observation, nodeId)?.instance?.rotation;
@@ -88,8 +94,12 @@ export function waitForDrain(observation: Observation, record: UpdateRecord, tas
 }
 
 /** Returns the wait before a host may leave the rotation, or null. Each wait is bounded, because a fix must get out. */
-export function waitForOthers(observation: Observation, record: UpdateRecord, task: NodeTask): Step | null {
-  const { action, rotation } = deploymentOf(record);
+export function waitForOthers(
+  observation: ServiceObservation,
+  record: DeploymentRecord,
+  task: HostTask,
+): DeploymentStep | null {
+  const { action, rotation } = record.deployment;
   if (rotation === undefined || action === 'stop' || action === 'remove' || !interrupts(observation, record, task))
     return null;
   const others = othersOf(observation, record, task);

@@ -1,19 +1,12 @@
 /** Computes the plan of a deployment before any host is touched, and the initial record from that plan. Pure. */
+
 import { createHash } from 'node:crypto';
 import { deploymentId } from '../base/service-names.ts';
 import { servicesProtocol } from '../cluster/update/features.ts';
-import { commitMarginMs, defaultOptions, type UpdateOptions } from '../cluster/update/options.ts';
-import { newRecord, newTask, type UpdateStart } from '../cluster/update/preflight.ts';
-import {
-  type Deployment,
-  isDown,
-  type NodeTask,
-  type ReleaseTiming,
-  type RotationTiming,
-  type UpdateRecord,
-} from '../cluster/update/record.ts';
 import { refusal } from '../cluster/update/refusals.ts';
+import type { Deployment, ReleaseTiming, RotationTiming } from '../ports/deployment.ts';
 import type { NodeInfo } from '../ports/membership.ts';
+import { commitMarginMs, defaultRolloutOptions, newRollout, newTask, type RolloutOptions } from '../rollout/record.ts';
 import { emptyRelease, emptyReleaseRef } from '../services/base-directory.ts';
 import type { InstanceReport } from '../services/messages.ts';
 import { matchesPlacement } from '../services/spec.ts';
@@ -24,10 +17,11 @@ import { hasInstance, isOnline, summaryOf } from './hosts.ts';
 import { type DeployInput, jobsOf, lacksSecrets, migratedByOf, releaseFor, scopeOfInput } from './input.ts';
 import { plannedRollbacks } from './local-rollbacks.ts';
 import { notesOf } from './notes.ts';
+import { type DeploymentRecord, type HostTask, isDown } from './record.ts';
 import { refuseDeployment } from './refusals.ts';
 import { revisionBefore } from './secrets/recovered.ts';
 import type { DeployPlan, PlannedHost } from './service-api.ts';
-import { allowsRevert, defaultTiming, limitsOf, staysStopped } from './task-rules.ts';
+import { allowsRevert, defaultTiming, staysStopped } from './task-rules.ts';
 
 /** The defaults if a load balancer asks for readiness. */
 const balanced: RotationTiming = { drainMs: 5_000, settleMs: 10_000 };
@@ -185,8 +179,8 @@ function changeOf(input: DeployInput, report: InstanceReport, isPlaced: boolean)
 export function newDeployment(
   input: DeployInput,
   plan: DeployPlan,
-  start: Pick<UpdateStart, 'startedAt' | 'suffix' | 'epoch'>,
-): UpdateRecord {
+  start: { startedAt: string; suffix: string; epoch: number },
+): DeploymentRecord {
   const {
     request: { service, action, by },
     target: { version, settings },
@@ -202,12 +196,14 @@ export function newDeployment(
     Math.max(...(replaced.length > 0 ? replaced : [settings]).map((one) => one[time]));
   const timingBefore = { readyMs: longest('readyMs'), soakMs: longest('soakMs'), stopMs: longest('stopMs') };
   const kind = input.stragglers === null ? 'update' : 'straggler';
-  const head = { order: [], target: version, protocol: servicesProtocol, planHash: plan.planHash };
+  const { startedAt, suffix, epoch } = start;
+  const id = deploymentId(service, startedAt, suffix);
+  const head = { service, id, target: version, protocol: servicesProtocol, planHash: plan.planHash };
   // An offline node may run the service without matching `hosts`.
   const later = [...members.filter((node) => !isOnline(node)), ...plan.order.filter(({ does }) => does === 'later')];
   return {
-    ...newRecord(head, optionsOf(input, plan, timingBefore), { ...start, service, by, kind, leader: input.self }),
-    id: deploymentId(service, start.startedAt, start.suffix),
+    ...newRollout({ ...head, kind, startedBy: by, startedAt, leader: input.self, epoch }),
+    options: optionsOf(input, plan, timingBefore),
     tasks: tasksOf(input, plan),
     deployment: {
       action,
@@ -267,25 +263,23 @@ function optionsOf(
   { request: { action, options = {} }, target: { settings }, stragglers }: DeployInput,
   plan: DeployPlan,
   before: ReleaseTiming,
-): UpdateOptions {
+): RolloutOptions {
   const stopMs = Math.max(settings.stopMs, before.stopMs);
   const canRevert = stragglers === null && allowsRevert(action);
   const { canaryMs = 0, canary = canaryMs > 0, onFailure = 'revert' } = options;
   return {
-    ...defaultOptions,
-    ...limitsOf({ ...settings, stopMs }),
+    ...defaultRolloutOptions,
     rollbackTimeoutMs:
       stopMs + Math.max(settings.readyMs, before.readyMs) + (plan.rotation?.drainMs ?? 0) + commitMarginMs,
     // A first release that fails is always stopped everywhere.
     onFailure: canRevert && (plan.isNew || onFailure === 'revert') ? 'revert' : 'abort',
     canary,
     canaryMs,
-    skipOffline: true,
     maxUnavailableWorkers: plan.atOnce,
   };
 }
 
-function tasksOf(input: DeployInput, { order, action }: DeployPlan): NodeTask[] {
+function tasksOf(input: DeployInput, { order, action }: DeployPlan): HostTask[] {
   const addresses = new Map(input.members.map(({ nodeId, address }) => [nodeId, address]));
   return order.flatMap(({ nodeId, state, does, from: installed }) => {
     if (state === 'offline') return [];
@@ -293,13 +287,13 @@ function tasksOf(input: DeployInput, { order, action }: DeployPlan): NodeTask[] 
     const report = input.reports.get(nodeId);
     const release = ['restart', 'stop', 'secrets'].includes(action) ? from.buildHash : releaseFor(input, report);
     const to = does === 'retire' ? emptyRelease : release;
-    const skip = does === 'nothing';
-    const task = newTask({ nodeId, address: addresses.get(nodeId) ?? '', role: 'worker', from, skip, left: '' }, to);
     // A start or a restart delivers the secrets again, which repairs a damaged copy.
     const isIntact = state !== 'stopped' || !input.secrets?.revision;
     const hasSecrets = action === 'restart' ? report?.secrets === undefined : isIntact && !lacksSecrets(input, report);
     const isOnDisk = to === emptyRelease || (to === from.buildHash && hasSecrets);
     const secrets = report?.secrets === undefined ? {} : { secretsBefore: report.secrets.committed };
-    return [{ ...task, ...secrets, stateBefore: state, phase: isOnDisk && !skip ? 'staged' : task.phase }];
+    const phase = does === 'nothing' ? 'skipped' : isOnDisk ? 'staged' : 'pending';
+    const task = newTask({ nodeId, address: addresses.get(nodeId) ?? '', from, to, phase });
+    return [{ ...task, ...secrets, stateBefore: state }];
   });
 }

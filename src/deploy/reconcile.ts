@@ -1,11 +1,12 @@
 /** Applies the corrections of drift.ts between deployments, at a bounded rate. */
+
 import pMap from 'p-map';
 import { keys } from '../base/store-keys.ts';
 import { generationOfEpoch } from '../cluster/complete-recovery.ts';
-import { createFence } from '../cluster/journal/write-queue.ts';
 import { asClusterError } from '../errors.ts';
 import type { NodeInfo } from '../ports/membership.ts';
 import type { Compare, Op } from '../ports/store.ts';
+import { createFence } from '../rollout/journal/fence.ts';
 import { matchesPlacement } from '../services/spec.ts';
 import {
   asKnownRelease,

@@ -1,9 +1,9 @@
 /** Records in the definition which hosts have adopted a service, so that the leader also knows those that are offline. */
 
-import { createFence } from '../cluster/journal/write-queue.ts';
 import { servicesProtocol } from '../cluster/update/features.ts';
 import { asClusterError, isTransient } from '../errors.ts';
 import type { NodeInfo } from '../ports/membership.ts';
+import { createFence } from '../rollout/journal/fence.ts';
 import { adoptedHostsOf, isAdoptable, isSameAdoption } from './adopted.ts';
 import {
   type AdoptedHost,

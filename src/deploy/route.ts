@@ -1,18 +1,19 @@
 /** Lets `Control` watch, show and steer deployments. The id of a deployment names its service, and so its journal. */
+
 import { serviceOfId } from '../base/service-names.ts';
 import { recordRequest } from '../cluster/control/control.ts';
 import type { Control, ControlAction } from '../cluster/control/control-api.ts';
-import { watchUpdate } from '../cluster/control/watch-update.ts';
 import type { UpdateRecord } from '../cluster/update/record.ts';
 import { asClusterError, ClusterError } from '../errors.ts';
 import type { GatherDeps } from './gather.ts';
-import { serviceStore } from './service-journal.ts';
-import { allowsRevert, deploymentOf } from './task-rules.ts';
+import type { DeploymentRecord } from './record.ts';
+import { storedForm } from './stored-form.ts';
+import { allowsRevert } from './task-rules.ts';
 
 export function routeDeployments(deps: GatherDeps, control: Control, wake: (service: string) => void): Control {
-  const get = async (service: string, id: string): Promise<UpdateRecord> => {
+  const get = async (service: string, id: string): Promise<DeploymentRecord & UpdateRecord> => {
     const record = await deps.journalOf(service).get(id);
-    if (record !== null) return record;
+    if (record !== null) return storedForm(record);
     throw new ClusterError('not-found', `there is no deployment ${id}`, {
       seen: id,
       next: `\`claudecluster services show ${service}\``,
@@ -28,12 +29,7 @@ export function routeDeployments(deps: GatherDeps, control: Control, wake: (serv
       const service = serviceOfId(id);
       if (service === null) return yield* control.watch(id, after, signal);
       await get(service, id);
-      yield* watchUpdate(
-        { store: serviceStore(deps.store, service), journal: deps.journalOf(service), clock: deps.clock },
-        id,
-        after,
-        signal,
-      );
+      yield* deps.journalOf(service).follow(id, after, signal);
     },
     async controlUpdate(id, action, by, why) {
       const service = serviceOfId(id);
@@ -44,7 +40,7 @@ export function routeDeployments(deps: GatherDeps, control: Control, wake: (serv
           return recordRequest(now, action, by, why);
         });
         wake(service);
-        return record;
+        return storedForm(record);
       } catch (thrown) {
         throw asClusterError(thrown).code === 'not-found' ? endedError(await get(service, id), action) : thrown;
       }
@@ -52,8 +48,8 @@ export function routeDeployments(deps: GatherDeps, control: Control, wake: (serv
   };
 }
 
-function checkRevertible(record: UpdateRecord): void {
-  const { action } = deploymentOf(record);
+function checkRevertible(record: DeploymentRecord): void {
+  const { action } = record.deployment;
   if (record.kind === 'update' && allowsRevert(action)) return;
   throw new ClusterError('refused', `${record.id} cannot be reverted`, {
     seen: record.kind === 'update' ? `its action is ${action}` : 'it brings stragglers up to date',
@@ -62,7 +58,7 @@ function checkRevertible(record: UpdateRecord): void {
   });
 }
 
-function endedError({ id, service, outcome }: UpdateRecord, action: ControlAction): ClusterError {
+function endedError({ id, service, outcome }: DeploymentRecord, action: ControlAction): ClusterError {
   return new ClusterError('not-found', `deployment ${id} has ended`, {
     seen: `it has ended: ${outcome}`,
     wanted: 'a running deployment',

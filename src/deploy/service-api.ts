@@ -6,10 +6,12 @@
 import { z } from 'zod';
 import { isBuildHash, isHashPrefix } from '../base/build-hash.ts';
 import type { UpdateSummary } from '../cluster/control/control-api.ts';
-import type { Deployment, Failure, RotationTiming, UpdateRecord } from '../cluster/update/record.ts';
+import type { UpdateRecord } from '../cluster/update/record.ts';
 import type { Refusal } from '../cluster/update/request.ts';
+import type { Deployment, RotationTiming } from '../ports/deployment.ts';
 import type { ReleaseRef } from '../ports/release-info.ts';
 import type { Adoption, InstanceState, JobKind, Labels, Placement, SealedSecret } from '../ports/services.ts';
+import type { Failure } from '../rollout/record.ts';
 import { progressSchema, secretNameSchema, serviceNameSchema } from '../services/messages.ts';
 import { isSealedSecret, maxSecrets } from '../services/secrets/format.ts';
 

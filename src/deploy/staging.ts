@@ -3,21 +3,21 @@
  * that waits, so a quick or unwatched staging costs nothing.
  */
 
-import type { Subject } from '../cluster/drive.ts';
-import { type NodeTask, nodeOf, type UpdateRecord } from '../cluster/update/record.ts';
 import type { Progress } from '../ports/transfer.ts';
+import { nodeOf } from '../rollout/record.ts';
 import type { DeploymentsDeps } from './hosts.ts';
+import type { DeploymentRecord, DeploymentStrategy, HostTask } from './record.ts';
 import type { StagingView } from './service-api.ts';
 
 export interface StagingTracker {
   /** Returns an executor that notes which hosts are staging. */
-  following(execute: Subject['execute']): Subject['execute'];
+  following(execute: DeploymentStrategy['execute']): DeploymentStrategy['execute'];
   /** Never rejects. */
-  view(record: UpdateRecord): Promise<StagingView>;
+  view(record: DeploymentRecord): Promise<StagingView>;
 }
 
 interface HostStaging {
-  task: NodeTask;
+  task: HostTask;
   startedMs: number;
   endedMs: number | null;
   askedMs: number;
@@ -35,7 +35,7 @@ export function createStagingTracker({ agents, clock }: DeploymentsDeps, service
   let owner = '';
   let round = { untilMs: Number.NEGATIVE_INFINITY, done: Promise.resolve<unknown>(null) };
 
-  const hostsOf = ({ id, revertBegun }: UpdateRecord): Map<string, HostStaging> => {
+  const hostsOf = ({ id, revertBegun }: DeploymentRecord): Map<string, HostStaging> => {
     if (owner !== `${id} ${revertBegun}`) [owner, hosts] = [`${id} ${revertBegun}`, new Map()];
     return hosts;
   };
@@ -72,7 +72,7 @@ export function createStagingTracker({ agents, clock }: DeploymentsDeps, service
 }
 
 /** A host that has not reported yet, or ended without being asked, counts like the average of the others. */
-function sumUp({ tasks, revertBegun, deployment }: UpdateRecord, known: Map<string, HostStaging>): StagingView {
+function sumUp({ tasks, revertBegun, deployment }: DeploymentRecord, known: Map<string, HostStaging>): StagingView {
   const due = tasks.filter(({ direction, phase }) => (direction === 'back') === revertBegun && phase !== 'skipped');
   const counts = { hosts: due.filter(({ phase }) => phase !== 'pending').length, hostsTotal: due.length };
   const seen = [...known.values()].flatMap(({ progress }) => progress ?? []);
@@ -84,8 +84,7 @@ function sumUp({ tasks, revertBegun, deployment }: UpdateRecord, known: Map<stri
   for (const { nodeId, phase } of due) {
     const { progress = null, startedMs = 0, endedMs = 0 } = known.get(nodeId) ?? {};
     const isDone = phase !== 'pending';
-    const hadIt =
-      deployment?.sources?.includes(nodeId) || (isDone && endedMs !== null && endedMs - startedMs < quickMs);
+    const hadIt = deployment.sources?.includes(nodeId) || (isDone && endedMs !== null && endedMs - startedMs < quickMs);
     if (phase === 'failed' || (progress === null && hadIt)) continue;
     const { files, bytes, filesTotal, bytesTotal } = progress ?? average;
     sum.files += isDone ? filesTotal : files;

@@ -1,9 +1,11 @@
 /** The meaning of a task in a deployment, and its time limits. Pure. */
 
-import { commitMarginMs, type UpdateOptions } from '../cluster/update/options.ts';
-import type { Deployment, NodeTask, ReleaseTiming, UpdateRecord } from '../cluster/update/record.ts';
+import type { UpdateOptions } from '../cluster/update/options.ts';
+import type { Deployment, ReleaseTiming } from '../ports/deployment.ts';
+import { commitMarginMs, type Rollout } from '../rollout/record.ts';
 import { emptyRelease } from '../services/base-directory.ts';
 import type { InstanceReport } from '../services/messages.ts';
+import type { DeploymentRecord, HostTask } from './record.ts';
 
 /** The times of a release that the definition does not know. */
 export const defaultTiming: ReleaseTiming = { readyMs: 60_000, soakMs: 10_000, stopMs: 30_000 };
@@ -15,49 +17,49 @@ export const repeatMs = 2_000;
 /** Whether to send a command, given the time since it was last sent; 0 means never. */
 export const isDue = (lastMs: number): boolean => lastMs === 0 || lastMs >= repeatMs;
 
-export function deploymentOf({ id, deployment }: UpdateRecord): Deployment {
-  if (deployment === undefined) throw new Error(`${id} is not a deployment`);
-  return deployment;
-}
-
 /** Returns what a task does to the installed release, or null if it switches to another release or other secrets. */
-export function operationOf(record: UpdateRecord, task: NodeTask): 'restart' | 'stop' | 'start' | null {
-  const { action } = deploymentOf(record);
+export function operationOf(record: DeploymentRecord, task: HostTask): 'restart' | 'stop' | 'start' | null {
+  const { action } = record.deployment;
   if (action === 'restart' || action === 'stop') return action;
   return task.from?.buildHash === task.to && matchesSecrets(record, task, task.secretsBefore) ? 'start' : null;
 }
 
 /** Returns the revision of the secrets that a task installs, or undefined if it keeps those of the host. */
-export function secretsOf(record: UpdateRecord, task: NodeTask): string | undefined {
-  const { secrets } = deploymentOf(record);
+export function secretsOf(record: DeploymentRecord, task: HostTask): string | undefined {
+  const { secrets } = record.deployment;
   return retires(task) ? undefined : secrets?.[task.direction === 'forward' ? 'revision' : 'before'];
 }
 
-export function matchesSecrets(record: UpdateRecord, task: NodeTask, revision = ''): boolean {
+export function matchesSecrets(record: DeploymentRecord, task: HostTask, revision = ''): boolean {
   return (secretsOf(record, task) ?? revision) === revision;
 }
 
 /** Whether the latest start had the task's release and secrets. */
-export function runsTarget(record: UpdateRecord, task: NodeTask, { release, secrets }: InstanceReport): boolean {
+export function runsTarget(record: DeploymentRecord, task: HostTask, { release, secrets }: InstanceReport): boolean {
   return release.buildHash === task.to && matchesSecrets(record, task, secrets?.running);
 }
 
-export const isDone = ({ phase }: NodeTask): boolean => phase === 'committed' || phase === 'skipped';
+export const isDone = ({ phase }: HostTask): boolean => phase === 'committed' || phase === 'skipped';
+
+/** Whether a task changes something that a revert restores. */
+export function isRevertible({ deployment: { secrets } }: DeploymentRecord, { from, to }: HostTask): boolean {
+  return from?.buildHash !== to || secrets?.revision !== secrets?.before;
+}
 
 /** Whether the changed hosts can be reverted after a failure or on request. */
 export const allowsRevert = (action: Deployment['action']): boolean =>
   action === 'deploy' || action === 'rollback' || action === 'secrets';
 
-export const retires = ({ to }: NodeTask): boolean => to === emptyRelease;
+export const retires = ({ to }: HostTask): boolean => to === emptyRelease;
 
 /** Whether the instance serves after the task. */
-export function shouldServe(record: UpdateRecord, task: NodeTask): boolean {
-  return !retires(task) && deploymentOf(record).action !== 'stop';
+export function shouldServe(record: DeploymentRecord, task: HostTask): boolean {
+  return !retires(task) && record.deployment.action !== 'stop';
 }
 
 /** Returns the times of the task's release. Either release may have to stop, so the longer `stop` counts. */
-export function timingOf(record: UpdateRecord, task: NodeTask): ReleaseTiming {
-  const { settings = defaultTiming, timingBefore = defaultTiming } = deploymentOf(record);
+export function timingOf(record: DeploymentRecord, task: HostTask): ReleaseTiming {
+  const { settings = defaultTiming, timingBefore = defaultTiming } = record.deployment;
   const { readyMs, soakMs } = task.direction === 'forward' ? settings : timingBefore;
   return {
     readyMs,
@@ -81,15 +83,15 @@ export function limitsOf({
 }
 
 /** Returns the command that repeats this deployment, in backticks. */
-export function commandOf(record: UpdateRecord): string {
-  const { action } = deploymentOf(record);
+export function commandOf(record: DeploymentRecord): string {
+  const { action } = record.deployment;
   if (action === 'deploy') return '`claudecluster deploy`';
   if (action === 'secrets') return 'your `claudecluster secrets` command';
   const release = action === 'rollback' ? ` ${record.target.buildHash.slice(0, 12)}` : '';
   return `\`claudecluster ${action === 'remove' ? 'services remove' : action} ${record.service}${release}\``;
 }
 
-export function checkLogAdvice(record: UpdateRecord, nodeId: string): string {
+export function checkLogAdvice(record: DeploymentRecord, nodeId: string): string {
   return `check \`claudecluster logs ${record.service} --node ${nodeId}\`, fix the cause, then run ${commandOf(record)} again`;
 }
 
@@ -99,7 +101,10 @@ export function answerAdvice(service: string, nodeId: string): string {
 }
 
 /** Replaces the short hashes in a text of the engine by the versions that the plan showed. Updates keep their hashes. */
-export function withVersions({ deployment, target, tasks }: UpdateRecord, text: string): string {
+export function withVersions(
+  { deployment, target, tasks }: Rollout & Partial<Pick<DeploymentRecord, 'deployment'>>,
+  text: string,
+): string {
   if (deployment === undefined) return text;
   return text.replace(/(?<![\w(-])[0-9a-f]{12}(?![\w-])/g, (short) => {
     const releases = [target, ...tasks.flatMap(({ from }) => from ?? [])];

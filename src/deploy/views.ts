@@ -1,9 +1,9 @@
 /** Describes services for clients, from their definitions and the heartbeats. No host is asked. */
+
 import { keys } from '../base/store-keys.ts';
-import { parseUpdateRecord } from '../cluster/journal/stored-record.ts';
-import type { UpdateRecord } from '../cluster/update/record.ts';
 import type { NodeInfo } from '../ports/membership.ts';
 import { crashCounting } from '../ports/services.ts';
+import { parseRecord } from '../rollout/journal/stored-record.ts';
 import { matchesPlacement } from '../services/spec.ts';
 import { adoptionNotes, manageable, scopeOf } from './adopted.ts';
 import { type Definition, findRelease, refOf, summariseDeployment } from './definition.ts';
@@ -11,9 +11,9 @@ import { formatNotes } from './format.ts';
 import type { GatherDeps } from './gather.ts';
 import { hasInstance, isOnline, readMembers, summaryOf } from './hosts.ts';
 import { isRolledBackLocally, localRollbackNotes } from './local-rollbacks.ts';
+import type { DeploymentRecord } from './record.ts';
 import { damageNotes } from './repair.ts';
 import type { InstanceView, ServiceDetail, ServiceReleaseRow, ServiceView } from './service-api.ts';
-import { serviceStore } from './service-journal.ts';
 import { answerAdvice, nameSome } from './task-rules.ts';
 import { reportedOutages } from './unblock.ts';
 
@@ -31,8 +31,8 @@ export async function showService(deps: GatherDeps, definition: Definition): Pro
   const { name, current, previous } = definition;
   const journal = deps.journalOf(name);
   const [members, running, blocked] = await Promise.all([readMembers(deps), journal.current(), journal.quarantined()]);
-  const ended = (await serviceStore(deps.store, name).list(keys.updates, { descending: true })).map(({ value }) =>
-    parseUpdateRecord(value),
+  const ended = (await deps.store.list(keys.journalOf(name).updates, { descending: true })).map(({ value }) =>
+    parseRecord<DeploymentRecord>(value),
   );
   const records = running === null || ended.some(({ id }) => id === running.id) ? ended : [running, ...ended];
   const releases = definition.releases.map(({ version }): ServiceReleaseRow => {
@@ -49,7 +49,7 @@ export async function showService(deps: GatherDeps, definition: Definition): Pro
   return { ...viewOf(definition, members, running), releases, deployments: records.map(summariseDeployment) };
 }
 
-export function viewOf(definition: Definition, members: NodeInfo[], running: UpdateRecord | null): ServiceView {
+export function viewOf(definition: Definition, members: NodeInfo[], running: DeploymentRecord | null): ServiceView {
   const { name, hosts, stopped, last } = definition;
   const current = findRelease(definition, definition.current);
   const included = new Set(manageable(scopeOf(definition), members));

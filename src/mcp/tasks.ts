@@ -13,8 +13,8 @@ import {
 } from '@modelcontextprotocol/server';
 import { z } from 'zod';
 import { type Context, withSession } from '../client/context.ts';
+import { describeWait } from '../client/waits.ts';
 import type { UpdateRecord } from '../cluster/update/record.ts';
-import { describeWait } from '../cluster/update/waits.ts';
 import { asClusterError } from '../errors.ts';
 
 export const tasksExtension = 'io.modelcontextprotocol/tasks';

@@ -6,8 +6,8 @@ import { statusLines } from '../client/render/status.ts';
 import { line } from '../client/render/text.ts';
 import { updateToControl, updateToShow } from '../client/select-update.ts';
 import type { Session } from '../client/session.ts';
+import { describeWait } from '../client/waits.ts';
 import type { ControlAction } from '../cluster/control/control-api.ts';
-import { describeWait } from '../cluster/update/waits.ts';
 import { recordLines, toolError, toolResult } from './results.ts';
 import {
   controlInput,

@@ -8,8 +8,8 @@ import { startView, type View, waitingLeftMs, waitingText } from '../client/live
 import { recordHead } from '../client/render/report.ts';
 import { type Line, line } from '../client/render/text.ts';
 import type { Session } from '../client/session.ts';
+import { waitCode } from '../client/waits.ts';
 import type { UpdateRecord } from '../cluster/update/record.ts';
-import { waitCode } from '../cluster/update/waits.ts';
 import { createProgress, followWithProgress } from './progress.ts';
 import { recordLines, toolResult } from './results.ts';
 

@@ -1,9 +1,11 @@
 /** Prometheus metrics. Every node reports on itself, and the leader also on the cluster. Label sets are bounded. */
+
 import { Counter, collectDefaultMetrics, Gauge, Histogram, type OpenMetricsContentType, Registry } from 'prom-client';
 import type { ClusterStatus } from '../cluster/control/status.ts';
-import { failureKinds, type TaskPhase, taskTransitions, type UpdateRecord } from '../cluster/update/record.ts';
+import type { UpdateRecord } from '../cluster/update/record.ts';
 import type { ServiceView } from '../deploy/service-api.ts';
 import type { VersionInfo } from '../ports/release-info.ts';
+import { failureKinds, type TaskPhase, taskTransitions } from '../rollout/record.ts';
 import { createServiceMetrics } from './service-metrics.ts';
 
 /** The state of the scraped node. */

@@ -1,20 +1,15 @@
 /**
  * Generators for fast-check: observations from plausible to hostile, and records that legal transitions can produce.
  */
+
 import fc from 'fast-check';
 import type { NodeObservation, Observation } from '../../src/cluster/update/observation.ts';
 import { defaultOptions, type UpdateOptions } from '../../src/cluster/update/options.ts';
 import { newRecord } from '../../src/cluster/update/preflight.ts';
-import {
-  type Failure,
-  failureKinds,
-  inFlightPhases,
-  type NodeTask,
-  type TaskPhase,
-  type UpdateRecord,
-} from '../../src/cluster/update/record.ts';
+import type { NodeTask, UpdateRecord } from '../../src/cluster/update/record.ts';
 import type { NodeHealth, RollbackView, TrialView } from '../../src/ports/agent.ts';
 import type { RaftPeer } from '../../src/ports/raft.ts';
+import { type Failure, failureKinds, inFlightPhases, type TaskPhase } from '../../src/rollout/record.ts';
 import { releaseRef, versionOf } from './world.ts';
 
 export const updateId = 'u-20260217143000-1';

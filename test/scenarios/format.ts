@@ -1,13 +1,9 @@
 /** Formats the output of a scenario: steps, waits and changes of the record. */
-import {
-  describeFailure,
-  describeStep,
-  type Failure,
-  type Step,
-  type UpdateRecord,
-} from '../../src/cluster/update/record.ts';
+
+import type { UpdateRecord } from '../../src/cluster/update/record.ts';
 import type { Refusal, UpdatePlan } from '../../src/cluster/update/request.ts';
 import { describeWait } from '../../src/cluster/update/waits.ts';
+import { describeFailure, describeStep, type Failure, type Step } from '../../src/rollout/record.ts';
 import { formatTime } from './language.ts';
 import type { World } from './world.ts';
 

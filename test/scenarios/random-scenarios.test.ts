@@ -2,9 +2,11 @@
  * Random scenarios. Under any faults, at most one voter is out of service for the update (P1). Once the faults stop,
  * the update ends with a correct record. A failure prints its commands, which you can paste into a scenario file.
  */
+
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
-import { isEnded, type NodeTask, type UpdateRecord } from '../../src/cluster/update/record.ts';
+import type { NodeTask, UpdateRecord } from '../../src/cluster/update/record.ts';
+import { isEnded } from '../../src/rollout/record.ts';
 import { propertyRuns, propertyTimeoutMs } from './arbitraries.ts';
 import { openScenario, runLine, type ScenarioState } from './runner.ts';
 import type { WorldNode } from './world.ts';

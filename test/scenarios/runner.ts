@@ -16,10 +16,14 @@
  *   raft leader=n3 | none | external (etcd runs on other hosts)      leader n3 (takes over)
  *   wait 3s            request pause|resume|abort|revert             record     world
  */
-import { type Change, recordIntent, recordOutcome } from '../../src/cluster/update/change.ts';
+
+import { recordIntent, recordOutcome } from '../../src/cluster/update/change.ts';
 import { defaultOptions, type UpdateOptions } from '../../src/cluster/update/options.ts';
-import { plan } from '../../src/cluster/update/plan.ts';
+import { plan } from '../../src/cluster/update/plan-update.ts';
 import { newRecord, preflight } from '../../src/cluster/update/preflight.ts';
+import type { UpdateRecord } from '../../src/cluster/update/record.ts';
+import type { PreflightInput } from '../../src/cluster/update/request.ts';
+import { describeVoterHold, type VoterHold, voterHoldRemedy } from '../../src/cluster/voter-hold.ts';
 import {
   describeStep,
   type Failure,
@@ -27,11 +31,9 @@ import {
   isEnded,
   type Step,
   type StepOutcome,
-  type UpdateRecord,
-} from '../../src/cluster/update/record.ts';
-import type { PreflightInput } from '../../src/cluster/update/request.ts';
-import { noteAwait, noteStep } from '../../src/cluster/update/waits.ts';
-import { describeVoterHold, type VoterHold, voterHoldRemedy } from '../../src/cluster/voter-hold.ts';
+} from '../../src/rollout/record.ts';
+import type { Change } from '../../src/rollout/strategy.ts';
+import { noteAwait, noteStep } from '../../src/rollout/timers.ts';
 import { formatChange, formatFailure, formatPlan, formatRecord, formatStep, formatWorld } from './format.ts';
 import { type Block, type Command, parseCommand, parseTime } from './language.ts';
 import { changeNode, restartNode } from './node.ts';
@@ -174,7 +176,7 @@ function adopt(scenario: ScenarioState): string[] {
 
 // ------------------------------------------------------------------------------------- steps
 
-function oneStep(scenario: ScenarioState, command: Command): { step: Step; lines: string[] } {
+function oneStep(scenario: ScenarioState, command: Command): { step: UpdateStep; lines: string[] } {
   const { world } = scenario;
   const before = running(scenario);
   if (isEnded(before)) throw new Error('the update of this scenario has ended');
@@ -192,7 +194,7 @@ function oneStep(scenario: ScenarioState, command: Command): { step: Step; lines
   const done = outcome.kind === 'ok' || outcome.kind === 'staged' || command.given['done-but-refused'] !== undefined;
   if (done) act(world, step, intended);
   if (command.words.includes('unrecorded')) return { step, lines: [...lines, '  (the leader died after it was done)'] };
-  noteStep(world.since, step, outcome, world.nowMs);
+  noteUpdateStep(world.since, step, outcome, world.nowMs);
   if (step.kind === 'handOver' && outcome.kind === 'ok') return { step, lines: [...lines, ...adopt(scenario)] };
   apply(scenario, recordOutcome(intended, step, outcome), lines);
   if (outcome.kind === 'retry') lines.push(`  (no answer: ${outcome.seen})`);
@@ -200,10 +202,10 @@ function oneStep(scenario: ScenarioState, command: Command): { step: Step; lines
 }
 
 /** Concurrent staging counts as one step in a scenario. */
-function stageAtOnce(scenario: ScenarioState, command: Command): { step: Step; lines: string[] } {
+function stageAtOnce(scenario: ScenarioState, command: Command): { step: UpdateStep; lines: string[] } {
   const { world } = scenario;
   const observation = observe(world);
-  const steps: Extract<Step, { kind: 'stage' }>[] = [];
+  const steps: Extract<UpdateStep, { kind: 'stage' }>[] = [];
   for (;;) {
     const step = plan({ ...observation, underWay: steps }, running(scenario));
     if (step.kind !== 'stage') break;
@@ -212,22 +214,22 @@ function stageAtOnce(scenario: ScenarioState, command: Command): { step: Step; l
   const sources = [...new Set(steps.map(({ from }) => from))];
   const lines = sources.map((source) => {
     const some = steps.filter(({ from }) => from === source) as [(typeof steps)[number]];
-    return describeStep({ ...some[0], nodes: some.flatMap(({ nodes }) => nodes) });
+    return describeUpdateStep({ ...some[0], nodes: some.flatMap(({ nodes }) => nodes) });
   });
-  const [first] = steps as [Step];
+  const [first] = steps as [UpdateStep];
   for (const step of steps) apply(scenario, recordIntent(running(scenario), step, observation), lines);
   if (command.words.includes('lost'))
     return { step: first, lines: [...lines, '  (the leader died before it was done)'] };
   for (const step of steps) {
     const outcome = outcomeOf(scenario, step, command);
     if (outcome.kind === 'staged') act(world, step, running(scenario));
-    noteStep(world.since, step, outcome, world.nowMs);
+    noteUpdateStep(world.since, step, outcome, world.nowMs);
     apply(scenario, recordOutcome(running(scenario), step, outcome), lines);
   }
   return { step: first, lines };
 }
 
-function apply(scenario: ScenarioState, change: Change, lines: string[]): UpdateRecord {
+function apply(scenario: ScenarioState, change: Change<UpdateRecord>, lines: string[]): UpdateRecord {
   const before = running(scenario);
   for (const event of change.events) {
     if (event.kind === 'failure' && event.failure !== undefined && !lines[0]?.includes(event.failure.seen)) {
@@ -240,7 +242,7 @@ function apply(scenario: ScenarioState, change: Change, lines: string[]): Update
   return change.record;
 }
 
-function outcomeOf(scenario: ScenarioState, step: Step, { given }: Command): StepOutcome {
+function outcomeOf(scenario: ScenarioState, step: UpdateStep, { given }: Command): StepOutcome {
   if (given.retry !== undefined) return { kind: 'retry', ms: 10, seen: given.retry };
   const refused = given.refused ?? given['done-but-refused'];
   const whose = 'nodeId' in step ? step.nodeId : given.on;
@@ -266,7 +268,7 @@ function failureOf(scenario: ScenarioState, nodeId: string, seen: string, kind =
 /** Runs steps. At each wait it continues only if `goOn` returns true. `done` stops it after a step. */
 function manySteps(
   scenario: ScenarioState,
-  goOn: (step: Step) => boolean,
+  goOn: (step: UpdateStep) => boolean,
   done: (record: UpdateRecord) => boolean = () => false,
 ): string[] {
   const lines: string[] = [];
@@ -281,7 +283,7 @@ function manySteps(
 }
 
 /** Restarts activated nodes and lets the others send heartbeats. Returns false if that cannot end the wait. */
-function advanceHealthyNodes({ world }: ScenarioState, step: Step): boolean {
+function advanceHealthyNodes({ world }: ScenarioState, step: UpdateStep): boolean {
   if (step.kind !== 'await' || !/^(health|stable|rollback):/.test(step.key)) return false;
   const switched = world.nodes.find((node) => node.installed !== node.runs);
   if (switched !== undefined) restartNode(world, switched);

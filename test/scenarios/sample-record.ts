@@ -1,8 +1,10 @@
 /** A sample record of an update of three voters. */
+
 import type { Observation } from '../../src/cluster/update/observation.ts';
 import { defaultOptions } from '../../src/cluster/update/options.ts';
 import { newRecord, preflight } from '../../src/cluster/update/preflight.ts';
-import type { TaskPhase, UpdateRecord } from '../../src/cluster/update/record.ts';
+import type { UpdateRecord } from '../../src/cluster/update/record.ts';
+import type { TaskPhase } from '../../src/rollout/record.ts';
 import { createNode, observe, versionOf, type World } from './world.ts';
 
 /** Three voters on one release. */

@@ -4,12 +4,13 @@
  */
 
 import type { NodeObservation, Observation } from '../../src/cluster/update/observation.ts';
-import type { Step, UpdateRecord } from '../../src/cluster/update/record.ts';
-import { waitsAt } from '../../src/cluster/update/waits.ts';
+import type { UpdateRecord } from '../../src/cluster/update/record.ts';
 import type { NodeHealth, RollbackView, TrialView } from '../../src/ports/agent.ts';
 import type { NodeRole, NodeStatus } from '../../src/ports/membership.ts';
 import type { RaftPeer } from '../../src/ports/raft.ts';
 import type { ReleaseRef, VersionInfo } from '../../src/ports/release-info.ts';
+import type { Step } from '../../src/rollout/record.ts';
+import { waitsAt } from '../../src/rollout/timers.ts';
 
 export interface WorldNode {
   nodeId: string;
@@ -187,7 +188,7 @@ function healthOf(world: World, node: WorldNode): NodeHealth {
 // ------------------------------------------------------------------------------------- what happens
 
 /** Applies a successful step. */
-export function act(world: World, step: Step, record: UpdateRecord): void {
+export function act(world: World, step: UpdateStep, record: UpdateRecord): void {
   switch (step.kind) {
     case 'stage':
       for (const { nodeId } of step.nodes) stage(nodeIn(world, nodeId), step.release);

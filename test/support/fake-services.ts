@@ -1,9 +1,10 @@
 /** A cluster for unit tests of deployments: a store in memory, a stepped clock, and hosts that follow a script. */
+
 import { createHash, randomBytes } from 'node:crypto';
 import { keys } from '../../src/base/store-keys.ts';
 import type { Control } from '../../src/cluster/control/control-api.ts';
 import { memoryStore } from '../../src/cluster/testing/memory-store.ts';
-import { isEnded, type UpdateRecord } from '../../src/cluster/update/record.ts';
+import type { UpdateRecord } from '../../src/cluster/update/record.ts';
 import { createDeployments } from '../../src/deploy/deployments.ts';
 import type { DeployPlan, DeployRequest } from '../../src/deploy/service-api.ts';
 import { ClusterError } from '../../src/errors.ts';
@@ -12,6 +13,7 @@ import type { Clock } from '../../src/ports/clock.ts';
 import type { Logger } from '../../src/ports/logger.ts';
 import type { NodeInfo } from '../../src/ports/membership.ts';
 import type { Adoption, InstanceState, JobKind, ServiceSpec } from '../../src/ports/services.ts';
+import { isEnded } from '../../src/rollout/record.ts';
 import { emptyRelease, emptyReleaseRef } from '../../src/services/base-directory.ts';
 import type {
   ExternalCause,
@@ -364,7 +366,7 @@ export function fakeServices() {
       host(leadership.leader).instance(release.spec.name).staged.add(buildHash);
       return { service: release.spec.name, action: 'deploy', release: buildHash, by: 'ann', isOperator: true };
     },
-    async until({ id }: UpdateRecord, holds = isEnded): Promise<UpdateRecord> {
+    async until({ id }: UpdateRecord, holds: (record: UpdateRecord) => boolean = isEnded): Promise<UpdateRecord> {
       for (let step = 0; ; step += 1) {
         const record = await world.updates.getUpdate(id);
         if (holds(record)) return record;

@@ -9,9 +9,11 @@ import {
   fakeServices,
   fakeServiceView,
 } from '../../client/testing/services.ts';
-import type { Deployment, Failure, JobRecord, NodeTask, UpdateRecord } from '../../cluster/update/record.ts';
-import { waitReason } from '../../cluster/update/waits.ts';
+import type { NodeTask, UpdateRecord } from '../../cluster/update/record.ts';
+import { waitReason } from '../../deploy/waits.ts';
 import type { ServiceControl } from '../../deploy/service-api.ts';
+import type { Deployment, JobRecord } from '../../ports/deployment.ts';
+import type { Failure } from '../../rollout/record.ts';
 import { emptyRelease, emptyReleaseRef } from '../../services/base-directory.ts';
 import { fakeEvent, fakeEvents, fakeSession, fakeTask, fakeWorld, run, unavailable } from '../testing/fakes.ts';
 

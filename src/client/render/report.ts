@@ -1,7 +1,8 @@
 /** Renders the final report of an update, `updates list`, `updates show` and `releases list`. */
 
 import type { ReleaseRow, UpdateSummary } from '../../cluster/control/control-api.ts';
-import type { Failure, Outcome, UpdateRecord } from '../../cluster/update/record.ts';
+import type { UpdateRecord } from '../../cluster/update/record.ts';
+import type { Failure, Outcome } from '../../rollout/record.ts';
 import { emptyRelease } from '../../services/base-directory.ts';
 import { formatBytes, formatDuration } from '../duration.ts';
 import { durationMs, type UpdateReport } from '../report.ts';

@@ -1,7 +1,8 @@
 /** Renders the `releaseCommand` and the `afterCommand` of a deployment. Their output is untrusted. */
 
 import { stripVTControlCharacters } from 'node:util';
-import type { JobRecord, UpdateRecord } from '../../cluster/update/record.ts';
+import type { UpdateRecord } from '../../cluster/update/record.ts';
+import type { JobRecord } from '../../ports/deployment.ts';
 import type { JobKind } from '../../ports/services.ts';
 import type { JobStatus } from '../../services/messages.ts';
 import { type Line, line, span } from '../render/text.ts';

@@ -8,7 +8,7 @@ import {
   type UpdateRecord,
   type Waiting,
 } from '../../cluster/update/record.ts';
-import { describeWait, waitCode } from '../../cluster/update/waits.ts';
+import { describeWait, waitCode } from '../waits.ts';
 import { withVersions } from '../../deploy/task-rules.ts';
 import { type Context, printLines, printRemark, wantsColor } from '../context.ts';
 import { type Followed, followUpdate } from '../follow.ts';

@@ -1,9 +1,10 @@
 /** Renders what a deployment did: a line for each host, then a summary. */
 
 import { shellWord } from '../../base/shell.ts';
-import type { Failure, NodeTask, UpdateRecord } from '../../cluster/update/record.ts';
+import type { NodeTask, UpdateRecord } from '../../cluster/update/record.ts';
 import type { ServiceView } from '../../deploy/service-api.ts';
 import { checkResponseMark } from '../../ports/services.ts';
+import type { Failure } from '../../rollout/record.ts';
 import { emptyRelease } from '../../services/base-directory.ts';
 import { type Line, line, short, span } from '../render/text.ts';
 import { durationMs } from '../report.ts';

@@ -1,5 +1,7 @@
 /** The final report of a deployment: the last line of `deploy --json`. */
-import type { Deployment, UpdateRecord } from '../../cluster/update/record.ts';
+
+import type { UpdateRecord } from '../../cluster/update/record.ts';
+import type { Deployment } from '../../ports/deployment.ts';
 import { refusedReport, reportOf, type UpdateReport } from '../report.ts';
 import type { ShownPlan } from './plan-text.ts';
 import { realRelease } from './words.ts';

@@ -1,8 +1,8 @@
 /** Shows how far the hosts are with staging while a client follows a deployment. */
 import type { UpdateEvent, UpdateRecord } from '../../cluster/update/record.ts';
-import { waitCode } from '../../cluster/update/waits.ts';
 import type { Meter, MeteredStep } from '../meter.ts';
 import type { Session } from '../session.ts';
+import { waitCode } from '../waits.ts';
 import { hostsText } from './words.ts';
 
 /** Returns a session whose `watch` shows the staging on `meter` for as long as the events say that it lasts. */

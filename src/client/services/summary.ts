@@ -2,8 +2,10 @@
  * Renders the result of `deploy` or `rollback` as Markdown for a pull request. Text from releases and nodes appears only
  * as code, where it cannot form a link, an image, HTML or a mention.
  */
-import type { Deployment, UpdateRecord } from '../../cluster/update/record.ts';
+
+import type { UpdateRecord } from '../../cluster/update/record.ts';
 import type { ClusterError } from '../../errors.ts';
+import type { Deployment } from '../../ports/deployment.ts';
 import { errorLines } from '../render/error.ts';
 import { fit, type Line, line, paint } from '../render/text.ts';
 import { jobsOf, outputLines } from './job-text.ts';

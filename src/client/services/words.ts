@@ -1,7 +1,7 @@
 /** How texts about services name releases, hosts and times. */
 
-import type { Deployment } from '../../cluster/update/record.ts';
 import type { InstanceView, ServiceView } from '../../deploy/service-api.ts';
+import type { Deployment } from '../../ports/deployment.ts';
 import type { ReleaseRef } from '../../ports/release-info.ts';
 import { crashCounting } from '../../ports/services.ts';
 import { emptyRelease } from '../../services/base-directory.ts';

@@ -1,5 +1,7 @@
 /** Renders an update as a self-contained HTML report, for a ticket or a post-mortem. */
-import type { Failure, UpdateEvent, UpdateRecord } from '../../cluster/update/record.ts';
+
+import type { UpdateEvent, UpdateRecord } from '../../cluster/update/record.ts';
+import type { Failure } from '../../rollout/record.ts';
 import { formatBytes, formatDuration } from '../duration.ts';
 import { eventText } from '../live-view.ts';
 import { documentOf, html, styleElement } from '../render/html.ts';

@@ -1,5 +1,6 @@
 import { describe, expect, it } from 'vitest';
-import type { Step, UpdateEvent } from '../../cluster/update/record.ts';
+import type { UpdateEvent } from '../../cluster/update/record.ts';
+import type { Step } from '../../rollout/record.ts';
 import { renderMarkup } from '../render/html.ts';
 import { reportOf } from '../report.ts';
 import { fakeEvent, fakeRecord, fakeTask } from '../testing/documents.ts';

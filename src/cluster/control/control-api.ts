@@ -1,3 +1,4 @@
+import type { RolloutSummary } from '../../rollout/journal/history.ts';
 import type { TargetNode } from '../../services/pack/pack.ts';
 import type {
   CertificateCheck,
@@ -29,17 +30,7 @@ export interface StartRequest {
 export type ControlAction = 'pause' | 'resume' | 'abort' | 'revert';
 
 /** One update in a list. */
-export interface UpdateSummary {
-  id: string;
-  kind: UpdateRecord['kind'];
-  /** If this release cannot read the record: the state as stored, or 'unreadable'. */
-  state: UpdateRecord['state'] | 'unreadable';
-  outcome: UpdateRecord['outcome'];
-  target: { buildHash: string; version: string; gitCommit: string };
-  startedAt: string;
-  endedAt: string;
-  startedBy: string;
-  nodes: number;
+export interface UpdateSummary extends RolloutSummary {
   /** The longest time without a write to the store. Absent if no node probes it, and in older releases. */
   writeGapMs?: number;
 }

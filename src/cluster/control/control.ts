@@ -3,6 +3,7 @@
  * For a request that only the leader can serve, it names the leader, and the client connects there with its own
  * certificate (ADR 27). src/api/control-client.ts implements the same interface on the client.
  */
+
 import { isBuildHash } from '../../base/build-hash.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
 import type { ClientPool } from '../../ports/agent.ts';
@@ -11,6 +12,8 @@ import type { Membership } from '../../ports/membership.ts';
 import type { Raft } from '../../ports/raft.ts';
 import type { VersionInfo } from '../../ports/release-info.ts';
 import type { Store } from '../../ports/store.ts';
+import type { EventDraft, Rollout } from '../../rollout/record.ts';
+import type { Change } from '../../rollout/strategy.ts';
 import type { Journal } from '../journal/journal.ts';
 import type {
   MemberAnswer,
@@ -21,8 +24,7 @@ import type {
 } from '../members/client-requests.ts';
 import { lastNotifications } from '../notifications/outbox.ts';
 import type { NotificationRequest, NotificationResponse } from '../notifications/request.ts';
-import type { Change } from '../update/change.ts';
-import type { EventDraft, UpdateRecord } from '../update/record.ts';
+import type { UpdateRecord } from '../update/record.ts';
 import type { UpdatePlan } from '../update/request.ts';
 import type { RollingUpdater } from '../updater.ts';
 import { withGap, withGaps } from '../write-gaps.ts';
@@ -120,7 +122,7 @@ export function createControl(deps: ControlDeps): Control {
 }
 
 /** Records an operator's request, which the leader acts on at the next safe point. */
-export function recordRequest(now: UpdateRecord, action: ControlAction, by: string, why: string): Change {
+export function recordRequest<R extends Rollout>(now: R, action: ControlAction, by: string, why: string): Change<R> {
   const resumes = action === 'resume';
   const requested = resumes ? null : action;
   refuseBeyondEventLimit(now, requested);
@@ -150,7 +152,7 @@ async function explainLateRevert(journal: Journal, id: string, error: ClusterErr
 }
 
 /** A resume before the first node is updated does not approve the canary, because the operator has not seen it yet. */
-function liftsEarlyPause({ requested, tasks }: UpdateRecord): boolean {
+function liftsEarlyPause({ requested, tasks }: Rollout): boolean {
   return requested === 'pause' && !tasks.some((task) => task.phase === 'committed');
 }
 
@@ -201,7 +203,7 @@ const maxEvents = 50_000;
  * always be resumed or ended.
  */
 export function refuseBeyondEventLimit(
-  { id, lastEvent, requested: before }: UpdateRecord,
+  { id, lastEvent, requested: before }: Rollout,
   request: UpdateRecord['requested'],
 ): void {
   if (lastEvent < maxEvents || (request !== 'pause' && request !== before)) return;

@@ -3,8 +3,8 @@ import { keys } from '../../base/store-keys.ts';
 import type { Membership, NodeInfo } from '../../ports/membership.ts';
 import type { Store } from '../../ports/store.ts';
 import { format2Needs } from '../../release/service-spec.ts';
+import { parseRunningRecord } from '../../rollout/journal/stored-record.ts';
 import type { TargetNode } from '../../services/pack/pack.ts';
-import { parseRunningRecord } from '../journal/stored-record.ts';
 import { createLabelReader, withLabels } from '../members/labels.ts';
 
 /** Returns what the node must update before it reads format 2. An offline node counts with what it last reported. */

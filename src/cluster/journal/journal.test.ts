@@ -4,10 +4,12 @@ import { jumpingClock } from '../../../test/support/jumping-clock.ts';
 import { keys } from '../../base/store-keys.ts';
 import { ClusterError } from '../../errors.ts';
 import type { Logger } from '../../ports/logger.ts';
+import type { Failure } from '../../rollout/record.ts';
+import type { Change } from '../../rollout/strategy.ts';
 import { memoryStore } from '../testing/memory-store.ts';
-import { type Change, recordOutcome } from '../update/change.ts';
+import { recordOutcome } from '../update/change.ts';
 import { features } from '../update/features.ts';
-import type { Failure, UpdateRecord } from '../update/record.ts';
+import type { UpdateRecord } from '../update/record.ts';
 import { createJournal } from './journal.ts';
 
 function journalOn() {
@@ -35,7 +37,7 @@ describe('the journal', () => {
   it("tells the leader's own write from an operator's request, also one that arrives on this node", async () => {
     const { journal, store } = journalOn();
     const { id } = await journal.create(aRecord(), 'an update');
-    const same = (record: UpdateRecord): Change => ({ record, events: [], quarantine: null });
+    const same = (record: UpdateRecord): Change<UpdateRecord> => ({ record, events: [], quarantine: null });
     const isOwn = async () => journal.wrote((await store.get(keys.update))?.modRevision ?? 0);
     await journal.change(id, 1, same);
     expect(await isOwn()).toBe(true);
@@ -101,7 +103,7 @@ describe('the journal', () => {
   it('does not fail a write for the next update because of a late write for an ended one (seed 17408)', async () => {
     const { journal } = journalOn();
     const { id } = await journal.create(aRecord(), 'an update');
-    const keep = (now: UpdateRecord): Change => ({ record: now, events: [], quarantine: null });
+    const keep = (now: UpdateRecord): Change<UpdateRecord> => ({ record: now, events: [], quarantine: null });
     const asked = [journal.change(id, 1, keep), journal.change('u-before', 1, keep), journal.change(id, 1, keep)];
     const answers = await Promise.allSettled(asked);
     expect(answers.map(({ status }) => status)).toEqual(['fulfilled', 'rejected', 'fulfilled']);
@@ -114,7 +116,7 @@ describe('the journal', () => {
     try {
       await expect(journal.create(aRecord({ n2: 'staged' }), 'an update')).rejects.toMatchObject({ code: 'internal' });
       const { id } = await journal.create(aRecord(), 'an update');
-      const staged = (now: UpdateRecord): Change => ({
+      const staged = (now: UpdateRecord): Change<UpdateRecord> => ({
         record: aRecord({ n2: 'staged' }, { id: now.id }),
         events: [],
         quarantine: null,

@@ -3,6 +3,7 @@
  * causes other nodes to roll back. The leader starts a separate update for it, with the usual steps and trial. If the
  * node is behind because of a probation rollback, the leader quarantines the release instead (P10).
  */
+
 import { asClusterError, type ClusterError, errorMeanings } from '../../errors.ts';
 import type { ClientPool, RollbackView } from '../../ports/agent.ts';
 import type { Clock } from '../../ports/clock.ts';
@@ -10,8 +11,8 @@ import type { Logger } from '../../ports/logger.ts';
 import type { Membership, NodeInfo } from '../../ports/membership.ts';
 import type { Raft } from '../../ports/raft.ts';
 import type { LocalReleases } from '../../ports/release-info.ts';
+import type { Failure } from '../../rollout/record.ts';
 import type { Journal } from '../journal/journal.ts';
-import type { Failure } from '../update/record.ts';
 import type { UpdateRequest } from '../update/request.ts';
 import { createReleaseRepairer } from './damaged-releases.ts';
 

@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 import { record as aRecord } from '../../../test/scenarios/sample-record.ts';
+import type { Failure } from '../../rollout/record.ts';
 import { recordInternalError } from './change.ts';
-import type { Failure } from './record.ts';
 
 const failure: Failure = {
   nodeId: 'n2',

@@ -1,10 +1,10 @@
 import { expect, it } from 'vitest';
 import { createNode, observe, versionOf, type World } from '../../../test/scenarios/world.ts';
+import type { Failure, StageResult } from '../../rollout/record.ts';
 import { recordOutcome } from './change.ts';
 import { defaultOptions } from './options.ts';
-import { plan } from './plan.ts';
+import { plan } from './plan-update.ts';
 import { newRecord, preflight } from './preflight.ts';
-import type { Failure, StageResult } from './record.ts';
 
 /** etcd's default limit of writes per transaction. */
 const mostWrites = 128;

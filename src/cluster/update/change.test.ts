@@ -1,7 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import { observation, record } from '../../../test/scenarios/sample-record.ts';
 import { releaseRef } from '../../../test/scenarios/world.ts';
-import { recordIntent, recordOutcome } from './change.ts';
 import {
   currentTask,
   describeStep,
@@ -12,8 +11,9 @@ import {
   type Step,
   type StepOutcome,
   type TaskPhase,
-  type UpdateRecord,
-} from './record.ts';
+} from '../../rollout/record.ts';
+import { recordIntent, recordOutcome } from './change.ts';
+import type { UpdateRecord } from './record.ts';
 
 const ok: StepOutcome = { kind: 'ok', ms: 7 };
 
@@ -64,7 +64,7 @@ describe('the intent of a step', () => {
   });
 
   it('adds an event that describes the step', () => {
-    const step: Step = {
+    const step: UpdateStep = {
       kind: 'stage',
       nodes: [at('n2'), at('n3')],
       release: 'B',
@@ -79,17 +79,17 @@ describe('the intent of a step', () => {
 
 describe('the outcome of a step', () => {
   it('throws on an illegal transition, so that it is never stored', () => {
-    const commit: Step = { kind: 'commit', ...at('n2') };
+    const commit: UpdateStep = { kind: 'commit', ...at('n2') };
     expect(() => recordOutcome(record({ n2: 'staged' }), commit, ok)).toThrow(
       /illegal transition of n2 .*: staged -> committed/,
     );
-    const finish: Step = { kind: 'finish', outcome: 'committed', operatorMust: null };
+    const finish: UpdateStep = { kind: 'finish', outcome: 'committed', operatorMust: null };
     expect(() => recordOutcome(record({}, { state: 'done' }), finish, ok)).toThrow(/illegal transition of update/);
     expect(() => recordOutcome(record(), { kind: 'commit', ...at('n9') }, ok)).toThrow(/no task for n9/);
   });
 
   it('changes nothing if a write whose response was lost has already recorded it (P5)', () => {
-    const steps: [TaskPhase, Step][] = [
+    const steps: [TaskPhase, UpdateStep][] = [
       ['trial', { kind: 'trial', ...at('n2'), incarnation: 'i2' }],
       ['committed', { kind: 'commit', ...at('n2') }],
       ['rolled-back', { kind: 'rolledBack', ...at('n2'), failure: failure('start') }],
@@ -128,7 +128,7 @@ describe('the outcome of a step', () => {
 
   it('keeps the reservation after a refused activation until the node is known to be rolled back (P1)', () => {
     const refused: StepOutcome = { kind: 'refused', ms: 1, failure: failure('activate') };
-    const step: Step = { kind: 'activate', ...at('n2'), release: 'B' };
+    const step: UpdateStep = { kind: 'activate', ...at('n2'), release: 'B' };
     const { record: next } = recordOutcome(record({ n2: 'activating' }, { reservation: 'n2' }), step, refused);
     expect(next).toMatchObject({ reservation: 'n2', state: 'stopping' });
     expect(phaseOf(next, 'n2')).toBe('rolling-back');
@@ -142,7 +142,7 @@ describe('the outcome of a step', () => {
   });
 
   it('records staging per node, so one failure does not undo the others', () => {
-    const step: Step = {
+    const step: UpdateStep = {
       kind: 'stage',
       nodes: [at('n2'), at('n3'), at('n1')],
       release: 'B',
@@ -177,7 +177,7 @@ describe('the outcome of a step', () => {
     ['operator', false],
     ['unknown', false],
   ])('quarantines the release for %s: %s (P10)', (kind, quarantined) => {
-    const step: Step = { kind: 'rolledBack', nodeId: 'n2', failure: failure(kind) };
+    const step: UpdateStep = { kind: 'rolledBack', nodeId: 'n2', failure: failure(kind) };
     const { quarantine } = recordOutcome(record({ n2: 'rolling-back' }, { state: 'stopping' }), step, ok);
     expect(quarantine !== null).toBe(quarantined);
   });
@@ -189,7 +189,7 @@ describe('the outcome of a step', () => {
       ...reverting,
       tasks: reverting.tasks.map((task) => (task.direction === 'back' ? { ...task, phase: 'trial' as const } : task)),
     };
-    const step: Step = { kind: 'rolledBack', nodeId: 'n2', failure: failure('health') };
+    const step: UpdateStep = { kind: 'rolledBack', nodeId: 'n2', failure: failure('health') };
     expect(recordOutcome(flying, step, ok).quarantine).toBeNull();
   });
 });
@@ -225,7 +225,7 @@ describe('the end of an update', () => {
   });
 
   it('reports the action required from an operator', () => {
-    const step: Step = { kind: 'finish', outcome: 'failed', operatorMust: 'log in on n2' };
+    const step: UpdateStep = { kind: 'finish', outcome: 'failed', operatorMust: 'log in on n2' };
     const { record: next, events } = recordOutcome(record({}, { state: 'stopping' }), step, ok);
     expect(next.operatorMust).toBe('log in on n2');
     expect(events[0]?.text).toContain('log in on n2');
@@ -237,10 +237,11 @@ describe('identifying steps and updates', () => {
     expect(nodeOf({ kind: 'commit', ...at('n2') })).toBe('n2');
     expect(nodeOf({ kind: 'revert' })).toBeNull();
     const waiting = { nodeId: 'n3', what: 'n3 to be stable', seen: 'x', waitedMs: 0, atMostMs: 1 };
-    expect(nodeOf({ kind: 'await', key: 'k', waiting })).toBe('n3');
-    expect(describeStep({ kind: 'await', key: 'k', waiting })).toBe('n3 to be stable');
-    expect(describeStep({ kind: 'handOver', to: 'n2' })).toContain('n2');
-    expect(describeStep({ kind: 'activate', ...at('n2'), release: 'f'.repeat(64) })).toBe(
+    const wait: UpdateStep = { kind: 'await', key: 'k', waiting };
+    expect(nodeOf(wait)).toBe('n3');
+    expect(describeUpdateStep({ kind: 'await', key: 'k', waiting })).toBe('n3 to be stable');
+    expect(describeUpdateStep({ kind: 'handOver', to: 'n2' })).toContain('n2');
+    expect(describeUpdateStep({ kind: 'activate', ...at('n2'), release: 'f'.repeat(64) })).toBe(
       `activate ${'f'.repeat(12)} on n2`,
     );
   });

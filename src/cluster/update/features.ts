@@ -4,19 +4,20 @@
  * no value above the update's protocol. Other features, such as a new layout or a flag of a node command, get a name
  * of their own, and the code that uses them calls `speaks` first. Pure.
  */
+
 import { ClusterError } from '../../errors.ts';
 import type { VersionInfo } from '../../ports/release-info.ts';
-import type { NodeObservation } from './observation.ts';
 import {
   type FailureKind,
   type Outcome,
-  type StepKind,
+  type Rollout,
+  stateTransitions,
+  type Task,
   type TaskPhase,
   taskTransitions,
-  type UpdateEvent,
-  type UpdateRecord,
-  updateTransitions,
-} from './record.ts';
+} from '../../rollout/record.ts';
+import type { NodeObservation } from './observation.ts';
+import type { RecordedStep, UpdateEvent, UpdateRecord } from './record.ts';
 
 type FeatureName =
   | `state ${UpdateRecord['state']}`
@@ -94,7 +95,7 @@ export const features = {
   'requested pause': 1,
   'requested abort': 1,
   'requested revert': 1,
-  // A small head, and a separate key for each node's tasks (journal/stored-record.ts).
+  // A small head, and a separate key for each node's tasks (rollout/journal/stored-record.ts).
   'record in parts': 2,
   // An older leader would stop at the first failed worker and blame the release.
   'option maxFailedWorkers': 2,
@@ -135,7 +136,7 @@ export function speaks<F extends string = Feature>(
   return table[feature] <= Math.max(firstProtocol, record.protocol ?? firstProtocol);
 }
 
-function* featuresOf(record: UpdateRecord): Generator<string> {
+function* featuresOf(record: Rollout): Generator<string> {
   yield `state ${record.state}`;
   if (record.requested !== null) yield `requested ${record.requested}`;
   if (record.outcome !== null) yield `outcome ${record.outcome}`;
@@ -151,7 +152,7 @@ function* featuresOf(record: UpdateRecord): Generator<string> {
  * Call this before writing a record. Values that this build does not know come from a newer one and are kept.
  * @throws ClusterError 'internal' with the value that the writer should have checked with `speaks`
  */
-export function assertSupported(record: UpdateRecord, table: Readonly<Record<string, number>> = features): void {
+export function assertSupported(record: Rollout, table: Readonly<Record<string, number>> = features): void {
   for (const featureName of featuresOf(record)) {
     if (table[featureName] === undefined || speaks(record, featureName, table)) continue;
     throw new ClusterError(
@@ -171,12 +172,14 @@ export function lowestProtocol(members: Pick<NodeObservation, 'protocol'>[]): nu
   return members.length === 0 ? 0 : Math.min(...members.map(({ protocol }) => protocol.max));
 }
 
+type PlannedRecord = Omit<Rollout, 'tasks'> & { tasks: (Task & { role?: string })[] };
+
 /** Yields each field that the planner depends on, with its value and the values that this build knows. */
-function* plannerFieldsOf(record: UpdateRecord): Generator<{ what: string; value: string; known: string[] }> {
-  yield { what: 'state', value: record.state, known: Object.keys(updateTransitions) };
+function* plannerFieldsOf(record: PlannedRecord): Generator<{ what: string; value: string; known: string[] }> {
+  yield { what: 'state', value: record.state, known: Object.keys(stateTransitions) };
   yield { what: 'requested', value: record.requested ?? 'nothing', known: ['nothing', 'pause', 'abort', 'revert'] };
   yield { what: 'options.onFailure', value: record.options.onFailure ?? 'abort', known: ['abort', 'revert'] };
-  for (const { nodeId, phase, direction, role } of record.tasks) {
+  for (const { nodeId, phase, direction, role = 'worker' } of record.tasks) {
     yield { what: `phase of ${nodeId}`, value: phase, known: Object.keys(taskTransitions) };
     yield { what: `direction of ${nodeId}`, value: direction, known: ['forward', 'back'] };
     yield { what: `role of ${nodeId}`, value: role, known: ['voter', 'worker'] };
@@ -188,7 +191,7 @@ function* plannerFieldsOf(record: UpdateRecord): Generator<{ what: string; value
  * the next step (P11).
  * @throws ClusterError 'operator-needed' with the unknown value
  */
-export function refuseNewerRecord(record: UpdateRecord, nodeId: string): void {
+export function refuseNewerRecord(record: PlannedRecord, nodeId: string): void {
   for (const { what, value: said, known } of plannerFieldsOf(record)) {
     if (known.includes(said)) continue;
     throw new ClusterError('operator-needed', `update ${record.id} was written by a newer build than ${nodeId} runs`, {

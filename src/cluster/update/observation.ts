@@ -1,40 +1,23 @@
 /** Everything that may influence a decision, as one plain value, and the queries on it. `../observe.ts` gathers it. */
+
 import type { NodeHealth } from '../../ports/agent.ts';
-import type { HostPackage, NodeRole, NodeStatus } from '../../ports/membership.ts';
+import type { HostPackage, NodeRole } from '../../ports/membership.ts';
 import type { RaftPeer } from '../../ports/raft.ts';
 import type { ReleaseRef } from '../../ports/release-info.ts';
-import type { InstanceState } from '../../ports/services.ts';
-import type { InstanceReport, JobStatus } from '../../services/messages.ts';
-import { type NodeTask, nodeOf, type Step, type UpdateRecord } from './record.ts';
+import { findNode, type HostObservation, noAnswer, type RolloutObservation } from '../../rollout/observation.ts';
+import type { NodeTask, UpdateRecord } from './record.ts';
 
-export interface Observation {
-  self: string;
-  /** The epoch of this node's leadership, or 0 if it is not the leader. */
-  epoch: number;
+export interface Observation extends RolloutObservation {
   nodes: NodeObservation[];
   peers: RaftPeer[];
-  /** `peers` and the lags are a few seconds old. That is enough to keep waiting, but not to take a step. */
-  hasOldPeers?: true;
   /** nodeId of the Raft leader; null: none known. */
   raftLeader: string | null;
   heartbeatMs: number;
-  /**
-   * This leader's timers, in ms: since each wait began (by its `key`), and since a step ran first
-   * (`first:<kind>:<nodeId>`) and last (`last:<kind>:<nodeId>`). A missing key means 0.
-   */
-  waits: Record<string, number>;
-  /** Concurrent steps that are still running. The planner skips their nodes. Default: none. */
-  underWay?: Step[];
-  /** In a deployment: the status of the unfinished job. Absent if there is none, or if its host did not respond. */
-  job?: JobStatus;
 }
 
 /** Everything that may influence a decision about one node. */
-export interface NodeObservation {
-  nodeId: string;
-  address: string;
+export interface NodeObservation extends HostObservation {
   role: NodeRole;
-  status: NodeStatus;
   lastSeenMsAgo: number | null;
   protocol: { min: number; max: number };
   /** The running release according to the membership record. */
@@ -53,12 +36,8 @@ export interface NodeObservation {
    * How far its clock is ahead of the other nodes (negative: behind), ms. Absent if within about a minute, or unknown.
    */
   clockAheadMs?: number;
-  /** False if the node was not polled this time, so only its membership record is known (P12). Default: true. */
-  asked?: boolean;
   /** The result of the health check, or null if the node did not respond or was not polled. */
   health: NodeHealth | null;
-  /** Why the health check has no result. */
-  healthError: string;
   /**
    * Consecutive heartbeats that this leader has seen from the current incarnation since it first reported healthy, or 0
    * if it is unhealthy. A heartbeat is a linearizable write by the node (P4).
@@ -68,22 +47,6 @@ export interface NodeObservation {
   lag: number | null;
   /** Milliseconds since the lag last became smaller; null without lag. */
   lagStandsStillMs: number | null;
-  /** In a deployment: the report that `health` is derived from. */
-  instance?: InstanceReport;
-  /** In a deployment: the state from that report, or else from the heartbeat. Absent if the node is offline. */
-  instanceState?: InstanceState;
-}
-
-/** Caches each observation's nodes by nodeId, because every rule looks up as many as 1,000 nodes (P12). */
-const indexes = new WeakMap<readonly NodeObservation[], Map<string, NodeObservation>>();
-
-export function findNode({ nodes }: Pick<Observation, 'nodes'>, nodeId: string): NodeObservation | undefined {
-  let index = indexes.get(nodes);
-  if (index === undefined) {
-    index = new Map(nodes.map((node) => [node.nodeId, node]));
-    indexes.set(nodes, index);
-  }
-  return index.get(nodeId);
 }
 
 /** Whether the node responds. For a node that was not polled, its membership record decides. */
@@ -104,11 +67,6 @@ export function healthProblemOf(node: NodeObservation | undefined): string | nul
 export function isNodeHealthy(observation: Observation, nodeId: string): boolean {
   const trouble = healthProblemOf(findNode(observation, nodeId));
   return trouble === null && !observation.peers.some((peer) => peer.nodeId === nodeId && !peer.healthy);
-}
-
-/** Returns the nodes that are running a command. The planner skips them until it completes. */
-export function busyNodes({ underWay = [] }: Observation): Set<string> {
-  return new Set(underWay.map((step) => nodeOf(step) ?? ''));
 }
 
 /**
@@ -140,16 +98,8 @@ export function describePeers(observation: Observation): string {
   return names === '' ? 'no Raft member is known' : `the Raft group is ${names}`;
 }
 
-export function noAnswer(node: NodeObservation | undefined): string {
-  return node === undefined ? 'not a member' : node.healthError || 'no reason given';
-}
-
 export function reasonsOf(health: { reasons: string[] }): string {
   return health.reasons.join('; ') || 'unhealthy, no reason given';
-}
-
-export function waited(observation: Observation, key: string): number {
-  return observation.waits[key] ?? 0;
 }
 
 /** Returns the quorum size. `voters` is the full membership, including voters that are down. */

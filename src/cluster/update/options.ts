@@ -1,45 +1,29 @@
 /** The options of an update, with their defaults. Times are in milliseconds. */
-export interface UpdateOptions {
+import { defaultRolloutOptions, type RolloutOptions } from '../../rollout/record.ts';
+
+export interface UpdateOptions extends RolloutOptions {
   /** From the activation to `healthy` on the new incarnation. Default 60,000. */
   healthTimeoutMs: number;
   /** From `healthy` to stable. Default 45,000. */
   stabilizeTimeoutMs: number;
   /** The node's own deadline for the commit, from the switch. Default 120,000. */
   trialMs: number;
-  /** Starts allowed on trial before the node rolls back. Default 3. */
-  bootsMax: number;
   /** Consecutive heartbeats of one incarnation that stability needs. Default 3. */
   heartbeats: number;
   /** Raft entries that a voter may be behind the leader to count as caught up. Default 1,000. */
   maxLagEntries: number;
-  /** Staging one node, transfer and verification. Default 600,000. */
-  stageTimeoutMs: number;
-  /** Nodes staged at once; 0: as many as there are sources for. Default 0. */
-  stageConcurrency: number;
   /** Running tasks may finish for this long before they are ended. Default 30,000. */
   drainTimeoutMs: number;
-  /** How long to wait at a gate (quorum, catching up, hand-over) before the update stops. Default 60,000. */
-  gateTimeoutMs: number;
-  /** Rolling back one node, from the request to healthy on the known-good release. Default 180,000. */
-  rollbackTimeoutMs: number;
-  /** What happens to the nodes already updated when one fails. Default 'abort'. */
-  onFailure: 'abort' | 'revert';
   /** Accept the loss of quorum while a voter restarts in a cluster of one or two voters. Default false. */
   acceptDowntime: boolean;
   /** Rehearse the rollback on every node before the first one is taken out of service. Default false. */
   rehearse: boolean;
-  /** Stop after the first node until an operator resumes, or for canaryMs. Default false. */
-  canary: boolean;
-  /** How long to watch the canary before continuing; 0: until an operator resumes. Default 0. */
-  canaryMs: number;
   /** Only these nodeIds; empty: all. Default empty. */
   only: string[];
   /** The maximum number of nodes to update; 0: all. Default 0. */
   max: number;
   /** Skip offline nodes if the quorum allows it. They are updated later as stragglers. Default false. */
   skipOffline: boolean;
-  /** Workers that may be out of service at once; voters are always one at a time. Default 1. */
-  maxUnavailableWorkers: number;
   /** Workers that may fail before the update stops. Absent in the records of older builds: 0. Default 0. */
   maxFailedWorkers?: number;
 }
@@ -50,31 +34,20 @@ export type RequestedOptions = Partial<Omit<UpdateOptions, 'maxUnavailableWorker
 };
 
 export const defaultOptions: UpdateOptions = {
+  ...defaultRolloutOptions,
   healthTimeoutMs: 60_000,
   stabilizeTimeoutMs: 45_000,
   trialMs: 120_000,
-  bootsMax: 3,
   heartbeats: 3,
   maxLagEntries: 1_000,
-  stageTimeoutMs: 600_000,
-  stageConcurrency: 0,
   drainTimeoutMs: 30_000,
-  gateTimeoutMs: 60_000,
-  rollbackTimeoutMs: 180_000,
-  onFailure: 'abort',
   acceptDowntime: false,
   rehearse: false,
-  canary: false,
-  canaryMs: 0,
   only: [],
   max: 0,
   skipOffline: false,
-  maxUnavailableWorkers: 1,
   maxFailedWorkers: 0,
 };
-
-/** Time from "stable" until the commit is on disk: one poll and one node command, ms. */
-export const commitMarginMs = 10_000;
 
 /** "1%" to "100%". */
 export function isShare(text: string): boolean {

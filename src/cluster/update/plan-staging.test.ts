@@ -2,13 +2,14 @@ import { describe, expect, it } from 'vitest';
 import { openScenario, runLine } from '../../../test/scenarios/runner.ts';
 import { record as aRecord, observation } from '../../../test/scenarios/sample-record.ts';
 import { observe } from '../../../test/scenarios/world.ts';
+import type { Step, TaskPhase } from '../../rollout/record.ts';
+import { noteStep, waitsAt } from '../../rollout/timers.ts';
 import { recordOutcome } from './change.ts';
 import type { Observation } from './observation.ts';
-import { plan } from './plan.ts';
-import type { Step, TaskPhase, UpdateRecord } from './record.ts';
-import { noteStep, waitsAt } from './waits.ts';
+import { plan } from './plan-update.ts';
+import type { UpdateRecord } from './record.ts';
 
-type Stage = Extract<Step, { kind: 'stage' }>;
+type Stage = Extract<UpdateStep, { kind: 'stage' }>;
 
 /** A leader that has the release, and the given number of workers. */
 function cluster(workers: number): { seen: Observation; record: UpdateRecord } {
@@ -74,7 +75,7 @@ it('staging replaces a failed source after a short delay', () => {
     sideBySide({ ...seen, waits: waitsAt(since, nowMs) }, record).find((step) => step.nodes[0]?.nodeId === 'n3');
   const first = at(0) as Stage;
   expect(first).toMatchObject({ from: 'n1', attempt: 1 });
-  noteStep(since, first, { kind: 'retry', ms: 1, seen: 'it broke off' }, 10);
+  noteUpdateStep(since, first, { kind: 'retry', ms: 1, seen: 'it broke off' }, 10);
   expect(at(100)).toBeUndefined();
   expect(at(1_500)).toMatchObject({ from: 'n2', attempt: 2 });
 });
@@ -111,7 +112,7 @@ describe('staging workers during the first trial', () => {
   const onTrial = ['advance until=n2:trial', 'step'];
   const nodes = [{ nodeId: 'w1', address: 'w1' }];
   const transfer: Stage = { kind: 'stage', nodes, release: 'B', from: 'n3', attempt: 1, patient: true };
-  const planDuringTransfer = ({ seen, record }: ReturnType<typeof after>): Step =>
+  const planDuringTransfer = ({ seen, record }: ReturnType<typeof after>): UpdateStep =>
     plan({ ...seen, underWay: [transfer] }, record);
 
   it.each<[string, TaskPhase]>([

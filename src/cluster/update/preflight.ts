@@ -1,7 +1,9 @@
 /** Phase 0: computes the plan of an update before any node is touched, and the initial record from that plan. Pure. */
+
 import { createHash } from 'node:crypto';
 import { ClusterError } from '../../errors.ts';
 import type { VersionInfo } from '../../ports/release-info.ts';
+import { newRollout, newTask } from '../../rollout/record.ts';
 import { updateProtocol } from './features.ts';
 import { type NodeObservation, quorumWithout } from './observation.ts';
 import type { UpdateOptions } from './options.ts';
@@ -181,54 +183,21 @@ export function newRecord(
   options: UpdateOptions,
   beginning: UpdateStart,
 ): UpdateRecord {
-  const { service, startedAt, suffix, by, leader, epoch } = beginning;
+  const { suffix, by: startedBy, ...start } = beginning;
+  const { target, protocol, planHash, order } = plan;
+  const id = `u-${start.startedAt.replace(/\D/g, '').slice(0, 14)}-${suffix}`;
+  const taskOf = ({ nodeId, address, role, from, skip }: UpdatePlan['order'][number]): NodeTask => ({
+    ...newTask({ nodeId, address, from, to: target.buildHash, phase: skip ? 'skipped' : 'pending' }),
+    role,
+  });
   return {
-    v: 1,
-    service,
-    id: `u-${startedAt.replace(/\D/g, '').slice(0, 14)}-${suffix}`,
-    state: 'running',
-    kind: beginning.kind,
-    partial: plan.order.some((one) => one.left !== '' && one.left !== leftOffline),
-    target: plan.target,
-    ...(plan.protocol === undefined ? {} : { protocol: plan.protocol }), // P11
-    planHash: plan.planHash,
+    ...newRollout({ ...start, id, startedBy, target, planHash, ...(protocol !== undefined && { protocol }) }),
     options,
-    startedBy: by,
-    startedAt,
-    endedAt: '',
-    leader,
-    epoch,
-    tasks: plan.order.filter((one) => one.left === '').map((one) => newTask(one, plan.target.buildHash)),
+    tasks: order.filter((one) => one.left === '').map(taskOf),
+    partial: order.some((one) => one.left !== '' && one.left !== leftOffline),
     reservation: null,
-    intent: null,
-    waiting: null,
-    leaderMoves: 0,
     raftLeaderChanges: 0,
     raftLeader: null,
-    failure: null,
-    outcome: null,
-    requested: null,
-    operatorMust: null,
-    lastEvent: 0,
     rehearsed: false,
-    canaryPassed: false,
-    revertBegun: false,
-  };
-}
-
-export function newTask(one: UpdatePlan['order'][number], to: string): NodeTask {
-  return {
-    nodeId: one.nodeId,
-    address: one.address,
-    role: one.role,
-    from: one.from,
-    to,
-    direction: 'forward',
-    phase: one.skip ? 'skipped' : 'pending',
-    incarnationBefore: '',
-    incarnationTrial: '',
-    durations: {},
-    bytesTransferred: 0,
-    failure: null,
   };
 }

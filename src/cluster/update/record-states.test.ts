@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { endedStates, inFlightPhases, taskTransitions, updateTransitions } from './record.ts';
+import { endedStates, inFlightPhases, stateTransitions, taskTransitions } from '../../rollout/record.ts';
 
 const reachable = <S extends string>(table: Record<S, readonly S[]>, from: S, without: readonly S[] = []): Set<S> => {
   const seen = new Set<S>([from]);
@@ -32,12 +32,12 @@ describe('the phases of a node in an update', () => {
 
 describe('the states of an update', () => {
   it('have no transition out of a final state', () => {
-    for (const state of endedStates) expect(updateTransitions[state]).toEqual([]);
+    for (const state of endedStates) expect(stateTransitions[state]).toEqual([]);
   });
 
   it('allow only one revert', () => {
-    expect(reachable(updateTransitions, 'reverting').has('running')).toBe(false);
-    expect(updateTransitions.reverting).not.toContain('reverting');
-    expect([...updateTransitions.reverting].sort()).toEqual(['aborted', 'reverted']);
+    expect(reachable(stateTransitions, 'reverting').has('running')).toBe(false);
+    expect(stateTransitions.reverting).not.toContain('reverting');
+    expect([...stateTransitions.reverting].sort()).toEqual(['aborted', 'reverted']);
   });
 });

@@ -1,7 +1,8 @@
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { propertyRuns, propertyTimeoutMs } from '../../../test/scenarios/arbitraries.ts';
-import { commitMarginMs, defaultOptions, type UpdateOptions } from './options.ts';
+import { commitMarginMs } from '../../rollout/record.ts';
+import { defaultOptions, type UpdateOptions } from './options.ts';
 import { refuseTiming } from './refusals.ts';
 
 const seenBy = (change: Partial<UpdateOptions>, heartbeatMs = 5_000): string[] =>

@@ -3,15 +3,18 @@
  * Each refusal says what was seen, what was wanted and what to do next (P8). The rules cover, in this order, the
  * cluster, each node, the requirements of the release, and the timing options.
  */
+
 import satisfies from 'semver/functions/satisfies.js';
 import { quotaBytes, requestBytes } from '../../base/store-limits.ts';
 import type { NodeHealth } from '../../ports/agent.ts';
 import type { ReleaseNeeds, VersionInfo } from '../../ports/release-info.ts';
+import { findNode } from '../../rollout/observation.ts';
+import { commitMarginMs } from '../../rollout/record.ts';
 import { continueRotationCommand } from '../members/ca-steps.ts';
 import { canLoseData, dataLossWarning, refuseNextStart } from '../voters/etcd-versions.ts';
 import { features, lowestProtocol, speaks } from './features.ts';
-import { describeQuorum, findNode, type NodeObservation, type Observation, quorumWithout } from './observation.ts';
-import { commitMarginMs, type UpdateOptions } from './options.ts';
+import { describeQuorum, type NodeObservation, type Observation, quorumWithout } from './observation.ts';
+import type { UpdateOptions } from './options.ts';
 import type { PreflightInput, Refusal, RefusalCode, UpdatePlan } from './request.ts';
 
 export function refusal(code: RefusalCode, nodeId: string | null, seen: string, wanted: string, next: string): Refusal {

@@ -1,21 +1,13 @@
 import { describe, expect, it } from 'vitest';
-import type { Failure, Step, StepOutcome } from './record.ts';
-import {
-  describeWait,
-  noteAwait,
-  noteStep,
-  stepWaitReason,
-  type WaitCode,
-  type WaitReason,
-  waitCode,
-  waitReason,
-  waitsAt,
-} from './waits.ts';
+import type { Failure, Step, StepOutcome } from '../../rollout/record.ts';
+import { noteAwait, noteStep, waitsAt } from '../../rollout/timers.ts';
+import { stepWaitReason, type WaitReason } from '../../rollout/waits.ts';
+import { describeWait, type WaitCode, waitCode, waitReason } from './waits.ts';
 
 const ok: StepOutcome = { kind: 'ok', ms: 1 };
-const drain: Step = { kind: 'drain', nodeId: 'n2', address: 'n2:1' };
-const commit: Step = { kind: 'commit', nodeId: 'n2', address: 'n2:1' };
-const move: Step = { kind: 'moveRaftLeader', from: 'n3', to: 'n2' };
+const drain: UpdateStep = { kind: 'drain', nodeId: 'n2', address: 'n2:1' };
+const commit: UpdateStep = { kind: 'commit', nodeId: 'n2', address: 'n2:1' };
+const move: UpdateStep = { kind: 'moveRaftLeader', from: 'n3', to: 'n2' };
 
 describe('a wait timer', () => {
   it('starts once and keeps running', () => {
@@ -27,14 +19,14 @@ describe('a wait timer', () => {
 
   it('is at least 1 once started, because 0 means not started', () => {
     const since = new Map<string, number>();
-    noteStep(since, drain, ok, 100);
+    noteUpdateStep(since, drain, ok, 100);
     expect(waitsAt(since, 100)).toEqual({ 'first:drain:n2': 1, 'last:drain:n2': 1 });
   });
 
   it('records when a step ran first and last', () => {
     const since = new Map<string, number>();
-    noteStep(since, drain, { kind: 'retry', ms: 1, seen: 'no answer' }, 100);
-    noteStep(since, drain, ok, 300);
+    noteUpdateStep(since, drain, { kind: 'retry', ms: 1, seen: 'no answer' }, 100);
+    noteUpdateStep(since, drain, ok, 300);
     expect(waitsAt(since, 400)).toEqual({ 'first:drain:n2': 300, 'last:drain:n2': 100 });
   });
 
@@ -42,14 +34,14 @@ describe('a wait timer', () => {
     const since = new Map<string, number>();
     noteAwait(since, 'stable:n2', 100);
     noteAwait(since, 'gate:n3', 100);
-    noteStep(since, commit, ok, 300);
+    noteUpdateStep(since, commit, ok, 300);
     expect(waitsAt(since, 400)).toEqual({ 'gate:n3': 300 });
   });
 
   it('for a response restarts with every completed command', () => {
     const since = new Map<string, number>();
     noteAwait(since, 'answer', 100);
-    noteStep(since, drain, ok, 300);
+    noteUpdateStep(since, drain, ok, 300);
     noteAwait(since, 'answer', 90_000);
     expect(waitsAt(since, 90_100).answer).toBe(100);
   });
@@ -57,15 +49,15 @@ describe('a wait timer', () => {
   it('is kept if the step that would end the task must be retried', () => {
     const since = new Map<string, number>();
     noteAwait(since, 'stable:n2', 100);
-    noteStep(since, commit, { kind: 'retry', ms: 1, seen: 'no answer' }, 300);
+    noteUpdateStep(since, commit, { kind: 'retry', ms: 1, seen: 'no answer' }, 300);
     expect(waitsAt(since, 400)['stable:n2']).toBe(300);
   });
 
   it('gives a later leader move its full timeout', () => {
     const since = new Map<string, number>();
-    noteStep(since, move, ok, 100);
+    noteUpdateStep(since, move, ok, 100);
     expect(waitsAt(since, 200)['first:moveRaftLeader:n2']).toBe(100);
-    noteStep(since, drain, ok, 300);
+    noteUpdateStep(since, drain, ok, 300);
     expect(waitsAt(since, 400)['first:moveRaftLeader:n2']).toBeUndefined();
   });
 });
@@ -84,31 +76,31 @@ describe('the reason for a wait', () => {
   };
   /** The texts that 0.1.0 and 0.4.0 write and compare. Never change them. */
   const released: Record<
-    Exclude<WaitCode, 'unknown' | 'host-hold' | 'rotation-drain' | 'settle' | 'rotation' | 'job'>,
+    Exclude<ReturnType<typeof waitCode>, 'unknown' | 'host-hold'>,
     [WaitReason, string]
   > = {
     'step-rollback': [
-      stepWaitReason({ kind: 'rollback', ...n2, failure }),
+      updateStepWaitReason({ kind: 'rollback', ...n2, failure }),
       'roll back n2: no answer: $1\nn3 to answer',
     ],
     'step-stage': [
-      stepWaitReason({ kind: 'stage', nodes: [n2], release, from: 'n1', attempt: 1, patient: true }),
+      updateStepWaitReason({ kind: 'stage', nodes: [n2], release, from: 'n1', attempt: 1, patient: true }),
       'stage 0123456789ab on n2 from n1',
     ],
     'step-rehearse': [
-      stepWaitReason({ kind: 'rehearse', nodes: [n2, { ...n2, nodeId: 'n3' }], release }),
+      updateStepWaitReason({ kind: 'rehearse', nodes: [n2, { ...n2, nodeId: 'n3' }], release }),
       'rehearse the way back on n2, n3',
     ],
     'step-move-raft-leader': [
-      stepWaitReason({ kind: 'moveRaftLeader', from: 'n1', to: 'n2' }),
+      updateStepWaitReason({ kind: 'moveRaftLeader', from: 'n1', to: 'n2' }),
       'move the Raft leader from n1 to n2',
     ],
-    'step-drain': [stepWaitReason({ kind: 'drain', ...n2 }), 'drain n2'],
-    'step-activate': [stepWaitReason({ kind: 'activate', ...n2, release }), 'activate 0123456789ab on n2'],
-    'step-trial': [stepWaitReason({ kind: 'trial', nodeId: 'n2', incarnation: 'i' }), 'n2 is on trial'],
-    'step-commit': [stepWaitReason({ kind: 'commit', ...n2 }), 'commit n2'],
-    'step-record-revert': [stepWaitReason({ kind: 'commit', ...n2, done: true }), 'n2 went there by itself'],
-    'step-hand-over': [stepWaitReason({ kind: 'handOver', to: 'n2' }), 'hand the leadership over to n2'],
+    'step-drain': [updateStepWaitReason({ kind: 'drain', ...n2 }), 'drain n2'],
+    'step-activate': [updateStepWaitReason({ kind: 'activate', ...n2, release }), 'activate 0123456789ab on n2'],
+    'step-trial': [updateStepWaitReason({ kind: 'trial', nodeId: 'n2', incarnation: 'i' }), 'n2 is on trial'],
+    'step-commit': [updateStepWaitReason({ kind: 'commit', ...n2 }), 'commit n2'],
+    'step-record-revert': [updateStepWaitReason({ kind: 'commit', ...n2, done: true }), 'n2 went there by itself'],
+    'step-hand-over': [updateStepWaitReason({ kind: 'handOver', to: 'n2' }), 'hand the leadership over to n2'],
     response: [waitReason('response'), 'an answer'],
     operator: [waitReason('operator'), 'an operator to resume'],
     staging: [waitReason('staging', 'B'), 'B to be staged'],

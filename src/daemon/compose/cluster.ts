@@ -2,6 +2,7 @@
  * Assembles a voter's part in running the cluster: heartbeat, membership, leadership, journal, updater, notifications
  * and the Control API.
  */
+
 import { createWebhookSender } from '../../adapters/webhooks.ts';
 import type { GrpcClientPool } from '../../api/client-pool.ts';
 import { createControlClient } from '../../api/control-client.ts';
@@ -24,7 +25,6 @@ import { runNotifications } from '../../cluster/notifications/deliver.ts';
 import { type ClusterNotification, cloudEvent, messageFor } from '../../cluster/notifications/notification.ts';
 import type { Receiver } from '../../cluster/notifications/receivers.ts';
 import { createRaft, type RaftView } from '../../cluster/raft.ts';
-import { isEnded } from '../../cluster/update/record.ts';
 import { RollingUpdater } from '../../cluster/updater.ts';
 import { createDeployments, type Deployments } from '../../deploy/deployments.ts';
 import { createServiceGatherer } from '../../deploy/notifications/gather-services.ts';
@@ -38,6 +38,7 @@ import type { Store } from '../../ports/store.ts';
 import type { Delivery } from '../../ports/webhooks.ts';
 import { releasePath } from '../../release/store.ts';
 import { readVersion } from '../../release/version.ts';
+import { isEnded } from '../../rollout/record.ts';
 import { changeMembers } from '../admission/change-members.ts';
 import { admitReleases } from '../admit-releases.ts';
 import { saveDeps } from '../backup.ts';

@@ -36,7 +36,7 @@ async function setUp() {
       calls.push('journal');
       return {
         list: async (limit: number) => shop.records.slice(0, limit).map((record) => ({ ...record, nodes: 3 })),
-        get: async (id: string) => shop.records.find((record) => record.id === id) ?? null,
+        get: async (id: string) => (shop.records.find((record) => record.id === id) ?? null) as DeploymentRecord | null,
       };
     },
   };

@@ -3,11 +3,11 @@
  * was reported, in one key per service. The outbox's own state cannot hold that: a 0.4.0 leader would drop unknown
  * fields, and report the end of every condition that it does not know.
  */
+
 import { createHash } from 'node:crypto';
 import { z } from 'zod';
 import { parseAs } from '../../base/parse-as.ts';
 import { keys } from '../../base/store-keys.ts';
-import type { Journal } from '../../cluster/journal/journal.ts';
 import type { NotificationDraft } from '../../cluster/notifications/notification.ts';
 import { append, readState } from '../../cluster/notifications/outbox.ts';
 import { asClusterError } from '../../errors.ts';
@@ -15,6 +15,7 @@ import type { Clock } from '../../ports/clock.ts';
 import type { Logger } from '../../ports/logger.ts';
 import type { KeyValue, Store } from '../../ports/store.ts';
 import type { InstanceView, ServiceControl, ServiceView } from '../service-api.ts';
+import type { ServiceJournal } from '../service-journal.ts';
 import {
   crashLoopBegan,
   deploymentEnded,
@@ -27,7 +28,7 @@ import {
 
 export interface ServiceGatherDeps {
   store: Pick<Store, 'get' | 'list' | 'txn'>;
-  deployments: { control: Pick<ServiceControl, 'list'>; journalOf(name: string): Pick<Journal, 'list' | 'get'> };
+  deployments: { control: Pick<ServiceControl, 'list'>; journalOf(name: string): Pick<ServiceJournal, 'list' | 'get'> };
   clock: Clock;
   logger: Pick<Logger, 'info'>;
 }
@@ -102,7 +103,7 @@ function readDamage({ name, nodes }: ServiceView, before: Reported['damaged']) {
 }
 
 /** Reads the deployments that began or ended since `before`. @param latest the id in the list of services, or '' */
-async function readDeployments(journal: Pick<Journal, 'list' | 'get'>, before: Reported, latest: string) {
+async function readDeployments(journal: Pick<ServiceJournal, 'list' | 'get'>, before: Reported, latest: string) {
   const recent = (await journal.list(recentDeployments)).map(({ id }) => id).toReversed();
   const ids = [...new Set([before.running, ...recent, latest])].filter((id) => id !== '');
   const drafts: NotificationDraft[] = [];

@@ -4,11 +4,11 @@
  */
 
 import type { NotificationDraft } from '../../cluster/notifications/notification.ts';
-import type { UpdateRecord } from '../../cluster/update/record.ts';
-import { waitCode } from '../../cluster/update/waits.ts';
 import { crashCounting } from '../../ports/services.ts';
 import { emptyRelease } from '../../services/base-directory.ts';
+import type { DeploymentRecord } from '../record.ts';
 import type { InstanceView } from '../service-api.ts';
+import { waitCode } from '../waits.ts';
 
 const actionNouns: Record<string, string> = {
   deploy: 'deployment',
@@ -18,7 +18,7 @@ const actionNouns: Record<string, string> = {
 /** One notification covers any number of hosts, and names this many. */
 const namedHosts = 10;
 
-function describe({ id, service, target, deployment }: UpdateRecord) {
+function describe({ id, service, target, deployment }: DeploymentRecord) {
   const action = deployment?.action ?? 'deploy';
   const release = action === 'remove' || target.buildHash === emptyRelease ? null : target;
   const to = action === 'deploy' || action === 'rollback' ? ` to ${target.version}` : '';
@@ -28,14 +28,14 @@ function describe({ id, service, target, deployment }: UpdateRecord) {
   };
 }
 
-export function deploymentStarted(record: UpdateRecord): NotificationDraft {
+export function deploymentStarted(record: DeploymentRecord): NotificationDraft {
   const { title, data } = describe(record);
   const { id: subject, startedBy: by } = record;
   return { type: 'deployment.started', subject, text: `${title} started by ${by}`, data: { ...data, by } };
 }
 
 /** Returns null unless the deployment is paused or waits after a canary without a duration. */
-export function deploymentPaused(record: UpdateRecord): NotificationDraft | null {
+export function deploymentPaused(record: DeploymentRecord): NotificationDraft | null {
   const { id: subject, waiting } = record;
   if (!waiting || waitCode(waiting) !== 'operator' || waiting.atMostMs > 0) return null;
   const { title, data } = describe(record);
@@ -44,7 +44,7 @@ export function deploymentPaused(record: UpdateRecord): NotificationDraft | null
 }
 
 /** A failure and a blocked release get notifications of their own, for receivers that subscribe only to those. */
-export function deploymentEnded(record: UpdateRecord): NotificationDraft[] {
+export function deploymentEnded(record: DeploymentRecord): NotificationDraft[] {
   const { id: subject, service, target, outcome, failure, deployment } = record;
   const { title, data: about } = describe(record);
   const data = { ...about, outcome };

@@ -10,12 +10,12 @@ import type { Tree } from '../../client/render/tree.ts';
 import { durationMs } from '../../client/report.ts';
 import { laneName, timelineChart } from '../../client/timeline/chart.ts';
 import type { Timeline } from '../../client/timeline/timeline.ts';
+import { describeWait, waitCode } from '../../client/waits.ts';
 import type { ReleaseRow, UpdateSummary } from '../../cluster/control/control-api.ts';
 import type { ClusterStatus, NodeStatusView } from '../../cluster/control/status.ts';
 import type { ClusterNotification } from '../../cluster/notifications/notification.ts';
 import type { UpdateRecord } from '../../cluster/update/record.ts';
 import type { UpdatePlan } from '../../cluster/update/request.ts';
-import { describeWait, waitCode } from '../../cluster/update/waits.ts';
 import { withVersions } from '../../deploy/task-rules.ts';
 
 export const table = (heads: readonly string[], rows: readonly Tree[]): Tree =>

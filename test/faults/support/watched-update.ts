@@ -1,15 +1,10 @@
 /** Starts an update with the real CLI, follows its events, and checks its final record. */
+
 import type { ChildProcess } from 'node:child_process';
 import { createInterface } from 'node:readline';
 import { expect } from 'vitest';
-import {
-  type Outcome,
-  type StepKind,
-  type TaskPhase,
-  taskTransitions,
-  type UpdateEvent,
-  type UpdateRecord,
-} from '../../../src/cluster/update/record.ts';
+import type { StepKind, UpdateEvent, UpdateRecord } from '../../../src/cluster/update/record.ts';
+import { type Outcome, type TaskPhase, taskTransitions } from '../../../src/rollout/record.ts';
 import { spawnCli } from '../../support/cli.ts';
 import type { DevCluster } from '../../support/dev-cluster.ts';
 import { patience } from '../../support/patience.ts';

@@ -1,10 +1,12 @@
 import { expect, it, vi } from 'vitest';
 import { record as aRecord, observation } from '../../test/scenarios/sample-record.ts';
 import { steppedClock } from '../../test/support/stepped-clock.ts';
+import type { Observation } from '../cluster/update/observation.ts';
+import type { UpdateRecord } from '../cluster/update/record.ts';
 import { ClusterError } from '../errors.ts';
-import { createConcurrentSteps, Drive, type DriveDeps } from './drive.ts';
-import type { Observation } from './update/observation.ts';
-import type { Step, UpdateRecord } from './update/record.ts';
+import { createConcurrentSteps } from './concurrent-steps.ts';
+import { Drive, type DriveDeps } from './drive.ts';
+import type { Step } from './record.ts';
 
 const drain = (nodeId: string): Step => ({ kind: 'drain', nodeId, address: `${nodeId}:1` });
 const turn = () => new Promise((resolve) => setImmediate(resolve));
@@ -58,8 +60,11 @@ it('during a trial only the heartbeats of that node wake the loop, which still p
     clock,
     selfNodeId: 'n1',
     journal: { current: async () => record, change: async () => record },
-    raft: { isLeader: () => true, leadership: async () => ({ leader: 'n1', epoch: 1 }) },
-    subject: {
+    leadership: { isLeader: () => true, leadership: async () => ({ leader: 'n1', epoch: 1 }) },
+    strategy: {
+      changes: updateChangeRules,
+      admit: () => {},
+      runsConcurrently: () => false,
       rules: { planActive: () => wait },
       dueInMs: () => Number.POSITIVE_INFINITY,
       async observe() {
@@ -67,7 +72,7 @@ it('during a trial only the heartbeats of that node wake the loop, which still p
         return { ...observation(), epoch: 1, raftLeader: null };
       },
     },
-  } as unknown as DriveDeps);
+  } as unknown as DriveDeps<UpdateRecord, Observation, UpdateStep>);
   const pollsAfter = async (ms: number, nodeIds?: string[]) => {
     polls = 0;
     if (nodeIds !== undefined) drive.hear(nodeIds);
@@ -89,7 +94,7 @@ function waitingDrive(isDue: (seen: Observation) => boolean) {
   const store = { record: { ...begun, epoch: 1, tasks: [{ ...first, phase: 'trial' }, ...others] } as UpdateRecord };
   const wait = { kind: 'await', key: `stable:${first?.nodeId}`, waiting: {} };
   const clock = steppedClock();
-  const polls: { hasOldPeers: boolean; record: UpdateRecord }[] = [];
+  const polls: { isPartlyOld: boolean; record: UpdateRecord }[] = [];
   const commits: number[] = [];
   const change = vi.fn(async () => store.record);
   const drive = new Drive({
@@ -97,17 +102,20 @@ function waitingDrive(isDue: (seen: Observation) => boolean) {
     selfNodeId: 'n1',
     logger: { info: () => undefined },
     journal: { current: async () => store.record, change },
-    raft: { isLeader: () => true, leadership: async () => ({ leader: 'n1', epoch: 1 }) },
-    subject: {
+    leadership: { isLeader: () => true, leadership: async () => ({ leader: 'n1', epoch: 1 }) },
+    strategy: {
+      changes: updateChangeRules,
+      admit: () => {},
+      runsConcurrently: () => false,
       rules: { planActive: (seen: Observation) => (isDue(seen) ? { kind: 'commit', nodeId: first?.nodeId } : wait) },
       dueInMs: () => Number.POSITIVE_INFINITY,
       execute: () => new Promise(() => commits.push(polls.length)),
-      async observe(_since: unknown, record: UpdateRecord, _busy: unknown, hasOldPeers = false) {
-        const heartbeatMs = polls.push({ hasOldPeers, record });
-        return { ...observation(), epoch: 1, raftLeader: hasOldPeers ? 'former' : null, heartbeatMs, hasOldPeers };
+      async observe(_since: unknown, record: UpdateRecord, _busy: unknown, isPartlyOld = false) {
+        const heartbeatMs = polls.push({ isPartlyOld, record });
+        return { ...observation(), epoch: 1, raftLeader: isPartlyOld ? 'former' : null, heartbeatMs, isPartlyOld };
       },
     },
-  } as unknown as DriveDeps);
+  } as unknown as DriveDeps<UpdateRecord, Observation, UpdateStep>);
   drive.hear();
   void drive.until(() => false);
   return { clock, polls, commits, store, change };
@@ -116,12 +124,12 @@ function waitingDrive(isDue: (seen: Observation) => boolean) {
 it('a wait may reuse the answers of the Raft group, but a step needs new ones (P1, P4)', async () => {
   const { clock, polls, commits } = waitingDrive(({ heartbeatMs }) => heartbeatMs >= 3);
   await clock.pass(1_000);
-  expect(polls.map(({ hasOldPeers }) => hasOldPeers)).toEqual([false, true, true, false]);
+  expect(polls.map(({ isPartlyOld }) => isPartlyOld)).toEqual([false, true, true, false]);
   expect(commits).toEqual([4]);
 });
 
 it('a step that only old answers of the Raft group allow is not taken (P4)', async () => {
-  const { clock, commits } = waitingDrive(({ hasOldPeers }) => hasOldPeers === true);
+  const { clock, commits } = waitingDrive(({ isPartlyOld }) => isPartlyOld === true);
   await clock.pass(2_000);
   expect(commits).toEqual([]);
 });

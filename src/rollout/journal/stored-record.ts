@@ -1,25 +1,24 @@
 /**
- * The record of an update in the store: its schema, its layout and a cached reader.
+ * The record of a rollout in the store: its schema, its layout and a cached reader.
  * Values are validated once, here. Unknown fields and values are kept, because builds read each other's records (P11).
- * If all nodes and the target support it, a running update is stored as a small head and one key per node, so a step
+ * If all nodes and the target support it, a running rollout is stored as a small head and one key per node, so a step
  * writes the same amount with 1,000 nodes as with 3 (P12). Otherwise it is a single value, as in 0.1.0.
  * All writers compare the head, and it changes in the same revision as any task. The reader always reads the head
  * linearizably, and then fetches only the tasks that have changed.
  */
+
 import { z } from 'zod';
 import { parseAs } from '../../base/parse-as.ts';
-import { keys } from '../../base/store-keys.ts';
+import type { JournalKeys } from '../../base/store-keys.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
 import type { KeyValue, Op, Store } from '../../ports/store.ts';
-import { speaks } from '../update/features.ts';
-import type { NodeTask, UpdateEvent, UpdateRecord } from '../update/record.ts';
+import type { Rollout, RolloutEvent, Task } from '../record.ts';
 
 const releaseRef = z.looseObject({ buildHash: z.string(), version: z.string(), gitCommit: z.string() });
 const failureSchema = z.looseObject({ nodeId: z.string(), kind: z.string(), seen: z.string(), wanted: z.string() });
 const taskSchema = z.looseObject({
   nodeId: z.string(),
   address: z.string(),
-  role: z.string(),
   from: releaseRef.nullable(),
   to: z.string(),
   direction: z.string(),
@@ -46,15 +45,15 @@ const running = z.discriminatedUnion('v', [record, headSchema]);
 const nodeTasks = z.array(z.tuple([z.int().nonnegative(), taskSchema]));
 
 /** A record without its tasks. */
-export type Head = Omit<UpdateRecord, 'v' | 'tasks'> & {
+export type Head = Omit<Rollout, 'v' | 'tasks'> & {
   v: 2;
   /** The name of its set of tasks; `nodes` is the number of keys in that set. */
   set: string;
   nodes: number;
 };
 
-/** The tasks of one node, each with its position in the update order. A revert adds a second task. */
-export type NodeTasks = [number, NodeTask][];
+/** The tasks of one node, each with its position among all tasks. A revert adds a second task. */
+export type NodeTasks = [number, Task][];
 const event = z.looseObject({ number: z.int(), updateId: z.string(), kind: z.string(), text: z.string() });
 
 /** @throws ClusterError 'internal' that names the field */
@@ -65,24 +64,18 @@ function parse<T>(schema: z.ZodType, text: string, what: string): T {
   throw new ClusterError('internal', `${what} is not readable by this build`, { seen: parsed.problem, next });
 }
 
-export const parseUpdateRecord = (text: string): UpdateRecord =>
-  parse<UpdateRecord>(record, text, "the update's record");
-/** Parses the value of the running update's key: a full record or a head. */
-export const parseRunningRecord = (text: string): UpdateRecord | Head =>
-  parse<UpdateRecord | Head>(running, text, "the update's record");
-export const parseNodeTasks = (text: string): NodeTasks => parse<NodeTasks>(nodeTasks, text, "a node's task list");
-export const parseUpdateEvent = (text: string): UpdateEvent =>
-  parse<UpdateEvent>(event, text, 'an event of the update');
+export const parseRecord = <R extends Rollout>(text: string): R => parse<R>(record, text, "the update's record");
+/** Parses the value of the running rollout's key: a full record or a head. */
+export const parseRunningRecord = (text: string): Rollout | Head =>
+  parse<Rollout | Head>(running, text, "the update's record");
+const parseNodeTasks = (text: string): NodeTasks => parse<NodeTasks>(nodeTasks, text, "a node's task list");
+export const parseEvent = <E extends RolloutEvent>(text: string): E => parse<E>(event, text, 'an event of the update');
 
 /** The name of a head's set of tasks, or null if the record is stored as a single value. */
 export type TaskSet = string | null;
 
-/** @param name the name for a new set */
-export const setFor = (record: UpdateRecord, name: string): TaskSet =>
-  speaks(record, 'record in parts') ? name : null;
-
-/** Returns the write of the running update's key. */
-export function headOp(record: UpdateRecord, set: TaskSet): Op {
+/** Returns the write of the running rollout's key. */
+export function headOp(keys: JournalKeys, record: Rollout, set: TaskSet): Op {
   if (set === null) return { put: keys.update, value: JSON.stringify(record) };
   const { tasks, ...rest } = record;
   const head: Head = { ...rest, v: 2, set, nodes: new Set(tasks.map(({ nodeId }) => nodeId)).size };
@@ -93,7 +86,7 @@ export function headOp(record: UpdateRecord, set: TaskSet): Op {
  * Returns one write for each node whose tasks changed. Tasks are immutable, so they are compared by identity.
  * Returns null if a node has no task left. That needs a new set, because keys are never removed from one.
  */
-export function taskOps(set: TaskSet, before: readonly NodeTask[], after: UpdateRecord): Op[] | null {
+export function taskOps(keys: JournalKeys, set: TaskSet, before: readonly Task[], after: Rollout): Op[] | null {
   if (set === null || before === after.tasks) return [];
   const changed = new Set<string>();
   for (let at = 0; at < Math.max(before.length, after.tasks.length); at += 1) {
@@ -111,35 +104,39 @@ export function taskOps(set: TaskSet, before: readonly NodeTask[], after: Update
   }));
 }
 
-/** Returns the tasks in update order. `known` caches the tasks by key and is updated from `changed`. */
-export function tasksOf(known: Map<string, NodeTasks>, changed: KeyValue[]): NodeTask[] {
+/** Returns the tasks in their order. `known` caches the tasks by key and is updated from `changed`. */
+function tasksOf(known: Map<string, NodeTasks>, changed: KeyValue[]): Task[] {
   for (const { key, value } of changed) known.set(key, parseNodeTasks(value));
   const all = [...known.values()].flat();
   return all.sort(([one], [other]) => one - other).map(([, task]) => task);
 }
 
-/** The record of the running update, with its revision and layout in the store. */
-export interface Current {
-  record: UpdateRecord;
+/** The record of the running rollout, with its revision and layout in the store. */
+export interface Current<R extends Rollout> {
+  record: R;
   /** The revision of the key that every writer compares. */
   modRevision: number;
   set: TaskSet;
 }
 
-export interface RunningRecord {
-  /** Returns null if no update is running. Throws 'operator-needed' if this build cannot read the record (P11). */
-  read(): Promise<Current | null>;
+export interface RunningRecord<R extends Rollout> {
+  /** Returns null if no rollout is running. Throws 'operator-needed' if this build cannot read the record (P11). */
+  read(): Promise<Current<R> | null>;
   /** Returns the cached record. It may be stale, so a write based on it must compare its revision. */
-  known(): Current | null;
+  known(): Current<R> | null;
   /** Caches a record that was written. null clears the cache when the state is unknown. */
-  note(current: Current | null): void;
+  note(current: Current<R> | null): void;
 }
 
-export function createRunningRecord(deps: { store: Store; selfNodeId: string }): RunningRecord {
-  const { store, selfNodeId } = deps;
-  let known: Current | null = null;
+export function createRunningRecord<R extends Rollout>(deps: {
+  store: Store;
+  selfNodeId: string;
+  keys: JournalKeys;
+}): RunningRecord<R> {
+  const { store, selfNodeId, keys } = deps;
+  let known: Current<R> | null = null;
 
-  const withTasks = async (head: Head, modRevision: number): Promise<Current | null> => {
+  const withTasks = async (head: Head, modRevision: number): Promise<Current<R> | null> => {
     const same = known?.record.id === head.id && known.set === head.set ? known : null;
     const prefix = keys.taskSet(head.id, head.set);
     const { changed, count } = await store.changes(prefix, same?.modRevision ?? 0);
@@ -151,17 +148,18 @@ export function createRunningRecord(deps: { store: Store; selfNodeId: string }):
       before.set(key, [...(before.get(key) ?? []), [at, task]]);
     });
     const { set, nodes: _, ...rest } = head;
-    return { record: { ...rest, v: 1, tasks: tasksOf(before, changed) }, modRevision, set };
+    return { record: { ...rest, v: 1, tasks: tasksOf(before, changed) } as R, modRevision, set };
   };
 
-  const read = async (): Promise<Current | null> => {
+  const read = async (): Promise<Current<R> | null> => {
     for (;;) {
       const kv = await store.get(keys.update);
       if (kv === null) known = null;
       if (kv === null || known?.modRevision === kv.modRevision) return known;
       const found = parseRunning(kv, selfNodeId);
       const { modRevision } = kv;
-      const current = found.v === 1 ? { record: found, modRevision, set: null } : await withTasks(found, modRevision);
+      const current =
+        found.v === 1 ? { record: found as R, modRevision, set: null } : await withTasks(found, modRevision);
       if (current === null) continue;
       known = current;
       return current;
@@ -178,7 +176,7 @@ export function createRunningRecord(deps: { store: Store; selfNodeId: string }):
 }
 
 /** This build must not change or end a record that it cannot read, so it reports the problem to the operator. */
-function parseRunning({ value }: KeyValue, selfNodeId: string): UpdateRecord | Head {
+function parseRunning({ value }: KeyValue, selfNodeId: string): Rollout | Head {
   try {
     return parseRunningRecord(value);
   } catch (thrown) {

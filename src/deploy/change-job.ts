@@ -1,6 +1,8 @@
 /** Records the jobs of a deployment. Their output comes from a release, so the record and the events bound it. Pure. */
-import type { JobStatus } from '../../services/messages.ts';
-import type { EventDraft, JobRecord, JobStep, UpdateRecord } from './record.ts';
+import type { JobProgress, JobRecord, JobStep } from '../ports/deployment.ts';
+import type { Change } from '../rollout/strategy.ts';
+import type { JobStatus } from '../services/messages.ts';
+import type { DeploymentRecord } from './record.ts';
 
 const limits = { recordLines: 30, eventLines: 50, lineLength: 400, shown: 500_000 };
 /** An event counts as this many characters, so that a job with short lines has at most 1,000 events. */
@@ -25,16 +27,16 @@ export function hasProgress({ state, lineCount, shown = 0 }: JobRecord, status: 
 
 /** Records a status. The first one fixes the job's host, and a result is final. */
 export function recordJob(
-  record: UpdateRecord,
+  record: DeploymentRecord,
   { nodeId, job: kind }: JobStep,
   status: JobStatus,
-): { record: UpdateRecord; events: EventDraft[]; quarantine: null } {
+): Change<DeploymentRecord> {
   const { deployment } = record;
-  const before = deployment?.jobs?.[kind];
-  const isNews =
+  const before = deployment.jobs?.[kind];
+  const isProgress =
     before === undefined ||
     (before.nodeId === nodeId && isUnfinished(before) && status.state !== 'none' && hasProgress(before, status));
-  if (deployment === undefined || !isNews) return { record, events: [], quarantine: null };
+  if (!isProgress) return { record, events: [], quarantine: null };
 
   const { lines: kept, lineCount, shown = 0 }: JobRecord = before ?? { ...notStarted, nodeId };
   const added = Math.max(0, status.lineCount - lineCount);
@@ -51,9 +53,11 @@ export function recordJob(
   };
   const migrated = kind === 'releaseCommand' && state === 'succeeded' ? { migratedBy: record.target.version } : {};
   const text = `${kind} ${stateTexts[state]} on ${nodeId}${why === '' ? '' : `: ${why}`}`;
+  const progress: JobProgress = { kind, state, why, lines, omitted: added - lines.length };
+  const event = { kind: 'step', nodeId, text, job: progress } as const;
   return {
     record: { ...record, deployment: { ...deployment, ...migrated, jobs: { ...deployment.jobs, [kind]: job } } },
-    events: [{ kind: 'step', nodeId, text, job: { kind, state, why, lines, omitted: added - lines.length } }],
+    events: [event],
     quarantine: null,
   };
 }

@@ -2,9 +2,8 @@ import { expect, it, onTestFinished } from 'vitest';
 import { steppedClock } from '../../../test/support/stepped-clock.ts';
 import { keys } from '../../base/store-keys.ts';
 import type { ChangedKey, Store } from '../../ports/store.ts';
-import type { Journal } from '../journal/journal.ts';
-import type { UpdateEvent } from '../update/record.ts';
-import { watchUpdate } from './watch-update.ts';
+import type { UpdateEvent } from '../../cluster/update/record.ts';
+import { followEvents } from './follow.ts';
 
 async function watching() {
   const clock = steppedClock();
@@ -15,17 +14,16 @@ async function watching() {
     onChange = listener;
     return { close: async () => undefined };
   };
-  const journal = {
-    get: async () => ({ id: 'u-1', state: 'running', outcome: null }),
-    events: async (_: string, after: number) => {
-      seen.reads += 1;
-      return stored.filter(({ number }) => number > after);
-    },
-  } as unknown as Journal;
+  const get = async () => ({ id: 'u-1', state: 'running', outcome: null }) as Rollout;
+  const list = async (_: string, { after = '' }) => {
+    seen.reads += 1;
+    return stored.filter(({ number }) => keys.event('u-1', number) > after).map((event) => ({ value: JSON.stringify(event) }));
+  };
+  const store = { watch, list } as unknown as Store;
   const ending = new AbortController();
   onTestFinished(() => ending.abort());
   void (async () => {
-    for await (const { number } of watchUpdate({ store: { watch } as Store, journal, clock }, 'u-1', 0, ending.signal))
+    for await (const { number } of followEvents({ store, keys, get, clock }, 'u-1', 0, ending.signal))
       seen.numbers.push(number);
   })();
   await clock.pass(1);

@@ -1,14 +1,16 @@
 /** Tests reads and writes of a record that is stored as a head and one key per node. */
+
 import { describe, expect, it } from 'vitest';
 import { record as aRecord } from '../../../test/scenarios/sample-record.ts';
 import { jumpingClock } from '../../../test/support/jumping-clock.ts';
 import { keys } from '../../base/store-keys.ts';
+import { agreedProtocol } from '../../cluster/journal/agreed-protocol.ts';
+import { createJournal } from '../../cluster/journal/journal.ts';
+import { memoryStore } from '../../cluster/testing/memory-store.ts';
+import type { UpdateRecord } from '../../cluster/update/record.ts';
 import type { Logger } from '../../ports/logger.ts';
-import { memoryStore } from '../testing/memory-store.ts';
-import { type Change, withPhase } from '../update/change.ts';
-import type { UpdateRecord } from '../update/record.ts';
-import { agreedProtocol } from './agreed-protocol.ts';
-import { createJournal } from './journal.ts';
+import { withPhase } from '../change.ts';
+import type { Change } from '../strategy.ts';
 
 const logger = { warn: () => undefined } as unknown as Logger;
 
@@ -30,7 +32,7 @@ function cluster() {
 
 const staged =
   (nodeId: string) =>
-  (now: UpdateRecord): Change => ({
+  (now: UpdateRecord): Change<UpdateRecord> => ({
     record: withPhase(now, nodeId, 'staged'),
     events: [{ kind: 'phase', nodeId, text: 'staged' }],
     quarantine: null,
@@ -85,7 +87,7 @@ describe('a record in parts', () => {
     const { memory, journalOf } = cluster();
     const journal = journalOf('n1');
     const { id } = await journal.create(wide(300), 'an update');
-    const all = (now: UpdateRecord): Change => ({
+    const all = (now: UpdateRecord): Change<UpdateRecord> => ({
       record: { ...now, tasks: now.tasks.map((task) => ({ ...task, phase: 'staged' as const })) },
       events: [],
       quarantine: null,
@@ -108,7 +110,7 @@ describe('a record in parts', () => {
     const { memory, journalOf } = cluster();
     const journal = journalOf('n1');
     const { id } = await journal.create(wide(5), 'an update');
-    const end = (now: UpdateRecord): Change => ({
+    const end = (now: UpdateRecord): Change<UpdateRecord> => ({
       record: { ...now, state: 'aborted', outcome: 'failed' },
       events: [],
       quarantine: null,

@@ -3,11 +3,13 @@ import { describe, expect, it } from 'vitest';
 import { anyObservation, anyRecord, propertyRuns, propertyTimeoutMs } from '../../../test/scenarios/arbitraries.ts';
 import { openScenario, runLine } from '../../../test/scenarios/runner.ts';
 import { observe, type WorldNode } from '../../../test/scenarios/world.ts';
-import { type Change, recordIntent, recordOutcome } from './change.ts';
+import { currentTask, type Failure, inFlightPhases, type Step, type StepOutcome } from '../../rollout/record.ts';
+import type { Change } from '../../rollout/strategy.ts';
+import { recordIntent, recordOutcome } from './change.ts';
 import { type Observation, quorumWithout } from './observation.ts';
-import { plan } from './plan.ts';
-import { judgeStability } from './plan-node.ts';
-import { currentTask, type Failure, inFlightPhases, type Step, type StepOutcome, type UpdateRecord } from './record.ts';
+import { plan } from './plan-update.ts';
+import type { UpdateRecord } from './record.ts';
+import { judgeStability } from './stability.ts';
 import { waitCode } from './waits.ts';
 
 function freeze<T>(value: T): T {
@@ -22,7 +24,7 @@ const failureAt = (nodeId: string): Failure => {
   return { nodeId, kind: 'health', phase: 'pending', seen: 'seen', wanted: 'wanted', next: 'next', evidence: [] };
 };
 
-function everyOutcome(step: Step): StepOutcome[] {
+function everyOutcome(step: UpdateStep): StepOutcome[] {
   const outcomes: StepOutcome[] = [
     { kind: 'ok', ms: 1 },
     { kind: 'retry', ms: 1, seen: 'no answer' },
@@ -48,7 +50,7 @@ function expectLawful(record: UpdateRecord, workersBefore: number): void {
   expect(record.reservation).toBe(voters[0]?.nodeId ?? null);
 }
 
-function check(property: (observation: Observation, record: UpdateRecord, step: Step) => void): void {
+function check(property: (observation: Observation, record: UpdateRecord, step: UpdateStep) => void): void {
   fc.assert(
     fc.property(anyObservation, anyRecord, (observation, record) =>
       property(observation, record, plan(observation, record)),
@@ -134,7 +136,7 @@ describe('the planner, for any observation,', { timeout: propertyTimeoutMs }, ()
     check((observation, record, step) => {
       if (step.kind === 'await') return;
       const before = flyingIn(record).length;
-      const intended: Change = recordIntent(freeze(record), step, observation);
+      const intended: Change<UpdateRecord> = recordIntent(freeze(record), step, observation);
       expectLawful(intended.record, before);
       for (const outcome of everyOutcome(step)) {
         const after = recordOutcome(freeze(intended.record), step, outcome).record;
@@ -167,7 +169,7 @@ describe('the planner, for any observation,', { timeout: propertyTimeoutMs }, ()
 
 describe('a node recorded as on trial that runs the target without a trial', () => {
   /** n2 on trial, as the next leader finds it. `change` sets the state of its disk. */
-  function stepAfter(change: (node: WorldNode, updateId: string) => void): Step {
+  function stepAfter(change: (node: WorldNode, updateId: string) => void): UpdateStep {
     const story = openScenario();
     for (const line of ['cluster voters=n1,n2,n3 leader=n1', 'update to=B', 'advance until=n2:trial'])
       runLine(story, line);

@@ -3,29 +3,28 @@
  * Changes that arrive during a transaction are applied in order and written together in the next one, so a hundred
  * concurrent steps cost only a few writes (P12).
  */
-import { keys } from '../../base/store-keys.ts';
+
+import type { JournalKeys } from '../../base/store-keys.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Compare, Op, Store } from '../../ports/store.ts';
-import type { Change } from '../update/change.ts';
-import { assertSupported } from '../update/features.ts';
-import { isEnded, type NodeTask, type UpdateEvent, type UpdateRecord } from '../update/record.ts';
-import { holdForUnfinishedTrial } from '../voter-hold.ts';
-import { releaseOps } from './committed-release.ts';
+import { type Failure, isEnded, type Rollout, type RolloutEvent, type Task } from '../record.ts';
+import type { Change } from '../strategy.ts';
+import type { Fence } from './fence.ts';
 import { quarantineInRecord } from './quarantine.ts';
-import { type Current, headOp, type RunningRecord, setFor, type TaskSet, taskOps } from './stored-record.ts';
+import { type Current, headOp, type RunningRecord, type TaskSet, taskOps } from './stored-record.ts';
 
 /** Maximum number of changes in a batch. Their tasks and events stay well below the limit of a transaction. */
 const maxBatchSize = 30;
 
-export interface PendingChange {
+export interface PendingChange<R extends Rollout> {
   id: string;
   epoch: number;
-  change(record: UpdateRecord): Change;
+  change(record: R): Change<R>;
 }
 
-interface Applied {
-  change: Change;
+interface Applied<R extends Rollout> {
+  change: Change<R>;
   taken: ({ thrown: unknown } | null)[];
 }
 
@@ -33,20 +32,20 @@ interface Applied {
  * Returns a function that queues a change and resolves with the written record. It throws like `Journal.change`.
  * The queue uses the cached record and fence. If either is stale, the transaction fails and both are read again.
  */
-export function createWriteQueue(
-  deps: WriteDeps,
-  running: RunningRecord,
+export function createWriteQueue<R extends Rollout>(
+  deps: WriteDeps<R>,
+  running: RunningRecord<R>,
   fence: Fence,
-): (pending: PendingChange) => Promise<UpdateRecord> {
-  const fresh = async (id: string, epoch: number): Promise<Current> => {
+): (pending: PendingChange<R>) => Promise<R> {
+  const fresh = async (id: string, epoch: number): Promise<Current<R>> => {
     await fence.read(epoch);
     const current = await running.read();
-    // If the update is gone, a later leader may have ended it. Report that as a stale epoch.
+    // If the rollout is gone, a later leader may have ended it. Report that as a stale epoch.
     if (current?.record.id !== id) await fence.read(epoch);
     return requireRunning(current, id);
   };
 
-  const serve = async ({ id, epoch }: PendingChange, these: PendingChange[]): Promise<BatchResult<UpdateRecord>> => {
+  const serve = async ({ id, epoch }: PendingChange<R>, these: PendingChange<R>[]): Promise<BatchResult<R>> => {
     const known = running.known();
     let before = known?.record.id === id && fence.known(epoch) !== null ? known : await fresh(id, epoch);
     for (let again = false; ; again = true) {
@@ -71,18 +70,18 @@ export function createWriteQueue(
   };
 
   return createBatchQueue((batch) => {
-    const [first] = batch as [PendingChange];
+    const [first] = batch as [PendingChange<R>];
     const same = batch.findIndex((one) => one.id !== first.id || one.epoch !== first.epoch);
     const these = batch.slice(0, same < 0 ? maxBatchSize : Math.min(same, maxBatchSize));
-    // An error fails only this batch. Queued changes of another update or epoch are not affected.
+    // An error fails only this batch. Queued changes of another rollout or epoch are not affected.
     return serve(first, these).catch((thrown: unknown) => ({ taken: these.map(() => ({ thrown })) }));
   });
 }
 
-/** Applies changes in order, skipping those that throw. A quarantine or the end of the update closes the batch. */
-function applyAll(from: UpdateRecord, batch: PendingChange[]): Applied {
-  let all: Change = { record: from, events: [], quarantine: null };
-  const taken: Applied['taken'] = [];
+/** Applies changes in order, skipping those that throw. A quarantine or the end of the rollout closes the batch. */
+function applyAll<R extends Rollout>(from: R, batch: PendingChange<R>[]): Applied<R> {
+  let all: Change<R> = { record: from, events: [], quarantine: null };
+  const taken: Applied<R>['taken'] = [];
   for (const pending of batch) {
     try {
       const { record, events, quarantine } = pending.change(all.record);
@@ -96,7 +95,7 @@ function applyAll(from: UpdateRecord, batch: PendingChange[]): Applied {
   return { change: all, taken };
 }
 
-export function requireRunning(current: Current | null, id: string): Current {
+export function requireRunning<R extends Rollout>(current: Current<R> | null, id: string): Current<R> {
   if (current !== null && current.record.id === id) return current;
   throw new ClusterError('not-found', `update ${id} is not running`, { next: `\`claudecluster updates show ${id}\`` });
 }
@@ -141,16 +140,27 @@ export function createBatchQueue<Item, Result>(
     });
 }
 
-export interface WriteDeps {
+export interface WriteDeps<R extends Rollout> extends JournalForm<R> {
   store: Store;
   clock: Clock;
   selfNodeId: string;
-  /** Replaces the writes that accompany the end of an update. */
-  atEnd?: Companion;
 }
 
-/** Returns compares and writes for the same transaction as the record. */
-export type Companion = (record: UpdateRecord) => Promise<{ compares: Compare[]; ops: Op[] }>;
+/** What a strategy tells the journal about its records. */
+export interface JournalForm<R extends Rollout> {
+  keys: JournalKeys;
+  /** Runs before each write, and throws if a node could not read the record (P11). */
+  check(record: R): void;
+  /** Whether all nodes can read a running record that is stored as a head and one key per node. */
+  isStoredInParts(record: R): boolean;
+  /** What is compared and written together with the first record, and with the last one. */
+  atBegin: Companion<R>;
+  atEnd: Companion<R>;
+  /** What is written together with a quarantine. */
+  atQuarantine?(record: R, failure: Failure): Op[];
+}
+
+export type Companion<R> = (record: R) => Promise<{ compares: Compare[]; ops: Op[] }>;
 
 /**
  * Limit for task and event writes. etcd allows 128 operations per transaction; the head and other keys need the rest.
@@ -158,12 +168,12 @@ export type Companion = (record: UpdateRecord) => Promise<{ compares: Compare[];
 export const maxOps = 110;
 
 /** Returns the changed record and the writes of its events, whose numbers continue from `before`. */
-export function numberEvents(
-  { clock, selfNodeId }: WriteDeps,
-  change: Change,
-  before: UpdateRecord,
-): { record: UpdateRecord; ops: Op[] } {
-  assertSupported(change.record); // P11
+export function numberEvents<R extends Rollout>(
+  { clock, selfNodeId, keys, check }: WriteDeps<R>,
+  change: Change<R>,
+  before: R,
+): { record: R; ops: Op[] } {
+  check(change.record);
   let lastEvent = before.lastEvent;
   const ops: Op[] = [];
   const at = clock.wallIso();
@@ -171,7 +181,7 @@ export function numberEvents(
     lastEvent += 1;
     const by = selfNodeId;
     const { epoch } = change.record;
-    const event: UpdateEvent = { ...draft, number: lastEvent, updateId: before.id, at, by, epoch };
+    const event: RolloutEvent = { ...draft, number: lastEvent, updateId: before.id, at, by, epoch };
     ops.push({ put: keys.event(before.id, lastEvent), value: JSON.stringify(event) });
   }
   return { record: { ...change.record, lastEvent, endedAt: isEnded(change.record) ? at : '' }, ops };
@@ -181,13 +191,13 @@ export function numberEvents(
  * Writes the record, its events and all dependent keys atomically (P5, P10). Returns null if another write came first.
  * @param change includes the events of the entire batch
  */
-export async function writeChange(
-  deps: WriteDeps,
-  before: Current,
-  change: Change,
+export async function writeChange<R extends Rollout>(
+  deps: WriteDeps<R>,
+  before: Current<R>,
+  change: Change<R>,
   fences: Compare[],
-): Promise<Current | null> {
-  const { store, clock } = deps;
+): Promise<Current<R> | null> {
+  const { store, keys } = deps;
   const { record, ops } = numberEvents(deps, change, before.record);
   const compares = [...fences, { key: keys.update, modRevision: before.modRevision }];
   let { set } = before;
@@ -195,32 +205,28 @@ export async function writeChange(
   if (isEnded(record)) {
     main.push({ remove: keys.update }, { removeAll: keys.tasks(record.id) });
     main.push({ put: keys.updateRecord(record.id), value: JSON.stringify(record) });
-    if (deps.atEnd === undefined) {
-      main.push(...(await releaseOps(store, clock, record)), ...holdForUnfinishedTrial(record)); // P1
-    } else {
-      const more = await deps.atEnd(record);
-      main.push(...more.ops);
-      compares.push(...more.compares);
-    }
+    const more = await deps.atEnd(record);
+    main.push(...more.ops);
+    compares.push(...more.compares);
   } else {
     const room = maxOps - ops.length;
     const parts = await writeTasks(deps, { record, before: before.record.tasks, set, fences, room });
     set = parts.set;
-    main.push(...parts.ops, headOp(record, set));
+    main.push(...parts.ops, headOp(keys, record, set));
   }
   if (change.quarantine !== null) {
-    const blamed = await quarantineInRecord(store, clock, record, change.quarantine); // P10
-    main.push(...blamed.ops);
+    const blamed = await quarantineInRecord(deps, record, change.quarantine);
+    main.push(...(deps.atQuarantine?.(record, change.quarantine) ?? []), ...blamed.ops);
     compares.push(...blamed.compares);
   }
   const modRevision = await store.txn(compares, [...main, ...ops]);
   return modRevision === 0 ? null : { record, modRevision, set };
 }
 
-interface TasksToWrite {
-  record: UpdateRecord;
+interface TasksToWrite<R extends Rollout> {
+  record: R;
   /** The tasks that the set already contains. */
-  before: readonly NodeTask[];
+  before: readonly Task[];
   set: TaskSet;
   fences: Compare[];
   /** Number of operations left for tasks in the head's transaction. */
@@ -231,56 +237,17 @@ interface TasksToWrite {
  * Returns the task writes for the head's transaction. If they do not fit, they are written first as a new set. That set
  * is unused until the head refers to it, so a crash in between leaves the record unchanged (P5).
  */
-export async function writeTasks(
-  { store, clock }: Pick<WriteDeps, 'store' | 'clock'>,
-  { record, before, set, fences, room }: TasksToWrite,
+export async function writeTasks<R extends Rollout>(
+  { store, clock, keys }: WriteDeps<R>,
+  { record, before, set, fences, room }: TasksToWrite<R>,
 ): Promise<{ ops: Op[]; set: TaskSet }> {
-  const ops = taskOps(set, before, record);
+  const ops = taskOps(keys, set, before, record);
   if (ops !== null && ops.length <= room) return { ops, set };
-  const fresh = setFor(record, clock.randomId(4));
-  const all = taskOps(fresh, [], record) ?? [];
+  const fresh = clock.randomId(4);
+  const all = taskOps(keys, fresh, [], record) ?? [];
   for (let at = 0; at < all.length; at += maxOps) {
     // A former leader stops writing here, and its set stays unused (P6). The head's transaction reports the error.
     if ((await store.txn(fences, all.slice(at, at + maxOps))) === 0) break;
   }
   return { ops: [], set: fresh };
-}
-
-export interface Fence {
-  /**
-   * Returns a compare that holds only while `epoch` is the latest epoch (P6).
-   * @throws ClusterError 'stale-epoch' if there is a later one, 'unavailable'
-   */
-  read(epoch: number): Promise<Compare>;
-  /**
-   * Returns the cached compare, if any. It is safe to reuse: each epoch is written once, so a later leader breaks it.
-   */
-  known(epoch: number): Compare | null;
-}
-
-export function createFence(store: Store, selfNodeId: string): Fence {
-  let last: { epoch: number; compare: Compare } | null = null;
-  return {
-    known: (epoch) => (last?.epoch === epoch ? last.compare : null),
-    read: async (epoch) => {
-      const kv = await store.get(keys.epoch);
-      const seen = kv === null ? 0 : Number(kv.value);
-      if (kv !== null && seen === epoch) {
-        const compare = { key: keys.epoch, modRevision: kv.modRevision };
-        last = { epoch, compare };
-        return compare;
-      }
-      last = null;
-      throw new ClusterError(
-        'stale-epoch',
-        `${selfNodeId} acted in epoch ${epoch}, but the cluster is at epoch ${seen}`,
-        {
-          nodeId: selfNodeId,
-          seen: `epoch ${epoch}`,
-          wanted: `epoch ${seen}`,
-          next: 'no action required: the current leader continues',
-        },
-      );
-    },
-  };
 }

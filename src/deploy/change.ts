@@ -1,0 +1,89 @@
+/** A deployment's part in the changes of its record: what the hosts report, what a revert restores, and blame. Pure. */
+import { addDurations, changeTask, phaseOf, withoutEvents } from '../rollout/change.ts';
+import { findNode } from '../rollout/observation.ts';
+import { currentTask, type Failure, isOpen, releaseFailureKinds } from '../rollout/record.ts';
+import type { ChangeRules } from '../rollout/strategy.ts';
+import { notStarted, recordJob } from './change-job.ts';
+import { type DeploymentRecord, type DeploymentStep, isDown, type ServiceObservation } from './record.ts';
+import { isRevertible, retires, withVersions } from './task-rules.ts';
+import { deploymentStepWaitReason, deploymentWords } from './words.ts';
+
+export const deploymentChangeRules: ChangeRules<DeploymentRecord, ServiceObservation, DeploymentStep> = {
+  words: deploymentWords,
+  stepWaitReason: deploymentStepWaitReason,
+  beforeStep(record, step, observation) {
+    if (step.kind !== 'job') return withoutEvents(noteInstances(record, step, observation));
+    return recordJob(record, step, step.does === 'record' ? step.status : notStarted);
+  },
+  afterStep(record, step, outcome, durations) {
+    if (step.kind === 'job' && outcome.kind === 'refused')
+      return recordJob(record, step, { ...notStarted, state: 'failed', why: `not started: ${outcome.failure.seen}` });
+    // The report shows how long the failed release ran.
+    return step.kind === 'rollback' ? withoutEvents(addDurations(record, step.nodeId, durations)) : null;
+  },
+  // An instance that did not serve before must not block the release that fixes the others.
+  tolerates: (record, { nodeId, kind, postponed }) =>
+    kind !== 'operator' && (postponed === true || isDown(currentTask(record, nodeId).stateBefore)),
+  revertOf(record, task) {
+    const { secrets } = record.deployment;
+    return isRevertible(record, task) ? { ...(secrets && { secretsBefore: secrets.revision }) } : null;
+  },
+  // There is nothing to roll back after a restart, and an unreachable host is left to its guard.
+  mayAbandonTrial: true,
+  complete(before, change) {
+    let record = change.record.revertBegun && !before.revertBegun ? noteRevert(before, change.record) : change.record;
+    // A job's own state says what runs, and a write of its output must not end the wait for it.
+    if (record.intent?.kind === 'job') record = { ...record, intent: before.intent, waiting: before.waiting };
+    const quarantine = reasonToBlock(record);
+    if (quarantine !== null) record = { ...record, deployment: { ...record.deployment, blocked: true } };
+    return {
+      record,
+      events: change.events.map((event) => ({ ...event, text: withVersions(record, event.text) })),
+      quarantine,
+    };
+  },
+};
+
+/** Records what the hosts report at a step. The state before a change may differ from the plan's. */
+function noteInstances(
+  record: DeploymentRecord,
+  step: DeploymentStep,
+  observation: ServiceObservation,
+): DeploymentRecord {
+  const { deployment } = record;
+  const reportOf = (nodeId: string) => findNode(observation, nodeId)?.instance;
+  if (step.kind === 'commit' && reportOf(step.nodeId)?.loopbackOnly)
+    return changeTask(record, step.nodeId, { loopbackOnly: true });
+  if (step.kind === 'finish' && step.outcome !== 'committed' && deployment.passingSince !== undefined) {
+    const unbroken = deployment.passingSince.filter(([nodeId, since]) => reportOf(nodeId)?.passingSince === since);
+    return { ...record, deployment: { ...deployment, served: unbroken.map(([nodeId]) => nodeId) } };
+  }
+  if (step.kind !== 'activate') return record;
+  const { instance, instanceState, installed } = findNode(observation, step.nodeId) ?? {};
+  const isFirstAttempt = phaseOf(record, step.nodeId) === 'draining' && instanceState !== undefined;
+  return changeTask(record, step.nodeId, {
+    ...(instance && installed && { incarnationBefore: instance.incarnation, from: installed }),
+    ...(isFirstAttempt && { stateBefore: instanceState }),
+    ...(isFirstAttempt && deployment.secrets && { secretsBefore: instance?.secrets?.committed ?? '' }),
+  });
+}
+
+function noteRevert(before: DeploymentRecord, record: DeploymentRecord): DeploymentRecord {
+  const untouched = before.tasks.filter(isOpen).map(({ nodeId }) => nodeId);
+  // A pause was meant for the new release. It must not keep hosts on a release that has failed.
+  const requested = record.requested === 'pause' ? null : record.requested;
+  return { ...record, requested, deployment: { ...record.deployment, untouched } };
+}
+
+/** Only a rollback that a node reported without an excuse blocks a release, and only if it stopped the deployment (P10). */
+function reasonToBlock(record: DeploymentRecord): Failure | null {
+  const { blocked, isCurrent, isOriginal } = record.deployment;
+  if (blocked === true || isCurrent === true || isOriginal === true || record.failure === null) return null;
+  for (const task of record.tasks) {
+    const { nodeId, phase, direction, failure, stateBefore } = task;
+    if (phase !== 'rolled-back' || direction !== 'forward' || failure === null || retires(task)) continue;
+    const counts = !isDown(stateBefore) || nodeId === record.failure.nodeId;
+    if (counts && releaseFailureKinds.includes(failure.kind)) return failure;
+  }
+  return null;
+}

@@ -1,0 +1,46 @@
+/** The record, the steps and the observation of a deployment. */
+
+import type { Deployment, InstanceNotes, JobStep, RotationOrders } from '../ports/deployment.ts';
+import type { ReleaseRef } from '../ports/release-info.ts';
+import type { InstanceState } from '../ports/services.ts';
+import type { HostObservation, RolloutObservation } from '../rollout/observation.ts';
+import type { Rollout, Step, Task } from '../rollout/record.ts';
+import type { Strategy } from '../rollout/strategy.ts';
+import type { InstanceReport, JobStatus } from '../services/messages.ts';
+
+export interface DeploymentRecord extends Rollout {
+  tasks: HostTask[];
+  deployment: Deployment;
+}
+
+export interface HostTask extends Task, InstanceNotes {}
+
+export type DeploymentStep = (Step & RotationOrders) | JobStep;
+
+export type DeploymentStrategy = Strategy<DeploymentRecord, ServiceObservation, DeploymentStep>;
+
+/** Everything that may influence a decision. observe.ts gathers it. */
+export interface ServiceObservation extends RolloutObservation {
+  nodes: InstanceObservation[];
+  /** The status of the unfinished job. Absent if there is none, or if its host did not respond. */
+  job?: JobStatus;
+}
+
+export interface InstanceObservation extends HostObservation {
+  /** Absent if the host did not respond or was not polled. */
+  instance?: InstanceReport;
+  /** The release that the report shows as installed, even if it has not started. */
+  installed?: ReleaseRef;
+  /** The state from that report, or else from the heartbeat. Absent if the node is offline. */
+  instanceState?: InstanceState;
+}
+
+/** Whether the host responds. For one that was not polled, its heartbeat decides. */
+export function hostResponds(node: InstanceObservation | undefined): boolean {
+  return node?.asked === false ? node.status !== 'offline' : node?.instance !== undefined;
+}
+
+/** Whether an instance exists but does not serve. Changing it interrupts nothing. */
+export function isDown(state: InstanceState | 'offline' | undefined): boolean {
+  return state === 'unhealthy' || state === 'stopped' || state === 'starting';
+}

@@ -1,0 +1,25 @@
+/**
+ * A deployment is stored, and shown to programs, in the form of an update: released versions require all its fields.
+ * Nothing in deploy/ reads the ones that are added here.
+ */
+
+import { defaultOptions } from '../cluster/update/options.ts';
+import type { UpdateRecord } from '../cluster/update/record.ts';
+import type { DeploymentRecord } from './record.ts';
+import { defaultTiming, limitsOf } from './task-rules.ts';
+
+/** Returns the record as the store has it. A record that has this form keeps its values. */
+export function storedForm(record: DeploymentRecord): DeploymentRecord & UpdateRecord {
+  const { settings = defaultTiming, timingBefore = defaultTiming } = record.deployment;
+  const limits = limitsOf({ ...settings, stopMs: Math.max(settings.stopMs, timingBefore.stopMs) });
+  return {
+    partial: false,
+    reservation: null,
+    raftLeaderChanges: 0,
+    raftLeader: null,
+    rehearsed: false,
+    ...record,
+    options: { ...defaultOptions, ...limits, skipOffline: true, ...record.options },
+    tasks: record.tasks.map((task) => ({ role: 'worker' as const, ...task })),
+  };
+}

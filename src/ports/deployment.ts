@@ -1,0 +1,99 @@
+/** What the record of a deployment has beyond that of any rollout. Programs read it, so its names never change. */
+import type { JobStatus } from '../services/messages.ts';
+import type { InstanceState, JobKind, Placement, ServiceSpec } from './services.ts';
+
+export interface Deployment {
+  action: 'deploy' | 'rollback' | 'restart' | 'stop' | 'start' | 'remove' | 'secrets';
+  /** No release of the service had been committed before. */
+  isFirst: boolean;
+  hosts: Placement;
+  soakMs: number;
+  /** The target was quarantined by this deployment. */
+  blocked?: true;
+  /** The target was the service's release already. A failure never blocks it. */
+  isCurrent?: true;
+  /** The target stands for the code that each host had at its adoption. A failure never blocks it either. */
+  isOriginal?: true;
+  /** The settings of the target, and the longest times of the releases that it replaces. */
+  settings?: ReleaseSettings;
+  timingBefore?: ReleaseTiming;
+  /** Nodes that had the target on disk at the start. */
+  sources?: string[];
+  /** The contents that the other hosts lacked, added up. */
+  sendBytes?: number;
+  /** Nodes that were offline at the start. */
+  later?: string[];
+  /** Nodes whose tasks a revert dropped before they began. */
+  untouched?: string[];
+  /** A job's host is recorded before it starts, and no other host ever starts it. */
+  jobs?: Partial<Record<JobKind, JobRecord>>;
+  /** The version whose `releaseCommand` has run. Returning to an older release does not undo it. */
+  migratedBy?: string;
+  /** The jobs that this deployment has to run. */
+  jobsDue?: JobKind[];
+  /** The offline hosts of the service, if an `afterCommand` is due. */
+  behind?: string[];
+  /** Present behind a load balancer. */
+  rotation?: RotationTiming;
+  /** Behind a load balancer: a few hosts without a task that may serve. They were offline, or healthy in a catch-up. */
+  serving?: string[];
+  /** The revision that the hosts get, and the one that a revert restores. Absent if the service never had secrets. */
+  secrets?: { revision: string; before: string };
+  /** The series of passed checks that a few healthy hosts had at the start, by nodeId (`InstanceReport`). */
+  passingSince?: [string, number][];
+  /** Those of them whose series still lasted when the deployment failed. */
+  served?: string[];
+  /** For 'remove': the `data` directories stay on the hosts. */
+  keepData?: true;
+  /** The local rollbacks that hosts reported at the start. */
+  localRollbacks?: { nodeId: string; id: string }[];
+}
+
+export type RotationTiming = Required<Pick<ServiceSpec, 'drainMs' | 'settleMs'>>;
+
+export interface JobRecord extends JobStatus {
+  nodeId: string;
+  /** The size of the output in the deployment's events, in characters. */
+  shown?: number;
+}
+
+export type ReleaseTiming = Pick<ServiceSpec, 'readyMs' | 'soakMs' | 'stopMs'>;
+
+/** The part of a manifest that the leader needs. It has no command and no values of variables. */
+export type ReleaseSettings = ReleaseTiming &
+  Pick<ServiceSpec, 'port' | 'atOnce' | 'requires' | 'atOncePercent' | 'drainMs' | 'settleMs' | 'unit'> & {
+    sizeBytes: number;
+    jobs?: JobKind[];
+    /** Of its service.json. Absent for format 1. */
+    format?: 2;
+    /** It has neither `port` nor `health`. */
+    checksProcessOnly?: true;
+    socket?: true;
+  };
+
+/** What a task remembers about the instance that it changes. */
+export interface InstanceNotes {
+  /** The state of the instance before this task changed it. */
+  stateBefore?: InstanceState;
+  /** For a service with secrets: the revision that the host had committed. */
+  secretsBefore?: string;
+  /** The release listens only on loopback, unlike the one before it. */
+  loopbackOnly?: true;
+}
+
+/** What steps have in addition behind a load balancer. */
+export interface RotationOrders {
+  /** In a 'drain', the instance leaves the rotation. A 'rollback' does only that, and a later step rolls it back. */
+  drainMs?: number;
+  /** In an 'activate', the instance stays in rotation while it restarts. */
+  lastResort?: true;
+}
+
+/** Starts or stops a job of a deployment, or records what its host reports. */
+export type JobStep = { kind: 'job'; nodeId: string; job: JobKind } & (
+  | { does: 'start' | 'stop' }
+  | { does: 'record'; status: JobStatus }
+);
+
+/** The progress of a job in an event, with its new lines of output and the number of lines left out before them. */
+export type JobProgress = Omit<JobStatus, 'lineCount'> & { kind: JobKind; omitted: number };

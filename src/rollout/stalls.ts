@@ -1,0 +1,32 @@
+/** Logs why the leader cannot continue. */
+import { type ClusterError, errorMeanings } from '../errors.ts';
+import type { Logger } from '../ports/logger.ts';
+
+/** A lasting cause is logged only once. */
+export interface StallLogger {
+  report(error: ClusterError): void;
+  /** Call this after progress, so that the same cause is logged again if it returns. */
+  reset(): void;
+}
+
+export function createStallLogger(logger: Logger): StallLogger {
+  let lastLogged = '';
+  return {
+    report(error) {
+      const err = error.toJSON();
+      const meaning = errorMeanings[error.code];
+      if (meaning === 'superseded') {
+        logger.info({ err }, 'another node is now the leader; this node stops driving the update'); // P6
+      } else if (meaning === 'passing') {
+        logger.warn({ err }, 'update is waiting: the store or a peer did not respond');
+      } else if (JSON.stringify(err) !== lastLogged) {
+        lastLogged = JSON.stringify(err);
+        if (meaning === 'held-up') logger.warn({ err }, 'update is blocked until this error is resolved');
+        else logger.error({ err }, 'the leader cannot continue; operator action required');
+      }
+    },
+    reset() {
+      lastLogged = '';
+    },
+  };
+}
