@@ -28,12 +28,14 @@ const layerOrder = [
 
 /** The folders that an adapter may import. */
 const belowAdapters = ['adapters', 'base', 'ports', 'errors.ts'];
+/** The engine gets these only through a strategy. */
+const unknownToRollout = /^src\/(release\/|ports\/(raft|services|deployment|agent)\.ts)/;
 /** The composition roots. Only they may import adapters and combine the front ends. */
 const roots = [/^src\/daemon\/compose\//, /^src\/cli\/compose\//];
 /** The guard's entry point. It may depend only on our own files and Node.js builtins. */
 const guardEntry = 'src/host/trial/guard-main.ts';
 /** Folders that must get time, timers and randomness through ports. */
-const timeless = [/^src\/cluster\/update\//, /^src\/host\/trial\//];
+const timeless = [/^src\/rollout\//, /^src\/cluster\/update\//, /^src\/host\/trial\//];
 const timeNames =
   /\b(Date\.now|new Date\(\)|performance\.now|Math\.random|setTimeout|setInterval|setImmediate|process\.hrtime|randomUUID|randomBytes|randomInt)\b/;
 /** AbortSignal.any leaks a reference on its sources in Node.js 20 (nodejs/node#55351). Use src/base/signals.ts. */
@@ -81,6 +83,7 @@ function violatedRule(from, to) {
   if (layerOf(folder) < 0) return `${folder}/ has no layer in scripts/check-layers.js`;
   if (layerOf(other) < 0) return `${other}/ has no layer in scripts/check-layers.js`;
   if (folder === other) return null;
+  if (folder === 'rollout' && unknownToRollout.test(to)) return 'rollout knows neither Raft nor services';
   // The daemon itself serves the HTTP front end.
   if (composes && other === 'web') return null;
   if (layerOf(other) < layerOf(folder)) return `${folder} may not import upwards`;

@@ -54,6 +54,16 @@ describe('the layer check', () => {
       says: /^src\/base\/files\.ts:1: .*base may not import upwards/,
     },
     {
+      rule: 'an engine that knows Raft',
+      files: { 'src/rollout/drive.ts': "import '../ports/raft.ts';\n", 'src/ports/raft.ts': empty },
+      says: /rollout knows neither Raft nor services/,
+    },
+    {
+      rule: 'a clock in the engine',
+      files: { 'src/rollout/plan.ts': 'export const now = Date.now();\n' },
+      says: /time and randomness must come from a port here/,
+    },
+    {
       rule: 'an import between two front ends',
       files: { 'src/mcp/tools.ts': "import '../cli/cli.ts';\n", 'src/cli/cli.ts': empty },
       says: /mcp and cli may not import each other/,

@@ -1,5 +1,5 @@
 #!/usr/bin/env node
-// Draws docs/internals/states.svg from the transition tables in src/cluster/update/record.ts. This file defines only the layout.
+// Draws docs/internals/states.svg from the transition tables in src/rollout/record.ts. This file defines only the layout.
 // `--check` writes nothing and fails if the picture is out of date.
 import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { dirname } from 'node:path';
@@ -147,7 +147,7 @@ function draw(tables) {
   const height = 2 * pitch.y + margin.top + 50;
   const total = { width: 2 * margin.x + 5 * pitch.x, height: panels.length * height + 40 };
   return `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 ${total.width} ${total.height}" role="img" aria-label="States of a node in an update, and of an update">
-<!-- Made by scripts/draw-states.js from src/cluster/update/record.ts: change those. -->
+<!-- Made by scripts/draw-states.js from src/rollout/record.ts: change those. -->
 <style>${style}</style>
 <defs><marker id="arrow" viewBox="0 0 8 8" refX="4" refY="4" markerWidth="7" markerHeight="7" orient="auto"><path d="M0 0L8 4L0 8z" style="fill:#59636e;stroke:none;marker-end:none"/></marker></defs>
 <rect width="${total.width}" height="${total.height}" rx="10" fill="#ffffff"/>
@@ -157,13 +157,13 @@ ${legend(total.height - 22)}
 `;
 }
 
-const wanted = draw(await tsImport('../src/cluster/update/record.ts', import.meta.url));
+const wanted = draw(await tsImport('../src/rollout/record.ts', import.meta.url));
 if (!process.argv.includes('--check')) {
   mkdirSync(dirname(picture), { recursive: true });
   writeFileSync(picture, wanted);
 } else if (!existsSync(picture) || readFileSync(picture, 'utf8') !== wanted) {
   console.error(
-    'docs/internals/states.svg does not match src/cluster/update/record.ts: run `npm run states` and commit the result',
+    'docs/internals/states.svg does not match src/rollout/record.ts: run `npm run states` and commit the result',
   );
   process.exitCode = 1;
 }

@@ -14,7 +14,7 @@ export function recordOf({ store }: { store: Pick<SimStore, 'below' | 'revision'
   if (last?.head === found && last.revision === store.revision()) return last.record;
   const tasks = store.below(keys.taskSet(found.id, found.set)).flatMap(({ value }) => readBack(value) as NodeTasks);
   const inOrder = tasks.sort(([one], [other]) => one - other).map(([, task]) => task);
-  const record = { ...found, v: 1, tasks: inOrder } as UpdateRecord;
+  const record = { ...found, v: 1, tasks: inOrder } as unknown as UpdateRecord;
   last = { head: found, revision: store.revision(), record };
   return record;
 }

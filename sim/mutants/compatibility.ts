@@ -15,8 +15,8 @@ function recordForm(name: string, promise: string, toStore: string, fromStore: s
     new: `${before}${written(record)}${after}`,
   });
   const reads = [
-    `parse<UpdateRecord>(record, text, "the update's record")`,
-    `parse<UpdateRecord | Head>(running, text, "the update's record")`,
+    `parse<R>(record, text, "the update's record")`,
+    `parse<Rollout | Head>(running, text, "the update's record")`,
   ];
   return {
     name,
@@ -64,9 +64,9 @@ export const compatibility: Mutant[] = [
     mixed: true,
     changes: [
       {
-        file: 'src/rollout/journal/stored-record.ts',
-        old: "speaks(record, 'record in parts') ? name : null;",
-        new: 'record.id === name ? null : name;',
+        file: 'src/cluster/journal/journal.ts',
+ old: "speaks(record, 'record in parts')",
+ new: 'true',
       },
     ],
   },

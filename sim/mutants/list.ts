@@ -18,16 +18,16 @@ const one = (name: string, promise: string, file: string, old: string, fresh: st
   changes: [{ file, old, new: fresh }],
 });
 
-const journal = 'src/cluster/journal/journal.ts';
+const journal = 'src/rollout/journal/journal.ts';
+const updateJournal = 'src/cluster/journal/journal.ts';
 const journalWrite = 'src/rollout/journal/write-queue.ts';
-const act = 'src/rollout/drive.ts';
 const drive = 'src/rollout/drive.ts';
 const mayFetch = 'src/cluster/may-fetch.ts';
 const runningRecord = 'src/rollout/journal/stored-record.ts';
 const observe = 'src/cluster/observe.ts';
-const stability = 'src/cluster/update/plan-node.ts';
+const stability = 'src/cluster/update/stability.ts';
 const planActive = 'src/cluster/update/plan-node.ts';
-const planNext = 'src/cluster/update/plan-node.ts';
+const gates = 'src/cluster/update/gates.ts';
 const activate = 'src/host/commands/activate.ts';
 const quorumCheck = 'src/cluster/quorum-check.ts';
 const trial = 'src/host/trial/decide.ts';
@@ -59,7 +59,7 @@ export const mutants: Mutant[] = [
     promise: 'P6',
     changes: [
       {
-        file: 'src/rollout/journal/write-queue.ts',
+        file: 'src/rollout/journal/fence.ts',
         old: 'if (kv !== null && seen === epoch) {',
         new: 'if (kv !== null) {',
       },
@@ -84,14 +84,14 @@ export const mutants: Mutant[] = [
   one(
     'the step is done before its intent is recorded',
     'P1',
-    act,
+    drive,
     'const intended = await journal.change(id, epoch, (now) => recordIntent(now, step, observation));',
-    'const intended = recordIntent(before, step, observation).record;',
+    'const intended = recordIntent(record, step, observation).record;',
   ),
   one(
     'the leader does not ask for the quorum at the gate',
     'P1',
-    planNext,
+    gates,
     'if (!view.safe && ',
     'if (view.voters < 0 && ',
   ),
@@ -127,11 +127,7 @@ export const mutants: Mutant[] = [
     name: 'an update begins despite a voter hold',
     promise: 'P1',
     changes: [
-      {
-        file: journal,
-        old: 'store.txn([fenced, ...free, ',
-        new: 'store.txn([fenced, { key: keys.update, modRevision: 0 }, ',
-      },
+      { file: updateJournal, old: '{ key: keys.byHand, modRevision: 0 }, ', new: '' },
       {
         file: 'src/cluster/update/refusals.ts',
         old: 'if (voterHold !== null) {',
@@ -142,21 +138,21 @@ export const mutants: Mutant[] = [
   one(
     'a voter may be far behind while another is stopped',
     'P1',
-    planNext,
+    gates,
     'if (behind !== undefined) {',
     'if (behind !== undefined && behind.role === null) {',
   ),
   one(
     'the update continues past a node that is unhealthy again',
     'P1',
-    planNext,
+    gates,
     '  if (unhealthy !== null) return unhealthy;\n',
     '',
   ),
   one(
     'the leader is updated without a hand-over',
     'P5',
-    planNext,
+    gates,
     // biome-ignore lint/suspicious/noTemplateCurlyInString: text of the code that is replaced
     'if (nextLeader !== null && triesAgain(observation, `handOver:${nextLeader}`, limit))',
     'if (nextLeader !== null && limit < 0)',
@@ -164,7 +160,7 @@ export const mutants: Mutant[] = [
   one(
     'a node on trial does not keep the next one waiting',
     'P3',
-    'src/cluster/update/plan-update.ts',
+    'src/rollout/plan.ts',
     '(task) => inFlightPhases.includes(task.phase) || ',
     "(task) => (inFlightPhases.includes(task.phase) && task.phase !== 'trial') || ",
   ),
@@ -313,7 +309,7 @@ export const mutants: Mutant[] = [
   one(
     'too many workers are taken out of service',
     'waves',
-    'src/cluster/update/plan-update.ts',
+    'src/rollout/plan.ts',
     ' || active.length >= maxUnavailableWorkers) return null;',
     ') return null;',
   ),
@@ -362,7 +358,7 @@ export const mutants: Mutant[] = [
   one(
     'a voter left in flight by an internal error gets no voter hold',
     'P1',
-    journalWrite,
+    updateJournal,
     ', ...holdForUnfinishedTrial(record)',
     '',
   ),

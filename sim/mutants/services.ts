@@ -34,14 +34,14 @@ export const serviceMutants: Mutant[] = [
     [commands, ' && healthyForMs >= soakMs', ''],
   ),
   mutant('a failed release is not blocked', 'P10', [
-    'deploy/service-journal.ts',
+    'deploy/change.ts',
     'const quarantine = reasonToBlock(record);',
     'const quarantine = null;',
   ]),
   mutant(
     'a blocked release is deployed',
     'P10',
-    ['cluster/journal/journal.ts', 'keys.byHand, keys.quarantined(buildHash)]', 'keys.byHand]'],
+    ['rollout/journal/journal.ts', ', keys.quarantined(buildHash)];', '];'],
     ['deploy/gather.ts', 'await journal.quarantine(found.target.version.buildHash)', 'null'],
   ),
   mutant('the leader ignores excuses', 'blame', [planHost, 'if (last.excuse === null)', 'if (true)']),

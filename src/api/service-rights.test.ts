@@ -1,4 +1,5 @@
 /** What the holder of a CI file for `shop`, and of the key of a worker that runs it, can do with each gRPC method. */
+
 import { once } from 'node:events';
 import type { MethodDefinition } from '@grpc/grpc-js';
 import { afterAll, beforeAll, expect, it, vi } from 'vitest';
@@ -8,10 +9,10 @@ import { fakeStatus } from '../client/testing/documents.ts';
 import { fakeDeployment, fakeServiceDetail, fakeServices, fakeServiceView } from '../client/testing/services.ts';
 import { fakeSession } from '../client/testing/world.ts';
 import { endpointsOf } from '../cluster/control/endpoints.ts';
-import type { Deployment } from '../cluster/update/record.ts';
 import type { ServiceView } from '../deploy/service-api.ts';
 import { ClusterError } from '../errors.ts';
 import type { AuditEvent } from '../host/audit/line.ts';
+import type { Deployment } from '../ports/deployment.ts';
 import { issueCert } from './ca.ts';
 import { type Channel, createChannel } from './channel.ts';
 import { fromStatus } from './errors.ts';

@@ -2,9 +2,11 @@
  * The steps of every update and deployment: plan, confirm, start, follow. cli/rollout.ts and mcp/rollout-tool.ts each
  * supply the dialog with their user. Before these steps push.ts brings the release to the leader.
  */
+
 import type { StartRequest } from '../cluster/control/control-api.ts';
-import { isDown, type UpdateRecord } from '../cluster/update/record.ts';
+import type { UpdateRecord } from '../cluster/update/record.ts';
 import type { UpdatePlan } from '../cluster/update/request.ts';
+import { isDown } from '../deploy/record.ts';
 import type { DeployPlan, DeployRequest } from '../deploy/service-api.ts';
 import { type Meter, noMeter } from './meter.ts';
 import type { Line } from './render/text.ts';

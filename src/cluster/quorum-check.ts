@@ -2,13 +2,15 @@
  * A node's own final check before it stops: the cluster must keep its quorum without it (P1), and the command must have
  * the cluster's current epoch (P6).
  */
+
 import { keys } from '../base/store-keys.ts';
 import { asClusterError, ClusterError } from '../errors.ts';
 import type { Clock } from '../ports/clock.ts';
 import type { Raft, RaftPeer } from '../ports/raft.ts';
 import type { Store } from '../ports/store.ts';
-import { parseRunningRecord } from '../rollout/journal/stored-record.ts';
+import { type Head, parseRunningRecord } from '../rollout/journal/stored-record.ts';
 import { quorumOf } from './update/observation.ts';
+import type { UpdateRecord } from './update/record.ts';
 import { acquireVoterHold, readVoterHold, releaseVoterHold, voterHoldError } from './voter-hold.ts';
 
 /** Checks the epoch against the store, because the node may not know the current leader yet (P6). */

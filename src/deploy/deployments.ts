@@ -1,22 +1,23 @@
 /**
- * Deploys services with the loop, the planner, the records and the journal of updates (../updater.ts).
+ * Deploys services on the leader. One deployment runs through these files, in this order:
+ *    1. deployments.ts        accepts the request
+ *    2. deployer.ts           begins it after the service's earlier ones, and hands the strategy to the engine
+ *    3. gather.ts             asks the store and the hosts for everything that the plan needs
+ *    4. preflight.ts          computes the plan and the initial record (pure)
+ *    5. refusals.ts           finds every reason not to begin (pure)
+ *    6. service-journal.ts    creates the record in etcd, together with the service's definition
+ *    7. ../rollout/drive.ts   runs the cycle until the deployment ends
+ *    8. observe.ts            gathers the hosts' reports into one plain value
+ *    9. plan-deployment.ts    chooses the next step: staging, a job, the next host, or the end (pure)
+ *   10. plan-host.ts          chooses the next step of one host, up to its commit or rollback (pure)
+ *   11. change.ts             adds what the hosts report, and the blame, to the record (pure)
+ *   12. execute.ts            sends the step to the host's daemon (../services/agent/node.ts)
  *
- *   deployer.ts                            begins and drives the deployments of one service
- *   gather.ts, preflight.ts, refusals.ts   turn a request into a plan and a record
- *   input.ts, notes.ts                     have the input and the warnings of that plan
- *   estimate.ts, pace.ts, staging.ts                tell how long it will take, and how far staging is
- *   observe.ts, execute.ts                 give the loop the instances instead of the daemons
- *   plan.ts, plan-host.ts, tasks.ts        have the planner's rules that differ (pure)
- *   plan-rotation.ts, last-resort.ts       keep hosts in and out of a load balancer
- *   plan-job.ts                            runs a release's commands at most once (pure)
- *   adopted.ts, record-adoptions.ts        handle services that run under units of their hosts
- *   labels.ts                              keeps the labels that `hosts` can select
- *   service-journal.ts, definition.ts      keep the service's records, and what should run where
- *   drift.ts, reconcile.ts                 bring hosts up to date between deployments
- *   unblock.ts                             lifts a block that an outage of a dependency caused
- *   repair.ts                              stages damaged releases again
- *   local-rollbacks.ts                     leaves hosts alone that root has rolled back
- *   views.ts, route.ts                     serve clients (service-api.ts)
+ * The data that they pass to each other is defined in record.ts, input.ts, definition.ts and task-rules.ts.
+ *
+ * Some deployments also use plan-rotation.ts (load balancers), plan-job.ts and change-job.ts (jobs), secrets/, and
+ * adopted.ts. Between deployments, reconcile.ts, repair.ts, unblock.ts and last-resort.ts tend the hosts. Clients get
+ * views.ts, route.ts and staging.ts through service-api.ts.
  */
 
 import { checkServiceName, isServiceName } from '../base/service-names.ts';

@@ -1,8 +1,9 @@
 import { describe, expect, it } from 'vitest';
 import { runningShop, type World } from '../../test/support/fake-services.ts';
-import type { Observation } from '../cluster/update/observation.ts';
-import { plan } from '../cluster/update/plan-update.ts';
+import { planStep } from '../rollout/plan.ts';
+import type { Step } from '../rollout/record.ts';
 import { deploymentRules } from './plan-deployment.ts';
+import type { DeploymentRecord } from './record.ts';
 
 describe('a staging step that is recorded but has not returned', () => {
   it('lets no other host begin before the releaseCommand', async () => {

@@ -106,32 +106,56 @@ export function planUnreachable(
   return failedStep(isUnchanged ? { ...failure, postponed: true } : failure);
 }
 
-/** Takes the host hold, drains and activates. The commands are repeated if they were lost. */
+/** Each returns null once the host's report shows that it is done. The commands are repeated if they were lost. */
+const hostStepPlanners: Record<HostStep, (host: Host, limitMs: number) => DeploymentStep | null> = {
+  hold: planHold,
+  drain: planDrain,
+  switch: planChange,
+  restart: planChange,
+  stop: planChange,
+  start: planChange,
+};
+
+/** Plans the first of the host's steps that is not done. */
 function planActivation(host: Host): DeploymentStep {
-  const { observation, record, task, report, timer } = host;
-  const { nodeId, address } = task;
-  const { heldBy } = report;
+  const { record, task, report } = host;
   const overtaken = yieldToLocalRollback(record, task, report);
   if (overtaken !== null) return failedStep(overtaken);
-  const drain = drainStep(observation, record, task);
-  if (heldBy !== null && heldBy.updateId !== record.id) {
-    const isLeftOver = heldBy.service === record.service;
-    return isLeftOver && isDue(timer('last:drain')) ? drain : waitForHost(observation, task, heldBy);
-  }
   // A daemon that restarts has to drain once more.
   const drainsMs = 2 * (record.deployment.rotation?.drainMs ?? 0);
   const limitMs = record.options.gateTimeoutMs + timingOf(record, task).stopMs + drainsMs;
-  if (timer(heldBy === null ? 'first:drain' : 'first:activate') >= limitMs) {
-    return giveUp(host, 'activate', `${nodeId} did not accept the ${heldBy === null ? 'host hold' : 'activation'}`);
+  for (const name of hostStepsOf(record, task)) {
+    const step = hostStepPlanners[name](host, limitMs);
+    if (step !== null) return step;
   }
-  if (heldBy === null) return drain;
+  throw new Error(`no step of ${task.nodeId} changes ${record.service}`);
+}
+
+function planHold(host: Host, limitMs: number): DeploymentStep | null {
+  const { observation, record, task, report, timer } = host;
+  const { heldBy } = report;
+  const take = drainStep(observation, record, task);
+  if (heldBy !== null && heldBy.updateId !== record.id) {
+    const isLeftOver = heldBy.service === record.service;
+    return isLeftOver && isDue(timer('last:drain')) ? take : waitForHost(observation, task, heldBy);
+  }
+  if (timer(heldBy === null ? 'first:drain' : 'first:activate') >= limitMs)
+    return giveUp(host, 'activate', `${task.nodeId} did not accept the ${heldBy === null ? 'host hold' : 'activation'}`);
+  return heldBy === null ? take : null;
+}
+
+function planDrain(host: Host, limitMs: number): DeploymentStep | null {
+  const { observation, record, task, report, timer } = host;
   const draining = waitForDrain(observation, record, task);
-  if (draining === null) {
-    const stays = needsLastResort(observation, record, task);
-    return { kind: 'activate', nodeId, address, release: task.to, ...(stays ? { lastResort: true } : {}) };
-  }
-  if (timer('first:drain') >= limitMs) return giveUp(host, 'activate', `${nodeId} did not leave the rotation`);
-  return report.rotation?.state !== 'draining' && isDue(timer('last:drain')) ? drain : draining;
+  if (draining === null) return null;
+  if (timer('first:drain') >= limitMs) return giveUp(host, 'activate', `${task.nodeId} did not leave the rotation`);
+  const isLost = report.rotation?.state !== 'draining' && isDue(timer('last:drain'));
+  return isLost ? drainStep(observation, record, task) : draining;
+}
+
+function planChange({ observation, record, task }: Host): DeploymentStep {
+  const { nodeId, address, to: release } = task;
+  return { kind: 'activate', nodeId, address, release, ...(needsLastResort(observation, record, task) && { lastResort: true }) };
 }
 
 function planStarting(host: Host): DeploymentStep {

@@ -24,6 +24,15 @@ export function operationOf(record: DeploymentRecord, task: HostTask): 'restart'
   return task.from?.buildHash === task.to && matchesSecrets(record, task, task.secretsBefore) ? 'start' : null;
 }
 
+/** 'switch' begins a trial of another release or other secrets, and restarts the instance for it. */
+export type HostStep = 'hold' | 'drain' | 'switch' | 'restart' | 'stop' | 'start';
+
+/** Returns what a task does to its host before the checks begin, in order. */
+export function hostStepsOf(record: DeploymentRecord, task: HostTask): HostStep[] {
+  const change = operationOf(record, task) ?? 'switch';
+  return record.deployment.rotation === undefined ? ['hold', change] : ['hold', 'drain', change];
+}
+
 /** Returns the revision of the secrets that a task installs, or undefined if it keeps those of the host. */
 export function secretsOf(record: DeploymentRecord, task: HostTask): string | undefined {
   const { secrets } = record.deployment;

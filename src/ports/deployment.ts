@@ -1,5 +1,4 @@
 /** What the record of a deployment has beyond that of any rollout. Programs read it, so its names never change. */
-import type { JobStatus } from '../services/messages.ts';
 import type { InstanceState, JobKind, Placement, ServiceSpec } from './services.ts';
 
 export interface Deployment {
@@ -51,7 +50,15 @@ export interface Deployment {
 
 export type RotationTiming = Required<Pick<ServiceSpec, 'drainMs' | 'settleMs'>>;
 
-export interface JobRecord extends JobStatus {
+/** A job as its host reports it (`JobStatus` in services/messages.ts). */
+interface JobState {
+  state: 'none' | 'running' | 'succeeded' | 'failed' | 'unknown';
+  why: string;
+  lines: string[];
+  lineCount: number;
+}
+
+export interface JobRecord extends JobState {
   nodeId: string;
   /** The size of the output in the deployment's events, in characters. */
   shown?: number;
@@ -92,8 +99,8 @@ export interface RotationOrders {
 /** Starts or stops a job of a deployment, or records what its host reports. */
 export type JobStep = { kind: 'job'; nodeId: string; job: JobKind } & (
   | { does: 'start' | 'stop' }
-  | { does: 'record'; status: JobStatus }
+  | { does: 'record'; status: JobState }
 );
 
 /** The progress of a job in an event, with its new lines of output and the number of lines left out before them. */
-export type JobProgress = Omit<JobStatus, 'lineCount'> & { kind: JobKind; omitted: number };
+export type JobProgress = Omit<JobState, 'lineCount'> & { kind: JobKind; omitted: number };

@@ -3,6 +3,8 @@ import { record as aRecord, observation } from '../../test/scenarios/sample-reco
 import { steppedClock } from '../../test/support/stepped-clock.ts';
 import type { Observation } from '../cluster/update/observation.ts';
 import type { UpdateRecord } from '../cluster/update/record.ts';
+import { updateChangeRules } from '../cluster/update/change.ts';
+import type { UpdateStep } from '../cluster/update/record.ts';
 import { ClusterError } from '../errors.ts';
 import { createConcurrentSteps } from './concurrent-steps.ts';
 import { Drive, type DriveDeps } from './drive.ts';

@@ -6,7 +6,6 @@
 
 import { createQueue } from '../base/queue.ts';
 import { asClusterError, type ClusterError, errorMeanings } from '../errors.ts';
-import type { LiveWait } from '../ports/agent.ts';
 import type { Clock } from '../ports/clock.ts';
 import type { Logger } from '../ports/logger.ts';
 import { type Changes, createChanges } from './change.ts';
@@ -35,6 +34,8 @@ export const backOffMs = 300;
 /** Waits for the result of a command. The result wakes the loop, so frequent polling is unnecessary. */
 const answerKeys = ['answer', 'staging'];
 
+export type CurrentWait = Waiting & { updateId: string };
+
 export interface Leadership {
   /** Answers from memory. */
   isLeader(): boolean;
@@ -62,7 +63,7 @@ export class Drive<R extends Rollout, O extends RolloutObservation, S extends An
   /** When the current wait was last recorded, by the monotonic clock. */
   private notedMs = Number.NEGATIVE_INFINITY;
   /** The wait as of the last poll, or null if there is none. */
-  private waits: LiveWait | null = null;
+  private waits: CurrentWait | null = null;
   /** True once the watch has reported a heartbeat. */
   private hasHeard = false;
   /** Counts the heartbeats and finished steps that could end a wait. */
@@ -88,7 +89,7 @@ export class Drive<R extends Rollout, O extends RolloutObservation, S extends An
     return this.calls.run(() => this.begin(done));
   }
 
-  waitsFor(): LiveWait | null {
+  waitsFor(): CurrentWait | null {
     return this.waits;
   }
 
@@ -245,7 +246,8 @@ export class Drive<R extends Rollout, O extends RolloutObservation, S extends An
    * happened (P5). All writes use the epoch of the observation. `signal` aborts a concurrent step whose result is no
    * longer needed.
    */
-  private async act({ id }: R, step: S, observation: O, signal?: AbortSignal): Promise<R> {
+  private async act(record: R, step: S, observation: O, signal?: AbortSignal): Promise<R> {
+    const { id } = record;
     const { journal, logger, clock, strategy } = this.deps;
     const { recordIntent, recordOutcome } = this.changes;
     const { epoch } = observation;

@@ -7,7 +7,7 @@ import { describeFailure, describeStep, type Failure, type Step } from '../../sr
 import { formatTime } from './language.ts';
 import type { World } from './world.ts';
 
-export function formatStep(step: Step): string[] {
+export function formatStep(step: UpdateStep): string[] {
   if (step.kind === 'await') {
     const { seen, waitedMs, atMostMs } = step.waiting;
     const limit = atMostMs === 0 ? 'without a limit' : `${formatTime(waitedMs)} of ${formatTime(atMostMs)}`;

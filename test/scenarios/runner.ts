@@ -22,18 +22,13 @@ import { defaultOptions, type UpdateOptions } from '../../src/cluster/update/opt
 import { plan } from '../../src/cluster/update/plan-update.ts';
 import { newRecord, preflight } from '../../src/cluster/update/preflight.ts';
 import type { UpdateRecord } from '../../src/cluster/update/record.ts';
+import { describeUpdateStep, type UpdateStep } from '../../src/cluster/update/record.ts';
 import type { PreflightInput } from '../../src/cluster/update/request.ts';
+import { noteUpdateStep } from '../../src/cluster/update/waits.ts';
 import { describeVoterHold, type VoterHold, voterHoldRemedy } from '../../src/cluster/voter-hold.ts';
-import {
-  describeStep,
-  type Failure,
-  type FailureKind,
-  isEnded,
-  type Step,
-  type StepOutcome,
-} from '../../src/rollout/record.ts';
+import { type Failure, type FailureKind, isEnded, type StepOutcome } from '../../src/rollout/record.ts';
 import type { Change } from '../../src/rollout/strategy.ts';
-import { noteAwait, noteStep } from '../../src/rollout/timers.ts';
+import { noteAwait } from '../../src/rollout/timers.ts';
 import { formatChange, formatFailure, formatPlan, formatRecord, formatStep, formatWorld } from './format.ts';
 import { type Block, type Command, parseCommand, parseTime } from './language.ts';
 import { changeNode, restartNode } from './node.ts';

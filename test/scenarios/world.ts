@@ -4,12 +4,11 @@
  */
 
 import type { NodeObservation, Observation } from '../../src/cluster/update/observation.ts';
-import type { UpdateRecord } from '../../src/cluster/update/record.ts';
+import type { UpdateRecord, UpdateStep } from '../../src/cluster/update/record.ts';
 import type { NodeHealth, RollbackView, TrialView } from '../../src/ports/agent.ts';
 import type { NodeRole, NodeStatus } from '../../src/ports/membership.ts';
 import type { RaftPeer } from '../../src/ports/raft.ts';
 import type { ReleaseRef, VersionInfo } from '../../src/ports/release-info.ts';
-import type { Step } from '../../src/rollout/record.ts';
 import { waitsAt } from '../../src/rollout/timers.ts';
 
 export interface WorldNode {

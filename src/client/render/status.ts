@@ -3,7 +3,7 @@ import { isNearlyFull } from '../../base/store-limits.ts';
 import type { ClusterStatus, NodeStatusView } from '../../cluster/control/status.ts';
 import type { UpdateRecord } from '../../cluster/update/record.ts';
 import { clockText } from '../../cluster/update/refusals.ts';
-import { describeWait } from '../../cluster/update/waits.ts';
+import { describeWait } from '../waits.ts';
 import { formatBytes, formatDuration } from '../duration.ts';
 import { type Line, line, releaseText, type Span, short, span, table } from './text.ts';
 

@@ -1,15 +1,8 @@
 /** Shows a deployment host by host. A terminal and a pipe get the same lines; a terminal also shows the busy hosts. */
 
-import {
-  inFlightPhases,
-  type NodeTask,
-  type TaskPhase,
-  type UpdateEvent,
-  type UpdateRecord,
-  type Waiting,
-} from '../../cluster/update/record.ts';
-import { describeWait, waitCode } from '../waits.ts';
+import type { NodeTask, UpdateEvent, UpdateRecord } from '../../cluster/update/record.ts';
 import { withVersions } from '../../deploy/task-rules.ts';
+import { inFlightPhases, type TaskPhase, type Waiting } from '../../rollout/record.ts';
 import { type Context, printLines, printRemark, wantsColor } from '../context.ts';
 import { type Followed, followUpdate } from '../follow.ts';
 import { disconnectWarningMs, eventText, redrawMs, wholeSeconds } from '../live-view.ts';
@@ -18,6 +11,7 @@ import { createHeldLine } from '../progress-log.ts';
 import { type Reading, readingLine } from '../render/meter.ts';
 import { type Line, line, span } from '../render/text.ts';
 import type { Session } from '../session.ts';
+import { describeWait, waitCode } from '../waits.ts';
 import { isJobOpen, jobStateLine, jobsOf, outputLines } from './job-text.ts';
 import { deployResultLines, isUntouched, labelled, labelWidth, type ResultOptions, taskLines } from './result-text.ts';
 import { withStaging } from './staging.ts';

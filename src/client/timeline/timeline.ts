@@ -3,7 +3,7 @@
  * next one begins, so a lane has gaps only where the node was idle.
  */
 import type { StepKind, UpdateEvent, UpdateRecord } from '../../cluster/update/record.ts';
-import { describeWait } from '../../cluster/update/waits.ts';
+import { describeWait } from '../waits.ts';
 import type { Session } from '../session.ts';
 
 /**

@@ -3,17 +3,16 @@ import { observation, record } from '../../../test/scenarios/sample-record.ts';
 import { releaseRef } from '../../../test/scenarios/world.ts';
 import {
   currentTask,
-  describeStep,
   type Failure,
   type FailureKind,
   isEnded,
   nodeOf,
-  type Step,
   type StepOutcome,
   type TaskPhase,
 } from '../../rollout/record.ts';
 import { recordIntent, recordOutcome } from './change.ts';
 import type { UpdateRecord } from './record.ts';
+import { describeUpdateStep, type UpdateStep } from './record.ts';
 
 const ok: StepOutcome = { kind: 'ok', ms: 7 };
 

@@ -17,7 +17,7 @@ import {
   taskTransitions,
 } from '../../rollout/record.ts';
 import type { NodeObservation } from './observation.ts';
-import type { RecordedStep, UpdateEvent, UpdateRecord } from './record.ts';
+import type { StepKind, UpdateEvent, UpdateRecord } from './record.ts';
 
 type FeatureName =
   | `state ${UpdateRecord['state']}`

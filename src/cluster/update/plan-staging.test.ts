@@ -2,12 +2,13 @@ import { describe, expect, it } from 'vitest';
 import { openScenario, runLine } from '../../../test/scenarios/runner.ts';
 import { record as aRecord, observation } from '../../../test/scenarios/sample-record.ts';
 import { observe } from '../../../test/scenarios/world.ts';
-import type { Step, TaskPhase } from '../../rollout/record.ts';
-import { noteStep, waitsAt } from '../../rollout/timers.ts';
+import type { TaskPhase } from '../../rollout/record.ts';
+import { waitsAt } from '../../rollout/timers.ts';
 import { recordOutcome } from './change.ts';
 import type { Observation } from './observation.ts';
 import { plan } from './plan-update.ts';
-import type { UpdateRecord } from './record.ts';
+import type { UpdateRecord, UpdateStep } from './record.ts';
+import { noteUpdateStep } from './waits.ts';
 
 type Stage = Extract<UpdateStep, { kind: 'stage' }>;
 

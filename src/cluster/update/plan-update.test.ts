@@ -3,12 +3,12 @@ import { describe, expect, it } from 'vitest';
 import { anyObservation, anyRecord, propertyRuns, propertyTimeoutMs } from '../../../test/scenarios/arbitraries.ts';
 import { openScenario, runLine } from '../../../test/scenarios/runner.ts';
 import { observe, type WorldNode } from '../../../test/scenarios/world.ts';
-import { currentTask, type Failure, inFlightPhases, type Step, type StepOutcome } from '../../rollout/record.ts';
+import { currentTask, type Failure, inFlightPhases, type StepOutcome } from '../../rollout/record.ts';
 import type { Change } from '../../rollout/strategy.ts';
 import { recordIntent, recordOutcome } from './change.ts';
 import { type Observation, quorumWithout } from './observation.ts';
 import { plan } from './plan-update.ts';
-import type { UpdateRecord } from './record.ts';
+import type { UpdateRecord, UpdateStep } from './record.ts';
 import { judgeStability } from './stability.ts';
 import { waitCode } from './waits.ts';
 

@@ -1,8 +1,9 @@
 import { describe, expect, it } from 'vitest';
-import type { Failure, Step, StepOutcome } from '../../rollout/record.ts';
-import { noteAwait, noteStep, waitsAt } from '../../rollout/timers.ts';
-import { stepWaitReason, type WaitReason } from '../../rollout/waits.ts';
-import { describeWait, type WaitCode, waitCode, waitReason } from './waits.ts';
+import type { Failure, StepOutcome } from '../../rollout/record.ts';
+import { noteAwait, waitsAt } from '../../rollout/timers.ts';
+import type { WaitReason } from '../../rollout/waits.ts';
+import type { UpdateStep } from './record.ts';
+import { describeWait, noteUpdateStep, updateStepWaitReason, waitCode, waitReason } from './waits.ts';
 
 const ok: StepOutcome = { kind: 'ok', ms: 1 };
 const drain: UpdateStep = { kind: 'drain', nodeId: 'n2', address: 'n2:1' };
@@ -75,10 +76,7 @@ describe('the reason for a wait', () => {
     evidence: [],
   };
   /** The texts that 0.1.0 and 0.4.0 write and compare. Never change them. */
-  const released: Record<
-    Exclude<ReturnType<typeof waitCode>, 'unknown' | 'host-hold'>,
-    [WaitReason, string]
-  > = {
+  const released: Record<Exclude<ReturnType<typeof waitCode>, 'unknown' | 'host-hold'>, [WaitReason, string]> = {
     'step-rollback': [
       updateStepWaitReason({ kind: 'rollback', ...n2, failure }),
       'roll back n2: no answer: $1\nn3 to answer',

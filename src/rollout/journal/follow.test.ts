@@ -1,8 +1,9 @@
 import { expect, it, onTestFinished } from 'vitest';
 import { steppedClock } from '../../../test/support/stepped-clock.ts';
 import { keys } from '../../base/store-keys.ts';
-import type { ChangedKey, Store } from '../../ports/store.ts';
 import type { UpdateEvent } from '../../cluster/update/record.ts';
+import type { ChangedKey, Store } from '../../ports/store.ts';
+import type { Rollout } from '../record.ts';
 import { followEvents } from './follow.ts';
 
 async function watching() {
@@ -17,7 +18,9 @@ async function watching() {
   const get = async () => ({ id: 'u-1', state: 'running', outcome: null }) as Rollout;
   const list = async (_: string, { after = '' }) => {
     seen.reads += 1;
-    return stored.filter(({ number }) => keys.event('u-1', number) > after).map((event) => ({ value: JSON.stringify(event) }));
+    return stored
+      .filter(({ number }) => keys.event('u-1', number) > after)
+      .map((event) => ({ value: JSON.stringify(event) }));
   };
   const store = { watch, list } as unknown as Store;
   const ending = new AbortController();
