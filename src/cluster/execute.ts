@@ -129,16 +129,16 @@ const executors: { [K in Kind]: Executor<K> } = {
     return { kind: 'ok', ms: 0 };
   },
 
-  handOver: async (step, _record, deps) => {
-    const outcome = await attempt(deps, async () => {
-      // The Raft leader of an external etcd is not a node and is not moved.
-      const peers = await deps.raft.getPeers();
-      if (peers.some(({ nodeId }) => nodeId === step.to)) await deps.raft.moveRaftLeader(step.to);
-      if (await deps.raft.handOver(step.to)) return;
-      throw new ClusterError('unavailable', `the leadership did not move to ${step.to}`);
-    });
-    return outcome.kind === 'ok' ? { ...outcome, kind: 'handed-over' } : asRetry(outcome);
-  },
+  handOver: async (step, _record, deps) =>
+    asRetry(
+      await attempt(deps, async () => {
+        // The Raft leader of an external etcd is not a node and is not moved.
+        const peers = await deps.raft.getPeers();
+        if (peers.some(({ nodeId }) => nodeId === step.to)) await deps.raft.moveRaftLeader(step.to);
+        if (await deps.raft.handOver(step.to)) return;
+        throw new ClusterError('unavailable', `the leadership did not move to ${step.to}`);
+      }),
+    ),
 
   revert: nothing,
   finish: nothing,

@@ -33,6 +33,7 @@ export function createUpdateStrategy(
       ),
     execute: (step, record, signal) => execute(step, record, signal === undefined ? deps : { ...deps, signal }),
     runsConcurrently,
+    handsOver: ({ kind }) => kind === 'handOver',
     dueInMs: untilHeartbeatMs,
     noteStep: noteUpdateStep,
   };

@@ -7,7 +7,7 @@
  *    2. update/preflight.ts             computes the plan and the initial record (pure)
  *    3. update/refusals.ts              finds every reason not to begin (pure)
  *    4. journal/journal.ts              creates the record in etcd
- *    5. strategy.ts                     hands the files below to the engine (../rollout/), which runs the cycle
+ *    5. strategy.ts                     hands the files below to the rollout engine, which runs the cycle
  *    6. observe.ts                      gathers the state of the cluster into one plain value
  *    7. update/plan-update.ts           chooses the next step: staging, the next node, or the end (pure)
  *    8. update/gates.ts                 decides whether that node may stop now (pure)

@@ -22,6 +22,8 @@ import {
 import {
   checkLogAdvice,
   commandOf,
+  type HostStep,
+  hostStepsOf,
   isDue,
   limitsOf,
   matchesSecrets,
@@ -140,7 +142,11 @@ function planHold(host: Host, limitMs: number): DeploymentStep | null {
     return isLeftOver && isDue(timer('last:drain')) ? take : waitForHost(observation, task, heldBy);
   }
   if (timer(heldBy === null ? 'first:drain' : 'first:activate') >= limitMs)
-    return giveUp(host, 'activate', `${task.nodeId} did not accept the ${heldBy === null ? 'host hold' : 'activation'}`);
+    return giveUp(
+      host,
+      'activate',
+      `${task.nodeId} did not accept the ${heldBy === null ? 'host hold' : 'activation'}`,
+    );
   return heldBy === null ? take : null;
 }
 
@@ -155,7 +161,13 @@ function planDrain(host: Host, limitMs: number): DeploymentStep | null {
 
 function planChange({ observation, record, task }: Host): DeploymentStep {
   const { nodeId, address, to: release } = task;
-  return { kind: 'activate', nodeId, address, release, ...(needsLastResort(observation, record, task) && { lastResort: true }) };
+  return {
+    kind: 'activate',
+    nodeId,
+    address,
+    release,
+    ...(needsLastResort(observation, record, task) && { lastResort: true }),
+  };
 }
 
 function planStarting(host: Host): DeploymentStep {

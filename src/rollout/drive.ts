@@ -13,7 +13,16 @@ import { type ConcurrentSteps, createConcurrentSteps } from './concurrent-steps.
 import type { RolloutJournal } from './journal/journal.ts';
 import type { RolloutObservation } from './observation.ts';
 import { awaited, planStep } from './plan.ts';
-import { type AnyStep, inFlightPhases, isEnded, isStep, nodeOf, type Rollout, type Wait } from './record.ts';
+import {
+  type AnyStep,
+  inFlightPhases,
+  isEnded,
+  isStep,
+  nodeOf,
+  type Rollout,
+  type Wait,
+  type Waiting,
+} from './record.ts';
 import type { Strategy } from './strategy.ts';
 import { endedWaits, noteAwait, noteStep, type Timers } from './timers.ts';
 
@@ -257,7 +266,7 @@ export class Drive<R extends Rollout, O extends RolloutObservation, S extends An
     const outcome = await strategy.execute(step, intended, signal);
     const durations = endedWaits(this.timers, step, clock.nowMs());
     (strategy.noteStep ?? noteStep)(this.timers, step, outcome, clock.nowMs());
-    if (outcome.kind === 'handed-over') return intended;
+    if (outcome.kind === 'ok' && strategy.handsOver?.(step)) return intended;
     const after = await journal.change(id, epoch, (now) => recordOutcome(now, step, outcome, durations));
     if (outcome.kind === 'retry') {
       logger.warn({ ...about, seen: outcome.seen }, 'step did not complete, retrying');
@@ -272,7 +281,7 @@ export class Drive<R extends Rollout, O extends RolloutObservation, S extends An
     const { waiting } = step;
     const old = record.waiting;
     // The stored text identifies the code and the values of a wait.
-    const same = old?.what === waiting.what;
+    const same = old !== null && old.what === waiting.what;
     const nowMs = this.deps.clock.nowMs();
     if (same && (old.seen === waiting.seen || nowMs - this.notedMs < noteEveryMs)) return record;
     this.notedMs = nowMs;

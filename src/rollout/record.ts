@@ -255,8 +255,6 @@ export interface Waiting {
 /** The result of an executor. `retry` decides nothing: the error may be transient, so the leader observes again. */
 export type StepOutcome =
   | { kind: 'ok'; ms: number }
-  /** The step has passed the leadership on, and the next leader writes from here on. */
-  | { kind: 'handed-over'; ms: number }
   | { kind: 'retry'; ms: number; seen: string }
   | { kind: 'refused'; ms: number; failure: Failure }
   | { kind: 'staged'; ms: number; results: StageResult[] };

@@ -20,6 +20,8 @@ export interface Strategy<R extends Rollout, O extends RolloutObservation, S ext
   execute(step: S, record: R, signal: AbortSignal | undefined): Promise<StepOutcome>;
   /** Whether the loop plans for other hosts while this step runs. */
   runsConcurrently(record: R, step: S): boolean;
+  /** Whether the step passes the leadership on, so that the next leader writes from there. Default: none does. */
+  handsOver?(step: S): boolean;
   /** Returns the time until the current wait is expected to end, in ms; infinity if unknown. */
   dueInMs(observation: O, record: R): number;
   /** Returns the interval below which polls of this wait learn nothing, unless its end is due, in ms. Default: 0. */

@@ -1,9 +1,10 @@
 /** Formats the output of a scenario: steps, waits and changes of the record. */
 
-import type { UpdateRecord } from '../../src/cluster/update/record.ts';
+import type { UpdateRecord, UpdateStep } from '../../src/cluster/update/record.ts';
+import { describeUpdateStep } from '../../src/cluster/update/record.ts';
 import type { Refusal, UpdatePlan } from '../../src/cluster/update/request.ts';
 import { describeWait } from '../../src/cluster/update/waits.ts';
-import { describeFailure, describeStep, type Failure, type Step } from '../../src/rollout/record.ts';
+import { describeFailure, type Failure } from '../../src/rollout/record.ts';
 import { formatTime } from './language.ts';
 import type { World } from './world.ts';
 
@@ -13,7 +14,7 @@ export function formatStep(step: UpdateStep): string[] {
     const limit = atMostMs === 0 ? 'without a limit' : `${formatTime(waitedMs)} of ${formatTime(atMostMs)}`;
     return [`await ${describeWait(step.waiting)}: ${seen} (${limit})`];
   }
-  const lines = [describeStep(step)];
+  const lines = [describeUpdateStep(step)];
   if ('failure' in step) lines.push(...formatFailure(step.failure));
   if (step.kind === 'finish' && step.operatorMust !== null) lines.push(`  action required: ${step.operatorMust}`);
   return lines;

@@ -1,5 +1,5 @@
 /** The options of an update, with their defaults. Times are in milliseconds. */
-import { defaultRolloutOptions, type RolloutOptions } from '../../rollout/record.ts';
+import { defaultRolloutOptions as common, type RolloutOptions } from '../../rollout/record.ts';
 
 export interface UpdateOptions extends RolloutOptions {
   /** From the activation to `healthy` on the new incarnation. Default 60,000. */
@@ -33,19 +33,28 @@ export type RequestedOptions = Partial<Omit<UpdateOptions, 'maxUnavailableWorker
   maxUnavailableWorkers?: number | string;
 };
 
+/** Refusals and JSON list the options in this order. */
 export const defaultOptions: UpdateOptions = {
-  ...defaultRolloutOptions,
   healthTimeoutMs: 60_000,
   stabilizeTimeoutMs: 45_000,
   trialMs: 120_000,
+  bootsMax: common.bootsMax,
   heartbeats: 3,
   maxLagEntries: 1_000,
+  stageTimeoutMs: common.stageTimeoutMs,
+  stageConcurrency: common.stageConcurrency,
   drainTimeoutMs: 30_000,
+  gateTimeoutMs: common.gateTimeoutMs,
+  rollbackTimeoutMs: common.rollbackTimeoutMs,
+  onFailure: common.onFailure,
   acceptDowntime: false,
   rehearse: false,
+  canary: common.canary,
+  canaryMs: common.canaryMs,
   only: [],
   max: 0,
   skipOffline: false,
+  maxUnavailableWorkers: common.maxUnavailableWorkers,
   maxFailedWorkers: 0,
 };
 
