@@ -5,6 +5,8 @@ import { dirname, join, relative, resolve } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { parseSync } from 'oxc-parser';
 
+/** @typedef {Map<string, string[]>} Graph The files that each file imports. */
+
 const usage = `Usage: node scripts/check-layers.js [ROOT]
 
 Checks the imports of ROOT/src and ROOT/sim (default ROOT: this repository) against the rules of docs/internals/architecture.md.
@@ -42,36 +44,52 @@ const timeNames =
 const leaks = /\bAbortSignal\.any\b/;
 const timeModules = /^(node:)?(timers|timers\/promises|perf_hooks)$/;
 
-/** Every module below `dir`, relative to `root`, tests left out. */
+/**
+ * Every module below `dir`, relative to `root`, tests left out.
+ * @param {string} root
+ * @param {string} dir
+ */
 function modules(root, dir) {
   const at = join(root, dir);
   if (!existsSync(at)) return [];
   return readdirSync(at, { recursive: true, encoding: 'utf8' })
-    .filter((name) => /\.(ts|js)$/.test(name) && !/(\.test|\.d)\.ts$/.test(name))
+    .filter((name) => /\.(ts|js)$/.test(name) && !name.endsWith('.test.ts'))
     .map((name) => join(dir, name))
     .sort();
 }
 
-/** The imports of one file: `{ specifier, line }`, static, dynamic and re-exports, types too. */
+/**
+ * The imports of one file: `{ specifier, line }`, static, dynamic and re-exports, types too.
+ * @param {string} file
+ * @param {string} text
+ */
 function importsOf(file, text) {
   const { module, errors } = parseSync(file, text);
-  if (errors.length > 0) throw new Error(`${file}: ${errors[0].message}`);
+  if (errors[0] !== undefined) throw new Error(`${file}: ${errors[0].message}`);
+  /** @type {{ specifier: string, line: number }[]} */
   const found = [];
+  /** @type {(specifier: string, start: number) => void} */
   const add = (specifier, start) => found.push({ specifier, line: text.slice(0, start).split('\n').length });
   for (const one of module.staticImports) add(one.moduleRequest.value, one.start);
   for (const one of module.staticExports)
     for (const entry of one.entries) if (entry.moduleRequest) add(entry.moduleRequest.value, one.start);
   for (const one of module.dynamicImports) {
     const literal = /^['"](.*)['"]$/s.exec(text.slice(one.moduleRequest.start, one.moduleRequest.end));
-    if (literal) add(literal[1], one.start);
+    if (literal?.[1] !== undefined) add(literal[1], one.start);
   }
   return found;
 }
 
-const folderOf = (file) => file.split('/')[1];
+/** @param {string} file */
+const folderOf = (file) => file.split('/')[1] ?? '';
+/** @param {string} folder */
 const layerOf = (folder) => layerOrder.findIndex((siblings) => siblings.includes(folder));
 
-/** Returns the rule that an import between two files of src/ violates, or null. */
+/**
+ * Returns the rule that an import between two files of src/ violates, or null.
+ * @param {string} from
+ * @param {string} to
+ */
 function violatedRule(from, to) {
   const [folder, other] = [folderOf(from), folderOf(to)];
   const composes = roots.some((root) => root.test(from));
@@ -90,11 +108,17 @@ function violatedRule(from, to) {
   return layerOf(other) === layerOf(folder) && !composes ? `${folder} and ${other} may not import each other` : null;
 }
 
-/** Returns each import cycle once, as a list of its files. */
+/**
+ * Returns each import cycle once, as a list of its files.
+ * @param {Graph} graph
+ */
 function findCycles(graph) {
+  /** @type {string[][]} */
   const found = [];
   const done = new Set();
+  /** @type {string[]} */
   const path = [];
+  /** @param {string} file */
   const visit = (file) => {
     const at = path.indexOf(file);
     if (at >= 0) return void found.push([...path.slice(at), file]);
@@ -116,13 +140,17 @@ function findCycles(graph) {
 export function check(root) {
   const files = [...modules(root, 'src'), ...modules(root, 'sim')];
   const known = new Set(files);
+  /** @type {Graph} */
   const graph = new Map();
+  /** @type {Map<string, { specifier: string, say: (rule: string) => void }[]>} */
   const outside = new Map();
+  /** @type {string[]} */
   const broken = [];
   for (const file of files) {
     const text = readFileSync(join(root, file), 'utf8');
     const own = [];
     for (const { specifier, line } of importsOf(file, text)) {
+      /** @param {string} rule */
       const report = (rule) => broken.push(`${file}:${line}: imports '${specifier}': ${rule}`);
       if (!specifier.startsWith('.')) {
         outside.set(file, [...(outside.get(file) ?? []), { specifier, say: report }]);
@@ -158,7 +186,12 @@ export function check(root) {
   return broken;
 }
 
-/** Reports each line that matches `names`, except comment lines. */
+/**
+ * Reports each line that matches `names`, except comment lines.
+ * @param {string} text
+ * @param {RegExp} names
+ * @param {(line: number, name: string | undefined) => void} onMatch
+ */
 function codeLines(text, names, onMatch) {
   text.split('\n').forEach((one, at) => {
     const name = /^\s*(\*|\/\/|\/\*)/.test(one) ? null : names.exec(one);
@@ -166,18 +199,25 @@ function codeLines(text, names, onMatch) {
   });
 }
 
-/** Returns a file and its transitive imports. */
+/**
+ * Returns a file and its transitive imports.
+ * @param {Graph} graph
+ * @param {string} entry
+ * @returns {Set<string>}
+ */
 function reach(graph, entry) {
   const seen = new Set();
+  /** @param {string} file */
   const visit = (file) => {
     if (seen.has(file) || !graph.has(file)) return;
     seen.add(file);
-    for (const next of graph.get(file)) visit(next);
+    for (const next of graph.get(file) ?? []) visit(next);
   };
   visit(entry);
   return seen;
 }
 
+/** @param {string[]} args */
 function main(args) {
   if (args.includes('--help')) return void console.log(usage);
   const root = resolve(args[0] ?? join(dirname(fileURLToPath(import.meta.url)), '..'));

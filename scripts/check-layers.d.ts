@@ -1,2 +1,0 @@
-/** Types of check-layers.js, for its test. */
-export function check(root: string): string[];
