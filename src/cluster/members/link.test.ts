@@ -61,11 +61,11 @@ function setup(voters: Record<string, Voter>, options: { direct?: boolean; confi
       close: () => ended.abort(unavailable('closed')),
     };
   };
-  const questions = { storeEpoch: async () => 5 } as unknown as ClusterQueries;
+  const queries = { storeEpoch: async () => 5 } as unknown as ClusterQueries;
   const direct = (): DirectConnection => {
     callLog.push('store opened');
     return {
-      questions,
+      queries,
       report: async ({ seq }) => {
         callLog.push(`store heard ${seq}`);
         return { recorded: seq };
@@ -154,7 +154,7 @@ it('a worker uses the store directly only until a voter accepts its stream and r
   const { link, clock, told: callLog, voters } = setup({ 'n1:1': 'refuses' }, { direct: true });
   await clock.pass(0);
   await link.report(record(1));
-  expect(await link.questions.storeEpoch()).toBe(5);
+  expect(await link.queries.storeEpoch()).toBe(5);
   voters['n1:1'] = 'hears';
   await clock.pass(60_000);
   await link.report(record(2));
@@ -177,15 +177,15 @@ it('a worker queries its own voter first, then the others; no answer counts as a
   const first = heardBy(callLog) ?? '';
   const other = Object.keys(voters).find((one) => one !== first) ?? '';
   callLog.length = 0;
-  expect(await link.questions.storeEpoch()).toBe(7);
+  expect(await link.queries.storeEpoch()).toBe(7);
   expect(callLog).toEqual([`ask ${first}`]);
   voters[first] = 'refuses';
   callLog.length = 0;
-  expect(await link.questions.storeEpoch()).toBe(7);
+  expect(await link.queries.storeEpoch()).toBe(7);
   expect(callLog).toEqual([`ask ${first}`, `dial ${other}`, `ask ${other}`]);
   state.answer = null;
   const asked = { updateId: 'u-1', acceptDowntime: false, epoch: 7 };
-  await expect(link.questions.quorumCheck(asked)).rejects.toMatchObject({
+  await expect(link.queries.quorumCheck(asked)).rejects.toMatchObject({
     code: 'unavailable',
     detail: { seen: expect.stringContaining(`${other} is silent`) },
   });

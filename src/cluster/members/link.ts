@@ -27,7 +27,7 @@ const fallbackPauses = { first: 4_000, most: 60_000 };
 /** The fallback for voters of 0.1.0: the worker holds its own lease and writes its record to the store. */
 export interface DirectConnection {
   report(record: NodeRecord): Promise<Reply>;
-  questions: ClusterQueries;
+  queries: ClusterQueries;
   /** Revokes the lease. Never rejects. */
   close(): Promise<void>;
 }
@@ -45,7 +45,7 @@ export interface Link {
   run(signal: AbortSignal): Promise<void>;
   /** Resolves when the report is recorded. Throws ClusterError 'unavailable' while there is no connection. */
   report(record: NodeRecord): Promise<void>;
-  questions: ClusterQueries;
+  queries: ClusterQueries;
   /** For requests other than the queries of node commands. */
   voters: VoterExchange;
   /** The latest cluster state from a voter, or null if none has arrived. */
@@ -171,7 +171,7 @@ export function createLink(deps: LinkDeps): Link {
       // The worker's own lease had to keep it online until the voter had written its record.
       void store.close();
     },
-    questions: askVoters({ ...toAsk, otherwise: () => store.way()?.questions ?? null }),
+    queries: askVoters({ ...toAsk, otherwise: () => store.way()?.queries ?? null }),
     voters: exchangeWithVoters(toAsk),
     news: () => known,
     onNews: (listener) => void listeners.push(listener),

@@ -71,7 +71,7 @@ export function composeWorker(context: NodeContext, { tasks, hooks, verifier }: 
       failedReports = 0;
     },
   });
-  const queries = link.questions;
+  const { queries } = link;
   const { touch } = heartbeat;
   const services = composeServices(context, { queries, touch, draining: self.isDraining, exists: null });
   const certificates = createRenewal({ ...context, issue: issueByVoter(nodeId, link.voters) });
@@ -205,7 +205,7 @@ export function openDirectAccess(context: NodeContext): DirectConnection {
   let joined = false;
   let lastSent: object | null = null;
   return {
-    questions: answerClusterQueries({ store, raft, clock, journal }, nodeId),
+    queries: answerClusterQueries({ store, raft, clock, journal }, nodeId),
     async report(record) {
       if (!joined) {
         await checkClusterId(store, clock, boot);

@@ -71,7 +71,7 @@ export async function monitorOwnHealth(
 ): Promise<void> {
   const { logger, clock } = parts;
   const seen: Seen = { healthy: null, trial: null };
-  const calmMs = idleCheckMs(parts.config, selfCheckMs);
+  const idleMs = idleCheckMs(parts.config, selfCheckMs);
   let lastError = '';
   while (!signal.aborted) {
     try {
@@ -83,8 +83,8 @@ export async function monitorOwnHealth(
       if (message !== lastError) logger.warn({ error: message }, "cannot record this node's health");
       lastError = message;
     }
-    const isCalm = seen.healthy === true && seen.trial === null;
-    if (ready.aborted) await clock.sleep(isCalm ? calmMs : selfCheckMs, signal, 'poll');
+    const isIdle = seen.healthy === true && seen.trial === null;
+    if (ready.aborted) await clock.sleep(isIdle ? idleMs : selfCheckMs, signal, 'poll');
     else await withSignals([signal, ready], (wake) => clock.sleep(selfCheckMs, wake));
   }
 }

@@ -24,8 +24,8 @@ const moveAwayMs = 3_000;
 /** Time for the workers to switch to other voters, in ms. */
 const sendAwayMs = 1_500;
 
-/** The running jobs that the shutdown must stop. */
-interface RunningJobs {
+/** The running loops that the shutdown must stop. */
+interface RunningLoops {
   hints: Hints;
   stopKeeper(): Promise<void>;
   /** Ends with `ending`. */
@@ -34,7 +34,7 @@ interface RunningJobs {
 
 export function createVoterRole(parts: VoterParts): RoleLifecycle {
   const { clock, leadership, journal, heartbeat, membership, member } = parts;
-  let jobs: RunningJobs | null = null;
+  let loops: RunningLoops | null = null;
   return {
     updateEnded: answerClusterQueries(parts, parts.config.nodeId).updateEnded,
     async runningUpdate() {
@@ -48,17 +48,17 @@ export function createVoterRole(parts: VoterParts): RoleLifecycle {
       const mayParticipate = parts.mayParticipate(signal);
       if (!(await startMember(parts, signal)) || !(await mayParticipate) || signal.aborted) return;
       await joinCluster(parts, signal);
-      if (!signal.aborted) jobs = startJobs(parts, onUpdate);
+      if (!signal.aborted) loops = startLoops(parts, onUpdate);
     },
     async handOver() {
       if (member !== null) await attemptStep(clock, moveAwayMs, moveRaftLeaderAway(parts));
-      await attemptStep(clock, shutdownStepMs, Promise.all([jobs?.stopKeeper(), jobs?.leading]));
+      await attemptStep(clock, shutdownStepMs, Promise.all([loops?.stopKeeper(), loops?.leading]));
       await attemptStep(clock, shutdownStepMs, leadership.resign());
       // Move the workers before their records expire with this lease, so that they never appear offline.
       await attemptStep(clock, sendAwayMs, parts.attached.sendAway(sendAwayMs));
     },
     async leave() {
-      const stopping = [leadership.stop(), membership.stop(), jobs?.hints.end()];
+      const stopping = [leadership.stop(), membership.stop(), loops?.hints.end()];
       await attemptStep(clock, shutdownStepMs, Promise.all([...stopping, heartbeat.stop({ revoke: true })]));
     },
     async close() {
@@ -67,7 +67,7 @@ export function createVoterRole(parts: VoterParts): RoleLifecycle {
   };
 }
 
-function startJobs(parts: VoterParts, onUpdate: () => void): RunningJobs {
+function startLoops(parts: VoterParts, onUpdate: () => void): RunningLoops {
   const { clock, logger, raft, journal, updater, leadership, config, membership, ending, workerNews } = parts;
   const { own: base, nodeId } = config;
   parts.heartbeat.start();
@@ -79,7 +79,7 @@ function startJobs(parts: VoterParts, onUpdate: () => void): RunningJobs {
   leadership.start();
   parts.state.notReady = '';
   // React to operator requests and heartbeats at once. Polling covers the changes that no watch reports.
-  const hints = followKeys(parts, [keys.update, keys.nodes], (prefix, changed) => {
+  const hints = watchPrefixes(parts, [keys.update, keys.nodes], (prefix, changed) => {
     if (prefix !== keys.update) return updater.hear(changed?.map(({ key }) => key.slice(prefix.length)));
     // The leader's own writes tell it nothing new.
     if (changed?.every(({ modRevision }) => journal.wrote(modRevision)) !== true) updater.wake();
@@ -230,7 +230,7 @@ export interface Hints {
  * Calls `onHint` when a key below a prefix may have changed. Watches are only hints: a failed one is retried, and never
  * stops or blocks the node.
  */
-export function followKeys(
+export function watchPrefixes(
   deps: HintDeps,
   prefixes: readonly string[],
   onHint: (prefix: string, changed?: ChangedKey[]) => void,

@@ -17,7 +17,7 @@ export function createWorkerRole(parts: WorkerParts): RoleLifecycle {
   const { own: base, nodeId } = config;
   const over = new AbortController();
   return {
-    updateEnded: link.questions.updateEnded,
+    updateEnded: link.queries.updateEnded,
     async runningUpdate() {
       const update = link.news()?.update;
       if (update !== undefined) return update;
