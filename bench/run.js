@@ -1,6 +1,6 @@
 #!/usr/bin/env node
-// `npm run bench` measures the figures in docs/internals/figures.md. This file only prepares the clone, because it runs before
-// node_modules exists. main.ts does the rest.
+// `npm run bench` measures the figures in docs/internals/figures.md. This file only prepares the clone, because it runs
+// before node_modules exists. main.ts does the rest.
 import { SetupProblem, setup } from '../scripts/lib/setup.js';
 
 try {

@@ -1,5 +1,6 @@
 #!/usr/bin/env node
-// Draws docs/internals/states.svg from the transition tables in src/rollout/record.ts. This file defines only the layout.
+// Draws docs/internals/states.svg from the transition tables in src/rollout/record.ts. This file defines only the
+// layout.
 // `--check` writes nothing and fails if the picture is out of date.
 import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { dirname } from 'node:path';

@@ -277,7 +277,7 @@ const commandRuns = (host: Host): boolean =>
 
 /**
  * Damages any file of any release, provided that other nodes, including a voter, have intact copies. If all voters are
- * damaged there is no leader, and the repair is manual (seed 16233).
+ * damaged there is no leader, and the repair is manual.
  */
 function rot(world: World, random: Random, host: Host): undefined {
   if (commandRuns(host) || hasDamagedEntryPoint(host)) return undefined;

@@ -1,7 +1,7 @@
 /**
  * Injects internal errors, in a few seeds and without other faults. Code that throws at every poll must end the update.
- * An unreadable record must be reported to the operator, who follows docs/operating/troubleshooting.md. Neither may be retried
- * forever as if it were a timeout.
+ * An unreadable record must be reported to the operator, who follows docs/operating/troubleshooting.md. Neither may be
+ * retried forever as if it were a timeout.
  */
 import { keys } from '../src/base/store-keys.ts';
 import { startManualTrial } from './world/manual-trials.ts';

@@ -1,7 +1,7 @@
 # Alerts for a cluster whose nodes serve /metrics (`metrics.listen` in config.yaml). Only the leader exports cluster-wide
 # series, so they move between instances and the expressions drop `instance`. The runbooks are in
-# docs/operating/troubleshooting.md, "Alerts". Links point to the installed package's manual. To use a copy on the web, configure
-# Prometheus with: global: { external_labels: { claudecluster_docs: "https://…/docs/operating" } }.
+# docs/operating/troubleshooting.md, "Alerts". Links point to the installed package's manual. To use a copy on the web,
+# configure Prometheus with: global: { external_labels: { claudecluster_docs: "https://…/docs/operating" } }.
 groups:
   - name: claudecluster
     rules:

@@ -1,5 +1,6 @@
 # What a node of this host begins with: read once, by `claudecluster init` and `claudecluster join`, into config.yaml, where it
-# can be changed later (restart claudecluster.service then). Every key that docs/operating/reference.md names for a node may stand here.
+# can be changed later (restart claudecluster.service then). Every key that docs/operating/reference.md names for a node
+# may stand here.
 #
 # heartbeatMs: 5000        # between two signs of life; the same on every node
 # keepReleases: 3          # releases kept beside those in use

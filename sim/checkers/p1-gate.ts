@@ -43,12 +43,12 @@ export function checkGate(world: World): Checker {
         one.phase === 'committed' &&
         one.direction === task?.direction &&
         one.nodeId !== nodeId &&
-        // Ignore a node that has left the cluster (seed 7282888).
+        // Ignore a node that has left the cluster.
         world.hosts.some(({ id }) => id === one.nodeId) &&
         held(`ill ${one.nodeId}`) &&
         !isHealthy(world.host(one.nodeId)),
     );
-    // The update's options may allow some workers to be unhealthy (seed 9115072).
+    // The update's options may allow some workers to be unhealthy.
     const failed = record.tasks.filter(
       (one) => one.role === 'worker' && one.direction === 'forward' && ['failed', 'rolled-back'].includes(one.phase),
     );
@@ -76,7 +76,7 @@ export function checkGate(world: World): Checker {
         hold(`behind ${id}`, world.group.serves(id) && lag > world.options.maxLagEntries + 5_000);
         hold(`able ${id}`, isHealthy(host) && lag <= world.options.maxLagEntries && !host.daemon?.draining);
       }
-      // Without a quorum no node can report its health, so all of them count as unhealthy (seed 7230648).
+      // Without a quorum no node can report its health, so all of them count as unhealthy.
       const canTell = world.group.leader !== null;
       for (const host of world.hosts) hold(`ill ${host.id}`, canTell && !isHealthy(host));
     },

@@ -76,7 +76,7 @@ export class SimRotationChecker implements RotationChecker {
     const sinceMs = world.hadFault ? nowMs - staleMs : nowMs - askEveryMs;
     const relief = this.othersOf(instance).find((other) => {
       const { servesSinceMs, hiddenAtMs, inApp } = this.backendOf(other);
-      // Since the balancer last asked, the daemon may have stopped (seed 89686) or the process restarted (seed 6766).
+      // Since the balancer last asked, the daemon may have stopped or the process restarted.
       const isUnchanged = isVisible(other) && inApp === other.app;
       const isSteady = servesSinceMs <= Math.max(askEveryMs, sinceMs) && hiddenAtMs < sinceMs && isUnchanged;
       return isSteady && this.serves(other) && other.host.daemon?.node.heldBy()?.service !== service;

@@ -206,7 +206,7 @@ export function startOperators(world: World, done: () => void): void {
       return;
     }
     if (runningUpdate(world)?.requested === 'pause') ask('resume');
-    // A revert takes every node a second time (seed 9114070).
+    // A revert takes every node a second time.
     if (runningUpdate(world)?.revertBegun === true) revertMs = passMs(world);
     if (sched.now() > dueMs + revertMs) {
       world.violate('liveness', left);

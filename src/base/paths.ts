@@ -1,4 +1,6 @@
-/** The shared paths on a node's disk (see docs/internals/architecture.md). The guard uses it, so it imports only node:path. */
+/**
+ * The shared paths on a node's disk (see docs/internals/storage.md). The guard uses it, so it imports only node:path.
+ */
 import { join } from 'node:path';
 
 export interface NodePaths {

@@ -1,6 +1,6 @@
 /**
- * Every key in the store; docs/internals/architecture.md describes the values. A key added after 0.1.0 must not be below a prefix
- * that older releases list, because they parse everything that they find there.
+ * Every key in the store; docs/internals/storage.md describes the values. A key added after 0.1.0 must not be below a
+ * prefix that older releases list, because they parse everything that they find there.
  */
 const root = '/claudecluster';
 

@@ -32,7 +32,7 @@ export function refuseOnClusterHost({ nodeConfig }: { nodeConfig: string } = hos
   throw new ClusterError('refused', 'this host belongs to a cluster and must not hold signing keys', {
     seen: nodeConfig,
     wanted: 'a machine that is not a node',
-    next: 'run the command on another machine; docs/operating/security.md explains how to store the keys',
+    next: 'run the command on another machine; docs/operating/signed-releases.md explains how to store the keys',
   });
 }
 

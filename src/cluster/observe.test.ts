@@ -87,7 +87,7 @@ describe('an observation', () => {
     expect(rounds).toEqual([0, 400, 5_600]);
   });
 
-  it('is fresh even if a powered-off node delays it (P4, simulation seed 112471)', async () => {
+  it('is fresh even if a powered-off node delays it (P4)', async () => {
     const { observer, asked } = observerOf({
       n1: () => ({ afterMs: 2_000, healthy: null }),
       n2: (ask) => ({ afterMs: 1, healthy: ask === 1 }),

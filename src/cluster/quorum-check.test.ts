@@ -107,7 +107,7 @@ describe('the quorum check before a stop (P1)', () => {
     await expect(four.ask('n1')).rejects.toMatchObject({ detail: { wanted: '3' } });
   });
 
-  it('polls the peers again after a slow store read (simulation seed 316299)', async () => {
+  it('polls the peers again after a slow store read', async () => {
     const peers = [...three];
     const slow = world(peers, { readMs: [2_000], onRead: () => peers.splice(2, 1, peer('n3', false)) });
     await expect(slow.ask('n1')).rejects.toMatchObject({ code: 'quorum-unsafe' });
@@ -121,7 +121,7 @@ describe('the quorum check before a stop (P1)', () => {
     await expect(slow.ask('n1')).rejects.toMatchObject({ code: 'unavailable' });
   });
 
-  it('moves the Raft leader away first, because its followers may not reach each other (simulation seed 1116418)', async () => {
+  it('moves the Raft leader away first, because its followers may not reach each other', async () => {
     const led = () =>
       three.map((one) => ({ ...one, isRaftLeader: one.nodeId === 'n1', appliedIndex: one.nodeId === 'n3' ? 9 : 8 }));
     const first = world(led());
@@ -139,7 +139,7 @@ describe('the quorum check before a stop (P1)', () => {
     await expect(ask('n1', { epoch: 8 })).resolves.toBeUndefined();
   });
 
-  it('passes only for the voter that the update reserved, and for none after the update (simulation seed 1208)', async () => {
+  it('passes only for the voter that the update reserved, and for none after the update', async () => {
     const record = (reservation: string | null): string => JSON.stringify(aRecord({}, { id: 'u-1', reservation }));
     const during = (reservation: string | null) => world(three, { held: { [keys.update]: record(reservation) } });
     const asked = { updateId: 'u-1', epoch: 1 };
@@ -150,7 +150,7 @@ describe('the quorum check before a stop (P1)', () => {
     await expect(over.ask('n1', asked)).rejects.toMatchObject({ detail: { seen: 'the update has ended' } });
   });
 
-  it('refuses on every node a command that does not belong to the running update (simulation seed 2155804)', async () => {
+  it('refuses on every node a command that does not belong to the running update', async () => {
     const running = { [keys.update]: JSON.stringify(aRecord({}, { id: 'u-2', reservation: 'n1' })) };
     const during = world([...three, peer('n4')], { held: running });
     for (const nodeId of ['n1', 'n2', 'w1']) {

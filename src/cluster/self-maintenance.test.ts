@@ -79,7 +79,7 @@ describe("a node's voter hold", () => {
     expect(held[keys.byHand]).toBeDefined();
   });
 
-  it('is released without leaving the command lock behind, even if unlocking fails repeatedly (seed 5673)', async () => {
+  it('is released without leaving the command lock behind, even if unlocking fails repeatedly', async () => {
     disk.refuses = 3;
     const slept: number[] = [];
     const clock = { sleep: async (ms: number) => void slept.push(ms) } as Clock;

@@ -1,4 +1,7 @@
-/** deploy and rollback: plan a deployment, start it once the client confirms the plan (docs/internals/adr/0017), and follow it. */
+/**
+ * deploy and rollback: plan a deployment, start it once the client confirms the plan (docs/internals/adr/0017), and
+ * follow it.
+ */
 import type { CallToolResult } from '@modelcontextprotocol/server';
 import type { z } from 'zod';
 import { planDeployment } from '../client/rollout-flow.ts';

@@ -15,8 +15,8 @@ const isMissing = (error: unknown): boolean =>
   ['ENOENT', 'ENOTDIR'].includes((error as NodeJS.ErrnoException).code ?? '');
 
 /**
- * On an installed host, received directories belong to the receiving user (docs/internals/adr/0026). Their mode cannot be
- * changed, but the group permissions suffice. If they do not, the next operation fails.
+ * On an installed host, received directories belong to the receiving user (docs/internals/adr/0026). Their mode cannot
+ * be changed, but the group permissions suffice. If they do not, the next operation fails.
  */
 function ignoreDenied(error: unknown): void {
   if ((error as NodeJS.ErrnoException).code !== 'EPERM') throw error;

@@ -2,7 +2,8 @@ import { defineConfig } from 'vitest/config';
 import { patience } from '../support/patience.ts';
 
 /**
- * Deploys the applications of docs/guides/frameworks.md to real hosts. The suite needs root, Debian and the npm registry.
+ * Deploys the applications of docs/guides/frameworks.md to real hosts. The suite needs root, Debian and the npm
+ * registry.
  * HOSTS_SHORT=1 selects the one for CI, which needs no further Debian packages.
  */
 export default defineConfig({

@@ -1,4 +1,7 @@
-/** The steps of docs/operating/install.md, from bare hosts to an update, then common failures. The tests share one cluster. */
+/**
+ * The steps of docs/operating/install.md, from bare hosts to an update, then common failures. The tests share one
+ * cluster.
+ */
 import { existsSync, readdirSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, it } from 'vitest';

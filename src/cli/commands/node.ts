@@ -1,6 +1,7 @@
 /**
  * `claudecluster node …`: the node commands, which the leader runs during an update and an operator can run manually
- * (docs/internals/architecture.md, "Node commands"). This file defines names and options; ../node-commands.ts implements them.
+ * (docs/internals/architecture.md, "Node commands"). This file defines names and options; ../node-commands.ts
+ * implements them.
  * sim/mixed/source.ts reads the names and flags from this file's text.
  */
 import type { Context } from '../../client/context.ts';

@@ -100,7 +100,7 @@ describe('the journal', () => {
     await expect(ours).rejects.toMatchObject({ code: 'internal' });
   });
 
-  it('does not fail a write for the next update because of a late write for an ended one (seed 17408)', async () => {
+  it('does not fail a write for the next update because of a late write for an ended one', async () => {
     const { journal } = journalOn();
     const { id } = await journal.create(aRecord(), 'an update');
     const keep = (now: UpdateRecord): Change<UpdateRecord> => ({ record: now, events: [], quarantine: null });

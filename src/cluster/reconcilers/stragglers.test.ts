@@ -169,7 +169,7 @@ describe('a straggler', () => {
 });
 
 it.each([
-  ['repairs its own damaged copy first (seed 7222394)', true],
+  ['repairs its own damaged copy first', true],
   ['does not stage its own intact copy again', false],
 ])('a leader whose straggler update is refused %s', async (_, isDamaged) => {
   const memory = memoryStore();

@@ -1,7 +1,8 @@
 /**
- * Decides which etcd version may start on a voter. Pure. The rules come from the etcd project (docs/operating/troubleshooting.md,
- * "Versions of etcd"): a member with an older minor version than the cluster's does not start, a minor version may not
- * be skipped, and 3.6 reads the member list from a location that only 3.5.26 and newer keep complete.
+ * Decides which etcd version may start on a voter. Pure. The rules come from the etcd project
+ * (docs/operating/troubleshooting.md, "Versions of etcd"): a member with an older minor version than the cluster's does
+ * not start, a minor version may not be skipped, and 3.6 reads the member list from a location that only 3.5.26 and
+ * newer keep complete.
  */
 import { ClusterError } from '../../errors.ts';
 import type { NextEtcd } from '../../ports/agent.ts';

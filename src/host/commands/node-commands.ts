@@ -1,6 +1,6 @@
 /**
- * The node commands (docs/internals/architecture.md). They run one at a time, and repeating one for the same update has no
- * further effect. This file implements `status`, which is read-only, and `stage`, which does not affect the running
+ * The node commands (docs/internals/architecture.md). They run one at a time, and repeating one for the same update has
+ * no further effect. This file implements `status`, which is read-only, and `stage`, which does not affect the running
  * release.
  * - activate.ts, commit.ts, rollback.ts, rehearse.ts, verify.ts: one command each
  * - context.ts: their shared parts

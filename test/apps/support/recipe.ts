@@ -1,4 +1,7 @@
-/** Reads the files and commands of one application from docs/guides/frameworks.md, so that the page shows what is tested. */
+/**
+ * Reads the files and commands of one application from docs/guides/frameworks.md, so that the page shows what is
+ * tested.
+ */
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { parse } from 'yaml';
