@@ -22,7 +22,7 @@ export function checkQuorum(world: World): Checker {
   };
 
   const voterHoldOwner = (): string | null => {
-    const kv = world.store.get(keys.byHand);
+    const kv = world.store.get(keys.voterHold);
     return kv === null ? null : parseVoterHold(kv.value).nodeId;
   };
 

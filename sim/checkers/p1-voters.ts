@@ -21,7 +21,7 @@ export function checkVoterChanges(world: World): Checker {
     votersChanged(what, id) {
       const words = `${id} is ${what}`;
       if (world.store.get(keys.update) !== null) return world.violate('P1', `${words} while an update runs`);
-      const kv = world.store.get(keys.byHand);
+      const kv = world.store.get(keys.voterHold);
       const held = kv === null ? null : parseVoterHold(kv.value);
       if (held === null || voterChangeOf(held) === null) {
         return world.violate('P1', `${words}, and the voter hold is ${held === null ? 'free' : `${held.nodeId}'s`}`);

@@ -127,7 +127,7 @@ export const mutants: Mutant[] = [
     name: 'an update begins despite a voter hold',
     promise: 'P1',
     changes: [
-      { file: updateJournal, old: '{ key: keys.byHand, modRevision: 0 }, ', new: '' },
+      { file: updateJournal, old: '{ key: keys.voterHold, modRevision: 0 }, ', new: '' },
       {
         file: 'src/cluster/update/refusals.ts',
         old: 'if (voterHold !== null) {',

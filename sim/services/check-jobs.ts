@@ -16,7 +16,7 @@ export class SimJobChecker implements JobChecker {
     this.world = world;
   }
 
-  started(instance: Instance, { kind, release, secrets }: JobPlan): JobRun {
+  started(instance: Instance, { name: kind, release, secrets }: JobPlan): JobRun {
     const { world } = this;
     const { name, service, checker } = instance;
     const updateId = checker.request?.verb === 'start-job' ? checker.request.updateId : '';

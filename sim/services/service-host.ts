@@ -1,7 +1,9 @@
 /** The services of a host, as its daemon and its readiness server reach them. */
+
 import { readProcess } from '../../src/services/guard/files.ts';
 import { jobStatus } from '../../src/services/guard/jobs.ts';
 import { applySecretCommand } from '../../src/services/guard/secret-commands.ts';
+import { deploymentJob } from '../../src/services/job.ts';
 import type { ServiceHost } from '../../src/services/service-host.ts';
 import type { Proc } from '../world/scheduler.ts';
 import { type Host, type Instance, required } from './types.ts';
@@ -27,7 +29,8 @@ export function serviceHostOf(host: Host, proc: Proc): ServiceHost {
       const { missing, envFile, envProblem, diskFull } = host.instance(name).facts();
       return { missing, envFile, envProblem, assignsPorts: false, diskAvailableBytes: diskFull ? 0 : 1e10 };
     },
-    job: (name, updateId, kind) => host.instance(name).enqueue(proc, (guard) => jobStatus(guard, updateId, kind)),
+    job: (name, updateId, kind) =>
+      host.instance(name).enqueue(proc, (guard) => jobStatus(guard, deploymentJob(updateId, kind))),
     secrets: (name, command, request) =>
       host.instance(name).enqueue(proc, async (guard) => applySecretCommand(guard, command, request)),
     execCheck: notSimulated,

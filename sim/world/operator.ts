@@ -78,8 +78,8 @@ export function whatIsLeft(world: World): string {
   if (world.changing !== '') return world.changing;
   const learner = world.group.members.find(({ kind }) => kind === 'learner');
   if (learner !== undefined) return `${learner.id} is still a learner`;
-  const byHand = world.store.get(keys.byHand);
-  if (byHand !== null) return `a voter hold remains: ${byHand.value}`;
+  const hold = world.store.get(keys.voterHold);
+  if (hold !== null) return `a voter hold remains: ${hold.value}`;
   return '';
 }
 

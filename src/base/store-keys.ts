@@ -38,7 +38,7 @@ export const keys = {
   labels: `${root}/labels/`,
   labelsOf: (nodeId: string): string => `${root}/labels/${nodeId}`,
   /** The voter hold (ADR 14). */
-  byHand: `${root}/by-hand`,
+  voterHold: `${root}/by-hand`,
   /** The state of a CA rotation (daemon/certificates/ca-rotation.ts). */
   cas: `${root}/cas`,
   /** The agreed protocol, which all nodes speak (P11). */
@@ -73,16 +73,16 @@ export const keys = {
   /** Notifications, their receivers and each receiver's position (cluster/notifications/). */
   notices: {
     state: `${root}/notices/state`,
-    letters: `${root}/notices/letters/`,
-    letter: (number: number): string => `${root}/notices/letters/${String(number).padStart(10, '0')}`,
+    outbox: `${root}/notices/letters/`,
+    notification: (number: number): string => `${root}/notices/letters/${String(number).padStart(10, '0')}`,
     /** One key per service, with the deployments and unhealthy instances that were reported. */
     services: `${root}/notices/services/`,
     receivers: `${root}/notices/receivers/`,
     receiver: (name: string): string => `${root}/notices/receivers/${name}`,
-    place: (name: string): string => `${root}/notices/places/${name}`,
+    position: (name: string): string => `${root}/notices/places/${name}`,
   },
   /** Each node's last evaluated probation rollback. It is outside `quarantine`, which older releases list. */
-  fall: (nodeId: string): string => `${root}/falls/${nodeId}`,
+  handledRollback: (nodeId: string): string => `${root}/falls/${nodeId}`,
   service: (name: string): string => `${root}/services/${name}/`,
   journalOf: (name: string): JournalKeys => journalKeys(`${root}/services/${name}`),
   /** The definitions of all services share a prefix, so that one read finds every change (P12). */

@@ -47,7 +47,7 @@ it('a node copies the cluster generation from the store without changing the sto
 
 it('a recovered store keeps its members, drops leader, heartbeats and tokens, and starts at a much higher epoch (P6)', async () => {
   saveGeneration(data, '2-aaaaaaaa');
-  const gone = { [keys.byHand]: '{}', [keys.cas]: '{"step":"done"}', [keys.audit('n1')]: '[]' };
+  const gone = { [keys.voterHold]: '{}', [keys.cas]: '{"step":"done"}', [keys.audit('n1')]: '[]' };
   const { held, settle } = former({ ...gone, [keys.audit('w1')]: '[]' });
   await settle();
   expect(held).toEqual({

@@ -60,7 +60,7 @@ export async function completeRecovery(deps: CompleteRecoveryDeps): Promise<void
         { put: keys.cluster, value },
         { put: keys.epoch, value: String(epoch) },
         { remove: keys.leader },
-        { remove: keys.byHand },
+        { remove: keys.voterHold },
         // The recovered cluster has its own CAs, and a rebuilt host has a new audit log and a new key for secrets.
         { remove: keys.cas },
         { remove: keys.audit(nodeId) },

@@ -226,7 +226,7 @@ describe('a quorum check with missing responses (P1)', () => {
 describe('the voter hold for a manual trial (P1, ADR 14)', () => {
   const hand = { updateId: 'by-hand-1', epoch: 1 };
   const holder = (held: Record<string, string>) =>
-    held[keys.byHand] === undefined ? null : parseVoterHold(held[keys.byHand] ?? '');
+    held[keys.voterHold] === undefined ? null : parseVoterHold(held[keys.voterHold] ?? '');
 
   it('goes to one voter, and the refusal of the next names the holder and the remedy', async () => {
     const { ask, held } = world(three);
@@ -276,7 +276,7 @@ describe('the voter hold for a manual trial (P1, ADR 14)', () => {
   it('keeps a leader that ignores it from stopping a second voter', async () => {
     const record = JSON.stringify(aRecord({}, { id: 'u-1', reservation: 'n2' }));
     const voterHold = JSON.stringify({ v: 1, nodeId: 'n1', updateId: 'by-hand-1', at: 'then' });
-    const { ask } = world(three, { held: { [keys.update]: record, [keys.byHand]: voterHold } });
+    const { ask } = world(three, { held: { [keys.update]: record, [keys.voterHold]: voterHold } });
     await expect(ask('n2', { updateId: 'u-1', epoch: 1 })).rejects.toMatchObject({
       code: 'quorum-unsafe',
       message: 'n1 is out of service for maintenance',
@@ -285,7 +285,7 @@ describe('the voter hold for a manual trial (P1, ADR 14)', () => {
 
   it('counts as held if its value is unreadable', async () => {
     for (const text of ['', '{}', 'null', '{"nodeId":7}']) {
-      const { ask } = world(three, { held: { [keys.byHand]: text } });
+      const { ask } = world(three, { held: { [keys.voterHold]: text } });
       await expect(ask('n1', hand), text).rejects.toMatchObject({ code: 'quorum-unsafe' });
     }
   });

@@ -44,7 +44,7 @@ beforeEach(() => {
 afterEach(() => rmSync(base, { recursive: true, force: true }));
 
 const holdOf = (nodeId: string): Record<string, string> => ({
-  [keys.byHand]: JSON.stringify({ v: 1, nodeId, updateId: 'by-hand-1', at: '2026-01-01T00:00:00.000Z' }),
+  [keys.voterHold]: JSON.stringify({ v: 1, nodeId, updateId: 'by-hand-1', at: '2026-01-01T00:00:00.000Z' }),
 });
 
 function node(held: Record<string, string>, change: Partial<SelfMaintenanceDeps> = {}) {
@@ -59,7 +59,7 @@ describe("a node's voter hold", () => {
   it('is released when the node is healthy and not on trial', async () => {
     const { deps, held } = node(holdOf('n1'));
     expect(await releaseOwnHold(deps)).toBe(false);
-    expect(held[keys.byHand]).toBeUndefined();
+    expect(held[keys.voterHold]).toBeUndefined();
   });
 
   it.each([
@@ -76,7 +76,7 @@ describe("a node's voter hold", () => {
     before();
     const { deps, held } = node(holdOf('n1'), change);
     expect(await releaseOwnHold(deps)).toBe(true);
-    expect(held[keys.byHand]).toBeDefined();
+    expect(held[keys.voterHold]).toBeDefined();
   });
 
   it('is released without leaving the command lock behind, even if unlocking fails repeatedly', async () => {
@@ -93,7 +93,7 @@ describe("a node's voter hold", () => {
   it('is not released by another node', async () => {
     const { deps, held } = node(holdOf('n2'));
     expect(await releaseOwnHold(deps)).toBe(false);
-    expect(held[keys.byHand]).toBeDefined();
+    expect(held[keys.voterHold]).toBeDefined();
   });
 
   it('is released by an operator who names the lost node', async () => {
@@ -106,13 +106,13 @@ describe("a node's voter hold", () => {
       },
     });
     expect(await forceReleaseVoterHold(deps.store, 'n2')).toBe(true);
-    expect(held[keys.byHand]).toBeUndefined();
+    expect(held[keys.voterHold]).toBeUndefined();
     expect(await forceReleaseVoterHold(deps.store, 'n2')).toBe(false);
   });
 });
 
 describe('the voter hold for a restart', () => {
-  const renewed = { [keys.byHand]: JSON.stringify({ v: 1, nodeId: 'n1', updateId: 'new-cas', at: 'now' }) };
+  const renewed = { [keys.voterHold]: JSON.stringify({ v: 1, nodeId: 'n1', updateId: 'new-cas', at: 'now' }) };
   /** Runs the loop until it has slept this many times. */
   async function upkeep(deps: SelfMaintenanceDeps, sleeps: number, afterFirst: () => void = quiet): Promise<void> {
     const stop = new AbortController();
@@ -128,13 +128,13 @@ describe('the voter hold for a restart', () => {
   it('is kept by the process that is about to stop, even if it is healthy', async () => {
     const { deps, held } = node({ [keys.epoch]: '1' });
     await upkeep(deps, 5, () => void Object.assign(held, renewed));
-    expect(held[keys.byHand]).toBeDefined();
+    expect(held[keys.voterHold]).toBeDefined();
   });
 
   it('is released by the next process', async () => {
     const { deps, held } = node({ [keys.epoch]: '1', ...renewed });
     await upkeep(deps, 1);
-    expect(held[keys.byHand]).toBeUndefined();
+    expect(held[keys.voterHold]).toBeUndefined();
   });
 });
 
@@ -151,7 +151,7 @@ describe("a node's self-maintenance", () => {
     const clock = {
       sleep: async (ms: number) => {
         slept.push(ms);
-        if (memory.held[keys.byHand] === undefined) stop.abort();
+        if (memory.held[keys.voterHold] === undefined) stop.abort();
       },
     } as Clock;
     const { deps } = node({}, { store: memory.store, clock });

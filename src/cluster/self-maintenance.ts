@@ -49,7 +49,7 @@ export async function runSelfMaintenance(deps: SelfMaintenanceDeps, signal: Abor
     wake = new AbortController();
     let again = true;
     try {
-      if (!watched) await store.watch(keys.byHand, hint);
+      if (!watched) await store.watch(keys.voterHold, hint);
       watched = true;
       if (!repaired) await repairOwnEpoch({ ...deps, base: ownOf(deps), storeEpoch: () => readClusterEpoch(store) });
       repaired = true;

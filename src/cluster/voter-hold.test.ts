@@ -24,7 +24,7 @@ const began = JSON.stringify(aRecord({}, { id: 'u-1' }));
 
 describe('the voter hold and an update exclude each other (P1)', () => {
   it('no update starts while a voter has the hold, even if preflight passed earlier', async () => {
-    const { store, held } = memoryStore({ [keys.epoch]: '1', [keys.byHand]: storedHold });
+    const { store, held } = memoryStore({ [keys.epoch]: '1', [keys.voterHold]: storedHold });
     await expect(
       createJournal(store, clock, 'n1', logger).create(aRecord({}, { id: 'u-1' }), 'go'),
     ).rejects.toMatchObject({
@@ -53,7 +53,7 @@ describe('the voter hold and an update exclude each other (P1)', () => {
   });
 
   it('a running update is reported before the hold', async () => {
-    const { store } = memoryStore({ [keys.epoch]: '1', [keys.byHand]: storedHold, [keys.update]: began });
+    const { store } = memoryStore({ [keys.epoch]: '1', [keys.voterHold]: storedHold, [keys.update]: began });
     const journal = createJournal(store, clock, 'n1', logger);
     await expect(journal.create(aRecord({}, { id: 'u-2' }), 'go')).rejects.toMatchObject({ code: 'update-running' });
   });
@@ -63,7 +63,7 @@ describe('the voter hold and an update exclude each other (P1)', () => {
     await expect(acquireVoterHold({ store, clock }, 'n1', { trial: 'by-hand-1' })).rejects.toMatchObject({
       code: 'unavailable',
     });
-    expect(held[keys.byHand]).toBeUndefined();
+    expect(held[keys.voterHold]).toBeUndefined();
   });
 
   it('a retry after a lost response finds that the node has the hold already', async () => {
@@ -79,7 +79,7 @@ describe('the voter hold and an update exclude each other (P1)', () => {
       code: 'unavailable',
     });
     expect(await acquireVoterHold({ store, clock }, 'n1', { trial: 'by-hand-1' })).toBe(false);
-    expect(parseVoterHold(held[keys.byHand] ?? '')).toMatchObject({ nodeId: 'n1', updateId: 'by-hand-1' });
+    expect(parseVoterHold(held[keys.voterHold] ?? '')).toMatchObject({ nodeId: 'n1', updateId: 'by-hand-1' });
   });
 
   it('a second restart acquires the hold again, so that the first restart cannot release it', async () => {
@@ -98,7 +98,7 @@ describe('the voter hold and an update exclude each other (P1)', () => {
   });
 
   it('the key of the hold is outside every prefix that 0.1.0 lists', async () => {
-    const { store } = memoryStore({ [keys.byHand]: storedHold, [keys.epoch]: '1' });
+    const { store } = memoryStore({ [keys.voterHold]: storedHold, [keys.epoch]: '1' });
     for (const prefix of [keys.nodes, keys.members, keys.update, keys.updates, keys.quarantine, keys.events('u-1')]) {
       expect(await store.list(prefix), prefix).toEqual([]);
     }
@@ -113,7 +113,7 @@ describe('the kind of a voter hold', () => {
   it.each(reserved)('%s is stored beside the updateId that 0.4.0 expects', async (kind) => {
     const { store, held } = memoryStore();
     await acquireVoterHold({ store, clock }, 'n1', kind);
-    expect(JSON.parse(held[keys.byHand] ?? '')).toEqual({
+    expect(JSON.parse(held[keys.voterHold] ?? '')).toEqual({
       v: 1,
       nodeId: 'n1',
       kind,
@@ -134,14 +134,14 @@ describe('the kind of a voter hold', () => {
   it.each(reserved)('is trial for a manual trial named %s, also when 0.4.0 reads it', async (trial) => {
     const { store, held } = memoryStore();
     await acquireVoterHold({ store, clock }, 'n1', { trial });
-    const text = held[keys.byHand] ?? '';
+    const text = held[keys.voterHold] ?? '';
     const hold = parseVoterHold(text);
     expect(hold).toMatchObject({ kind: 'trial', updateId: trial });
     expect([voterChangeOf(hold), isRestartHold(hold)]).toEqual([null, false]);
     expect(JSON.parse(text).updateId).toBe(`trial-${trial}`);
     expect(await acquireVoterHold({ store, clock }, 'n1', { trial })).toBe(false);
     await cancelRestartHold(store, 'n1', caRotationHold);
-    expect(held[keys.byHand]).toBe(text);
+    expect(held[keys.voterHold]).toBe(text);
   });
 
   it('keeps a manual trial from sharing the hold of a voter change with the same name', async () => {

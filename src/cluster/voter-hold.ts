@@ -90,7 +90,7 @@ export function parseVoterHold(text: string): VoterHold {
 const stringOrUnknown = (value: unknown): string => (typeof value === 'string' ? value : '?');
 
 export async function readVoterHold(store: Pick<Store, 'get'>): Promise<VoterHold | null> {
-  const kv = await store.get(keys.byHand);
+  const kv = await store.get(keys.voterHold);
   return kv === null ? null : parseVoterHold(kv.value);
 }
 
@@ -107,7 +107,7 @@ export async function acquireVoterHold(
   const { store, clock } = deps;
   const kind = typeof purpose === 'string' ? purpose : 'trial';
   const updateId = typeof purpose === 'string' ? purpose : purpose.trial;
-  const before = await store.get(keys.byHand);
+  const before = await store.get(keys.voterHold);
   const mine = holdOf(before, nodeId);
   // Each restart of a CA rotation writes a new hold, because the previous one may be released at any moment
   // (self-maintenance.ts).
@@ -117,9 +117,9 @@ export async function acquireVoterHold(
   const value = serializeHold({ v: 1, kind, nodeId, updateId, at: clock.wallIso(), ...replaced });
   const compares = [
     { key: keys.update, modRevision: 0 },
-    { key: keys.byHand, modRevision: before?.modRevision ?? 0 },
+    { key: keys.voterHold, modRevision: before?.modRevision ?? 0 },
   ];
-  if ((before === null || mine !== null) && (await store.txn(compares, [{ put: keys.byHand, value }]))) return true;
+  if ((before === null || mine !== null) && (await store.txn(compares, [{ put: keys.voterHold, value }]))) return true;
   const now = await readVoterHold(store);
   if (now !== null && now.nodeId !== nodeId) throw voterHoldError(now, nodeId);
   // Either the response to our own write was lost, or an update has started. A retry shows which.
@@ -138,7 +138,7 @@ export function holdForUnfinishedTrial({ id, tasks, endedAt }: UpdateRecord): Op
   const voter = tasks.find(({ role, phase }) => role === 'voter' && inFlightPhases.includes(phase));
   if (voter === undefined) return [];
   const held: VoterHold = { v: 1, kind: 'trial', nodeId: voter.nodeId, updateId: id, at: endedAt };
-  return [{ put: keys.byHand, value: serializeHold(held) }];
+  return [{ put: keys.voterHold, value: serializeHold(held) }];
 }
 
 function holdOf(kv: KeyValue | null, nodeId: string): VoterHold | null {
@@ -155,13 +155,13 @@ export async function releaseVoterHold(
   nodeId: string,
   { force = false } = {},
 ): Promise<boolean> {
-  const kv = await store.get(keys.byHand);
+  const kv = await store.get(keys.voterHold);
   const held = holdOf(kv, nodeId);
   if (kv === null || held === null) return false;
   const { replaced } = held;
   const restores = replaced !== undefined && !force && (await store.get(keys.member(nodeId))) !== null;
-  const op: Op = restores ? { put: keys.byHand, value: replaced } : { remove: keys.byHand };
-  return (await store.txn([{ key: keys.byHand, modRevision: kv.modRevision }], [op])) > 0;
+  const op: Op = restores ? { put: keys.voterHold, value: replaced } : { remove: keys.voterHold };
+  return (await store.txn([{ key: keys.voterHold, modRevision: kv.modRevision }], [op])) > 0;
 }
 
 /**

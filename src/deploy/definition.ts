@@ -12,6 +12,7 @@ import { ClusterError } from '../errors.ts';
 import type { ReleaseSettings } from '../ports/deployment.ts';
 import type { ReleaseRef, VersionInfo } from '../ports/release-info.ts';
 import type { Adoption, Placement } from '../ports/services.ts';
+import { jobKinds } from '../ports/services.ts';
 import type { Compare, Op, Store } from '../ports/store.ts';
 import { summarise } from '../rollout/journal/history.ts';
 import { releaseFailureKinds } from '../rollout/record.ts';
@@ -169,7 +170,7 @@ export function asKnownRelease({ version, spec, sizeBytes }: ServiceRelease): Kn
   // A variable that the manifest sets is set on every host.
   const given = { ...env, ...spec.expand };
   const requires = spec.requires.filter((name) => !Object.hasOwn(given, name) || given[name] === '');
-  const jobs = (['releaseCommand', 'afterCommand'] as const).filter((kind) => spec[kind] !== undefined);
+  const jobs = jobKinds.filter((kind) => spec[kind] !== undefined);
   const format = spec.v === 1 ? undefined : spec.v;
   const traits = { format, socket: spec.socket, checksProcessOnly: spec.health.kind === 'process' || undefined };
   const optional = { atOncePercent, drainMs, settleMs, unit, ...traits, jobs: jobs.length > 0 ? jobs : undefined };

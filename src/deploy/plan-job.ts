@@ -3,7 +3,7 @@
  * starts it at most once. Any leader may therefore repeat the command, but none may choose another host.
  */
 
-import type { JobRecord } from '../ports/deployment.ts';
+import type { RecordedJob } from '../ports/deployment.ts';
 import type { JobKind } from '../ports/services.ts';
 import { findNode, noAnswer, waited } from '../rollout/observation.ts';
 import { failureOf } from '../rollout/plan.ts';
@@ -18,10 +18,8 @@ import { waitReason } from './waits.ts';
 /** After an abort, a silent host gets only this long, ms. */
 const abortSilenceMs = 5_000;
 
-export type Job = JobRecord & { kind: JobKind };
-
 /** Returns the job that was given a host last. */
-export function latestJob(record: DeploymentRecord): Job | null {
+export function latestJob(record: DeploymentRecord): RecordedJob | null {
   const { jobs = {} } = record.deployment;
   const kind = jobs.afterCommand === undefined ? 'releaseCommand' : 'afterCommand';
   const job = jobs[kind];
@@ -64,7 +62,7 @@ export function planJob(observation: ServiceObservation, record: DeploymentRecor
   return finishAfter(record, job);
 }
 
-function planUnfinished(observation: ServiceObservation, record: DeploymentRecord, job: Job): DeploymentStep {
+function planUnfinished(observation: ServiceObservation, record: DeploymentRecord, job: RecordedJob): DeploymentStep {
   const { nodeId, kind } = job;
   const step = { kind: 'job', job: kind, nodeId } as const;
   const note = (status: JobStatus): DeploymentStep => ({ ...step, does: 'record', status });
@@ -91,7 +89,7 @@ function planUnfinished(observation: ServiceObservation, record: DeploymentRecor
   return wait(`job-${kind}`, stops ? 'stopping it' : 'starting it', 0);
 }
 
-function finishAfter(record: DeploymentRecord, { kind, nodeId, state, why, lines }: Job): DeploymentStep {
+function finishAfter(record: DeploymentRecord, { kind, nodeId, state, why, lines }: RecordedJob): DeploymentStep {
   if (state === 'succeeded') return { kind: 'finish', outcome: 'committed', operatorMust: null };
   const isBefore = kind === 'releaseCommand';
   const isUnknown = state === 'unknown';

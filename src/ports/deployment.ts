@@ -64,6 +64,8 @@ export interface JobRecord extends JobState {
   shown?: number;
 }
 
+export type RecordedJob = JobRecord & { kind: JobKind };
+
 export type ReleaseTiming = Pick<ServiceSpec, 'readyMs' | 'soakMs' | 'stopMs'>;
 
 /** The part of a manifest that the leader needs. It has no command and no values of variables. */

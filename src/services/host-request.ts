@@ -1,7 +1,8 @@
 /** Validates the daemon's requests for a service, for root's queue and for the service supervisor. Builtins only. */
+
 import { parseFields, requestBytesMax, requestFields } from '../host/managers/systemd/helper-request.ts';
 import type { JobKind } from '../ports/services.ts';
-import { isJobKind } from './guard/jobs.ts';
+import { isJobKind } from './job.ts';
 import type { SecretCommands } from './messages.ts';
 import { isPublicKey, isRevision, isSealedSecrets, maxSealedBytes } from './secrets/format.ts';
 import type { HostRequest } from './service-host.ts';

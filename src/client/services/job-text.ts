@@ -2,16 +2,14 @@
 
 import { stripVTControlCharacters } from 'node:util';
 import type { UpdateRecord } from '../../cluster/update/record.ts';
-import type { JobRecord } from '../../ports/deployment.ts';
-import type { JobKind } from '../../ports/services.ts';
+import type { RecordedJob } from '../../ports/deployment.ts';
+import { jobKinds } from '../../ports/services.ts';
 import type { JobStatus } from '../../services/messages.ts';
 import { type Line, line, span } from '../render/text.ts';
 
-export type Job = JobRecord & { kind: JobKind };
-
 /** The jobs that have a host, in the order in which they run. */
-export function jobsOf({ deployment }: UpdateRecord): Job[] {
-  return (['releaseCommand', 'afterCommand'] as const).flatMap((kind) => {
+export function jobsOf({ deployment }: UpdateRecord): RecordedJob[] {
+  return jobKinds.flatMap((kind) => {
     const job = deployment?.jobs?.[kind];
     return job === undefined ? [] : { ...job, kind };
   });
@@ -19,7 +17,7 @@ export function jobsOf({ deployment }: UpdateRecord): Job[] {
 
 export const isJobOpen = ({ state }: Pick<JobStatus, 'state'>): boolean => state === 'none' || state === 'running';
 
-export function jobStateLine({ kind, state, why }: Pick<Job, 'kind' | 'state' | 'why'>): Line {
+export function jobStateLine({ kind, state, why }: Pick<RecordedJob, 'kind' | 'state' | 'why'>): Line {
   if (isJobOpen({ state })) return line(`▸ running ${kind}`, 'warn');
   if (state === 'succeeded') return [span('✓ ', 'good'), span(`${kind} succeeded`)];
   return [

@@ -3,13 +3,14 @@
 import { shellWord } from '../../base/shell.ts';
 import type { NodeTask, UpdateRecord } from '../../cluster/update/record.ts';
 import type { ServiceView } from '../../deploy/service-api.ts';
+import type { RecordedJob } from '../../ports/deployment.ts';
 import { checkResponseMark } from '../../ports/services.ts';
 import type { Failure } from '../../rollout/record.ts';
 import { emptyRelease } from '../../services/base-directory.ts';
 import { type Line, line, short, span } from '../render/text.ts';
 import { durationMs } from '../report.ts';
 import { errorLine, plainOutput } from './error-line.ts';
-import { isJobOpen, type Job, jobStateLine, jobsOf, outputLines, schemaNote } from './job-text.ts';
+import { isJobOpen, jobStateLine, jobsOf, outputLines, schemaNote } from './job-text.ts';
 import { noteLine } from './plan-text.ts';
 import { deployReportOf, droppedHosts } from './result.ts';
 import { actionText, hostsText, listText, realRelease, secondsText, versionText } from './words.ts';
@@ -19,7 +20,7 @@ export interface ResultOptions {
   now?: ServiceView | null;
   /** The tasks and the jobs that get lines of their own. Default: all. */
   tasks?: NodeTask[];
-  jobs?: Job[];
+  jobs?: RecordedJob[];
   /** The time of the whole command. Default: that of the record. */
   commandMs?: number | undefined;
 }
@@ -27,7 +28,8 @@ export interface ResultOptions {
 export function deployResultLines(record: UpdateRecord, options: ResultOptions = {}): Line[] {
   const { now = null, tasks = record.tasks, jobs = jobsOf(record), commandMs = durationMs(record) } = options;
   const width = labelWidth(record);
-  const linesOf = (kind: Job['kind']): Line[] => jobs.flatMap((job) => (job.kind === kind ? jobLines(job, width) : []));
+  const linesOf = (kind: RecordedJob['kind']): Line[] =>
+    jobs.flatMap((job) => (job.kind === kind ? jobLines(job, width) : []));
   return [
     ...linesOf('releaseCommand'),
     ...tasks.flatMap((task) => taskLines(record, task, width)),
@@ -37,7 +39,7 @@ export function deployResultLines(record: UpdateRecord, options: ResultOptions =
   ];
 }
 
-function jobLines(job: Job, width: number): Line[] {
+function jobLines(job: RecordedJob, width: number): Line[] {
   const output = outputLines(job.lines, job.lineCount - job.lines.length);
   return [labelled(job.nodeId, width, jobStateLine(job)), ...output.map((text) => labelled('', width, text))];
 }

@@ -1,6 +1,5 @@
 /** The journal of updates. Its transactions also maintain the cluster's release, the agreed protocol and the voter hold. */
 
-import { format2Needs } from '../../release/service-spec.ts';
 import { keys } from '../../base/store-keys.ts';
 import { ClusterError } from '../../errors.ts';
 import type { Clock } from '../../ports/clock.ts';
@@ -8,6 +7,7 @@ import type { Logger } from '../../ports/logger.ts';
 import type { NodeInfo } from '../../ports/membership.ts';
 import type { VersionInfo } from '../../ports/release-info.ts';
 import type { Compare, Store } from '../../ports/store.ts';
+import { format2Needs } from '../../release/service-spec.ts';
 import { createRolloutJournal, type RolloutJournal } from '../../rollout/journal/journal.ts';
 import type { QuarantineEntry } from '../../rollout/journal/quarantine.ts';
 import type { Companion } from '../../rollout/journal/write-queue.ts';
@@ -55,7 +55,7 @@ export function createJournal(store: Store, clock: Clock, selfNodeId: string, lo
     async atBegin(record) {
       const { compares, ops } = await beginUpdate(store, clock, record);
       // A voter may have taken the hold since preflight, and only one voter may be out of service (P1).
-      return { compares: [{ key: keys.byHand, modRevision: 0 }, ...compares], ops };
+      return { compares: [{ key: keys.voterHold, modRevision: 0 }, ...compares], ops };
     },
     async explainConflict() {
       const held = await readVoterHold(store);

@@ -25,7 +25,7 @@ export interface ProbationRollback {
 const handledSchema = z.looseObject({ updateId: z.string(), release: z.string(), at: z.string() });
 
 const handledOp = ({ nodeId, updateId, release, at }: ProbationRollback): Op => ({
-  put: keys.fall(nodeId),
+  put: keys.handledRollback(nodeId),
   value: JSON.stringify({ updateId, release, at }),
 });
 
@@ -46,13 +46,13 @@ export async function handleProbationRollback(
   for (;;) {
     const fenced = await fence();
     const [handled, present] = await Promise.all([
-      store.get(keys.fall(rollback.nodeId)),
+      store.get(keys.handledRollback(rollback.nodeId)),
       store.get(keys.quarantined(rollback.release)),
     ]);
     if (isHandled(handled?.value, rollback)) return;
     const compares = [
       fenced,
-      { key: keys.fall(rollback.nodeId), modRevision: handled?.modRevision ?? 0 },
+      { key: keys.handledRollback(rollback.nodeId), modRevision: handled?.modRevision ?? 0 },
       { key: keys.quarantined(rollback.release), modRevision: present?.modRevision ?? 0 },
     ];
     const put: Op = { put: keys.quarantined(rollback.release), value: JSON.stringify(entry) };

@@ -254,8 +254,8 @@ export interface RepairDeps {
 }
 
 /** Closes the stream if another voter has the worker now. A live worker reconnects, and its new stream wins. */
-const settle = (streams: WorkerStreams, one: AttachedWorker, lease: Lease): Promise<void> =>
-  one.record.settle(lease).catch((thrown: unknown) => streams.end(one, asClusterError(thrown)));
+const claim = (streams: WorkerStreams, one: AttachedWorker, lease: Lease): Promise<void> =>
+  one.record.claim(lease).catch((thrown: unknown) => streams.end(one, asClusterError(thrown)));
 
 /**
  * Repairs records after each membership read: an old stream's write may have arrived late, or a lease may have expired.
@@ -268,7 +268,7 @@ export function repairRecords({ nodeId: via, lease, membership }: RepairDeps, st
     const one = ours.get(node.nodeId);
     const last = one?.record.last();
     if (one === undefined || !last) continue;
-    if (node.via !== via || node.incarnation !== last.incarnation) void settle(streams, one, on);
+    if (node.via !== via || node.incarnation !== last.incarnation) void claim(streams, one, on);
   }
 }
 
@@ -283,7 +283,7 @@ export async function rewriteRecords(deps: RepairDeps, streams: WorkerStreams): 
     for (let at = 0; at < all.length; at += perTransaction) {
       const some = all.slice(at, at + perTransaction);
       const left = await writeBatch(deps.store, some, storedRevisions, lease);
-      await Promise.all(left.map((one) => settle(streams, one, lease)));
+      await Promise.all(left.map((one) => claim(streams, one, lease)));
     }
   } catch (thrown) {
     deps.logger.warn({ err: asClusterError(thrown).toJSON() }, 'cannot rewrite the worker records');

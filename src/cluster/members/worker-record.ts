@@ -2,7 +2,9 @@
  * One worker's record, which its voter writes on the voter's lease. Every write compares the revision that it replaces,
  * so a voter that resumes after a freeze cannot overwrite another voter's newer write.
  */
+
 import { parseAs } from '../../base/parse-as.ts';
+import { createQueue } from '../../base/queue.ts';
 import { keys } from '../../base/store-keys.ts';
 import { ClusterError } from '../../errors.ts';
 import type { Compare, KeyValue, Lease, Op, Store } from '../../ports/store.ts';
@@ -26,7 +28,7 @@ export interface WorkerRecord {
   /** Returns the last written record, or null. */
   last(): NodeRecord | null;
   /** Rewrites the record if it is missing or on an old lease. Throws as `keep` does. */
-  settle(lease: Lease): Promise<void>;
+  claim(lease: Lease): Promise<void>;
   /** Stops all further writes after the stream has ended. The stored record stays. */
   stop(): void;
   /** Deletes the record unless another writer has replaced it. Throws ClusterError 'unavailable'. */
@@ -43,7 +45,6 @@ interface Written {
 export function createWorkerRecord({ store, via, nodeId }: WorkerRecordDeps): WorkerRecord {
   const key = keys.node(nodeId);
   let written: Written | null = null;
-  let lastWrite: Promise<unknown> = Promise.resolve();
   /**
    * The worker is gone or has a newer stream. A pending write must not recreate the record, because nothing would
    * remove it.
@@ -73,11 +74,7 @@ export function createWorkerRecord({ store, via, nodeId }: WorkerRecordDeps): Wo
   };
 
   /** Serialises writes, so that a repair cannot restore a record that a report has just replaced. */
-  const serialised = <T>(work: () => Promise<T>): Promise<T> => {
-    const mine = lastWrite.then(work);
-    lastWrite = mine.catch(() => undefined);
-    return mine;
-  };
+  const { run: serialised } = createQueue();
 
   const keep: WorkerRecord['keep'] = async (given, lease, always) => {
     if (isClosed) throw superseded(nodeId, null);
@@ -111,7 +108,7 @@ export function createWorkerRecord({ store, via, nodeId }: WorkerRecordDeps): Wo
       };
     },
     last: () => written?.record ?? null,
-    settle: (lease) =>
+    claim: (lease) =>
       serialised(async () => {
         if (isClosed || written === null) return;
         const isThere = (await store.get(key))?.modRevision === written.revision;

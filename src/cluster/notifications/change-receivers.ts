@@ -49,7 +49,7 @@ export async function changeReceivers(
     const as = format === undefined ? {} : { format };
     const receiver: Receiver = { url, secrets: [secret], types, waitMinutes, at: clock.wallIso(), by, ...as };
     // Remove the position of an earlier receiver with this name.
-    await store.txn([], [{ remove: keys.notices.place(name) }]);
+    await store.txn([], [{ remove: keys.notices.position(name) }]);
     await positionOf(store, name);
     await store.put(keys.notices.receiver(name), JSON.stringify(receiver));
     // Chat services do not check signatures.
@@ -61,7 +61,7 @@ export async function changeReceivers(
     throw new ClusterError('not-found', `receiver ${name} not found`, { seen, next: 'claudecluster notify list' });
   }
   if (request.do === 'remove') {
-    await store.txn([], [{ remove: keys.notices.receiver(name) }, { remove: keys.notices.place(name) }]);
+    await store.txn([], [{ remove: keys.notices.receiver(name) }, { remove: keys.notices.position(name) }]);
     return {};
   }
   if (request.do === 'rotate') {

@@ -311,7 +311,7 @@ describe('a notification receiver', () => {
     emit('u-1', { kind: 'ended', outcome: 'committed' });
     await clock.pass(2_000);
     // Simulates a receiver that was unreachable until the notification was pruned.
-    delete world.held[keys.notices.letter(1)];
+    delete world.held[keys.notices.notification(1)];
     await clock.pass(300_000);
     const { receivers } = await changeReceivers({ store: world.store, clock, send }, { do: 'list' }, '');
     expect([typesOf('flaky').at(-1), receivers?.[0]?.missed]).toEqual(['update.ended', 1]);

@@ -66,7 +66,7 @@ export function createGatherer(deps: GatherDeps): () => Promise<void> {
   let polls = 0;
   /** The position after events that caused no notification. It is kept only in memory, to avoid reading them again. */
   let read: Position | null = null;
-  /** The nodes that the running update has worked on since the last call of `isCalm`. */
+  /** The nodes that the running update has worked on since the last call of `isIdle`. */
   const inUpdate = new Set<string>();
 
   /** An unreadable record is returned as an error, because it must not hold up the events of updates that have ended. */
@@ -145,13 +145,13 @@ export function createGatherer(deps: GatherDeps): () => Promise<void> {
     return { told: now, members: isAll ? currentMembers : applyMemberChanges(members ?? [], drafts), drafts };
   };
 
-  /** The last event that `isCalm` has seen. */
+  /** The last event that `isIdle` has seen. */
   let calmAt = '';
   /**
    * Whether no condition holds, no update has stalled since the last call, and the same nodes are all healthy. A node
    * that an update has just worked on may be restarting. If it stays away, the next call finds it.
    */
-  const isCalm = ({ update, told, members }: Omit<OutboxState, 'next'>): boolean => {
+  const isIdle = ({ update, told, members }: Omit<OutboxState, 'next'>): boolean => {
     const isStalled = !update.ended && calmAt === `${update.id} ${update.after}`;
     calmAt = `${update.id} ${update.after}`;
     const excused = new Set(update.ended ? [] : inUpdate);
@@ -191,7 +191,7 @@ export function createGatherer(deps: GatherDeps): () => Promise<void> {
     polls += 1;
     const isDue =
       polls % conditionsEvery === 1 &&
-      (!isCalm({ update: fromEvents.at, told, members }) || polls % calmConditionsEvery === 1);
+      (!isIdle({ update: fromEvents.at, told, members }) || polls % calmConditionsEvery === 1);
     const conditions = isDue ? await readConditions(before.state) : { told, members, drafts: [] };
     const drafts = [...fromEvents.drafts, ...conditions.drafts];
     const isSame =

@@ -56,11 +56,11 @@ export async function append(
   const entries = drafts.map((draft, index) => {
     const number = first + index;
     const notification: ClusterNotification = { ...draft, id: `${at}-${number}`, at };
-    return { put: keys.notices.letter(number), value: JSON.stringify(notification) };
+    return { put: keys.notices.notification(number), value: JSON.stringify(notification) };
   });
   const old = entries.flatMap((_, index) => {
     const number = first + index - maxKept;
-    return number > 0 ? [{ remove: keys.notices.letter(number) }] : [];
+    return number > 0 ? [{ remove: keys.notices.notification(number) }] : [];
   });
   const written = await store.txn(
     [{ key: keys.notices.state, modRevision }, ...also.compares],
@@ -73,13 +73,13 @@ export async function append(
  * The highest stored number. Numbering continues there if the state is lost, because receivers wait for higher numbers.
  */
 async function lastNumber(store: Pick<Store, 'list'>): Promise<number> {
-  const [last] = await store.list(keys.notices.letters, { descending: true, limit: 1, keysOnly: true });
-  return last === undefined ? 0 : Number(last.key.slice(keys.notices.letters.length));
+  const [last] = await store.list(keys.notices.outbox, { descending: true, limit: 1, keysOnly: true });
+  return last === undefined ? 0 : Number(last.key.slice(keys.notices.outbox.length));
 }
 
 /** The last `limit` notifications, newest first. Throws ClusterError 'unavailable'. */
 export async function lastNotifications(store: Pick<Store, 'list'>, limit: number): Promise<ClusterNotification[]> {
-  const found = await store.list(keys.notices.letters, { descending: true, limit });
+  const found = await store.list(keys.notices.outbox, { descending: true, limit });
   return found.flatMap(({ value }) => {
     const parsed = parseAs(value, notificationSchema);
     return 'value' in parsed ? [parsed.value] : [];
@@ -94,11 +94,11 @@ export async function notificationsAfter(
   after: number,
   limit: number,
 ): Promise<{ number: number; notification: ClusterNotification | null }[]> {
-  const found = await store.list(keys.notices.letters, { after: keys.notices.letter(after), limit });
+  const found = await store.list(keys.notices.outbox, { after: keys.notices.notification(after), limit });
   return found.map(({ key, value }) => {
     const parsed = parseAs(value, notificationSchema);
     return {
-      number: Number(key.slice(keys.notices.letters.length)),
+      number: Number(key.slice(keys.notices.outbox.length)),
       notification: 'value' in parsed ? parsed.value : null,
     };
   });

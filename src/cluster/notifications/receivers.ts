@@ -55,7 +55,7 @@ export async function listReceivers(store: Pick<Store, 'list'>): Promise<Map<str
 
 /** The receiver's position in the outbox. A new receiver starts at the end. Throws ClusterError 'unavailable'. */
 export async function positionOf(store: Pick<Store, 'get' | 'put'>, name: string): Promise<ReceiverPosition> {
-  const kv = await store.get(keys.notices.place(name));
+  const kv = await store.get(keys.notices.position(name));
   const known = kv === null ? null : read(kv, positionSchema);
   if (known !== null) return known;
   const position = positionSchema.parse({ after: ((await readState(store))?.state.next ?? 1) - 1 });
@@ -64,7 +64,7 @@ export async function positionOf(store: Pick<Store, 'get' | 'put'>, name: string
 }
 
 export const writePosition = (store: Pick<Store, 'put'>, name: string, position: ReceiverPosition): Promise<void> =>
-  store.put(keys.notices.place(name), JSON.stringify(position));
+  store.put(keys.notices.position(name), JSON.stringify(position));
 
 /** Whether the receiver subscribes to this notification. Pure. */
 export function subscribesTo(

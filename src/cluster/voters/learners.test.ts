@@ -23,7 +23,7 @@ async function learn(
     peerUrls: [`https://${name}:2`],
   });
   const end = (what: string) => async (): Promise<void> => {
-    done.push(held[keys.byHand] === undefined ? `${what} without the lock` : what);
+    done.push(held[keys.voterHold] === undefined ? `${what} without the lock` : what);
     stop.abort();
   };
   let polls = 0;

@@ -74,7 +74,7 @@ describe('a voter change', () => {
     const { deps, held, done } = group();
     await removeVoter(deps, 'n3');
     expect(done).toEqual(['Raft leader to n1', 'removed id-n3']);
-    expect([held[keys.member('n3')], held[keys.byHand]]).toEqual([undefined, undefined]);
+    expect([held[keys.member('n3')], held[keys.voterHold]]).toEqual([undefined, undefined]);
   });
 
   it('leaves neither labels nor a pinned key for a later node of the same name', async () => {
@@ -89,18 +89,18 @@ describe('a voter change', () => {
     const ill = ['n1'];
     const { deps, held, hold } = group({ ill });
     await hold('n3', { trial: 'manual' });
-    const trialHold = held[keys.byHand];
+    const trialHold = held[keys.voterHold];
     await expect(removeVoter(deps, 'n3')).rejects.toMatchObject({ code: 'quorum-unsafe' });
-    expect(held[keys.byHand]).toBe(trialHold);
+    expect(held[keys.voterHold]).toBe(trialHold);
     ill.pop();
     await removeVoter(deps, 'n3');
-    expect(held[keys.byHand]).toBeUndefined();
+    expect(held[keys.voterHold]).toBeUndefined();
   });
 
   it('is refused without a quorum, during an update, and while another voter has the hold', async () => {
     const few = group({ ill: ['n1'] });
     await expect(removeVoter(few.deps, 'n3')).rejects.toMatchObject({ code: 'quorum-unsafe' });
-    expect([few.done, few.held[keys.byHand]]).toEqual([[], undefined]);
+    expect([few.done, few.held[keys.voterHold]]).toEqual([[], undefined]);
     const busy = group();
     busy.held[keys.update] = '{}';
     await expect(removeVoter(busy.deps, 'n3')).rejects.toMatchObject({ code: 'update-running' });
@@ -122,7 +122,7 @@ describe('a voter change', () => {
       throw new ClusterError('denied', 'this token has expired');
     });
     await expect(joins).rejects.toThrow('this token has expired');
-    expect([done, held[keys.byHand]]).toEqual([['removed id-n4'], undefined]);
+    expect([done, held[keys.voterHold]]).toEqual([['removed id-n4'], undefined]);
   });
 
   it('keeps the voter hold if its result is unknown', async () => {
@@ -131,9 +131,9 @@ describe('a voter change', () => {
       throw new ClusterError(code, 'no');
     };
     await expect(changeVoters(deps, 'n3', 'voter-remove', fail('refused'))).rejects.toThrow('no');
-    expect(held[keys.byHand]).toBeUndefined();
+    expect(held[keys.voterHold]).toBeUndefined();
     await expect(changeVoters(deps, 'n3', 'voter-remove', fail('unavailable'))).rejects.toThrow('no');
-    expect(held[keys.byHand]).toContain('voter-remove');
+    expect(held[keys.voterHold]).toContain('voter-remove');
   });
 });
 
@@ -145,7 +145,7 @@ describe('a voter that never started', () => {
     held[keys.member('n4')] = record;
     await removeVoter(deps, 'n4');
     expect(done).toEqual(['removed id-n4']);
-    expect([held[keys.member('n4')], held[keys.byHand]]).toEqual([undefined, undefined]);
+    expect([held[keys.member('n4')], held[keys.voterHold]]).toEqual([undefined, undefined]);
   });
 
   it('is not mistaken for the voter that has its address now', async () => {
@@ -161,7 +161,7 @@ describe('a voter that never started', () => {
     await finishFor(50_000);
     expect(done).toEqual([]);
     await finishFor(120_000);
-    expect([done, held[keys.byHand]]).toEqual([['removed id-n4'], undefined]);
+    expect([done, held[keys.voterHold]]).toEqual([['removed id-n4'], undefined]);
     expect(loggedOutcomes).toEqual(['learner removed']);
   });
 
@@ -206,14 +206,14 @@ describe('an interrupted voter change', () => {
     expect(done).toEqual([]);
     await finishFor(60_000);
     expect(done).toEqual(['Raft leader to n1', 'removed id-n3']);
-    expect([held[keys.byHand], loggedOutcomes]).toEqual([undefined, ['removed']]);
+    expect([held[keys.voterHold], loggedOutcomes]).toEqual([undefined, ['removed']]);
   });
 
   it('is cancelled if it would now lose the quorum', async () => {
     const { held, done, told: loggedOutcomes, hold, finishFor } = group({ ill: ['n2'] });
     await hold('n3', 'voter-remove');
     await finishFor(60_000);
-    expect([done, held[keys.byHand]]).toEqual([[], undefined]);
+    expect([done, held[keys.voterHold]]).toEqual([[], undefined]);
     expect(loggedOutcomes).toEqual(['cancelled: without n3 the cluster would have no quorum']);
   });
 
@@ -221,14 +221,14 @@ describe('an interrupted voter change', () => {
     const { held, done, hold, finishFor } = group({ learner: true });
     await hold('n4', 'voter-join');
     await finishFor(60_000);
-    expect([done, held[keys.byHand]]).toEqual([['removed id-n4'], undefined]);
+    expect([done, held[keys.voterHold]]).toEqual([['removed id-n4'], undefined]);
   });
 
   it.each(['by-hand-1', 'voter-remove'])('is not confused with a manual trial named %s', async (trial) => {
     const { held, done, hold, finishFor } = group();
     await hold('n2', { trial });
     await finishFor(120_000);
-    expect(held[keys.byHand]).toContain(trial);
+    expect(held[keys.voterHold]).toContain(trial);
     expect(done).toEqual([]);
   });
 });

@@ -133,7 +133,7 @@ describe('a host that joins as a voter', () => {
         next: expect.stringMatching(/install that version on n9.*join as a worker/),
       },
     });
-    expect([added, held[keys.member('n9')], held[keys.byHand]]).toEqual([[], undefined, undefined]);
+    expect([added, held[keys.member('n9')], held[keys.voterHold]]).toEqual([[], undefined, undefined]);
   });
 
   it.each([

@@ -90,7 +90,7 @@ describe('a node that changes its address', () => {
       expect(names).toContain('IP Address:10.0.0.9');
     }
     expect(done).toEqual(['leader to n1', 'id-n2 at https://10.0.0.9:2380']);
-    expect(JSON.parse(held[keys.byHand] ?? '')).toMatchObject({ nodeId: 'n2', updateId: 'readvertise' });
+    expect(JSON.parse(held[keys.voterHold] ?? '')).toMatchObject({ nodeId: 'n2', updateId: 'readvertise' });
     expect(JSON.parse(held[keys.member('n2')] ?? '')).toMatchObject({ address: 'new.example:7420', approved: true });
     // The request can be repeated if the node died before the response.
     await move('n2');
@@ -105,7 +105,7 @@ describe('a node that changes its address', () => {
       code: 'quorum-unsafe',
       message: expect.stringContaining(seen),
     });
-    expect([done, held[keys.byHand]]).toEqual([[], undefined]);
+    expect([done, held[keys.voterHold]]).toEqual([[], undefined]);
     await move('n2', { nextEtcd: { version: '3.5.26' } });
   });
 
@@ -115,7 +115,7 @@ describe('a node that changes its address', () => {
     // A worker with a voter's name is still a worker.
     const named = cluster({ worker: 'n2' });
     expect(Object.keys((await named.move('n2')).certificates)).toEqual(['node']);
-    expect([done, held[keys.byHand], named.done]).toEqual([[], undefined, []]);
+    expect([done, held[keys.voterHold], named.done]).toEqual([[], undefined, []]);
   });
 
   it.each([

@@ -1,4 +1,5 @@
 /** Sends an extra heartbeat when an instance changes. A flapping service cannot flood the store with them (P12). */
+import { within } from '../../base/within.ts';
 import type { Clock } from '../../ports/clock.ts';
 
 export interface Announcer {
@@ -43,13 +44,8 @@ export function createAnnouncer(clock: Clock, touch: () => Promise<void>): Annou
       const mine = sending;
       // Without a quorum no heartbeat is recorded, and only the first answer waits for it.
       if (mine === null || mine === waitedFor) return;
-      await waitAtMost(clock, flushMs, mine);
+      await within(clock, flushMs, mine);
       waitedFor = mine;
     },
   };
-}
-
-export async function waitAtMost(clock: Clock, ms: number, work: Promise<void>): Promise<void> {
-  const over = new AbortController();
-  await Promise.race([work, clock.sleep(ms, over.signal)]).finally(() => over.abort());
 }

@@ -8,8 +8,10 @@
  * - announce.ts: extra heartbeats
  * - releases.ts, compare-releases.ts: fetching, receiving and serving releases
  */
+
 import { checkServiceName } from '../../base/service-names.ts';
 import { whenAborted } from '../../base/signals.ts';
+import { within } from '../../base/within.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { ReleaseRef } from '../../ports/release-info.ts';
@@ -25,7 +27,7 @@ import { readLocalRollback } from '../local-rollback/mark.ts';
 import type { InstanceReport, ServiceAgent } from '../messages.ts';
 import { digestsOf } from '../secrets/revisions.ts';
 import type { HostRequest } from '../service-host.ts';
-import { createAnnouncer, waitAtMost } from './announce.ts';
+import { createAnnouncer } from './announce.ts';
 import { type CommandDeps, createChangeCommands, createUnheldCommands, type Handlers } from './commands.ts';
 import { createHostHold, type Holder, openTrialOf, ownUpdateOf } from './hold.ts';
 import { createMonitor, filesOf, type InstanceStatus, type Monitor, type MonitorDeps } from './monitor.ts';
@@ -101,9 +103,9 @@ export function createServiceNode(deps: ServiceNodeDeps): ServiceNode {
       if (monitorOf(service) === undefined) rescan();
       const monitor = monitorOf(service);
       const before = monitor?.status();
-      if (monitor && before?.onTrial === false) await waitAtMost(clock, reportWaitMs, monitor.check(reportAgeMs));
+      if (monitor && before?.onTrial === false) await within(clock, reportWaitMs, monitor.check(reportAgeMs));
       // Only a check proves the soak, and the next regular one may be half a second away.
-      else if (monitor && soakLeftMs(before, clock) === 0) await waitAtMost(clock, reportWaitMs, monitor.check(0));
+      else if (monitor && soakLeftMs(before, clock) === 0) await within(clock, reportWaitMs, monitor.check(0));
       const staging = releases.progress?.(service);
       const heldBy = hold.deployment() ?? ownUpdateOf(deps);
       const report = { ...readReport(deps, service, monitor), heldBy, ...(staging && { staging }) };

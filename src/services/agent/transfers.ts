@@ -3,10 +3,12 @@
  * imports it from there. It travels as a list with the missing contents, or by rsync if one side is too old for that.
  * Hashing yields to the event loop, so heartbeats continue.
  */
+
 import { existsSync } from 'node:fs';
 import { readdir } from 'node:fs/promises';
 import { join } from 'node:path';
 import { errorLine } from '../../base/process-output.ts';
+import { createKeyedQueue } from '../../base/queue.ts';
 import { isServiceName } from '../../base/service-names.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
 import { readDamage } from '../../host/trial/release-integrity.ts';
@@ -109,7 +111,8 @@ export function createServiceTransfers(deps: ServiceTransfersDeps): ServiceTrans
   const startedMs = clock.nowMs();
   const usedMs = new Map<string, number>();
   const uploads = new Set<string>();
-  const inTurn = createTurns();
+  // One import must not delete the inbox copy of another.
+  const { run: inTurn } = createKeyedQueue();
   const isIdle = (service: string): boolean => clock.nowMs() - (usedMs.get(service) ?? startedMs) > keepMs;
   const openInbox = (service: string): { base: string; store: string } => {
     deps.requireSupport();
@@ -301,17 +304,5 @@ export function createServiceTransfers(deps: ServiceTransfersDeps): ServiceTrans
         warn(thrown);
       }
     },
-  };
-}
-
-/** Runs work with the same key in order, so that one import does not delete the inbox copy of another. */
-function createTurns(): <T>(key: string, work: () => Promise<T>) => Promise<T> {
-  const last = new Map<string, Promise<unknown>>();
-  return (key, work) => {
-    const mine = (last.get(key) ?? Promise.resolve()).then(work, work);
-    last.set(key, mine);
-    return mine.finally(() => {
-      if (last.get(key) === mine) last.delete(key);
-    });
   };
 }

@@ -2,14 +2,15 @@ import { readdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it, vi } from 'vitest';
 import { createHost } from '../../../test/support/service-guard.ts';
+import { deploymentJob } from '../job.ts';
 import { addServiceRelease } from '../testing/service-tree.ts';
-import { afterJob, jobId, jobStatus } from './jobs.ts';
+import { afterJob, jobStatus } from './jobs.ts';
 import type { JobPlan } from './ports.ts';
 import { applyRequest } from './requests.ts';
 import type { ServiceExit } from './start.ts';
 
 const kind = 'releaseCommand';
-const firstId = jobId('d-2', kind);
+const firstId = deploymentJob('d-2', kind).id;
 
 async function withJobs() {
   const host = await createHost();
@@ -37,7 +38,7 @@ async function withJobs() {
     run: (updateId = 'd-2', changes = {}) =>
       applyRequest(deps, { verb: 'start-job', updateId, epoch: 1, kind, release, secrets, ...changes }),
     stop: (updateId = 'd-2') => applyRequest(deps, { verb: 'stop-job', updateId, epoch: 1, kind }),
-    status: (updateId = 'd-2') => jobStatus(deps, updateId, kind),
+    status: (updateId = 'd-2') => jobStatus(deps, deploymentJob(updateId, kind)),
   };
 }
 type Host = Awaited<ReturnType<typeof withJobs>>;

@@ -1,8 +1,8 @@
 /**
- * Runs a release's `releaseCommand` or `afterCommand` at most once. The mark `data/jobs/ID.json` is durable before the
+ * Runs a job at most once. The mark `data/jobs/ID.json` is durable before the
  * start, and later receives the result. A mark without a result or a process means that the result is unknown.
  */
-import { createHash } from 'node:crypto';
+
 import { join } from 'node:path';
 import { isBuildHash } from '../../base/build-hash.ts';
 import { orElse } from '../../base/files.ts';
@@ -10,11 +10,10 @@ import { nodePaths } from '../../base/paths.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
 import { requireBuildHash } from '../../host/commands/context.ts';
 import { isCount, isRevision, isText, readFields } from '../../host/trial/trial-file.ts';
-import type { JobKind } from '../../ports/services.ts';
+import type { Job } from '../job.ts';
 import type { JobStatus } from '../messages.ts';
 import { listNumbered, type NumberedFile, pruneNumbered, readNumbered, writeNumbered } from '../numbered-files.ts';
 import { openRevision } from '../secrets/revisions.ts';
-import type { HostRequest } from '../service-host.ts';
 import { environmentCause } from './external-cause.ts';
 import { runFile, specOf, writeRunFile } from './files.ts';
 import type { InstanceFiles, JobPlan, JobRunner, ServiceGuardDeps } from './ports.ts';
@@ -27,10 +26,8 @@ const noOutput = { lines: [], lineCount: 0 };
 
 const dirOf = (base: string): string => join(nodePaths(base).data, 'jobs');
 
-export const isJobKind = (value: unknown): value is JobKind => value === 'releaseCommand' || value === 'afterCommand';
-
-export const jobId = (updateId: string, kind: JobKind): string =>
-  createHash('sha256').update(`${kind} ${updateId}`).digest('hex').slice(0, 16);
+/** The release that a job runs in, and the revision of its secrets. */
+type JobInput = { release: string; secrets: string };
 
 function runnerOf({ unit, service }: ServiceGuardDeps): JobRunner {
   if (unit.jobs !== undefined) return unit.jobs;
@@ -38,30 +35,29 @@ function runnerOf({ unit, service }: ServiceGuardDeps): JobRunner {
 }
 
 /** Throws ClusterError 'unavailable' while another job runs, errno errors, and those of the service manager. */
-export async function startJob(deps: ServiceGuardDeps, request: HostRequest & { verb: 'start-job' }): Promise<void> {
-  const { updateId, kind, release, secrets } = request;
+export async function startJob(deps: ServiceGuardDeps, job: Job, { release, secrets }: JobInput): Promise<void> {
   const runner = runnerOf(deps);
-  const id = jobId(updateId, kind);
+  const { id } = job;
   if (readNumbered(dirOf(deps.base), id) !== null) return;
   await requireNoJob(deps);
-  const plan = await planJob(deps, request).catch((thrown: unknown) => asClusterError(thrown));
-  if (plan instanceof ClusterError) return markNotStarted(deps, request, plan.message);
-  writeMark(deps, id, { updateId, kind, release, secrets, bootId: deps.bootId });
+  const plan = await planJob(deps, job, { release, secrets }).catch((thrown: unknown) => asClusterError(thrown));
+  if (plan instanceof ClusterError) return markNotStarted(deps, job, plan.message);
+  writeMark(deps, id, { ...job.origin, release, secrets, bootId: deps.bootId });
   await runner.start(plan);
 }
 
-async function planJob(deps: ServiceGuardDeps, request: HostRequest & { verb: 'start-job' }): Promise<JobPlan> {
-  const { updateId, kind, release } = request;
+async function planJob(deps: ServiceGuardDeps, { id, name, argvIn }: Job, request: JobInput): Promise<JobPlan> {
+  const { release } = request;
   requireBuildHash(release);
   await deps.releases.verify(release);
   const spec = specOf(deps.base, release);
-  const argv = spec?.name === deps.service && isJobKind(kind) ? spec[kind] : undefined;
-  if (spec === null || argv === undefined) throw new ClusterError('refused', `the release has no ${kind}`);
+  const argv = spec?.name === deps.service ? argvIn(spec) : undefined;
+  if (spec === null || argv === undefined) throw new ClusterError('refused', `the release has no ${name}`);
   const secrets = openRevision(deps, request.secrets);
   const excuse = environmentCause(factsOf(deps, release, request.secrets));
   if (excuse !== null) throw new ClusterError('refused', excuse.seen);
   const dir = join(nodePaths(deps.base).releases, release);
-  return { id: jobId(updateId, kind), kind, release, dir, spec, argv, secrets };
+  return { id, name, release, dir, spec, argv, secrets };
 }
 
 function writeMark(deps: ServiceGuardDeps, id: string, fields: object): void {
@@ -69,16 +65,14 @@ function writeMark(deps: ServiceGuardDeps, id: string, fields: object): void {
   pruneNumbered(dirOf(deps.base), keptJobs, [unfinishedJob(deps)?.id ?? id], deps.disk);
 }
 
-type JobName = { updateId: string; kind: JobKind };
-
-function markNotStarted(deps: ServiceGuardDeps, { updateId, kind }: JobName, why: string): void {
+function markNotStarted(deps: ServiceGuardDeps, { id, origin }: Job, why: string): void {
   const result: JobStatus = { state: 'failed', why: `not started: ${why}`.slice(0, 500), ...noOutput };
-  writeMark(deps, jobId(updateId, kind), { updateId, kind, ...result });
+  writeMark(deps, id, { ...origin, ...result });
 }
 
 /** Ends a running job. One that has not started gets its mark, so that a late request cannot start it. */
-export async function stopJob(deps: ServiceGuardDeps, job: JobName): Promise<void> {
-  const id = jobId(job.updateId, job.kind);
+export async function stopJob(deps: ServiceGuardDeps, job: Job): Promise<void> {
+  const { id } = job;
   const mark = readNumbered(dirOf(deps.base), id);
   if (mark === null) markNotStarted(deps, job, 'the deployment was stopped');
   else if (resultOf(deps, mark) === null && (await runnerOf(deps).isRunning(id))) await runnerOf(deps).stop(id);
@@ -118,8 +112,7 @@ function resultOf(files: InstanceFiles, { id, fields }: NumberedFile): JobStatus
 }
 
 /** Runs in the service's request queue, so it never sees a job between its mark and its start. Throws ClusterError. */
-export async function jobStatus(deps: ServiceGuardDeps, updateId: string, kind: JobKind): Promise<JobStatus> {
-  const id = jobId(updateId, kind);
+export async function jobStatus(deps: ServiceGuardDeps, { id }: Job): Promise<JobStatus> {
   const mark = readNumbered(dirOf(deps.base), id);
   if (mark === null) return { state: 'none', why: '', ...noOutput };
   if (resultOf(deps, mark) === null && (await runnerOf(deps).isRunning(id)))

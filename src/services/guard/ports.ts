@@ -13,7 +13,7 @@
  */
 import type { Disk } from '../../base/files.ts';
 import type { Clock } from '../../ports/clock.ts';
-import type { JobKind, ServiceSpec } from '../../ports/services.ts';
+import type { ServiceSpec } from '../../ports/services.ts';
 import type { HostFacts, JobStatus } from '../messages.ts';
 
 export interface UnitFacts extends Pick<HostFacts, 'missing' | 'envFile' | 'envProblem'> {
@@ -25,7 +25,8 @@ export interface UnitFacts extends Pick<HostFacts, 'missing' | 'envFile' | 'envP
 export interface JobPlan {
   /** 16 hex digits. */
   id: string;
-  kind: JobKind;
+  /** For its lines in the log. */
+  name: string;
   release: string;
   dir: string;
   spec: ServiceSpec;

@@ -1,4 +1,5 @@
 /** Carries out the daemon's requests for one service. Repeating a request has no further effect. */
+
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { errno, quietly, removeDurable, writeJsonAtomic } from '../../base/files.ts';
@@ -18,6 +19,7 @@ import { unmarkDamaged } from '../../host/trial/release-integrity.ts';
 import { readFields } from '../../host/trial/trial-file.ts';
 import { openTrial, readInstalled, readLastRollback } from '../../host/trial/trial-view.ts';
 import { createServiceBase, emptyRelease } from '../base-directory.ts';
+import { deploymentJob } from '../job.ts';
 import type { Fenced } from '../messages.ts';
 import { openRevision } from '../secrets/revisions.ts';
 import type { HostRequest } from '../service-host.ts';
@@ -41,7 +43,8 @@ export async function applyRequest(deps: ServiceGuardDeps, request: HostRequest)
     requireUpdateId(request.updateId);
     if (request.verb === 'start-job' || request.verb === 'stop-job') {
       if (!existsSync(deps.base)) createServiceBase(deps.base, deps.disk);
-      return await (request.verb === 'start-job' ? startJob(deps, request) : stopJob(deps, request));
+      const job = deploymentJob(request.updateId, request.kind);
+      return await (request.verb === 'start-job' ? startJob(deps, job, request) : stopJob(deps, job));
     }
     // A node that has never seen the service runs the empty release, so there is nothing to change.
     if (request.verb !== 'activate' && !existsSync(deps.base)) return;

@@ -2,12 +2,13 @@
  * Decides what load balancers hear about a service. The daemon's verdict counts for the process that it has seen. The
  * server checks any other process itself, so a service returns after a reboot, a crash or a rollback without a daemon.
  */
+
 import { existsSync } from 'node:fs';
 import { quietly } from '../../base/files.ts';
+import { within } from '../../base/within.ts';
 import { readInstalled } from '../../host/trial/trial-view.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { HealthCheckSpec } from '../../ports/services.ts';
-import { waitAtMost } from '../agent/announce.ts';
 import { checkHealth, healthOf } from '../agent/checks.ts';
 import type { Probe } from '../agent/probe.ts';
 import { specOf } from '../guard/files.ts';
@@ -105,7 +106,7 @@ function createOwnChecks(deps: AnswerDeps): (service: string, process: ServicePr
           checks.dueMs = clock.nowMs() + checkMs;
         });
     }
-    await waitAtMost(clock, checkWaitMs, checks.latest);
+    await within(clock, checkWaitMs, checks.latest);
     return checks.lastTwo.includes(true);
   };
 }

@@ -53,7 +53,7 @@ export function createJobs({ prepare, ended }: JobDeps): JobRunner & { close(): 
       const onLines = (lines: string[]): void => {
         output.lines = [...output.lines, ...lines].slice(-keptLines);
         output.lineCount += lines.length;
-        options.onLines(lines.map((line) => `${plan.kind}: ${line}`));
+        options.onLines(lines.map((line) => `${plan.name}: ${line}`));
       };
       const launched = launch({ ...options, argv: plan.argv, mark: `${options.mark}/job`, onLines });
       latest = { id: plan.id, launched, stopMs: plan.spec.stopMs, output, how: 'itself', running: null };

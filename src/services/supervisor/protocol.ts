@@ -1,12 +1,14 @@
 /** The messages on the service supervisor's socket. It outlives updates of the daemon, so fields may only be added. */
+
 import { z } from 'zod';
 import { errorReply } from '../../base/error-reply.ts';
 import { isServiceName } from '../../base/service-names.ts';
+import { jobKinds } from '../../ports/services.ts';
 import { parseHostRequest } from '../host-request.ts';
 import type { HostRequest } from '../service-host.ts';
 
 const service = z.string().refine(isServiceName);
-const kind = z.enum(['releaseCommand', 'afterCommand']);
+const kind = z.enum(jobKinds);
 const count = z.int().min(0);
 const request = z
   .looseObject({})

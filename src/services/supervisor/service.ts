@@ -1,4 +1,5 @@
 /** One service in the service supervisor: connects its runner, its request queue and its watcher to the guard. */
+
 import { statfsSync } from 'node:fs';
 import { readBootId } from '../../base/boot.ts';
 import { createDisk, quietly, readTextOrNull } from '../../base/files.ts';
@@ -17,6 +18,7 @@ import { applyRequest } from '../guard/requests.ts';
 import { applySecretCommand } from '../guard/secret-commands.ts';
 import { afterExit } from '../guard/start.ts';
 import { watchTrial } from '../guard/watch.ts';
+import { deploymentJob } from '../job.ts';
 import { ensureCopy, pruneCopies } from '../writable.ts';
 import { createJobs } from './jobs.ts';
 import { servicePaths, supervisorPaths } from './layout.ts';
@@ -109,7 +111,8 @@ export function createSupervisedService(deps: ServiceDeps, service: string): Sup
   const runner = new Runner({ guard, paths, logger, env, port: () => port });
   const carryOut = async (message: QueuedMessage): Promise<string> => {
     if (closed.signal.aborted) throw new ClusterError('unavailable', 'the service supervisor is stopping');
-    if (message.cmd === 'job') return JSON.stringify(await jobStatus(guard, message.updateId, message.kind));
+    if (message.cmd === 'job')
+      return JSON.stringify(await jobStatus(guard, deploymentJob(message.updateId, message.kind)));
     if (message.cmd !== 'request') return JSON.stringify(applySecretCommand(guard, message.cmd, message.request));
     keep = message.keepReleases;
     if (message.request.verb === 'activate' || message.request.verb === 'start-job') claimPort();

@@ -9,6 +9,7 @@
  * - listeners.ts: its ports
  * - programs/, on-demand.ts: the package's programs
  */
+
 import { chmodSync, existsSync, readdirSync, statSync } from 'node:fs';
 import { z } from 'zod';
 import { readBootId } from '../../base/boot.ts';
@@ -27,9 +28,9 @@ import { withAdoptedUnits } from '../adopt/host.ts';
 import { createServiceInbox } from '../base-directory.ts';
 import { hasData } from '../data.ts';
 import { readProcess, specOf, writeNote } from '../guard/files.ts';
-import { jobId } from '../guard/jobs.ts';
 import { describeExit } from '../guard/start.ts';
 import type { QueueRequest, VariablesAnswer } from '../host-request.ts';
+import { deploymentJob } from '../job.ts';
 import type { JobStatus, LogPage } from '../messages.ts';
 import type { ServiceHost, ServiceProcess } from '../service-host.ts';
 import { eventFile, readEvent, readHeldPort, readUnitStart } from './events.ts';
@@ -127,7 +128,7 @@ function createJobReader(
   const running = new Map<string, { id: string; status: JobStatus; untilMs: number }>();
   return async (name, updateId, kind) => {
     const paths = servicePaths(host, name);
-    const id = jobId(updateId, kind);
+    const id = deploymentJob(updateId, kind).id;
     const last = running.get(name);
     if (last?.id === id && clock.nowMs() < last.untilMs && readEvent(paths.events, 'job') === id) return last.status;
     const status = await send<JobStatus>(paths, { verb: 'job', updateId, kind });

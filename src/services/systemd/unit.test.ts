@@ -6,9 +6,10 @@ import { switchLink } from '../../base/files.ts';
 import { hostPaths } from '../../host/managers/systemd/host-paths.ts';
 import type { ServiceSpec } from '../../ports/services.ts';
 import { createServiceBase } from '../base-directory.ts';
-import { jobId, jobStatus } from '../guard/jobs.ts';
+import { jobStatus } from '../guard/jobs.ts';
 import { applyRequest } from '../guard/requests.ts';
 import { parseQueueRequest } from '../host-request.ts';
+import { deploymentJob } from '../job.ts';
 import { addServiceRelease } from '../testing/service-tree.ts';
 import { credentialFile } from './credentials.ts';
 import { eventFile } from './events.ts';
@@ -148,13 +149,16 @@ it.each([
   });
   expect(calls).toEqual(['stop', 'reset-failed', 'start']);
   unit.properties = properties;
-  expect(await jobStatus(guard, 'd-1', 'releaseCommand')).toMatchObject({ state, why: expect.stringMatching(why) });
+  expect(await jobStatus(guard, deploymentJob('d-1', 'releaseCommand'))).toMatchObject({
+    state,
+    why: expect.stringMatching(why),
+  });
   expect(existsSync(credentialFile(guard.paths, 'job'))).toBe(state === 'running');
 });
 
 it('root ignores the output of another job, and a link in its place', () => {
   const paths = servicePaths(hostPaths(root), 'output');
-  const id = jobId('d-1', 'releaseCommand');
+  const id = deploymentJob('d-1', 'releaseCommand').id;
   mkdirSync(dirname(paths.jobOutput), { recursive: true });
   for (const path of [paths.jobOutput, join(root, 'elsewhere')])
     writeFileSync(path, JSON.stringify({ id, lines: ['one', 2], lineCount: 2 }));

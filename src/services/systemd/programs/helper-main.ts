@@ -4,6 +4,7 @@
  * - `service-helper.js watch NAME` watches the deadlines of the open trial.
  * - `service-helper.js verify NAME` hashes the installed release and the rollback targets, and marks damaged ones.
  */
+
 import { execFileSync } from 'node:child_process';
 import { existsSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
@@ -37,6 +38,7 @@ import {
   type VariablesAnswer,
 } from '../../host-request.ts';
 import { importList } from '../../import.ts';
+import { deploymentJob } from '../../job.ts';
 import { ensureCopy, pruneCopies } from '../../writable.ts';
 import { recordEndedJob } from '../jobs.ts';
 import { serveAndLinger } from '../linger.ts';
@@ -104,7 +106,7 @@ async function work(guard: SystemdGuard, request: QueueRequest): Promise<object>
     case 'data':
       return { data: listData(guard.paths.state) };
     case 'job':
-      return jobStatus(guard, request.updateId, request.kind);
+      return jobStatus(guard, deploymentJob(request.updateId, request.kind));
     case 'hostKey':
     case 'storeSecrets':
     case 'shareSecrets':
