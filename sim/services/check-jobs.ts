@@ -16,7 +16,8 @@ export class SimJobChecker implements JobChecker {
     this.world = world;
   }
 
-  started(instance: Instance, { name: kind, release, secrets }: JobPlan): JobRun {
+  started(instance: Instance, { name, release, secrets }: JobPlan): JobRun {
+    const kind = name as JobRun['kind'];
     const { world } = this;
     const { name, service, checker } = instance;
     const updateId = checker.request?.verb === 'start-job' ? checker.request.updateId : '';

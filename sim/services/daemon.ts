@@ -104,6 +104,8 @@ export class SimDaemon implements Daemon {
     }
     this.heartbeat = { atMs: world.sched.now(), draining: host.ownUpdate === 'drain', services };
     host.announced = this;
+    const { leader } = world;
+    if (leader?.isConnected()) world.sched.after(leader.proc, 1, () => leader.deployments.hear([host.id]));
   }
 
   lead(): void {

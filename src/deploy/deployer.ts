@@ -37,6 +37,7 @@ export interface Deployer {
   staging(): Promise<StagingView | null>;
   isIdle(): boolean;
   wake(): void;
+  hear(nodeIds?: string[]): void;
 }
 
 const concurrentSteps: readonly DeploymentStep['kind'][] = [
@@ -66,6 +67,8 @@ export function createDeployer(deps: GatherDeps, service: string, onChange: () =
     runsConcurrently: (_record, { kind }) => concurrentSteps.includes(kind),
     dueInMs: untilDueMs,
     calmPollMs,
+    // A host sends a heartbeat as soon as its instance changes.
+    heardPollMs: 1_000,
     noteAwait: noteDeploymentWait,
   };
   // A user's deployment ends a straggler's at any moment. The loop then gets the ended record, and stops.
@@ -185,5 +188,6 @@ export function createDeployer(deps: GatherDeps, service: string, onChange: () =
     },
     isIdle,
     wake: () => drive.wake(),
+    hear: (nodeIds) => drive.hearHostsInFlight(nodeIds),
   };
 }

@@ -57,6 +57,8 @@ export interface Deployments {
   lead(signal: AbortSignal): Promise<void>;
   /** Makes the loop check immediately, for example after a change of leader. */
   wake(): void;
+  /** Reports heartbeats of these nodes, or of unknown ones. A running deployment may be waiting for them. */
+  hear(nodeIds?: string[]): void;
   /** Returns a `Control` that also accepts the ids of deployments. */
   route(control: Control): Control;
   exists(name: string): Promise<boolean>;
@@ -133,6 +135,9 @@ export function createDeployments(ports: DeploymentsDeps): Deployments {
       for (const deployer of deployers.values()) deployer.wake();
     },
     wake,
+    hear(nodeIds) {
+      for (const deployer of deployers.values()) deployer.hear(nodeIds);
+    },
     route: (control) => routeDeployments(deps, control, (name) => deployers.get(name)?.wake()),
     exists: async (name) =>
       isServiceName(name) && unlessRemoved((await readDefinition(store, name)).definition) !== null,

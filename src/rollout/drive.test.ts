@@ -1,10 +1,9 @@
 import { expect, it, vi } from 'vitest';
 import { record as aRecord, observation } from '../../test/scenarios/sample-record.ts';
 import { steppedClock } from '../../test/support/stepped-clock.ts';
-import type { Observation } from '../cluster/update/observation.ts';
-import type { UpdateRecord } from '../cluster/update/record.ts';
 import { updateChangeRules } from '../cluster/update/change.ts';
-import type { UpdateStep } from '../cluster/update/record.ts';
+import type { Observation } from '../cluster/update/observation.ts';
+import type { UpdateRecord, UpdateStep } from '../cluster/update/record.ts';
 import { ClusterError } from '../errors.ts';
 import { createConcurrentSteps } from './concurrent-steps.ts';
 import { Drive, type DriveDeps } from './drive.ts';
@@ -89,8 +88,20 @@ it('during a trial only the heartbeats of that node wake the loop, which still p
   expect(await pollsAfter(2_000)).toBe(4);
 });
 
+it('a strategy that hears only its hosts in flight polls at its own pace between their heartbeats', async () => {
+  const { clock, polls, drive } = waitingDrive(() => false, { heardPollMs: 1_000 });
+  await clock.pass(3_000);
+  expect(polls).toHaveLength(4);
+  drive.hearHostsInFlight(['another']);
+  await clock.pass(0);
+  expect(polls).toHaveLength(4);
+  drive.hearHostsInFlight([aRecord().tasks[0]?.nodeId ?? '']);
+  await clock.pass(0);
+  expect(polls).toHaveLength(5);
+});
+
 /** A loop that waits for a trial. Each observation gets its number as `heartbeatMs`, and the rules decide by it. */
-function waitingDrive(isDue: (seen: Observation) => boolean) {
+function waitingDrive(isDue: (seen: Observation) => boolean, more = {}) {
   const begun = aRecord();
   const [first, ...others] = begun.tasks;
   const store = { record: { ...begun, epoch: 1, tasks: [{ ...first, phase: 'trial' }, ...others] } as UpdateRecord };
@@ -111,6 +122,7 @@ function waitingDrive(isDue: (seen: Observation) => boolean) {
       runsConcurrently: () => false,
       rules: { planActive: (seen: Observation) => (isDue(seen) ? { kind: 'commit', nodeId: first?.nodeId } : wait) },
       dueInMs: () => Number.POSITIVE_INFINITY,
+      ...more,
       execute: () => new Promise(() => commits.push(polls.length)),
       async observe(_since: unknown, record: UpdateRecord, _busy: unknown, isPartlyOld = false) {
         const heartbeatMs = polls.push({ isPartlyOld, record });
@@ -120,7 +132,7 @@ function waitingDrive(isDue: (seen: Observation) => boolean) {
   } as unknown as DriveDeps<UpdateRecord, Observation, UpdateStep>);
   drive.hear();
   void drive.until(() => false);
-  return { clock, polls, commits, store, change };
+  return { clock, polls, commits, store, change, drive };
 }
 
 it('a wait may reuse the answers of the Raft group, but a step needs new ones (P1, P4)', async () => {

@@ -79,6 +79,7 @@ export class Drive<R extends Rollout, O extends RolloutObservation, S extends An
   private events = 0;
   /** The nodes whose heartbeats can end the current wait. Null stands for all nodes. */
   private awaitedNodes: ReadonlySet<string> | null = null;
+  private inFlight: ReadonlySet<string> = new Set();
   private wakeUp = new AbortController();
   private readonly calls = createQueue();
 
@@ -117,6 +118,12 @@ export class Drive<R extends Rollout, O extends RolloutObservation, S extends An
     if (this.hasHeard && awaitedNodes !== null && nodeIds?.some((one) => awaitedNodes.has(one)) === false) return;
     this.hasHeard = true;
     this.noteEvent();
+  }
+
+  /** Like `hear`, for a strategy whose waits never end with the heartbeat of a host that is not in flight. */
+  hearHostsInFlight(nodeIds?: string[]): void {
+    this.hasHeard = true;
+    if (nodeIds?.some((one) => this.inFlight.has(one)) ?? this.inFlight.size > 0) this.noteEvent();
   }
 
   /** Sleeps for `ms`, or until `wake` is called. */
@@ -191,7 +198,7 @@ export class Drive<R extends Rollout, O extends RolloutObservation, S extends An
 
   private async runLoop(from: R, epoch: number, done: (record: R) => boolean): Promise<R> {
     let record = !isEnded(from) && from.epoch !== epoch ? await this.adopt(from, epoch) : from;
-    const { rules, dueInMs, calmPollMs, noteAwait: noteWait = noteAwait } = this.deps.strategy;
+    const { rules, dueInMs, calmPollMs, heardPollMs = pollMaxMs, noteAwait: noteWait = noteAwait } = this.deps.strategy;
     let pollMs = pollFirstMs;
     this.awaitedNodes = null; // An error may have ended the last wait.
     while (!isEnded(record) && !done(record) && this.deps.leadership.isLeader()) {
@@ -200,6 +207,7 @@ export class Drive<R extends Rollout, O extends RolloutObservation, S extends An
       // finishes later still counts as running, which matches the record and the observation.
       const underWay = this.concurrent.steps();
       const eventsBefore = this.events;
+      this.inFlight = nodesInFlight(record);
       // While no step runs, both reads share one request. The observation counts only if the record has not changed.
       const isQuiet = underWay.length === 0;
       const [current, early] = await Promise.all([this.reread(record), isQuiet ? this.observe(record) : null]);
@@ -224,8 +232,8 @@ export class Drive<R extends Rollout, O extends RolloutObservation, S extends An
         const minPollMs = Math.max(pollFirstMs, pollPerNodeMs * observation.nodes.filter(({ asked }) => asked).length);
         pollMs = changed ? minPollMs : Math.max(minPollMs, Math.min(pollMaxMs, Math.ceil(pollMs * 1.3)));
         // An event that arrived during this round has woken nothing.
-        if (this.hasHeard && endsWithEvent(step)) pollMs = this.events === eventsBefore ? pollMaxMs : minPollMs;
-        pollMs = Math.max(pollMs, calmPollMs?.(step.key) ?? 0);
+        if (this.hasHeard && endsWithEvent(step)) pollMs = this.events === eventsBefore ? heardPollMs : minPollMs;
+        else pollMs = Math.max(pollMs, calmPollMs?.(step.key) ?? 0);
         const nextMs = Math.max(minPollMs, Math.min(pollMs, dueInMs(observation, record)));
         await this.sleep(answerKeys.includes(step.key) ? pollMaxMs : nextMs);
         continue;
@@ -235,6 +243,7 @@ export class Drive<R extends Rollout, O extends RolloutObservation, S extends An
     }
     this.waits = null;
     this.awaitedNodes = null;
+    this.inFlight = new Set();
     if (isEnded(record)) this.concurrent.end();
     return record;
   }

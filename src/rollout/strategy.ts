@@ -26,6 +26,8 @@ export interface Strategy<R extends Rollout, O extends RolloutObservation, S ext
   dueInMs(observation: O, record: R): number;
   /** Returns the interval below which polls of this wait learn nothing, unless its end is due, in ms. Default: 0. */
   calmPollMs?(waitKey: string): number;
+  /** The interval of polls while heartbeats wake the loop, in ms. Default: 500. */
+  heardPollMs?: number;
   /** Replace the functions of timers.ts. */
   noteAwait?(timers: Timers, key: string, nowMs: number): void;
   noteStep?(timers: Timers, step: S, outcome: StepOutcome, nowMs: number): void;

@@ -180,7 +180,7 @@ function setup(
     notifications: async () => undefined,
     upkeep: async () => undefined,
     backups: { run: async () => undefined },
-    deployments: { lead: async () => undefined, wake: () => undefined },
+    deployments: { lead: async () => undefined, wake: () => undefined, hear: () => undefined },
     supersede: async () => undefined,
     disconnect: recordCall('disconnected'),
   } as unknown as VoterParts;

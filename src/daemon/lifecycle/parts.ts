@@ -97,7 +97,7 @@ export interface VoterParts extends LifecycleParts {
   raft: RaftView;
   journal: Journal;
   updater: RollingUpdater;
-  deployments: Pick<Deployments, 'lead' | 'wake'>;
+  deployments: Pick<Deployments, 'lead' | 'wake' | 'hear'>;
   backups: Pick<Backups, 'run'>;
   /** Sends notifications while this node is the leader, until the signal aborts. Never rejects. */
   notifications(signal: AbortSignal): Promise<void>;

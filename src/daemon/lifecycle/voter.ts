@@ -80,7 +80,11 @@ function startLoops(parts: VoterParts, onUpdate: () => void): RunningLoops {
   parts.state.notReady = '';
   // React to operator requests and heartbeats at once. Polling covers the changes that no watch reports.
   const hints = watchPrefixes(parts, [keys.update, keys.nodes], (prefix, changed) => {
-    if (prefix !== keys.update) return updater.hear(changed?.map(({ key }) => key.slice(prefix.length)));
+    if (prefix !== keys.update) {
+      const nodeIds = changed?.map(({ key }) => key.slice(prefix.length));
+      parts.deployments.hear(nodeIds);
+      return updater.hear(nodeIds);
+    }
     // The leader's own writes tell it nothing new.
     if (changed?.every(({ modRevision }) => journal.wrote(modRevision)) !== true) updater.wake();
     onUpdate();

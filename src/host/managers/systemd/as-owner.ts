@@ -3,7 +3,7 @@
  * that the user could not reach. Access is synchronous, because the effective ids apply to the whole process.
  */
 import { execFileSync } from 'node:child_process';
-import { closeSync, constants, fstatSync, openSync, readdirSync, readSync, rmSync } from 'node:fs';
+import { closeSync, constants, fstatSync, opendirSync, openSync, readdirSync, readSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { readTextOrNull } from '../../../base/files.ts';
 import { ClusterError } from '../../../errors.ts';
@@ -82,9 +82,22 @@ export function readSmall(path: string, owner: Owner, bytesMax: number, otherUid
 /** Lists a directory as `owner`. Returns [] if it is unreadable. */
 export function listAsOwner(dir: string, owner: Owner): string[] {
   try {
-    return asOwner(owner, () => readdirSync(dir));
+    return isEmpty(dir) ? [] : asOwner(owner, () => readdirSync(dir));
   } catch {
     return [];
+  }
+}
+
+/** A change of ids interrupts every thread of this process, which is too much for each poll of an empty queue. */
+function isEmpty(dir: string): boolean {
+  try {
+    const entries = opendirSync(dir, { bufferSize: 1 });
+    const first = entries.readSync();
+    entries.closeSync();
+    return first === null;
+  } catch {
+    // Not every helper has the capability to read another user's directory.
+    return false;
   }
 }
 

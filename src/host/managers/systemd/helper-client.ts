@@ -1,5 +1,5 @@
 /** The client of the root helper. It writes a request file as the daemon's user and waits for the answer file. */
-import { lstatSync, readdirSync, unlinkSync } from 'node:fs';
+import { existsSync, lstatSync, readdirSync, unlinkSync } from 'node:fs';
 import { basename, join } from 'node:path';
 import { z } from 'zod';
 import { errorOfReply, errorReply } from '../../../base/error-reply.ts';
@@ -57,6 +57,7 @@ export async function callQueue<T extends object>(
   const { dir, unit, workMs } = queue;
   const id = clock.randomId(8);
   const path = join(dir, id);
+  const answerFile = join(answersOf(run), id);
   if (cancelled?.aborted) throw cancelledError();
   try {
     writeJsonAtomic(path, request);
@@ -79,7 +80,8 @@ export async function callQueue<T extends object>(
     const answered = async (ms: number): Promise<string | null> => {
       for (const until = clock.nowMs() + ms; ; await clock.sleep(pollMs)) {
         if (isWithdrawn) throw cancelledError();
-        const response = readTextOrNull(join(answersOf(run), id));
+        // Reading a missing file costs an exception, and an import takes hundreds of polls.
+        const response = existsSync(answerFile) ? readTextOrNull(answerFile) : null;
         if (response !== null || clock.nowMs() >= until) return response;
       }
     };
