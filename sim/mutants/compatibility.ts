@@ -65,8 +65,8 @@ export const compatibility: Mutant[] = [
     changes: [
       {
         file: 'src/cluster/journal/journal.ts',
- old: "speaks(record, 'record in parts')",
- new: 'true',
+        old: "speaks(record, 'record in parts')",
+        new: 'true',
       },
     ],
   },

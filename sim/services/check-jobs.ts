@@ -16,8 +16,8 @@ export class SimJobChecker implements JobChecker {
     this.world = world;
   }
 
-  started(instance: Instance, { name, release, secrets }: JobPlan): JobRun {
-    const kind = name as JobRun['kind'];
+  started(instance: Instance, { name: command, release, secrets }: JobPlan): JobRun {
+    const kind = command as JobRun['kind'];
     const { world } = this;
     const { name, service, checker } = instance;
     const updateId = checker.request?.verb === 'start-job' ? checker.request.updateId : '';

@@ -1,9 +1,9 @@
 /** The texts of a deployment's events. Pure. */
 
-import { emptyRelease } from '../services/base-directory.ts';
 import { currentTask, describeStep, type TaskPhase } from '../rollout/record.ts';
 import type { Words } from '../rollout/strategy.ts';
 import { commonWaits, stepWaitReason, type WaitReason } from '../rollout/waits.ts';
+import { emptyRelease } from '../services/base-directory.ts';
 import type { DeploymentRecord, DeploymentStep, HostTask } from './record.ts';
 import { operationOf, retires, shouldServe } from './task-rules.ts';
 

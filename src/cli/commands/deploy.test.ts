@@ -10,8 +10,8 @@ import {
   fakeServiceView,
 } from '../../client/testing/services.ts';
 import type { NodeTask, UpdateRecord } from '../../cluster/update/record.ts';
-import { waitReason } from '../../deploy/waits.ts';
 import type { ServiceControl } from '../../deploy/service-api.ts';
+import { waitReason } from '../../deploy/waits.ts';
 import type { Deployment, JobRecord } from '../../ports/deployment.ts';
 import type { Failure } from '../../rollout/record.ts';
 import { emptyRelease, emptyReleaseRef } from '../../services/base-directory.ts';

@@ -3,8 +3,8 @@ import { isNearlyFull } from '../../base/store-limits.ts';
 import type { ClusterStatus, NodeStatusView } from '../../cluster/control/status.ts';
 import type { UpdateRecord } from '../../cluster/update/record.ts';
 import { clockText } from '../../cluster/update/refusals.ts';
-import { describeWait } from '../waits.ts';
 import { formatBytes, formatDuration } from '../duration.ts';
+import { describeWait } from '../waits.ts';
 import { type Line, line, releaseText, type Span, short, span, table } from './text.ts';
 
 /** Uses at most `maxRows` lines if possible. If not all nodes fit, those that need attention come first. */

@@ -3,8 +3,8 @@
  * next one begins, so a lane has gaps only where the node was idle.
  */
 import type { StepKind, UpdateEvent, UpdateRecord } from '../../cluster/update/record.ts';
-import { describeWait } from '../waits.ts';
 import type { Session } from '../session.ts';
+import { describeWait } from '../waits.ts';
 
 /**
  * The kinds of segments, named as in the report. `health` lasts from the switch until the node is healthy, and
