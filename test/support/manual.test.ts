@@ -84,8 +84,8 @@ describe('the documentation', () => {
   });
 
   it('fails its check for a wrong link, heading or path', () => {
-    const links = '# Here\n[a](#here) [b](#there) [c](README.md#documents) [d](README.md#nowhere) [e](docs/none.md)';
-    expect(brokenLinks('CONTRIBUTING.md', links)).toEqual(['#there', 'README.md#nowhere', 'docs/none.md']);
+    const links = '# Here\n[a](#here) [b](#there) [c](README.md#documents) [d](README.md#nowhere) [e](none.md)';
+    expect(brokenLinks('CONTRIBUTING.md', links)).toEqual(['#there', 'README.md#nowhere', 'none.md']);
     const known = ['src/host', 'src/host/trial', 'src/host/trial/guard.ts'];
     const right = '`src/host/trial/guard.ts`, `trial/guard.ts`, `host/trial/`, `src/host/*/g*.ts`, /etc/host/x/';
     expect(missingPaths(right, known)).toEqual([]);
