@@ -16,3 +16,10 @@ export function parseAs<T>(text: string, schema: z.ZodType<T>): { value: T } | {
   const issue = parsed.error.issues[0];
   return { problem: `${issue?.path.join('.') || '(top)'}: ${issue?.message ?? 'not as expected'}` };
 }
+
+/** Like `parseAs`, for a reader that treats an invalid value as a missing one. */
+export function parseOrNull<T>(text: string | null | undefined, schema: z.ZodType<T>): T | null {
+  if (text === null || text === undefined) return null;
+  const parsed = parseAs(text, schema);
+  return 'value' in parsed ? parsed.value : null;
+}
