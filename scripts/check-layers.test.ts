@@ -92,7 +92,7 @@ describe('the layer check', () => {
     {
       rule: 'a clock in the pure core',
       files: { 'src/cluster/update/plan-update.ts': 'export const at = () => Date.now();\n' },
-      says: /^src\/cluster\/update\/plan\.ts:1: Date\.now: time and randomness must come from a port here$/,
+      says: /^src\/cluster\/update\/plan-update\.ts:1: Date\.now: time and randomness must come from a port here$/,
     },
     {
       rule: 'randomness in the pure core',

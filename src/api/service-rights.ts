@@ -78,7 +78,7 @@ export async function needControl(
     throw new ClusterError('denied', `${caller.role} ${caller.name} may not ${action} ${id}`, {
       seen: `${service} runs as root on ${asRoot.nodeId}`,
       wanted: 'role operator',
-      next: `as an operator, run \`claudecluster deployments ${action} ${id}\``,
+      next: `as an operator, run \`claudecluster updates ${action} ${id}\``,
     });
   }
   if (caller.role !== 'app-deployer') return;

@@ -1,21 +1,25 @@
 /**
  * Deploys services on the leader. One deployment runs through these files, in this order:
- *    1. deployments.ts        accepts the request
- *    2. deployer.ts           begins it after the service's earlier ones, and hands the strategy to the engine
- *    3. gather.ts             asks the store and the hosts for everything that the plan needs
- *    4. preflight.ts          computes the plan and the initial record (pure)
- *    5. refusals.ts           finds every reason not to begin (pure)
- *    6. service-journal.ts    creates the record in etcd, together with the service's definition
- *    7. ../rollout/drive.ts   runs the cycle until the deployment ends
- *    8. observe.ts            gathers the hosts' reports into one plain value
- *    9. plan-deployment.ts    chooses the next step: staging, a job, the next host, or the end (pure)
- *   10. plan-host.ts          chooses the next step of one host, up to its commit or rollback (pure)
- *   11. change.ts             adds what the hosts report, and the blame, to the record (pure)
- *   12. execute.ts            sends the step to the host's daemon (../services/agent/node.ts)
+ *    1. deployments.ts          accepts the request
+ *    2. gather.ts               asks the store and the hosts for everything that the plan needs
+ *    3. preflight.ts            computes the plan and the initial record (pure)
+ *    4. refusals.ts             finds every reason not to begin (pure)
+ *    5. service-journal.ts      creates the record in etcd, together with the service's definition
+ *    6. deployer.ts             drives any record that `lead` finds, also a former leader's, with the strategy below
+ *    7. ../rollout/drive.ts     runs the cycle until the deployment ends
+ *    8. observe.ts              gathers the hosts' reports into one plain value
+ *    9. ../rollout/plan.ts      serves the hosts in flight first (pure)
+ *   10. plan-deployment.ts      otherwise chooses staging (../rollout/staging.ts), a job, the next host, or the end (pure)
+ *   11. plan-rotation.ts        decides whether that host may leave the rotation now (pure)
+ *   12. plan-host.ts            chooses the next step of a host in flight, up to its commit or rollback (pure)
+ *   13. ../rollout/change.ts    computes the record before and after the step; change.ts adds the reports and the blame
+ *   14. execute.ts              sends the step to the host's daemon
+ *
+ * The header of ../services/agent/node.ts continues on the host.
  *
  * The data that they pass to each other is defined in record.ts, input.ts, definition.ts and task-rules.ts.
  *
- * Some deployments also use plan-rotation.ts (load balancers), plan-job.ts and change-job.ts (jobs), secrets/, and
+ * Some deployments also use plan-job.ts and change-job.ts (jobs), secrets/, and
  * adopted.ts. Between deployments, reconcile.ts, repair.ts, unblock.ts and last-resort.ts tend the hosts. Clients get
  * views.ts, route.ts and staging.ts through service-api.ts.
  */

@@ -58,7 +58,7 @@ export function refuseDeployment(input: DeployInput, order: PlannedHost[]): Refu
   // A user's deployment replaces one that the leader began on its own.
   if (running !== null && (running.kind !== 'straggler' || input.stragglers !== null)) {
     const seen = `${running.id}, started by ${running.startedBy} at ${running.startedAt}`;
-    const next = `\`claudecluster deployments watch ${running.id}\`, or \`claudecluster deployments abort ${running.id}\``;
+    const next = `\`claudecluster updates watch ${running.id}\`, or \`claudecluster updates abort ${running.id}\``;
     return [refusal('update-running', null, seen, `no other deployment of ${request.service}`, next)];
   }
   if (input.obstacles.length > 0) return input.obstacles;

@@ -54,7 +54,7 @@ function checkRevertible(record: DeploymentRecord): void {
   throw new ClusterError('refused', `${record.id} cannot be reverted`, {
     seen: record.kind === 'update' ? `its action is ${action}` : 'it brings stragglers up to date',
     wanted: 'the deployment of another release',
-    next: `\`claudecluster deployments abort ${record.id}\``,
+    next: `\`claudecluster updates abort ${record.id}\``,
   });
 }
 

@@ -10,7 +10,7 @@ import {
   type StepOutcome,
   type TaskPhase,
 } from '../../rollout/record.ts';
-import { recordIntent, recordOutcome } from './change.ts';
+import { finish, recordIntent, recordInternalError, recordOutcome } from './change.ts';
 import type { UpdateRecord } from './record.ts';
 import { describeUpdateStep, type UpdateStep } from './record.ts';
 
@@ -248,4 +248,11 @@ describe('identifying steps and updates', () => {
   it('gives an update an id that sorts by time', () => {
     expect(record().id).toBe('u-20260217143000-abc');
   });
+});
+
+it('a rollback that is cut short blames the target after an internal error, but not after a recovery', () => {
+  const step: UpdateStep = { kind: 'rollback', ...at('n2'), failure: failure('start') };
+  const { record: rollingBack } = recordIntent(record({ n2: 'trial' }), step, observation());
+  expect(finish(rollingBack, 'failed', 'update again').quarantine).toBeNull();
+  expect(recordInternalError(rollingBack, 'broken', []).quarantine).toEqual(step.failure);
 });

@@ -36,7 +36,7 @@ export const updateChangeRules: ChangeRules<UpdateRecord, Observation, UpdateSte
   complete(before, { record, events }) {
     const isFree =
       isEnded(record) || (record.reservation !== null && !inFlightPhases.includes(phaseOf(record, record.reservation)));
-    const quarantine = isEnded(record) ? blameAtEnd(before, record) : blameOfEndedTask(record, events);
+    const quarantine = isEnded(record) ? blameAtEnd(before, record, events) : blameOfEndedTask(record, events);
     return { record: isFree ? { ...record, reservation: null } : record, events, quarantine };
   },
 };
@@ -87,9 +87,10 @@ function blameOfEndedTask(record: UpdateRecord, events: EventDraft[]): Failure |
  * An update that does not commit blames its target for a rollback that an internal error has cut short, and for the
  * failure of a worker that it had tolerated.
  */
-function blameAtEnd(before: UpdateRecord, { outcome }: UpdateRecord): Failure | null {
+function blameAtEnd(before: UpdateRecord, { outcome }: UpdateRecord, events: EventDraft[]): Failure | null {
   if (outcome === 'committed') return null;
-  const inFlight = before.tasks.filter(({ phase }) => inFlightPhases.includes(phase));
+  const isInternal = events.some(({ failure }) => failure?.kind === 'internal');
+  const inFlight = isInternal ? before.tasks.filter(({ phase }) => inFlightPhases.includes(phase)) : [];
   const [cutShort] = inFlight.flatMap((task) => quarantineReason(before, task) ?? []);
   if (cutShort !== undefined || (before.options.maxFailedWorkers ?? 0) === 0) return cutShort ?? null;
   const failed = before.tasks.find(

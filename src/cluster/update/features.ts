@@ -179,7 +179,7 @@ function* plannerFieldsOf(record: PlannedRecord): Generator<{ what: string; valu
   yield { what: 'state', value: record.state, known: Object.keys(stateTransitions) };
   yield { what: 'requested', value: record.requested ?? 'nothing', known: ['nothing', 'pause', 'abort', 'revert'] };
   yield { what: 'options.onFailure', value: record.options.onFailure ?? 'abort', known: ['abort', 'revert'] };
-  for (const { nodeId, phase, direction, role = 'worker' } of record.tasks) {
+  for (const { nodeId, phase, direction, role = 'none' } of record.tasks) {
     yield { what: `phase of ${nodeId}`, value: phase, known: Object.keys(taskTransitions) };
     yield { what: `direction of ${nodeId}`, value: direction, known: ['forward', 'back'] };
     yield { what: `role of ${nodeId}`, value: role, known: ['voter', 'worker'] };

@@ -19,6 +19,7 @@ const failureSchema = z.looseObject({ nodeId: z.string(), kind: z.string(), seen
 const taskSchema = z.looseObject({
   nodeId: z.string(),
   address: z.string(),
+  role: z.string(),
   from: releaseRef.nullable(),
   to: z.string(),
   direction: z.string(),

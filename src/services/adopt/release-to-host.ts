@@ -72,7 +72,7 @@ export function planReturn(host: HostPaths, name: string): ReturnPlan | null {
 }
 
 function busy(name: string, seen: string): ClusterError {
-  const next = `wait for the deployment to end: claudecluster deployments watch ${name}`;
+  const next = `wait for the deployment to end: claudecluster updates watch --service ${name}`;
   return new ClusterError('trial-busy', `cannot return ${name} to the host now`, { seen, next });
 }
 

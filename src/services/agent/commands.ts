@@ -46,7 +46,7 @@ function createFences({ nodeId, own, storeEpoch, updateEnded }: CommandDeps) {
   const fence = async ({ updateId, epoch }: Fenced): Promise<void> => {
     await admit(epoch);
     if (await updateEnded(updateId)) {
-      const next = `claudecluster deployments show ${updateId}`;
+      const next = `claudecluster updates show ${updateId}`;
       throw new ClusterError('refused', `deployment ${updateId} has ended`, {
         nodeId,
         wanted: 'a running deployment',

@@ -6,7 +6,18 @@
  * - outage.ts: trials that failed because of a dependency
  * - rotation.ts: what load balancers hear about it
  * - announce.ts: extra heartbeats
- * - releases.ts, compare-releases.ts: fetching, receiving and serving releases
+ * - transfers.ts, compare-releases.ts: fetching, receiving and serving releases
+ *
+ * On an installed host, a deployment continues through these files, in this order:
+ *   1. transfers.ts                          fetches the release into the inbox
+ *   2. ../systemd/host.ts                    writes each request into root's queue; systemd starts the helper
+ *   3. ../systemd/programs/helper-main.ts    serves the queue as root, with ../guard/requests.ts
+ *   4. ../../release/assemble.ts             builds the release
+ *   5. commands.ts                           takes the host hold, and requests the switch
+ *   6. ../../host/commands/activate.ts       begins the trial and switches; ../systemd/unit.ts restarts the service
+ *   7. ../guard/start.ts                     runs before each start, from a unit of its own, and counts it
+ *   8. monitor.ts                            checks the new process, while ../guard/watch.ts watches the deadlines
+ *   9. ../../host/commands/commit.ts         ends the trial
  */
 
 import { checkServiceName } from '../../base/service-names.ts';

@@ -4,6 +4,7 @@ import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { errno, quietly, removeDurable, writeJsonAtomic } from '../../base/files.ts';
 import { nodePaths } from '../../base/paths.ts';
+import { within } from '../../base/within.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
 import { beginTrial } from '../../host/commands/activate.ts';
 import { commitTrial } from '../../host/commands/commit.ts';
@@ -31,6 +32,9 @@ import { markHealthy, runServiceGuard } from './run.ts';
 import { hashBeforeImport, isMismatch, verifiesQuickly, verifyForUse, verifyRollbackTargets } from './verify.ts';
 
 type Request<V> = HostRequest & { verb: V };
+
+/** A comparison turns into a hash if the target differs or has no list, and a rollback must not wait for that, ms. */
+const compareWaitMs = 2_000;
 
 /**
  * The caller runs one request at a time for each service, and the daemon has checked its epoch (P6). Throws
@@ -210,7 +214,8 @@ async function rollBack(
 ): Promise<void> {
   const trial = openTrial(deps.base);
   // Otherwise the watcher has begun with that at the switch.
-  if (trial !== null && verifiesQuickly(deps)) await verifyRollbackTargets(deps, trial);
+  if (trial !== null && verifiesQuickly(deps))
+    await within(deps.clock, compareWaitMs, verifyRollbackTargets(deps, trial));
   try {
     await rollback(commands, { updateId, epoch });
   } catch (thrown) {

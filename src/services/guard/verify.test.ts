@@ -68,6 +68,15 @@ it("the leader's rollback compares its target first", async () => {
   expect(host.verify.mock.calls).toEqual([[host.v1]]);
 });
 
+it("the leader's rollback does not wait for a comparison that has become a long hash", async () => {
+  const host = await installedHost();
+  await host.activate(host.v2);
+  host.start();
+  host.verify.mockReturnValue(new Promise(() => {}));
+  await host.ask('rollback');
+  expect(host.view().installed).toBe(host.v1);
+});
+
 it('damage that ended a trial is reported, also in the rollback target, and remembered after the repair', async () => {
   const host = await installedHost();
   await host.activate(host.v2);

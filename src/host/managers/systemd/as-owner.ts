@@ -1,6 +1,7 @@
 /**
  * Lets root access another user's directory as that user, so that a planted symlink, pipe or directory reaches nothing
  * that the user could not reach. Access is synchronous, because the effective ids apply to the whole process.
+ * The one exception: root itself checks whether a directory is empty, which changes and reveals nothing.
  */
 import { execFileSync } from 'node:child_process';
 import { closeSync, constants, fstatSync, opendirSync, openSync, readdirSync, readSync, rmSync } from 'node:fs';
