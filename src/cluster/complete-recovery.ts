@@ -1,9 +1,4 @@
-/**
- * Completes the recovery of a cluster (ADR 35): removes the former cluster's state from the store before a leader is
- * elected. Every voter also records on disk which generation of the cluster (`founding`) it belongs to.
- */
-import { z } from 'zod';
-import { parseAs } from '../base/parse-as.ts';
+import { parseOrNull } from '../base/parse-as.ts';
 import { keys } from '../base/store-keys.ts';
 import { asClusterError, ClusterError } from '../errors.ts';
 import type { Logger } from '../ports/logger.ts';
@@ -17,6 +12,7 @@ import {
   readGeneration,
   saveGeneration,
 } from './members/generation.ts';
+import { storedClusterSchema } from './members/records.ts';
 import { finish } from './update/change.ts';
 
 export interface CompleteRecoveryDeps {
@@ -33,8 +29,6 @@ const epochsPerGeneration = 1_000_000;
 
 export const generationOfEpoch = (epoch: number): number => Math.floor(epoch / epochsPerGeneration);
 
-const clusterSchema = z.looseObject({ clusterId: z.string() });
-
 /**
  * Makes disk and store agree on the generation. The disk is ahead only after `claudecluster recover` created this store
  * from the former one's data. After a crash, the next start repeats the work. Throws ClusterError 'unavailable'.
@@ -43,17 +37,14 @@ export async function completeRecovery(deps: CompleteRecoveryDeps): Promise<void
   const { store, data, nodeId, logger } = deps;
   for (;;) {
     const kv = await store.get(keys.cluster);
-    const parsed = kv === null ? null : parseAs(kv.value, clusterSchema);
-    if (kv === null || parsed === null || 'problem' in parsed) {
-      throw new ClusterError('unavailable', 'the store has no valid cluster id');
-    }
-    const { founding } = parsed.value;
-    const storedGeneration = isGeneration(founding) ? founding : firstGeneration;
+    const cluster = parseOrNull(kv?.value, storedClusterSchema);
+    if (kv === null || cluster === null) throw new ClusterError('unavailable', 'the store has no valid cluster id');
+    const storedGeneration = isGeneration(cluster.founding) ? cluster.founding : firstGeneration;
     const own = readGeneration(data);
     if (own === null || !isLaterGeneration(own, storedGeneration)) return saveGeneration(data, storedGeneration);
     await endUpdate(deps);
     const epoch = Math.max((await readLeader(store)).epoch, Number.parseInt(own, 10) * epochsPerGeneration);
-    const value = JSON.stringify({ ...parsed.value, founding: own });
+    const value = JSON.stringify({ ...cluster, founding: own });
     const done = await store.txn(
       [{ key: keys.cluster, modRevision: kv.modRevision }],
       [

@@ -1,16 +1,7 @@
-/**
- * Decides which releases a worker may fetch from other nodes (P9): current and past releases of the cluster, the source
- * and target of its update, and its own. It may not fetch a release whose update has not started, or a banned one.
- *
- * This rule must never leave a node without a release. So the worker's report of its own release is trusted, because
- * only the worker knows what needs repair. If the check itself fails, the caller allows the fetch
- * (daemon/fetch-rights.ts).
- */
-import type { z } from 'zod';
-import { parseAs } from '../base/parse-as.ts';
+import { parseOrNull } from '../base/parse-as.ts';
 import { keys } from '../base/store-keys.ts';
 import type { FetchQuery } from '../host/cluster-queries.ts';
-import type { KeyValue, Store } from '../ports/store.ts';
+import type { Store } from '../ports/store.ts';
 import type { CommittedRelease } from './journal/committed-release.ts';
 import type { Journal } from './journal/journal.ts';
 import { memberRecordSchema, nodeRecordSchema } from './members/records.ts';
@@ -52,14 +43,9 @@ export async function mayFetch({ store, journal }: MayFetchDeps, asked: FetchQue
     journal.committedRelease(),
     journal.quarantine(release),
   ]);
-  const known = read(member, memberRecordSchema);
+  const known = parseOrNull(member?.value, memberRecordSchema);
   if (known?.role !== 'worker') return true;
-  const now = read(node, nodeRecordSchema);
+  const now = parseOrNull(node?.value, nodeRecordSchema);
   const runs = [known.release?.buildHash, now?.release?.buildHash].filter((hash) => hash !== undefined);
   return workerMayFetch(nodeId, release, { runs, update, committed, banned: revoked || quarantined !== null });
-}
-
-function read<T>(kv: KeyValue | null, schema: z.ZodType<T>): T | null {
-  const parsed = kv === null ? null : parseAs(kv.value, schema);
-  return parsed !== null && 'value' in parsed ? parsed.value : null;
 }

@@ -3,7 +3,7 @@
  * Each probe has its own key, and an update is reported with the longest gap of all probes.
  */
 import { z } from 'zod';
-import { parseAs } from '../base/parse-as.ts';
+import { parseOrNull } from '../base/parse-as.ts';
 import { keys } from '../base/store-keys.ts';
 import type { Store } from '../ports/store.ts';
 import type { UpdateSummary } from './control/control-api.ts';
@@ -18,8 +18,7 @@ const measurementsSchema = z.array(measurementSchema);
 
 /** A node's gaps, newest last; empty if it never probed. Throws ClusterError 'unavailable'. */
 export async function readGapMeasurements(store: Pick<Store, 'get'>, nodeId: string): Promise<GapMeasurement[]> {
-  const parsed = parseAs((await store.get(keys.writeGap(nodeId)))?.value ?? '[]', measurementsSchema);
-  return 'value' in parsed ? parsed.value : [];
+  return parseOrNull((await store.get(keys.writeGap(nodeId)))?.value, measurementsSchema) ?? [];
 }
 
 export const withGapMeasurement = (
@@ -53,9 +52,8 @@ export async function withGaps(store: Pick<Store, 'list'>, updates: UpdateSummar
 async function longestGaps(store: Pick<Store, 'list'>): Promise<Map<string, WriteGap>> {
   const longest = new Map<string, WriteGap>();
   for (const { key, value } of await store.list(keys.writeGaps)) {
-    const parsed = parseAs(value, measurementsSchema);
     const nodeId = key.slice(keys.writeGaps.length);
-    for (const { updateId, ms } of 'value' in parsed ? parsed.value : []) {
+    for (const { updateId, ms } of parseOrNull(value, measurementsSchema) ?? []) {
       const known = longest.get(updateId);
       const probes = (known?.probes ?? 0) + 1;
       longest.set(updateId, known !== undefined && known.ms >= ms ? { ...known, probes } : { ms, nodeId, probes });

@@ -5,7 +5,7 @@
  * transaction that begins an update which an older build may have to continue (P11).
  */
 import { z } from 'zod';
-import { parseAs } from '../../base/parse-as.ts';
+import { parseOrNull } from '../../base/parse-as.ts';
 import { keys } from '../../base/store-keys.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Compare, KeyValue, Op, Store } from '../../ports/store.ts';
@@ -17,8 +17,7 @@ const schema = z.looseObject({ protocol: z.int().positive() });
 
 /** Parses the stored value. A missing or invalid value means the first protocol. */
 export function agreedProtocol(kv: Pick<KeyValue, 'value'> | null): number {
-  const parsed = kv === null ? null : parseAs(kv.value, schema);
-  return parsed !== null && 'value' in parsed ? parsed.value.protocol : firstProtocol;
+  return parseOrNull(kv?.value, schema)?.protocol ?? firstProtocol;
 }
 
 const put = (clock: Clock, protocol: number): Op => ({

@@ -4,7 +4,7 @@
  */
 
 import { z } from 'zod';
-import { parseAs } from '../../base/parse-as.ts';
+import { parseOrNull } from '../../base/parse-as.ts';
 import { keys } from '../../base/store-keys.ts';
 import type { Compare, Op, Store } from '../../ports/store.ts';
 import type { QuarantineEntry } from '../../rollout/journal/quarantine.ts';
@@ -30,9 +30,9 @@ const handledOp = ({ nodeId, updateId, release, at }: ProbationRollback): Op => 
 });
 
 function isHandled(text: string | undefined, rollback: ProbationRollback): boolean {
-  const handled = parseAs(text ?? '', handledSchema);
-  if (!('value' in handled)) return false;
-  const { updateId, release, at } = handled.value;
+  const handled = parseOrNull(text, handledSchema);
+  if (handled === null) return false;
+  const { updateId, release, at } = handled;
   return updateId === rollback.updateId && release === rollback.release && (at === '' || at === rollback.at);
 }
 

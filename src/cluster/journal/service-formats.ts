@@ -1,6 +1,6 @@
 /** Finds the services that an older release of claudecluster could not read, because they run format 2 (P11). */
 import { z } from 'zod';
-import { parseAs } from '../../base/parse-as.ts';
+import { parseOrNull } from '../../base/parse-as.ts';
 import { keys } from '../../base/store-keys.ts';
 import type { NodeInfo } from '../../ports/membership.ts';
 import type { VersionInfo } from '../../ports/release-info.ts';
@@ -27,9 +27,9 @@ const definitionSchema = z.object({
  */
 export async function refuseServiceFormats(store: Store, target: VersionInfo, nodes: NodeInfo[]): Promise<Refusal[]> {
   return (await store.list(keys.definitions)).flatMap(({ value }) => {
-    const parsed = parseAs(value, definitionSchema);
-    if ('problem' in parsed) return [];
-    const { name, current, running, releases } = parsed.value;
+    const definition = parseOrNull(value, definitionSchema);
+    if (definition === null) return [];
+    const { name, current, running, releases } = definition;
     // The first release is the target of the latest deployment.
     const deploying = running === null ? null : releases[0]?.version.buildHash;
     const inUse = new Set([current, deploying, ...nodes.map(({ services }) => services?.[name]?.release)]);

@@ -2,7 +2,7 @@
  * The state of the leadership. The store has two keys: the leader key, on the leader's lease, and the epoch, which
  * outlives it. Each node tracks the last leader that it saw and its own term, and notifies listeners of changes.
  */
-import { parseAs } from '../../base/parse-as.ts';
+import { parseOrNull } from '../../base/parse-as.ts';
 import { keys } from '../../base/store-keys.ts';
 import type { Logger } from '../../ports/logger.ts';
 import type { Leadership } from '../../ports/raft.ts';
@@ -37,8 +37,7 @@ export async function readLeaderAgain(store: Store, before: LeaderKeys | null): 
 }
 
 export function parseLeader(kv: KeyValue | null): LeaderRecord | null {
-  const parsed = kv && parseAs(kv.value, leaderRecordSchema);
-  return parsed && 'value' in parsed ? parsed.value : null;
+  return parseOrNull(kv?.value, leaderRecordSchema);
 }
 
 export function parseEpoch(kv: KeyValue | null): number {

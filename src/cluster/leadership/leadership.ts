@@ -4,7 +4,7 @@
  * leadership is vacant, the node of the Raft leader campaigns first. leader-state.ts has the keys and this node's view
  * of them. supersede.ts replaces a leader whose release is too old.
  */
-import { parseAs } from '../../base/parse-as.ts';
+import { parseOrNull } from '../../base/parse-as.ts';
 import { withSignals } from '../../base/signals.ts';
 import { keys } from '../../base/store-keys.ts';
 import { asClusterError } from '../../errors.ts';
@@ -221,10 +221,10 @@ export async function handOver(deps: HandOverDeps, toNodeId: string): Promise<bo
   const held = state.term();
   if (!held || !state.isLeader() || toNodeId === nodeId) return false;
   const target = await store.get(keys.node(toNodeId));
-  const record = target && parseAs(target.value, nodeRecordSchema);
-  if (!record || 'problem' in record || record.value.status !== 'active') return false;
+  const record = parseOrNull(target?.value, nodeRecordSchema);
+  if (record?.status !== 'active') return false;
   // The record must name the lease that it is stored on.
-  if (record.value.leaseId !== target.leaseId) return false;
+  if (record.leaseId !== target?.leaseId) return false;
   const seen = await readLeader(store);
   if (seen.leaderKv?.modRevision !== held.modRevision) {
     state.note(seen);
@@ -234,7 +234,7 @@ export async function handOver(deps: HandOverDeps, toNodeId: string): Promise<bo
   state.drop();
   const epoch = held.epoch + 1;
   try {
-    const done = await store.txn(leaderUnchanged(seen), putLeader(toNodeId, epoch, record.value.leaseId));
+    const done = await store.txn(leaderUnchanged(seen), putLeader(toNodeId, epoch, record.leaseId));
     state.note(await readLeader(store));
     return done > 0;
   } catch (thrown) {

@@ -4,7 +4,7 @@
  * release can return after a power failure during probation, or from a backup.
  */
 import { z } from 'zod';
-import { parseAs } from '../../base/parse-as.ts';
+import { parseOrNull } from '../../base/parse-as.ts';
 import { keys } from '../../base/store-keys.ts';
 import { asClusterError } from '../../errors.ts';
 import type { Clock } from '../../ports/clock.ts';
@@ -59,10 +59,9 @@ async function checkLeaderProtocol(
   leader: string,
 ): Promise<'fits' | 'older' | 'unknown'> {
   if (leader === nodeId) return 'fits';
-  const kv = await store.get(keys.node(leader));
-  const parsed = kv === null ? null : parseAs(kv.value, nodeRecordSchema);
-  if (parsed === null || 'problem' in parsed) return 'unknown';
-  const leaderProtocol = parsed.value.protocol.max;
+  const record = parseOrNull((await store.get(keys.node(leader)))?.value, nodeRecordSchema);
+  if (record === null) return 'unknown';
+  const leaderProtocol = record.protocol.max;
   if (leaderProtocol >= protocol) return 'fits';
   const needed = Math.max(agreedProtocol(await store.get(keys.protocol)), await protocolOfUpdate(store));
   return leaderProtocol < needed && needed <= protocol ? 'older' : 'fits';
@@ -71,6 +70,5 @@ async function checkLeaderProtocol(
 /** An update can use a protocol before the cluster has agreed on it. Returns 0 if no running update names one. */
 async function protocolOfUpdate(store: SupersedeDeps['store']): Promise<number> {
   const kv = await store.get(keys.update);
-  const parsed = kv === null ? null : parseAs(kv.value, z.looseObject({ protocol: z.int() }));
-  return parsed !== null && 'value' in parsed ? parsed.value.protocol : 0;
+  return parseOrNull(kv?.value, z.looseObject({ protocol: z.int() }))?.protocol ?? 0;
 }

@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import { z } from 'zod';
 import { isAddress } from '../../base/address.ts';
 import { readTextOrNull, writeJsonAtomic } from '../../base/files.ts';
-import { parseAs } from '../../base/parse-as.ts';
+import { parseOrNull } from '../../base/parse-as.ts';
 import { nodePaths } from '../../base/paths.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
 import { type ClusterQueries, queriesThrough } from '../../host/cluster-queries.ts';
@@ -165,8 +165,7 @@ function sorted({
 
 function readVoters(file: string): Learned {
   try {
-    const parsed = parseAs(readTextOrNull(file) ?? '', fileSchema);
-    return 'value' in parsed ? sorted(parsed.value) : { voters: [] };
+    return sorted(parseOrNull(readTextOrNull(file), fileSchema) ?? { voters: [] });
   } catch {
     return { voters: [] };
   }

@@ -3,7 +3,7 @@
  * rewritten on its host no longer matches them (host/audit/check.ts).
  */
 import { z } from 'zod';
-import { parseAs } from '../../base/parse-as.ts';
+import { parseOrNull } from '../../base/parse-as.ts';
 import { keys } from '../../base/store-keys.ts';
 import { type AuditHead, auditHeadSchema } from '../../host/audit/line.ts';
 import type { Store } from '../../ports/store.ts';
@@ -23,8 +23,7 @@ export async function auditHeads(
 ): Promise<AuditHead[]> {
   const key = keys.audit(nodeId);
   const found = await store.get(key);
-  const parsed = parseAs(found?.value ?? '[]', z.array(auditHeadSchema));
-  const known = 'value' in parsed ? parsed.value : [];
+  const known = parseOrNull(found?.value, z.array(auditHeadSchema)) ?? [];
   if (head === null || head.seq <= (known.at(-1)?.seq ?? 0)) return known;
   const heads = [...known, head].slice(-maxHeads);
   // Only the same node can race with this write, through another voter. It reports again with its next line.

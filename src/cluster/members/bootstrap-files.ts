@@ -8,7 +8,7 @@ import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { z } from 'zod';
 import { errno } from '../../base/files.ts';
-import { parseAs } from '../../base/parse-as.ts';
+import { parseOrNull } from '../../base/parse-as.ts';
 
 export const bootstrapSchema = z.looseObject({
   clusterId: z.string().min(1),
@@ -78,8 +78,7 @@ export function readJson<T>(file: string, schema: z.ZodType<T>): T | 'unreadable
   } catch (error) {
     return errno(error) === 'ENOENT' ? null : 'unreadable';
   }
-  const parsed = parseAs(text, schema);
-  return 'value' in parsed ? parsed.value : 'unreadable';
+  return parseOrNull(text, schema) ?? 'unreadable';
 }
 
 /** Checks for a write-ahead log. etcd creates one before it contacts any peer. */

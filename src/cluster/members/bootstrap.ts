@@ -1,12 +1,6 @@
-/**
- * Decides from the files on disk whether and how this node may start its etcd member. Creating a cluster is explicit
- * and happens once, never because a join failed or data is missing (docs/internals/field.md: three clusters of one).
- * bootstrap-files.ts reads data/bootstrap.json and data/cluster.json.
- */
-import { z } from 'zod';
 import { hostAndPort } from '../../base/address.ts';
 import { writeJsonAtomic } from '../../base/files.ts';
-import { parseAs } from '../../base/parse-as.ts';
+import { parseOrNull } from '../../base/parse-as.ts';
 import { keys } from '../../base/store-keys.ts';
 import { ClusterError } from '../../errors.ts';
 import { isHalfRecovered } from '../../host/recover/progress.ts';
@@ -23,6 +17,7 @@ import {
   readJson,
 } from './bootstrap-files.ts';
 import { readExclusion, type VoterExclusion } from './generation.ts';
+import { storedClusterSchema } from './records.ts';
 
 /** Reads the state on disk. A missing file is null, and a file with any other problem is 'unreadable'. */
 export function readStartFacts(paths: BootstrapPaths, nodeId: string, peer: string): StartFacts {
@@ -60,8 +55,6 @@ export function confirmMember(paths: BootstrapPaths, nodeId: string): void {
   writeJsonAtomic(paths.cluster, { clusterId: known.clusterId, member: nodeId, state: 'member' } satisfies ClusterFile);
 }
 
-const storedClusterSchema = z.looseObject({ clusterId: z.string() });
-
 /**
  * Checks that this node and the store belong to the same cluster, and returns its ID. The first node writes the ID to
  * the store, in a transaction. A node without an ID (a worker's first start) adopts the store's. Throws ClusterError
@@ -79,8 +72,7 @@ export async function checkClusterId(store: Store, clock: Clock, paths: Bootstra
       next: 'start a node that has data/bootstrap.json first',
     });
   }
-  const parsed = parseAs(stored.value, storedClusterSchema);
-  const theirs = 'value' in parsed ? parsed.value.clusterId : undefined;
+  const theirs = parseOrNull(stored.value, storedClusterSchema)?.clusterId;
   if (theirs === undefined || (own !== null && own !== theirs)) {
     throw new ClusterError('operator-needed', 'the store belongs to another cluster', {
       seen: theirs ?? stored.value.slice(0, 100),

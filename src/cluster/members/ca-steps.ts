@@ -1,6 +1,6 @@
 /** The steps of a CA rotation, and each node's progress through them (daemon/certificates/ca-rotation.ts). */
 import { z } from 'zod';
-import { parseAs } from '../../base/parse-as.ts';
+import { parseOrNull } from '../../base/parse-as.ts';
 import { keys } from '../../base/store-keys.ts';
 import { ClusterError } from '../../errors.ts';
 import type { NodeStatus } from '../../ports/membership.ts';
@@ -29,9 +29,8 @@ const schema = z.looseObject({ id: z.string(), step: z.enum(caSteps) });
 
 /** Returns null if the cluster still has its original CAs. Throws ClusterError 'unavailable'. */
 export async function readCaProgress(store: Pick<Store, 'get'>): Promise<CaProgress | null> {
-  const kv = await store.get(keys.cas);
-  const parsed = kv === null ? null : parseAs(kv.value, schema);
-  return parsed !== null && 'value' in parsed ? { id: parsed.value.id, step: parsed.value.step } : null;
+  const stored = parseOrNull((await store.get(keys.cas))?.value, schema);
+  return stored && { id: stored.id, step: stored.step };
 }
 
 /** Returns the command that continues a rotation from this step. Any operator may run it. */

@@ -2,7 +2,7 @@
  * Looks up the role and approval of a calling node (P9). Voters read the store; workers ask a voter and cache the
  * answer.
  */
-import { parseAs } from '../../base/parse-as.ts';
+import { parseOrNull } from '../../base/parse-as.ts';
 import { keys } from '../../base/store-keys.ts';
 import type { KnownNode } from '../../host/cluster-queries.ts';
 import type { Clock } from '../../ports/clock.ts';
@@ -12,16 +12,10 @@ import { leaderRecordSchema, type MemberRecord, memberRecordSchema } from './rec
 /** Linearizable. Throws ClusterError 'unavailable'. */
 export async function whoIs(store: Pick<Store, 'get'>, nodeId: string): Promise<KnownNode> {
   const [member, leaderKv] = await Promise.all([store.get(keys.member(nodeId)), store.get(keys.leader)]);
-  const leader = leaderKv === null ? null : parseAs(leaderKv.value, leaderRecordSchema);
   return {
-    ...asMember(member === null ? undefined : readMember(member.value)),
-    leader: leader !== null && 'value' in leader ? leader.value.node : null,
+    ...asMember(member === null ? undefined : parseOrNull(member.value, memberRecordSchema)),
+    leader: parseOrNull(leaderKv?.value, leaderRecordSchema)?.node ?? null,
   };
-}
-
-function readMember(text: string): MemberRecord | null {
-  const parsed = parseAs(text, memberRecordSchema);
-  return 'value' in parsed ? parsed.value : null;
 }
 
 /**

@@ -9,7 +9,7 @@ import { join } from 'node:path';
 import { z } from 'zod';
 import { isAddress } from '../../base/address.ts';
 import { readTextOrNull, writeJsonAtomic } from '../../base/files.ts';
-import { parseAs } from '../../base/parse-as.ts';
+import { parseOrNull } from '../../base/parse-as.ts';
 import { asClusterError } from '../../errors.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Logger } from '../../ports/logger.ts';
@@ -45,8 +45,7 @@ export const isGeneration = (value: unknown): value is string => founding.safePa
 
 /** null: this node has not reached its store yet. Throws errno errors. */
 export function readGeneration(data: string): string | null {
-  const parsed = parseAs(readTextOrNull(join(data, 'founding.json')) ?? '', generationFileSchema);
-  return 'value' in parsed ? parsed.value.founding : null;
+  return parseOrNull(readTextOrNull(join(data, 'founding.json')), generationFileSchema)?.founding ?? null;
 }
 
 /**
@@ -64,8 +63,7 @@ export function saveGeneration(data: string, value: string): void {
 
 /** Returns null if this node knows of no later generation. Throws errno errors. */
 export function readExclusion(data: string): VoterExclusion | null {
-  const parsed = parseAs(readTextOrNull(join(data, 'stood-down.json')) ?? '', exclusionSchema);
-  return 'value' in parsed ? parsed.value : null;
+  return parseOrNull(readTextOrNull(join(data, 'stood-down.json')), exclusionSchema);
 }
 
 /** Throws errno errors. */
@@ -87,8 +85,7 @@ const otherVotersSchema = z.looseObject({
 /** Returns an empty list if the file is unreadable. Never throws. */
 export function readOtherVoters(data: string): OtherVoter[] {
   try {
-    const parsed = parseAs(readTextOrNull(otherVotersFile(data)) ?? '', otherVotersSchema);
-    return 'value' in parsed ? parsed.value.voters : [];
+    return parseOrNull(readTextOrNull(otherVotersFile(data)), otherVotersSchema)?.voters ?? [];
   } catch {
     return [];
   }

@@ -1,6 +1,6 @@
 /** The labels of nodes. They decide which hosts get a service's code and secrets, so no node reports its own (P9). */
 import { z } from 'zod';
-import { parseAs } from '../../base/parse-as.ts';
+import { parseOrNull } from '../../base/parse-as.ts';
 import { createPrefixReader } from '../../base/prefix-reader.ts';
 import { keys } from '../../base/store-keys.ts';
 import { ClusterError } from '../../errors.ts';
@@ -37,8 +37,7 @@ export async function changeLabels(
       const next = '`claudecluster nodes` lists the nodes';
       throw new ClusterError('not-found', `the cluster has no node ${nodeId}`, { seen: nodeId, next });
     }
-    const before = parseAs(stored?.value ?? '{}', schema);
-    const entries = Object.entries({ ...('value' in before ? before.value : {}), ...changes })
+    const entries = Object.entries({ ...parseOrNull(stored?.value, schema), ...changes })
       .filter((entry): entry is [string, string] => entry[1] !== null)
       .sort(([one], [two]) => (one < two ? -1 : 1));
     if (entries.length > labelsMax) {

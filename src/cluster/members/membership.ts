@@ -3,7 +3,7 @@
  * from the time of each node's last heartbeat whether it is online.
  */
 import type { z } from 'zod';
-import { parseAs } from '../../base/parse-as.ts';
+import { parseAs, parseOrNull } from '../../base/parse-as.ts';
 import { withSignals } from '../../base/signals.ts';
 import { keys } from '../../base/store-keys.ts';
 import { asClusterError } from '../../errors.ts';
@@ -171,9 +171,8 @@ export function createRecordReader(deps: { store: Store; clock: Clock; logger: L
       return { members: all, records: live, readAtMs };
     },
     noteHeartbeat(view, text) {
-      const result = parseAs(text, nodeRecordSchema);
-      if ('problem' in result) return false;
-      const record = result.value;
+      const record = parseOrNull(text, nodeRecordSchema);
+      if (record === null) return false;
       const { nodeId, incarnation, seq, wall } = record;
       const known = view.records.get(nodeId);
       if (!known || seq <= (sightings.get(nodeId)?.seq ?? 0)) return false;

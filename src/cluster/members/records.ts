@@ -86,6 +86,9 @@ export const memberRecordSchema = z.looseObject({
 });
 export type MemberRecord = z.infer<typeof memberRecordSchema>;
 
+/** /claudecluster/cluster. */
+export const storedClusterSchema = z.looseObject({ clusterId: z.string() });
+
 /** /claudecluster/leader. */
 export const leaderRecordSchema = z.looseObject({ node: z.string().min(1), epoch: z.int().positive() });
 export type LeaderRecord = z.infer<typeof leaderRecordSchema>;

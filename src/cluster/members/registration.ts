@@ -5,7 +5,7 @@
  */
 import { createHash } from 'node:crypto';
 import { z } from 'zod';
-import { parseAs } from '../../base/parse-as.ts';
+import { parseOrNull } from '../../base/parse-as.ts';
 import { keys } from '../../base/store-keys.ts';
 import { ClusterError } from '../../errors.ts';
 import type { Store } from '../../ports/store.ts';
@@ -20,8 +20,7 @@ export async function registerMember(store: Store, member: MemberRecord): Promis
   const key = keys.member(member.nodeId);
   for (;;) {
     const kv = await store.get(key);
-    const parsed = kv && parseAs(kv.value, memberRecordSchema);
-    const known = parsed && 'value' in parsed ? parsed.value : null;
+    const known = parseOrNull(kv?.value, memberRecordSchema);
     const record = { ...known, ...member, approved: (known?.approved ?? false) || member.approved };
     const value = JSON.stringify(record);
     if (kv?.value === value) return record;
@@ -50,10 +49,9 @@ export async function approveMember(store: Store, nodeId: string): Promise<boole
   const key = keys.member(nodeId);
   for (;;) {
     const kv = await store.get(key);
-    if (!kv) return false;
-    const parsed = parseAs(kv.value, memberRecordSchema);
-    if ('problem' in parsed) return false;
-    if (parsed.value.approved) return true;
+    const known = parseOrNull(kv?.value, memberRecordSchema);
+    if (kv === null || known === null) return false;
+    if (known.approved) return true;
     // Use the raw record, to preserve values that only the node's own build understands (P11).
     const value = JSON.stringify({ ...(JSON.parse(kv.value) as MemberRecord), approved: true });
     if (await store.txn([{ key, modRevision: kv.modRevision }], [{ put: key, value }])) return true;
@@ -82,8 +80,8 @@ export async function isApproved(
         return false;
       continue;
     }
-    const known = parseAs(kv.value, pendingJoinSchema);
-    if ('value' in known && known.value.asks === asks) return known.value.approved;
+    const known = parseOrNull(kv.value, pendingJoinSchema);
+    if (known?.asks === asks) return known.approved;
     throw new ClusterError('refused', `another host uses or has requested the name ${nodeId}`, {
       nodeId,
       seen: 'a join request with a different key, possibly from an earlier attempt on this host',

@@ -5,7 +5,7 @@
  */
 import { createHash, timingSafeEqual } from 'node:crypto';
 import { z } from 'zod';
-import { parseAs } from '../../base/parse-as.ts';
+import { parseOrNull } from '../../base/parse-as.ts';
 import { keys } from '../../base/store-keys.ts';
 import { ClusterError } from '../../errors.ts';
 import type { Clock } from '../../ports/clock.ts';
@@ -83,11 +83,6 @@ export async function createToken(
   return { id, secret };
 }
 
-interface ValidToken {
-  kv: KeyValue;
-  value: z.infer<typeof recordSchema>;
-}
-
 export interface TokenDeps {
   store: Store;
   clock: Pick<Clock, 'wallIso'>;
@@ -102,23 +97,18 @@ async function readValidToken(
   { store, clock }: TokenDeps,
   { id, secret }: { id: string; secret: string },
   node: string,
-): Promise<ValidToken> {
+): Promise<{ kv: KeyValue; value: TokenRecord }> {
   const refuse = (why: string, next = 'create a new token: claudecluster token create'): ClusterError =>
     new ClusterError('denied', why, { next });
   const kv = await store.get(keys.token(id));
   if (kv === null) {
-    const record = parseAs((await store.get(keys.endedToken(id)))?.value ?? '', recordSchema);
-    const why = 'value' in record ? record.value.ended : undefined;
+    const why = parseOrNull((await store.get(keys.endedToken(id)))?.value, recordSchema)?.ended;
     throw refuse(`this token ${why ?? 'has expired or does not belong to this cluster'}`);
   }
-  const parsed = parseAs(kv.value, recordSchema);
-  if ('problem' in parsed)
-    throw refuse('this token was created by another build, in a format that this voter cannot read');
-  const { value } = parsed;
-  const [known, presentedHash] = [value.secretHash, hashOf(secret)].map((hash) => Buffer.from(hash)) as [
-    Buffer,
-    Buffer,
-  ];
+  const value = parseOrNull(kv.value, recordSchema);
+  if (value === null) throw refuse('this token was created by another build, in a format that this voter cannot read');
+  const known = Buffer.from(value.secretHash);
+  const presentedHash = Buffer.from(hashOf(secret));
   if (known.length !== presentedHash.length || !timingSafeEqual(known, presentedHash))
     throw refuse('this token is invalid');
   if (isExpired(value, clock)) throw refuse('this token has expired');
@@ -160,9 +150,9 @@ export async function listTokens({
 }): Promise<TokenView[]> {
   const [validTokens, invalidatedTokens] = await Promise.all([store.list(keys.tokens), store.list(keys.endedTokens)]);
   const all = [...validTokens, ...invalidatedTokens].flatMap(({ key, value }) => {
-    const parsed = parseAs(value, recordSchema);
-    if ('problem' in parsed || isExpired(parsed.value, clock)) return [];
-    const { role, node, uses, by, at, until, ended } = parsed.value;
+    const record = parseOrNull(value, recordSchema);
+    if (record === null || isExpired(record, clock)) return [];
+    const { role, node, uses, by, at, until, ended } = record;
     return [{ id: key.slice(key.lastIndexOf('/') + 1), role, node, uses, by, at, until, ended }];
   });
   return all.sort((one, two) => Date.parse(two.at) - Date.parse(one.at));
@@ -172,14 +162,14 @@ export async function listTokens({
 export async function revokeToken(store: Pick<Store, 'get' | 'txn'>, id: string, by: string): Promise<void> {
   for (;;) {
     const kv = await store.get(keys.token(id));
-    const parsed = kv === null ? null : parseAs(kv.value, recordSchema);
-    if (kv === null || parsed === null) {
+    if (kv === null) {
       const next = 'list the valid tokens: claudecluster token list';
       throw new ClusterError('not-found', `there is no token ${id}: it has expired or never existed`, { next });
     }
     const { key, modRevision } = kv;
+    const record = parseOrNull(kv.value, recordSchema);
     // An unreadable record from a newer build is deleted. The token is then reported as expired.
-    const ops = 'problem' in parsed ? [{ remove: key }] : invalidateOps(kv, parsed.value, `was revoked by ${by}`);
+    const ops = record === null ? [{ remove: key }] : invalidateOps(kv, record, `was revoked by ${by}`);
     if (await store.txn([{ key, modRevision }], ops)) return;
   }
 }

@@ -3,11 +3,11 @@
  * so a voter that resumes after a freeze cannot overwrite another voter's newer write.
  */
 
-import { parseAs } from '../../base/parse-as.ts';
+import { parseOrNull } from '../../base/parse-as.ts';
 import { createQueue } from '../../base/queue.ts';
 import { keys } from '../../base/store-keys.ts';
 import { ClusterError } from '../../errors.ts';
-import type { Compare, KeyValue, Lease, Op, Store } from '../../ports/store.ts';
+import type { Compare, Lease, Op, Store } from '../../ports/store.ts';
 import { type NodeRecord, nodeRecordSchema } from './records.ts';
 
 export interface WorkerRecordDeps {
@@ -65,7 +65,7 @@ export function createWorkerRecord({ store, via, nodeId }: WorkerRecordDeps): Wo
   /** Returns the revision to replace. Throws 'conflict' if the store has a newer report. */
   const replaceable = async (record: NodeRecord): Promise<number> => {
     const kv = await store.get(key);
-    const storedRecord = readRecord(kv);
+    const storedRecord = parseOrNull(kv?.value, nodeRecordSchema);
     const isNewer = storedRecord?.incarnation === record.incarnation && storedRecord.seq > record.seq;
     // After this voter's first write, any record from another writer is newer. Its own or an expired record is not.
     const isFromOtherWriter = written !== null && storedRecord !== null && storedRecord.via !== via;
@@ -127,7 +127,7 @@ export function createWorkerRecord({ store, via, nodeId }: WorkerRecordDeps): Wo
         if ((await removeAt(revision)) > 0) return;
         // The record may still be this voter's, if a batch has just rewritten it.
         const kv = await store.get(key);
-        const storedRecord = readRecord(kv);
+        const storedRecord = parseOrNull(kv?.value, nodeRecordSchema);
         const isOurs =
           storedRecord?.via === via &&
           storedRecord.incarnation === record.incarnation &&
@@ -136,12 +136,6 @@ export function createWorkerRecord({ store, via, nodeId }: WorkerRecordDeps): Wo
       });
     },
   };
-}
-
-function readRecord(kv: KeyValue | null): NodeRecord | null {
-  if (kv === null) return null;
-  const parsed = parseAs(kv.value, nodeRecordSchema);
-  return 'value' in parsed ? parsed.value : null;
 }
 
 function superseded(nodeId: string, by: string | null): ClusterError {

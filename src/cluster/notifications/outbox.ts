@@ -3,7 +3,7 @@
  * written in one transaction, so that the next leader neither repeats nor skips a notification.
  */
 import { z } from 'zod';
-import { parseAs } from '../../base/parse-as.ts';
+import { parseOrNull } from '../../base/parse-as.ts';
 import { keys } from '../../base/store-keys.ts';
 import type { Compare, Op, Store } from '../../ports/store.ts';
 import { type ClusterNotification, draftSchema, type NotificationDraft, notificationSchema } from './notification.ts';
@@ -31,9 +31,8 @@ export interface StoredOutboxState {
 /** Returns null if the state is missing or damaged. The caller then initialises it. */
 export async function readState(store: Pick<Store, 'get'>): Promise<StoredOutboxState | null> {
   const kv = await store.get(keys.notices.state);
-  if (kv === null) return null;
-  const parsed = parseAs(kv.value, stateSchema);
-  return 'value' in parsed ? { state: parsed.value, modRevision: kv.modRevision } : null;
+  const state = parseOrNull(kv?.value, stateSchema);
+  return kv === null || state === null ? null : { state, modRevision: kv.modRevision };
 }
 
 /**
@@ -80,10 +79,7 @@ async function lastNumber(store: Pick<Store, 'list'>): Promise<number> {
 /** The last `limit` notifications, newest first. Throws ClusterError 'unavailable'. */
 export async function lastNotifications(store: Pick<Store, 'list'>, limit: number): Promise<ClusterNotification[]> {
   const found = await store.list(keys.notices.outbox, { descending: true, limit });
-  return found.flatMap(({ value }) => {
-    const parsed = parseAs(value, notificationSchema);
-    return 'value' in parsed ? [parsed.value] : [];
-  });
+  return found.flatMap(({ value }) => parseOrNull(value, notificationSchema) ?? []);
 }
 
 /**
@@ -95,11 +91,8 @@ export async function notificationsAfter(
   limit: number,
 ): Promise<{ number: number; notification: ClusterNotification | null }[]> {
   const found = await store.list(keys.notices.outbox, { after: keys.notices.notification(after), limit });
-  return found.map(({ key, value }) => {
-    const parsed = parseAs(value, notificationSchema);
-    return {
-      number: Number(key.slice(keys.notices.outbox.length)),
-      notification: 'value' in parsed ? parsed.value : null,
-    };
-  });
+  return found.map(({ key, value }) => ({
+    number: Number(key.slice(keys.notices.outbox.length)),
+    notification: parseOrNull(value, notificationSchema),
+  }));
 }

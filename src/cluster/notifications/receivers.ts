@@ -1,8 +1,8 @@
 /** The receivers of notifications and their positions in the outbox. Both are stored, so the next leader can continue. */
 import { z } from 'zod';
-import { parseAs } from '../../base/parse-as.ts';
+import { parseOrNull } from '../../base/parse-as.ts';
 import { keys } from '../../base/store-keys.ts';
-import type { KeyValue, Store } from '../../ports/store.ts';
+import type { Store } from '../../ports/store.ts';
 import { usualWaits } from './conditions.ts';
 import { type ClusterNotification, chatFormats } from './notification.ts';
 import { readState } from './outbox.ts';
@@ -38,16 +38,11 @@ const positionSchema = z.object({
 });
 export type ReceiverPosition = z.infer<typeof positionSchema>;
 
-const read = <T>({ value }: KeyValue, schema: z.ZodType<T>): T | null => {
-  const parsed = parseAs(value, schema);
-  return 'value' in parsed ? parsed.value : null;
-};
-
 /** The receivers by name, without those that this release cannot read. Throws ClusterError 'unavailable'. */
 export async function listReceivers(store: Pick<Store, 'list'>): Promise<Map<string, Receiver>> {
   const found = new Map<string, Receiver>();
   for (const kv of await store.list(keys.notices.receivers)) {
-    const receiver = read(kv, receiverSchema);
+    const receiver = parseOrNull(kv.value, receiverSchema);
     if (receiver !== null) found.set(kv.key.slice(keys.notices.receivers.length), receiver);
   }
   return found;
@@ -55,8 +50,7 @@ export async function listReceivers(store: Pick<Store, 'list'>): Promise<Map<str
 
 /** The receiver's position in the outbox. A new receiver starts at the end. Throws ClusterError 'unavailable'. */
 export async function positionOf(store: Pick<Store, 'get' | 'put'>, name: string): Promise<ReceiverPosition> {
-  const kv = await store.get(keys.notices.position(name));
-  const known = kv === null ? null : read(kv, positionSchema);
+  const known = parseOrNull((await store.get(keys.notices.position(name)))?.value, positionSchema);
   if (known !== null) return known;
   const position = positionSchema.parse({ after: ((await readState(store))?.state.next ?? 1) - 1 });
   await writePosition(store, name, position);

@@ -6,7 +6,7 @@
 
 import { createHash } from 'node:crypto';
 import { z } from 'zod';
-import { parseAs } from '../../base/parse-as.ts';
+import { parseOrNull } from '../../base/parse-as.ts';
 import { keys } from '../../base/store-keys.ts';
 import type { NotificationDraft } from '../../cluster/notifications/notification.ts';
 import { append, readState } from '../../cluster/notifications/outbox.ts';
@@ -57,8 +57,7 @@ const recentDeployments = 8;
 const holdsMs = { unhealthy: 60_000, recovered: 30_000 };
 
 function parseReported(stored: KeyValue | undefined): Reported {
-  const parsed = parseAs(stored?.value ?? 'null', reportedSchema);
-  return 'value' in parsed ? parsed.value : { running: '', ended: [], unhealthy: [] };
+  return parseOrNull(stored?.value, reportedSchema) ?? { running: '', ended: [], unhealthy: [] };
 }
 
 /** Offline nodes and failed trials have notifications of their own. */

@@ -1,6 +1,6 @@
 /** Pins each host's public key when it is first needed. From then on, a stolen node key cannot substitute another. */
 import { z } from 'zod';
-import { parseAs } from '../../base/parse-as.ts';
+import { parseOrNull } from '../../base/parse-as.ts';
 import { keys } from '../../base/store-keys.ts';
 import { generationOfEpoch } from '../../cluster/complete-recovery.ts';
 import { ClusterError } from '../../errors.ts';
@@ -16,8 +16,7 @@ export async function pinHostKey(store: Store, nodeId: string, publicKey: string
   const generation = generationOfEpoch(epoch);
   for (;;) {
     const kv = await store.get(key);
-    const parsed = kv === null ? null : parseAs(kv.value, schema);
-    const pin = parsed !== null && 'value' in parsed ? parsed.value : null;
+    const pin = parseOrNull(kv?.value, schema);
     // After a recovery or a restore, a new machine may have the name of a lost one.
     const isOutdated = pin !== null && pin.generation < generation;
     if (kv !== null && !isOutdated) {
@@ -41,8 +40,8 @@ export async function ownersOf(store: Store, publicKeys: string[]): Promise<Set<
   const prefix = keys.hostKey('');
   const wanted = new Set(publicKeys);
   const pins = (await store.list(prefix)).filter(({ value }) => {
-    const parsed = parseAs(value, schema);
-    return 'value' in parsed && wanted.has(parsed.value.publicKey);
+    const pin = parseOrNull(value, schema);
+    return pin !== null && wanted.has(pin.publicKey);
   });
   return new Set(pins.map(({ key }) => key.slice(prefix.length)));
 }
