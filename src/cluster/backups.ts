@@ -3,6 +3,7 @@
  * store, so that every voter can report it. A failed backup blocks an update only if `backup.required` is set.
  */
 import { keys } from '../base/store-keys.ts';
+import { within } from '../base/within.ts';
 import { asClusterError, ClusterError } from '../errors.ts';
 import type { Clock } from '../ports/clock.ts';
 import type { Logger } from '../ports/logger.ts';
@@ -74,12 +75,14 @@ export function createBackups(deps: BackupDeps): Backups {
 
   /** Returns null on success. */
   const attempt = async (why: string, timeoutMs: number): Promise<ClusterError | null> => {
-    const timeoutAbort = new AbortController();
-    const timedOut = clock.sleep(timeoutMs, timeoutAbort.signal).then(() => {
-      throw new ClusterError('unavailable', 'the backup took too long', { seen: `not finished after ${timeoutMs} ms` });
-    });
     try {
-      const { id, at, revision, nodeId: from } = await Promise.race([deps.save(why, timeoutMs), timedOut]);
+      const saved = await within(clock, timeoutMs, deps.save(why, timeoutMs));
+      if (saved === null) {
+        throw new ClusterError('unavailable', 'the backup took too long', {
+          seen: `not finished after ${timeoutMs} ms`,
+        });
+      }
+      const { id, at, revision, nodeId: from } = saved;
       await recordBackup(store, { id, nodeId: from, at, revision });
       return null;
     } catch (thrown) {
@@ -87,9 +90,6 @@ export function createBackups(deps: BackupDeps): Backups {
       logger.warn({ err: error.toJSON() }, `backup failed (${why})`);
       await recordProblem(error).catch(() => undefined); // The error is logged above.
       return error;
-    } finally {
-      timedOut.catch(() => undefined);
-      timeoutAbort.abort();
     }
   };
 

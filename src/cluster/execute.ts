@@ -8,7 +8,7 @@ import type { ClientPool } from '../ports/agent.ts';
 import type { Clock } from '../ports/clock.ts';
 import type { Raft } from '../ports/raft.ts';
 import { asRetry, attempt, bestEffort, failureFrom } from '../rollout/attempt.ts';
-import type { StepOutcome } from '../rollout/record.ts';
+import type { StepOutcome, Task } from '../rollout/record.ts';
 import { outcomeOfStaging } from '../rollout/staging.ts';
 import type { UpdateRecord, UpdateStep } from './update/record.ts';
 
@@ -16,6 +16,8 @@ import type { UpdateRecord, UpdateStep } from './update/record.ts';
 const commandTimeoutMs = 30_000;
 /** Timeout of an activation, which may run the node's hook first, ms. */
 const activateTimeoutMs = 120_000;
+/** Time to hash a large release on a slow disk, ms. */
+const verifyTimeoutMs = 120_000;
 
 export interface ExecuteDeps {
   clientPool: ClientPool;
@@ -25,6 +27,7 @@ export interface ExecuteDeps {
   signal?: AbortSignal;
 }
 
+type NodeAddress = Pick<Task, 'nodeId' | 'address'>;
 type Kind = UpdateStep['kind'];
 
 type Executor<K extends Kind> = (
@@ -35,8 +38,11 @@ type Executor<K extends Kind> = (
 
 const nothing = async (): Promise<StepOutcome> => ({ kind: 'ok', ms: 0 });
 
+const endDrain = ({ clientPool }: ExecuteDeps, { nodeId, address }: NodeAddress, record: UpdateRecord): Promise<void> =>
+  bestEffort(() => clientPool.getConnection(address, nodeId).drain(false, record.id, record.epoch));
+
 const executors: { [K in Kind]: Executor<K> } = {
-  stage: (step, record, deps) => stageNode(step, record, deps),
+  stage: stageNode,
 
   rehearse: async (step, record, deps) => {
     const startMs = deps.clock.nowMs();
@@ -51,13 +57,13 @@ const executors: { [K in Kind]: Executor<K> } = {
     );
     const ms = deps.clock.nowMs() - startMs;
     // A refusal from one node takes precedence over a missing response from another.
-    const bad =
-      answers.find((one) => one.outcome.kind === 'refused') ?? answers.find((one) => one.outcome.kind === 'retry');
-    if (bad === undefined) return { kind: 'ok', ms };
-    if (bad.outcome.kind === 'retry') return { kind: 'retry', ms, seen: bad.outcome.seen };
-    if (bad.outcome.kind !== 'refused') return { kind: 'ok', ms };
-    const failure = failureFrom(bad.node.nodeId, 'staged', bad.outcome.error, 'rehearsal');
-    return { kind: 'refused', ms, failure: { ...failure, kind: 'rehearsal' } };
+    for (const { node, outcome } of answers) {
+      if (outcome.kind !== 'refused') continue;
+      const failure = failureFrom(node.nodeId, 'staged', outcome.error, 'rehearsal');
+      return { kind: 'refused', ms, failure: { ...failure, kind: 'rehearsal' } };
+    }
+    const retry = answers.map(({ outcome }) => outcome).find((outcome) => outcome.kind === 'retry');
+    return retry === undefined ? { kind: 'ok', ms } : { ...retry, ms };
   },
 
   canaryPassed: nothing,
@@ -82,9 +88,7 @@ const executors: { [K in Kind]: Executor<K> } = {
     });
     if (outcome.kind === 'refused') {
       const failure = failureFrom(step.nodeId, 'activating', outcome.error, 'activate');
-      await bestEffort(() =>
-        deps.clientPool.getConnection(step.address, step.nodeId).drain(false, record.id, record.epoch),
-      );
+      await endDrain(deps, step, record);
       return { kind: 'refused', ms: outcome.ms, failure };
     }
     // The restart breaks the connection, so the next call must reconnect. A retry keeps the connection.
@@ -121,11 +125,8 @@ const executors: { [K in Kind]: Executor<K> } = {
 
   failed: async (step, record, deps) => {
     const task = record.tasks.findLast((one) => one.nodeId === step.nodeId);
-    if (task !== undefined && (task.phase === 'draining' || step.failure.phase === 'activating')) {
-      await bestEffort(() =>
-        deps.clientPool.getConnection(task.address, task.nodeId).drain(false, record.id, record.epoch),
-      );
-    }
+    if (task !== undefined && (task.phase === 'draining' || step.failure.phase === 'activating'))
+      await endDrain(deps, task, record);
     return { kind: 'ok', ms: 0 };
   },
 
@@ -158,7 +159,7 @@ export async function execute(step: UpdateStep, record: UpdateRecord, deps: Exec
 export async function stageNode(
   step: Extract<UpdateStep, { kind: 'stage' }>,
   record: UpdateRecord,
-  deps: { clientPool: ClientPool; clock: Clock; signal?: AbortSignal },
+  deps: Omit<ExecuteDeps, 'raft'>,
 ): Promise<StepOutcome> {
   const [node = { nodeId: '', address: '' }] = step.nodes;
   const timeoutMs = record.options.stageTimeoutMs;
@@ -179,7 +180,7 @@ export async function stageNode(
  */
 export async function executeNodeCommand(
   deps: { clientPool: ClientPool },
-  node: { nodeId: string; address: string },
+  node: NodeAddress,
   argv: string[],
   timeoutMs: number,
   signal?: AbortSignal,
@@ -201,6 +202,10 @@ export async function executeNodeCommand(
   const code = result.signal !== null || result.timedOut ? 'unavailable' : 'internal';
   throw new ClusterError(code, `${argv.slice(1, 3).join(' ')}: ${ended}`, { seen: tail });
 }
+
+/** Hashes the releases on a node. Its next health report has the result. Throws as `executeNodeCommand`. */
+export const verifyNode = (clientPool: ClientPool, node: NodeAddress): Promise<unknown> =>
+  executeNodeCommand({ clientPool }, node, ['claudecluster', 'node', 'verify', '--json'], verifyTimeoutMs);
 
 function lastJson(stdout: string): Record<string, unknown> | null {
   for (const line of stdout.trim().split('\n').toReversed()) {

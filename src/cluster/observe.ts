@@ -11,7 +11,7 @@ import type { Clock } from '../ports/clock.ts';
 import type { Membership, NodeInfo } from '../ports/membership.ts';
 import type { Raft, RaftPeer } from '../ports/raft.ts';
 import { inFlightPhases } from '../rollout/record.ts';
-import { executeNodeCommand } from './execute.ts';
+import { verifyNode } from './execute.ts';
 import type { NodeObservation, Observation } from './update/observation.ts';
 import type { NodeTask, UpdateRecord } from './update/record.ts';
 
@@ -57,7 +57,7 @@ function certificateAt({ certificate }: NodeInfo, clock: Clock): Pick<NodeObserv
 
 export function createObserver(deps: ObserverDeps): Observer {
   const healthySince = new Map<string, FirstHealthy>();
-  const lags = createLagWatch();
+  const lags = new Map<string, { lag: number; atMs: number }>();
   let last = { peers: [] as RaftPeer[], atMs: Number.NEGATIVE_INFINITY };
 
   /** Counts the heartbeats of the current incarnation since it first reported healthy (P4). */
@@ -80,6 +80,18 @@ export function createObserver(deps: ObserverDeps): Observer {
     return seq === null || seen.baseSeq === null ? 0 : Math.max(0, seq - seen.baseSeq);
   };
 
+  /** Returns the lag in entries and the ms since it last decreased. Both are null for a worker or if unknown. */
+  const measureLag = (nodeId: string, peers: RaftPeer[], nowMs: number) => {
+    const lag = lagOf(nodeId, peers);
+    if (lag === null) {
+      lags.delete(nodeId);
+      return { lag: null, stillMs: null };
+    }
+    const before = lags.get(nodeId);
+    if (before === undefined || lag < before.lag || lag === 0) lags.set(nodeId, { lag, atMs: nowMs });
+    return { lag, stillMs: nowMs - (lags.get(nodeId)?.atMs ?? nowMs) };
+  };
+
   return {
     observe: async (waits, select, mayReuse) => {
       const beganMs = deps.clock.nowMs();
@@ -98,7 +110,7 @@ export function createObserver(deps: ObserverDeps): Observer {
       const nowMs = deps.clock.nowMs();
       const nodes = infos.map((info): NodeObservation => {
         const { health, healthError } = results.get(info.nodeId) ?? { health: null, healthError: 'not polled' };
-        const { lag, stillMs } = lags.measure(info.nodeId, peers, nowMs);
+        const { lag, stillMs } = measureLag(info.nodeId, peers, nowMs);
         return {
           nodeId: info.nodeId,
           address: info.address,
@@ -201,7 +213,7 @@ interface HealthResult {
  * Returns the health of each node, by nodeId. If a slow node delays the round, the responding nodes are polled again: a
  * node must not be committed because it was healthy two seconds ago (P4).
  */
-export async function pollHealth(
+async function pollHealth(
   deps: { clientPool: ClientPool; clock: Clock },
   infos: NodeInfo[],
 ): Promise<Map<string, HealthResult>> {
@@ -239,31 +251,8 @@ export function lagOf(nodeId: string, peers: readonly RaftPeer[]): number | null
   return Math.max(0, leader.appliedIndex - peer.appliedIndex);
 }
 
-export interface LagWatch {
-  /** Returns the lag in entries and the ms since it last decreased. Both are null for a worker or if unknown. */
-  measure(nodeId: string, peers: RaftPeer[], nowMs: number): { lag: number | null; stillMs: number | null };
-}
-
-export function createLagWatch(): LagWatch {
-  const lags = new Map<string, { lag: number; atMs: number }>();
-  return {
-    measure(nodeId, peers, nowMs) {
-      const lag = lagOf(nodeId, peers);
-      if (lag === null) {
-        lags.delete(nodeId);
-        return { lag: null, stillMs: null };
-      }
-      const before = lags.get(nodeId);
-      if (before === undefined || lag < before.lag || lag === 0) lags.set(nodeId, { lag, atMs: nowMs });
-      return { lag, stillMs: nowMs - (lags.get(nodeId)?.atMs ?? nowMs) };
-    },
-  };
-}
-
 /** A verification older than this is repeated, ms. */
 const verificationMaxAgeMs = 3_600_000;
-/** Time to hash a large release on a slow disk, ms. */
-const verifyTimeoutMs = 120_000;
 
 export interface VerificationResults {
   /** Number of nodes that were asked to verify. The result is in their next health report. */
@@ -276,12 +265,12 @@ export interface VerificationResults {
  * Observes the cluster after every node has verified its rollback target (P7). Also returns the nodes that could not.
  */
 export async function observeVerified(
-  observer: { observe(): Promise<Observation> },
+  observer: Observer,
   clientPool: ClientPool,
 ): Promise<{ observation: Observation; unverified: VerificationResults['failed'] }> {
-  const observation = await observer.observe();
+  const observation = await observer.observe({});
   const { asked, failed: unverified } = await verifyRollbackTargets(observation.nodes, clientPool);
-  return { observation: asked === 0 ? observation : await observer.observe(), unverified };
+  return { observation: asked === 0 ? observation : await observer.observe({}), unverified };
 }
 
 /**
@@ -302,7 +291,7 @@ export async function verifyRollbackTargets(
   await Promise.all(
     stale.map(async (node) => {
       try {
-        await executeNodeCommand({ clientPool }, node, ['claudecluster', 'node', 'verify', '--json'], verifyTimeoutMs);
+        await verifyNode(clientPool, node);
       } catch (thrown) {
         const error = asClusterError(thrown);
         // After 'verify-failed' the verification did run, and the health report shows the damage.

@@ -64,7 +64,7 @@ const freshMs = 500;
 /** How many times the Raft leader is moved off this node before the check fails. */
 const maxMoves = 2;
 /** How long the check retries while responses are missing, ms. The caller may then start it again. */
-const defaultWithinMs = 10_000;
+const retryForMs = 10_000;
 /** Pause between attempts, ms. */
 const pauseMs = 200;
 
@@ -74,8 +74,6 @@ export interface QuorumCheckRequest {
   epoch?: number;
   /** Skips counting the quorum with one or two voters. The epoch and the reservation are always checked. */
   acceptDowntime?: boolean;
-  /** How long to retry while responses are missing, ms. Default 10,000. */
-  withinMs?: number;
 }
 
 export interface QuorumDeps {
@@ -96,7 +94,7 @@ export interface QuorumDeps {
  */
 export async function quorumCheck(deps: QuorumDeps, nodeId: string, asked: QuorumCheckRequest = {}): Promise<void> {
   const { clock } = deps;
-  const endsAtMs = clock.nowMs() + (asked.withinMs ?? defaultWithinMs);
+  const endsAtMs = clock.nowMs() + retryForMs;
   const hold = { requested: false };
   try {
     for (let moves = 0; ; ) {

@@ -5,14 +5,15 @@ import type { Raft, RaftAdmin, RaftMember, RaftMemberStatus, RaftPeer } from '..
 import type { LeadershipHandle } from './leadership/leadership.ts';
 import { quorumOf } from './update/observation.ts';
 
+/** Timeout of a member's status request, ms. */
+const statusTimeoutMs = 1_000;
+/** How long a move of the Raft leader may take until the group agrees, ms. */
+const moveTimeoutMs = 5_000;
+
 export interface RaftOptions {
   admin: RaftAdmin;
   leadership: Pick<LeadershipHandle, 'isLeader' | 'leadership' | 'handOver'>;
   clock: Clock;
-  /** Timeout of a member's status request, ms. Default 1,000. */
-  statusTimeoutMs?: number;
-  /** How long a move of the Raft leader may take until the group agrees, ms. Default 5,000. */
-  moveTimeoutMs?: number;
 }
 
 export interface RaftView extends Raft {
@@ -34,7 +35,7 @@ export function createRaftObserver(admin: RaftAdmin, clock: Clock): RaftView {
 }
 
 export function createRaft(options: RaftOptions): RaftView {
-  const { admin, leadership, clock, statusTimeoutMs = 1_000, moveTimeoutMs = 5_000 } = options;
+  const { admin, leadership, clock } = options;
 
   let lastMembers: RaftMember[] = [];
   const askAll = async (timeoutMs = statusTimeoutMs): Promise<RaftMemberResponse[]> => {
@@ -77,7 +78,7 @@ export function createRaft(options: RaftOptions): RaftView {
     await admin.moveLeader(leader.address, target.member.memberId);
     const endsAtMs = clock.nowMs() + moveTimeoutMs;
     for (;;) {
-      const seen = await askAll(Math.min(statusTimeoutMs, 300));
+      const seen = await askAll(300);
       // A majority of the full group must see the new leader, not only the one that answered the command.
       const agree = seen.filter((one) => one.status?.leaderMemberId === target.member.memberId).length;
       if (agree >= quorumOf(votersOf(seen))) return;

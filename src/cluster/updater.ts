@@ -42,7 +42,7 @@ import { currentTask, inFlightPhases } from '../rollout/record.ts';
 import { createStallLogger, type StallLogger } from '../rollout/stalls.ts';
 import type { Backups } from './backups.ts';
 import type { Journal } from './journal/journal.ts';
-import { createObserver, observeVerified } from './observe.ts';
+import { createObserver, type Observer, observeVerified } from './observe.ts';
 import { createDrainReconciler } from './reconcilers/drained-nodes.ts';
 import { createProtocolReconciler } from './reconcilers/protocol.ts';
 import { createStragglerReconciler, type StragglerReconciler } from './reconcilers/stragglers.ts';
@@ -58,6 +58,8 @@ import { describeVoterHold, voterHoldRemedy } from './voter-hold.ts';
 
 /** The shortest pause between two rounds of `lead`, ms. A request or a change of the leader ends it immediately. */
 const pauseMs = 1_000;
+/** Polling interval for a node that is not stable yet, ms. */
+const stabilityPollMs = 500;
 
 const unmanagedNote =
   'this release cannot manage services: they keep running unmanaged, and are managed again after the next update';
@@ -83,8 +85,7 @@ export interface RollingUpdaterDeps {
 export class RollingUpdater {
   private readonly deps: RollingUpdaterDeps;
   private readonly drive: Drive<UpdateRecord, Observation, UpdateStep>;
-  /** Polls every node, without a record. */
-  private readonly poller: StabilityPoller;
+  private readonly observer: Observer;
   private readonly stragglers: StragglerReconciler;
   private readonly leftDrained: ReturnType<typeof createDrainReconciler>;
   private readonly agreement: ReturnType<typeof createProtocolReconciler>;
@@ -94,9 +95,8 @@ export class RollingUpdater {
 
   constructor(deps: RollingUpdaterDeps) {
     this.deps = deps;
-    const observer = createObserver(deps);
-    this.drive = new Drive({ ...deps, leadership: deps.raft, strategy: createUpdateStrategy(deps, observer) });
-    this.poller = { observe: () => observer.observe({}), sleep: (ms) => this.drive.sleep(ms) };
+    this.observer = createObserver(deps);
+    this.drive = new Drive({ ...deps, leadership: deps.raft, strategy: createUpdateStrategy(deps, this.observer) });
     this.stallLogger = createStallLogger(deps.logger);
     this.leftDrained = createDrainReconciler(deps);
     this.agreement = createProtocolReconciler(deps);
@@ -117,7 +117,7 @@ export class RollingUpdater {
   /** Phase 0: returns what the update would do, and every reason why it cannot begin. Changes nothing. */
   async preflight(request: UpdateRequest = {}): Promise<UpdatePlan> {
     const [{ observation, unverified }, release, running, leadership, held, cas, warning] = await Promise.all([
-      observeVerified(this.poller, this.deps.clientPool),
+      observeVerified(this.observer, this.deps.clientPool),
       this.deps.releases.inspect(request.buildHash),
       this.deps.journal.current(),
       this.deps.raft.leadership(),
@@ -225,10 +225,32 @@ export class RollingUpdater {
   }
 
   /**
-   * Waits until a node is stable on its current release (P4). On timeout, throws 'refused' with the unmet condition.
+   * Waits until the node is stable on its current release, by the same rules as an update (P4).
+   * @throws ClusterError 'not-found', or 'refused' with the unmet condition after `timeoutMs`
    */
-  waitForStabilization(node: Pick<NodeInfo, 'nodeId'>, timeoutMs: number): Promise<void> {
-    return waitUntilStable(this.poller, this.deps.clock, node.nodeId, timeoutMs);
+  async waitForStabilization({ nodeId }: Pick<NodeInfo, 'nodeId'>, timeoutMs: number): Promise<void> {
+    const { clock } = this.deps;
+    const startMs = clock.nowMs();
+    let incarnation = '';
+    for (;;) {
+      const observation = await this.observer.observe({});
+      const seen = observation.nodes.find((one) => one.nodeId === nodeId);
+      if (seen === undefined)
+        throw new ClusterError('not-found', `${nodeId} is not a node of this cluster`, { nodeId });
+      incarnation ||= seen.health?.incarnation ?? '';
+      const runs = seen.health?.release.buildHash ?? '';
+      const verdict = judgeNode(observation, seen, incarnation, runs, defaultOptions);
+      if (verdict.stable) return;
+      if (clock.nowMs() - startMs >= timeoutMs) {
+        throw new ClusterError('refused', `${nodeId} is not stable after ${timeoutMs} ms`, {
+          nodeId,
+          seen: verdict.seen,
+          wanted: 'a stable node',
+          next: `see the log of ${nodeId}`,
+        });
+      }
+      await this.drive.sleep(stabilityPollMs);
+    }
   }
 
   /** The daemon's loop. While this node is the leader, it drives any running update, including another leader's. */
@@ -294,44 +316,4 @@ function notLeaderError(selfNodeId: string, leader: string | null): ClusterError
     wanted: `${selfNodeId} to be the leader`,
     next: leader === null ? 'try again in a few seconds' : `send the request to ${leader}`,
   });
-}
-
-/** Polling interval for a node that is not stable yet, ms. */
-const stabilityPollMs = 500;
-
-export interface StabilityPoller {
-  observe(): Promise<Observation>;
-  sleep(ms: number): Promise<void>;
-}
-
-/**
- * Waits until the node is stable on its current release, by the same rules as an update (P4).
- * @throws ClusterError 'not-found', or 'refused' with the unmet condition after `timeoutMs`
- */
-export async function waitUntilStable(
-  poller: StabilityPoller,
-  clock: Clock,
-  nodeId: string,
-  timeoutMs: number,
-): Promise<void> {
-  const startMs = clock.nowMs();
-  let incarnation = '';
-  for (;;) {
-    const observation = await poller.observe();
-    const seen = observation.nodes.find((one) => one.nodeId === nodeId);
-    if (seen === undefined) throw new ClusterError('not-found', `${nodeId} is not a node of this cluster`, { nodeId });
-    incarnation ||= seen.health?.incarnation ?? '';
-    const runs = seen.health?.release.buildHash ?? '';
-    const verdict = judgeNode(observation, seen, incarnation, runs, defaultOptions);
-    if (verdict.stable) return;
-    if (clock.nowMs() - startMs >= timeoutMs) {
-      throw new ClusterError('refused', `${nodeId} is not stable after ${timeoutMs} ms`, {
-        nodeId,
-        seen: verdict.seen,
-        wanted: 'a stable node',
-        next: `see the log of ${nodeId}`,
-      });
-    }
-    await poller.sleep(stabilityPollMs);
-  }
 }

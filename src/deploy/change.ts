@@ -75,7 +75,7 @@ function noteRevert(before: DeploymentRecord, record: DeploymentRecord): Deploym
   return { ...record, requested, deployment: { ...record.deployment, untouched } };
 }
 
-/** Only a rollback that a node reported without an excuse blocks a release, and only if it stopped the deployment (P10). */
+/** Only a rollback that a node reported without an external cause blocks a release, and only if it stopped the deployment (P10). */
 function reasonToBlock(record: DeploymentRecord): Failure | null {
   const { blocked, isCurrent, isOriginal } = record.deployment;
   if (blocked === true || isCurrent === true || isOriginal === true || record.failure === null) return null;

@@ -104,7 +104,7 @@ function correctHosts({ definition, members, generation, mayTry }: DriftInput): 
   const isBehind = (node: NodeInfo): boolean => {
     if (!matchesPlacement(hosts, node) || !(isVouched || (node.role === 'worker' && has(node)))) return false;
     if (isJustAdopted(node) && !(isOriginal && isStopped(node))) return false;
-    // An instance that was stopped by hand stays stopped.
+    // An instance that was stopped manually stays stopped.
     return isStopped(node) ? missed.includes(node.nodeId) : !isCurrent(node) || lacksSecrets(node);
   };
   const placed = members.filter((node) => isOnline(node) && matchesPlacement(hosts, node));

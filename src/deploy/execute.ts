@@ -109,16 +109,8 @@ async function stageSecrets(deps: GatherDeps, { record, task, limits }: Host, re
     if (definition !== null) placements.push(definition.hosts);
   }
   const entitled = node !== undefined && placements.some((hosts) => matchesPlacement(hosts, node));
-  const signal = limits.signal === undefined ? {} : { signal: limits.signal };
-  await deliverSecrets(deps, {
-    service,
-    revision,
-    epoch,
-    node: task,
-    entitled,
-    members: async () => members,
-    ...signal,
-  });
+  const delivery = { service, revision, epoch, node: task, entitled, signal: limits.signal };
+  await deliverSecrets(deps, { ...delivery, members: async () => members });
 }
 
 async function controlJob(deps: DeploymentsDeps, host: Host, { job: kind, does }: JobStep): Promise<StepOutcome> {

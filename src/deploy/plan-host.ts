@@ -208,7 +208,7 @@ function planSoak(host: Host): DeploymentStep {
       ? commit(host)
       : giveUp(host, 'unknown', 'the host did not accept the commit');
   }
-  // After a restart by hand or a reboot, the soak begins again with the next process.
+  // After a manual restart or a reboot, the soak begins again with the next process.
   const isReplaced = report.trial?.replaced?.includes(task.incarnationTrial) === true || !shouldServe(record, task);
   if (!isSame && isReplaced && isAsWanted(host)) return beginSoak(host);
   if (timer('stable') >= limitMs) return giveUp(host, 'unknown', `did not stay healthy for ${seconds(timing.soakMs)}`);
@@ -245,7 +245,7 @@ function planRollingBack(host: Host): DeploymentStep {
     // Hashing the release takes no longer than staging it did.
     const hashMs = record.options.stageTimeoutMs;
     if (timer('rollback') >= hashMs || record.requested === 'abort')
-      return { kind: 'rolledBack', nodeId, failure: excusedByDamage(record, failure, undefined) };
+      return { kind: 'rolledBack', nodeId, failure: causedByDamage(record, failure, undefined) };
     return wait(
       host,
       'rollback',
@@ -282,19 +282,19 @@ function reportedFailure(host: Host): Failure | null {
     evidence: lines.map((line) => line.slice(0, evidenceLimits.lineLength)),
   };
   if (asked?.kind === 'operator') return failure;
-  if (last.damage !== undefined) return excusedByDamage(record, failure, last.damage);
-  if (last.excuse === null) return report.outageIn === record.id ? excusedByOutage(record, failure) : failure;
+  if (last.damage !== undefined) return causedByDamage(record, failure, last.damage);
+  if (last.excuse === null) return report.outageIn === record.id ? causedByOutage(record, failure) : failure;
   return { ...failure, kind: 'unknown', seen: last.excuse.seen, next: last.excuse.next, excused: true };
 }
 
-function excusedByOutage(record: DeploymentRecord, failure: Failure): Failure {
+function causedByOutage(record: DeploymentRecord, failure: Failure): Failure {
   const seen = `${failure.seen}; the previous release failed in the same way and then recovered, so a dependency was probably down`;
   const next = `check what ${record.service} depends on, such as its database, then run ${commandOf(record)} again`;
   return { ...failure, kind: 'unknown', seen, next, excused: true };
 }
 
 /** @param damage undefined if the host has not hashed its copy */
-function excusedByDamage(record: DeploymentRecord, failure: Failure, damage: string | undefined): Failure {
+function causedByDamage(record: DeploymentRecord, failure: Failure, damage: string | undefined): Failure {
   const finding = damage === undefined ? 'was not verified afterwards' : `was damaged: ${damage.slice(0, 300)}`;
   const seen = `${failure.seen}; this host's copy of the release ${finding}`;
   const next = `run ${commandOf(record)} again${damage === undefined ? '' : ', and check the disk of that host'}`;

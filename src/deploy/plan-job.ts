@@ -58,7 +58,7 @@ export function planJob(observation: ServiceObservation, record: DeploymentRecor
   const job = latestJob(record);
   if (job === null || record.revertBegun) return null;
   if (isUnfinished(job)) return planUnfinished(observation, record, job);
-  if (job.kind === 'releaseCommand') return job.state === 'succeeded' ? null : finishAfter(record, job);
+  if (job.kind === 'releaseCommand' && job.state === 'succeeded') return null;
   return finishAfter(record, job);
 }
 

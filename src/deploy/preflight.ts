@@ -17,6 +17,7 @@ import { hasInstance, isOnline, summaryOf } from './hosts.ts';
 import { type DeployInput, jobsOf, lacksSecrets, migratedByOf, releaseFor, scopeOfInput } from './input.ts';
 import { plannedRollbacks } from './local-rollbacks.ts';
 import { notesOf } from './notes.ts';
+import { sum } from './pace.ts';
 import { type DeploymentRecord, type HostTask, isDown } from './record.ts';
 import { refuseDeployment } from './refusals.ts';
 import { revisionBefore } from './secrets/recovered.ts';
@@ -71,7 +72,7 @@ export function preflight(input: DeployInput): DeployPlan {
     atOnce,
     keepServing: ends ? 0 : Math.min(staying, healthy(order) - Math.min(servingAtOnce, healthy(changed))),
     sizeBytes: target.settings.sizeBytes,
-    sendBytes: bytesToSend(input, changed).reduce((sum, bytes) => sum + bytes, 0),
+    sendBytes: sum(bytesToSend(input, changed)),
     expectedMs: expectedMsOf(input, { order, atOnce, jobs }, healthy(order) > 1 ? rotation : undefined),
     refusals: refuseDeployment(input, order),
     notes: [],
@@ -166,7 +167,7 @@ function changeOf(input: DeployInput, report: InstanceReport, isPlaced: boolean)
   if (action === 'secrets') return isPlaced && report.state !== 'stopped' ? 'change' : 'nothing';
   if (action === 'remove') return 'retire';
   if (action === 'restart') return 'change';
-  // An instance that was stopped by hand would start again at the next boot.
+  // An instance that was stopped manually would start again at the next boot.
   if (action === 'stop') return staysStopped(report) && definition?.stopped === true ? 'nothing' : 'change';
   // A stopped release cannot pass a trial, so the hosts switch at the next start.
   if (action === 'rollback' && definition?.stopped === true) return 'nothing';

@@ -1,8 +1,8 @@
 /** Repairs the damaged releases that hosts report, by staging them again from a host with an intact copy (P7). */
 import pMap from 'p-map';
-import { defaultOptions } from '../cluster/update/options.ts';
 import { asClusterError } from '../errors.ts';
 import type { NodeInfo } from '../ports/membership.ts';
+import { defaultRolloutOptions } from '../rollout/record.ts';
 import { type Definition, findRelease } from './definition.ts';
 import { type DeploymentsDeps, isOnline, pollReports, summaryOf } from './hosts.ts';
 import { nameSome } from './task-rules.ts';
@@ -64,7 +64,7 @@ export function createRepairer(deps: DeploymentsDeps, service: string): Repairer
         if (count === 0) logger.warn(about, 'no intact copy of a damaged release found; deploy it again');
         return;
       }
-      const { stageTimeoutMs: timeoutMs } = defaultOptions;
+      const { stageTimeoutMs: timeoutMs } = defaultRolloutOptions;
       const from = { nodeId: source.nodeId, address: source.address };
       await deps.agents(node).call(service, 'stage', { release, from, timeoutMs }, { timeoutMs });
       logger.info({ ...about, from: from.nodeId }, 'damaged release repaired');

@@ -124,11 +124,11 @@ export function withVersions(
   });
 }
 
-/** Lists nodes in a message that stays short in a large cluster. */
-export function nameSome(nodeIds: string[]): string {
-  return nodeIds.slice(0, 10).join(', ') + (nodeIds.length > 10 ? ` and ${nodeIds.length - 10} more` : '');
+/** Lists names in a message that stays short in a large cluster. */
+export function nameSome(names: string[], max = 10): string {
+  return names.slice(0, max).join(', ') + (names.length > max ? ` and ${names.length - max} more` : '');
 }
 
-/** An instance that is only stopped by hand still needs claudecluster's stop, which outlasts a reboot. */
+/** An instance that is only stopped manually still needs claudecluster's stop, which outlasts a reboot. */
 export const staysStopped = ({ state, startsAtBoot }: InstanceReport): boolean =>
   state === 'stopped' && startsAtBoot !== true;

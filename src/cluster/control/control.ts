@@ -15,15 +15,7 @@ import type { Store } from '../../ports/store.ts';
 import type { EventDraft, Rollout } from '../../rollout/record.ts';
 import type { Change } from '../../rollout/strategy.ts';
 import type { Journal } from '../journal/journal.ts';
-import type {
-  MemberAnswer,
-  MemberRequest,
-  SessionAnswer,
-  SessionOwner,
-  SessionRequest,
-} from '../members/client-requests.ts';
 import { lastNotifications } from '../notifications/outbox.ts';
-import type { NotificationRequest, NotificationResponse } from '../notifications/request.ts';
 import type { UpdateRecord } from '../update/record.ts';
 import type { UpdatePlan } from '../update/request.ts';
 import type { RollingUpdater } from '../updater.ts';
@@ -32,9 +24,9 @@ import type { Control, ControlAction, StartRequest } from './control-api.ts';
 import { endpointsOf } from './endpoints.ts';
 import { listReleases, readStatus } from './read-status.ts';
 import { readTargets } from './targets.ts';
-import { getUpdate, resolveId, watchUpdate } from './watch-update.ts';
 
-export interface ControlDeps {
+export interface ControlDeps
+  extends Pick<Control, 'changeMembers' | 'changeNotices' | 'openSession' | 'checkCertificate'> {
   selfNodeId: string;
   clientPool: ClientPool;
   clusterId: string;
@@ -53,10 +45,6 @@ export interface ControlDeps {
   /** Reads version.json of a release on this node; null if the node does not have it. */
   describeRelease(buildHash: string): Promise<VersionInfo | null>;
   approveMember(nodeId: string): Promise<void>;
-  changeMembers(request: MemberRequest, by: string): Promise<MemberAnswer>;
-  changeNotices(request: NotificationRequest, by: string): Promise<NotificationResponse>;
-  openSession(request: SessionRequest, opener: SessionOwner): Promise<SessionAnswer>;
-  checkCertificate: Control['checkCertificate'];
 }
 
 export function createControl(deps: ControlDeps): Control {
@@ -95,7 +83,9 @@ export function createControl(deps: ControlDeps): Control {
     targets: () => readTargets(deps),
     plan,
     start,
-    watch: (updateId, after, signal) => watchUpdate(deps, updateId, after, signal),
+    async *watch(updateId, after, signal) {
+      yield* journal.follow((await getUpdate(journal, updateId)).id, after, signal);
+    },
     listUpdates: async (limit) => withGaps(deps.store, await journal.list(limit)),
     getUpdate: async (updateId) => withGap(deps.store, await getUpdate(journal, updateId)),
     controlUpdate,
@@ -119,6 +109,23 @@ export function createControl(deps: ControlDeps): Control {
     openSession: (request, opener) => deps.openSession(request, opener),
     checkCertificate: (request) => deps.checkCertificate(request),
   };
+}
+
+/** '' is the running update, or else the last one. */
+async function resolveId(journal: Journal, updateId: string): Promise<string> {
+  if (updateId !== '') return updateId;
+  const id = (await journal.current())?.id ?? (await journal.list(1))[0]?.id;
+  if (id === undefined)
+    throw new ClusterError('not-found', 'no update has run yet', { next: '`claudecluster update`' });
+  return id;
+}
+
+/** Throws 'not-found'. */
+async function getUpdate(journal: Journal, updateId: string): Promise<UpdateRecord> {
+  const id = await resolveId(journal, updateId);
+  const record = await journal.get(id);
+  if (record !== null) return record;
+  throw new ClusterError('not-found', `there is no update ${id}`, { seen: id, next: '`claudecluster updates list`' });
 }
 
 /** Records an operator's request, which the leader acts on at the next safe point. */
@@ -202,7 +209,7 @@ const maxEvents = 50_000;
  * Beyond the event limit, throws ClusterError 'refused' for a pause or a request that changes nothing. An update can
  * always be resumed or ended.
  */
-export function refuseBeyondEventLimit(
+function refuseBeyondEventLimit(
   { id, lastEvent, requested: before }: Rollout,
   request: UpdateRecord['requested'],
 ): void {

@@ -2,24 +2,22 @@
  * Explains why a voter's store does not respond: whether the quorum is lost, and which voters are down.
  */
 import { keys } from '../../base/store-keys.ts';
+import { within } from '../../base/within.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
 import type { ClientPool } from '../../ports/agent.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Store } from '../../ports/store.ts';
+import type { OtherVoter } from '../members/generation.ts';
+import { quorumOf } from '../update/observation.ts';
 
 /** Timeout of a health check and of a test read, ms. It is short because a user is waiting. */
 const healthTimeoutMs = 1_000;
-
-interface Voter {
-  nodeId: string;
-  address: string;
-}
 
 export interface OutageDeps {
   selfNodeId: string;
   clientPool: ClientPool;
   /** The last known other voters. null with external etcd, whose quorum does not depend on the voters. */
-  otherVoters: (() => readonly Voter[]) | null;
+  otherVoters: (() => readonly OtherVoter[]) | null;
   store: Pick<Store, 'get'>;
   clock: Pick<Clock, 'sleep'>;
   /** The voter's own periodic reads have failed lately. */
@@ -63,11 +61,8 @@ export function explainOutages<T extends object>(deps: OutageDeps, api: T): T {
 /** Returns null if the store responds. Never rejects. */
 async function findOutage(deps: OutageDeps): Promise<ClusterError | null> {
   const explained = explainStoreOutage(deps);
-  const read = deps.store.get(keys.epoch).then(
-    () => true,
-    () => false,
-  );
-  const responds = await Promise.race([read, deps.clock.sleep(healthTimeoutMs).then(() => false)]);
+  const read = deps.store.get(keys.epoch).then(() => true);
+  const responds = await within(deps.clock, healthTimeoutMs, read).catch(() => false);
   return responds ? null : explained;
 }
 
@@ -82,7 +77,7 @@ async function explainStoreOutage(deps: OutageDeps): Promise<ClusterError> {
       silentVoters: [],
     });
   if (otherVoters === null) return storeIsDown('', 'check the quorum of the external etcd, and the connection to it');
-  const ask = async (one: Voter): Promise<{ nodeId: string; isSilent: boolean; seen: string }> => {
+  const ask = async (one: OtherVoter): Promise<{ nodeId: string; isSilent: boolean; seen: string }> => {
     try {
       const { healthy, reasons } = await clientPool.getConnection(one.address, one.nodeId).healthCheck(healthTimeoutMs);
       return { nodeId: one.nodeId, isSilent: false, seen: healthy ? 'healthy' : reasons.join(', ') };
@@ -95,7 +90,7 @@ async function explainStoreOutage(deps: OutageDeps): Promise<ClusterError> {
   const others = await Promise.all(otherVoters().map(ask));
   const unresponsive = others.filter((one) => one.isSilent);
   const voters = others.length + 1;
-  const quorum = Math.floor(voters / 2) + 1;
+  const quorum = quorumOf(voters);
   const responding = voters - unresponsive.length;
   if (responding >= quorum) {
     return storeIsDown(others.map((one) => `${one.nodeId}: ${one.seen}`).join('\n'), `see log/etcd.log of ${nodeId}`);

@@ -146,10 +146,7 @@ function problemOf(thrown: unknown): ClusterError {
   return error;
 }
 
-interface ReleaseRowsDeps {
-  journal: Journal;
-  membership: Membership;
-  clientPool: ClientPool;
+interface ReleaseRowsDeps extends Pick<StatusDeps, 'journal' | 'membership' | 'clientPool'> {
   /** Reads version.json of a release on this node; null if the node does not have it. */
   describeRelease(buildHash: string): Promise<VersionInfo | null>;
 }
@@ -214,17 +211,8 @@ export interface NodeHealthResult {
 }
 
 /** Checks the health of each node, and returns the results by nodeId. Never throws. */
-export async function checkNodesHealth(
-  clientPool: ClientPool,
-  nodes: { nodeId: string; address: string }[],
-): Promise<Map<string, NodeHealthResult>> {
-  const check = async ({
-    nodeId,
-    address,
-  }: {
-    nodeId: string;
-    address: string;
-  }): Promise<[string, NodeHealthResult]> => {
+async function checkNodesHealth(clientPool: ClientPool, nodes: NodeInfo[]): Promise<Map<string, NodeHealthResult>> {
+  const check = async ({ nodeId, address }: NodeInfo): Promise<[string, NodeHealthResult]> => {
     try {
       const health = await clientPool.getConnection(address, nodeId).healthCheck(healthTimeoutMs);
       return [nodeId, { health, error: '' }];

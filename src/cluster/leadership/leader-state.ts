@@ -81,13 +81,15 @@ export interface LeaderState {
   isLeader(): boolean;
   /** The epoch of this node's leadership; 0 if it is not the leader. */
   epoch(): number;
+  /** A comparison that lets a write succeed only during this leadership; null if this node is not the leader. */
   fence(): Compare | null;
+  /** The last known state, without reading the store. */
   view(): LeadershipView;
   /** The term held at the last read of the store. `isLeader` shows whether it is still valid. */
   term(): Term | null;
-  /** Stops acting as the leader, and returns the term that was held. */
-  drop(): Term | null;
-  /** Like `drop`, but reading the same key again does not restore the term. */
+  /** Stops acting as the leader. */
+  drop(): void;
+  /** Like `drop`, but reading the same key again does not restore the term. Returns the term that was held. */
   giveUp(): Term | null;
   /** Whether the store still has the key that was given up. */
   givenUp(seen: LeaderKeys): boolean;
@@ -140,9 +142,7 @@ export function createLeaderState({ nodeId, logger, lease: ownLease }: LeaderSta
     view,
     term: () => term,
     drop() {
-      const held = term;
       term = null;
-      return held;
     },
     giveUp() {
       const held = term;

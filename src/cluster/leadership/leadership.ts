@@ -11,13 +11,12 @@ import { asClusterError } from '../../errors.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Logger } from '../../ports/logger.ts';
 import type { Leadership } from '../../ports/raft.ts';
-import type { Compare, Lease, Op, Store, Watch } from '../../ports/store.ts';
+import type { Lease, Op, Store, Watch } from '../../ports/store.ts';
 import { nodeRecordSchema } from '../members/records.ts';
 import {
   createLeaderState,
   type LeaderKeys,
   type LeaderState,
-  type LeadershipView,
   leaderUnchanged,
   leaderValue,
   parseEpoch,
@@ -28,27 +27,26 @@ import {
   type Term,
 } from './leader-state.ts';
 
-export interface LeadershipOptions extends CampaignOptions {
+export interface LeadershipOptions {
   /** Uses the node's own etcd member first, then the others. */
   store: Store;
+  clock: Clock;
   logger: Logger;
+  nodeId: string;
+  /** The node's one lease (heartbeat.lease). */
+  lease(): Lease | null;
+  /** Whether this node may become the leader now: it is healthy, not draining and not shutting down. Default: true. */
+  mayCampaign?(): boolean | Promise<boolean>;
+  /** nodeId of the Raft leader, which campaigns first; null if unknown. Default: unknown. */
+  raftLeader?(): Promise<string | null>;
   /** Subscribes to changes of the lease. */
   onLease(listener: () => void): () => void;
   /** Maximum interval between reads of the leader key, ms. A watch triggers earlier reads. Default 2,000. */
   pollMs?: number;
 }
 
-export interface LeadershipHandle {
+export interface LeadershipHandle extends Pick<LeaderState, 'isLeader' | 'epoch' | 'fence' | 'view' | 'onChange'> {
   start(): void;
-  /** False as soon as the lease may have expired. Checks the clock on every call. */
-  isLeader(): boolean;
-  /** The epoch of this node's leadership; 0 if it is not the leader. */
-  epoch(): number;
-  /** A comparison that lets a write succeed only during this leadership; null if this node is not the leader. */
-  fence(): Compare | null;
-  /** The last known state, without reading the store. */
-  view(): LeadershipView;
-  onChange(listener: (view: LeadershipView) => void): () => void;
   /** Linearizable. Throws ClusterError 'unavailable'. */
   leadership(): Promise<Leadership>;
   /** Passes the leadership on and raises the epoch by one, in one transaction. Returns false if nothing changed. */
@@ -145,22 +143,11 @@ async function readLeadership(store: Store): Promise<Leadership> {
   return { leader: null, epoch: parseEpoch(await store.get(keys.epoch)) };
 }
 
-export interface CampaignOptions {
-  store: Store;
-  clock: Clock;
-  nodeId: string;
-  /** The node's one lease (heartbeat.lease). */
-  lease(): Lease | null;
-  /** Whether this node may become the leader now: it is healthy, not draining and not shutting down. Default: true. */
-  mayCampaign?(): boolean | Promise<boolean>;
-  /** nodeId of the Raft leader, which campaigns first; null if unknown. Default: unknown. */
-  raftLeader?(): Promise<string | null>;
-  /** The head start of the Raft leader's node, ms. Default 500. */
-  yieldMs?: number;
-}
+/** When the leadership is vacant, the Raft leader's node has this head start, ms. */
+const yieldMs = 500;
 
 /** Whether the leadership is vacant. A node may replace a key that its own previous process left. */
-export function isFree(seen: LeaderKeys, { nodeId, lease }: Pick<CampaignOptions, 'nodeId' | 'lease'>): boolean {
+function isFree(seen: LeaderKeys, { nodeId, lease }: LeadershipOptions): boolean {
   return (
     seen.leaderKv === null ||
     seen.leader === null ||
@@ -168,13 +155,13 @@ export function isFree(seen: LeaderKeys, { nodeId, lease }: Pick<CampaignOptions
   );
 }
 
-export async function campaign(
-  options: CampaignOptions,
+async function campaign(
+  options: LeadershipOptions,
   state: LeaderState,
   first: LeaderKeys,
   stopping: AbortSignal,
 ): Promise<void> {
-  const { store, clock, nodeId, yieldMs = 500 } = options;
+  const { store, clock, nodeId } = options;
   if (state.resigned() || !options.lease() || !((await options.mayCampaign?.()) ?? true)) return;
   const raftLeader = (await options.raftLeader?.().catch(() => null)) ?? null;
   let seen = first;
@@ -188,14 +175,14 @@ export async function campaign(
 }
 
 /** Takes the leadership from `leader`. Returns false if nothing changed, or this node may not lead now. */
-export async function takeFrom(options: CampaignOptions, state: LeaderState, leader: string): Promise<boolean> {
+async function takeFrom(options: LeadershipOptions, state: LeaderState, leader: string): Promise<boolean> {
   const seen = await readLeader(options.store);
   if (seen.leader?.node !== leader || !((await options.mayCampaign?.()) ?? true)) return false;
   return takeOver(options, state, seen);
 }
 
 async function takeOver(
-  { store, nodeId, ...options }: CampaignOptions,
+  { store, nodeId, ...options }: LeadershipOptions,
   state: LeaderState,
   seen: LeaderKeys,
 ): Promise<boolean> {
@@ -216,7 +203,7 @@ export interface HandOverDeps {
 }
 
 /** Passes the leadership to another node and raises the epoch, in one transaction. Returns false if nothing changed. */
-export async function handOver(deps: HandOverDeps, toNodeId: string): Promise<boolean> {
+async function handOver(deps: HandOverDeps, toNodeId: string): Promise<boolean> {
   const { store, logger, nodeId, state } = deps;
   const held = state.term();
   if (!held || !state.isLeader() || toNodeId === nodeId) return false;

@@ -30,14 +30,14 @@ export interface SupersedeDeps {
 export async function supersedeOlderLeader(deps: SupersedeDeps, signal: AbortSignal): Promise<void> {
   const { clock, heartbeatMs, logger, nodeId, leadership } = deps;
   /** The leader and epoch that passed the check. A leader cannot change its release within one epoch. */
-  let settled = '';
+  let checked = '';
   while (!signal.aborted) {
     await clock.sleep(2 * heartbeatMs, signal, 'poll');
     const { leader: leaderId, epoch } = leadership.view();
-    if (signal.aborted || leaderId === null || settled === `${leaderId} ${epoch}`) continue;
+    if (signal.aborted || leaderId === null || checked === `${leaderId} ${epoch}`) continue;
     try {
       const build = await checkLeaderProtocol(deps, leaderId);
-      if (build === 'fits') settled = `${leaderId} ${epoch}`;
+      if (build === 'fits') checked = `${leaderId} ${epoch}`;
       if (build === 'older' && (await leadership.takeFrom(leaderId))) {
         logger.warn(
           { nodeId, from: leaderId },

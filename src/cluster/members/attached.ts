@@ -23,9 +23,14 @@ const emptySweepMs = 5_000;
 /** A stream is closed if its first report does not arrive within this time. */
 const firstReportMs = 5_000;
 
-export interface AttachedDeps extends StreamsDeps, RepairDeps {
+export interface AttachedDeps {
+  /** This voter's nodeId. */
+  nodeId: string;
   store: Store;
+  clock: Clock;
+  logger: Logger;
   membership: Pick<LiveMembership, 'onChange' | 'lastView' | 'getAllNodes'>;
+  lease(): Lease | null;
   onLease(listener: () => void): () => void;
   /** Whether this voter's bootstrap file lists the node as an initial node of the cluster. */
   isNamed(nodeId: string): boolean;
@@ -151,14 +156,6 @@ async function recordReport(deps: AttachedDeps, one: AttachedWorker, given: Node
 /** How long a voter keeps its workers after losing its lease. A new lease often follows immediately. */
 const leaseGraceMs = 1_000;
 
-export interface StreamsDeps {
-  /** This voter's nodeId. */
-  nodeId: string;
-  clock: Clock;
-  logger: Logger;
-  lease(): Lease | null;
-}
-
 /** A worker with an open or recently broken stream. */
 export interface AttachedWorker {
   nodeId: string;
@@ -174,31 +171,17 @@ export interface AttachedWorker {
   end: AbortController;
 }
 
-export interface WorkerStreams {
-  get(nodeId: string): AttachedWorker | undefined;
-  /** Adds a stream, and closes the worker's previous one. */
-  add(one: AttachedWorker): void;
-  /** Lists the workers that have an open stream and are still reporting. */
-  open(): AttachedWorker[];
-  /** Closes the stream and sends the reason to the worker. The record stays. */
-  end(one: AttachedWorker, why: ClusterError): void;
-  endAll(why: string): void;
-  /** Deletes the worker's record. Never rejects. */
-  remove(one: AttachedWorker): Promise<void>;
-  /** Drops workers that stopped reporting or did not reconnect, and all workers if this voter has no lease. */
-  sweep(): void;
-  isEmpty(): boolean;
-  /** Creates the error that sends a worker to another voter. */
-  away(why: string): ClusterError;
-}
+type WorkerStreams = ReturnType<typeof createWorkerStreams>;
 
-export function createWorkerStreams(deps: StreamsDeps): WorkerStreams {
+function createWorkerStreams(deps: AttachedDeps) {
   const { nodeId: via, clock, logger } = deps;
   const workers = new Map<string, AttachedWorker>();
   let withoutLeaseMs: number | null = null;
 
+  /** Creates the error that sends a worker to another voter. */
   const away = (why: string): ClusterError =>
     new ClusterError('unavailable', `${via} ${why}`, { nodeId: via, next: 'connect to another voter' });
+  /** Closes the stream and sends the reason to the worker. The record stays. */
   const end = (one: AttachedWorker, why: ClusterError): void => {
     if (workers.get(one.nodeId) === one) workers.delete(one.nodeId);
     one.record.stop();
@@ -207,6 +190,7 @@ export function createWorkerStreams(deps: StreamsDeps): WorkerStreams {
   const endAll = (why: string): void => {
     for (const one of [...workers.values()]) end(one, away(why));
   };
+  /** Deletes the worker's record. Never rejects. */
   const remove = (one: AttachedWorker): Promise<void> =>
     one.record.remove().catch((thrown: unknown) => {
       // The record will expire with the lease.
@@ -220,15 +204,18 @@ export function createWorkerStreams(deps: StreamsDeps): WorkerStreams {
     end,
     endAll,
     remove,
-    get: (nodeId) => workers.get(nodeId),
-    add(one) {
+    get: (nodeId: string) => workers.get(nodeId),
+    /** Adds a stream, and closes the worker's previous one. */
+    add(one: AttachedWorker): void {
       const before = workers.get(one.nodeId);
       if (before !== undefined) end(before, away(`has a newer stream from ${one.nodeId}`));
       workers.set(one.nodeId, one);
     },
+    /** Lists the workers that have an open stream and are still reporting. */
     open: () => [...workers.values()].filter((one) => one.leftMs === null && !isTimedOut(one)),
     isEmpty: () => workers.size === 0,
-    sweep() {
+    /** Drops workers that stopped reporting or did not reconnect, and all workers if this voter has no lease. */
+    sweep(): void {
       withoutLeaseMs = deps.lease() === null ? (withoutLeaseMs ?? clock.nowMs()) : null;
       const hasNone = withoutLeaseMs !== null && clock.nowMs() - withoutLeaseMs > leaseGraceMs;
       if (hasNone && workers.size > 0) endAll('has no lease in the store');
@@ -244,15 +231,6 @@ export function createWorkerStreams(deps: StreamsDeps): WorkerStreams {
 /** etcd allows 128 operations per transaction. */
 const perTransaction = 100;
 
-export interface RepairDeps {
-  /** This voter's nodeId. */
-  nodeId: string;
-  store: Pick<Store, 'list' | 'txn'>;
-  logger: Logger;
-  lease(): Lease | null;
-  membership: Pick<LiveMembership, 'lastView'>;
-}
-
 /** Closes the stream if another voter has the worker now. A live worker reconnects, and its new stream wins. */
 const claim = (streams: WorkerStreams, one: AttachedWorker, lease: Lease): Promise<void> =>
   one.record.claim(lease).catch((thrown: unknown) => streams.end(one, asClusterError(thrown)));
@@ -260,7 +238,7 @@ const claim = (streams: WorkerStreams, one: AttachedWorker, lease: Lease): Promi
 /**
  * Repairs records after each membership read: an old stream's write may have arrived late, or a lease may have expired.
  */
-export function repairRecords({ nodeId: via, lease, membership }: RepairDeps, streams: WorkerStreams): void {
+function repairRecords({ nodeId: via, lease, membership }: AttachedDeps, streams: WorkerStreams): void {
   const on = lease();
   const ours = new Map(streams.open().map((one) => [one.nodeId, one]));
   if (on === null || ours.size === 0) return;
@@ -273,7 +251,7 @@ export function repairRecords({ nodeId: via, lease, membership }: RepairDeps, st
 }
 
 /** Rewrites all worker records on this voter's current lease, in batches. Never rejects. */
-export async function rewriteRecords(deps: RepairDeps, streams: WorkerStreams): Promise<void> {
+async function rewriteRecords(deps: AttachedDeps, streams: WorkerStreams): Promise<void> {
   const lease = deps.lease();
   const all = streams.open().filter((one) => one.record.last() !== null);
   if (lease === null || all.length === 0) return;

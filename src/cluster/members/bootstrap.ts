@@ -19,9 +19,12 @@ import {
 import { readExclusion, type VoterExclusion } from './generation.ts';
 import { storedClusterSchema } from './records.ts';
 
-/** Reads the state on disk. A missing file is null, and a file with any other problem is 'unreadable'. */
-export function readStartFacts(paths: BootstrapPaths, nodeId: string, peer: string): StartFacts {
-  return {
+/**
+ * Plans etcd's start. Before the first start it writes cluster.json durably, so that no later start can create a second
+ * cluster.
+ */
+export function prepareEtcdStart(paths: BootstrapPaths, nodeId: string, peer: string): EtcdStart {
+  const facts: StartFacts = {
     nodeId,
     peer,
     bootstrap: readJson(paths.bootstrap, bootstrapSchema),
@@ -30,14 +33,6 @@ export function readStartFacts(paths: BootstrapPaths, nodeId: string, peer: stri
     exclusion: readExclusion(paths.data),
     recovering: isHalfRecovered(paths.data),
   };
-}
-
-/**
- * Plans etcd's start. Before the first start it writes cluster.json durably, so that no later start can create a second
- * cluster.
- */
-export function prepareEtcdStart(paths: BootstrapPaths, nodeId: string, peer: string): EtcdStart {
-  const facts = readStartFacts(paths, nodeId, peer);
   const start = planEtcdStart(facts);
   if (start.kind === 'wait') return start;
   const state = start.kind === 'existing' ? 'member' : 'founding';
@@ -86,7 +81,7 @@ export async function checkClusterId(store: Store, clock: Clock, paths: Bootstra
   return theirs;
 }
 
-/** The state on disk. 'unreadable' means that a file exists but is invalid. */
+/** The state on disk. A missing file is null, and 'unreadable' means that a file exists but is invalid. */
 export interface StartFacts {
   nodeId: string;
   /** The configured peer address (host:port) of this node's etcd member. */
@@ -107,12 +102,12 @@ export type EtcdStart =
   /** etcd must not start. The node reports itself unhealthy, with the reason and what an operator can do. */
   | { kind: 'wait'; reason: string; next: string };
 
-export const wait = (reason: string, next: string): EtcdStart => ({ kind: 'wait', reason, next });
+const wait = (reason: string, next: string): EtcdStart => ({ kind: 'wait', reason, next });
 
 export const describeExclusion = ({ nodeId, address }: VoterExclusion): string =>
   `this cluster was recovered without this node and now runs on ${nodeId} (${address})`;
 
-export function rejoinInstructions({ address }: VoterExclusion): string {
+function rejoinInstructions({ address }: VoterExclusion): string {
   const { host } = hostAndPort(address);
   // Root runs the package's command line, which may be older than this daemon.
   return `on ${host}, run: claudecluster token create --role voter; then on this host, with that token (package 0.4.0 calls the flag --anew): claudecluster join ${host} --rejoin --token-file -`;
@@ -120,11 +115,11 @@ export function rejoinInstructions({ address }: VoterExclusion): string {
 
 /** Decides from the state on disk whether and how etcd starts. Pure. */
 export function planEtcdStart(facts: StartFacts): EtcdStart {
-  const { nodeId, bootstrap, cluster, hasData, exclusion: stoodDown } = facts;
+  const { nodeId, bootstrap, cluster, hasData, exclusion } = facts;
   if (facts.recovering) {
     return wait('a recovery was started on this host and has not finished', 'run claudecluster recover to resume it');
   }
-  if (stoodDown !== null) return wait(describeExclusion(stoodDown), rejoinInstructions(stoodDown));
+  if (exclusion !== null) return wait(describeExclusion(exclusion), rejoinInstructions(exclusion));
   if (cluster === 'unreadable') {
     return wait(
       'data/cluster.json cannot be read',

@@ -4,6 +4,7 @@
  */
 import { parseOrNull } from '../../base/parse-as.ts';
 import { keys } from '../../base/store-keys.ts';
+import { within } from '../../base/within.ts';
 import type { KnownNode } from '../../host/cluster-queries.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Store } from '../../ports/store.ts';
@@ -71,17 +72,14 @@ export function callersFromVoters(ask: (nodeId: string) => Promise<KnownNode>, c
     if (who !== null) known.set(nodeId, { who, atMs: clock.nowMs() });
     return who;
   };
-  const within = async (nodeId: string, ms: number): Promise<KnownNode | null> => {
-    const timeoutAbort = new AbortController();
-    const timedOut = clock.sleep(ms, timeoutAbort.signal).then(() => known.get(nodeId)?.who ?? null);
-    return Promise.race([learn(nodeId), timedOut]).finally(() => timeoutAbort.abort());
-  };
+  const learnWithin = async (nodeId: string, ms: number): Promise<KnownNode | null> =>
+    (await within(clock, ms, learn(nodeId))) ?? known.get(nodeId)?.who ?? null;
   return {
     async member(nodeId) {
       const last = known.get(nodeId);
       const isFresh = last?.who.approved === true && clock.nowMs() - last.atMs <= freshMs;
-      return isFresh ? last.who : within(nodeId, waits.member);
+      return isFresh ? last.who : learnWithin(nodeId, waits.member);
     },
-    now: (nodeId) => within(nodeId, waits.now),
+    now: (nodeId) => learnWithin(nodeId, waits.now),
   };
 }

@@ -5,7 +5,7 @@
 import type { NodeRecord } from './records.ts';
 
 /** Smaller differences are ignored, because a heartbeat is read some time after it was written. */
-export const clockToleranceMs = 60_000;
+const clockToleranceMs = 60_000;
 
 /** Returns `isoA` minus `isoB` in ms, or undefined if either is missing or invalid. */
 export function clockDifference(isoA: string | undefined, isoB: string | undefined): number | undefined {

@@ -19,11 +19,11 @@ import type { NodeInfo } from '../../ports/membership.ts';
 export const firstGeneration = '1';
 
 /** For example `2-a1b2c3d4`: a number and the ID of the recovery. */
-const founding = z.string().regex(/^[1-9]\d{0,5}(-[0-9a-f]{8})?$/);
-const generationFileSchema = z.looseObject({ founding });
+const generationSchema = z.string().regex(/^[1-9]\d{0,5}(-[0-9a-f]{8})?$/);
+const generationFileSchema = z.looseObject({ founding: generationSchema });
 
 const exclusionSchema = z.looseObject({
-  founding,
+  founding: generationSchema,
   /** The voter of the recovered cluster that reported it, and its gRPC address. */
   nodeId: z.string().min(1),
   address: z.string().min(1),
@@ -41,7 +41,7 @@ export function isLaterGeneration(one: string, other: string): boolean {
   return first === second ? one > other : first > second;
 }
 
-export const isGeneration = (value: unknown): value is string => founding.safeParse(value).success;
+export const isGeneration = (value: unknown): value is string => generationSchema.safeParse(value).success;
 
 /** null: this node has not reached its store yet. Throws errno errors. */
 export function readGeneration(data: string): string | null {
@@ -111,8 +111,8 @@ export async function findLaterGeneration(
 ): Promise<VoterExclusion | null> {
   const answers = await Promise.all(
     otherVoters.map(async (one) => {
-      const founding = await ask(one).catch((thrown: unknown) => asClusterError(thrown).detail.founding);
-      return { ...one, founding: isGeneration(founding) ? founding : firstGeneration };
+      const generation = await ask(one).catch((thrown: unknown) => asClusterError(thrown).detail.founding);
+      return { ...one, founding: isGeneration(generation) ? generation : firstGeneration };
     }),
   );
   const [latest] = answers

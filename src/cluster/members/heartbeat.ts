@@ -88,12 +88,9 @@ export function createHeartbeat(options: HeartbeatOptions): Heartbeat {
   });
 
   return {
-    start: heartbeatLoop.start,
-    touch: heartbeatLoop.touch,
+    ...heartbeatLoop,
     lease: lease.live,
     onLease: lease.onChange,
-    written: heartbeatLoop.written,
-    firstWritten: heartbeatLoop.firstWritten,
     async stop({ revoke = true } = {}) {
       stopping.abort();
       await heartbeatLoop.stop();
@@ -141,36 +138,56 @@ export interface HeartbeatLoop {
 const retryMs = 250;
 
 export function createHeartbeatLoop(options: HeartbeatLoopOptions): HeartbeatLoop {
-  const { clock } = options;
+  const { clock, logger, nodeId, heartbeatMs } = options;
   const stopping = new AbortController();
   const first = new AbortController();
-  const asked = createHeartbeatRequests();
+  /** The callers of `touch` that wait for a heartbeat, oldest first. */
+  const waiting: (() => void)[] = [];
   let wake = new AbortController();
   let written: { seq: number; atMs: number | null } = { seq: 0, atMs: null };
   let running: Promise<void> = Promise.resolve();
 
   const beat = async (): Promise<void> => {
-    const asks = asked.soFar();
+    const waitingBefore = waiting.length;
     // Failed heartbeats do not count, because a commit requires three recorded ones (P4).
     const seq = written.seq + 1;
     await options.beat(seq);
     written = { seq, atMs: clock.nowMs() };
-    asked.answer(asks);
+    for (const done of waiting.splice(0, waitingBefore)) done();
     if (seq === 1) first.abort();
   };
 
-  const newWake = (): AbortSignal => {
-    wake = new AbortController();
-    return wake.signal;
+  /** Sends heartbeats until stopped. A failure is retried soon and logged once. */
+  const run = async (): Promise<void> => {
+    let failing = false;
+    let nextMs = clock.nowMs();
+    while (!stopping.signal.aborted) {
+      wake = new AbortController();
+      try {
+        await beat();
+        if (failing) logger.info({ nodeId }, 'heartbeats are written again');
+        failing = false;
+        nextMs = Math.max(nextMs + heartbeatMs, clock.nowMs());
+      } catch (thrown) {
+        const error = asClusterError(thrown);
+        const fields = { nodeId, error: error.message, ...error.detail };
+        if (!failing) logger.warn(fields, 'heartbeat not written');
+        failing = true;
+        nextMs = clock.nowMs() + Math.min(retryMs, heartbeatMs);
+      }
+      await withSignals([wake.signal, stopping.signal], (signal) => clock.sleep(nextMs - clock.nowMs(), signal));
+      // An extra heartbeat restarts the interval, so that heartbeats do not bunch up.
+      if (wake.signal.aborted) nextMs = clock.nowMs();
+    }
   };
 
   return {
     start() {
-      running = runLoop(options, { beat, stopping: stopping.signal, newWake });
+      running = run();
     },
     touch() {
       if (stopping.signal.aborted) return Promise.resolve();
-      const answered = asked.ask();
+      const answered = new Promise<void>((done) => waiting.push(done));
       wake.abort();
       return answered;
     },
@@ -179,65 +196,7 @@ export function createHeartbeatLoop(options: HeartbeatLoopOptions): HeartbeatLoo
     async stop() {
       stopping.abort();
       await running;
-      asked.answer(asked.soFar());
-    },
-  };
-}
-
-interface RunLoopDeps {
-  beat(): Promise<void>;
-  stopping: AbortSignal;
-  /** Returns the signal that interrupts the next pause. */
-  newWake(): AbortSignal;
-}
-
-/** Sends heartbeats until stopped. A failure is retried soon and logged once. */
-async function runLoop({ clock, logger, nodeId, heartbeatMs }: HeartbeatLoopOptions, deps: RunLoopDeps): Promise<void> {
-  const { stopping } = deps;
-  let failing = false;
-  let nextMs = clock.nowMs();
-  while (!stopping.aborted) {
-    const wake = deps.newWake();
-    try {
-      await deps.beat();
-      if (failing) logger.info({ nodeId }, 'heartbeats are written again');
-      failing = false;
-      nextMs = Math.max(nextMs + heartbeatMs, clock.nowMs());
-    } catch (thrown) {
-      const error = asClusterError(thrown);
-      const fields = { nodeId, error: error.message, ...error.detail };
-      if (!failing) logger.warn(fields, 'heartbeat not written');
-      failing = true;
-      nextMs = clock.nowMs() + Math.min(retryMs, heartbeatMs);
-    }
-    await withSignals([wake, stopping], (signal) => clock.sleep(nextMs - clock.nowMs(), signal));
-    // An extra heartbeat restarts the interval, so that heartbeats do not bunch up.
-    if (wake.aborted) nextMs = clock.nowMs();
-  }
-}
-
-interface HeartbeatRequests {
-  /** Resolves when a heartbeat that began after this was written, or at the stop. */
-  ask(): Promise<void>;
-  /** Returns the number of requests so far. */
-  soFar(): number;
-  /** Resolves the first `asks` requests, after a heartbeat that began later has been written. */
-  answer(asks: number): void;
-}
-
-/** Tracks the callers that wait for an extra heartbeat. */
-function createHeartbeatRequests(): HeartbeatRequests {
-  let asked = 0;
-  let waiting: { asked: number; done: () => void }[] = [];
-  return {
-    ask() {
-      asked += 1;
-      return new Promise<void>((done) => waiting.push({ asked, done }));
-    },
-    soFar: () => asked,
-    answer(asks) {
-      for (const one of waiting.filter((each) => each.asked <= asks)) one.done();
-      waiting = waiting.filter((each) => each.asked > asks);
+      for (const done of waiting.splice(0)) done();
     },
   };
 }

@@ -3,7 +3,8 @@
  * Voters of 0.1.0 do not implement the stream. While no voter accepts it, a worker whose configuration has `etcd` uses
  * the store directly.
  */
-import { withSignals } from '../../base/signals.ts';
+import { whenAborted, withSignals } from '../../base/signals.ts';
+import { within } from '../../base/within.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
 import type { ClusterQueries } from '../../host/cluster-queries.ts';
 import type { Clock } from '../../ports/clock.ts';
@@ -32,8 +33,13 @@ export interface DirectConnection {
   close(): Promise<void>;
 }
 
-export interface LinkDeps extends Omit<VoterDialerDeps, 'onTaken'> {
+export interface LinkDeps {
+  clock: Clock;
+  logger: Logger;
   book: VoterList;
+  /** The stream is closed if a report is not acknowledged within this time. */
+  leaseMs: number;
+  dial(address: string): VoterConnection;
   /** Opened only if no voter accepts the stream. null if the configuration gives no access to the store. */
   direct: (() => DirectConnection) | null;
   /** Called after each new connection, which needs a report immediately. */
@@ -67,25 +73,18 @@ function createGate(): { opened: Promise<void>; open(): void } {
   return { opened, open: () => open() };
 }
 
-interface Fallback {
-  /** Returns null unless the connection is open. */
-  way(): DirectConnection | null;
-  /** Returns true if this call opened the connection. Never throws. */
-  open(why: string): boolean;
-  /** Never rejects. */
-  close(): Promise<void>;
-}
-
 /** Manages the direct connection to the store while no voter accepts the stream. */
-function createFallback({ direct, logger }: Pick<LinkDeps, 'direct' | 'logger'>): Fallback {
-  let way: DirectConnection | null = null;
+function createFallback({ direct, logger }: Pick<LinkDeps, 'direct' | 'logger'>) {
+  let connection: DirectConnection | null = null;
   let lastLogged = '';
   return {
-    way: () => way,
-    open(seen) {
-      if (way !== null || direct === null) return false;
+    /** Returns null unless the connection is open. */
+    connection: () => connection,
+    /** Returns true if this call opened the connection. Never throws. */
+    open(seen: string): boolean {
+      if (connection !== null || direct === null) return false;
       try {
-        way = direct();
+        connection = direct();
         logger.info({ seen }, 'no voter accepts the stream; connecting to the store directly');
         return true;
       } catch (thrown) {
@@ -100,9 +99,10 @@ function createFallback({ direct, logger }: Pick<LinkDeps, 'direct' | 'logger'>)
         return false;
       }
     },
-    async close() {
-      const before = way;
-      way = null;
+    /** Never rejects. */
+    async close(): Promise<void> {
+      const before = connection;
+      connection = null;
       await before?.close();
     },
   };
@@ -111,20 +111,17 @@ function createFallback({ direct, logger }: Pick<LinkDeps, 'direct' | 'logger'>)
 export function createLink(deps: LinkDeps): Link {
   const { clock, book, dial } = deps;
   const asked = createGate();
-  const way = createVoterDialer({
-    ...deps,
-    onTaken: () => {
-      asked.open();
-      deps.onDirectChange();
-    },
+  const dialer = createVoterDialer(deps, () => {
+    asked.open();
+    deps.onDirectChange();
   });
   const listeners: ((news: News) => void)[] = [];
-  const store = createFallback(deps);
+  const fallback = createFallback(deps);
   let known: News | null = null;
   let aheadMs: number | undefined;
   let hinted = new AbortController();
 
-  const toAsk = { addresses: () => book.dialOrder(), dial, warm: way.voter };
+  const toAsk = { addresses: () => book.dialOrder(), dial, warm: dialer.voter };
 
   const applyReply = ({ news, wall }: Reply): void => {
     aheadMs = clockDifference(clock.wallIso(), wall);
@@ -135,7 +132,7 @@ export function createLink(deps: LinkDeps): Link {
     hinted.abort(); // A voter may have been updated to a build that accepts the stream.
   };
   const pause = async (failed: number, signal: AbortSignal): Promise<void> => {
-    const { first, most } = store.way() === null ? pauses : fallbackPauses;
+    const { first, most } = fallback.connection() === null ? pauses : fallbackPauses;
     const jitter = Number.parseInt(clock.randomId(4), 16) / 2 ** 32;
     const longMs = Math.min(most, first * 2 ** Math.min(failed, 16)) * (1 - jitter / 2);
     hinted = new AbortController();
@@ -146,7 +143,7 @@ export function createLink(deps: LinkDeps): Link {
     async run(signal) {
       let last: string | undefined;
       for (let failed = 0; !signal.aborted; ) {
-        const servedBy = await way.follow(last, signal);
+        const servedBy = await dialer.follow(last, signal);
         asked.open();
         if (signal.aborted) return;
         last = servedBy ?? last;
@@ -154,31 +151,34 @@ export function createLink(deps: LinkDeps): Link {
           failed = 0;
           continue;
         }
-        if (store.open(way.problem())) deps.onDirectChange();
+        if (fallback.open(dialer.problem())) deps.onDirectChange();
         await pause(failed, signal);
         failed = hinted.signal.aborted ? 0 : failed + 1;
       }
     },
     async report(record) {
       await asked.opened;
-      const direct = way.voter() === null ? store.way() : null;
+      const direct = dialer.voter() === null ? fallback.connection() : null;
       if (direct !== null) return applyReply(await direct.report(record));
-      if (way.voter() === null) {
+      if (dialer.voter() === null) {
         const next = 'check that the voters are running and are listed under `voters` in config.yaml';
-        throw new ClusterError('unavailable', 'this node is not connected to a voter', { seen: way.problem(), next });
+        throw new ClusterError('unavailable', 'this node is not connected to a voter', {
+          seen: dialer.problem(),
+          next,
+        });
       }
-      applyReply(await way.report(record));
+      applyReply(await dialer.report(record));
       // The worker's own lease had to keep it online until the voter had written its record.
-      void store.close();
+      void fallback.close();
     },
-    queries: askVoters({ ...toAsk, otherwise: () => store.way()?.queries ?? null }),
+    queries: askVoters({ ...toAsk, otherwise: () => fallback.connection()?.queries ?? null }),
     voters: exchangeWithVoters(toAsk),
     news: () => known,
     onNews: (listener) => void listeners.push(listener),
     clockAheadMs: () => aheadMs,
     async goodbye() {
-      await way.goodbye();
-      await store.close();
+      await dialer.goodbye();
+      await fallback.close();
     },
   };
 }
@@ -212,33 +212,6 @@ export interface VoterConnection extends QueryConnection {
   attach(timeoutMs: number, lifeMs: number): Promise<VoterStream>;
 }
 
-export interface VoterDialerDeps {
-  clock: Clock;
-  logger: Logger;
-  book: Pick<VoterList, 'dialOrder'>;
-  /** The stream is closed if a report is not acknowledged within this time. */
-  leaseMs: number;
-  dial(address: string): VoterConnection;
-  /** Called when a voter accepts the stream, which needs a report immediately. */
-  onTaken(): void;
-}
-
-export interface VoterDialer {
-  /**
-   * Tries each voter until one provides a working stream, and returns its address when that stream ends. Returns null
-   * if every voter failed. Never rejects.
-   */
-  follow(last: string | undefined, signal: AbortSignal): Promise<string | null>;
-  /** Returns the connection of the current stream, or null. */
-  voter(): VoterConnection | null;
-  /** Throws ClusterError if the report may not have been recorded. */
-  report(record: NodeRecord): Promise<Reply>;
-  /** Describes the last connection failure. */
-  problem(): string;
-  /** Closes the current stream gracefully. Never rejects. */
-  goodbye(): Promise<void>;
-}
-
 interface ActiveStream {
   voter: VoterConnection;
   stream: VoterStream;
@@ -246,7 +219,8 @@ interface ActiveStream {
   provedMs: number | null;
 }
 
-export function createVoterDialer({ clock, logger, book, leaseMs, dial, onTaken }: VoterDialerDeps): VoterDialer {
+/** @param onTaken called when a voter accepts the stream, which needs a report immediately */
+function createVoterDialer({ clock, logger, book, leaseMs, dial }: LinkDeps, onTaken: () => void) {
   let active: ActiveStream | null = null;
   let problem = 'no voter is known';
 
@@ -259,7 +233,7 @@ export function createVoterDialer({ clock, logger, book, leaseMs, dial, onTaken 
       if (signal.aborted) return false;
       active = now;
       onTaken();
-      await withSignals([now.stream.ended, signal], aborted);
+      await withSignals([now.stream.ended, signal], whenAborted);
       if (signal.aborted) return true; // The last report is still to come.
       active = null;
       problem = asClusterError(now.stream.ended.reason).message;
@@ -274,20 +248,24 @@ export function createVoterDialer({ clock, logger, book, leaseMs, dial, onTaken 
   };
 
   return {
-    async follow(last, signal) {
+    /**
+     * Tries each voter until one provides a working stream, and returns its address when that stream ends. Returns null
+     * if every voter failed. Never rejects.
+     */
+    async follow(last: string | undefined, signal: AbortSignal): Promise<string | null> {
       for (const address of book.dialOrder(last)) {
         if (!signal.aborted && (await hold(address, signal))) return address;
       }
       return null;
     },
+    /** Returns the connection of the current stream, or null. */
     voter: () => active?.voter ?? null,
-    async report(record) {
+    /** Throws ClusterError if the report may not have been recorded. */
+    async report(record: NodeRecord): Promise<Reply> {
       const now = active;
       if (now === null)
         throw new ClusterError('unavailable', 'this node is not connected to a voter', { seen: problem });
-      const answered = new AbortController();
-      const tooLate = clock.sleep(leaseMs, answered.signal).then(() => null);
-      const reply = await Promise.race([now.stream.report(record), tooLate]).finally(() => answered.abort());
+      const reply = await within(clock, leaseMs, now.stream.report(record));
       if (reply === null) {
         now.voter.close();
         throw new ClusterError('unavailable', `${now.voter.address} did not acknowledge a report within ${leaseMs} ms`);
@@ -296,17 +274,12 @@ export function createVoterDialer({ clock, logger, book, leaseMs, dial, onTaken 
       now.provedMs ??= clock.nowMs();
       return reply;
     },
+    /** Describes the last connection failure. */
     problem: () => problem,
-    async goodbye() {
+    /** Closes the current stream gracefully. Never rejects. */
+    async goodbye(): Promise<void> {
       await active?.stream.goodbye();
       active?.voter.close();
     },
   };
-}
-
-function aborted(signal: AbortSignal): Promise<void> {
-  return new Promise((done) => {
-    if (signal.aborted) done();
-    signal.addEventListener('abort', () => done(), { once: true });
-  });
 }

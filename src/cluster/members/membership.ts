@@ -161,10 +161,8 @@ export function createRecordReader(deps: { store: Store; clock: Clock; logger: L
 
   return {
     async read() {
-      const [ofMembers, ofNodes] = (await store.changesOf([members.question(), records.question()])) as [
-        Changes,
-        Changes,
-      ];
+      const questions = [members.question(), records.question()];
+      const [ofMembers, ofNodes] = (await store.changesOf(questions)) as [Changes, Changes];
       const [all, live] = await Promise.all([members.take(ofMembers), records.take(ofNodes)]);
       const readAtMs = clock.nowMs();
       recordSightings(live, readAtMs);
@@ -217,18 +215,11 @@ export interface FollowDeps<T extends { nodeId: string }> {
 /** Records by nodeId. null stands for an invalid record. */
 export type Records<T> = ReadonlyMap<string, T | null>;
 
-export interface FollowedRecords<T> {
-  /** Returns the store query whose result `take` expects. */
-  question(): { prefix: string; since: number };
-  /** Applies the changes and returns all records. Calls must not overlap. Throws ClusterError 'unavailable'. */
-  take(delta: Changes): Promise<Records<T>>;
-}
-
 /**
  * Follows the records below one prefix incrementally, so the cost grows with the changes and not with the cluster
  * (P12). If the store counts fewer records than are known, some were deleted, and all are read again.
  */
-export function followRecords<T extends { nodeId: string }>(deps: FollowDeps<T>): FollowedRecords<T> {
+function followRecords<T extends { nodeId: string }>(deps: FollowDeps<T>) {
   const { store, logger, prefix, schema } = deps;
   let known: Records<T> = new Map();
   let since = 0;
@@ -258,8 +249,10 @@ export function followRecords<T extends { nodeId: string }>(deps: FollowDeps<T>)
   };
 
   return {
+    /** Returns the store query whose result `take` expects. */
     question: () => ({ prefix, since }),
-    async take(delta) {
+    /** Applies the changes and returns all records. Calls must not overlap. Throws ClusterError 'unavailable'. */
+    async take(delta: Changes): Promise<Records<T>> {
       const merged = merge(known, delta);
       // A store that was restored from a backup continues from an earlier revision.
       const isComplete = merged.size === delta.count && delta.revision >= since;
@@ -294,7 +287,7 @@ export interface NodeFacts {
 }
 
 /** One node as an observer sees it at `nowMs`. Pure. */
-export function nodeInfoOf(of: NodeFacts, nowMs: number): NodeInfo {
+function nodeInfoOf(of: NodeFacts, nowMs: number): NodeInfo {
   const { nodeId, member, record, voter, sighting, clockAheadMs } = of;
   const lastSeenMsAgo = sighting ? nowMs - sighting.atMs : null;
   // An attached worker's record is written only when it changes, so its voter's heartbeats count instead.
@@ -334,19 +327,13 @@ export function nodeInfoOf(of: NodeFacts, nowMs: number): NodeInfo {
   return info;
 }
 
-export function damagedMember(nodeId: string, record: NodeRecord | undefined): MemberRecord {
+function damagedMember(nodeId: string, record: NodeRecord | undefined): MemberRecord {
   const { address = '', role = 'voter', protocol = { min: 0, max: 0 } } = record ?? {};
   return { nodeId, address, role, approved: true, protocol, release: null };
 }
 
-export interface SharedRead<T> {
-  (): Promise<T>;
-  /** The read that is under way, if any. */
-  running(): Promise<T> | null;
-}
-
 /** Lets concurrent callers share one read, but only a read that began after their call. */
-export function sharedRead<T>(read: () => Promise<T>): SharedRead<T> {
+function sharedRead<T>(read: () => Promise<T>) {
   let reading: Promise<T> | null = null;
   let next: Promise<T> | null = null;
   const shared = (): Promise<T> => {
@@ -364,5 +351,5 @@ export function sharedRead<T>(read: () => Promise<T>): SharedRead<T> {
       });
     return next;
   };
-  return Object.assign(shared, { running: () => reading });
+  return Object.assign(shared, { running: (): Promise<T> | null => reading });
 }

@@ -12,7 +12,7 @@ const perRelease = 3;
 
 const holder = z.object({ nodeId: z.string(), address: z.string(), release: z.string() });
 
-export const newsSchema = z.object({
+const newsSchema = z.object({
   /** gRPC addresses of all voters. */
   voters: z.array(z.string()).default([]),
   /** The voters' nodeIds, if known. No other node may answer at those addresses. */

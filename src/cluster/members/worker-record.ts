@@ -79,13 +79,13 @@ export function createWorkerRecord({ store, via, nodeId }: WorkerRecordDeps): Wo
   const keep: WorkerRecord['keep'] = async (given, lease, always) => {
     if (isClosed) throw superseded(nodeId, null);
     const record = recordOn(given, lease);
-    const said = contentOf(record);
-    if (!always && written?.content === said) return;
+    const content = contentOf(record);
+    if (!always && written?.content === content) return;
     let replaces = written?.revision ?? (await replaceable(record));
     for (;;) {
       const revision = await store.txn([{ key, modRevision: replaces }], [put(record)]);
       if (revision > 0) {
-        written = { record, content: said, revision };
+        written = { record, content, revision };
         return;
       }
       replaces = await replaceable(record);

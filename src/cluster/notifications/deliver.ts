@@ -86,7 +86,7 @@ const hookReceiver: Receiver = { url: '', secrets: [], types: [], waitMinutes: 1
 const receiverVersion = ({ at, testedAt = '' }: Receiver): string => `${at} ${testedAt}`;
 
 /** Returns a poll function that starts due deliveries without awaiting them. */
-export function createDeliverer(deps: DeliverDeps): (receivers: Map<string, Receiver>) => void {
+function createDeliverer(deps: DeliverDeps): (receivers: Map<string, Receiver>) => void {
   const { store, clock, logger } = deps;
   const busy = new Set<string>();
   /**

@@ -35,7 +35,7 @@ const maxDrafts = 25;
  */
 const conditionsEvery = 3;
 /** The same while nothing hints at a condition. The nodes' records say nothing about backups and certificates. */
-const calmConditionsEvery = 12;
+const idleConditionsEvery = 12;
 
 interface Conditions extends Pick<OutboxState, 'told' | 'members'> {
   drafts: NotificationDraft[];
@@ -115,7 +115,10 @@ export function createGatherer(deps: GatherDeps): () => Promise<void> {
     return found;
   };
 
-  const readConditions = async ({ told, members }: Pick<OutboxState, 'told' | 'members'>): Promise<Conditions> => {
+  const readConditions = async ({
+    told: reported,
+    members,
+  }: Pick<OutboxState, 'told' | 'members'>): Promise<Conditions> => {
     const nowMs = clock.nowMs();
     const [status, receivers] = await Promise.all([deps.status(), listReceivers(store)]);
     const conditions = conditionsOf(
@@ -130,12 +133,12 @@ export function createGatherer(deps: GatherDeps): () => Promise<void> {
     const drafts = changed.slice(0, maxDrafts);
     const isAll = drafts.length === changed.length;
     const now: OutboxState['told'] = {};
-    for (const [key, ends] of Object.entries(told)) {
+    for (const [key, ends] of Object.entries(reported)) {
       if (held.has(key) || drafts.length >= maxDrafts) now[key] = ends;
       else if (ends !== null) drafts.push(ends as NotificationDraft);
     }
     for (const { key, holdsMs, begins, ends } of conditions) {
-      if (key in told) continue;
+      if (key in reported) continue;
       const from = since.get(key) ?? nowMs;
       since.set(key, from);
       if (nowMs - from < holdsMs || drafts.length >= maxDrafts) continue;
@@ -146,23 +149,24 @@ export function createGatherer(deps: GatherDeps): () => Promise<void> {
   };
 
   /** The last event that `isIdle` has seen. */
-  let calmAt = '';
+  let lastSeenEvent = '';
   /**
    * Whether no condition holds, no update has stalled since the last call, and the same nodes are all healthy. A node
    * that an update has just worked on may be restarting. If it stays away, the next call finds it.
    */
-  const isIdle = ({ update, told, members }: Omit<OutboxState, 'next'>): boolean => {
-    const isStalled = !update.ended && calmAt === `${update.id} ${update.after}`;
-    calmAt = `${update.id} ${update.after}`;
-    const excused = new Set(update.ended ? [] : inUpdate);
+  const isIdle = ({ update, told: reported, members }: Omit<OutboxState, 'next'>): boolean => {
+    const isStalled = !update.ended && lastSeenEvent === `${update.id} ${update.after}`;
+    lastSeenEvent = `${update.id} ${update.after}`;
+    const mayRestart = new Set(update.ended ? [] : inUpdate);
     inUpdate.clear();
-    if (isStalled || since.size > 0 || Object.keys(told).length > 0) return false;
+    if (isStalled || since.size > 0 || Object.keys(reported).length > 0) return false;
     const nodes = deps.knownNodes().filter(({ status }) => status !== 'pending_approval');
     const same = new Set(members);
-    const isWell = nodes.every(
-      ({ nodeId, status, healthy }) => same.has(nodeId) && (excused.has(nodeId) || (status !== 'offline' && healthy)),
+    const areHealthy = nodes.every(
+      ({ nodeId, status, healthy }) =>
+        same.has(nodeId) && (mayRestart.has(nodeId) || (status !== 'offline' && healthy)),
     );
-    return isWell && nodes.length === members?.length;
+    return areHealthy && nodes.length === members?.length;
   };
 
   return async () => {
@@ -191,7 +195,7 @@ export function createGatherer(deps: GatherDeps): () => Promise<void> {
     polls += 1;
     const isDue =
       polls % conditionsEvery === 1 &&
-      (!isIdle({ update: fromEvents.at, told, members }) || polls % calmConditionsEvery === 1);
+      (!isIdle({ update: fromEvents.at, told, members }) || polls % idleConditionsEvery === 1);
     const conditions = isDue ? await readConditions(before.state) : { told, members, drafts: [] };
     const drafts = [...fromEvents.drafts, ...conditions.drafts];
     const isSame =
@@ -206,16 +210,8 @@ export function createGatherer(deps: GatherDeps): () => Promise<void> {
 }
 
 /** The notifications that an event of an update causes. Pure. */
-export function notificationsOf({
-  kind,
-  updateId,
-  nodeId,
-  phase,
-  text,
-  outcome,
-  operatorMust,
-  by,
-}: UpdateEvent): NotificationDraft[] {
+function notificationsOf(event: UpdateEvent): NotificationDraft[] {
+  const { kind, updateId, nodeId, phase, text, outcome, operatorMust: requiredAction, by } = event;
   const about = { subject: updateId, data: { updateId } };
   if (kind === 'started') return [{ ...about, type: 'update.started', text }];
   if (kind === 'phase' && phase === 'rolled-back') {
@@ -224,9 +220,9 @@ export function notificationsOf({
   if (kind === 'ended') {
     const data = { updateId, outcome: outcome ?? null, by };
     const ended: NotificationDraft = { ...about, type: 'update.ended', text: `update ${updateId}: ${text}`, data };
-    if (operatorMust === undefined) return [ended];
+    if (requiredAction === undefined) return [ended];
     // A separate notification, for receivers that subscribe only to required actions.
-    return [ended, { ...about, type: 'update.needs-somebody', text: `update ${updateId}: ${operatorMust}`, data }];
+    return [ended, { ...about, type: 'update.needs-somebody', text: `update ${updateId}: ${requiredAction}`, data }];
   }
   return [];
 }

@@ -7,7 +7,7 @@ import { usualWaits } from './conditions.ts';
 import { type ClusterNotification, chatFormats } from './notification.ts';
 import { readState } from './outbox.ts';
 
-export const receiverSchema = z.object({
+const receiverSchema = z.object({
   url: z.string(),
   /** Newest first. They are read from the store only for signing. */
   secrets: z.array(z.string()).min(1),

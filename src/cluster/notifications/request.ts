@@ -3,7 +3,7 @@ import { z } from 'zod';
 import { type ChatFormat, chatFormats, displayTypeName, notificationTypes } from './notification.ts';
 import type { Receiver, ReceiverPosition } from './receivers.ts';
 
-export const receiverName = /^[a-z0-9]([a-z0-9-]{0,38}[a-z0-9])?$/;
+const receiverName = /^[a-z0-9]([a-z0-9-]{0,38}[a-z0-9])?$/;
 const name = z.string().regex(receiverName, 'lower-case letters, digits and inner hyphens');
 /** A receiver subscribes to types, or to their prefixes before the dot. */
 const storedFilters = [...new Set(notificationTypes.flatMap((type) => [type, type.split('.')[0] ?? type]))];

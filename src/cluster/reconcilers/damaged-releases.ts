@@ -9,7 +9,8 @@ import type { Clock } from '../../ports/clock.ts';
 import type { Logger } from '../../ports/logger.ts';
 import type { Membership, NodeInfo } from '../../ports/membership.ts';
 import type { Raft } from '../../ports/raft.ts';
-import { executeNodeCommand } from '../execute.ts';
+import { defaultRolloutOptions } from '../../rollout/record.ts';
+import { executeNodeCommand, verifyNode } from '../execute.ts';
 
 export interface DamagedWatchDeps {
   membership: Membership;
@@ -23,10 +24,6 @@ export interface DamagedWatchDeps {
 
 /** Timeout of one health check, ms. */
 const healthTimeoutMs = 2_000;
-/** Time to fetch a full release over a slow network, ms; the same as in an update. */
-const stageTimeoutMs = 600_000;
-/** Time to hash a large release on a slow disk, ms. */
-const verifyTimeoutMs = 120_000;
 /** If no node runs the release, this many nodes are asked whether they have it. */
 const maxCandidates = 8;
 
@@ -100,7 +97,7 @@ export function createReleaseRepairer(deps: Pick<DamagedWatchDeps, 'clientPool' 
     }
     tries.set(key, tried + 1);
     const argv = ['claudecluster', 'node', 'stage', release, '--from', source.address, '--json'];
-    await executeNodeCommand({ clientPool }, node, argv, stageTimeoutMs);
+    await executeNodeCommand({ clientPool }, node, argv, defaultRolloutOptions.stageTimeoutMs);
     tries.delete(key);
     logger.info({ nodeId: node.nodeId, release, from: source.nodeId }, 'damaged release repaired');
   };
@@ -121,7 +118,7 @@ export function createReleaseRepairer(deps: Pick<DamagedWatchDeps, 'clientPool' 
           release = one.release;
           await repairRelease(node, nodes, release);
         }
-        await executeNodeCommand({ clientPool }, node, ['claudecluster', 'node', 'verify', '--json'], verifyTimeoutMs);
+        await verifyNode(clientPool, node);
       } catch (thrown) {
         warnOnce(node, release, asClusterError(thrown).message);
       }

@@ -3,23 +3,13 @@
  * unavailable when the update tried to end the drain. Such a node would otherwise never accept a task again.
  */
 import { asClusterError } from '../../errors.ts';
-import type { ClientPool } from '../../ports/agent.ts';
-import type { Clock } from '../../ports/clock.ts';
 import type { Logger } from '../../ports/logger.ts';
-import type { Membership } from '../../ports/membership.ts';
-import type { Raft } from '../../ports/raft.ts';
 import type { Journal } from '../journal/journal.ts';
+import type { ObserverDeps } from '../observe.ts';
 
-export interface DrainReconcilerDeps {
+export interface DrainReconcilerDeps extends ObserverDeps {
   journal: Journal;
-  membership: Membership;
-  raft: Raft;
-  clientPool: ClientPool;
-  selfNodeId: string;
-  clock: Clock;
   logger: Logger;
-  /** The cluster's membership heartbeat, ms. */
-  heartbeatMs: number;
 }
 
 /** Returns the reconciler that the leader calls when no update is running. It runs at most once in two heartbeats. */

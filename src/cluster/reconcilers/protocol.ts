@@ -1,23 +1,11 @@
-/**
- * The leader raises the cluster's agreed protocol when no update is running and every node speaks a newer one. This is
- * one recorded step (journal/agreed-protocol.ts). Offline nodes count, and so do nodes that never reported a protocol.
- */
-import type { Clock } from '../../ports/clock.ts';
 import type { Logger } from '../../ports/logger.ts';
-import type { Membership } from '../../ports/membership.ts';
-import type { Raft } from '../../ports/raft.ts';
 import type { Journal } from '../journal/journal.ts';
+import type { ObserverDeps } from '../observe.ts';
 import { lowestProtocol } from '../update/features.ts';
 
-export interface ProtocolReconcilerDeps {
-  journal: Pick<Journal, 'agree'>;
-  membership: Membership;
-  raft: Pick<Raft, 'leadership'>;
-  selfNodeId: string;
-  clock: Pick<Clock, 'nowMs'>;
+export interface ProtocolReconcilerDeps extends ObserverDeps {
+  journal: Journal;
   logger: Logger;
-  /** The cluster's membership heartbeat, ms. */
-  heartbeatMs: number;
 }
 
 /** Heartbeats between two checks. Nothing waits for the result. */

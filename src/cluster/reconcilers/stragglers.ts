@@ -167,14 +167,9 @@ function ifUnreadable(error: ClusterError): 'unreadable' {
   throw error;
 }
 
-export interface QuarantineDeps {
-  journal: Pick<Journal, 'handleProbationRollback'>;
-  clock: Pick<Clock, 'wallIso'>;
-}
-
 /** Quarantines the release for the whole cluster, because the node could not stay up on it during probation (P10). */
-export function quarantineAfterRollback(
-  { journal, clock }: QuarantineDeps,
+function quarantineAfterRollback(
+  { journal, clock }: StragglerDeps,
   nodeId: string,
   last: RollbackView,
   epoch: number,

@@ -192,11 +192,11 @@ function* plannerFieldsOf(record: PlannedRecord): Generator<{ what: string; valu
  * @throws ClusterError 'operator-needed' with the unknown value
  */
 export function refuseNewerRecord(record: PlannedRecord, nodeId: string): void {
-  for (const { what, value: said, known } of plannerFieldsOf(record)) {
-    if (known.includes(said)) continue;
+  for (const { what, value, known } of plannerFieldsOf(record)) {
+    if (known.includes(value)) continue;
     throw new ClusterError('operator-needed', `update ${record.id} was written by a newer build than ${nodeId} runs`, {
       nodeId,
-      seen: `${what}: ${JSON.stringify(said)}`,
+      seen: `${what}: ${JSON.stringify(value)}`,
       wanted: known.join(', '),
       next: `restart the daemon of ${nodeId} so that a node with the newer build becomes leader, then check \`claudecluster status\``,
     });

@@ -33,7 +33,7 @@ import type { PreflightInput, UpdatePlan } from './request.ts';
 const typicalRestartMs = 2_000;
 
 /** Marks a node that is skipped now and updated later as a straggler. */
-export const leftOffline = 'offline';
+const leftOffline = 'offline';
 
 const unknownVersion: VersionInfo = {
   buildHash: '',
@@ -54,6 +54,7 @@ export function preflight(input: PreflightInput): UpdatePlan {
   const toDo = order.filter((one) => !one.skip && one.left === '');
   const isSkippedOffline = (nodeId: string): boolean =>
     order.some((one) => one.nodeId === nodeId && one.left === leftOffline);
+  const checked = observation.nodes.filter((node) => !isSkippedOffline(node.nodeId));
   const all = quorumWithout(observation, null);
   const includesLeader = toDo.some((one) => one.nodeId === observation.self);
   const perNode = options.heartbeats * observation.heartbeatMs;
@@ -85,11 +86,9 @@ export function preflight(input: PreflightInput): UpdatePlan {
     ...refuseCluster(input, target),
     ...refuseQuorum(input, toDo),
     ...refuseUnknown(input),
-    ...observation.nodes
-      .filter((node) => !isSkippedOffline(node.nodeId))
-      .flatMap((node) => refuseNode(node, input, sizeBytes)),
-    ...observation.nodes.filter((node) => !isSkippedOffline(node.nodeId)).flatMap(refuseCertificate),
-    ...observation.nodes.filter((node) => !isSkippedOffline(node.nodeId)).flatMap(refuseClock),
+    ...checked.flatMap((node) => refuseNode(node, input, sizeBytes)),
+    ...checked.flatMap(refuseCertificate),
+    ...checked.flatMap(refuseClock),
     ...refuseEtcdVersions(observation, toDo),
     ...refuseProtocol(input, target),
     ...refuseNeeds(observation.nodes, target), // P11

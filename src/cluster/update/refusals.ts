@@ -12,8 +12,8 @@ import { findNode } from '../../rollout/observation.ts';
 import { commitMarginMs } from '../../rollout/record.ts';
 import { continueRotationCommand } from '../members/ca-steps.ts';
 import { canLoseData, dataLossWarning, refuseNextStart } from '../voters/etcd-versions.ts';
-import { features, lowestProtocol, speaks } from './features.ts';
-import { describeQuorum, type NodeObservation, type Observation, quorumWithout } from './observation.ts';
+import { features, speaks } from './features.ts';
+import { describeQuorum, type NodeObservation, type Observation, quorumWithout, reasonsOf } from './observation.ts';
 import type { UpdateOptions } from './options.ts';
 import type { PreflightInput, Refusal, RefusalCode, UpdatePlan } from './request.ts';
 
@@ -236,8 +236,7 @@ function refuseHealth(node: NodeObservation, health: NodeHealth, input: Prefligh
   const { nodeId } = node;
   const found: Refusal[] = [];
   if (!health.healthy) {
-    const seen = health.reasons.join('; ') || 'unhealthy, no reason given';
-    found.push(refusal('node-unhealthy', nodeId, seen, 'healthy', `see the log of ${nodeId}`));
+    found.push(refusal('node-unhealthy', nodeId, reasonsOf(health), 'healthy', `see the log of ${nodeId}`));
   }
   if (health.trial !== null) {
     const next = `wait for the trial to end, or run \`claudecluster node rollback\` on ${nodeId}`;
@@ -400,32 +399,31 @@ export function refuseNeeds(members: Member[], target: VersionInfo): Refusal[] {
   ];
 }
 
-const needsRefusal = (nodeId: string | null, seen: string, wanted: string, next: string): Refusal => ({
-  code: 'needs',
-  nodeId,
-  seen,
-  wanted,
-  next,
-});
-
 /** An unknown requirement cannot be checked, so it must not be ignored. */
 function refuseUnknownNeeds(needs: ReleaseNeeds, target: VersionInfo): Refusal[] {
   const known = ['protocol', 'from', 'through'];
   const unknown = Object.keys(needs).filter((name) => !known.includes(name));
   if (unknown.length === 0) return [];
   const seen = `${target.version} needs ${unknown.join(', ')}, which the leader's build does not know`;
-  return [needsRefusal(null, seen, `only ${known.join(', ')}`, upgradePathAdvice(target, 'a release that knows it'))];
+  return [
+    refusal('needs', null, seen, `only ${known.join(', ')}`, upgradePathAdvice(target, 'a release that knows it')),
+  ];
 }
 
 function refuseOldProtocol(nodes: Member[], target: VersionInfo): Refusal[] {
   const needed = target.needs?.protocol ?? 0;
-  if (lowestProtocol(nodes) >= needed) return [];
   return nodes
     .filter(({ protocol }) => protocol.max < needed)
     .map(({ nodeId, protocol: { min, max } }) => {
       const seen = max === 0 ? 'has never reported its protocol' : `speaks protocol ${min}-${max}`;
       const wanted = `protocol ${needed}, which ${target.version} requires on every node`;
-      return needsRefusal(nodeId, seen, wanted, upgradePathAdvice(target, `a release that speaks protocol ${needed}`));
+      return refusal(
+        'needs',
+        nodeId,
+        seen,
+        wanted,
+        upgradePathAdvice(target, `a release that speaks protocol ${needed}`),
+      );
     });
 }
 
@@ -438,7 +436,8 @@ function refuseOldVersion(nodes: Member[], target: VersionInfo): Refusal[] {
     if (runs !== null && satisfies(runs.version, from, { includePrerelease: true })) return [];
     const seen = runs === null ? 'has never reported its version' : `runs ${runs.version}`;
     return [
-      needsRefusal(
+      refusal(
+        'needs',
         nodeId,
         seen,
         `${from}, which can be updated directly to ${target.version}`,

@@ -2,8 +2,7 @@
 
 import type { RaftPeer } from '../../ports/raft.ts';
 import { commitMarginMs, type FailureKind } from '../../rollout/record.ts';
-import type { Observation } from './observation.ts';
-import { describePeers, lacksRaftMember, type NodeObservation } from './observation.ts';
+import { describePeers, lacksRaftMember, type NodeObservation, type Observation, reasonsOf } from './observation.ts';
 import type { UpdateOptions } from './options.ts';
 
 /** A voter counts as stalled if its lag has not decreased for this long, ms. */
@@ -43,7 +42,7 @@ export function judgeStability(
     return no('stability', `restarted: incarnation ${health.incarnation} instead of ${incarnation}`);
   }
   if (health.release.buildHash !== buildHash) return no('stability', `runs ${health.release.buildHash.slice(0, 12)}`);
-  if (!health.healthy) return no('health', health.reasons.join('; ') || 'unhealthy, no reason given');
+  if (!health.healthy) return no('health', reasonsOf(health));
   if (node.status !== 'active') return no('join', `its status is ${node.status}`);
   if (node.role === 'voter' && peer !== undefined) {
     if (!peer.healthy) return no('join', `its Raft member is not healthy: ${peer.reason}`);

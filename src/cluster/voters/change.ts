@@ -9,6 +9,7 @@ import type { Clock } from '../../ports/clock.ts';
 import type { Raft, RaftAdmin, RaftMember } from '../../ports/raft.ts';
 import type { Store } from '../../ports/store.ts';
 import { memberOf, peerAddressOf } from '../members/peer-address.ts';
+import { nameOf } from '../raft.ts';
 import { quorumOf } from '../update/observation.ts';
 import { acquireVoterHold, releaseVoterHold, type VoterChange } from '../voter-hold.ts';
 
@@ -88,9 +89,9 @@ async function addLearner({ admin, clock }: AdditionDeps, nodeId: string, peer: 
   if (left?.kind === 'voter') {
     throw new ClusterError('refused', `another voter already uses ${peer}`, {
       nodeId,
-      seen: left.name || left.memberId,
+      seen: nameOf(left),
       wanted: 'an unused address',
-      next: `if that voter is permanently lost: claudecluster nodes remove ${left.name || left.memberId} --dead`,
+      next: `if that voter is permanently lost: claudecluster nodes remove ${nameOf(left)} --dead`,
     });
   }
   if (left !== undefined) await retryMemberChange(clock, () => admin.removeMember(left.memberId));
@@ -105,7 +106,7 @@ async function refuseUnsafeJoin(admin: AdditionDeps['admin'], nodeId: string, me
   const learner = members.find((one) => one.kind === 'learner');
   if (learner !== undefined) {
     const next = 'try again when it has joined: the token is still valid';
-    throw refuse('another voter is still joining', learner.name || learner.memberId, next);
+    throw refuse('another voter is still joining', nameOf(learner), next);
   }
   if (members.length >= maxVoters) {
     throw refuse(
@@ -117,7 +118,7 @@ async function refuseUnsafeJoin(admin: AdditionDeps['admin'], nodeId: string, me
   for (const member of members) {
     const alive = await admin.status(member.addresses[0] ?? '').catch(() => null);
     if (alive !== null) continue;
-    const name = member.name || member.memberId;
+    const name = nameOf(member);
     const next = `bring ${name} back, or remove it first: claudecluster nodes remove ${name} --dead`;
     throw refuse('a voter does not answer', name, next);
   }

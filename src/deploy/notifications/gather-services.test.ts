@@ -18,6 +18,7 @@ const recordOf = (id: string, change: object = {}) =>
     outcome: null,
     endedAt: '',
     failure: null,
+    deployment: { action: 'deploy' },
     ...change,
   }) as UpdateRecord;
 const instances = (count: number, state: InstanceView['state']) =>
@@ -57,7 +58,8 @@ it('a failed deployment is notified once across leaders, without output of the a
   shop.records = [recordOf('d-1')];
   await Promise.all([newLeader()(), newLeader()()]);
   const failure = { nodeId: 'w1', kind: 'start', seen: 'SECRET', evidence: ['SECRET'] };
-  shop.records = [recordOf('d-1', { ...committed, outcome: 'reverted', failure, deployment: { blocked: true } })];
+  const deployment = { action: 'deploy', blocked: true };
+  shop.records = [recordOf('d-1', { ...committed, outcome: 'reverted', failure, deployment })];
   await leadFor(1);
   await leadFor(1);
   expect(await types()).toEqual(['deployment.started', 'deployment.ended', 'deployment.failed', 'deployment.blocked']);

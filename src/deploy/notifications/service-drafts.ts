@@ -7,7 +7,8 @@ import type { NotificationDraft } from '../../cluster/notifications/notification
 import { crashCounting } from '../../ports/services.ts';
 import { emptyRelease } from '../../services/base-directory.ts';
 import type { DeploymentRecord } from '../record.ts';
-import type { InstanceView } from '../service-api.ts';
+import type { InstanceView, ServiceView } from '../service-api.ts';
+import { nameSome } from '../task-rules.ts';
 import { waitCode } from '../waits.ts';
 
 const actionNouns: Record<string, string> = {
@@ -19,7 +20,7 @@ const actionNouns: Record<string, string> = {
 const namedHosts = 10;
 
 function describe({ id, service, target, deployment }: DeploymentRecord) {
-  const action = deployment?.action ?? 'deploy';
+  const { action } = deployment;
   const release = action === 'remove' || target.buildHash === emptyRelease ? null : target;
   const to = action === 'deploy' || action === 'rollback' ? ` to ${target.version}` : '';
   return {
@@ -68,7 +69,7 @@ export function deploymentEnded(record: DeploymentRecord): NotificationDraft[] {
       data: { ...data, nodeId: failure?.nodeId ?? null },
     });
   }
-  if (deployment?.blocked) {
+  if (deployment.blocked) {
     const log = `claudecluster logs ${service} --release ${target.buildHash.slice(0, 12)}`;
     const text = `${service} ${target.version} is blocked on all hosts. Log: ${log}`;
     drafts.push({ type: 'deployment.blocked', subject, text, data });
@@ -79,7 +80,7 @@ export function deploymentEnded(record: DeploymentRecord): NotificationDraft[] {
 /** Returns one notification for all `changed` instances, or none if there are none. */
 export function healthChanged(
   type: 'service.unhealthy' | 'service.recovered',
-  { name: service, nodes }: { name: string; nodes: readonly InstanceView[] },
+  { name: service, nodes }: ServiceView,
   changed: readonly InstanceView[],
 ): NotificationDraft[] {
   const [first] = changed;
@@ -96,13 +97,7 @@ export function healthChanged(
 }
 
 /** Returns one notification for all instances in a crash loop, or none if there are none. */
-export function crashLoopBegan({
-  name: service,
-  nodes,
-}: {
-  name: string;
-  nodes: readonly InstanceView[];
-}): NotificationDraft[] {
+export function crashLoopBegan({ name: service, nodes }: ServiceView): NotificationDraft[] {
   const looping = nodes.filter(({ crashLoop }) => crashLoop);
   const [first] = looping;
   if (first === undefined) return [];
@@ -133,7 +128,6 @@ export function releaseDamaged(service: string, changed: readonly InstanceView[]
 }
 
 function nameHosts(instances: readonly InstanceView[]): { hosts: string; nodeIds: string } {
-  const named = instances.slice(0, namedHosts).map(({ nodeId }) => nodeId);
-  const more = instances.length > namedHosts ? ` and ${instances.length - namedHosts} more` : '';
-  return { hosts: `${named.join(', ')}${more}`, nodeIds: named.join(',') };
+  const all = instances.map(({ nodeId }) => nodeId);
+  return { hosts: nameSome(all, namedHosts), nodeIds: all.slice(0, namedHosts).join(',') };
 }

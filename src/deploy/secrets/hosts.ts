@@ -9,6 +9,7 @@ import type { SealedSecret } from '../../ports/services.ts';
 import { isWrappedKey, maxRecipients } from '../../services/secrets/format.ts';
 import { type DeploymentsDeps, isOnline, summaryOf } from '../hosts.ts';
 import type { Recipient } from '../service-api.ts';
+import { nameSome } from '../task-rules.ts';
 import { ownersOf, pinHostKey } from './pins.ts';
 import { findSecrets } from './sets.ts';
 
@@ -129,7 +130,7 @@ async function findSources({ store }: Deps, delivery: Delivery, missing: SealedS
 function undeliverable({ service, node }: Delivery, missing: SealedSecret[], silent: NodeInfo[]): ClusterError {
   const names = missing.map(({ name }) => name);
   const hosts = silent.slice(0, maxRecipients).map(({ nodeId }) => nodeId);
-  const listed = `${names.slice(0, 5).join(', ')}${names.length > 5 ? ` and ${names.length - 5} more` : ''}`;
+  const listed = nameSome(names, 5);
   const setAgain = `claudecluster secrets set ${service} ${names.length === 1 ? listed : '--from FILE'}`;
   const message = `no host can share ${listed} with ${node.nodeId}`;
   return new ClusterError(silent.some(isOnline) ? 'unavailable' : 'refused', message, {
