@@ -22,20 +22,20 @@ import {
   writeFileSync,
 } from 'node:fs';
 import { join, posix } from 'node:path';
-import { quietly } from '../base/files.ts';
+import { errno, orElse, quietly } from '../base/files.ts';
 import { ClusterError } from '../errors.ts';
-import { diskSpaceError, entryBytes, readDiskSpace } from './disk-space.ts';
-import { blockBytes, decodeWanted, readListed, toRead, wantedBytesMax } from './exchange.ts';
+import { bytesOfEntries, requireDiskSpace } from './disk-space.ts';
+import { blockBytes, decodeWanted, wantedBytesMax } from './exchange.ts';
 import { readList } from './hash.ts';
 import { diskError, findIntactRelease, placeRelease } from './install.ts';
-import { type ListEntry, pathIn, type ReleaseList, shownPath, treeOf } from './list.ts';
-import { admitList, incomingFiles, isIntact, listBytesMax } from './receive.ts';
+import { type ListEntry, pathIn, type ReleaseList, readListed, shownPath, treeOf } from './list.ts';
+import { admitList, incomingFiles, listBytesMax } from './receive.ts';
 import { checkServiceTree, serviceOfBase } from './service-tree.ts';
 import { partialPath, releaseHashes, releasePath } from './store.ts';
-import { earlierLists, matchesList } from './stored-list.ts';
+import { earlierLists, isIntact, matchesList } from './stored-list.ts';
 import { discard } from './trash.ts';
 import { syncDirectory, syncFile } from './tree.ts';
-import { inSlices, serviceStampFile } from './tree-hash.js';
+import { inSlices, serviceStampFile, toRead } from './tree-hash.js';
 
 export interface AssembleOptions {
   /** The service's base directory, and the one that received the release. */
@@ -111,24 +111,19 @@ function readAtMost(fd: number, bytesMax: number): Buffer {
 
 async function assemble({ share, reserveBytes }: AssembleOptions, build: Build): Promise<void> {
   const { base, dir, list, pending, offsets } = build;
-  const requireSpace = async (entries: ListEntry[]): Promise<void> => {
-    const bytes = entries.reduce((sum, { size }) => sum + Math.max(size, entryBytes), 0);
-    const short = diskSpaceError(await readDiskSpace(base, reserveBytes), bytes, entries.length);
-    if (short !== null) throw short;
-  };
+  const requireSpace = (entries: ListEntry[]): Promise<void> =>
+    requireDiskSpace(base, reserveBytes, bytesOfEntries(entries), entries.length);
   const isReceived = ({ size, content }: ListEntry): boolean => size === 0 || offsets.has(content);
   await requireSpace(list.entries.filter(({ kind }) => kind !== 'file'));
   await discard(base, dir);
   await inSlices(createSkeleton(build));
-  let seen = 0;
-  for await (const earlier of share ? earlierLists(base, [list.hash], () => seen === 0) : []) {
-    seen += 1;
+  for await (const earlier of share ? earlierLists(base, [list.hash]) : []) {
     await inSlices(linkUnchanged(build, earlier));
     if ([...pending.values()].every(isReceived)) break;
   }
   await requireSpace([...pending.values()]);
   await inSlices(writeReceived(build, [...pending.values()].filter(isReceived)));
-  for await (const earlier of pending.size > 0 ? earlierLists(base, [list.hash], () => true) : []) {
+  for await (const earlier of pending.size > 0 ? earlierLists(base, [list.hash], { hashAll: true }) : []) {
     await inSlices(copyEqualContents(build, earlier));
     if (pending.size === 0) break;
   }
@@ -208,12 +203,8 @@ function* copyEqualContents({ base, dir, pending, buffer }: Build, earlier: Rele
     const entries = kind === 'file' ? (lacking.get(content) ?? []) : [];
     for (let entry = entries.at(-1); entry !== undefined; entry = entries.at(-1)) {
       const [source, file] = [pathIn(from, path), pathIn(dir, entry.path)];
-      let size: number | undefined;
-      quietly(() => {
-        const stats = lstatSync(source);
-        if (stats.isFile()) size = stats.size;
-      });
-      if (size !== entry.size || !copyUnlessDenied(source, file)) break;
+      const stats = orElse(() => lstatSync(source), null);
+      if (!stats?.isFile() || stats.size !== entry.size || !copyUnlessDenied(source, file)) break;
       chmodSync(file, entry.mode);
       utimesSync(file, entry.mtimeS, entry.mtimeS);
       if (!(yield* isIntact(file, entry, buffer))) {
@@ -232,7 +223,7 @@ function copyUnlessDenied(source: string | Buffer, file: string | Buffer): boole
     copyFileSync(source, file, constants.COPYFILE_EXCL | constants.COPYFILE_FICLONE);
     return true;
   } catch (thrown) {
-    if (['EACCES', 'ENOENT', 'EIO'].includes((thrown as NodeJS.ErrnoException).code ?? '')) return false;
+    if (['EACCES', 'ENOENT', 'EIO'].includes(errno(thrown))) return false;
     throw thrown;
   }
 }

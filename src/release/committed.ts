@@ -5,7 +5,7 @@
  */
 import { dirname, join } from 'node:path';
 import { isBuildHash } from '../base/build-hash.ts';
-import { createDisk, type Disk, readTextOrNull, writeJsonAtomic } from '../base/files.ts';
+import { createDisk, type Disk, orElse, readTextOrNull, writeJsonAtomic } from '../base/files.ts';
 
 /** Relative to the base. */
 export const committedFile = join('data', 'committed.json');
@@ -32,13 +32,7 @@ function parseCommitted(text: string | null): Committed[] {
   }
 }
 
-function read(base: string): Committed[] {
-  try {
-    return parseCommitted(readTextOrNull(join(base, committedFile)));
-  } catch {
-    return [];
-  }
-}
+const read = (base: string): Committed[] => orElse(() => parseCommitted(readTextOrNull(join(base, committedFile))), []);
 
 /** Hashes of the committed releases, latest first, or [] if the file is unreadable. Never throws. */
 export function committedHere(base: string): string[] {

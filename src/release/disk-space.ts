@@ -80,6 +80,21 @@ export function diskSpaceError(space: DiskSpace, bytes: number, inodes = 0): Clu
   });
 }
 
+/** Throws ClusterError 'disk' unless the disk of `base` has room for this much more beside its reserve. */
+export async function requireDiskSpace(
+  base: string,
+  reserveBytes: number | undefined,
+  bytes: number,
+  inodes = 0,
+): Promise<void> {
+  const short = diskSpaceError(await readDiskSpace(base, reserveBytes), bytes, inodes);
+  if (short !== null) throw short;
+}
+
+/** The size of listed entries, counting at least 4 KiB for each. */
+export const bytesOfEntries = (entries: { size: number }[]): number =>
+  entries.reduce((sum, { size }) => sum + Math.max(size, entryBytes), 0);
+
 /** The size of a tree, counting at least 4 KiB per entry. Entries that disappear meanwhile are ignored. */
 export async function bytesOfTree(dir: string | Buffer): Promise<number> {
   const at = Buffer.from(dir as string);

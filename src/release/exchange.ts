@@ -3,8 +3,7 @@
  * lacks, and the sender sends them. This file has the messages and the sender; receive.ts has the receiver. Both run in
  * the sandboxes of an installed host, so they use only Node.js builtins.
  */
-import { createHash } from 'node:crypto';
-import { closeSync, constants, openSync, readSync } from 'node:fs';
+import { closeSync, openSync, readSync } from 'node:fs';
 import type { Readable, Writable } from 'node:stream';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import zlib from 'node:zlib';
@@ -12,7 +11,8 @@ import { errno } from '../base/files.ts';
 import { errorIn } from '../base/process-output.ts';
 import { ClusterError } from '../errors.ts';
 import type { BytePipe, Direction, OpenPipe, Progress } from '../ports/transfer.ts';
-import { encodeList, type ListEntry, type ReleaseSource } from './list.ts';
+import { encodeList, type ListEntry, type ReleaseSource, readListed } from './list.ts';
+import { toRead } from './tree-hash.js';
 
 /** One end of a transfer. */
 export interface TransferIo {
@@ -166,23 +166,6 @@ export function trackProgress({ onProgress }: TransferIo, files: ListEntry[], sk
   };
   report(0);
   return { bytesTotal, report };
-}
-
-/** A file may have become a link or a pipe since it was listed. Windows has neither flag. */
-export const toRead = constants.O_RDONLY | (constants.O_NOFOLLOW ?? 0) | (constants.O_NONBLOCK ?? 0);
-
-/** Yields the content of a file, and returns whether it is the listed one. Each piece replaces the last in `buffer`. */
-export function* readListed(fd: number, entry: ListEntry, buffer: Buffer, from = 0): Generator<Buffer, boolean> {
-  const hash = createHash('sha256');
-  for (let at = 0; at < entry.size; ) {
-    const length = readSync(fd, buffer, 0, Math.min(buffer.length, entry.size - at), from + at);
-    if (length === 0) return false;
-    const piece = buffer.subarray(0, length);
-    hash.update(piece);
-    at += length;
-    yield piece;
-  }
-  return hash.digest('hex') === entry.content;
 }
 
 /** Builds the error for a file that differs from its entry. */

@@ -7,8 +7,9 @@ import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { awkward, writeFiles } from '../../test/support/releases.ts';
 import { removeDir, tempDir } from '../../test/support/temp.ts';
 import { checkBuildHash, isBuildHash } from '../base/build-hash.ts';
-import { compareTrees, hashRelease, printable } from './hash.ts';
+import { compareTrees, hashRelease } from './hash.ts';
 import { below } from './tree.ts';
+import { printable } from './tree-hash.js';
 
 let root: string;
 beforeEach(() => {

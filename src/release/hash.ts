@@ -9,18 +9,7 @@ import { join } from 'node:path';
 import { nodePaths } from '../base/paths.ts';
 import { asClusterError, ClusterError } from '../errors.ts';
 import { decodeList, encodeList, type ReleaseList, treeOf } from './list.ts';
-import {
-  hashServiceTree,
-  hashTree,
-  printable,
-  type TreeEntry,
-  TreeError,
-  type TreeHash,
-  type TreeKind,
-} from './tree-hash.js';
-
-export type { TreeEntry, TreeHash };
-export { printable };
+import { hashTree, printable, type TreeEntry, TreeError, type TreeHash, type TreeKind } from './tree-hash.js';
 
 /**
  * Returns the SHA-256 of the tree without its version.json, and the list of its entries. Throws ClusterError
@@ -28,7 +17,7 @@ export { printable };
  */
 export async function hashRelease(dir: string, kind: TreeKind = 'daemon'): Promise<TreeHash> {
   try {
-    return await (kind === 'daemon' ? hashTree(dir) : hashServiceTree(dir));
+    return await hashTree(dir, kind);
   } catch (thrown) {
     if (thrown instanceof TreeError) throw new ClusterError('release-invalid', thrown.message, thrown.detail, thrown);
     if (thrown instanceof Error && 'syscall' in thrown) {
@@ -44,7 +33,7 @@ export async function hashRelease(dir: string, kind: TreeKind = 'daemon'): Promi
 }
 
 /** Describes how an entry differs from the expected one. Returns null if they are equal. */
-export function compareEntries(seen: TreeEntry, wanted: TreeEntry): string | null {
+function compareEntries(seen: TreeEntry, wanted: TreeEntry): string | null {
   const name = printable(seen.path);
   if (seen.kind !== wanted.kind) return `${name} is a ${seen.kind}, not a ${wanted.kind}`;
   if (seen.content !== wanted.content)

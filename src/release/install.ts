@@ -8,8 +8,7 @@ import { join } from 'node:path';
 import { type LockAttempt, tryLock, unlockInBackground } from '../base/lock.ts';
 import { nodePaths } from '../base/paths.ts';
 import { ClusterError } from '../errors.ts';
-import { inheritCompileCache } from './compile-cache.ts';
-import { readOrder, type TreeEntry, writeList, writeManifest } from './hash.ts';
+import { readOrder, writeList, writeManifest } from './hash.ts';
 import type { ReleaseList } from './list.ts';
 import { protectedHashes, removeFromBase } from './prune.ts';
 import { kindOfBase } from './service-tree.ts';
@@ -25,6 +24,7 @@ import {
 } from './store.ts';
 import { listOfTree } from './stored-list.ts';
 import { below, removeTree, sealLargeTree, sealTree, syncDirectory } from './tree.ts';
+import type { TreeEntry } from './tree-hash.js';
 
 export interface Installed {
   release: VerifiedRelease;
@@ -160,28 +160,21 @@ export async function placeRelease(
   return { ...verified, path: release };
 }
 
-/** Installs the partial. An invalid partial is removed, because resuming it cannot succeed. */
-export async function installOrDiscard(base: string, hash: string, admit?: Admit): Promise<Installed> {
-  try {
-    const installed = await installPartial(base, hash, { admit });
-    inheritCompileCache(base, hash);
-    return installed;
-  } catch (thrown) {
-    await removePartialIfBad(base, hash, thrown);
-    throw thrown;
-  }
-}
-
 const unresumableCodes = ['verify-failed', 'release-invalid', 'self-test-failed', 'disk', 'refused'];
 
 /**
- * Removes a partial that failed verification, is too large or filled the disk: etcd and the daemon need the space.
- * After a broken connection the partial is kept for the next attempt.
+ * Runs `work` on the partial, and removes the partial if it fails verification, is too large or fills the disk: resuming
+ * it cannot succeed, and etcd and the daemon need the space. After a broken connection it is kept for the next attempt.
  */
-export async function removePartialIfBad(base: string, hash: string, thrown: unknown): Promise<void> {
-  if (!(thrown instanceof ClusterError) || !unresumableCodes.includes(thrown.code)) return;
-  // Best effort: a cleanup error must not hide the original failure.
-  await removeTree(partialPath(base, hash)).catch(() => {});
+export async function removingBadPartial<T>(base: string, hash: string, work: () => Promise<T>): Promise<T> {
+  try {
+    return await work();
+  } catch (thrown) {
+    // Best effort: a cleanup error must not hide the original failure.
+    if (thrown instanceof ClusterError && unresumableCodes.includes(thrown.code))
+      await removeTree(partialPath(base, hash)).catch(() => {});
+    throw thrown;
+  }
 }
 
 const pollMs = 50;

@@ -9,7 +9,7 @@ import { writeServiceTree } from '../services/testing/service-tree.ts';
 import { checkList, decodeList, encodeList, type ListEntry, type ReleaseList } from './list.ts';
 import { admitList } from './receive.ts';
 import { listOfTree } from './stored-list.ts';
-import { hashRecords, hashServiceTreeSync, recordOf } from './tree-hash.js';
+import { encodeRecords, hashRecords, hashServiceTreeSync } from './tree-hash.js';
 
 const none = { mode: 0, size: 0, content: '', mtimeS: 0 };
 const content = createHash('sha256').digest('hex');
@@ -24,7 +24,7 @@ const link = (path: string, to: string): ListEntry => ({
 
 /** A list with the right hash for exactly these entries, as a hostile sender would make it. */
 function forge(entries: ListEntry[]): [Buffer, string] {
-  const records = Buffer.concat(entries.map((entry) => recordOf(Buffer.from(entry.path, 'latin1'), entry)));
+  const records = Buffer.concat(entries.map((entry) => encodeRecords([entry])));
   const hash = hashRecords(records, 'service');
   return [encodeList({ hash, entries, records, stamp: Buffer.from('{}'), totalBytes: 0 }), hash];
 }

@@ -4,10 +4,14 @@
  *
  * The encoding is a header, the records that the tree's hash covers, the stamp, and one time for each record.
  */
+
+import { createHash } from 'node:crypto';
 import { ClusterError } from '../errors.ts';
 import { serviceDepthMax } from './service-tree.ts';
 import {
   checkServiceLinks,
+  encodeRecords,
+  hashPieces,
   hashRecords,
   printable,
   serviceStampFile,
@@ -67,25 +71,6 @@ export function pathIn(root: string, path: string): string | Buffer {
 function invalid(seen: string): ClusterError {
   const next = 'deploy it again with `claudecluster deploy`';
   return new ClusterError('release-invalid', `invalid list of a release: ${seen}`, { seen, next });
-}
-
-/** Sorts the entries, and returns what `recordOf` does for each. One buffer for all is several times faster. */
-export function encodeRecords(entries: ListEntry[]): Buffer {
-  entries.sort((one, other) => (one.path < other.path ? -1 : 1));
-  const records = Buffer.alloc(
-    entries.reduce((sum, { path, content }) => sum + 17 + path.length + content.length / 2, 0),
-  );
-  let at = 0;
-  for (const { path, kind, mode, size, content } of entries) {
-    at = records.writeUInt32BE(path.length, records.writeUInt8(kind.charCodeAt(0), at));
-    at += records.write(path, at, 'latin1');
-    if (kind === 'dir') continue;
-    at = records.writeUInt32BE(kind === 'link' ? content.length / 2 : mode, at);
-    if (kind === 'file')
-      at = records.writeUInt32BE(size % 2 ** 32, records.writeUInt32BE(Math.floor(size / 2 ** 32), at));
-    at += records.write(content, at, 'hex');
-  }
-  return records.subarray(0, at);
 }
 
 /** Sorts the entries and names the release. Throws like `checkList`. */
@@ -199,4 +184,11 @@ export function checkList(list: ReleaseList): ReleaseList {
 /** The list in the form that hashing a tree returns. */
 export function treeOf({ hash, totalBytes, entries }: ReleaseList): TreeHash {
   return { hash, totalBytes, entries: entries.map((entry) => ({ ...entry, path: Buffer.from(entry.path, 'latin1') })) };
+}
+
+/** Yields the content of a file, and returns whether it is the listed one. Each piece replaces the last in `buffer`. */
+export function* readListed(fd: number, entry: ListEntry, buffer: Buffer, from = 0): Generator<Buffer, boolean> {
+  const hash = createHash('sha256');
+  const size = yield* hashPieces(fd, hash, buffer, entry.size, from);
+  return size === entry.size && hash.digest('hex') === entry.content;
 }

@@ -13,25 +13,23 @@ import {
   writeFileSync,
 } from 'node:fs';
 import { join } from 'node:path';
-import { diskSpaceError, entryBytes, pushLimitError, readDiskSpace } from './disk-space.ts';
+import { bytesOfEntries, pushLimitError, requireDiskSpace } from './disk-space.ts';
 import {
   blockBytes,
   brokenTransfer,
   decodeWanted,
   encodeWanted,
-  readListed,
   receiveBlocks,
   receiveMessage,
   sendMessage,
   type TransferIo,
-  toRead,
   trackProgress,
   type Wanted,
 } from './exchange.ts';
 import { diskError } from './install.ts';
-import { checkList, decodeList, encodeList, type ListEntry, pathIn, type ReleaseList } from './list.ts';
+import { checkList, decodeList, encodeList, type ListEntry, pathIn, type ReleaseList, readListed } from './list.ts';
 import { isDirectory, releasePath } from './store.ts';
-import { earlierLists, loadList, matchesEntry } from './stored-list.ts';
+import { earlierLists, isIntact, loadList } from './stored-list.ts';
 import { inSlices } from './tree-hash.js';
 
 export const incomingPath = (base: string, hash: string): string => `${releasePath(base, hash)}.incoming`;
@@ -47,10 +45,7 @@ export const listBytesMax = (bytesMax: number): number => Math.max(blockBytes, M
 /** Parses a list that another process wrote. Throws ClusterError 'release-invalid', 'verify-failed' or 'refused'. */
 export function admitList(bytes: Buffer, hash: string, bytesMax: number): ReleaseList {
   const list = checkList(decodeList(bytes, hash));
-  const over = pushLimitError(
-    list.entries.reduce((sum, { size }) => sum + Math.max(size, entryBytes), 0),
-    bytesMax,
-  );
+  const over = pushLimitError(bytesOfEntries(list.entries), bytesMax);
   if (over !== null) throw over;
   return list;
 }
@@ -73,10 +68,6 @@ export async function receiveRelease(options: ReceiveOptions, io: TransferIo): P
   const { inbox, hash, bytesMax, reserveBytes } = options;
   const paths = incomingFiles(inbox, hash);
   const sent = admitList(await receiveMessage(io, listBytesMax(bytesMax)), hash, bytesMax);
-  const requireSpace = async (bytes: number): Promise<void> => {
-    const short = diskSpaceError(await readDiskSpace(inbox, reserveBytes), bytes);
-    if (short !== null) throw short;
-  };
   let fd: number | undefined;
   try {
     fd = openSync(paths.contents, 'a+', 0o644);
@@ -91,13 +82,13 @@ export async function receiveRelease(options: ReceiveOptions, io: TransferIo): P
     const request = encodeWanted(wanted);
     const { bytesTotal, report } = trackProgress(io, decodeWanted(request, list.entries).files, wanted.skipBytes);
     // The release gets its own copy of the contents.
-    await requireSpace(2 * bytesTotal);
+    await requireDiskSpace(inbox, reserveBytes, 2 * bytesTotal);
     replaceFile(paths.wanted, encodeWanted({ positions: [...earlier.positions, ...missing], skipBytes: 0 }));
     replaceFile(paths.list, encodeList(list));
     await sendMessage(io, request);
     let bytes = 0;
     for await (const block of receiveBlocks(io, bytesTotal)) {
-      await requireSpace(block.length);
+      await requireDiskSpace(inbox, reserveBytes, block.length);
       writeFileSync(fd, block);
       bytes += block.length;
       report(bytes);
@@ -115,13 +106,6 @@ export async function receiveRelease(options: ReceiveOptions, io: TransferIo): P
 function replaceFile(path: string, bytes: Buffer): void {
   writeFileSync(`${path}.new`, bytes, { mode: 0o644 });
   renameSync(`${path}.new`, path);
-}
-
-/** Whether the bytes at `from` are the content of the entry. Yields after each piece. */
-export function* hasContent(fd: number, entry: ListEntry, buffer: Buffer, from = 0): Generator<unknown, boolean> {
-  const intact = yield* readListed(fd, entry, buffer, from);
-  yield;
-  return intact;
 }
 
 /**
@@ -144,7 +128,7 @@ function* checkEarlierAttempt(
   let [complete, at] = [0, 0];
   for (const entry of files) {
     if (at + entry.size > size) return { positions: positions.slice(0, complete + 1), complete, skipBytes: size - at };
-    if (!(yield* hasContent(fd, entry, buffer, at))) break;
+    if (!(yield* readListed(fd, entry, buffer, at))) break;
     complete += 1;
     at += entry.size;
   }
@@ -172,27 +156,12 @@ async function findMissing(
       if (!verify || (yield* isIntact(pathIn(dir, entry.path), entry, buffer))) missing.delete(entry.content);
     }
   }
-  let seen = 0;
-  for await (const list of earlierLists(store, [hash, upload?.current ?? ''], () => seen === 0)) {
-    seen += 1;
+  for await (const list of earlierLists(store, [hash, upload?.current ?? ''])) {
     await inSlices(dropPresent(list));
     // Fetching so little costs less than reading another list.
     if ([...missing.values()].reduce((sum, at) => sum + (entries[at]?.size ?? 0), 0) < records.length) break;
   }
   return [...missing.values()];
-}
-
-/** Whether a file of a release is as its list says. Yields after each piece. */
-export function* isIntact(file: string | Buffer, entry: ListEntry, buffer: Buffer): Generator<unknown, boolean> {
-  let fd: number | undefined;
-  try {
-    fd = openSync(file, toRead);
-    return matchesEntry(fstatSync(fd), entry) && (yield* hasContent(fd, entry, buffer));
-  } catch {
-    return false;
-  } finally {
-    if (fd !== undefined) closeSync(fd);
-  }
 }
 
 /**
@@ -214,7 +183,7 @@ async function withTimes(
     if (entry.kind === 'file') open.set(entry.path, entry);
   }
   let [seen, nextS] = [0, nowS];
-  for await (const { entries } of earlierLists(store, [current], () => seen === 0)) {
+  for await (const { entries } of earlierLists(store, [current])) {
     for (const { path, content, kind, mtimeS } of entries) {
       nextS = Math.max(nextS, mtimeS + 1);
       const entry = open.get(path);

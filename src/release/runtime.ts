@@ -8,7 +8,7 @@
 import { lstat, readdir, readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { checkBuildHash, isBuildHash } from '../base/build-hash.ts';
-import { readTextOrNull } from '../base/files.ts';
+import { orElse, readTextOrNull } from '../base/files.ts';
 import { nodePaths } from '../base/paths.ts';
 import { ClusterError } from '../errors.ts';
 import { fileSystemNowMs } from './cleanup.ts';
@@ -33,21 +33,13 @@ export const runtimeProgram = 'node';
 export function runtimeOf(dir: string): string | null {
   const text = readTextOrNull(join(dir, file));
   if (text === null) return null;
-  const hash = hashForPlatform(text);
+  const hash = orElse<unknown>(() => JSON.parse(text)[platform], undefined);
   if (isBuildHash(hash)) return hash;
   throw new ClusterError('release-invalid', `the release names no Node.js runtime for ${platform}`, {
     seen: text.slice(0, 200),
     wanted: `a SHA-256 for ${platform} in its ${file}`,
     next: 'use a release that was built for this architecture',
   });
-}
-
-function hashForPlatform(text: string): unknown {
-  try {
-    return (JSON.parse(text) as Record<string, unknown> | null)?.[platform];
-  } catch {
-    return undefined;
-  }
 }
 
 /** Whether a transferred tree contains a runtime instead of a release. */
@@ -58,7 +50,7 @@ export async function holdsRuntime(dir: string): Promise<boolean> {
 
 /** Throws ClusterError 'verify-failed' if the executable does not match the hash, or 'disk' if it is unreadable. */
 export async function verifyProgram(program: string, hash: string): Promise<void> {
-  const seen = await sha256(program).catch((cause: Error) => {
+  const seen = await digestFile(program).catch((cause: Error) => {
     throw new ClusterError('disk', `cannot read ${program}`, { seen: cause.message, next: 'check the disk' }, cause);
   });
   if (seen === hash) return;
@@ -67,10 +59,6 @@ export async function verifyProgram(program: string, hash: string): Promise<void
     wanted: hash,
     next: 'get the release archive from its source again',
   });
-}
-
-async function sha256(program: string): Promise<string> {
-  return (await digestFile(program)).digest.toString('hex');
 }
 
 /** Whether the runtime is on this host and intact. Never rejects. */

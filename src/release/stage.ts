@@ -2,13 +2,15 @@
  * Stages a release from another node (`node stage`) or from a local directory, so that it can be activated. On an
  * installed host a missing Node.js runtime is fetched from the same source, and root imports it.
  */
+
+import { monotonicMs } from '../base/boot.ts';
 import { readLinkHash } from '../base/files.ts';
 import { nodePaths } from '../base/paths.ts';
 import { ClusterError } from '../errors.ts';
 import type { VersionInfo } from '../ports/release-info.ts';
 import type { Transfer } from '../ports/transfer.ts';
 import { inheritCompileCache, saveCompileCache } from './compile-cache.ts';
-import { findIntactRelease, type Installed, installPartial, removePartialIfBad, withPartialLock } from './install.ts';
+import { findIntactRelease, type Installed, installPartial, removingBadPartial, withPartialLock } from './install.ts';
 import { hasRuntime, requireRuntime, runtimeOf } from './runtime.ts';
 import { defaultSelfTestMs, runSelfTest, selfTestWithControl } from './self-test.ts';
 import { kindOfBase } from './service-tree.ts';
@@ -26,8 +28,6 @@ export interface Staged {
 }
 
 export interface StageOptions extends PullOptions {
-  /** Milliseconds for the build's own self-test. Default 30,000. */
-  selfTestTimeoutMs?: number;
   /** Runs on the verified tree before it is installed. Default: the self-test, run as this user. */
   onVerified?: (dir: string, signal: AbortSignal) => Promise<void>;
   /** Checks that the release is allowed on this node, before any of its code runs. Default: no check. */
@@ -36,10 +36,27 @@ export interface StageOptions extends PullOptions {
 
 const defaultTimeoutMs = 600_000;
 
-/** Measures elapsed monotonic milliseconds, for reports. */
-function stopwatch(): () => number {
-  const start = process.hrtime.bigint();
-  return () => Number((process.hrtime.bigint() - start) / 1_000_000n);
+interface Fetched {
+  installed: Installed;
+  bytesTransferred: number;
+}
+
+/** Runs `fetch` under the lock of the partial, unless an intact copy of the release exists. */
+function stageUnlessIntact(
+  { base, hash, admit, signal, timeoutMs = defaultTimeoutMs }: Omit<StageOptions, 'transfer' | 'openPipe'>,
+  fetch: (signal: AbortSignal) => Promise<Fetched>,
+): Promise<Staged> {
+  const startedMs = monotonicMs();
+  const stage = async (limit: AbortSignal): Promise<Omit<Staged, 'durationMs'>> => {
+    const there = await findIntactRelease(base, hash, admit);
+    if (there !== null) return { version: there.version, bytesTransferred: 0, alreadyThere: true };
+    const { installed, bytesTransferred } = await fetch(limit);
+    return { version: installed.release.version, bytesTransferred, alreadyThere: false };
+  };
+  return withTimeLimit(signal, timeoutMs, async (limit) => {
+    const staged = await withPartialLock(base, hash, limit, () => stage(limit));
+    return { ...staged, durationMs: monotonicMs() - startedMs };
+  });
 }
 
 /**
@@ -79,19 +96,17 @@ async function pullVerified(options: StageOptions): Promise<{ bytesTransferred: 
   }
 }
 
-async function fetchAndInstall(
-  options: StageOptions & { signal: AbortSignal },
-): Promise<{ installed: Installed; bytesTransferred: number }> {
-  const { base, hash, signal, admit, selfTestTimeoutMs = defaultSelfTestMs } = options;
+async function fetchAndInstall(options: StageOptions & { signal: AbortSignal }): Promise<Fetched> {
+  const { base, hash, signal, admit } = options;
   const selfTest = async (dir: string, of = hash): Promise<void> => {
     inheritCompileCache(base, of);
-    const cache = await runSelfTest(dir, selfTestTimeoutMs, signal);
+    const cache = await runSelfTest(dir, defaultSelfTestMs, signal);
     if (cache !== null) saveCompileCache(base, of, cache);
   };
   const runs = readLinkHash(nodePaths(base).dist);
   const known = runs === null ? null : () => selfTest(releasePath(base, runs), runs);
   const { onVerified = (dir) => selfTestWithControl(() => selfTest(dir), known) } = options;
-  try {
+  return removingBadPartial(base, hash, async () => {
     // Verify the tree before its code runs (P7), and again afterwards, because that code may have modified it.
     const { bytesTransferred, verified } = await pullVerified(options);
     // A service has no self-test: its code never runs as this user.
@@ -101,10 +116,7 @@ async function fetchAndInstall(
     await admit?.(partialPath(base, hash), hash);
     await onVerified(partialPath(base, hash), signal);
     return { installed: await installPartial(base, hash, { admit }), bytesTransferred };
-  } catch (thrown) {
-    await removePartialIfBad(base, hash, thrown);
-    throw thrown;
-  }
+  });
 }
 
 /**
@@ -114,17 +126,8 @@ async function fetchAndInstall(
  * 'disk', or the error of `admit` or the source.
  */
 export async function stageRelease(options: StageOptions): Promise<Staged> {
-  const { base, hash } = options;
-  const elapsed = stopwatch();
-  const timeoutMs = options.timeoutMs ?? defaultTimeoutMs;
-  const once = async (signal: AbortSignal): Promise<Staged> => {
-    const there = await findIntactRelease(base, hash, options.admit);
-    if (there !== null)
-      return { version: there.version, bytesTransferred: 0, alreadyThere: true, durationMs: elapsed() };
-    const { installed, bytesTransferred } = await fetchAndInstall({ ...options, signal, timeoutMs });
-    return { version: installed.release.version, bytesTransferred, alreadyThere: false, durationMs: elapsed() };
-  };
-  return withTimeLimit(options.signal, timeoutMs, (signal) => withPartialLock(base, hash, signal, () => once(signal)));
+  const { timeoutMs = defaultTimeoutMs } = options;
+  return stageUnlessIntact(options, (signal) => fetchAndInstall({ ...options, signal, timeoutMs }));
 }
 
 export interface ImportOptions {
@@ -142,33 +145,15 @@ export interface ImportOptions {
  * Throws ClusterError 'release-invalid', 'verify-failed', 'transfer-failed' or 'disk'.
  */
 export async function importDirectory({ transfer, base, dir, reserveBytes, signal }: ImportOptions): Promise<Staged> {
-  const elapsed = stopwatch();
-  const version = await readVersionFor(base, dir);
-  const hash = version.buildHash;
-  const once = async (limit: AbortSignal): Promise<Staged> => {
-    const there = await findIntactRelease(base, hash);
-    if (there !== null)
-      return { version: there.version, bytesTransferred: 0, alreadyThere: true, durationMs: elapsed() };
-    const source = await verifyTreeFor(base, dir, hash);
-    try {
-      const { bytesTransferred } = await copyIntoPartial({
-        transfer,
-        base,
-        hash,
-        from: dir,
-        reserveBytes,
-        bytes: source.totalBytes,
-        inodes: source.inodes,
-        signal: limit,
-      });
-      const { release } = await installPartial(base, hash, { reference: source.tree.entries });
-      return { version: release.version, bytesTransferred, alreadyThere: false, durationMs: elapsed() };
-    } catch (thrown) {
-      await removePartialIfBad(base, hash, thrown);
-      throw thrown;
-    }
-  };
-  return withTimeLimit(signal, defaultTimeoutMs, (limit) => withPartialLock(base, hash, limit, () => once(limit)));
+  const { buildHash: hash } = await readVersionFor(base, dir);
+  return stageUnlessIntact({ base, hash, ...(signal && { signal }) }, async (limit) => {
+    const { totalBytes: bytes, inodes, tree } = await verifyTreeFor(base, dir, hash);
+    return removingBadPartial(base, hash, async () => {
+      const copy = { transfer, base, hash, from: dir, reserveBytes, bytes, inodes, signal: limit };
+      const { bytesTransferred } = await copyIntoPartial(copy);
+      return { installed: await installPartial(base, hash, { reference: tree.entries }), bytesTransferred };
+    });
+  });
 }
 
 /** Asks root to import the runtime from `releases/<sha256>.partial` in the daemon's directory. */
@@ -183,16 +168,13 @@ export async function handOverRuntime(
   importAsRoot: RuntimeImporter,
   fetch: () => Promise<unknown> = async () => undefined,
 ): Promise<void> {
-  await withPartialLock(base, hash, signal, async () => {
-    try {
+  await withPartialLock(base, hash, signal, () =>
+    removingBadPartial(base, hash, async () => {
       await fetch();
       await importAsRoot(hash);
       await removeTree(partialPath(base, hash));
-    } catch (thrown) {
-      await removePartialIfBad(base, hash, thrown);
-      throw thrown;
-    }
-  });
+    }),
+  );
 }
 
 /**

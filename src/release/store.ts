@@ -12,8 +12,9 @@ import { checkBuildHash, isBuildHash } from '../base/build-hash.ts';
 import { nodePaths } from '../base/paths.ts';
 import { ClusterError } from '../errors.ts';
 import type { VersionInfo } from '../ports/release-info.ts';
-import { compareTrees, hashRelease, readManifest, readOrder, type TreeHash } from './hash.ts';
+import { compareTrees, hashRelease, readManifest, readOrder } from './hash.ts';
 import { checkServiceTree, readServiceVersion, serviceOfBase } from './service-tree.ts';
+import type { TreeHash } from './tree-hash.js';
 import { readVersion } from './version.ts';
 
 export interface StoredRelease {
@@ -97,15 +98,15 @@ function checkShape(dir: string, tree: TreeHash): void {
   }
 }
 
-/**
- * Hashes the tree in `dir` and compares it with `hash` (P7). If `reference` has the expected entries, the error names
- * the differences. Throws ClusterError 'verify-failed' with both hashes, or 'release-invalid'.
- */
-export async function verifyTree(dir: string, hash: string, reference?: TreeHash['entries']): Promise<VerifiedRelease> {
-  return verify(null, dir, hash, async () => reference);
+/** Compares the tree in `dir` with `hash`. Throws ClusterError 'verify-failed' with both hashes, or 'release-invalid'. */
+export async function verifyTree(dir: string, hash: string): Promise<VerifiedRelease> {
+  return verify(null, dir, hash, async () => undefined);
 }
 
-/** Like `verifyTree`, by the rules of `base`: the daemon's, or those of its service. */
+/**
+ * Like `verifyTree`, by the rules of `base`: the daemon's, or those of its service. If `reference` has the expected
+ * entries, the error names the differences.
+ */
 export async function verifyTreeFor(
   base: string,
   dir: string,

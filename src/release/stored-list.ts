@@ -1,13 +1,13 @@
 /** Uses the lists of the releases on this disk: to send one, to find its contents, and to notice changes by lstat. */
-import { lstatSync, readdirSync, readFileSync, readlinkSync } from 'node:fs';
+import { closeSync, fstatSync, lstatSync, openSync, readdirSync, readFileSync, readlinkSync } from 'node:fs';
 import { join } from 'node:path';
 import { readLinkHash } from '../base/files.ts';
 import { nodePaths } from '../base/paths.ts';
 import { readList } from './hash.ts';
-import { createList, type ListEntry, pathIn, type ReleaseList } from './list.ts';
+import { createList, type ListEntry, pathIn, type ReleaseList, readListed } from './list.ts';
 import { emptyRelease, metadataDir } from './service-tree.ts';
 import { hashesByInstall, releasePath, type VerifiedRelease, verifyRelease } from './store.ts';
-import { inSlices, serviceStampFile } from './tree-hash.js';
+import { inSlices, serviceStampFile, toRead } from './tree-hash.js';
 
 const secondsOf = (ms: number): number => Math.min(Math.max(0, Math.floor(ms / 1_000)), 2 ** 32 - 1);
 
@@ -27,27 +27,45 @@ export async function loadList(base: string, hash: string): Promise<ReleaseList>
 
 /**
  * Yields the lists of the service's releases: those in `first`, the installed one, then the newest. A release without
- * a list is left out unless `mayHash` returns true.
+ * a list must be hashed, which is slow. So it is left out once a list has been found, unless `hashAll` is set.
  */
 export async function* earlierLists(
   base: string,
   first: string[],
-  mayHash: () => boolean,
+  { hashAll = false } = {},
 ): AsyncGenerator<ReleaseList> {
   const all = await hashesByInstall(base);
+  let mayHash = true;
   for (const hash of new Set([...first, readLinkHash(nodePaths(base).dist) ?? '', ...all])) {
     if (!all.includes(hash) || hash === emptyRelease) continue;
-    const list = readList(base, hash) ?? (mayHash() ? await loadList(base, hash).catch(() => null) : null);
-    if (list !== null) yield list;
+    const list = readList(base, hash) ?? (mayHash ? await loadList(base, hash).catch(() => null) : null);
+    if (list === null) continue;
+    mayHash = hashAll;
+    yield list;
   }
 }
 
 /** Whether a file has the size, mode and time of its entry. */
-export function matchesEntry(stats: { mode: number; size: number; mtimeMs: number }, entry: ListEntry): boolean {
+function matchesEntry(stats: { mode: number; size: number; mtimeMs: number }, entry: ListEntry): boolean {
   const regularFile = 0o100000;
   return (
     stats.mode === (regularFile | entry.mode) && stats.size === entry.size && secondsOf(stats.mtimeMs) === entry.mtimeS
   );
+}
+
+/** Whether a file of a release is as its list says. Yields after each piece. */
+export function* isIntact(file: string | Buffer, entry: ListEntry, buffer: Buffer): Generator<unknown, boolean> {
+  // An empty file has no piece.
+  yield;
+  let fd: number | undefined;
+  try {
+    fd = openSync(file, toRead);
+    return matchesEntry(fstatSync(fd), entry) && (yield* readListed(fd, entry, buffer));
+  } catch {
+    return false;
+  } finally {
+    if (fd !== undefined) closeSync(fd);
+  }
 }
 
 /** Whether the tree in `dir` has exactly the entries and the stamp of the list. It reads no other content. Never rejects. */

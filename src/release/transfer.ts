@@ -6,19 +6,22 @@ import { constants } from 'node:fs';
 import { copyFile, mkdir, readdir } from 'node:fs/promises';
 import type { Readable, Writable } from 'node:stream';
 import { checkBuildHash } from '../base/build-hash.ts';
+import { errno } from '../base/files.ts';
 import { errorLine } from '../base/process-output.ts';
 import { withSignals } from '../base/signals.ts';
 import { asClusterError, ClusterError } from '../errors.ts';
 import type { Channel, Direction, Transfer, TransferLimits, TransferStats } from '../ports/transfer.ts';
+import { inheritCompileCache } from './compile-cache.ts';
 import {
   bytesOfTree,
   defaultPushBytesMax,
   diskSpaceError,
   pushLimitError,
   readDiskSpace,
+  requireDiskSpace,
   withPeriodicCheck,
 } from './disk-space.ts';
-import { diskError, installOrDiscard, removePartialIfBad, withPartialLock } from './install.ts';
+import { diskError, installPartial, removingBadPartial, withPartialLock } from './install.ts';
 import { runtimePath } from './runtime.ts';
 import { kindOfBase } from './service-tree.ts';
 import type { Admit } from './signed/admit.ts';
@@ -40,7 +43,7 @@ export interface PullOptions extends Channel, PartialOptions {
 }
 
 /** Limits how long an idle client can occupy the server. */
-const serveLimitMs = 3_600_000;
+export const serveLimitMs = 3_600_000;
 /** How long `finishPush` waits for another transfer into the same partial. */
 export const finishWaitMs = 120_000;
 
@@ -94,8 +97,7 @@ async function fill<T>(
   { base, hash, store, reserveBytes, signal, bytes = 0, inodes = 0, bytesMax }: FillOptions,
   work: (tree: { into: string; have: string[]; signal: AbortSignal }) => Promise<T>,
 ): Promise<T> {
-  const short = diskSpaceError(await readDiskSpace(base, reserveBytes), bytes, inodes);
-  if (short !== null) throw short;
+  await requireDiskSpace(base, reserveBytes, bytes, inodes);
   const tree = await preparePartial(base, hash, store);
   let nextWalkMs = 0;
   // Measuring a tree of many files takes seconds, so it gets at most a fifth of the time.
@@ -173,7 +175,7 @@ export interface ServedRelease {
   stderr: string;
 }
 
-const refusedExit = 3;
+export const refusedExit = 3;
 const failedExit = 4;
 
 async function servePull({ transfer, base, hash, ...request }: ServeOptions): Promise<ServedRelease> {
@@ -198,18 +200,15 @@ async function servePush({
   ...request
 }: ServeOptions): Promise<ServedRelease> {
   const { base, hash } = request;
-  return withPartialLock(base, hash, request.signal, async () => {
-    try {
+  return withPartialLock(base, hash, request.signal, () =>
+    removingBadPartial(base, hash, async () => {
       const { exitCode, stderr, diskFailed } = await fill({ ...request, bytesMax: pushBytesMax }, ({ into, ...tree }) =>
         transfer.serve({ ...request, ...tree, directory: into }),
       );
       if (diskFailed) await removeTree(partialPath(base, hash));
       return { exitCode: exitCode ?? failedExit, stderr };
-    } catch (thrown) {
-      await removePartialIfBad(base, hash, thrown);
-      throw thrown;
-    }
-  });
+    }),
+  );
 }
 
 /**
@@ -249,7 +248,9 @@ export async function finishPush(
       await removeTree(partialPath(base, hash));
       throw over;
     }
-    return (await installOrDiscard(base, hash, admit)).release;
+    const { release } = await removingBadPartial(base, hash, () => installPartial(base, hash, { admit }));
+    inheritCompileCache(base, hash);
+    return release;
   });
 }
 
@@ -258,16 +259,13 @@ export type CloneFile = (from: Buffer, to: Buffer) => Promise<void>;
 
 const reflink: CloneFile = (from, to) => copyFile(from, to, constants.COPYFILE_FICLONE_FORCE | constants.COPYFILE_EXCL);
 
-const isExistsError = (thrown: unknown): boolean => (thrown as NodeJS.ErrnoException).code === 'EEXIST';
-
 /**
  * Clones (reflinks) the files of `release` that are missing in `into`, which costs neither time nor space. It stops at
  * the first error and never copies, because a copy may not be needed; the transfer copies equal files itself
  * (docs/internals/adr/0012). No inode is shared (P7), and the transfer still compares every file by content.
- * Returns the number of cloned files. Never throws.
+ * Never throws.
  */
-export async function seedByClone(into: string, release: string, clone: CloneFile = reflink): Promise<number> {
-  let cloned = 0;
+export async function seedByClone(into: string, release: string, clone: CloneFile = reflink): Promise<void> {
   const walk = async (dir: Buffer): Promise<void> => {
     for (const entry of await readdir(below(release, dir), { withFileTypes: true, encoding: 'buffer' })) {
       const path = dir.length === 0 ? entry.name : below(dir, entry.name);
@@ -277,13 +275,11 @@ export async function seedByClone(into: string, release: string, clone: CloneFil
       } else if (entry.isFile()) {
         try {
           await clone(below(release, path), below(into, path));
-          cloned += 1;
         } catch (thrown) {
-          if (!isExistsError(thrown)) throw thrown;
+          if (errno(thrown) !== 'EEXIST') throw thrown;
         }
       }
     }
   };
   await walk(Buffer.alloc(0)).catch(() => {});
-  return cloned;
 }

@@ -6,7 +6,7 @@ import { execFile } from 'node:child_process';
 import { randomUUID } from 'node:crypto';
 import { chmodSync, lstatSync, mkdirSync, readdirSync, renameSync } from 'node:fs';
 import { join, resolve } from 'node:path';
-import { quietly } from '../base/files.ts';
+import { orElse, quietly } from '../base/files.ts';
 
 const trashOf = (base: string): string => resolve(base, '..', '.trash');
 
@@ -31,10 +31,7 @@ export async function discard(base: string, path: string): Promise<void> {
 }
 
 function trashed(base: string): string[] {
-  let names: string[] = [];
-  quietly(() => {
-    names = readdirSync(trashOf(base));
-  });
+  const names = orElse(() => readdirSync(trashOf(base)), []);
   return names.map((name) => join(trashOf(base), name));
 }
 

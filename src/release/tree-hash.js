@@ -7,6 +7,7 @@
 import { createHash } from 'node:crypto';
 import { closeSync, constants, lstatSync, openSync, readdirSync, readlinkSync, readSync, statSync } from 'node:fs';
 
+/** @import { Hash } from 'node:crypto' */
 /** @import { Stats } from 'node:fs' */
 
 /** @typedef {'daemon' | 'service'} TreeKind A release of claudecluster itself, or of a service. */
@@ -60,7 +61,7 @@ const rulesOf = {
 const slash = Buffer.from('/');
 const sliceMs = 5;
 /** A piece of this size stays in the processor's cache between reading and hashing. */
-const chunkBytes = 256 * 1024;
+export const chunkBytes = 256 * 1024;
 /** The kernel's limit of symbolic links in one path lookup. */
 const linksAtMost = 40;
 
@@ -256,57 +257,85 @@ function refuseLinksThatLeave(links, rules) {
  */
 export const checkServiceLinks = (links) => refuseLinksThatLeave(links, rulesOf.service);
 
-/** Never follows a link, never waits on a fifo. */
-const toRead = constants.O_RDONLY | constants.O_NOFOLLOW | constants.O_NONBLOCK;
+/** A file may have become a link or a pipe since it was listed. Windows has neither flag, and ignores them here. */
+export const toRead = constants.O_RDONLY | constants.O_NOFOLLOW | constants.O_NONBLOCK;
+
+/**
+ * Feeds a file to `hash`, up to its end or `bytesMax`, and returns the number of bytes. Yields each piece, which replaces
+ * the previous one in `buffer`. Only the last piece is shorter than the buffer.
+ * @param {number} fd
+ * @param {Hash} hash
+ * @param {Buffer} buffer
+ * @param {number | null} from The first byte. Default: the position of `fd`.
+ * @returns {Generator<Buffer, number>}
+ */
+export function* hashPieces(fd, hash, buffer, bytesMax = Number.POSITIVE_INFINITY, from = null) {
+  let size = 0;
+  for (let hasEnded = false; !hasEnded && size < bytesMax; ) {
+    const wanted = Math.min(buffer.length, bytesMax - size);
+    let filled = 0;
+    while (!hasEnded && filled < wanted) {
+      const count = readSync(fd, buffer, filled, wanted - filled, from === null ? null : from + size + filled);
+      hasEnded = count === 0;
+      filled += count;
+    }
+    if (filled === 0) break;
+    const piece = buffer.subarray(0, filled);
+    hash.update(piece);
+    size += filled;
+    yield piece;
+  }
+  return size;
+}
 
 /**
  * SHA-256 of one file's content, and how many bytes that was. Yields after each piece.
  * @param {string | Buffer} full
  * @param {Buffer} buffer
- * @returns {Generator<void, { digest: Buffer, size: number }>}
+ * @returns {Generator<unknown, { digest: Buffer, size: number }>}
  */
 function* digestInSteps(full, buffer) {
   const fd = openSync(full, toRead);
   try {
     const hash = createHash('sha256');
-    let size = 0;
-    for (;;) {
-      const bytesRead = readSync(fd, buffer, 0, buffer.length, null);
-      if (bytesRead === 0) return { digest: hash.digest(), size };
-      hash.update(buffer.subarray(0, bytesRead));
-      size += bytesRead;
-      yield;
-    }
+    const size = yield* hashPieces(fd, hash, buffer);
+    return { digest: hash.digest(), size };
   } finally {
     closeSync(fd);
   }
 }
 
 /**
- * Hashes one file, without following a link. Throws errno errors.
- * @param {string | Buffer} full
+ * Returns the SHA-256 of one file in hex, without following a link. Throws errno errors.
+ * @param {string} full
  */
-export function digestFile(full) {
-  return inSlices(digestInSteps(full, Buffer.allocUnsafe(chunkBytes)));
+export async function digestFile(full) {
+  const { digest } = await inSlices(digestInSteps(full, Buffer.allocUnsafe(chunkBytes)));
+  return digest.toString('hex');
 }
 
 /**
- * What the hash covers of one entry. Contents are prefixed with their lengths, so different trees never feed the same
- * bytes to the hash.
- * @param {Buffer} path
- * @param {Omit<TreeEntry, 'path'>} entry
+ * Sorts the entries, and returns what the hash covers of them. Contents are prefixed with their lengths, so different
+ * trees never feed the same bytes to the hash. One buffer for all is several times faster than one for each.
+ * @param {(Omit<TreeEntry, 'path'> & { path: string })[]} entries Their paths are in latin1, so they sort as bytes.
  * @returns {Buffer}
  */
-export function recordOf(path, { kind, mode, size, content }) {
-  const factsBytes = { dir: 0, file: 12, link: 4 }[kind];
-  const record = Buffer.allocUnsafe(5 + path.length + factsBytes + content.length / 2);
-  record.writeUInt8(kind.charCodeAt(0), 0);
-  record.writeUInt32BE(path.length, 1);
-  const at = 5 + path.copy(record, 5);
-  if (kind === 'file') record.writeBigUInt64BE(BigInt(size), record.writeUInt32BE(mode, at));
-  else if (kind === 'link') record.writeUInt32BE(content.length / 2, at);
-  record.write(content, at + factsBytes, 'hex');
-  return record;
+export function encodeRecords(entries) {
+  entries.sort((one, other) => (one.path < other.path ? -1 : 1));
+  const records = Buffer.alloc(
+    entries.reduce((total, { path, content }) => total + 17 + path.length + content.length / 2, 0),
+  );
+  let at = 0;
+  for (const { path, kind, mode, size, content } of entries) {
+    at = records.writeUInt32BE(path.length, records.writeUInt8(kind.charCodeAt(0), at));
+    at += records.write(path, at, 'latin1');
+    if (kind === 'dir') continue;
+    at = records.writeUInt32BE(kind === 'link' ? content.length / 2 : mode, at);
+    if (kind === 'file')
+      at = records.writeUInt32BE(size % 2 ** 32, records.writeUInt32BE(Math.floor(size / 2 ** 32), at));
+    at += records.write(content, at, 'hex');
+  }
+  return records.subarray(0, at);
 }
 
 /**
@@ -345,8 +374,9 @@ export function sum(entries, treeKind = 'daemon') {
     size,
     content: kind === 'dir' ? '' : /** @type {Buffer} */ (kind === 'file' ? digest : target).toString('hex'),
   }));
+  const records = encodeRecords(listed.map((entry) => ({ ...entry, path: entry.path.toString('latin1') })));
   return {
-    hash: hashRecords(Buffer.concat(listed.map((entry) => recordOf(entry.path, entry))), treeKind),
+    hash: hashRecords(records, treeKind),
     totalBytes: listed.reduce((total, { size }) => total + size, 0),
     entries: listed,
   };
@@ -356,9 +386,10 @@ export function sum(entries, treeKind = 'daemon') {
  * Hashes the tree below `dir`: every entry's path and kind, a file's mode and content, a link's target; the root's
  * version.json is left out, and so are owners, times and the modes of directories.
  * @param {string} dir
+ * @param {TreeKind} treeKind
  */
-export function hashTree(dir) {
-  return inSlices(hashInSteps(dir, 'daemon'));
+export function hashTree(dir, treeKind = 'daemon') {
+  return inSlices(hashInSteps(dir, treeKind));
 }
 
 /**
@@ -370,19 +401,11 @@ export function hashTreeSync(dir) {
 }
 
 /**
- * Synchronous `hashServiceTree`.
+ * Like `hashTreeSync`, for the release of a service.
  * @param {string} dir
  */
 export function hashServiceTreeSync(dir) {
   return atOnce(hashInSteps(dir, 'service'));
-}
-
-/**
- * Hashes the release of a service.
- * @param {string} dir
- */
-export function hashServiceTree(dir) {
-  return inSlices(hashInSteps(dir, 'service'));
 }
 
 /**
@@ -418,7 +441,7 @@ function atOnce(steps) {
 /**
  * @param {string} dir
  * @param {TreeKind} treeKind
- * @returns {Generator<void, TreeHash>}
+ * @returns {Generator<unknown, TreeHash>}
  */
 function* hashInSteps(dir, treeKind) {
   const rules = rulesOf[treeKind];

@@ -3,6 +3,7 @@ import { execFile } from 'node:child_process';
 import { chmodSync, constants } from 'node:fs';
 import { chmod, lstat, open, readdir, readlink, rmdir, stat, unlink } from 'node:fs/promises';
 import { setImmediate as nextTurn } from 'node:timers/promises';
+import { errno } from '../base/files.ts';
 import { sharedLink, type TreeEntry } from './tree-hash.js';
 
 /** Joins a root and a relative path as bytes. */
@@ -11,15 +12,14 @@ export function below(root: string | Buffer, path: Buffer): Buffer {
   return path.length === 0 ? start : Buffer.concat([start, Buffer.from('/'), path]);
 }
 
-const isMissing = (error: unknown): boolean =>
-  ['ENOENT', 'ENOTDIR'].includes((error as NodeJS.ErrnoException).code ?? '');
+const isMissing = (error: unknown): boolean => ['ENOENT', 'ENOTDIR'].includes(errno(error));
 
 /**
  * On an installed host, received directories belong to the receiving user (docs/internals/adr/0026). Their mode cannot
  * be changed, but the group permissions suffice. If they do not, the next operation fails.
  */
 function ignoreDenied(error: unknown): void {
-  if ((error as NodeJS.ErrnoException).code !== 'EPERM') throw error;
+  if (errno(error) !== 'EPERM') throw error;
 }
 
 const setMode = (dir: Buffer, mode: number): Promise<void> => chmod(dir, mode).catch(ignoreDenied);

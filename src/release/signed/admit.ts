@@ -154,7 +154,7 @@ export function readSerials(base: string): Record<string, number> {
  * Records the serial of an admitted release, so that an old release does not pass as new after a key rotation. Throws
  * errno errors.
  */
-export function recordSerial(base: string, hash: string, serial: number): void {
+function recordSerial(base: string, hash: string, serial: number): void {
   const known = readSerials(base);
   if (known[hash] === serial) return;
   const others = Object.entries(known).filter(([one]) => one !== hash);

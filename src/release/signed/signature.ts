@@ -18,7 +18,7 @@ import {
   signersOf,
 } from './keys.ts';
 
-export const statementSchema = z.object({
+const statementSchema = z.object({
   type: z.literal('release'),
   buildHash: z.string(),
   /** SHA-256 of version.json without its signature. */

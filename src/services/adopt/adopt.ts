@@ -11,7 +11,7 @@ import type { Systemctl } from '../../host/managers/systemd/systemctl.ts';
 import type { Clock } from '../../ports/clock.ts';
 import { separateIfSpaceAllows } from '../../release/cleanup.ts';
 import { noteCommitted } from '../../release/committed.ts';
-import { diskSpaceError, readDiskSpace } from '../../release/disk-space.ts';
+import { requireDiskSpace } from '../../release/disk-space.ts';
 import { diskError, installPartial } from '../../release/install.ts';
 import { removeDirectory } from '../../release/prune.ts';
 import { partialPath } from '../../release/store.ts';
@@ -109,9 +109,8 @@ async function createBase(
   const { host, disk, clock } = deps;
   const staging = stagingOf(host);
   await removeTree(staging);
-  const space = await readDiskSpace(host.base, readReleaseRules(host.nodeConfig).diskReserveBytes);
-  const short = diskSpaceError(space, first.sizeBytes, first.entries.length);
-  if (short !== null) throw short;
+  const { diskReserveBytes } = readReleaseRules(host.nodeConfig);
+  await requireDiskSpace(host.base, diskReserveBytes, first.sizeBytes, first.entries.length);
   try {
     createServiceBase(staging, disk, paths.name);
     const original = await installFirstRelease(staging, record, first);

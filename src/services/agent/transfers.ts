@@ -37,8 +37,10 @@ import { compareRelease } from '../../release/stored-list.ts';
 import {
   finishPush,
   finishWaitMs,
+  refusedExit,
   type ServedRelease,
   type ServeOptions,
+  serveLimitMs,
   serveRelease,
   withTimeLimit,
 } from '../../release/transfer.ts';
@@ -98,9 +100,6 @@ export interface ServiceTransfers extends Handlers<'inspect' | 'stage'> {
 }
 
 const keepMs = 3_600_000;
-const refusedExit = 3;
-/** Limits how long an idle client can occupy the server. */
-const serveLimitMs = 3_600_000;
 /** The time for the leader to fetch the release that an upload is compared with. */
 const catchUpMs = 300_000;
 /** A release that was imported this recently is not hashed again: its deployment follows its upload. */

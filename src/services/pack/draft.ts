@@ -2,8 +2,8 @@
 import { createHash } from 'node:crypto';
 import { join, posix } from 'node:path';
 import { ClusterError } from '../../errors.ts';
-import { createList, encodeRecords, type ListEntry, listPath, type ReleaseSource } from '../../release/list.ts';
-import { hashRecords } from '../../release/tree-hash.js';
+import { createList, type ListEntry, listPath, type ReleaseSource } from '../../release/list.ts';
+import { encodeRecords, hashRecords } from '../../release/tree-hash.js';
 import { visible } from './field-types.ts';
 import { findTraits, type Traits } from './traits.ts';
 

@@ -1,17 +1,13 @@
 /** Gives each file of a draft its digest and its traits. It reads only the files that the cache does not know. */
 import { createHash } from 'node:crypto';
-import { closeSync, fstatSync, openSync, readSync } from 'node:fs';
+import { closeSync, fstatSync, openSync } from 'node:fs';
 import { errno } from '../../base/files.ts';
 import type { Progress } from '../../ports/transfer.ts';
-import { toRead } from '../../release/exchange.ts';
-import { inSlices } from '../../release/tree-hash.js';
+import { chunkBytes, hashPieces, inSlices, toRead } from '../../release/tree-hash.js';
 import type { DigestCache } from './digest-cache.ts';
 import { type Draft, isListed, type ListedFile } from './draft.ts';
 import { changedMeanwhile } from './select-files.ts';
 import { findTraits } from './traits.ts';
-
-/** A piece of this size stays in the processor's cache between reading and hashing. */
-const chunkBytes = 256 * 1024;
 
 /** Throws ClusterError 'refused' if a file changes meanwhile, or errno errors. */
 export async function hashFiles(
@@ -62,17 +58,13 @@ function* hashFile(root: string, file: ListedFile, buffer: Buffer): Generator<nu
     const before = fstatSync(fd);
     if (!before.isFile()) throw changedMeanwhile(path);
     const hash = createHash('sha256');
-    for (let at = 0; at < sizeBytes; at += buffer.length) {
-      const piece = buffer.subarray(0, Math.min(buffer.length, sizeBytes - at));
-      for (let filled = 0; filled < piece.length; ) {
-        const count = readSync(fd, piece, filled, piece.length - filled, null);
-        if (count === 0) throw changedMeanwhile(path);
-        filled += count;
-      }
-      if (at === 0) file.traits = findTraits(path, piece);
-      hash.update(piece);
+    let readBytes = 0;
+    for (const piece of hashPieces(fd, hash, buffer, sizeBytes)) {
+      if (readBytes === 0) file.traits = findTraits(path, piece);
+      readBytes += piece.length;
       yield piece.length;
     }
+    if (readBytes < sizeBytes) throw changedMeanwhile(path);
     // A new ctime between listing and reading is harmless: a hard link or an extended attribute causes one too.
     const { size, mtimeMs, ctimeMs, ino } = fstatSync(fd);
     if (size !== sizeBytes || mtimeMs !== file.mtimeMs || ctimeMs !== before.ctimeMs) throw changedMeanwhile(path);

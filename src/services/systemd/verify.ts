@@ -3,13 +3,10 @@ import { lstatSync } from 'node:fs';
 import { createHostDisk, type RootLog, rootClock } from '../../host/managers/systemd/root-ports.ts';
 import { readList } from '../../release/hash.ts';
 import { pathIn, type ReleaseList } from '../../release/list.ts';
-import { isIntact } from '../../release/receive.ts';
 import { releasePath, verifyRelease } from '../../release/store.ts';
-import { matchesList } from '../../release/stored-list.ts';
-import { inSlices } from '../../release/tree-hash.js';
+import { isIntact, matchesList } from '../../release/stored-list.ts';
+import { chunkBytes, inSlices } from '../../release/tree-hash.js';
 import { hashNeededReleases } from '../guard/verify.ts';
-
-const bufferBytes = 256 * 1024;
 
 export async function verifyService(base: string, log: RootLog): Promise<void> {
   const releases = { hash: createSharedHash(base) };
@@ -18,7 +15,7 @@ export async function verifyService(base: string, log: RootLog): Promise<void> {
 
 /** Returns a `verifyRelease` that reads a file only once, however many releases share it. */
 export function createSharedHash(base: string): (hash: string) => Promise<void> {
-  const buffer = Buffer.allocUnsafe(bufferBytes);
+  const buffer = Buffer.allocUnsafe(chunkBytes);
   /** The digests of the intact files, by inode. */
   const digests = new Map<bigint, string>();
 

@@ -18,7 +18,7 @@ import { rename, utimes } from 'node:fs/promises';
 import { join } from 'node:path';
 import { nodePaths } from '../../../base/paths.ts';
 import { ClusterError } from '../../../errors.ts';
-import { diskSpaceError, inodesOfTree, readDiskSpace } from '../../../release/disk-space.ts';
+import { inodesOfTree, requireDiskSpace } from '../../../release/disk-space.ts';
 import { findIntactRelease, type Installed, installPartial } from '../../../release/install.ts';
 import { removeDirectory } from '../../../release/prune.ts';
 import { hasRuntime, requireRuntime, runtimePath, runtimeProgram, verifyProgram } from '../../../release/runtime.ts';
@@ -63,8 +63,7 @@ export async function importHostRelease(options: HostImportOptions): Promise<Ins
     return { release: existing, alreadyThere: true };
   }
   const partial = partialPath(base, hash);
-  const short = diskSpaceError(await readDiskSpace(base, reserveBytes), 0, await inodesOfTree(from));
-  if (short !== null) throw short;
+  await requireDiskSpace(base, reserveBytes, 0, await inodesOfTree(from));
   await removeTree(partial);
   try {
     // Keep the copy private until it is verified.
@@ -190,8 +189,7 @@ export async function importHostRuntime(options: HostImportOptions): Promise<{ a
     await utimes(target, now, now);
     return { alreadyThere: true };
   }
-  const short = diskSpaceError(await readDiskSpace(base, reserveBytes), 0);
-  if (short !== null) throw short;
+  await requireDiskSpace(base, reserveBytes, 0);
   const { runtimes } = nodePaths(base);
   const partial = `${target}.partial`;
   await removeTree(partial);
