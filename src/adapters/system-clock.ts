@@ -1,10 +1,9 @@
 import { randomBytes } from 'node:crypto';
+import { monotonicMs } from '../base/boot.ts';
 import type { Clock } from '../ports/clock.ts';
 
 /** The longest timer of Node.js, in ms (24 days). A longer one fires immediately. */
 const longestMs = 2 ** 31 - 1;
-
-const nowMs = (): number => Number(process.hrtime.bigint() / 1_000_000n);
 
 /**
  * Returns the next multiple of `everyMs` after `fromMs`. Each process has its own phase. A timer may fire a millisecond
@@ -25,7 +24,7 @@ function after(ms: number, wake: () => void): () => void {
 const polls = new Map<number, { wakes: Set<() => void>; cancel(): void }>();
 
 function atNextPoll(everyMs: number, wake: () => void): () => void {
-  const fromMs = nowMs();
+  const fromMs = monotonicMs();
   const dueMs = nextPollMs(fromMs, everyMs);
   const wakeAll = (): void => {
     polls.delete(dueMs);
@@ -44,7 +43,7 @@ function atNextPoll(everyMs: number, wake: () => void): () => void {
 
 /** The machine's own time and randomness. */
 export const systemClock: Clock = {
-  nowMs,
+  nowMs: monotonicMs,
   wallIso: () => new Date().toISOString(),
   sleep: (ms, signal, kind) =>
     new Promise((done) => {

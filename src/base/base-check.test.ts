@@ -16,7 +16,7 @@ beforeEach(() => {
 afterEach(() => rmSync(dir, { recursive: true, force: true }));
 
 const newCheck = (isOurs?: () => boolean) =>
-  createBaseCheck({ base, nowMs: () => now, goneAfterMs: 10_000, minChecks: 5, ...(isOurs ? { isOurs } : {}) });
+  createBaseCheck({ base, nowMs: () => now, goneAfterMs: 10_000, ...(isOurs ? { isOurs } : {}) });
 
 /** Runs the given number of checks, 2 s apart. */
 const checks = (baseCheck: ReturnType<typeof newCheck>, count: number): string[] =>

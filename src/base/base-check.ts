@@ -19,8 +19,6 @@ export interface BaseCheckDeps {
   nowMs(): number;
   /** How long the base must be missing to count as gone. Default 10,000. */
   goneAfterMs?: number;
-  /** How many checks must find it missing, so that a process that was frozen does not act on one check. Default 5. */
-  minChecks?: number;
   /** Whether the directory contains this process's marker. A remount can change device and inode numbers. */
   isOurs?(): boolean;
 }
@@ -38,11 +36,12 @@ interface Inode {
 }
 
 const defaultGoneAfterMs = 10_000;
-const defaultMinChecks = 5;
+/** This many checks must find it missing, so that a process that was frozen does not act on one check. */
+const minChecks = 5;
 
 /** Remembers the inode of the base now, or at the first check that finds it. */
 export function createBaseCheck(deps: BaseCheckDeps): BaseCheck {
-  const { base, goneAfterMs = defaultGoneAfterMs, minChecks = defaultMinChecks } = deps;
+  const { base, goneAfterMs = defaultGoneAfterMs } = deps;
   let known: Inode | null = null;
   let missing: { sinceMs: number; checks: number } | null = null;
   let why = '';

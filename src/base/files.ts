@@ -4,7 +4,6 @@
  * a crash or a disk error before any of them.
  */
 import {
-  chmodSync,
   closeSync,
   fsyncSync,
   linkSync,
@@ -228,11 +227,6 @@ function isAlive(pid: number): boolean {
   } catch (error) {
     return errno(error) !== 'ESRCH';
   }
-}
-
-/** Makes a file private to its owner; best effort. */
-export function restrict(path: string): void {
-  quietly(() => chmodSync(path, 0o600));
 }
 
 /** Runs an action and ignores its errors. */

@@ -1,10 +1,20 @@
 /**
  * Server and client of a Unix socket between processes of one user. A request and its response are one JSON line each.
  */
-import { closeSync, constants, mkdirSync, openSync, renameSync, statSync, unlinkSync, utimesSync } from 'node:fs';
+import {
+  chmodSync,
+  closeSync,
+  constants,
+  mkdirSync,
+  openSync,
+  renameSync,
+  statSync,
+  unlinkSync,
+  utimesSync,
+} from 'node:fs';
 import { connect, createServer, type Server, type Socket } from 'node:net';
 import { basename, dirname } from 'node:path';
-import { quietly, restrict } from './files.ts';
+import { quietly } from './files.ts';
 import { createQueue } from './queue.ts';
 
 const maxLine = 64 * 1024;
@@ -104,7 +114,7 @@ async function bindTo(socketPath: string, connected: (socket: Socket) => void): 
     quietly(() => unlinkSync(boundPath));
     short = shortPath(boundPath);
     await listen(server, short.path);
-    restrict(boundPath);
+    quietly(() => chmodSync(boundPath, 0o600));
     const inode = statSync(boundPath).ino;
     renameSync(boundPath, socketPath);
     return {

@@ -8,7 +8,7 @@ import { setPriority } from 'node:os';
 import { readStat } from './boot.ts';
 
 /** The highest priority, because a member that waits for CPU delays every write in the cluster. Needs root. */
-export const memberNice = -10;
+const memberNice = -10;
 /** For node commands, transfers and self-tests, which must not slow down etcd and the daemon. */
 export const nodeCommandNice = 10;
 

@@ -23,14 +23,14 @@ const keyOf = (kind: SealedKind, privateKey: KeyObject, publicKey: KeyObject): B
   Buffer.from(hkdfSync('sha256', diffieHellman({ privateKey, publicKey }), '', kind, 32));
 
 /** Creates a cipher for `publicKey`, a PEM public key or certificate. The recipient also needs `ours` and `iv`. */
-export function createSealCipher(kind: SealedKind, publicKey: string): { ours: Buffer; iv: Buffer; cipher: CipherGCM } {
+function createSealCipher(kind: SealedKind, publicKey: string): { ours: Buffer; iv: Buffer; cipher: CipherGCM } {
   const { privateKey, publicKey: ours } = generateKeyPairSync('ec', { namedCurve: 'P-256' });
   const iv = randomBytes(12);
   const cipher = createCipheriv('aes-256-gcm', keyOf(kind, privateKey, createPublicKey(publicKey)), iv);
   return { ours: ours.export({ type: 'spki', format: 'der' }), iv, cipher };
 }
 
-export function createSealDecipher(kind: SealedKind, privateKeyPem: string, ours: Buffer, iv: Buffer): DecipherGCM {
+function createSealDecipher(kind: SealedKind, privateKeyPem: string, ours: Buffer, iv: Buffer): DecipherGCM {
   const theirs = createPublicKey({ key: ours, format: 'der', type: 'spki' });
   return createDecipheriv('aes-256-gcm', keyOf(kind, createPrivateKey(privateKeyPem), theirs), iv, {
     authTagLength: 16,

@@ -92,7 +92,7 @@ export const keys = {
   deployments: `${root}/deploying/`,
   deploying: (name: string): string => `${root}/deploying/${name}`,
   lastDeployment: `${root}/last-deployment`,
-  /** The encrypted secrets of a service by revision, and the pinned public key of each host (cluster/secrets/). */
+  /** The encrypted secrets of a service by revision, and the pinned public key of each host (deploy/secrets/). */
   secretSets: (name: string): string => `${root}/secrets/${name}/`,
   secretSet: (name: string, revision: string): string => `${root}/secrets/${name}/${revision}`,
   hostKey: (nodeId: string): string => `${root}/host-keys/${nodeId}`,

@@ -1,8 +1,11 @@
-/** Validates a request to a privileged program, which accepts no field that it does not know. Builtins only. */
+/** Validates parsed data without a library, for guards and root's programs. */
 
 export type FieldCheck = (value: unknown) => boolean;
 
-/** Returns an object that has only valid `fields`, or the reason why `text` is none. */
+export const isRecord = (value: unknown): value is Record<string, unknown> =>
+  typeof value === 'object' && value !== null && !Array.isArray(value);
+
+/** A privileged program accepts no unknown field. Returns an object with only valid `fields`, or why `text` is none. */
 export function parseStrictly(text: string, fields: Record<string, FieldCheck>): object | string {
   let value: unknown;
   try {
@@ -10,7 +13,7 @@ export function parseStrictly(text: string, fields: Record<string, FieldCheck>):
   } catch {
     return 'it is not JSON';
   }
-  if (typeof value !== 'object' || value === null || Array.isArray(value)) return 'it is not an object';
+  if (!isRecord(value)) return 'it is not an object';
   for (const [name, given] of Object.entries(value)) {
     if (!Object.hasOwn(fields, name)) return 'it has an unknown field';
     if (!fields[name]?.(given)) return `its ${name} is invalid`;

@@ -1,6 +1,7 @@
 /** Parses YAML files that users write, with errors that name the cause and the line. */
 import { LineCounter, parse, parseDocument } from 'yaml';
 import { ClusterError } from '../errors.ts';
+import { isRecord } from './strict-fields.ts';
 import { findPasteArtifact } from './user-text.ts';
 
 /** Throws ClusterError 'config' for invalid YAML and for a file without settings. */
@@ -12,7 +13,7 @@ export function parseSettings(text: string, file: string): object {
     const seen = findPasteArtifact(text) ?? (cause as Error).message.split('\n')[0] ?? '';
     throw new ClusterError('config', `${file} is not YAML`, { seen }, cause);
   }
-  if (typeof value === 'object' && value !== null && !Array.isArray(value)) return value;
+  if (isRecord(value)) return value;
   const seen = findPasteArtifact(text) ?? (value === null ? 'comments only' : 'a single value or a list');
   throw new ClusterError('config', `${file} contains no settings`, { seen, wanted: 'lines of the form `key: value`' });
 }

@@ -7,7 +7,6 @@ export type Direction = 'pull' | 'push';
 export interface TransferStats {
   /** Over the wire, both ways. */
   bytesTransferred: number;
-  durationMs: number;
 }
 
 /** The timeout and cancellation of a transfer. */

@@ -3,6 +3,7 @@
  * Node.js builtins. The manifest parser shares these rules.
  */
 import { isServiceName } from '../base/service-names.ts';
+import { isRecord } from '../base/strict-fields.ts';
 import type { ServiceSpec, StopSignal } from '../ports/services.ts';
 
 /** The least and the greatest value of each number. */
@@ -89,8 +90,6 @@ export const notWithUnit = {
 
 type Check = (value: unknown) => boolean;
 
-const isRecord = (value: unknown): value is Record<string, unknown> =>
-  typeof value === 'object' && value !== null && !Array.isArray(value);
 const oneOf =
   (...allowed: unknown[]): Check =>
   (value) =>

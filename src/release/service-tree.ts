@@ -13,8 +13,6 @@ import type { ServiceSpec } from '../ports/services.ts';
 import { invalidSpecField, specBytesMax, specPatterns } from './service-spec.ts';
 import { dataLinkTarget, printable, serviceStampFile, type TreeHash, type TreeKind } from './tree-hash.js';
 
-export { sharedLink } from './tree-hash.js';
-
 /** In a base directory. It contains the name of the service. */
 export const serviceMarker = 'service-name';
 export const metadataDir = '.claudecluster';

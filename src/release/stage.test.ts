@@ -19,7 +19,7 @@ it('only root verifies an imported Node.js runtime, and a damaged one is fetched
   const calls: string[] = [];
   const pull = async () => {
     calls.push('pulled');
-    return { bytesTransferred: 1, durationMs: 1 };
+    return { bytesTransferred: 1 };
   };
   const options = {
     base,

@@ -5,6 +5,7 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { isBuildHash } from '../base/build-hash.ts';
+import { isRecord } from '../base/strict-fields.ts';
 import { ClusterError } from '../errors.ts';
 import type { ReleaseRef, VersionInfo } from '../ports/release-info.ts';
 
@@ -12,8 +13,6 @@ type Fields = Record<string, unknown>;
 /** The name of a field, whether it is valid, and what is expected of it. */
 type Check = [field: string, isValid: boolean, expected: string];
 
-const isFields = (value: unknown): value is Fields =>
-  typeof value === 'object' && value !== null && !Array.isArray(value);
 const isText = (value: unknown): value is string => typeof value === 'string' && value.length <= 200;
 const shortText = 'a text of at most 200 characters';
 const checkNumber = (field: string, value: unknown): Check => [
@@ -23,13 +22,13 @@ const checkNumber = (field: string, value: unknown): Check => [
 ];
 
 function checkStamp({ buildHash, builtAt, gitCommit, version, protocol, node, host = 0 }: Fields): Check[] {
-  const { min, max } = isFields(protocol) ? protocol : ({} as Fields);
+  const { min, max } = isRecord(protocol) ? protocol : ({} as Fields);
   return [
     ['buildHash', isBuildHash(buildHash), '64 lower-case hexadecimal digits'],
     ['builtAt', typeof builtAt === 'string' && !Number.isNaN(Date.parse(builtAt)), 'an ISO 8601 time'],
     ['gitCommit', isText(gitCommit), shortText],
     ['version', isText(version) && version !== '', 'a text of 1 to 200 characters'],
-    ['protocol', isFields(protocol), 'an object'],
+    ['protocol', isRecord(protocol), 'an object'],
     checkNumber('protocol.min', min),
     checkNumber('protocol.max', max),
     ['protocol', typeof min === 'number' && typeof max === 'number' && min <= max, 'min not to be above max'],
@@ -40,7 +39,7 @@ function checkStamp({ buildHash, builtAt, gitCommit, version, protocol, node, ho
 
 async function checkNeeds(needs: unknown): Promise<Check[]> {
   if (needs === undefined) return [];
-  if (!isFields(needs)) return [['needs', false, 'an object']];
+  if (!isRecord(needs)) return [['needs', false, 'an object']];
   const { default: semver } = await import('semver');
   const { protocol = 0, from, through } = needs;
   const isRange = typeof from === 'string' && semver.validRange(from) !== null;
@@ -98,7 +97,7 @@ function parseJson(text: string, file: string): unknown {
 export async function readVersion(dir: string): Promise<VersionInfo> {
   const file = join(dir, 'version.json');
   const stamp = parseJson(readStamp(file), file);
-  const checks: Check[] = isFields(stamp)
+  const checks: Check[] = isRecord(stamp)
     ? [...checkStamp(stamp), ...(await checkNeeds(stamp.needs))]
     : [['top level', false, 'an object']];
   const failed = checks.find(([, isValid]) => !isValid);

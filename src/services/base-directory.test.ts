@@ -9,12 +9,12 @@ import { completeReleases, findReleaseDamage } from '../host/trial/release-integ
 import type { Transfer } from '../ports/transfer.ts';
 import { noteCommitted } from '../release/committed.ts';
 import { prune } from '../release/prune.ts';
+import { readSpec } from '../release/service-tree.ts';
 import { stageRelease } from '../release/stage.ts';
 import { releasePath, verifyTreeFor } from '../release/store.ts';
 import { preparePartial } from '../release/transfer.ts';
 import { hashTreeSync } from '../release/tree-hash.js';
 import { createServiceBase, emptyRelease } from './base-directory.ts';
-import { readSpec } from './spec.ts';
 import { addServiceRelease, writeServiceTree } from './testing/service-tree.ts';
 
 const root = tempDir('service-base');

@@ -6,8 +6,8 @@ import { lstatSync, mkdirSync, readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { quietly, switchLink } from '../base/files.ts';
 import type { ServiceSpec } from '../ports/services.ts';
-import { sharedLink } from '../release/service-tree.ts';
 import { removeTree } from '../release/tree.ts';
+import { sharedLink } from '../release/tree-hash.js';
 
 const listedMax = 64;
 

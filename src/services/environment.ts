@@ -2,7 +2,7 @@
 import { existsSync, readdirSync, rmSync } from 'node:fs';
 import { dirname, isAbsolute, join } from 'node:path';
 import { hostAndPort } from '../base/address.ts';
-import { quietly } from '../base/files.ts';
+import { orElse, quietly } from '../base/files.ts';
 import { readUserTextOrNull } from '../base/user-text.ts';
 import type { ServiceSpec } from '../ports/services.ts';
 import { readEnvFile } from './env-file.ts';
@@ -70,10 +70,7 @@ export function releaseVariables({ name, version }: ServiceSpec, release: string
  * it reads the configuration without a YAML parser. A value that it cannot find is omitted. Never throws.
  */
 export function nodeVariables(configFile: string): Variables {
-  let text = '';
-  quietly(() => {
-    text = readUserTextOrNull(configFile) ?? '';
-  });
+  const text = orElse(() => readUserTextOrNull(configFile), null) ?? '';
   // The first setting has the indentation of the top level.
   const indent = /^( *)["']?\w/m.exec(text)?.[1] ?? '';
   const setting = (key: string): string | undefined =>

@@ -1,8 +1,5 @@
-/** Reads and applies the spec of a service's release. Root's programs use this file, so it has no dependencies. */
+/** Applies the `hosts` of a service's spec to a node. Root's programs use this file, so it has no dependencies. */
 import type { Labels, Placement } from '../ports/services.ts';
-
-export { readSpec } from '../release/service-tree.ts';
-export { expandArgv, findScript } from './expand.ts';
 
 /** Whether the service belongs on this node. */
 export function matchesPlacement(

@@ -8,9 +8,9 @@ import { dirname, join } from 'node:path';
 import { promisify } from 'node:util';
 import { nodePaths } from '../base/paths.ts';
 import { ClusterError } from '../errors.ts';
+import { readSpec } from '../release/service-tree.ts';
 import { discard } from '../release/trash.ts';
 import { syncDirectory } from '../release/tree.ts';
-import { readSpec } from './spec.ts';
 
 const copiesOf = (base: string): string => join(base, 'writable');
 /** It is as deep in the base directory as a release, so the relative links to `data` work in it. */

@@ -11,19 +11,19 @@ export interface EtcdMaintenanceOptions {
   endpoints: string[];
   tls: EtcdTls | undefined;
   clock: Clock;
-  /** Deadline of requests that any member can answer, in ms. Default 3,000. */
-  requestTimeoutMs?: number;
 }
 
 const toHex = (decimal: string): string => (decimal === '0' ? '' : BigInt(decimal).toString(16));
 const toDecimal = (hex: string): string => BigInt(`0x${hex}`).toString(10);
 
+/** Deadline of requests that any member can answer, in ms. */
+const requestTimeoutMs = 3_000;
 /** Time to rewrite two gigabytes on a slow disk, in ms. */
 const rewriteMs = 600_000;
 
 /** Implements the `RaftAdmin` and `StoreSpace` ports. Clients of single members are created on demand and reused. */
 export function createEtcdMaintenance(options: EtcdMaintenanceOptions): RaftAdmin & StoreSpace {
-  const { clock, tls, requestTimeoutMs = 3_000 } = options;
+  const { clock, tls } = options;
   const pinned = new Map<string, Endpoint>();
 
   /** One client per endpoint, so that a status always describes the intended member. */

@@ -27,12 +27,8 @@ type Client = (signal: AbortSignal) => Promise<Ended>;
 async function run(client: Client, options: TransferLimits): Promise<{ moved: TransferStats; stdout: string }> {
   const timeoutMs = options.timeoutMs ?? defaultTimeoutMs;
   const timeUp = AbortSignal.timeout(timeoutMs);
-  const startedNs = process.hrtime.bigint();
   const ended = await withSignals([options.signal, timeUp], client);
-  if (ended.exitCode === 0) {
-    const durationMs = Number((process.hrtime.bigint() - startedNs) / 1_000_000n);
-    return { moved: { bytesTransferred: bytesMoved(ended.stdout), durationMs }, stdout: ended.stdout };
-  }
+  if (ended.exitCode === 0) return { moved: { bytesTransferred: bytesMoved(ended.stdout) }, stdout: ended.stdout };
   const cancelled = options.signal?.aborted === true;
   if (!cancelled && !timeUp.aborted) throw failureOf(ended);
   const why = cancelled ? 'it was cancelled' : `it took more than ${timeoutMs} ms`;
@@ -42,11 +38,6 @@ async function run(client: Client, options: TransferLimits): Promise<{ moved: Tr
     next: 'try again: the transfer resumes where it stopped',
   });
 }
-
-const localClient =
-  (argv: string[], cwd: string): Client =>
-  (signal) =>
-    runRsync(argv, cwd, signal);
 
 const remoteClient =
   ({ openPipe }: Channel, argvOf: (rshCommand: string[]) => string[], cwd: string): Client =>
@@ -73,7 +64,7 @@ export const rsync: Transfer = {
     return (await run(client, request)).moved;
   },
   async copy(request) {
-    return (await run(localClient(copyArgv(request), request.into), request)).moved;
+    return (await run((signal) => runRsync(copyArgv(request), request.into, signal), request)).moved;
   },
   async serve(request) {
     const ended = await serve(request);

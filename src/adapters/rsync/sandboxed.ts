@@ -73,7 +73,7 @@ export interface RsyncSandboxes {
  * The daemon owns the target tree, and rsync runs as another user of its group. The tree stays group-writable, because
  * the cleanup also runs as that user (claudecluster-receive@.service).
  */
-export function withGroupAccess(receive: RunSandboxed): RunSandboxed {
+function withGroupAccess(receive: RunSandboxed): RunSandboxed {
   return async (argv, into, io) => {
     await chmod(into, 0o770);
     return receive(argv, into, io);

@@ -1,5 +1,15 @@
 /** Carries out an adoption. It never writes to the code or restarts the unit, and repeating it completes or repairs it. */
-import { chmodSync, chownSync, existsSync, mkdirSync, renameSync, rmSync, statSync, symlinkSync } from 'node:fs';
+import {
+  chmodSync,
+  chownSync,
+  existsSync,
+  mkdirSync,
+  renameSync,
+  rmSync,
+  statSync,
+  symlinkSync,
+  writeFileSync,
+} from 'node:fs';
 import { dirname, join } from 'node:path';
 import { type Disk, readTextOrNull, renameDurable, switchLink, writeTextAtomic } from '../../base/files.ts';
 import { takeCommandLock } from '../../base/lock.ts';
@@ -12,12 +22,14 @@ import type { Clock } from '../../ports/clock.ts';
 import { separateIfSpaceAllows } from '../../release/cleanup.ts';
 import { noteCommitted } from '../../release/committed.ts';
 import { requireDiskSpace } from '../../release/disk-space.ts';
+import { hashRelease } from '../../release/hash.ts';
 import { diskError, installPartial } from '../../release/install.ts';
 import { removeDirectory } from '../../release/prune.ts';
+import { checkServiceTree, metadataDir, serviceStamp, specFile } from '../../release/service-tree.ts';
 import { partialPath } from '../../release/store.ts';
 import { removeTree } from '../../release/tree.ts';
+import { serviceStampFile } from '../../release/tree-hash.js';
 import { createServiceBase } from '../base-directory.ts';
-import { stampService } from '../pack/pack.ts';
 import { type ServicePaths, servicePaths, servicesOf } from '../systemd/paths.ts';
 import { createSystemdGuard, noReleaseWork, type SystemdGuard } from '../systemd/unit.ts';
 import { checkSettings, hasGuard } from './bypass.ts';
@@ -147,10 +159,25 @@ async function installFirstRelease(
       chmodSync(to, mode & 0o111 ? 0o555 : 0o444);
     }
   }
-  const { buildHash } = (await stampService(copy, spec, '')).version;
+  const buildHash = await stampCopy(copy, spec);
   renameSync(copy, partialPath(base, buildHash));
   await installPartial(base, buildHash);
   return buildHash;
+}
+
+/** Adds the spec and the stamp, and returns the buildHash. Throws ClusterError 'release-invalid', or errno errors. */
+async function stampCopy(dir: string, spec: FirstRelease['spec']): Promise<string> {
+  const add = (file: string, value: unknown): void => {
+    writeFileSync(join(dir, file), `${JSON.stringify(value)}\n`, { flag: 'wx' });
+    chmodSync(join(dir, file), 0o444);
+  };
+  mkdirSync(join(dir, metadataDir));
+  chmodSync(join(dir, metadataDir), 0o755);
+  add(specFile, spec);
+  const tree = await hashRelease(dir, 'service');
+  const release = { buildHash: tree.hash, version: spec.version, gitCommit: '' };
+  add(serviceStampFile, serviceStamp(release, new Date().toISOString()));
+  return checkServiceTree(spec.name, dir, tree).buildHash;
 }
 
 /** Records the running process as a start of the first release. */

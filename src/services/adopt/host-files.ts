@@ -11,6 +11,7 @@ import {
   type Stats,
 } from 'node:fs';
 import { basename, dirname } from 'node:path';
+import { orElse } from '../../base/files.ts';
 import { ClusterError } from '../../errors.ts';
 
 const { O_RDONLY, O_DIRECTORY, O_NOFOLLOW, O_NONBLOCK, COPYFILE_EXCL, COPYFILE_FICLONE } = constants;
@@ -70,9 +71,8 @@ export function haveSameContent(one: string, other: string): boolean {
     for (let at = 0; at < size; at += 1 << 20) if (!read(first, at).equals(read(second, at))) return false;
     return true;
   };
-  try {
-    return withRegularFile(one, (_, first) => withRegularFile(other, (_pinned, second) => compare(first, second)));
-  } catch {
-    return false;
-  }
+  return orElse(
+    () => withRegularFile(one, (_, first) => withRegularFile(other, (_pinned, second) => compare(first, second))),
+    false,
+  );
 }

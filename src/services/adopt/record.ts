@@ -1,7 +1,7 @@
 /**
  * Root's record of an adopted unit, and the files and units that belong to it. Root trusts only this record, never a
  * release. No claudecluster program runs inside the unit, because it would get its environment.
- * - plan.ts, adopt.ts: `services adopt`, with find-code.ts and scan.ts
+ * - plan-adoption.ts, adopt.ts: `services adopt`, with find-code.ts and scan.ts
  * - release-to-host.ts: `services release-to-host`, with restore-code.ts
  * - view.ts: what the unit sees in place of its code
  * - guard.ts, follow.ts, variables.ts, jobs.ts: the guard's connection to the unit

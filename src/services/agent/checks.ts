@@ -23,7 +23,7 @@ export interface CheckRequest {
   ownsSocket: boolean;
 }
 
-export const checkTimeoutMs = 5_000;
+const checkTimeoutMs = 5_000;
 
 /** The check of a release, with the defaults of its format. Applications behind a proxy redirect without this header. */
 export function healthOf({ v, health }: ServiceSpec): HealthCheckSpec {

@@ -10,6 +10,7 @@ import {
   type InstanceSummary,
   type ServiceSpec,
 } from '../../ports/services.ts';
+import { readSpec } from '../../release/service-tree.ts';
 import { releasePath } from '../../release/store.ts';
 import { emptyRelease } from '../base-directory.ts';
 import { summariseDamage } from '../guard/damage.ts';
@@ -21,7 +22,6 @@ import { readLocalRollback } from '../local-rollback/mark.ts';
 import type { InstanceReport } from '../messages.ts';
 import type { CheckNote, ServiceHost, ServiceProcess } from '../service-host.ts';
 import type { reachOf } from '../sockets.ts';
-import { readSpec } from '../spec.ts';
 import { type CheckResult, checkHealth, healthOf } from './checks.ts';
 import { openTrialOf } from './hold.ts';
 import { createOutageDetector } from './outage.ts';

@@ -30,7 +30,7 @@ import {
   serveList,
 } from '../../release/list-transfer.ts';
 import { incomingFiles, incomingPath } from '../../release/receive.ts';
-import { readServiceVersion } from '../../release/service-tree.ts';
+import { readServiceVersion, readSpec } from '../../release/service-tree.ts';
 import { stageRelease } from '../../release/stage.ts';
 import { releasePath, verifyRelease } from '../../release/store.ts';
 import { compareRelease } from '../../release/stored-list.ts';
@@ -51,7 +51,6 @@ import { emptyRelease } from '../base-directory.ts';
 import { importList } from '../import.ts';
 import type { InstanceCommands } from '../messages.ts';
 import type { ServiceHost } from '../service-host.ts';
-import { readSpec } from '../spec.ts';
 import type { Handlers } from './commands.ts';
 import { createComparer } from './compare-releases.ts';
 

@@ -2,7 +2,7 @@
 import { existsSync, renameSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { isBuildHash } from '../../base/build-hash.ts';
-import { quietly, readOrEmpty, writeJsonAtomic } from '../../base/files.ts';
+import { orElse, quietly, readOrEmpty, writeJsonAtomic } from '../../base/files.ts';
 import { nodePaths } from '../../base/paths.ts';
 import type { GuardResult } from '../../host/trial/guard.ts';
 import {
@@ -20,8 +20,8 @@ import {
 } from '../../host/trial/trial-file.ts';
 import { readInstalled } from '../../host/trial/trial-view.ts';
 import type { ServiceSpec } from '../../ports/services.ts';
+import { readSpec } from '../../release/service-tree.ts';
 import type { CheckNote, ServiceProcess } from '../service-host.ts';
-import { readSpec } from '../spec.ts';
 import type { InstanceFiles, ServiceGuardDeps } from './ports.ts';
 
 /** `process.json`: the latest start, and what happened to the processes of its trial in this boot. */
@@ -137,9 +137,5 @@ export function readProgress(base: string, trial: Trial): TrialProgress | null {
 
 /** Returns null for the empty release, and for a release whose settings cannot be read. */
 export function specOf(base: string, release: string): ServiceSpec | null {
-  try {
-    return readSpec(join(nodePaths(base).releases, release));
-  } catch {
-    return null;
-  }
+  return orElse(() => readSpec(join(nodePaths(base).releases, release)), null);
 }

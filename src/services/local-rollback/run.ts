@@ -6,13 +6,13 @@
 import { asClusterError } from '../../errors.ts';
 import { readEpoch } from '../../host/epoch.ts';
 import type { InstanceState } from '../../ports/services.ts';
+import { readSpec } from '../../release/service-tree.ts';
 import { releasePath } from '../../release/store.ts';
 import { openTrialOf } from '../agent/hold.ts';
 import { createMonitor, filesOf, type InstanceStatus, type Monitor, type MonitorDeps } from '../agent/monitor.ts';
 import { readInstance } from '../guard/instance.ts';
 import type { ServiceRollback } from '../messages.ts';
 import type { HostRequest } from '../service-host.ts';
-import { readSpec } from '../spec.ts';
 import type { LocalPlan } from './choose-release.ts';
 
 export interface LocalResult {

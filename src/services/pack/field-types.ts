@@ -3,6 +3,7 @@
  * typed, so `3000` equals `"3000"`, and `1.10` or `007` in a variable stays as it is.
  */
 import { nearest } from '../../base/nearest.ts';
+import { isRecord } from '../../base/strict-fields.ts';
 
 export interface Problem {
   path: (string | number)[];
@@ -23,8 +24,6 @@ export interface Field<T> {
 }
 
 export const inside = (at: Place, step: string | number): Place => ({ ...at, path: [...at.path, step] });
-export const isMapping = (value: unknown): value is Record<string, unknown> =>
-  typeof value === 'object' && value !== null && !Array.isArray(value);
 
 /** Shortens untrusted text and escapes its invisible characters. */
 export function visible(text: string, lengthMax = 80): string {
@@ -143,7 +142,7 @@ export function mapping<T extends object>(
   return {
     schema: { type: 'object', properties, ...(required.length > 0 ? { required } : {}), additionalProperties: false },
     read(value, at) {
-      if (!isMapping(value)) return refuse(value, at, `\`field: value\` with the fields ${names.join(', ')}`);
+      if (!isRecord(value)) return refuse(value, at, `\`field: value\` with the fields ${names.join(', ')}`);
       for (const key of Object.keys(value)) {
         if (!names.includes(key)) at.problems.push({ path: [...at.path, key], ...explainUnknown(key, names, options) });
       }

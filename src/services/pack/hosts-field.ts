@@ -1,8 +1,10 @@
 /** The manifest's field `hosts`: a list of node names, roles and labels, any of which selects a node. */
+
+import { isRecord } from '../../base/strict-fields.ts';
 import type { Labels, Placement } from '../../ports/services.ts';
 import { labelsMax, specPatterns } from '../../release/service-spec.ts';
 import { labelRule, parseLabel } from '../labels.ts';
-import { anyText, type Field, isMapping, listOf, mapping, matching, refuse } from './field-types.ts';
+import { anyText, type Field, listOf, mapping, matching, refuse } from './field-types.ts';
 
 const label: Field<[string, string]> = {
   schema: { type: 'string', pattern: '^[^=]+=[^=]+$' },
@@ -14,7 +16,7 @@ const labelList = listOf(label);
 const labelSet: Field<Labels> = {
   schema: { anyOf: [{ type: 'object', minProperties: 1, additionalProperties: anyText.schema }, labelList.schema] },
   read(value, at) {
-    const written = isMapping(value)
+    const written = isRecord(value)
       ? Object.entries(value).map(([key, text]) => (typeof text === 'string' ? `${key}=${text}` : text))
       : value;
     const pairs = labelList.read(written, at);
@@ -51,7 +53,7 @@ const selectors = listOf<Selector>({
     if (typeof value === 'string' && /^role\s*=\s*(voter|worker)$/.test(value))
       return refuse(value, at, '`role: worker` or `role: voter`, because a role is not a label');
     if (typeof value === 'string' && value.includes('=')) return { label: labelSet.read(value, at) };
-    if (!isMapping(value)) return { name: nodeName.read(value, at) };
+    if (!isRecord(value)) return { name: nodeName.read(value, at) };
     const selector = byProperty.read(value, at);
     // Such an entry reads as "both", but a placement can only express "either".
     return Object.keys(selector ?? {}).length > 1

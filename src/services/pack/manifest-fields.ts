@@ -1,6 +1,7 @@
 /** The fields of claudecluster.yaml. The parser and the JSON Schema in contrib/ both come from this table. */
 import { posix } from 'node:path';
 import { isServiceName, serviceNameRule } from '../../base/service-names.ts';
+import { isRecord } from '../../base/strict-fields.ts';
 import type { HealthCheckSpec, ServiceSpec, StopSignal } from '../../ports/services.ts';
 import {
   dataPathsMax,
@@ -18,7 +19,6 @@ import {
   described,
   type Field,
   inside,
-  isMapping,
   listOf,
   mapping,
   matching,
@@ -84,7 +84,7 @@ const headerValue = matching(specPatterns.headerValue, 'one line of at most 1000
 const headers: Field<Record<string, string>> = {
   schema: { type: 'object', maxProperties: headersMax - 1, additionalProperties: anyText.schema },
   read(value, at) {
-    if (!isMapping(value) || Object.keys(value).length >= headersMax)
+    if (!isRecord(value) || Object.keys(value).length >= headersMax)
       return refuse(value, at, `up to ${headersMax - 1} lines of the form \`Name: value\``);
     const expected =
       'the name of a header other than Connection, Content-Length, Transfer-Encoding, Upgrade and Expect';
@@ -112,7 +112,7 @@ const plainHealth = healthPath(
 const health: Field<HealthCheckSpec> = {
   schema: { anyOf: [plainHealth.schema, httpRequest.schema, execCheck.schema] },
   read(value, at) {
-    if (!isMapping(value)) return plainHealth.read(value, at);
+    if (!isRecord(value)) return plainHealth.read(value, at);
     if (!['path', 'url', 'host', 'headers'].some((key) => key in value)) {
       const argv = execCheck.read(value, at)?.exec;
       return argv && { kind: 'exec', argv };
@@ -190,13 +190,13 @@ const env: Field<Required<Pick<ServiceSpec, 'env' | 'expand'>>> = {
   read(value, at) {
     const variables: { env: Record<string, string>; expand: Record<string, string> } = { env: {}, expand: {} };
     if ((value ?? '') === '') return variables;
-    if (!isMapping(value)) return refuse(value, at, 'indented lines of the form `NAME: value`');
+    if (!isRecord(value)) return refuse(value, at, 'indented lines of the form `NAME: value`');
     const keys = Object.keys(value)
       .sort()
       .filter((key) => variableName.read(key, inside(at, key)));
     for (const key of keys) {
       const given = value[key];
-      if (isMapping(given) && 'expand' in given)
+      if (isRecord(given) && 'expand' in given)
         variables.expand[key] = expanded.read(given, inside(at, key))?.expand ?? '';
       else variables.env[key] = anyText.read(given, inside(at, key)) ?? '';
     }

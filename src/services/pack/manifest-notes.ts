@@ -1,5 +1,6 @@
 /** Points out variables in a valid manifest that are probably not expanded as their author expects. */
-import { expandArgv, findScript } from '../spec.ts';
+
+import { expandArgv, findScript } from '../expand.ts';
 import { namesText, visible } from './field-types.ts';
 import { commandsOf, type Manifest } from './manifest.ts';
 

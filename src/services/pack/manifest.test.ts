@@ -3,7 +3,8 @@ import { readFileSync } from 'node:fs';
 import { expect, it } from 'vitest';
 import type { ClusterError } from '../../errors.ts';
 import { invalidSpecField } from '../../release/service-spec.ts';
-import { expandArgv, matchesPlacement } from '../spec.ts';
+import { expandArgv } from '../expand.ts';
+import { matchesPlacement } from '../spec.ts';
 import { parseManifest } from './manifest.ts';
 import { manifestJsonSchema } from './manifest-fields.ts';
 

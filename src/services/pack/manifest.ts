@@ -2,11 +2,12 @@
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { type Document, isMap, isNode, isSeq, LineCounter, parseDocument } from 'yaml';
+import { isRecord } from '../../base/strict-fields.ts';
 import { decodeText, findPasteArtifact } from '../../base/user-text.ts';
 import { ClusterError } from '../../errors.ts';
 import type { ServiceSpec } from '../../ports/services.ts';
 import { findNestedPath, notWithUnit, specBytesMax } from '../../release/service-spec.ts';
-import { inside, isMapping, type Place, type Problem, refuse, visible } from './field-types.ts';
+import { inside, type Place, type Problem, refuse, visible } from './field-types.ts';
 import { manifestFields } from './manifest-fields.ts';
 import { readStart } from './project.ts';
 
@@ -88,7 +89,7 @@ function offsetOf(document: Document, path: Problem['path']): number {
 
 function readFields(value: unknown, at: Place): Manifest | null {
   const fields = manifestFields.read(value, at);
-  if (fields === undefined || !isMapping(value)) return null;
+  if (fields === undefined || !isRecord(value)) return null;
   const {
     name,
     run = [],

@@ -4,27 +4,16 @@
  * can. The other files here complete the draft and look for mistakes. The same files and version give the same hash,
  * whatever their times and umask.
  */
-import {
-  chmodSync,
-  existsSync,
-  lstatSync,
-  mkdirSync,
-  readdirSync,
-  realpathSync,
-  statSync,
-  writeFileSync,
-} from 'node:fs';
+import { existsSync, lstatSync, readdirSync, realpathSync, statSync } from 'node:fs';
 import { basename, join, resolve } from 'node:path';
 import { ClusterError } from '../../errors.ts';
 import type { VersionInfo } from '../../ports/release-info.ts';
 import type { ServiceSpec } from '../../ports/services.ts';
 import type { Progress } from '../../ports/transfer.ts';
 import type { UnpackedArchive } from '../../release/archive.ts';
-import { hashRelease } from '../../release/hash.ts';
 import type { ReleaseSource } from '../../release/list.ts';
 import { invalidSpecField, specBytesMax, specPatterns } from '../../release/service-spec.ts';
-import { checkServiceTree, metadataDir, serviceStamp, specFile } from '../../release/service-tree.ts';
-import { serviceStampFile } from '../../release/tree-hash.js';
+import { serviceStamp, specFile } from '../../release/service-tree.ts';
 import { notesOnCheckout } from './checkout.ts';
 import {
   addDataDirectories,
@@ -276,27 +265,6 @@ function stampDraft(draft: Draft, spec: ServiceSpec, gitCommit: string): Stamped
     serviceStamp({ buildHash, version: spec.version, gitCommit }, builtAt);
   const source = finishDraft(draft, (hash) => jsonFile(stampOf(hash)));
   return { source, version: stampOf(source.list.hash), sizeBytes: source.list.totalBytes };
-}
-
-/** Like `stampDraft`, for the copy that adoption makes. Throws ClusterError 'release-invalid', or errno errors. */
-export async function stampService(
-  dir: string,
-  spec: ServiceSpec,
-  gitCommit: string,
-): Promise<Pick<Stamped, 'version'>> {
-  const add = (file: string, value: unknown): void => {
-    writeFileSync(join(dir, file), jsonFile(value), { flag: 'wx' });
-    chmodSync(join(dir, file), 0o444);
-  };
-  mkdirSync(join(dir, metadataDir));
-  chmodSync(join(dir, metadataDir), 0o755);
-  add(specFile, spec);
-  const tree = await hashRelease(dir, 'service');
-  add(
-    serviceStampFile,
-    serviceStamp({ buildHash: tree.hash, version: spec.version, gitCommit }, new Date().toISOString()),
-  );
-  return { version: checkServiceTree(spec.name, dir, tree) };
 }
 
 type Git = (...args: string[]) => Promise<string>;

@@ -1,7 +1,7 @@
 /** Checks the programs that a manifest starts. */
 import { posix } from 'node:path';
 import { ClusterError } from '../../errors.ts';
-import { findScript } from '../spec.ts';
+import { findScript } from '../expand.ts';
 import { runsOn, targetText } from './binary-target.ts';
 import { type Draft, type DraftEntry, follow, isFile } from './draft.ts';
 import { visible } from './field-types.ts';

@@ -2,7 +2,7 @@ import { execFileSync } from 'node:child_process';
 import { afterAll, expect, it } from 'vitest';
 import { writeProject } from '../../../test/support/project.ts';
 import { removeDir, tempDir } from '../../../test/support/temp.ts';
-import { expandArgv } from '../spec.ts';
+import { expandArgv } from '../expand.ts';
 import { parseManifest } from './manifest.ts';
 import { proposeManifest } from './propose.ts';
 

@@ -4,7 +4,8 @@ import type { NodeInfo, Platform } from '../../ports/membership.ts';
 import type { ServiceSpec } from '../../ports/services.ts';
 import { defaultPushBytesMax } from '../../release/disk-space.ts';
 import { fieldsOfFormat2 } from '../../release/service-spec.ts';
-import { findScript, matchesPlacement } from '../spec.ts';
+import { findScript } from '../expand.ts';
+import { matchesPlacement } from '../spec.ts';
 import { namesText, visible } from './field-types.ts';
 import { commandsOf, type Manifest } from './manifest.ts';
 

@@ -6,6 +6,7 @@
  * - mask.ts: hides values in output
  */
 
+import { isRecord } from '../../base/strict-fields.ts';
 import { isRevision } from '../../host/trial/trial-file.ts';
 import type { SealedSecret, SealedSecrets } from '../../ports/services.ts';
 
@@ -24,8 +25,6 @@ export const tagBytes = 16;
 export const blockBytes = 32;
 
 const matches = (value: unknown, pattern: RegExp): value is string => typeof value === 'string' && pattern.test(value);
-const isObject = (value: unknown): value is Record<string, unknown> =>
-  typeof value === 'object' && value !== null && !Array.isArray(value);
 
 /** The host sets these variables itself. */
 export const isReservedName = (name: string): boolean =>
@@ -43,14 +42,14 @@ export const totalBytes = (secrets: SealedSecret[]): number =>
   secrets.reduce((sum, { box }) => sum + paddedBytes(box), 0);
 
 export function isSealedSecret(value: unknown): value is SealedSecret {
-  if (!isObject(value) || !isSecretName(value.name) || !isObject(value.keys)) return false;
+  if (!isRecord(value) || !isSecretName(value.name) || !isRecord(value.keys)) return false;
   if (!matches(value.box, /^[\w-]{22,}$/) || paddedBytes(value.box) > maxValueBytes) return false;
   const keys = Object.entries(value.keys);
   return keys.length <= maxRecipients && keys.every(([host, key]) => isPublicKey(host) && isWrappedKey(key));
 }
 
 export function isSealedSecrets(value: unknown): value is SealedSecrets {
-  if (!isObject(value) || !isRevision(value.revision)) return false;
+  if (!isRecord(value) || !isRevision(value.revision)) return false;
   const { secrets } = value;
   if (!Array.isArray(secrets) || secrets.length > (value.revision === '' ? 0 : maxSecrets)) return false;
   if (!secrets.every(isSealedSecret) || totalBytes(secrets) > maxTotalBytes) return false;

@@ -1,7 +1,7 @@
 /** The revisions of a service's secrets on one host: `data/secrets/REVISION.json`, encrypted for this host alone. */
 import { createHash } from 'node:crypto';
 import { join } from 'node:path';
-import { type Disk, quietly } from '../../base/files.ts';
+import { type Disk, orElse } from '../../base/files.ts';
 import { nodePaths } from '../../base/paths.ts';
 import { ClusterError } from '../../errors.ts';
 import type { SealedSecret, SealedSecrets } from '../../ports/services.ts';
@@ -86,10 +86,8 @@ export function openKnown(
 
 /** The values of all stored revisions. Never throws. */
 export function storedValues(files: SecretFiles): string[] {
-  let values: string[] = [];
-  quietly(() => {
+  return orElse(() => {
     const distinct = new Map(storedSecrets(files.base).map((secret) => [secret.box, secret]));
-    values = openKnown(files, [...distinct.values()]).map(({ value }) => value);
-  });
-  return values;
+    return openKnown(files, [...distinct.values()]).map(({ value }) => value);
+  }, []);
 }

@@ -2,7 +2,7 @@
 import { spawn } from 'node:child_process';
 import { closeSync, openSync, rmSync } from 'node:fs';
 import { isSameProcess } from '../../base/boot.ts';
-import { quietly } from '../../base/files.ts';
+import { orElse, quietly } from '../../base/files.ts';
 import { lockHolder } from '../../base/lock.ts';
 import { supervisorLock } from '../../host/managers/supervisor/ownership.ts';
 import type { Clock } from '../../ports/clock.ts';
@@ -28,10 +28,7 @@ export const hasOlderSupervisor = (base: string): boolean =>
 export function startServiceSupervisor(base: string, program: readonly string[]): void {
   if (hasServiceSupervisor(base) || !hasNodeSupervisor(base)) return;
   const [file = '', ...args] = supervisorArgv(base, program);
-  let log = 'ignore' as number | 'ignore';
-  quietly(() => {
-    log = openSync(supervisorPaths(base).log, 'a', 0o600);
-  });
+  const log = orElse<number | 'ignore'>(() => openSync(supervisorPaths(base).log, 'a', 0o600), 'ignore');
   quietly(() => {
     const child = spawn(file, args, {
       cwd: '/',

@@ -12,8 +12,8 @@ import { within } from '../../base/within.ts';
 import type { Exit } from '../../host/managers/supervisor/daemon-process.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { ServiceLimits, ServiceSpec } from '../../ports/services.ts';
+import { expandArgv } from '../expand.ts';
 import { readLines } from '../read-lines.ts';
-import { expandArgv } from '../spec.ts';
 import { endFamily, type Family, markVariable } from './processes.ts';
 
 export interface LaunchOptions {

@@ -1,6 +1,7 @@
 /** The files of services on a node without systemd. */
 import { readdirSync } from 'node:fs';
 import { join } from 'node:path';
+import { orElse } from '../../base/files.ts';
 import { nodePaths } from '../../base/paths.ts';
 import { checkServiceName, isServiceName } from '../../base/service-names.ts';
 
@@ -54,9 +55,5 @@ export const serviceNames = (nodeBase: string): string[] =>
 
 /** An unreadable directory has no entries. */
 export function namesIn(dir: string): string[] {
-  try {
-    return readdirSync(dir);
-  } catch {
-    return [];
-  }
+  return orElse(() => readdirSync(dir), []);
 }

@@ -2,7 +2,7 @@
 import { existsSync, readlinkSync, symlinkSync } from 'node:fs';
 import { basename, dirname, join } from 'node:path';
 import { isSameProcess } from '../../base/boot.ts';
-import { errno, makeDir, readOrEmpty } from '../../base/files.ts';
+import { errno, makeDir, orElse, readOrEmpty } from '../../base/files.ts';
 import { ClusterError } from '../../errors.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { ServiceHost } from '../service-host.ts';
@@ -78,9 +78,5 @@ export function findListener(paths: ServicePaths, port: number): Awaited<ReturnT
 }
 
 function targetOf(link: string): string {
-  try {
-    return readlinkSync(link);
-  } catch {
-    return '';
-  }
+  return orElse(() => readlinkSync(link), '');
 }

@@ -2,8 +2,8 @@
 import { createTail } from '../../../base/process-output.ts';
 import { hostPaths } from '../../../host/managers/systemd/host-paths.ts';
 import { runTask } from '../../../host/tasks/run.ts';
+import { expandArgv } from '../../expand.ts';
 import { createMask } from '../../secrets/mask.ts';
-import { expandArgv } from '../../spec.ts';
 import { prepareLaunch, throughPipe, whyNotRunnable } from '../launch.ts';
 import { serveOnDemand } from '../on-demand.ts';
 
