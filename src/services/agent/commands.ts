@@ -7,7 +7,8 @@ import { isStopped } from '../guard/files.ts';
 import type { Fenced, InstanceCommand, InstanceCommands, SecretCommands } from '../messages.ts';
 import type { HostRequest, ServiceHost } from '../service-host.ts';
 import { type HostHold, heldError, openTrialOf } from './hold.ts';
-import type { InstanceStatus, Monitor } from './monitor.ts';
+import type { InstanceStatus } from './instance-status.ts';
+import type { Monitor } from './monitor.ts';
 import type { InstanceRotation } from './rotation.ts';
 
 export type Handlers<C extends InstanceCommand = InstanceCommand> = {

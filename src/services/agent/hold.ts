@@ -3,11 +3,12 @@
  * atomic. Open trials are read from the disk, so they hold the host across a restart of the daemon.
  */
 import { existsSync } from 'node:fs';
-import { readTextOrNull } from '../../base/files.ts';
+import { readOrEmpty } from '../../base/files.ts';
 import { lockHolder } from '../../base/lock.ts';
 import { nodePaths } from '../../base/paths.ts';
 import { ClusterError } from '../../errors.ts';
 import { parseTrial } from '../../host/trial/trial-file.ts';
+import { openTrialText } from '../../host/trial/trial-view.ts';
 import type { Clock } from '../../ports/clock.ts';
 
 export interface Holder {
@@ -126,15 +127,9 @@ export function heldError(nodeId: string, { service, updateId }: Holder): Cluste
 
 /** The update id of an open trial or unfinished rollback: '' if it is unreadable, null if there is none. */
 export function openTrialOf(base: string): string | null {
-  const { trial, trialEnding } = nodePaths(base);
-  // A rollback renames the first file to the second.
-  const file = [trial, trialEnding].find((one) => existsSync(one));
-  if (file === undefined) return null;
-  try {
-    return parseTrial(readTextOrNull(file) ?? '')?.updateId ?? '';
-  } catch {
-    return '';
-  }
+  // Each check of an instance asks, and a missing file costs less this way than as an error.
+  const text = openTrialText(base, (path) => (existsSync(path) ? (readOrEmpty(path) ?? '') : null));
+  return text === null ? null : (parseTrial(text)?.updateId ?? '');
 }
 
 /**

@@ -2,7 +2,7 @@
  * The services of one node, as its daemon sees them. A failing service never affects the node's own health.
  * - commands.ts: the leader's commands that change an instance
  * - hold.ts: one disruption at a time
- * - monitor.ts, checks.ts, probe.ts, watch-files.ts: the health of each instance
+ * - monitor.ts, instance-status.ts, checks.ts, probe.ts, watch-files.ts: the health of each instance
  * - outage.ts: trials that failed because of a dependency
  * - rotation.ts: what load balancers hear about it
  * - announce.ts: extra heartbeats
@@ -41,7 +41,8 @@ import type { HostRequest } from '../service-host.ts';
 import { createAnnouncer } from './announce.ts';
 import { type CommandDeps, createChangeCommands, createUnheldCommands, type Handlers } from './commands.ts';
 import { createHostHold, type Holder, openTrialOf, ownUpdateOf } from './hold.ts';
-import { createMonitor, filesOf, type InstanceStatus, type Monitor, type MonitorDeps } from './monitor.ts';
+import type { InstanceStatus } from './instance-status.ts';
+import { createMonitor, filesOf, type Monitor, type MonitorDeps } from './monitor.ts';
 import { describeRotation } from './rotation.ts';
 
 export interface ServiceNodeDeps extends CommandDeps, Omit<MonitorDeps, 'onChange'> {

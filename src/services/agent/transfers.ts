@@ -112,6 +112,8 @@ export function createServiceTransfers(deps: ServiceTransfersDeps): ServiceTrans
   // One import must not delete the inbox copy of another.
   const { run: inTurn } = createKeyedQueue();
   const isIdle = (service: string): boolean => clock.nowMs() - (usedMs.get(service) ?? startedMs) > keepMs;
+  /** On an installed host, root imports from the inbox. Without a sandbox, the inbox is the base directory itself. */
+  const hasSeparateInbox = (service: string): boolean => join(deps.inboxes, service) !== host.baseOf(service);
   const openInbox = (service: string): { base: string; store: string } => {
     deps.requireSupport();
     usedMs.set(service, clock.nowMs());
@@ -132,17 +134,16 @@ export function createServiceTransfers(deps: ServiceTransfersDeps): ServiceTrans
 
   /** Root's helper starts while the transfer runs, and stays for the import. Importing the empty release does no more. */
   const wakeHelper = (service: string): void => {
-    if (host.baseOf(service) !== join(deps.inboxes, service))
-      host.request(service, { verb: 'import', release: emptyRelease }).catch(() => {});
+    if (hasSeparateInbox(service)) host.request(service, { verb: 'import', release: emptyRelease }).catch(() => {});
   };
 
   const importFromInbox = (service: string, hash: string): Promise<void> => {
-    const { base, store } = openInbox(service);
+    const { base } = openInbox(service);
     return withPartialLock(base, hash, AbortSignal.timeout(finishWaitMs), async () => {
       let resumes = false;
       try {
         // Without a sandbox an application can write to its release, so releases share no files.
-        if (base === store && existsSync(incomingFiles(base, hash).list))
+        if (!hasSeparateInbox(service) && existsSync(incomingFiles(base, hash).list))
           await importList({ base, inbox: base, hash, bytesMax: fetchBytesMax, reserveBytes, share: false });
         await host.request(service, { verb: 'import', release: hash });
       } catch (thrown) {
@@ -150,7 +151,9 @@ export function createServiceTransfers(deps: ServiceTransfersDeps): ServiceTrans
         throw thrown;
       } finally {
         // After a failure here, `cleanUp` removes them.
-        const tree = base === store ? [] : [discard(base, releasePath(base, hash)), removeManifest(base, hash)];
+        const tree = hasSeparateInbox(service)
+          ? [discard(base, releasePath(base, hash)), removeManifest(base, hash)]
+          : [];
         await Promise.allSettled([...tree, resumes || removeTree(incomingPath(base, hash))]);
         void emptyTrash(base);
       }
@@ -182,7 +185,7 @@ export function createServiceTransfers(deps: ServiceTransfersDeps): ServiceTrans
       // Only an import clears the guard's mark on a damaged release.
       const isMarked = readDamage(store).some((one) => one.release === hash);
       // A rollback returns to a release that was hashed when it arrived, and every hour since.
-      const isReadOnly = store !== join(deps.inboxes, service) && host.adoption?.(service)?.asRoot !== true;
+      const isReadOnly = hasSeparateInbox(service) && host.adoption?.(service)?.asRoot !== true;
       const verify = builtAt === undefined && isReadOnly && !isMarked ? compareRelease : verifyRelease;
       if (from.nodeId === nodeId) {
         if (isFresh(service, hash) && existsSync(releasePath(store, hash))) imported.delete(service);
@@ -240,14 +243,14 @@ export function createServiceTransfers(deps: ServiceTransfersDeps): ServiceTrans
     });
 
   const cleanUpOne = async (service: string, exists: (service: string) => Promise<boolean>): Promise<void> => {
-    const [inbox, base] = [join(deps.inboxes, service), host.baseOf(service)];
-    const installed = readInstalled(base);
+    const inbox = join(deps.inboxes, service);
+    const installed = readInstalled(host.baseOf(service));
     const isOrphan = (installed ?? emptyRelease) === emptyRelease && isIdle(service) && !(await exists(service));
     if (!isIdle(service)) return;
     usedMs.delete(service);
     uploads.delete(service);
     imported.delete(service);
-    if (inbox !== base || (isOrphan && installed === null)) await removeTree(inbox);
+    if (hasSeparateInbox(service) || (isOrphan && installed === null)) await removeTree(inbox);
     else await purgeStale(inbox, { reserveBytes });
     // Only `services remove` deletes data, which an earlier service of this name may have left.
     if (isOrphan && installed !== null) await host.request(service, { verb: 'remove', keepData: true });

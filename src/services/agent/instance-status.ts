@@ -1,0 +1,150 @@
+/** Judges an instance from its files and its health checks. It reads nothing itself: monitor.ts gathers both. */
+import {
+  type Adoption,
+  crashCounting,
+  type InstanceState,
+  type InstanceSummary,
+  type ServiceSpec,
+} from '../../ports/services.ts';
+import { emptyRelease } from '../base-directory.ts';
+import { describeExit } from '../guard/start.ts';
+import type { InstanceReport } from '../messages.ts';
+import type { ServiceProcess } from '../service-host.ts';
+import type { reachOf } from '../sockets.ts';
+
+export interface DiskFacts {
+  process: ServiceProcess | null;
+  installed: string;
+  /** Of the installed release. null for the empty release, and if it cannot be read. */
+  spec: ServiceSpec | null;
+  onTrial: boolean;
+  /** The revision of the installed secrets. */
+  secrets: string;
+  /** The process has another release or other secrets than the installed ones. */
+  isPrevious: boolean;
+  adopted: Adoption | null;
+  localRollback?: string | undefined;
+}
+
+export interface InstanceStatus extends DiskFacts {
+  state: InstanceState;
+  reason: string;
+  healthyForMs: number;
+  /** It is 'starting' only because this daemon has not checked it yet. */
+  isUnchecked: boolean;
+  /** What the checks have shown beside the state. */
+  findings: Pick<InstanceReport, 'passingSince' | 'outageIn' | 'loopbackOnly'>;
+}
+
+/** The checks of one incarnation. */
+export interface Checks {
+  incarnation: string;
+  lastMs: number;
+  /** The first check of the current series of passed ones; null after a failure. */
+  passingSinceMs: number | null;
+  wasHealthy: boolean;
+  failuresInRow: number;
+  seen: string;
+  ownerSeenMs: number;
+  /** From where its port could be reached when the owner was last confirmed. */
+  reach: ReturnType<typeof reachOf>;
+}
+
+export const never = Number.NEGATIVE_INFINITY;
+/** Intervals between checks, in ms. An `exec` check starts a process, so it runs less often. */
+export const intervals = {
+  socket: { starting: 200, trial: 500, failing: 2_000, idle: 10_000 },
+  exec: { starting: 500, trial: 1_000, failing: 10_000, idle: 30_000 },
+};
+/** After a crash, a process without a health check is healthy again when it has run this long. */
+const recoverMs = 5_000;
+/** After a boot, the daemon may start this much earlier than a service. */
+const bootMs = 60_000;
+
+export const unchecked = 'not checked yet';
+const restarting = describeExit({ how: 'requested', exitCode: null, signal: null });
+
+export function noChecks(incarnation: string): Checks {
+  const times = { lastMs: never, passingSinceMs: null, ownerSeenMs: never };
+  return { incarnation, ...times, wasHealthy: false, failuresInRow: 0, seen: unchecked, reach: null };
+}
+
+export function recordCheck(checks: Checks, seen: string, atMs: number): void {
+  const passed = seen === '';
+  checks.lastMs = atMs;
+  checks.seen = seen;
+  checks.wasHealthy ||= passed;
+  checks.failuresInRow = passed ? 0 : checks.failuresInRow + 1;
+  checks.passingSinceMs = passed ? (checks.passingSinceMs ?? atMs) : null;
+}
+
+interface Circumstances {
+  nowMs: number;
+  watchingSinceMs: number;
+  /** How the previous process ended, if it crashed outside a trial; otherwise ''. */
+  crash: string;
+  stopped: boolean;
+}
+
+type Verdict = [state: InstanceState, reason: string];
+
+export function judge(facts: DiskFacts, checks: Checks, around: Circumstances): Verdict {
+  const { process, installed, spec, onTrial, isPrevious } = facts;
+  if (isPrevious && process?.state === 'running') return ['starting', 'the previous release is stopping'];
+  if (installed === emptyRelease) return ['absent', 'not deployed on this node'];
+  if (spec === null) return ['unhealthy', "cannot read the installed release; see the daemon's log"];
+  if (around.stopped) return ['stopped', 'stopped'];
+  if (process === null)
+    return [around.nowMs - around.watchingSinceMs < bootMs ? 'starting' : 'unhealthy', 'not started'];
+  if (isPrevious && (onTrial || process.state === 'exited')) return ['starting', 'not started'];
+  if (process.state === 'stopped') return ['stopped', process.why || 'stopped'];
+  if (process.state === 'exited') return [process.why === restarting ? 'starting' : 'unhealthy', process.why];
+  return judgeRunning({ spec, onTrial, upMs: around.nowMs - process.startedAtMs }, checks, around.crash);
+}
+
+function judgeRunning(
+  { spec, onTrial, upMs }: { spec: ServiceSpec; onTrial: boolean; upMs: number },
+  { wasHealthy, failuresInRow, seen }: Checks,
+  crash: string,
+): Verdict {
+  // A crash loop keeps one state and one reason, so that it does not rewrite the node's record at each start (P12).
+  const isRecovering = spec.health.kind === 'process' ? upMs < recoverMs : !wasHealthy && upMs < spec.readyMs;
+  if (crash !== '' && isRecovering) return ['unhealthy', crash];
+  if (!wasHealthy) return [upMs < spec.readyMs || failuresInRow === 0 ? 'starting' : 'unhealthy', seen];
+  // Outside a trial, a second check must confirm a failure.
+  return failuresInRow < (onTrial ? 1 : 2) ? ['healthy', ''] : ['unhealthy', seen];
+}
+
+export function intervalOf({ state, spec, onTrial, process }: InstanceStatus, { failuresInRow }: Checks): number {
+  const every = spec?.health.kind === 'exec' ? intervals.exec : intervals.socket;
+  if (state === 'starting') return every.starting;
+  if (onTrial) return every.trial;
+  return process?.state === 'running' && failuresInRow > 0 ? every.failing : every.idle;
+}
+
+export function countRestarts(crashes: ServiceProcess['recentCrashes'], nowMs: number): Partial<InstanceSummary> {
+  const restarts = crashes?.atMs.filter((atMs) => nowMs - atMs < crashCounting.windowMs).length;
+  return crashes && restarts ? { restarts, lastCrash: crashes.why.slice(0, 120) } : {};
+}
+
+/** A start passes through several reasons, which travel with the regular heartbeats. */
+export const announcedOf = (summary: InstanceSummary | null): string =>
+  JSON.stringify(summary?.state === 'starting' ? { ...summary, reason: undefined } : summary);
+
+export function summarise(now: InstanceStatus, lastResort: boolean): InstanceSummary {
+  const { installed, spec, state, reason, process, onTrial, secrets, adopted } = now;
+  const port = spec === null ? null : (process?.port ?? spec.port);
+  return {
+    release: installed,
+    version: spec?.version ?? '',
+    state,
+    ...(reason === '' || state === 'absent' ? {} : { reason: reason.slice(0, 120) }),
+    ...(port === null ? {} : { port }),
+    ...(onTrial ? { onTrial } : {}),
+    ...(secrets !== '' && { secrets }),
+    ...(lastResort && { lastResort }),
+    ...(now.localRollback && { localRollback: now.localRollback }),
+    ...(adopted !== null && { adopted }),
+    ...(now.findings.outageIn !== undefined && { outageIn: now.findings.outageIn }),
+  };
+}
