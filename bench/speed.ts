@@ -7,7 +7,7 @@ import { type DevCluster, startDevCluster, stopDevCluster } from '../test/suppor
 import { processesUsing } from '../test/support/processes.ts';
 import { nowMs } from '../test/support/wait.ts';
 import { buildOf } from '../test/versions/support/build.ts';
-import { allReleases } from '../test/versions/support/releases.ts';
+import { allReleases } from '../test/versions/support/select-releases.ts';
 import type { BenchContext, Benchmark } from './harness.ts';
 import { formatTrace, type TracedProcess, traceProcesses } from './process-trace.ts';
 import { timesOf } from './updates.ts';

@@ -6,7 +6,7 @@ import { hashRelease } from '../src/release/hash.ts';
 import { importDirectory } from '../src/release/stage.ts';
 import { releasePath, verifyRelease } from '../src/release/store.ts';
 import { makeBuild, stamp } from '../test/support/builds.ts';
-import { awkward, makeRelease, shape, writeFiles } from '../test/support/releases.ts';
+import { awkward, makeRelease, shape, writeFiles } from '../test/support/minimal-releases.ts';
 import { removeDir, tempDir } from '../test/support/temp.ts';
 
 let scratch: string;

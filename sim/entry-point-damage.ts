@@ -3,7 +3,7 @@
  * recover only if another committed release is intact. The other case needs an operator and is not simulated.
  */
 import { committedHere } from '../src/release/committed.ts';
-import { cannotStart, damaged, linked, truncatedEntryPoint } from './world/releases.ts';
+import { cannotStart, damaged, linked, truncatedEntryPoint } from './world/release-trees.ts';
 import { endProc, nobody } from './world/scheduler.ts';
 import type { Host, World } from './world/types.ts';
 

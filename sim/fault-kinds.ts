@@ -5,7 +5,7 @@ import { parseTrial } from '../src/host/trial/trial-file.ts';
 import { hasDamagedEntryPoint } from './entry-point-damage.ts';
 import { bootHost, powerCut } from './world/host.ts';
 import type { Random } from './world/random.ts';
-import { damaged, releaseFiles } from './world/releases.ts';
+import { damaged, releaseFiles } from './world/release-trees.ts';
 import { endProc, nobody } from './world/scheduler.ts';
 import type { Daemon, Host, World } from './world/types.ts';
 

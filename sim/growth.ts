@@ -11,7 +11,7 @@ import { agreedProtocol } from '../src/cluster/journal/agreed-protocol.ts';
 import { defaultOptions } from '../src/cluster/update/options.ts';
 import type { UpdateRecord } from '../src/cluster/update/record.ts';
 import { whatIsLeft } from './world/operator.ts';
-import { install } from './world/releases.ts';
+import { install } from './world/release-trees.ts';
 import { nobody, type Proc } from './world/scheduler.ts';
 import { side } from './world/side.ts';
 import { readBack } from './world/texts.ts';

@@ -4,7 +4,7 @@
  */
 import { keys } from '../../src/base/store-keys.ts';
 import { isProbationRollbackOf } from '../world/product-messages.ts';
-import { cannotStart } from '../world/releases.ts';
+import { cannotStart } from '../world/release-trees.ts';
 import type { Checker, World } from '../world/types.ts';
 import { recordOf } from './parse.ts';
 

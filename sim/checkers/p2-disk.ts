@@ -1,5 +1,5 @@
 /** P2: `dist` points to a complete release whenever power fails. P7: a node never switches to a damaged release. */
-import { damaged } from '../world/releases.ts';
+import { damaged } from '../world/release-trees.ts';
 import type { Checker, Host, World } from '../world/types.ts';
 
 export function checkDisk(world: World): Checker {

@@ -2,7 +2,7 @@
  * P7: only verified releases count as good. A damaged release may run, marked as damaged, if nothing better exists. It
  * is never committed, is never the rollback target while an intact committed release exists, and never leads.
  */
-import { damaged } from '../world/releases.ts';
+import { damaged } from '../world/release-trees.ts';
 import type { Checker, Host, World } from '../world/types.ts';
 
 /** How long a leader may take to step down once it knows that it is damaged. It checks every second. */

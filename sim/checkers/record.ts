@@ -3,7 +3,7 @@
 import { keys } from '../../src/base/store-keys.ts';
 import type { NodeTask, UpdateRecord } from '../../src/cluster/update/record.ts';
 import { inFlightPhases } from '../../src/rollout/record.ts';
-import { damaged } from '../world/releases.ts';
+import { damaged } from '../world/release-trees.ts';
 import type { Checker, Host, World } from '../world/types.ts';
 import { recordOf } from './parse.ts';
 
@@ -38,11 +38,11 @@ export function checkRecord(world: World): Checker {
     if (task === undefined || dist?.kind !== 'link') return;
     const there = dist.target === `releases/${task.to}`;
     const trial = host.disk.find('/trial.json') !== null;
-    const { fall } = host;
+    const { probationRollback } = host;
     // The reconcilers handle a probation rollback that the leader did not see, or that happened during a revert.
     const wellMs = host.daemon?.healthySinceMs ?? world.sched.now();
     const unseen = world.sched.now() - wellMs < unseenMs;
-    const fell = fall !== null && fall.release === task.to && (unseen || record.revertBegun);
+    const fell = probationRollback !== null && probationRollback.release === task.to && (unseen || record.revertBegun);
     if (task.phase === 'committed' && !there && !fell)
       world.violate('record', `${words}: ${host.id} is committed and elsewhere`);
     if (task.phase === 'committed' && trial) world.violate('record', `${words}: ${host.id} is committed and on trial`);

@@ -7,7 +7,7 @@ import { admitEpoch as admitAnyEpoch } from '../../src/host/epoch.ts';
 import { parseProbation } from '../../src/host/trial/probation-file.ts';
 import { completeReleases } from '../../src/host/trial/release-integrity.ts';
 import { parseTrial } from '../../src/host/trial/trial-file.ts';
-import { damagedFile, linkedBy } from '../world/releases.ts';
+import { damagedFile, linkedBy } from '../world/release-trees.ts';
 import type { Host } from '../world/types.ts';
 
 const nothing = async (): Promise<void> => undefined;

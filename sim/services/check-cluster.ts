@@ -77,7 +77,7 @@ export class SimClusterChecker implements ClusterChecker {
     }
     if (app?.flaw === null && instance.illness() === '') this.interruptions.add(id);
     const open = world.hosts.filter((host) => host.instance(service).checker.trial?.updateId === updateId).length;
-    if (world.isCalm && open > (world.releases.get(record?.target.buildHash ?? '')?.spec.atOnce ?? 1)) {
+    if (world.hasNoFaults && open > (world.releases.get(record?.target.buildHash ?? '')?.spec.atOnce ?? 1)) {
       world.violate('atOnce', `${service} is on trial on ${open} hosts`);
     }
   }
@@ -145,7 +145,7 @@ export class SimClusterChecker implements ClusterChecker {
       for (const hash of this.blocked.keys()) if (world.release(hash).spec.name === service) this.blocked.delete(hash);
     }
     // The rest of the transaction follows the record.
-    if (world.isCalm && kind === 'update') world.after(0, () => this.checkCalmOutcome(record));
+    if (world.hasNoFaults && kind === 'update') world.after(0, () => this.checkCalmOutcome(record));
   }
 
   /** Without faults, a good release is committed even during an outage of the old one, and a bad one is blocked. */

@@ -6,7 +6,7 @@ import { committedHere } from '../../src/release/committed.ts';
 import { emptyRelease } from '../../src/services/base-directory.ts';
 import type { HostRequest } from '../../src/services/service-host.ts';
 import { readBack } from '../world/texts.ts';
-import { timing } from './releases.ts';
+import { timing } from './applications.ts';
 import type { Daemon, Instance, InstanceChecker } from './types.ts';
 
 /** The watcher's poll, and a start. */

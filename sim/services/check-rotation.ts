@@ -138,7 +138,7 @@ export class SimRotationChecker implements RotationChecker {
   private requireSettled(instance: Instance): void {
     const { world, nowMs } = this;
     const record = world.checker.running.get(instance.service);
-    if (!world.isCalm || world.releases.get(record?.target.buildHash ?? '')?.spec.atOnce !== 1) return;
+    if (!world.hasNoFaults || world.releases.get(record?.target.buildHash ?? '')?.spec.atOnce !== 1) return;
     const { settleMs = defaults.settleMs } = world.features.balancer ?? {};
     for (const other of this.othersOf(instance)) {
       const { takenOutBy, servesSinceMs } = this.backendOf(other);

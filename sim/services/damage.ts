@@ -14,7 +14,7 @@ export function planDamage(world: World): void {
     world.onMoment.push((now, instance) => {
       if (now !== moment || skips-- !== 0) return;
       world.finishAfter(random.pick([0, 0, 3, 40]), () => {
-        world.isCalm = false;
+        world.hasNoFaults = false;
         world.hadFault = true;
         world.count(`fault: ${name}`);
         hit(instance);

@@ -80,10 +80,10 @@ const faults: Record<string, Fault> = {
   'port taken': (instance) => setUntilEnd([instance], { portWanted: true }, { portWanted: false }),
   'missing variable': (instance) => setUntilEnd([instance], { lacksVariable: true }, { lacksVariable: false }),
   'stop by hand': (instance) => {
-    instance.byHand('stop');
-    return () => instance.byHand('start');
+    instance.manually('stop');
+    return () => instance.manually('start');
   },
-  'restart by hand': (instance) => void instance.byHand('restart'),
+  'restart by hand': (instance) => void instance.manually('restart'),
   outage: ({ world, service }) => {
     world.outages.add(service);
     return () => world.outages.delete(service);
@@ -145,7 +145,7 @@ export function planFaults(world: World): void {
     // A few faults outlast the deadlines of the trial and of the leader.
     const ms = random.chance(0.04) ? random.int(20_000, 75_000) : random.int(100, 5_000);
     const hit = (instance: Instance): void => {
-      world.isCalm = false;
+      world.hasNoFaults = false;
       world.hadFault = true;
       world.count(`fault: ${name}`);
       world.trace.line(`fault: ${name} at ${instance.name} for ${ms} ms`);

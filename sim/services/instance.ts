@@ -11,11 +11,11 @@ import type { CheckNote, HostRequest } from '../../src/services/service-host.ts'
 import type { SimDisk } from '../world/disk.ts';
 import { clockOf } from '../world/ports.ts';
 import { type Event, nobody, type Proc } from '../world/scheduler.ts';
+import type { Release } from './applications.ts';
 import { SimInstanceChecker } from './check-instance.ts';
 import { isWrongPassword } from './check-secrets.ts';
 import { SimCopies } from './copies.ts';
 import { SimJobRunner } from './jobs.ts';
-import type { Release } from './releases.ts';
 import {
   type App,
   type Copies,
@@ -128,7 +128,7 @@ export class SimInstance implements Instance {
     this.world.sched.after(this.proc, 0, () => void work(this.guard));
   }
 
-  byHand(action: 'stop' | 'start' | 'restart'): void {
+  manually(action: 'stop' | 'start' | 'restart'): void {
     if (!this.host.isUp || !this.exists() || (action === 'start' && !this.stoppedByHand)) return;
     this.stoppedByHand = action === 'stop';
     this.checker.touchedByHand();

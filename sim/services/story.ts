@@ -9,8 +9,8 @@ import { sealSecret } from '../../src/services/secrets/seal.ts';
 import { matchesPlacement } from '../../src/services/spec.ts';
 import { nobody } from '../world/scheduler.ts';
 import { textOf } from '../world/texts.ts';
+import { type Flaw, type Release, releaseFiles, timing } from './applications.ts';
 import { newPassword } from './check-secrets.ts';
-import { type Flaw, type Release, releaseFiles, timing } from './releases.ts';
 import type { Daemon, UserRequest, World } from './types.ts';
 
 const flaws: Flaw[] = ['crashes', 'hangs', 'never listens', 'healthy, then dead', 'healthy, then failing'];
@@ -228,7 +228,7 @@ async function steer(world: World, { service }: DeployRequest): Promise<void> {
   const action = random.chance(0.2) ? random.pick(['pause', 'abort', 'revert'] as const) : null;
   if (action !== null) {
     await pause(world, random.int(0, (world.features.balancer === null ? 600 : 1_500) * world.hosts.length));
-    if (action !== 'pause') world.isCalm = false;
+    if (action !== 'pause') world.hasNoFaults = false;
     await ask(action);
   }
   while ((action === 'pause' || record.options.canary) && checker.isRunning(service, record.id)) {

@@ -19,8 +19,8 @@ import type { Proc, Scheduler } from '../world/scheduler.ts';
 import type { SimStore } from '../world/store.ts';
 import type { Trace } from '../world/trace.ts';
 import type { Violation } from '../world/types.ts';
+import type { Flaw, Release } from './applications.ts';
 import type { Features } from './features.ts';
-import type { Flaw, Release } from './releases.ts';
 
 /** The leader sends a command, a process on trial starts or passes its first check, or other work begins. */
 export type Moment = InstanceCommand | 'start' | 'healthy' | 'job runs' | 'draining' | 'upload' | 'import';
@@ -56,7 +56,7 @@ export interface World {
   /** The number of users and faults that have not finished. */
   unfinished: number;
   /** No fault has begun, and no user has aborted or reverted. */
-  isCalm: boolean;
+  hasNoFaults: boolean;
   hadFault: boolean;
   /** Creates the file system `/NAME`. */
   mount(name: string, host: Host, onChange?: (change: string, path: string) => void): SimDisk;
@@ -185,7 +185,7 @@ export interface Instance {
   /** Runs `work` outside that queue. */
   inBackground(work: (guard: ServiceGuardDeps) => Promise<unknown>): void;
   /** `systemctl stop`, `start` or `restart`. */
-  byHand(action: 'stop' | 'start' | 'restart'): void;
+  manually(action: 'stop' | 'start' | 'restart'): void;
   portOwner(): 'service' | 'other' | 'nobody';
   /** Returns why a request would fail now, or ''. */
   illness(): string;

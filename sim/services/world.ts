@@ -11,13 +11,13 @@ import { installSystem } from '../world/system.ts';
 import { readBack } from '../world/texts.ts';
 import { createTrace, type Trace } from '../world/trace.ts';
 import type { Violation } from '../world/types.ts';
+import { type Release, serviceNames } from './applications.ts';
 import { SimClusterChecker } from './check-cluster.ts';
 import { SimJobChecker } from './check-jobs.ts';
 import { SimRotationChecker } from './check-rotation.ts';
 import { SimSecretChecker } from './check-secrets.ts';
 import { type Features, pickFeatures } from './features.ts';
 import { SimHost } from './host.ts';
-import { type Release, serviceNames } from './releases.ts';
 import {
   type ClusterChecker,
   type Daemon,
@@ -60,7 +60,7 @@ export class SimWorld implements World {
   leader: Daemon | null = null;
   epoch = 0;
   unfinished = 0;
-  isCalm = true;
+  hasNoFaults = true;
   hadFault = false;
   private readonly mounts = new Map<string, Mount>();
 

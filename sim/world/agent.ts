@@ -10,7 +10,7 @@ import type { NodeHealth, Task, TaskResult } from '../../src/ports/agent.ts';
 import { ownError } from './own-error.ts';
 import { clockOf, quorumCheckOf } from './ports.ts';
 import { mentionsSubstitute } from './product-messages.ts';
-import { completeNames, linkedBy, prune, stageCommand } from './releases.ts';
+import { completeNames, linkedBy, prune, stageCommand } from './release-trees.ts';
 import { endProc } from './scheduler.ts';
 import type { CommandRun, Daemon, Host, World } from './types.ts';
 import { verifyAllOn, verifyOn } from './verification.ts';

@@ -18,7 +18,7 @@ import { clientPoolOf } from './client-pool.ts';
 import { beat, noteHealth } from './heartbeat.ts';
 import { ownError } from './own-error.ts';
 import { clockOf, loggerOf, membershipOf, raftOf } from './ports.ts';
-import { cannotStart, damaged } from './releases.ts';
+import { cannotStart, damaged } from './release-trees.ts';
 import { endProc } from './scheduler.ts';
 import type { Daemon, Host, World } from './types.ts';
 import { verificationWatchOf } from './verification.ts';

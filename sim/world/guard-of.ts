@@ -1,6 +1,6 @@
 /** Chooses the guard that this version's supervisor runs, as src/host/managers/supervisor/guard-runner.ts does. */
 import { guardCandidates } from '../../src/host/managers/supervisor/guard-runner.ts';
-import { damaged } from './releases.ts';
+import { damaged } from './release-trees.ts';
 import type { Host } from './types.ts';
 
 /** A supervisor takes over the code of the release that was committed. */

@@ -121,8 +121,8 @@ function grantLease(world: World): SimLease {
 export function noteHealth(world: World, daemon: Daemon): void {
   const healthy = !daemon.proc.dead && reasonsOf(world, daemon).length === 0;
   // Other nodes read the health from the record, so publish it immediately.
-  const isNews = healthy === (daemon.healthySinceMs === null);
-  if (isNews && globalThis.simVersion.protocol.max >= 2) beatIn(world, daemon, 1);
+  const hasChanged = healthy === (daemon.healthySinceMs === null);
+  if (hasChanged && globalThis.simVersion.protocol.max >= 2) beatIn(world, daemon, 1);
   if (!healthy) {
     if (daemon.healthySinceMs !== null) daemon.illSinceMs = world.sched.now();
     daemon.healthySinceMs = null;

@@ -7,7 +7,7 @@ import { createSimDisk } from './disk.ts';
 import * as fs from './fs-shim.ts';
 import { clockOf } from './ports.ts';
 import { mentionsSubstitute } from './product-messages.ts';
-import { damaged, install, linkedBy } from './releases.ts';
+import { damaged, install, linkedBy } from './release-trees.ts';
 import { endProc, newProc } from './scheduler.ts';
 import type { Daemon, Host, Side, World } from './types.ts';
 
@@ -44,7 +44,7 @@ export function createHost(id: string, role: NodeRole): Host {
     rotten: new Map(),
     lookDue: false,
     onLooked: () => undefined,
-    fall: null,
+    probationRollback: null,
     fellTo: null,
     switchRefused: false,
   };
@@ -149,7 +149,7 @@ function guard(world: World, host: Host, reason: 'start' | 'tick'): GuardResult 
   }
   const back = result.rolledBack;
   if (back?.cause === 'probation' || back?.cause === 'damaged') {
-    host.fall = { release: back.release, by: host.acted.guard };
+    host.probationRollback = { release: back.release, by: host.acted.guard };
   }
   noteSubstitute(host, result);
   return result;

@@ -4,7 +4,7 @@
  */
 import { keys } from '../../src/base/store-keys.ts';
 import { productMessages } from './product-messages.ts';
-import { cannotStart } from './releases.ts';
+import { cannotStart } from './release-trees.ts';
 import type { Host, Side, Violation, World } from './types.ts';
 
 interface KnownDefect {
@@ -28,7 +28,7 @@ const byGuardOfDamagedHost = (host: Host | null): Side | null | undefined =>
   host !== null && [...host.rotten.keys()].some((hash) => cannotStart(host, hash)) ? byGuard(host) : null;
 /** The guard that performed the probation rollback on such a host. */
 const byProbationRollback = (host: Host | null): Side | null | undefined =>
-  host !== null && [...host.rotten.keys()].some((hash) => cannotStart(host, hash)) ? host.fall?.by : null;
+  host !== null && [...host.rotten.keys()].some((hash) => cannotStart(host, hash)) ? host.probationRollback?.by : null;
 /** The guard of a host whose build is on probation. */
 const byLenientGuard = (host: Host | null): Side | null | undefined =>
   host !== null && host.disk.find('/probation.json') !== null ? byGuard(host) : null;

@@ -1,7 +1,7 @@
 /** Manual trials: operators activate a release on two voters at the same time and later roll them back. */
 import { keys } from '../../src/base/store-keys.ts';
 import { ownError } from './own-error.ts';
-import { install, linkedBy } from './releases.ts';
+import { install, linkedBy } from './release-trees.ts';
 import { endProc, nobody } from './scheduler.ts';
 import type { CommandRun, Host, World } from './types.ts';
 

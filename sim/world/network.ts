@@ -63,7 +63,7 @@ export function createNetwork(sched: Scheduler, random: Random): Network {
         const sentMs = sched.now();
         let settled = false;
         let timed = false;
-        const settle = (act: () => void): void => {
+        const deliver = (act: () => void): void => {
           if (settled) return;
           settled = true;
           act();
@@ -73,7 +73,7 @@ export function createNetwork(sched: Scheduler, random: Random): Network {
           if (timed || settled) return;
           timed = true;
           const leftMs = Math.min(Math.max(1, sentMs + timeoutMs - sched.now()), keepaliveMs);
-          sched.after(from, leftMs, () => settle(() => fail(`${to} did not answer in ${timeoutMs} ms`)));
+          sched.after(from, leftMs, () => deliver(() => fail(`${to} did not answer in ${timeoutMs} ms`)));
         };
         const answer = <T>(value: () => T): void => {
           if (settled) return;
@@ -87,7 +87,7 @@ export function createNetwork(sched: Scheduler, random: Random): Network {
             return;
           }
           sched.after(from, backMs, () =>
-            settle(() => {
+            deliver(() => {
               try {
                 resolve(value() as never);
               } catch (thrown) {
@@ -97,7 +97,7 @@ export function createNetwork(sched: Scheduler, random: Random): Network {
           );
         };
         const refuse = (): void => {
-          sched.after(from, net.latencyMs(), () => settle(() => fail(`connection to ${to} refused`)));
+          sched.after(from, net.latencyMs(), () => deliver(() => fail(`connection to ${to} refused`)));
         };
         const send = (laterMs: number): void => {
           if (!net.reach(from.hostId, to) || net.lost()) {

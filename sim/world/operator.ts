@@ -9,7 +9,7 @@ import { leftBehind, updatesOfTheFaults } from './left-behind.ts';
 import { ownError } from './own-error.ts';
 import { isLagRefusal, isTemporaryRefusal } from './product-messages.ts';
 import type { Random } from './random.ts';
-import { damaged, install } from './releases.ts';
+import { damaged, install } from './release-trees.ts';
 import { nobody } from './scheduler.ts';
 import type { Daemon, World } from './types.ts';
 

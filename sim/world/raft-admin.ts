@@ -29,15 +29,15 @@ export function raftAdminOf(world: World, proc: Proc): RaftAdmin {
       }
       sched.after(proc, net.latencyMs(), () => {
         if (!world.store.available(proc.hostId, false)) return lost();
-        let settle: () => void;
+        let deliver: () => void;
         try {
           const value = apply();
-          settle = () => resolve(value);
+          deliver = () => resolve(value);
         } catch (thrown) {
-          settle = () => reject(heardBy(proc, thrown));
+          deliver = () => reject(heardBy(proc, thrown));
         }
         if (net.lost()) return lost();
-        sched.after(proc, net.latencyMs(), settle);
+        sched.after(proc, net.latencyMs(), deliver);
       });
     });
   };

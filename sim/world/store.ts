@@ -187,17 +187,17 @@ export function createStore(deps: {
       sched.after(nobody, wayMs, () => {
         store.expire();
         if (!store.available(proc.hostId, onlyOwn)) return lost();
-        let settle: () => void;
+        let deliver: () => void;
         try {
           const value = apply();
-          settle = () => resolve(value);
+          deliver = () => resolve(value);
         } catch (thrown) {
-          settle = () => reject(heardBy(proc, thrown));
+          deliver = () => reject(heardBy(proc, thrown));
         }
         const backMs = net.latencyMs();
         // The response may be lost after the write, so the caller must read to find out (P5, P6).
         if (net.lost() || !answers(proc.hostId) || sched.now() + backMs > untilMs) return lost();
-        sched.after(proc, backMs, settle);
+        sched.after(proc, backMs, deliver);
       });
     });
   };

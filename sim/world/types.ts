@@ -143,7 +143,7 @@ export interface Host {
   /** The release whose code the supervisor runs. */
   code: string;
   /** The last probation rollback: the release that failed and, in a mixed world, the guard's version. */
-  fall: { release: string; by: Side | null } | null;
+  probationRollback: { release: string; by: Side | null } | null;
   /**
    * The versions of the last node command, of the last guard run, and of the command behind the last restart if that
    * restart was needless.

@@ -4,7 +4,7 @@ import { ClusterError } from '../../src/errors.ts';
 import { type VerificationResult, verifyNodeReleases } from '../../src/host/commands/verify.ts';
 import { findReleaseDamage } from '../../src/host/trial/release-integrity.ts';
 import { clockOf, loggerOf } from './ports.ts';
-import { damaged } from './releases.ts';
+import { damaged } from './release-trees.ts';
 import type { Proc } from './scheduler.ts';
 import type { Host, World } from './types.ts';
 

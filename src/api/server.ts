@@ -1,4 +1,5 @@
 /** A node's gRPC server: its services, health checks, reflection, and a graceful shutdown with a time limit. */
+
 import {
   Server,
   ServerCredentials,
@@ -7,6 +8,7 @@ import {
   type UntypedServiceImplementation,
 } from '@grpc/grpc-js';
 import { rateLimitedWarn } from '../base/rate-limited-warn.ts';
+import { realTimers, within } from '../base/within.ts';
 import type { Audit } from '../host/audit/audit.ts';
 import { auditingInterceptor } from './audit-calls.ts';
 import { authorisingInterceptor } from './authorise.ts';
@@ -89,13 +91,7 @@ function newServer(limits: GrpcServerLimits, interceptors: ServerInterceptor[]):
 
 async function stopServer(server: Server, listener: GrpcListener, graceMs: number): Promise<void> {
   listener.close();
-  let timer: NodeJS.Timeout | undefined;
-  const ended = new Promise<void>((resolve) => server.tryShutdown(() => resolve()));
-  const late = new Promise<void>((resolve) => {
-    timer = setTimeout(resolve, graceMs);
-  });
-  await Promise.race([ended, late]);
-  clearTimeout(timer);
+  await within(realTimers, graceMs, new Promise<void>((resolve) => server.tryShutdown(() => resolve())));
   server.forceShutdown();
 }
 

@@ -34,22 +34,22 @@ function former(more: Record<string, string> = {}) {
   return {
     ...memory,
     journal,
-    settle: () => completeRecovery({ store: memory.store, journal, data, nodeId: 'n1', logger }),
+    complete: () => completeRecovery({ store: memory.store, journal, data, nodeId: 'n1', logger }),
   };
 }
 
 it('a node copies the cluster generation from the store without changing the store', async () => {
-  const { held, settle } = former();
+  const { held, complete } = former();
   const before = { ...held };
-  await settle();
+  await complete();
   expect([readGeneration(data), held]).toEqual(['1', before]);
 });
 
 it('a recovered store keeps its members, drops leader, heartbeats and tokens, and starts at a much higher epoch (P6)', async () => {
   saveGeneration(data, '2-aaaaaaaa');
   const gone = { [keys.voterHold]: '{}', [keys.cas]: '{"step":"done"}', [keys.audit('n1')]: '[]' };
-  const { held, settle } = former({ ...gone, [keys.audit('w1')]: '[]' });
-  await settle();
+  const { held, complete } = former({ ...gone, [keys.audit('w1')]: '[]' });
+  await complete();
   expect(held).toEqual({
     [keys.cluster]: JSON.stringify({ ...cluster, founding: '2-aaaaaaaa' }),
     [keys.epoch]: '2000000',
@@ -57,15 +57,15 @@ it('a recovered store keeps its members, drops leader, heartbeats and tokens, an
     [keys.member('n2')]: '{}',
   });
   const settled = { ...held };
-  await settle();
+  await complete();
   expect([readGeneration(data), held]).toEqual(['2-aaaaaaaa', settled]);
 });
 
 it('recovery ends the running update, which could not continue and would block joins', async () => {
-  const { held, journal, settle } = former({ [keys.epoch]: '1', [keys.leader]: '{"node":"n1","epoch":1}' });
+  const { held, journal, complete } = former({ [keys.epoch]: '1', [keys.leader]: '{"node":"n1","epoch":1}' });
   const { id } = await journal.create(aRecord({ n2: 'trial' }), 'an update');
   saveGeneration(data, '2-aaaaaaaa');
-  await settle();
+  await complete();
   expect(held[keys.update]).toBeUndefined();
   expect(await journal.get(id)).toMatchObject({ state: 'aborted', outcome: 'failed', reservation: null });
 });

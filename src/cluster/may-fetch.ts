@@ -1,3 +1,11 @@
+/**
+ * Decides which releases a worker may fetch from other nodes (P9): current and past releases of the cluster, the source
+ * and target of its update, and its own. It may not fetch a release whose update has not started, or a banned one.
+ *
+ * This rule must never leave a node without a release. So the worker's report of its own release is trusted, because
+ * only the worker knows what needs repair. If the check itself fails, the caller allows the fetch
+ * (daemon/fetch-rights.ts).
+ */
 import { parseOrNull } from '../base/parse-as.ts';
 import { keys } from '../base/store-keys.ts';
 import type { FetchQuery } from '../host/cluster-queries.ts';

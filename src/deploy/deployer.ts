@@ -16,7 +16,7 @@ import { createInstanceExecutor } from './execute.ts';
 import { type GatherDeps, gather } from './gather.ts';
 import type { DeployInput } from './input.ts';
 import { createLastResortKeeper } from './last-resort.ts';
-import { calmPollMs, createInstanceObserver, untilDueMs } from './observe.ts';
+import { createInstanceObserver, idlePollMs, untilDueMs } from './observe.ts';
 import { deploymentRules } from './plan-deployment.ts';
 import { newDeployment, preflight } from './preflight.ts';
 import { createReconciler, type Snapshot } from './reconcile.ts';
@@ -66,7 +66,7 @@ export function createDeployer(deps: GatherDeps, service: string, onChange: () =
     execute: staging.following(createInstanceExecutor(deps)),
     runsConcurrently: (_record, { kind }) => concurrentSteps.includes(kind),
     dueInMs: untilDueMs,
-    calmPollMs,
+    idlePollMs,
     // A host sends a heartbeat as soon as its instance changes.
     heardPollMs: 1_000,
     noteAwait: noteDeploymentWait,
@@ -167,7 +167,8 @@ export function createDeployer(deps: GatherDeps, service: string, onChange: () =
       return beginnings.run(async () => {
         const { epoch, leader } = await raft.leadership();
         if (leader !== deps.selfNodeId)
-          throw new ClusterError('no-leader', 'the leader has just changed', { next: 'try again in a few seconds' }); // P6
+          // Only the leader of the latest epoch may act (P6).
+          throw new ClusterError('no-leader', 'the leader has just changed', { next: 'try again in a few seconds' });
         return begin(await gather(deps, request, null), epoch);
       });
     },

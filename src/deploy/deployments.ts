@@ -112,7 +112,8 @@ export function createDeployments(ports: DeploymentsDeps): Deployments {
     for (const [name, deployer] of deployers) if (!services.has(name) && deployer.isIdle()) deployers.delete(name);
     if (services.size === 0) return;
     const { epoch, leader } = await raft.leadership();
-    if (leader !== deps.selfNodeId) return; // P6
+    // Only the leader of the latest epoch may act (P6).
+    if (leader !== deps.selfNodeId) return;
     const newestSurplus =
       definitions
         .flatMap(({ removedAt }) => removedAt ?? [])

@@ -206,7 +206,7 @@ export function untilDueMs(observation: ServiceObservation, record: DeploymentRe
  * A host checks a starting instance five times a second, and one in its soak twice. A drain ends at a known time, and the
  * end of a staging wakes the loop.
  */
-export function calmPollMs(waitKey: string): number {
+export function idlePollMs(waitKey: string): number {
   if (waitKey.startsWith('health:')) return 200;
   return /^(?:stable:|rotation-drain:|staging$)/.test(waitKey) ? 500 : 0;
 }

@@ -198,6 +198,6 @@ function finishRevert(record: DeploymentRecord): DeploymentStep {
   }
   const repair = action === 'secrets' ? 'start' : 'rollback';
   const command = `claudecluster ${isFirst ? 'services remove' : repair} ${service}`;
-  const operatorMust = `the revert did not complete on ${left.map(({ nodeId }) => nodeId).join(', ')}: check \`claudecluster services show ${service}\`, then deploy a fixed release or run \`${command}\``;
-  return { kind: 'finish', outcome: 'failed', operatorMust };
+  const requiredAction = `the revert did not complete on ${left.map(({ nodeId }) => nodeId).join(', ')}: check \`claudecluster services show ${service}\`, then deploy a fixed release or run \`${command}\``;
+  return { kind: 'finish', outcome: 'failed', operatorMust: requiredAction };
 }

@@ -203,7 +203,7 @@ function planSoak(host: Host): DeploymentStep {
   const soak = (seen: string): DeploymentStep => wait(host, 'stable', reasonOf(host, 'stability'), seen, limitMs);
   const isSame = report.incarnation === task.incarnationTrial;
   if (isSame && isAsWanted(host) && report.healthyForMs >= timing.soakMs) {
-    // P4
+    // One process has stayed healthy for the whole soak (P4).
     return timer('first:commit') < record.options.gateTimeoutMs
       ? commit(host)
       : giveUp(host, 'unknown', 'the host did not accept the commit');

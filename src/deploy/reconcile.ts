@@ -85,7 +85,8 @@ export function createReconciler(deps: GatherDeps, name: string): Reconciler {
   };
 
   const write = async (epoch: number, unchanged: Compare, ops: Op[]): Promise<void> => {
-    await store.txn([await createFence(store, deps.selfNodeId).read(epoch), unchanged], ops); // P6
+    // Only the leader of the latest epoch may act (P6).
+    await store.txn([await createFence(store, deps.selfNodeId).read(epoch), unchanged], ops);
   };
 
   /** A host that preflight refuses is left out, so that it does not delay the others. */

@@ -60,7 +60,8 @@ export async function recordAdoptions(deps: DeploymentsDeps, name: string, membe
     next = { ...next, current: first.original, previous: null, releases, hosts: { names: [], roles: [] } };
   }
   const { epoch, leader } = await deps.raft.leadership();
-  if (leader !== selfNodeId) return; // P6
+  // Only the leader of the latest epoch may act (P6).
+  if (leader !== selfNodeId) return;
   if ((await store.txn([await createFence(store, selfNodeId).read(epoch), unchanged], [definitionOp(next)])) > 0)
     deps.logger.info({ service: name, hosts: adopted.length }, 'the hosts of an adopted service have changed');
 }

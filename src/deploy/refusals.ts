@@ -155,7 +155,8 @@ function refuseRelease({ request, blocked, target, sources, definition, reports 
   if (blocked !== null && options?.again !== true && blocked.buildHash !== definition?.current) {
     const command = action === 'deploy' ? 'deploy' : `rollback ${service} ${blocked.buildHash.slice(0, 12)}`;
     const next = `deploy a fixed release, or try this one once more: \`claudecluster ${command} --again\``;
-    return [refusal('quarantined', null, `${name} is blocked: ${blocked.why}`, 'a release that is not blocked', next)]; // P10
+    // A release that has failed must not run again (P10).
+    return [refusal('quarantined', null, `${name} is blocked: ${blocked.why}`, 'a release that is not blocked', next)];
   }
   if (sources.length > 0 || reports.size === 0 || target.isOriginal === true) return [];
   for (const [nodeId, { changed = [] }] of reports) {

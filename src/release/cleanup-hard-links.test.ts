@@ -10,7 +10,7 @@ import {
 } from 'node:fs';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
-import { manyFiles, sharedInodes, storeRelease, writeFiles } from '../../test/support/releases.ts';
+import { manyFiles, sharedInodes, storeRelease, writeFiles } from '../../test/support/minimal-releases.ts';
 import { removeDir, tempDir } from '../../test/support/temp.ts';
 import { separateReleases } from './cleanup.ts';
 import { withPartialLock } from './install.ts';

@@ -1,7 +1,7 @@
 import { chmodSync, linkSync, mkdirSync, readdirSync, rmSync, statSync, utimesSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterEach, beforeEach, expect, it } from 'vitest';
-import { storeRelease } from '../../test/support/releases.ts';
+import { storeRelease } from '../../test/support/minimal-releases.ts';
 import { removeDir, tempDir } from '../../test/support/temp.ts';
 import { purgeStale, removeStale, separateIfSpaceAllows } from './cleanup.ts';
 import { withPartialLock } from './install.ts';

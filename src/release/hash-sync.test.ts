@@ -3,7 +3,7 @@ import { chmodSync, mkdirSync, symlinkSync } from 'node:fs';
 import { join } from 'node:path';
 import fc from 'fast-check';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
-import { awkward, manyFiles, writeFiles } from '../../test/support/releases.ts';
+import { awkward, manyFiles, writeFiles } from '../../test/support/minimal-releases.ts';
 import { removeDir, tempDir } from '../../test/support/temp.ts';
 import { below } from './tree.ts';
 import { hashTree, hashTreeSync } from './tree-hash.js';

@@ -4,7 +4,7 @@ import { createServer } from 'node:net';
 import { join } from 'node:path';
 import fc from 'fast-check';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
-import { awkward, writeFiles } from '../../test/support/releases.ts';
+import { awkward, writeFiles } from '../../test/support/minimal-releases.ts';
 import { removeDir, tempDir } from '../../test/support/temp.ts';
 import { checkBuildHash, isBuildHash } from '../base/build-hash.ts';
 import { compareTrees, hashRelease } from './hash.ts';

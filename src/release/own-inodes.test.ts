@@ -2,7 +2,7 @@ import { mkdirSync, writeFileSync } from 'node:fs';
 import { copyFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
-import { manyFiles, sharedInodes, stampTree, storeRelease, writeFiles } from '../../test/support/releases.ts';
+import { manyFiles, sharedInodes, stampTree, storeRelease, writeFiles } from '../../test/support/minimal-releases.ts';
 import { removeDir, tempDir } from '../../test/support/temp.ts';
 import { rsync } from '../adapters/rsync/index.ts';
 import { partialPath, releasePath, verifyRelease, verifyTree } from './store.ts';

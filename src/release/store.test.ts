@@ -1,7 +1,7 @@
 import { chmodSync, lstatSync, mkdirSync, readdirSync, renameSync, symlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
-import { type Files, makeRelease, stampTree, writeFiles } from '../../test/support/releases.ts';
+import { type Files, makeRelease, stampTree, writeFiles } from '../../test/support/minimal-releases.ts';
 import { removeDir, tempDir } from '../../test/support/temp.ts';
 import { installPartial } from './install.ts';
 import { prune } from './prune.ts';

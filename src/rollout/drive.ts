@@ -198,7 +198,7 @@ export class Drive<R extends Rollout, O extends RolloutObservation, S extends An
 
   private async runLoop(from: R, epoch: number, done: (record: R) => boolean): Promise<R> {
     let record = !isEnded(from) && from.epoch !== epoch ? await this.adopt(from, epoch) : from;
-    const { rules, dueInMs, calmPollMs, heardPollMs = pollMaxMs, noteAwait: noteWait = noteAwait } = this.deps.strategy;
+    const { rules, dueInMs, idlePollMs, heardPollMs = pollMaxMs, noteAwait: noteWait = noteAwait } = this.deps.strategy;
     let pollMs = pollFirstMs;
     this.awaitedNodes = null; // An error may have ended the last wait.
     while (!isEnded(record) && !done(record) && this.deps.leadership.isLeader()) {
@@ -233,7 +233,7 @@ export class Drive<R extends Rollout, O extends RolloutObservation, S extends An
         pollMs = changed ? minPollMs : Math.max(minPollMs, Math.min(pollMaxMs, Math.ceil(pollMs * 1.3)));
         // An event that arrived during this round has woken nothing.
         if (this.hasHeard && endsWithEvent(step)) pollMs = this.events === eventsBefore ? heardPollMs : minPollMs;
-        else pollMs = Math.max(pollMs, calmPollMs?.(step.key) ?? 0);
+        else pollMs = Math.max(pollMs, idlePollMs?.(step.key) ?? 0);
         const nextMs = Math.max(minPollMs, Math.min(pollMs, dueInMs(observation, record)));
         await this.sleep(answerKeys.includes(step.key) ? pollMaxMs : nextMs);
         continue;

@@ -16,7 +16,7 @@ export function createStallLogger(logger: Logger): StallLogger {
       const err = error.toJSON();
       const meaning = errorMeanings[error.code];
       if (meaning === 'superseded') {
-        logger.info({ err }, 'another node is now the leader; this node stops driving the update'); // P6
+        logger.info({ err }, 'another node is now the leader; this node stops driving the update');
       } else if (meaning === 'passing') {
         logger.warn({ err }, 'update is waiting: the store or a peer did not respond');
       } else if (JSON.stringify(err) !== lastLogged) {

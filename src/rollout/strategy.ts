@@ -25,7 +25,7 @@ export interface Strategy<R extends Rollout, O extends RolloutObservation, S ext
   /** Returns the time until the current wait is expected to end, in ms; infinity if unknown. */
   dueInMs(observation: O, record: R): number;
   /** Returns the interval below which polls of this wait learn nothing, unless its end is due, in ms. Default: 0. */
-  calmPollMs?(waitKey: string): number;
+  idlePollMs?(waitKey: string): number;
   /** The interval of polls while heartbeats wake the loop, in ms. Default: 500. */
   heardPollMs?: number;
   /** Replace the functions of timers.ts. */

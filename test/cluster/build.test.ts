@@ -18,7 +18,7 @@ import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { compileVariables, saveCompileCache } from '../../src/release/compile-cache.ts';
 import { readVersion } from '../../src/release/version.ts';
 import { repoRoot } from '../support/cli.ts';
-import { makeRelease } from '../support/releases.ts';
+import { makeRelease } from '../support/minimal-releases.ts';
 import { removeDir, tempDir } from '../support/temp.ts';
 
 const { version: packageVersion } = JSON.parse(readFileSync(join(repoRoot, 'package.json'), 'utf8')) as {

@@ -22,7 +22,6 @@ import { partialPath, releaseHashes, releasePath, verifyRelease } from '../../sr
 import { finishPush, preparePartial, pullRelease, pushRelease, serveRelease } from '../../src/release/transfer.ts';
 import { cli } from '../support/cli.ts';
 import { localPipe, type PipeOptions } from '../support/local-pipe.ts';
-import { killHard, processesUsing } from '../support/processes.ts';
 import {
   awkward,
   makeRelease,
@@ -31,7 +30,8 @@ import {
   stampTree,
   storeRelease,
   writeFiles,
-} from '../support/releases.ts';
+} from '../support/minimal-releases.ts';
+import { killHard, processesUsing } from '../support/processes.ts';
 import { removeDir, tempDir } from '../support/temp.ts';
 import { waitFor } from '../support/wait.ts';
 

@@ -5,7 +5,7 @@ import { expect, inject, onTestFinished } from 'vitest';
 import { patience } from '../support/patience.ts';
 import { waitFor } from '../support/wait.ts';
 import { packageOf } from '../versions/support/build.ts';
-import { releaseNamed } from '../versions/support/releases.ts';
+import { releaseNamed } from '../versions/support/select-releases.ts';
 import { initCluster, installedOn, journal, property, update, waitUntilHealthy } from './support/cluster.ts';
 import { startFleet } from './support/fleet.ts';
 import type { Host, Ran } from './support/host.ts';

@@ -11,7 +11,7 @@ import { type DevCluster, startDevCluster, stopDevCluster } from '../support/dev
 import { daemonOf } from '../support/processes.ts';
 import { tempDir } from '../support/temp.ts';
 import { buildOf } from './support/build.ts';
-import { releaseNamed } from './support/releases.ts';
+import { releaseNamed } from './support/select-releases.ts';
 
 const longer = it.skipIf(process.env.VERSIONS_SHORT === '1');
 const updateTo = (dir: string, ...flags: string[]): string[] => ['update', dir, '--yes', '--accept-downtime', ...flags];

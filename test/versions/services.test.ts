@@ -5,7 +5,7 @@ import { application, clientOf, deployArgs, get, instanceProcesses } from '../su
 import { dist } from '../support/cli.ts';
 import { startDevCluster, stopDevCluster } from '../support/dev-cluster.ts';
 import { buildOf } from './support/build.ts';
-import { releaseNamed } from './support/releases.ts';
+import { releaseNamed } from './support/select-releases.ts';
 
 const lastWithoutServices = [releaseNamed('0.4.0-8e8ad94')];
 

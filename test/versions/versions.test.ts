@@ -12,7 +12,7 @@ import { waitFor } from '../support/wait.ts';
 import { expectAppDeployerRejected } from './support/app-deployer.ts';
 import { expectSeenByBoth, expectShownByBoth } from './support/both.ts';
 import { buildOf } from './support/build.ts';
-import { chosenReleases } from './support/releases.ts';
+import { chosenReleases } from './support/select-releases.ts';
 import { type VersionCase, type VersionTest, versionSuite } from './support/suite.ts';
 
 const isShortRun = process.env.VERSIONS_SHORT === '1';

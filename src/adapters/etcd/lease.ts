@@ -2,6 +2,7 @@
  * A lease that tracks its guaranteed lifetime on the monotonic clock. etcd3's own lease detects a loss only after two
  * TTLs.
  */
+import { within } from '../../base/within.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Lease } from '../../ports/store.ts';
 import { callDeadline, type Endpoint } from './connect.ts';
@@ -95,10 +96,7 @@ function createKeeper(failover: EtcdFailover, clock: Clock, id: string) {
       if (!endpoint) return 'no answer';
       if (stream?.endpoint !== endpoint) close();
       stream ??= openStream(endpoint, id);
-      const answered = new AbortController();
-      const late = clock.sleep(timeoutMs, answered.signal).then((): KeepAlive => 'no answer');
-      const answer = await Promise.race([stream.ask(), late]);
-      answered.abort(answer);
+      const answer = (await within(clock, timeoutMs, stream.ask())) ?? 'no answer';
       if (answer !== 'no answer') return answer;
       close();
       failover.suspect(endpoint);

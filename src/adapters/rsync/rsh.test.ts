@@ -11,7 +11,7 @@ afterEach(() => void vi.useRealTimers());
 const argv = ['release', 'rsync', '--server', '-lprce.iLsfxCIvu', '--delete', '.', `${'a'.repeat(64)}/`];
 
 /** A remote shell in the middle of a push; `end` is for the test to settle. */
-function midway() {
+function startTransfer() {
   const streams = { stdin: new PassThrough(), stdout: new PassThrough(), stderr: new PassThrough() };
   const errorOutput = text(streams.stderr);
   let end: (how: { exitCode: number; stderr: string }) => void = () => {};
@@ -34,7 +34,7 @@ function midway() {
 
 describe('a push that rsync aborts', () => {
   it("ends with the server's error, which arrives after it has removed many files", async () => {
-    const { pipe, done, said: errorOutput, end } = midway();
+    const { pipe, done, said: errorOutput, end } = startTransfer();
     await vi.waitUntil(() => process.listenerCount('SIGUSR1') > 0);
     process.emit('SIGUSR1', 'SIGUSR1');
     await vi.advanceTimersByTimeAsync(30_000);
@@ -45,7 +45,7 @@ describe('a push that rsync aborts', () => {
   });
 
   it("ends with the server's error also if rsync has closed its input without one", async () => {
-    const { pipe, stdout, done, said: errorOutput, end } = midway();
+    const { pipe, stdout, done, said: errorOutput, end } = startTransfer();
     await vi.waitUntil(() => process.listenerCount('SIGUSR1') > 0);
     process.emit('SIGUSR1', 'SIGUSR1');
     stdout.destroy();
@@ -58,7 +58,7 @@ describe('a push that rsync aborts', () => {
   });
 
   it('times out if the server reports nothing', async () => {
-    const { done, said: errorOutput } = midway();
+    const { done, said: errorOutput } = startTransfer();
     await vi.waitUntil(() => process.listenerCount('SIGUSR1') > 0);
     process.emit('SIGUSR1', 'SIGUSR1');
     await vi.advanceTimersByTimeAsync(60_000);

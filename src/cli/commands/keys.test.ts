@@ -2,7 +2,7 @@
 import { chmodSync, existsSync, readFileSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterEach, beforeEach, expect, it } from 'vitest';
-import { makeRelease } from '../../../test/support/releases.ts';
+import { makeRelease } from '../../../test/support/minimal-releases.ts';
 import { removeDir, tempDir } from '../../../test/support/temp.ts';
 import { inspectRelease } from '../compose/inspect-release.ts';
 import { refuseOnClusterHost } from '../key-files.ts';
@@ -14,9 +14,9 @@ beforeEach(() => {
 });
 afterEach(() => removeDir(dir));
 
-const cli = async (...argv: string[]): Promise<{ code: number; said: Record<string, unknown>; err: string }> => {
+const cli = async (...argv: string[]): Promise<{ code: number; output: Record<string, unknown>; err: string }> => {
   const { code, json, err } = await run([...argv, '--json'], fakeWorld(fakeSession(), { cwd: dir, inspectRelease }));
-  return { code, said: (json().at(-1) ?? {}) as Record<string, unknown>, err: err() };
+  return { code, output: (json().at(-1) ?? {}) as Record<string, unknown>, err: err() };
 };
 const key = (...names: string[]): string[] => names.flatMap((name) => ['--key', `${name}.key`]);
 
@@ -25,7 +25,7 @@ it.each(['releases', 'release'])(
   async (group) => {
     expect(await cli('keys', 'init', 'ann', 'bob', 'cid')).toMatchObject({
       code: 0,
-      said: { version: 1, threshold: 2 },
+      output: { version: 1, threshold: 2 },
     });
     expect(statSync(join(dir, 'ann.key')).mode & 0o777).toBe(0o600);
     const before = readFileSync(join(dir, 'keys.json'), 'utf8');
@@ -38,15 +38,15 @@ it.each(['releases', 'release'])(
     expect(await cli(group, 'verify', 'dist')).toMatchObject({ code: 3 });
     expect(await cli(group, 'sign', 'dist', ...key('ann'))).toMatchObject({
       code: 0,
-      said: { buildHash, missing: 1 },
+      output: { buildHash, missing: 1 },
     });
     expect(await cli(group, 'verify', 'dist')).toMatchObject({ code: 3 });
     expect(await cli(group, 'sign', 'dist', ...key('cid'))).toMatchObject({
-      said: { signedBy: ['ann', 'cid'], missing: 0 },
+      output: { signedBy: ['ann', 'cid'], missing: 0 },
     });
     expect(await cli(group, 'verify', 'dist')).toMatchObject({
       code: 0,
-      said: { buildHash, signedBy: ['ann', 'cid'] },
+      output: { buildHash, signedBy: ['ann', 'cid'] },
     });
   },
 );
@@ -54,24 +54,24 @@ it.each(['releases', 'release'])(
 it('adding, rotating or revoking a signing key, or revoking a build, needs the threshold of signatures', async () => {
   await cli('keys', 'init', 'ann', 'bob', '--threshold', '2');
   const added = await cli('keys', 'add', 'cid', ...key('ann'));
-  expect(added).toMatchObject({ code: 0, said: { version: 1, waiting: { version: 2, wanted: ['1 of bob'] } } });
-  expect((await cli('keys', 'sign', ...key('bob'))).said).toMatchObject({
+  expect(added).toMatchObject({ code: 0, output: { version: 1, waiting: { version: 2, wanted: ['1 of bob'] } } });
+  expect((await cli('keys', 'sign', ...key('bob'))).output).toMatchObject({
     version: 2,
     keys: ['ann', 'bob', 'cid'],
     waiting: null,
   });
-  expect((await cli('keys', 'rotate', 'ann', 'ann-2', ...key('bob', 'cid'))).said).toMatchObject({
+  expect((await cli('keys', 'rotate', 'ann', 'ann-2', ...key('bob', 'cid'))).output).toMatchObject({
     version: 3,
     keys: ['ann-2', 'bob', 'cid'],
   });
-  expect((await cli('keys', 'revoke', 'bob', ...key('bob', 'ann-2', 'cid'))).said).toMatchObject({
+  expect((await cli('keys', 'revoke', 'bob', ...key('bob', 'ann-2', 'cid'))).output).toMatchObject({
     version: 4,
     keys: ['ann-2', 'cid'],
   });
   const buildHash = await makeRelease(join(dir, 'dist'));
   await cli('releases', 'sign', 'dist', ...key('ann-2', 'cid'));
   expect((await cli('releases', 'verify', 'dist')).code).toBe(0);
-  expect((await cli('keys', 'revoke', buildHash, ...key('ann-2', 'cid'))).said).toMatchObject({
+  expect((await cli('keys', 'revoke', buildHash, ...key('ann-2', 'cid'))).output).toMatchObject({
     version: 5,
     revoked: [buildHash],
   });

@@ -1,7 +1,7 @@
 import { chmodSync, existsSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeEach, expect, it } from 'vitest';
-import { shape, stampTree, writeFiles } from '../../../test/support/releases.ts';
+import { shape, stampTree, writeFiles } from '../../../test/support/minimal-releases.ts';
 import { removeDir, tempDir } from '../../../test/support/temp.ts';
 import { hashRelease } from '../../release/hash.ts';
 import { inspectRelease } from './inspect-release.ts';

@@ -1,7 +1,7 @@
 import { mkdirSync, readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it } from 'vitest';
-import { makeRelease } from '../../../test/support/releases.ts';
+import { makeRelease } from '../../../test/support/minimal-releases.ts';
 import { tempDir } from '../../../test/support/temp.ts';
 import { importerOf } from './transfer.ts';
 

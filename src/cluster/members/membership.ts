@@ -161,8 +161,8 @@ export function createRecordReader(deps: { store: Store; clock: Clock; logger: L
 
   return {
     async read() {
-      const questions = [members.question(), records.question()];
-      const [ofMembers, ofNodes] = (await store.changesOf(questions)) as [Changes, Changes];
+      const queries = [members.query(), records.query()];
+      const [ofMembers, ofNodes] = (await store.changesOf(queries)) as [Changes, Changes];
       const [all, live] = await Promise.all([members.take(ofMembers), records.take(ofNodes)]);
       const readAtMs = clock.nowMs();
       recordSightings(live, readAtMs);
@@ -250,7 +250,7 @@ function followRecords<T extends { nodeId: string }>(deps: FollowDeps<T>) {
 
   return {
     /** Returns the store query whose result `take` expects. */
-    question: () => ({ prefix, since }),
+    query: () => ({ prefix, since }),
     /** Applies the changes and returns all records. Calls must not overlap. Throws ClusterError 'unavailable'. */
     async take(delta: Changes): Promise<Records<T>> {
       const merged = merge(known, delta);

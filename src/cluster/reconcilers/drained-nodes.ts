@@ -24,14 +24,16 @@ export function createDrainReconciler(deps: DrainReconcilerDeps): { reconcile():
       // Read after the nodes, so that an update that has just drained one of them is seen.
       if (drained.length === 0 || (await deps.journal.current()) !== null) return;
       const { epoch, leader } = await deps.raft.leadership();
-      if (leader !== deps.selfNodeId) return; // P6
+      // Only the leader of the latest epoch may act (P6).
+      if (leader !== deps.selfNodeId) return;
       for (const node of drained) {
         try {
           await deps.clientPool.getConnection(node.address, node.nodeId).drain(false, '', epoch);
           deps.logger.info({ nodeId: node.nodeId, epoch }, 'drained node is back in service: no update is running');
         } catch (thrown) {
           const error = asClusterError(thrown);
-          if (error.code === 'stale-epoch') throw error; // P6
+          // Only the leader of the latest epoch may act (P6).
+          if (error.code === 'stale-epoch') throw error;
           deps.logger.debug({ nodeId: node.nodeId, error: error.message }, 'still draining');
         }
       }

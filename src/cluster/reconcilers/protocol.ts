@@ -1,3 +1,7 @@
+/**
+ * The leader raises the cluster's agreed protocol when no update is running and every node speaks a newer one. This is
+ * one recorded step (journal/agreed-protocol.ts). Offline nodes count, and so do nodes that never reported a protocol.
+ */
 import type { Logger } from '../../ports/logger.ts';
 import type { Journal } from '../journal/journal.ts';
 import type { ObserverDeps } from '../observe.ts';
@@ -22,7 +26,8 @@ export function createProtocolReconciler(deps: ProtocolReconcilerDeps): { reconc
       const members = (await deps.membership.getAllNodes()).filter(({ status }) => status !== 'pending_approval');
       const protocol = lowestProtocol(members);
       const { epoch, leader } = await deps.raft.leadership();
-      if (leader !== deps.selfNodeId) return; // P6
+      // Only the leader of the latest epoch may act (P6).
+      if (leader !== deps.selfNodeId) return;
       if (await deps.journal.agree(protocol, epoch)) {
         deps.logger.info({ protocol, epoch }, 'cluster protocol raised: every node supports it');
       }

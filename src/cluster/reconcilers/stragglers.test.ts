@@ -69,7 +69,7 @@ function cluster(stragglers: Record<string, RollbackView | 'none' | null>, polic
     await clock.sleep(2 * heartbeatMs);
     await watch.reconcile();
   };
-  return { memory, journal, look: reconcileOnce, started, said: warnedNodes, stragglers };
+  return { memory, journal, look: reconcileOnce, started, output: warnedNodes, stragglers };
 }
 
 describe('a probation rollback', () => {
@@ -138,7 +138,7 @@ describe('a probation rollback', () => {
 
 describe('a straggler', () => {
   it('that does not respond delays no other straggler, and is logged once', async () => {
-    const { look: reconcileOnce, started, said: warnedNodes } = cluster({ n2: null, n3: 'none' });
+    const { look: reconcileOnce, started, output: warnedNodes } = cluster({ n2: null, n3: 'none' });
     await reconcileOnce();
     await reconcileOnce();
     expect(started.map((one) => one.options?.only)).toEqual([['n3'], ['n3']]);
@@ -158,7 +158,7 @@ describe('a straggler', () => {
       memory,
       look: reconcileOnce,
       started,
-      said: warnedNodes,
+      output: warnedNodes,
     } = cluster({ w1: rollback({ cause: 'boots' }), w2: 'none' });
     const ended = { id: 'u-1', state: 'ended', outcome: 'committed', target: { buildHash: target } };
     memory.put(`${keys.updates}u-1`, JSON.stringify(ended));

@@ -84,7 +84,8 @@ export function createStragglerReconciler(deps: StragglerDeps): StragglerReconci
       );
       if (rolledBack.length > 0) {
         const { epoch, leader } = await deps.raft.leadership();
-        if (leader !== deps.selfNodeId) return; // P6
+        // Only the leader of the latest epoch may act (P6).
+        if (leader !== deps.selfNodeId) return;
         for (const { nodeId, last } of rolledBack)
           if (last !== null) await quarantineAfterRollback(deps, nodeId, last, epoch);
       }
@@ -106,7 +107,8 @@ async function updateStraggler(
   target: string,
 ): Promise<string> {
   const entry = await deps.journal.quarantine(target);
-  if (entry !== null) return `the cluster's release ${target.slice(0, 12)} is quarantined: ${entry.why}`; // P10
+  // A release that has failed must not run again (P10).
+  if (entry !== null) return `the cluster's release ${target.slice(0, 12)} is quarantined: ${entry.why}`;
   if (await triedBefore(deps, nodeId, last, target))
     return `an earlier attempt failed; retry with \`claudecluster update --only ${nodeId}\``;
   try {

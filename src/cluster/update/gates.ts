@@ -96,7 +96,8 @@ export function gateBefore(observation: Observation, record: UpdateRecord, task:
   if (observation.raftLeader === null) return { ...waitReason('raft-leader'), seen: 'no Raft leader' };
   const view = quorumWithout(observation, task.nodeId);
   if (!view.safe && !(record.options.acceptDowntime && view.voters < 3)) {
-    return { ...waitReason('quorum', task.nodeId), seen: describeQuorum(view, task.nodeId) }; // P1
+    // Stopping a voter must leave a quorum (P1).
+    return { ...waitReason('quorum', task.nodeId), seen: describeQuorum(view, task.nodeId) };
   }
   const behind = observation.nodes.find(
     (other) => other.nodeId !== task.nodeId && other.lag !== null && other.lag > record.options.maxLagEntries,

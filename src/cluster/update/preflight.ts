@@ -91,7 +91,8 @@ export function preflight(input: PreflightInput): UpdatePlan {
     ...checked.flatMap(refuseClock),
     ...refuseEtcdVersions(observation, toDo),
     ...refuseProtocol(input, target),
-    ...refuseNeeds(observation.nodes, target), // P11
+    // A node must be able to run the release (P11).
+    ...refuseNeeds(observation.nodes, target),
     ...(invalid ? [] : refusePackages(observation.nodes, target)),
     ...(input.formats ?? []),
     ...refuseUnsupported(input, plan.protocol ?? 0),

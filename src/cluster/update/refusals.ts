@@ -41,7 +41,8 @@ export function refuseCluster(input: PreflightInput, target: VersionInfo): Refus
   }
   if (voterHold !== null) {
     const wanted = 'no voter hold';
-    found.push(refusal('by-hand', voterHold.nodeId, voterHold.seen, wanted, voterHold.next)); // P1
+    // Only one voter may be out of service at a time (P1).
+    found.push(refusal('by-hand', voterHold.nodeId, voterHold.seen, wanted, voterHold.next));
   }
   if (cas !== null) {
     const next = `finish the CA rotation first: ${continueRotationCommand(cas)}`;
@@ -53,6 +54,7 @@ export function refuseCluster(input: PreflightInput, target: VersionInfo): Refus
   if (quarantine !== null) {
     const short = target.buildHash.slice(0, 12);
     const next = `update to a fixed release, or run \`claudecluster releases unquarantine ${target.buildHash}\``;
+    // A release that has failed must not run again (P10).
     found.push(
       refusal(
         'quarantined',
@@ -61,7 +63,7 @@ export function refuseCluster(input: PreflightInput, target: VersionInfo): Refus
         'a release that is not quarantined',
         next,
       ),
-    ); // P10
+    );
   }
   return found;
 }
@@ -103,6 +105,7 @@ export function refuseQuorum(input: PreflightInput, toDo: UpdatePlan['order']): 
       voters < 3
         ? 'a cluster of one or two voters loses its quorum when a voter restarts: add voters, or use --accept-downtime'
         : 'bring the missing voters back first: `claudecluster status`';
+    // Stopping a voter must leave a quorum (P1).
     found.push(
       refusal(
         'quorum-unsafe',
@@ -111,7 +114,7 @@ export function refuseQuorum(input: PreflightInput, toDo: UpdatePlan['order']): 
         `${quorum} of ${voters} without it`,
         next,
       ),
-    ); // P1
+    );
   }
   for (const node of observation.nodes) {
     if (node.lag === null || node.lag <= options.maxLagEntries) continue;
@@ -244,13 +247,15 @@ function refuseHealth(node: NodeObservation, health: NodeHealth, input: Prefligh
   }
   if (health.wayBack) {
     const next = `repair the rollback target on ${nodeId} first; \`claudecluster node rehearse HASH\` shows details`;
-    found.push(refusal('no-way-back', nodeId, health.wayBack, 'a working rollback target', next)); // P3
+    // A node may switch only if it can roll back (P3).
+    found.push(refusal('no-way-back', nodeId, health.wayBack, 'a working rollback target', next));
   }
   const unverified = input.unverified?.[nodeId];
   if (unverified !== undefined) {
     const next = `run \`claudecluster node verify\` on ${nodeId}`;
     const seen = `its known-good release could not be verified: ${unverified}`;
-    found.push(refusal('no-way-back', nodeId, seen, 'a verification within the last hour', next)); // P7
+    // A rollback must lead to verified code (P7).
+    found.push(refusal('no-way-back', nodeId, seen, 'a verification within the last hour', next));
   }
   return [...found, ...refuseDisk(node, health, input, sizeBytes)];
 }

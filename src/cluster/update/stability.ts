@@ -1,4 +1,4 @@
-/** What proves a node: the stability that a commit requires (P4). Pure. */
+/** What proves a node: the stability that a commit requires (P4). Unlike a service's soak, it is no length of time. Pure. */
 
 import type { RaftPeer } from '../../ports/raft.ts';
 import { commitMarginMs, type FailureKind } from '../../rollout/record.ts';

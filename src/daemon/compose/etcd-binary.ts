@@ -1,3 +1,4 @@
+/** Checks a voter's etcd binary, which comes with the host and not with a release. */
 import { within } from '../../base/within.ts';
 import { requireEtcdRestarts } from '../../cluster/voters/etcd-versions.ts';
 import { ClusterError } from '../../errors.ts';

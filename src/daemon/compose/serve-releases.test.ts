@@ -2,7 +2,7 @@ import { cpSync, existsSync, mkdirSync, readdirSync, writeFileSync } from 'node:
 import { join } from 'node:path';
 import { PassThrough } from 'node:stream';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
-import { makeRelease } from '../../../test/support/releases.ts';
+import { makeRelease } from '../../../test/support/minimal-releases.ts';
 import { person, ringOf } from '../../../test/support/signing.ts';
 import { removeDir, tempDir } from '../../../test/support/temp.ts';
 import { defaultPushBytesMax } from '../../release/disk-space.ts';

@@ -3,7 +3,7 @@ import { join } from 'node:path';
 import { afterEach, describe, expect, it } from 'vitest';
 import { record as aRecord } from '../../../test/scenarios/sample-record.ts';
 import { jumpingClock } from '../../../test/support/jumping-clock.ts';
-import { storeRelease } from '../../../test/support/releases.ts';
+import { storeRelease } from '../../../test/support/minimal-releases.ts';
 import { steppedClock } from '../../../test/support/stepped-clock.ts';
 import { tempDir } from '../../../test/support/temp.ts';
 import { systemClock as clock } from '../../adapters/system-clock.ts';

@@ -20,7 +20,8 @@ const actionNouns: Record<string, string> = {
 const namedHosts = 10;
 
 function describe({ id, service, target, deployment }: DeploymentRecord) {
-  const { action } = deployment;
+  // One damaged record must not hold up the notifications of other services.
+  const action = deployment?.action ?? 'deploy';
   const release = action === 'remove' || target.buildHash === emptyRelease ? null : target;
   const to = action === 'deploy' || action === 'rollback' ? ` to ${target.version}` : '';
   return {
@@ -69,7 +70,7 @@ export function deploymentEnded(record: DeploymentRecord): NotificationDraft[] {
       data: { ...data, nodeId: failure?.nodeId ?? null },
     });
   }
-  if (deployment.blocked) {
+  if (deployment?.blocked) {
     const log = `claudecluster logs ${service} --release ${target.buildHash.slice(0, 12)}`;
     const text = `${service} ${target.version} is blocked on all hosts. Log: ${log}`;
     drafts.push({ type: 'deployment.blocked', subject, text, data });

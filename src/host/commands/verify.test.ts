@@ -1,7 +1,7 @@
 import { chmodSync, mkdirSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
-import { storeRelease } from '../../../test/support/releases.ts';
+import { storeRelease } from '../../../test/support/minimal-releases.ts';
 import { removeDir, tempDir } from '../../../test/support/temp.ts';
 import { systemClock } from '../../adapters/system-clock.ts';
 import { committedHere } from '../../release/committed.ts';

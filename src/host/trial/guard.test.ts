@@ -2,7 +2,7 @@
 import { appendFileSync, chmodSync, mkdirSync, symlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterEach, beforeEach, expect, it } from 'vitest';
-import { storeRelease } from '../../../test/support/releases.ts';
+import { storeRelease } from '../../../test/support/minimal-releases.ts';
 import { removeDir, tempDir } from '../../../test/support/temp.ts';
 import { createDisk } from '../../base/files.ts';
 import { noteCommitted } from '../../release/committed.ts';

@@ -12,7 +12,7 @@ import {
 } from 'node:fs';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
-import { makeRelease } from '../../../test/support/releases.ts';
+import { makeRelease } from '../../../test/support/minimal-releases.ts';
 import { person, ringOf, signDirectory } from '../../../test/support/signing.ts';
 import { removeDir, tempDir } from '../../../test/support/temp.ts';
 import { nodePaths } from '../../base/paths.ts';

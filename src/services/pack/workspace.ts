@@ -11,10 +11,13 @@ export function findWorkspace(project: string): { root: string; remedy: string }
   for (let root = dirname(project); root !== dirname(root); root = dirname(root)) {
     // A build directory such as .next/standalone is not a package.
     if (/(^|\/)\./.test(pathBelow(root, project) ?? '')) return null;
-    const whole = `deploy the workspace's root, ${visible(root, 200)}`;
+    const deployRoot = `deploy the workspace's root, ${visible(root, 200)}`;
     if (existsSync(join(root, 'pnpm-workspace.yaml')))
-      return { root, remedy: `deploy the result of \`pnpm --filter ${visible(name)} deploy --prod DIR\`, or ${whole}` };
-    if (readPackageJson(root)?.workspaces !== undefined) return { root, remedy: whole };
+      return {
+        root,
+        remedy: `deploy the result of \`pnpm --filter ${visible(name)} deploy --prod DIR\`, or ${deployRoot}`,
+      };
+    if (readPackageJson(root)?.workspaces !== undefined) return { root, remedy: deployRoot };
   }
   return null;
 }

@@ -16,10 +16,10 @@ function person() {
       return fakeStatus();
     },
   });
-  const said: string[] = [];
-  const write = (text: string): void => void said.push(text);
+  const output: string[] = [];
+  const write = (text: string): void => void output.push(text);
   const response = { write, end: write, once: () => undefined, writableNeedDrain: false } as unknown as ServerResponse;
-  return { client, about, said, response };
+  return { client, about, output, response };
 }
 
 it('users of one role share a poller, which continues for the others when one user is revoked', async () => {
@@ -36,11 +36,11 @@ it('users of one role share a poller, which continues for the others when one us
   }
   await clock.pass(10_000);
   expect([ann.about.asked > 2, bob.about.asked]).toEqual([true, 0]);
-  expect([ann.said[0], bob.said[0]]).toEqual(['part\n', 'part\n']);
+  expect([ann.output[0], bob.output[0]]).toEqual(['part\n', 'part\n']);
   ann.about.isRevoked = true;
   await clock.pass(10_000);
   expect(bob.about.asked).toBeGreaterThan(1);
-  expect(ann.said.at(-1)).toContain('event: over');
+  expect(ann.output.at(-1)).toContain('event: over');
   expect(feeds.join('viewer', bob.client).live, 'a role with fewer permissions').not.toBe(
     feeds.join('deployer', bob.client).live,
   );

@@ -1,6 +1,6 @@
 /** Global setup: builds the selected earlier releases in sequence, and fails the run if one cannot be built. */
 import { buildOf } from './build.ts';
-import { chosenReleases } from './releases.ts';
+import { chosenReleases } from './select-releases.ts';
 
 export default async function setUp(): Promise<void> {
   for (const release of chosenReleases()) {

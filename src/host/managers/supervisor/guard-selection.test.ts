@@ -1,7 +1,7 @@
 import { appendFileSync, chmodSync, mkdirSync, symlinkSync, truncateSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
-import { storeRelease } from '../../../../test/support/releases.ts';
+import { storeRelease } from '../../../../test/support/minimal-releases.ts';
 import { removeDir, tempDir } from '../../../../test/support/temp.ts';
 import { noteCommitted } from '../../../release/committed.ts';
 import { guardLimitMs } from '../../trial/guard-process.ts';

@@ -2,7 +2,7 @@ import { createHash } from 'node:crypto';
 import { mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { afterAll, beforeEach, expect, it } from 'vitest';
-import { storeRelease } from '../../../../test/support/releases.ts';
+import { storeRelease } from '../../../../test/support/minimal-releases.ts';
 import { removeDir, tempDir } from '../../../../test/support/temp.ts';
 import { systemClock } from '../../../adapters/system-clock.ts';
 import { readBootId } from '../../../base/boot.ts';

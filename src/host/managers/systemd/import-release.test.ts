@@ -1,7 +1,7 @@
 import { chownSync, mkdirSync, readdirSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, expect, it } from 'vitest';
-import { makeRelease } from '../../../../test/support/releases.ts';
+import { makeRelease } from '../../../../test/support/minimal-releases.ts';
 import { removeDir, tempDir } from '../../../../test/support/temp.ts';
 import { ClusterError } from '../../../errors.ts';
 import { importHostRelease } from './import-release.ts';

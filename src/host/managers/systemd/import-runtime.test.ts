@@ -11,7 +11,7 @@ import {
 } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeEach, expect, it } from 'vitest';
-import { makeRelease } from '../../../../test/support/releases.ts';
+import { makeRelease } from '../../../../test/support/minimal-releases.ts';
 import { removeDir, tempDir } from '../../../../test/support/temp.ts';
 import { prune } from '../../../release/prune.ts';
 import { pruneRuntimes, runtimePath } from '../../../release/runtime.ts';
