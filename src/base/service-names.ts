@@ -6,6 +6,11 @@ export function isServiceName(value: unknown): value is string {
   return typeof value === 'string' && value !== 'claudecluster' && /^[a-z](?:[a-z0-9-]{0,25}[a-z0-9])?$/.test(value);
 }
 
+/** The name of a process or a schedule. It needs no escaping in the name of a unit or a file. */
+export const isPartName = (value: unknown): value is string =>
+  typeof value === 'string' && /^[a-z]([a-z0-9_-]{0,28}[a-z0-9])?$/.test(value);
+export const partNameRule = 'up to 30 lower-case letters, digits, - and _, beginning with a letter';
+
 export const serviceNameRule =
   'up to 27 lower-case letters, digits and inner hyphens, starting with a letter, and not "claudecluster"';
 

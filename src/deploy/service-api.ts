@@ -10,9 +10,18 @@ import type { UpdateRecord } from '../cluster/update/record.ts';
 import type { Refusal } from '../cluster/update/request.ts';
 import type { Deployment, RotationTiming } from '../ports/deployment.ts';
 import type { ReleaseRef } from '../ports/release-info.ts';
-import type { Adoption, InstanceState, JobKind, Labels, Placement, SealedSecret } from '../ports/services.ts';
+import type {
+  Adoption,
+  InstanceState,
+  JobKind,
+  Labels,
+  Placement,
+  ProcessSummary,
+  ScheduleSpec,
+  SealedSecret,
+} from '../ports/services.ts';
 import type { Failure } from '../rollout/record.ts';
-import { progressSchema, secretNameSchema, serviceNameSchema } from '../services/messages.ts';
+import { partNameSchema, progressSchema, secretNameSchema, serviceNameSchema } from '../services/messages.ts';
 import { isSealedSecret, maxSecrets } from '../services/secrets/format.ts';
 
 const count = z.int().nonnegative();
@@ -30,6 +39,8 @@ const optionsSchema = z.strictObject({
   answer: z.enum(['done', 'again']).exactOptional(),
   /** For 'remove': the `data` directories stay on the hosts. Default false. */
   keepData: z.boolean().exactOptional(),
+  /** For 'restart': only this process restarts. */
+  process: partNameSchema.exactOptional(),
   /** For 'secrets' after a recovery: the stored secrets may replace newer ones on the hosts. Default false. */
   acceptOld: z.boolean().exactOptional(),
 });
@@ -145,6 +156,46 @@ export interface InstanceView {
   /** The buildHashes of its damaged releases until they are repaired, and how the first of them differs. */
   damaged?: string[];
   damage?: string;
+  /** Absent if the release has `web` and no other process. */
+  processes?: ProcessSummary[];
+}
+
+export interface SingletonView {
+  name: string;
+  /** The host that may run it, or null if no host can. */
+  nodeId: string | null;
+  /** 'moving': it waits until that host confirms the stop. 'unknown': that host is silent, so it may still run. */
+  state: InstanceState | 'moving' | 'unknown';
+}
+
+export interface RunView {
+  id: string;
+  schedule: string;
+  /** ISO 8601. For `jobs run`, the time of the request. */
+  dueAt: string;
+  /** 'skipped': the previous run had not ended. 'missed': it could not start. 'lost': its result is unknown. */
+  state: 'running' | 'succeeded' | 'failed' | 'skipped' | 'missed' | 'lost';
+  /** '' while it runs and after a success. */
+  why: string;
+  /** The due times that a skipped or missed entry stands for, from `dueAt` on. Default 1. */
+  times?: number;
+  nodeId?: string;
+  startedAt?: string;
+  endedAt?: string;
+  /** The user of `jobs run`. */
+  by?: string;
+}
+
+export interface ScheduleView extends Omit<ScheduleSpec, 'run'> {
+  name: string;
+  paused: boolean;
+  /** ISO 8601. null while it is paused or the service is stopped. */
+  nextAt: string | null;
+  /** Newest first. A `ServiceView` has only the latest. */
+  runs: RunView[];
+  lastSuccessAt?: string;
+  /** The due times with each result since the schedule was first deployed. */
+  totals: Record<Exclude<RunView['state'], 'running'>, number>;
 }
 
 export interface ServiceView {
@@ -158,6 +209,9 @@ export interface ServiceView {
   nodes: InstanceView[];
   /** The running deployment, or else the last one. */
   deployment: DeploymentSummary | null;
+  /** Of the committed release. Both are absent without any. */
+  singletons?: SingletonView[];
+  schedules?: ScheduleView[];
   /** What an operator should know, such as differences between the hosts of an adopted service. */
   notes?: string[];
 }

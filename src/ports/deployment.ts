@@ -1,5 +1,5 @@
 /** What the record of a deployment has beyond that of any rollout. Programs read it, so its names never change. */
-import type { InstanceState, JobKind, Placement, ServiceSpec } from './services.ts';
+import type { InstanceState, JobKind, Placement, ProcessSpec, ScheduleSpec, ServiceSpec } from './services.ts';
 
 export interface Deployment {
   action: 'deploy' | 'rollback' | 'restart' | 'stop' | 'start' | 'remove' | 'secrets';
@@ -42,6 +42,8 @@ export interface Deployment {
   passingSince?: [string, number][];
   /** Those of them whose series still lasted when the deployment failed. */
   served?: string[];
+  /** For 'restart': only this process restarts. */
+  process?: string;
   /** For 'remove': the `data` directories stay on the hosts. */
   keepData?: true;
   /** The local rollbacks that hosts reported at the start. */
@@ -78,6 +80,9 @@ export type ReleaseSettings = ReleaseTiming &
     /** It has neither `port` nor `health`. */
     checksProcessOnly?: true;
     socket?: true;
+    /** All processes by name, with `web` if it has one. Absent if it has only `web`, on all of its hosts. */
+    processes?: Record<string, Pick<ProcessSpec, 'count' | 'hosts' | 'singleton'>>;
+    schedule?: Record<string, Omit<ScheduleSpec, 'run'>>;
   };
 
 /** What a task remembers about the instance that it changes. */

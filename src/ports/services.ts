@@ -32,13 +32,63 @@ export interface ServiceLimits {
   openFiles?: number;
 }
 
+/** The process that has the service's port. Its settings are at the top level of `ServiceSpec`. */
+export const webProcess = 'web';
+
+/** A process other than `web`, with its defaults. It shares the release, the user, the secrets and the data. */
+export interface ProcessSpec {
+  run: string[];
+  /** Its replicas on each host. 1 for a singleton. */
+  count: number;
+  /** Selects among the service's hosts. Default: all of them. */
+  hosts?: Placement;
+  /** It runs only on the host whose `Assignment` names it. */
+  singleton?: true;
+  /** Both are laid over the service's variables. */
+  env: Record<string, string>;
+  expand?: Record<string, string>;
+  /** It has no port of its own, so an HTTP check names one. */
+  health: HealthCheckSpec;
+  /** Of each replica. */
+  limits: ServiceLimits;
+  stopMs: number;
+  stopSignal?: StopSignal;
+}
+
+export interface ScheduleSpec {
+  /** A cron expression with five fields, or a nickname such as @daily. */
+  at: string;
+  /** An IANA name. Default: UTC. */
+  timeZone?: string;
+  run: string[];
+  timeoutMs: number;
+  /** A run may begin while the previous one runs. */
+  overlap?: true;
+}
+
+/**
+ * What a host must know to select the processes of any release of a service. The leader writes it, the host stores it,
+ * and a rollback leaves it alone. A host without one runs no singleton and has no labels.
+ */
+export interface Assignment {
+  /** A host ignores an assignment that is older than its own, by `epoch` and then by `sequence`. */
+  epoch: number;
+  sequence: number;
+  node: { nodeId: string; role: Placement['roles'][number]; labels: Labels };
+  /** The singletons that this host, and no other, may run. */
+  singletons: string[];
+}
+
 /** A validated manifest with its defaults. It is part of the release, so hosts never parse YAML. */
 export interface ServiceSpec {
   /** The format. Format 2 has more fields and other defaults (release/service-spec.ts). A release keeps its format. */
   v: 1 | 2;
   name: string;
   version: string;
-  /** The program and its arguments. The host expands `$NAME` and `${NAME}`; `$$` is a dollar sign. */
+  /**
+   * The program of `web` and its arguments. The host expands `$NAME` and `${NAME}`; `$$` is a dollar sign. If it is
+   * empty and there is no `unit`, the service has only other processes or schedules.
+   */
   run: string[];
   port: number | null;
   health: HealthCheckSpec;
@@ -71,6 +121,12 @@ export interface ServiceSpec {
   writable?: string[];
   /** Format 2. Relative paths of directories inside `data` that the host creates, such as storage/logs. */
   dataDirectories?: string[];
+  /** Format 2. The processes other than `web`, by name. Never empty. */
+  processes?: Record<string, ProcessSpec>;
+  /** Format 2. What `processes.web` has for itself alone. Its other fields are at the top level. */
+  web?: Partial<Pick<ProcessSpec, 'hosts' | 'env' | 'expand'>>;
+  /** Format 2. By name, which no process has too. Never empty. */
+  schedule?: Record<string, ScheduleSpec>;
 }
 
 export type StopSignal = 'SIGTERM' | 'SIGINT' | 'SIGQUIT' | 'SIGHUP' | 'SIGUSR1' | 'SIGUSR2' | 'SIGWINCH';
@@ -117,12 +173,31 @@ export const crashCounting = { windowMs: 600_000, max: 50, loop: 3 } as const;
 /** Begins the lines of a failure's evidence that quote the response to a health check. */
 export const checkResponseMark = 'health check: ';
 
+/** The replicas of one process on one host. */
+export interface ProcessSummary {
+  name: string;
+  /** 'healthy' only if all replicas are. */
+  state: InstanceState;
+  count: number;
+  healthy: number;
+  singleton?: true;
+  /** As in `InstanceSummary`. */
+  reason?: string;
+  restarts?: number;
+  lastCrash?: string;
+}
+
 /** One instance in its node's heartbeat. It has no time, so that only a change of the instance writes to the store. */
 export interface InstanceSummary {
   /** The buildHash and the version of the installed release. */
   release: string;
   version: string;
+  /** Of all its processes together. An instance that has none to run is healthy unless it is stopped. */
   state: InstanceState;
+  /** The processes that the host should run, with `web`. Absent if the release has `web` and no other process. */
+  processes?: ProcessSummary[];
+  /** The `epoch` and the `sequence` of the host's `Assignment`. */
+  assigned?: [number, number];
   /** Why it is not healthy, in at most 120 characters. It never quotes the application's output. */
   reason?: string;
   port?: number;

@@ -8,7 +8,7 @@
 import { z } from 'zod';
 import { addressPattern, nodeIdPattern } from '../base/address.ts';
 import { isBuildHash } from '../base/build-hash.ts';
-import { isServiceName, serviceNameRule } from '../base/service-names.ts';
+import { isPartName, isServiceName, partNameRule, serviceNameRule } from '../base/service-names.ts';
 import type { TrialView } from '../ports/agent.ts';
 import { type Adoption, instanceStates, jobKinds, type SealedSecrets, type ServiceSpec } from '../ports/services.ts';
 import { invalidSpecField, specBytesMax, specPatterns } from '../release/service-spec.ts';
@@ -42,6 +42,8 @@ const publicKey = z.custom<string>(isPublicKey, "a host's public key");
 const sealed = z.custom<SealedSecrets>(isSealedSecrets, 'encrypted secrets');
 
 export const serviceNameSchema = z.string().refine(isServiceName, serviceNameRule);
+export const partNameSchema = z.string().refine(isPartName, partNameRule);
+export const runIdSchema = z.string().regex(/^[0-9a-f]{16}$/);
 export const secretNameSchema = z.string().refine(isSecretName, 'the name of a variable');
 export const progressSchema = z.object({ files: count, filesTotal: count, bytes: count, bytesTotal: count });
 
@@ -121,7 +123,10 @@ const adoption: z.ZodType<Adoption> = z.object({
 
 /** A node's own, current view of its instance of one service. */
 const report = z.object({
+  /** This field, `reason`, `incarnation` and `healthyForMs` cover all processes of the instance. */
   state: z.enum(instanceStates),
+  /** The state of `web` alone, 'absent' if this host has none. Absent if the release has `web` and no other process. */
+  web: z.enum(instanceStates).exactOptional(),
   /** Why it is not healthy; '' if it is. */
   reason: sentence,
   /** Identifies the latest start. It also changes with every stop, and with every switch to the empty release. */
@@ -232,6 +237,10 @@ const jobStatus = z.object({
 });
 export type JobStatus = z.infer<typeof jobStatus>;
 
+/** A run of a schedule, or a one-off command. Its output is in the log. */
+const runStatus = jobStatus.pick({ state: true, why: true }).extend({ durationMs: amount.exactOptional() });
+export type RunStatus = z.infer<typeof runStatus>;
+
 export interface CommandRow {
   request: z.ZodType<object>;
   result: z.ZodType;
@@ -340,10 +349,42 @@ export const instanceCommands = {
   rollback: { request: fenced, result: z.null(), timeoutMs: 120_000 },
   /** Runs once for each `updateId`. Throws 'unavailable' without the host hold. */
   operate: {
-    request: fenced.extend({ action: z.enum(['restart', 'stop', 'start']) }),
+    request: fenced.extend({ action: z.enum(['restart', 'stop', 'start']), process: partNameSchema.exactOptional() }),
     result: z.null(),
     timeoutMs: 120_000,
   },
+  /**
+   * Stores the assignment unless the host has a newer one, and starts and stops processes to match the stored one. It
+   * needs no host hold and waits for no stop. `held` has the singletons that the host may run, or that have not ended
+   * yet. One that is missing there has ended, and only a newer assignment starts it again.
+   */
+  assign: {
+    request: z.object({
+      epoch: count,
+      sequence: count,
+      node: z.object({
+        nodeId: z.string().regex(nodeIdPattern),
+        role: z.enum(['voter', 'worker']),
+        labels: z.record(z.string().regex(specPatterns.labelKey), z.string().regex(specPatterns.labelValue)),
+      }),
+      singletons: z.array(partNameSchema).max(100),
+    }),
+    result: z.object({ assigned: z.tuple([count, count]), held: z.array(partNameSchema).max(100) }),
+    timeoutMs: 120_000,
+  },
+  /**
+   * Starts the command of a schedule in the committed release, at most once for each `id`, and ends it after
+   * `timeoutMs`. It needs no host hold, and runs beside other runs and jobs.
+   */
+  startRun: {
+    request: z.object({ epoch: count, id: runIdSchema, schedule: partNameSchema, timeoutMs: durationMs }),
+    result: z.null(),
+    timeoutMs: 120_000,
+  },
+  /** Ends a run. One that has not started never will. */
+  stopRun: { request: z.object({ epoch: count, id: runIdSchema }), result: z.null(), timeoutMs: 120_000 },
+  /** Starts no program of root while the run lasts, so the leader may ask often. */
+  run: { request: z.object({ id: runIdSchema }), result: runStatus, timeoutMs: 30_000, readOnly: true },
   /** Deletes the releases, secrets and `data` directories of an absent instance. Its other files stay. */
   remove: {
     request: z.object({ epoch: count, keepData: z.boolean().exactOptional() }),
@@ -387,6 +428,9 @@ export const logQuerySchema = z.object({
   service: serviceNameSchema,
   /** Only lines of the release with this buildHash. */
   release: hash.exactOptional(),
+  /** Only lines of this process, or of the runs of this schedule. One-off commands count as the job `run`. */
+  process: partNameSchema.exactOptional(),
+  job: partNameSchema.exactOptional(),
   /** Only lines of this age or less, ms. */
   sinceMs: amount.max(Number.MAX_SAFE_INTEGER).exactOptional(),
   /** With a cursor, the next `limit` lines are returned; without one, the last `limit` lines. */
@@ -401,6 +445,9 @@ const logLine = z.object({
   /** The buildHash and the version of the release that wrote it; '' if unknown. */
   release: hashOrNone,
   version: word,
+  /** The replica that wrote it, such as worker.2, or the job. Both are absent for `web`. */
+  process: word.exactOptional(),
+  job: word.exactOptional(),
   text: clipped(64 * 1024),
 });
 export type LogLine = z.infer<typeof logLine>;
