@@ -1,0 +1,58 @@
+/**
+ * Checks cron expressions and computes their due times. Pure. It loads a library, so root's programs and the modules
+ * that every command loads must not import it.
+ */
+import { Cron, CronDate, CronPattern } from 'croner';
+import type { ScheduleSpec } from '../ports/services.ts';
+
+const mode = '5-part';
+const minuteMs = 60_000;
+
+const inUtc = (at: string): Cron => new Cron(at, { mode, utcOffset: 0 });
+
+/** Returns what was expected instead, or null if `at` is valid and is ever due. */
+export function cronProblem(at: string): string | null {
+  const { valid, field, value } = Cron.validate(at, { mode });
+  // The library takes a text with a colon for a single date.
+  if (valid && !at.includes(':'))
+    return inUtc(at).nextRun(new Date(0)) === null ? 'a cron expression with a day that exists in its month' : null;
+  const fields = 'five cron fields (minute hour day month weekday) such as "0 3 * * *"';
+  const wrong = field === undefined ? '' : `; the ${field === 'dayOfWeek' ? 'weekday' : field} cannot be "${value}"`;
+  return `${fields}, or @hourly, @daily, @weekly, @monthly or @yearly${wrong}`;
+}
+
+/** Returns what was expected instead, or null if this Node.js knows the zone. */
+export function timeZoneProblem(zone: string): string | null {
+  // Only newer versions of Node.js accept an offset such as +01:00.
+  const isKnown = /^[a-z]/i.test(zone) && Cron.validate('@daily', { timezone: zone }).valid;
+  return isKnown ? null : 'an IANA time zone such as Europe/Berlin';
+}
+
+/**
+ * Returns the function that finds the first due time after an instant. Both are ms since 1970, and the result is
+ * Infinity if there is none. Throws for an invalid expression or zone.
+ *
+ * A job that is due in every hour follows real time. Any other job is due when the zone's clock first reaches one of
+ * its times: once in a repeated hour, and at the end of a skipped one. The library's own rule would skip a job if that
+ * end is on the next day, as in Nuuk, so it gets only local times here.
+ */
+export function dueTimes({ at, timeZone }: Pick<ScheduleSpec, 'at' | 'timeZone'>): (afterMs: number) => number {
+  const nextOf = (cron: Cron) => (afterMs: number) => cron.nextRun(new Date(afterMs))?.getTime() ?? Infinity;
+  const nextLocal = nextOf(inUtc(at));
+  if (timeZone === undefined) return nextLocal;
+  if (new CronPattern(at).hour.every(Boolean)) return nextOf(new Cron(at, { mode, timezone: timeZone }));
+
+  /** What the zone's clock shows at an instant, written as if it were UTC. */
+  const localAt = (ms: number): number => {
+    const { year, month, day, hour, minute } = new CronDate(new Date(ms), timeZone);
+    return Date.UTC(year, month, day, hour, minute);
+  };
+  return (afterMs) => {
+    for (let local = nextLocal(localAt(afterMs)); local < Infinity; local = nextLocal(local)) {
+      let dueMs = new CronDate(new Date(local).toISOString().slice(0, 19), timeZone).getTime();
+      while (localAt(dueMs - minuteMs) >= local) dueMs -= minuteMs;
+      if (dueMs > afterMs) return dueMs;
+    }
+    return Infinity;
+  };
+}
