@@ -8,6 +8,7 @@ import { buffer } from 'node:stream/consumers';
 import { quietly } from '../../base/files.ts';
 import { ClusterError } from '../../errors.ts';
 import { fieldsOf, isText } from '../../host/trial/trial-file.ts';
+import { isSelected } from '../log-sources.ts';
 import type { LogLine, LogPage, LogQuery } from '../messages.ts';
 import { namesIn } from './layout.ts';
 
@@ -50,7 +51,7 @@ interface Entry {
 export async function readLog(dir: string, query: LogQuery, nowIso: string): Promise<LogPage> {
   const sinceMs = Date.parse(nowIso) - (query.sinceMs ?? Number.POSITIVE_INFINITY);
   const matches = ({ line }: Entry): boolean =>
-    (query.release ?? line.release) === line.release && Date.parse(line.at) >= sinceMs;
+    (query.release ?? line.release) === line.release && isSelected(query, line) && Date.parse(line.at) >= sinceMs;
   const lines: LogLine[] = [];
   let bytes = 0;
   /** Adds the matching entries to the page. Returns the first one that does not fit. */
@@ -106,9 +107,10 @@ async function readEntries(file: string, start: number): Promise<{ entries: Entr
   const entries: Entry[] = [];
   let from = 0;
   for (let to = data.indexOf('\n'); to >= 0; from = to + 1, to = data.indexOf('\n', from)) {
-    const { at, release, version, text } = fieldsOf(data.toString('utf8', from, to)) ?? {};
+    const { at, release, version, process, job, text } = fieldsOf(data.toString('utf8', from, to)) ?? {};
     if (!isText(at) || !isText(release) || !isText(version) || !isText(text, 65_536)) continue;
-    entries.push({ line: { at, release, version, text }, offset: start + from, bytes: to - from });
+    const writer = { ...(isText(process) && { process }), ...(isText(job) && { job }) };
+    entries.push({ line: { at, release, version, ...writer, text }, offset: start + from, bytes: to - from });
   }
   return { entries, end: start + from };
 }

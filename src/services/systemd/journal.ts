@@ -22,7 +22,11 @@ export type JournalReader = (read: JournalRead) => { entries: JournalEntry[]; cu
 
 /** It holds many lines of 48 KB, even in the journal's encoding as arrays of numbers. */
 const outputBytesMax = 8 << 20;
-const outputFields = 'MESSAGE,_UID,_SYSTEMD_UNIT,CLAUDECLUSTER_MARK,CLAUDECLUSTER_PREVIOUS';
+const outputFields =
+  'MESSAGE,SYSLOG_IDENTIFIER,_UID,_SYSTEMD_UNIT,CLAUDECLUSTER_MARK,CLAUDECLUSTER_PREVIOUS,CLAUDECLUSTER_SOURCE';
+
+/** The SyslogIdentifier of a replica (worker.2), of a schedule's runs (its name), or of one-off commands (`run`). */
+export const logIdentifier = (service: string, source: string): string => `ccs-${service}/${source}`;
 
 /** `timeoutMs` limits each read. */
 export function createJournalReader(timeoutMs: number): JournalReader {
