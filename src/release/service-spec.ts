@@ -2,9 +2,9 @@
  * Validates the ServiceSpec in a release. Root reads it and a deployer wrote it, so every field is bounded. It uses only
  * Node.js builtins. The manifest parser shares these rules.
  */
-import { isServiceName } from '../base/service-names.ts';
+import { isPartName, isServiceName } from '../base/service-names.ts';
 import { isRecord } from '../base/strict-fields.ts';
-import type { ServiceSpec, StopSignal } from '../ports/services.ts';
+import type { ProcessSpec, ScheduleSpec, ServiceSpec, StopSignal } from '../ports/services.ts';
 
 /** The least and the greatest value of each number. */
 export const specRanges = {
@@ -20,6 +20,8 @@ export const specRanges = {
   cpuPercent: [1, 100_000],
   tasks: [16, 100_000],
   openFiles: [64, 1_048_576],
+  count: [1, 64],
+  timeoutMs: [1_000, 7 * 86_400_000],
 } as const;
 
 export const specPatterns = {
@@ -34,6 +36,9 @@ export const specPatterns = {
   /** These headers frame the request, so only the check sets them. */
   headerName: /^(?!(?:connection|content-length|transfer-encoding|upgrade|expect)$)[A-Za-z][A-Za-z0-9_-]{0,63}$/i,
   headerValue: /^[ -~]{0,1000}$/,
+  /** Only the form of these two. services/cron.ts decides whether they mean anything. */
+  cron: /^[ -~]{1,200}$/,
+  timeZone: /^[A-Za-z][\w+/-]{0,63}$/,
 };
 
 export const stopSignals: readonly StopSignal[] = [
@@ -56,6 +61,8 @@ export function fieldsOfFormat2(spec: Omit<ServiceSpec, 'v' | 'version'>): strin
     'expand in env': spec.expand,
     stopSignal: spec.stopSignal,
     writable: spec.writable,
+    processes: spec.processes ?? spec.web,
+    schedule: spec.schedule,
   };
   return Object.entries(used).flatMap(([field, value]) => (value === undefined ? [] : [field]));
 }
@@ -67,6 +74,9 @@ export const labelsMax = 32;
 export const dataPathsMax = 64;
 export const dataDirectoriesMax = 256;
 export const headersMax = 16;
+/** Without `web`. Each has an entry in the heartbeat of its hosts. */
+export const processesMax = 16;
+export const schedulesMax = 64;
 
 /** A normalised path inside a release. None of its characters needs quoting in a unit. */
 export function isDataPath(value: unknown): value is string {
@@ -86,6 +96,8 @@ export const notWithUnit = {
   socket: 'give the unit a .socket unit',
   stopSignal: 'set KillSignal= in the unit',
   writable: 'list the directory in `data`, or let the application write outside its code',
+  processes: 'give each process a unit of its own',
+  schedule: 'use a systemd timer',
 } satisfies Partial<Record<keyof ServiceSpec, string>>;
 
 type Check = (value: unknown) => boolean;
@@ -147,40 +159,74 @@ const isHeaders: Check = (value) =>
   Object.keys(value).every(matches(specPatterns.headerName)) &&
   Object.values(value).every(matches(specPatterns.headerValue));
 
+const isHealth = either(
+  shaped({ kind: oneOf('process', 'tcp') }),
+  shaped({
+    kind: oneOf('http'),
+    host: matches(specPatterns.loopback),
+    port: isPort,
+    path: matches(specPatterns.path),
+    headers: optional(isHeaders),
+  }),
+  shaped({ kind: oneOf('exec'), argv: isArgv }),
+);
+const isPlacement = shaped({
+  names: listOf(matches(specPatterns.nodeId)),
+  roles: listOf(oneOf('voter', 'worker')),
+  labels: optional(listOf(isLabels)),
+});
+const isLimits = shaped({
+  memoryBytes: optional(within(specRanges.memoryBytes)),
+  cpuPercent: optional(within(specRanges.cpuPercent)),
+  tasks: optional(within(specRanges.tasks)),
+  openFiles: optional(within(specRanges.openFiles)),
+});
+
+/** Logs call one-off commands `run`, so no process or schedule has that name. */
+const byName =
+  (fields: Record<string, Check>, max: number): Check =>
+  (value) =>
+    isRecord(value) &&
+    within([1, max])(Object.keys(value).length) &&
+    Object.keys(value).every((name) => isPartName(name) && name !== 'web' && name !== 'run') &&
+    Object.values(value).every(shaped(fields));
+
+const processFields: Record<keyof ProcessSpec, Check> = {
+  run: isArgv,
+  count: within(specRanges.count),
+  hosts: optional(isPlacement),
+  singleton: optional(oneOf(true)),
+  env: isVariables,
+  expand: optional(isVariables),
+  health: isHealth,
+  limits: isLimits,
+  stopMs: within(specRanges.stopMs),
+  stopSignal: optional(oneOf(...stopSignals)),
+};
+
+const scheduleFields: Record<keyof ScheduleSpec, Check> = {
+  at: matches(specPatterns.cron),
+  timeZone: optional(matches(specPatterns.timeZone)),
+  run: isArgv,
+  timeoutMs: within(specRanges.timeoutMs),
+  overlap: optional(oneOf(true)),
+};
+
 const specFields: Record<keyof ServiceSpec, Check> = {
   v: oneOf(1, 2),
   name: isServiceName,
   version: matches(specPatterns.version),
   run: listOf(isText),
   port: isPort,
-  health: either(
-    shaped({ kind: oneOf('process', 'tcp') }),
-    shaped({
-      kind: oneOf('http'),
-      host: matches(specPatterns.loopback),
-      port: isPort,
-      path: matches(specPatterns.path),
-      headers: optional(isHeaders),
-    }),
-    shaped({ kind: oneOf('exec'), argv: isArgv }),
-  ),
-  hosts: shaped({
-    names: listOf(matches(specPatterns.nodeId)),
-    roles: listOf(oneOf('voter', 'worker')),
-    labels: optional(listOf(isLabels)),
-  }),
+  health: isHealth,
+  hosts: isPlacement,
   env: isVariables,
   requires: listOf(isVariable),
   readyMs: within(specRanges.readyMs),
   soakMs: within(specRanges.soakMs),
   stopMs: within(specRanges.stopMs),
   atOnce: within(specRanges.atOnce),
-  limits: shaped({
-    memoryBytes: optional(within(specRanges.memoryBytes)),
-    cpuPercent: optional(within(specRanges.cpuPercent)),
-    tasks: optional(within(specRanges.tasks)),
-    openFiles: optional(within(specRanges.openFiles)),
-  }),
+  limits: isLimits,
   atOncePercent: optional(within(specRanges.atOncePercent)),
   drainMs: optional(within(specRanges.drainMs)),
   settleMs: optional(within(specRanges.settleMs)),
@@ -195,21 +241,33 @@ const specFields: Record<keyof ServiceSpec, Check> = {
   dataDirectories: optional(
     (value) => Array.isArray(value) && value.length <= dataDirectoriesMax && value.every(isDataPath),
   ),
+  processes: optional(byName(processFields, processesMax)),
+  web: optional(shaped({ hosts: optional(isPlacement), env: optional(isVariables), expand: optional(isVariables) })),
+  schedule: optional(byName(scheduleFields, schedulesMax)),
 };
+
+const usesOwnPort = (health: ServiceSpec['health']): boolean =>
+  health.kind === 'tcp' || (health.kind === 'http' && health.port === null);
 
 /** Returns the first unknown or invalid field, or null if the value is a ServiceSpec. */
 export function invalidSpecField(value: unknown): string | null {
   const field = invalidField(specFields, value);
   if (field !== null) return field;
   const spec = value as ServiceSpec;
-  const { health, port, data = [], writable = [], dataDirectories } = spec;
+  const { health, port, data = [], writable = [], dataDirectories, processes = {}, schedule = {} } = spec;
   if (spec.v === 1 && (fieldsOfFormat2(spec).length > 0 || dataDirectories !== undefined)) return 'v';
   if (findNestedPath([...data, ...writable]) !== undefined) return 'writable';
   if (dataDirectories?.some((path) => !data.some((top) => path.startsWith(`${top}/`)))) return 'dataDirectories';
-  const usesOwnPort = health.kind === 'tcp' || (health.kind === 'http' && health.port === null);
-  if (usesOwnPort && port === null) return 'port';
+  if (usesOwnPort(health) && port === null) return 'port';
   if (spec.socket && (port === null || health.kind !== 'http')) return 'socket';
-  if (spec.unit === undefined) return isArgv(spec.run) ? null : 'run';
+  if (Object.values(processes).some((one) => usesOwnPort(one.health) || (one.singleton && one.count > 1)))
+    return 'processes';
+  if (Object.keys(schedule).some((name) => Object.hasOwn(processes, name))) return 'schedule';
+  if (spec.web !== undefined && spec.run.length === 0) return 'web';
+  if (spec.unit === undefined) {
+    if (spec.run.length > 0 || (isEmpty(processes) && isEmpty(schedule))) return isArgv(spec.run) ? null : 'run';
+    return port === null && health.kind === 'process' ? null : 'run';
+  }
   if (health.kind === 'exec') return 'health';
   return Object.entries(spec).find(([key, given]) => Object.hasOwn(notWithUnit, key) && !isEmpty(given))?.[0] ?? null;
 }

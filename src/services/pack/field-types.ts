@@ -122,6 +122,23 @@ export function listOf<T>(item: Field<T>): Field<T[]> {
   };
 }
 
+/** Entries under names that the user chooses. Its reader returns the valid ones, sorted by name. */
+export function entriesOf<T>(key: Field<string>, entry: Field<T>, max: number): Field<Record<string, T>> {
+  return {
+    schema: { type: 'object', propertyNames: key.schema, additionalProperties: entry.schema },
+    read(value, at) {
+      if (!isRecord(value)) return refuse(value, at, 'indented entries of the form `name: …`');
+      const names = Object.keys(value).sort();
+      if (names.length > max) return refuse(names, at, `at most ${max} entries`);
+      const read = names.map((name) => [key.read(name, inside(at, name)), entry.read(value[name], inside(at, name))]);
+      return Object.fromEntries(read.filter((pair) => !pair.includes(undefined)));
+    },
+  };
+}
+
+/** The value that a field reads. */
+export type ValueOf<F> = F extends Field<infer T> ? T : never;
+
 interface MappingOptions {
   required?: string[];
   /** What other tools call a field, with our name for it. */

@@ -1,22 +1,26 @@
 /** The fields of claudecluster.yaml. The parser and the JSON Schema in contrib/ both come from this table. */
 import { posix } from 'node:path';
-import { isServiceName, serviceNameRule } from '../../base/service-names.ts';
+import { isPartName, isServiceName, partNameRule, serviceNameRule } from '../../base/service-names.ts';
 import { isRecord } from '../../base/strict-fields.ts';
-import type { HealthCheckSpec, ServiceSpec, StopSignal } from '../../ports/services.ts';
+import { type HealthCheckSpec, type ServiceSpec, type StopSignal, webProcess } from '../../ports/services.ts';
 import {
   dataPathsMax,
   findNestedPath,
   headersMax,
   isDataPath,
   notWithUnit,
+  processesMax,
+  schedulesMax,
   specPatterns,
   specRanges,
   stopSignals,
 } from '../../release/service-spec.ts';
+import { cronProblem, timeZoneProblem } from '../cron.ts';
 import { splitCommand } from './command-line.ts';
 import {
   anyText,
   described,
+  entriesOf,
   type Field,
   inside,
   listOf,
@@ -25,6 +29,7 @@ import {
   orEmpty,
   quantity,
   refuse,
+  type ValueOf,
   wholeNumber,
   yesOrNo,
 } from './field-types.ts';
@@ -206,17 +211,16 @@ const env: Field<Required<Pick<ServiceSpec, 'env' | 'expand'>>> = {
 
 const timeUnits = { ms: 1, 's|secs?|seconds?': 1_000, 'm|mins?|minutes?': 60_000, 'h|hours?': 3_600_000 };
 const sizeUnits = Object.fromEntries([...'kmgt'].map((letter, index) => [`${letter}i?b?`, 1024 ** (index + 1)]));
-const duration = (range: readonly [number, number]): Field<number> =>
-  quantity(
-    timeUnits,
-    range,
-    `a duration with its unit, such as 10s or 2m, from ${range[0] / 1_000}s to ${range[1] / 60_000}m`,
-  );
+function duration([min, max]: readonly [number, number]): Field<number> {
+  const longest = max > 3_600_000 ? `${max / 3_600_000}h` : `${max / 60_000}m`;
+  const expected = `a duration with its unit, such as 10s or 2m, from ${min / 1_000}s to ${longest}`;
+  return quantity(timeUnits, [min, max], expected);
+}
 
 const limits = mapping(
   {
     memory: described(
-      'Memory of all processes, such as 512M. K, M and G are powers of 1024.',
+      'Memory of a process and its children, such as 512M. K, M and G are powers of 1024.',
       quantity(sizeUnits, specRanges.memoryBytes, 'a size with its unit, such as 512M or 2G, at least 32M'),
     ),
     cpu: described(
@@ -238,6 +242,109 @@ const limits = mapping(
     },
   },
 );
+
+/** `reserved` has the names that are refused, with what was expected. */
+const partName = (reserved: Record<string, string>): Field<string> => ({
+  schema: { type: 'string', pattern: '^[a-z]([a-z0-9_-]{0,28}[a-z0-9])?$', not: { enum: Object.keys(reserved) } },
+  read(value, at) {
+    if (!isPartName(value)) return refuse(value, at, `a name of ${partNameRule}`);
+    return Object.hasOwn(reserved, value) ? refuse(value, at, `another name; ${reserved[value]}`) : value;
+  },
+});
+
+const commandSynonyms = { command: 'run', cmd: 'run' };
+
+const processSettings = mapping(
+  {
+    run: described('One line or a list of arguments.', command),
+    count: described('Replicas on each host. Default: 1.', wholeNumber(specRanges.count)),
+    hosts: described("Selects among the service's hosts. Default: all of them.", orEmpty(hosts)),
+    singleton: described('One replica runs in the whole cluster, and never two.', yesOrNo),
+    env: described("Variables that add to the service's, or replace them.", env),
+    health: described('A loopback URL with a port, or {exec: [bin/check]}. Default: the process runs.', health),
+    limits: described("Resource limits of each replica. Default: the service's.", orEmpty(limits)),
+    stop: described("Time from the first signal to SIGKILL. Default: the service's.", duration(specRanges.stopMs)),
+    stopSignal: described("The signal that asks it to stop. Default: the service's.", stopSignal),
+  },
+  {
+    synonyms: {
+      ...commandSynonyms,
+      replicas: 'count',
+      instances: 'count',
+      scale: 'count',
+      quantity: 'count',
+      environment: 'env',
+      healthcheck: 'health',
+      kill_signal: 'stopSignal',
+      kill_timeout: 'stop',
+      resources: 'limits',
+      memory: 'limits.memory',
+      cpu: 'limits.cpu',
+    },
+    unsupported: {
+      port: 'only `web` has a port, and `port` belongs at the top level',
+      at: 'a command that runs at certain times belongs in `schedule`',
+    },
+  },
+);
+
+export type ProcessSettings = ValueOf<typeof processSettings>;
+
+const commandOrSettings: Field<ProcessSettings> = {
+  schema: { anyOf: [command.schema, processSettings.schema] },
+  read(value, at) {
+    if (!isRecord(value)) {
+      const run = command.read(value, at);
+      return run && { run };
+    }
+    // The command of `web` may stand at the top level.
+    if (!('run' in value) && at.path.at(-1) !== webProcess) command.read('', inside(at, 'run'));
+    return processSettings.read(value, at);
+  },
+};
+
+const processName = partName({
+  run: 'the command of `web` belongs in `run` at the top level, or in `processes.web`',
+  release: 'a command that runs once before each deployment belongs in `releaseCommand`',
+});
+
+/** Text that `problemOf` accepts, with single spaces. */
+const checkedText = (pattern: RegExp, problemOf: (text: string) => string | null): Field<string> => ({
+  schema: { type: 'string', minLength: 1 },
+  read(value, at) {
+    const text = typeof value === 'string' ? value.trim().replace(/\s+/g, ' ') : '';
+    const problem = problemOf(text) ?? (pattern.test(text) ? null : 'a shorter value in ASCII');
+    return problem === null ? text : refuse(value, at, problem);
+  },
+});
+
+const scheduleSettings = mapping(
+  {
+    at: described('A cron expression in quotes, such as "0 3 * * *".', checkedText(specPatterns.cron, cronProblem)),
+    timeZone: described('Such as Europe/Berlin. Default: UTC.', checkedText(specPatterns.timeZone, timeZoneProblem)),
+    run: described('One line or a list of arguments.', command),
+    timeout: described('The host ends a run after this time. Default: 1h.', duration(specRanges.timeoutMs)),
+    overlap: described('A run may begin while the previous one runs. Default: false.', yesOrNo),
+  },
+  {
+    required: ['at', 'run'],
+    synonyms: {
+      ...commandSynonyms,
+      cron: 'at',
+      schedule: 'at',
+      every: 'at',
+      when: 'at',
+      tz: 'timeZone',
+      concurrencyPolicy: 'overlap',
+    },
+    unsupported: {
+      env: "a run has the service's variables; for more, write `run: env NAME=value program`",
+      hosts: 'a run starts on any healthy host of the service',
+    },
+  },
+);
+
+const scheduleName = partName({ web: '`web` is a process', run: '`run` stands for one-off commands in logs' });
 
 export const manifestFields = mapping(
   {
@@ -285,15 +392,22 @@ export const manifestFields = mapping(
     ),
     releaseCommand: described('Runs once in the cluster before the first node changes, such as a migration.', command),
     afterCommand: described('Runs once in the cluster after all nodes are committed.', command),
-    limits: described('Resource limits of each instance.', orEmpty(limits)),
+    limits: described('Resource limits of each process.', orEmpty(limits)),
+    processes: described(
+      'Further processes by name, such as a worker: a command, or its settings.',
+      orEmpty(entriesOf(processName, commandOrSettings, processesMax + 1)),
+    ),
+    schedule: described(
+      'Commands by name that run once in the cluster at each due time.',
+      orEmpty(entriesOf(scheduleName, scheduleSettings, schedulesMax)),
+    ),
   },
   {
     required: ['name'],
     synonyms: {
       service: 'name',
       app: 'name',
-      command: 'run',
-      cmd: 'run',
+      ...commandSynonyms,
       start: 'run',
       healthcheck: 'health',
       nodes: 'hosts',
@@ -314,20 +428,26 @@ export const manifestFields = mapping(
       migrate: 'releaseCommand',
       postdeploy: 'afterCommand',
       serial: 'atOnce',
+      web: 'processes.web',
+      worker: 'processes',
+      cron: 'schedule',
+      jobs: 'schedule',
     },
     unsupported: {
-      replicas: 'each node in `hosts` runs one instance',
+      replicas: 'each node in `hosts` runs one `web`, and other `processes` have `count`',
       canary: 'pass --canary or --canary-for 10m to `deploy`',
       version: 'the version comes from --version, package.json or git',
     },
   },
 );
 
+export type ManifestFields = ValueOf<typeof manifestFields>;
+
 /** The content of contrib/claudecluster.schema.json. */
 export const manifestJsonSchema = {
   $schema: 'http://json-schema.org/draft-07/schema#',
   title: 'claudecluster.yaml',
   ...manifestFields.schema,
-  anyOf: [{ required: ['run'] }, { required: ['unit'] }],
+  anyOf: ['run', 'unit', 'processes', 'schedule'].map((field) => ({ required: [field] })),
   dependencies: { unit: { propertyNames: { not: { enum: Object.keys(notWithUnit) } } } },
 };

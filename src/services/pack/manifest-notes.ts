@@ -2,22 +2,22 @@
 
 import { expandArgv, findScript } from '../expand.ts';
 import { namesText, visible } from './field-types.ts';
-import { commandsOf, type Manifest } from './manifest.ts';
+import { type Command, commandsOf, type Manifest } from './manifest.ts';
 
 /** A password hash such as $2b$10$ABC has no references. */
 const reference = /^(?!\$(?:\d|argon|scrypt|pbkdf|apr1|y\$)).*?\$(?:\{[A-Za-z_]\w*\}|[A-Z_][A-Z0-9_]+\b)/s;
 
-function notesOnValues({ env }: Manifest): string[] {
+function notesOnValues(field: string, env: Record<string, string>): string[] {
   const names = Object.keys(env).filter((name) => reference.test(env[name] ?? ''));
   const [first] = names;
   if (first === undefined) return [];
   const value = env[first] ?? '';
   const written = visible(/^[\w$./-]+(:[\w$./-]+)*$/.test(value) ? value : JSON.stringify(value), 200);
   const subject = names.length === 1 ? `The value of ${first} stays` : `The values of ${namesText(names)} stay`;
-  return [`${subject} as typed in \`env\`. To expand variables, write \`${first}: {expand: ${written}}\`.`];
+  return [`${subject} as typed in \`${field}\`. To expand variables, write \`${first}: {expand: ${written}}\`.`];
 }
 
-function notesOnCommand(field: string, argv: string[], { env, expand, requires }: Manifest): string[] {
+function notesOnCommand({ field, argv, variables }: Command, { requires }: Manifest): string[] {
   const script = argv[findScript(argv)];
   if (script === undefined) {
     const options = argv.find((word) => /^\$\{?\w*(OPTS|OPTIONS|ARGS|FLAGS)\}?$/.test(word));
@@ -27,7 +27,7 @@ function notesOnCommand(field: string, argv: string[], { env, expand, requires }
       : [`\`${field}\` passes ${options} as one argument, even if it is empty. ${remedy}.`];
   }
   // Format 1 expands a reference in single quotes, so a manifest may rely on that. Names such as awk's $NF do not count.
-  const known = [...Object.keys({ ...env, ...expand }), ...requires, 'PORT', 'HOME'];
+  const known = [...variables, ...requires, 'PORT', 'HOME'];
   const mentioned = [...new Set(script.match(/(?<=\$\{?)\w+/g))];
   const quoted = mentioned
     .filter((name) => known.includes(name) || /^[A-Z]+_[A-Z_]+$/.test(name))
@@ -39,6 +39,9 @@ function notesOnCommand(field: string, argv: string[], { env, expand, requires }
 }
 
 export const notesOnManifest = (manifest: Manifest): string[] => [
-  ...notesOnValues(manifest),
-  ...commandsOf(manifest).flatMap(([field, argv]) => notesOnCommand(field, argv, manifest)),
+  ...notesOnValues('env', manifest.env),
+  ...Object.entries({ web: manifest.web, ...manifest.processes }).flatMap(([name, own]) =>
+    notesOnValues(`processes.${name}.env`, own?.env ?? {}),
+  ),
+  ...commandsOf(manifest).flatMap((command) => notesOnCommand(command, manifest)),
 ];

@@ -5,10 +5,11 @@ import { type Document, isMap, isNode, isSeq, LineCounter, parseDocument } from 
 import { isRecord } from '../../base/strict-fields.ts';
 import { decodeText, findPasteArtifact } from '../../base/user-text.ts';
 import { ClusterError } from '../../errors.ts';
-import type { ServiceSpec } from '../../ports/services.ts';
+import type { ProcessSpec, ServiceSpec } from '../../ports/services.ts';
 import { findNestedPath, notWithUnit, specBytesMax } from '../../release/service-spec.ts';
 import { inside, type Place, type Problem, refuse, visible } from './field-types.ts';
-import { manifestFields } from './manifest-fields.ts';
+import { type ManifestFields, manifestFields } from './manifest-fields.ts';
+import { resolveProcesses } from './processes.ts';
 import { readStart } from './project.ts';
 
 export const manifestName = 'claudecluster.yaml';
@@ -23,10 +24,30 @@ export function findManifest(dir: string): string | null {
   return manifestNames.map((name) => join(dir, name)).find(existsSync) ?? null;
 }
 
-/** Each command of a manifest, with the name of its field. */
-export function commandsOf({ run, releaseCommand = [], afterCommand = [], health }: Manifest): [string, string[]][] {
-  const all = { run, releaseCommand, afterCommand, 'health.exec': health.kind === 'exec' ? health.argv : [] };
-  return Object.entries(all).filter(([, argv]) => argv.length > 0);
+export interface Command {
+  field: string;
+  argv: string[];
+  /** The names of the variables that the manifest sets for it. */
+  variables: string[];
+}
+
+export function commandsOf(manifest: Manifest): Command[] {
+  const { run, health, web, releaseCommand = [], afterCommand = [], processes = {}, schedule = {} } = manifest;
+  const command = (field: string, argv: string[], own: Manifest['web'] = {}): Command => {
+    const variables = Object.keys({ ...manifest.env, ...manifest.expand, ...own.env, ...own.expand });
+    return { field, argv, variables };
+  };
+  const ofProcess = (prefix: string, one: Pick<ProcessSpec, 'run' | 'health'> & Manifest['web']): Command[] => [
+    command(`${prefix}run`, one.run, one),
+    command(`${prefix}health.exec`, one.health.kind === 'exec' ? one.health.argv : [], one),
+  ];
+  return [
+    ...ofProcess('', { run, health, ...web }),
+    command('releaseCommand', releaseCommand),
+    command('afterCommand', afterCommand),
+    ...Object.entries(processes).flatMap(([name, one]) => ofProcess(`processes.${name}.`, one)),
+    ...Object.entries(schedule).map(([name, one]) => command(`schedule.${name}.run`, one.run)),
+  ].filter(({ argv }) => argv.length > 0);
 }
 
 /** Reads only as much as `parseManifest` needs to refuse a file that is too long. Throws errno errors. */
@@ -48,10 +69,12 @@ export function parseManifest(content: string | Uint8Array, file = manifestName)
   // An unknown tag is only a warning in YAML, but it drops a part of the value.
   const syntax = [...document.errors, ...document.warnings].slice(0, 5).map(({ pos, code, message }) => {
     const { line } = lineCounter.linePos(pos[0]);
-    const why = code === 'MULTIPLE_DOCS' ? 'one document' : visible(message, 120);
-    return `line ${line}: got "${visible(text.split('\n')[line - 1] ?? '')}", expected valid YAML (${why})`;
+    const written = text.split('\n')[line - 1] ?? '';
+    const isBareCron = /\bat: +[*@]/.test(written);
+    const why = code === 'MULTIPLE_DOCS' ? 'one document' : isBareCron ? 'quote the value of `at`' : message;
+    return `line ${line}: got "${visible(written)}", expected valid YAML (${visible(why, 120)})`;
   });
-  if (syntax.length > 0) throw invalid([artifact, syntax].flat());
+  if (syntax.length > 0) throw invalid([artifact, ...new Set(syntax)].flat());
   let value: unknown;
   try {
     // The round trip refuses an alias that contains itself.
@@ -90,53 +113,31 @@ function offsetOf(document: Document, path: Problem['path']): number {
 function readFields(value: unknown, at: Place): Manifest | null {
   const fields = manifestFields.read(value, at);
   if (fields === undefined || !isRecord(value)) return null;
-  const {
-    name,
-    run = [],
-    port = null,
-    env: { env = {}, expand = {} } = {},
-    limits: { memory, cpu, ...counts } = {},
-  } = fields;
-  const health: Manifest['health'] = fields.health ?? { kind: port === null ? 'process' : 'tcp' };
-  if (health.kind === 'http' && health.port === null && !('port' in value)) {
-    refuse(value.health, inside(at, 'health'), 'the field `port` as well, or a URL with a port');
-  }
+  const { name, port = null, env: { env = {}, expand = {} } = {} } = fields;
+  const processes = resolveProcesses(fields, value, at);
   if (port !== null && (env.PORT ?? expand.PORT) !== undefined)
     refuse(env.PORT ?? expand.PORT, inside(inside(at, 'env'), 'PORT'), 'no such variable, because `port` sets it');
-  const isHealthInvalid = 'health' in value && fields.health === undefined;
-  if ('unit' in value) checkUnit(value, health, at);
-  else if (!('run' in value))
-    refuse('', inside(at, 'run'), 'a command such as `node server.js`, or a list of arguments');
-  else if (fields.socket && (!('port' in value) || (health.kind !== 'http' && !isHealthInvalid))) {
-    refuse(
-      value.socket,
-      inside(at, 'socket'),
-      '`port` and an HTTP `health` as well, because a held port accepts connections while the service is down',
-    );
-  }
-  const { drain, settle, socket, data = [], writable = [], releaseCommand, afterCommand, unit, stopSignal } = fields;
+  if ('unit' in value) checkUnit(value, processes.health, at);
+  const { drain, settle, socket, data = [], writable = [], releaseCommand, afterCommand, unit } = fields;
   const nested = findNestedPath([...data, ...writable]);
   if (nested !== undefined)
     refuse(nested, inside(at, 'writable'), 'no directory of `writable` and `data` inside another one');
   if (name === undefined) return null;
+  // The order of the keys is part of the release's hash.
+  const { run, health, stopMs, limits, stopSignal, ...others } = processes;
   return {
     name,
     run,
     port,
-    // The check follows the instance if its host assigns another port.
-    health: health.kind === 'http' && health.port === port ? { ...health, port: null } : health,
+    health,
     hosts: fields.hosts ?? { names: [], roles: [] },
     env,
     requires: (fields.requires ?? []).filter((variable) => variable !== 'PORT' || port === null),
     readyMs: fields.ready ?? 60_000,
     soakMs: fields.soak ?? 10_000,
-    stopMs: fields.stop ?? 30_000,
+    stopMs,
     ...(fields.atOnce ?? { atOnce: 1 }),
-    limits: {
-      ...(memory === undefined ? {} : { memoryBytes: memory }),
-      ...(cpu === undefined ? {} : { cpuPercent: cpu }),
-      ...counts,
-    },
+    limits,
     ...(drain === undefined ? {} : { drainMs: drain }),
     ...(settle === undefined ? {} : { settleMs: settle }),
     ...(socket ? { socket } : {}),
@@ -145,16 +146,28 @@ function readFields(value: unknown, at: Place): Manifest | null {
     ...(afterCommand ? { afterCommand } : {}),
     ...(unit ? { unit } : {}),
     ...(Object.keys(expand).length > 0 ? { expand } : {}),
-    ...(stopSignal === undefined || stopSignal === 'SIGTERM' ? {} : { stopSignal }),
+    ...(stopSignal ? { stopSignal } : {}),
     ...(writable.length > 0 ? { writable } : {}),
+    ...others,
+    ...resolveSchedules(fields, at),
   };
+}
+
+function resolveSchedules({ schedule = {}, processes = {} }: ManifestFields, place: Place): Pick<Manifest, 'schedule'> {
+  const entries = Object.entries(schedule).map(([name, { at = '', timeZone, run = [], timeout, overlap }]) => {
+    if (Object.hasOwn(processes, name))
+      refuse(name, inside(inside(place, 'schedule'), name), 'a name that no process has');
+    const timeoutMs = timeout ?? 3_600_000;
+    return [name, { at, ...(timeZone && { timeZone }), run, timeoutMs, ...(overlap && { overlap }) }] as const;
+  });
+  return entries.length > 0 ? { schedule: Object.fromEntries(entries) } : {};
 }
 
 function checkUnit(written: Record<string, unknown>, health: Manifest['health'], at: Place): void {
   for (const [field, remedy] of Object.entries(notWithUnit)) {
     if (!(field in written)) continue;
     const actual = 'a field that does not work with `unit`';
-    at.problems.push({ path: [field], actual, expected: `a manifest without it; ${remedy}` });
+    at.problems.push({ path: [...at.path, field], actual, expected: `a manifest without it; ${remedy}` });
   }
   if (health.kind === 'exec')
     refuse(written.health, inside(at, 'health'), 'a path or a URL, because `exec` does not work with `unit`');

@@ -14,12 +14,11 @@ export const programDirectories = ['node_modules/.bin', '.venv/bin', 'venv/bin']
 
 /** Makes them executable, because zip files and Windows lose that mode. Returns notes. Throws ClusterError 'release-invalid'. */
 export function preparePrograms(draft: Draft, manifest: Manifest, hosts: Host[]): string[] {
-  const setsPath = (manifest.env.PATH ?? manifest.expand?.PATH) !== undefined;
-  return commandsOf(manifest).flatMap(([field, argv]) => {
+  return commandsOf(manifest).flatMap(({ field, argv, variables }) => {
     const [program = ''] = argv;
     prepareProgram(draft, field, program);
     for (const started of programsIn(argv)) checkTarget(draft, field, started, hosts);
-    return setsPath ? [] : notesOnPath(draft, field, program);
+    return variables.includes('PATH') ? [] : notesOnPath(draft, field, program);
   });
 }
 

@@ -78,7 +78,7 @@ export function chooseFormat(
       next: `${remedy}, or remove ${fields.length === 1 ? 'this field' : 'these fields'} from the manifest`,
     });
   }
-  const pastes = commandsOf(manifest).some(([, argv]) => argv[findScript(argv)]?.replaceAll('$$', '').includes('$'));
+  const pastes = commandsOf(manifest).some(({ argv }) => argv[findScript(argv)]?.replaceAll('$$', '').includes('$'));
   const effects = [
     manifest.health.kind === 'http' && 'health checks send no X-Forwarded-Proto',
     manifest.unit === undefined && 'SIGTERM reaches all processes at once',
