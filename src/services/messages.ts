@@ -12,6 +12,7 @@ import { isPartName, isServiceName, partNameRule, serviceNameRule } from '../bas
 import type { TrialView } from '../ports/agent.ts';
 import { type Adoption, instanceStates, jobKinds, type SealedSecrets, type ServiceSpec } from '../ports/services.ts';
 import { invalidSpecField, specBytesMax, specPatterns } from '../release/service-spec.ts';
+import { isProcessOrReplica } from './log-sources.ts';
 import { isPublicKey, isRevision, isSealedSecrets, isSecretName, isWrappedKey, maxSecrets } from './secrets/format.ts';
 
 /** One `inspect` compares a release with at most this many others. */
@@ -428,8 +429,8 @@ export const logQuerySchema = z.object({
   service: serviceNameSchema,
   /** Only lines of the release with this buildHash. */
   release: hash.exactOptional(),
-  /** Only lines of this process, or of the runs of this schedule. One-off commands count as the job `run`. */
-  process: partNameSchema.exactOptional(),
+  /** Only lines of this process or replica, or of the runs of this schedule. One-off commands count as the job `run`. */
+  process: z.string().refine(isProcessOrReplica, partNameRule).exactOptional(),
   job: partNameSchema.exactOptional(),
   /** Only lines of this age or less, ms. */
   sinceMs: amount.max(Number.MAX_SAFE_INTEGER).exactOptional(),
