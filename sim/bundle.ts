@@ -8,7 +8,7 @@ import { basename, dirname, join, relative } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { build, type Plugin } from 'esbuild';
 import { quicker } from './quicker.ts';
-import type { Replacement } from './replacement.ts';
+import { type Replacement, replaceOnce } from './replacement.ts';
 
 const root = join(dirname(fileURLToPath(import.meta.url)), '..');
 
@@ -143,9 +143,7 @@ function simulatedDisk(source: Source, { quick, replacements, used }: Changes): 
           contents = contents.replaceAll(one.old, () => one.new);
         }
         for (const one of mine) {
-          const parts = contents.split(one.old);
-          if (parts.length !== 2) throw new Error(`${one.file}: found ${parts.length - 1} times: ${one.old}`);
-          contents = parts.join(one.new);
+          contents = replaceOnce(contents, one);
           used.add(one);
         }
         return { contents, loader: path.endsWith('.ts') ? ('ts' as const) : ('js' as const) };

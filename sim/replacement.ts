@@ -7,3 +7,10 @@ export interface Replacement {
   /** The replacement passes values instead of JSON, so a mixed world cannot use it. */
   passesValues?: true;
 }
+
+/** Returns the text with the change. Throws unless the old text occurs exactly once. */
+export function replaceOnce(text: string, one: Replacement): string {
+  const parts = text.split(one.old);
+  if (parts.length !== 2) throw new Error(`${one.file}: found ${parts.length - 1} times: ${one.old}`);
+  return parts.join(one.new);
+}

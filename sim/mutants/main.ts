@@ -6,12 +6,8 @@ import { mkdtemp, rm } from 'node:fs/promises';
 import { availableParallelism, tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { readOptions } from '../options.ts';
-import { compatibility } from './compatibility.ts';
-import { mutants } from './list.ts';
-import { makeAll } from './make.ts';
-import { membershipMutants } from './members.ts';
+import { allMutants, makeAll } from './make.ts';
 import { readRemembered, writeRemembered } from './remembered.ts';
-import { serviceMutants } from './services.ts';
 import { tryAll, type Verdict } from './try-all.ts';
 
 const help = `npm run sim:mutants -- [options]
@@ -41,8 +37,7 @@ function printVerdict({ made: { mutant }, caught: [first], searched, error }: Ve
 }
 
 async function main(): Promise<number> {
-  const all = [...mutants, ...membershipMutants, ...compatibility, ...serviceMutants];
-  const chosen = all.filter(({ name }) => name.includes(options.only));
+  const chosen = allMutants.filter(({ name }) => name.includes(options.only));
   const limits = { jobs: options.jobs, last: options.seeds, wanted: options.write ? rememberedEach : 1 };
   const remembered = readRemembered();
   const verdicts: Verdict[] = [];
@@ -54,7 +49,7 @@ async function main(): Promise<number> {
     remembered[verdict.made.mutant.name] = verdict.caught.map(({ seed }) => seed).sort((one, two) => one - two);
     writeRemembered(
       remembered,
-      all.map(({ name }) => name),
+      allMutants.map(({ name }) => name),
     );
   };
   const dir = await mkdtemp(join(tmpdir(), 'claudecluster-mutants-'));

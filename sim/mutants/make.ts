@@ -4,7 +4,12 @@ import pMap from 'p-map';
 import { bundle } from '../bundle.ts';
 import { bundleMixed } from '../mixed/bundle.ts';
 import { bundleServices } from '../services/bundle.ts';
-import type { Mutant } from './list.ts';
+import { compatibility } from './compatibility.ts';
+import { type Mutant, mutants as updateMutants } from './list.ts';
+import { membershipMutants } from './members.ts';
+import { serviceMutants } from './services.ts';
+
+export const allMutants: Mutant[] = [...updateMutants, ...membershipMutants, ...compatibility, ...serviceMutants];
 
 export interface Made {
   mutant: Mutant;

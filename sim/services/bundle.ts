@@ -45,7 +45,7 @@ function once(file: string, old: string, key: string): Replacement {
 }
 
 /** A test compares the traces with and without these. */
-const shortcuts: Replacement[] = [
+export const shortcuts: Replacement[] = [
   ...quicker,
   once('host-key.ts', "createKeyPair().privateKey.export({ format: 'pem', type: 'pkcs8' })", 'keyFile'),
   once('host-key.ts', "keyPairOf(createPrivateKey(readTextOrNull(keyFile) ?? ''))", 'readTextOrNull(keyFile)'),
