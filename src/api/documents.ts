@@ -14,6 +14,7 @@ import {
   type DeployPlan,
   type Recipient,
   recipientSchema,
+  type ScheduleView,
   type SecretsView,
   type ServiceDetail,
   type ServiceView,
@@ -122,6 +123,12 @@ const serviceView = z.looseObject({
   deployment: updateSummaries.element.nullable(),
 });
 const serviceDetail = serviceView.extend({ releases: z.array(releaseRef), deployments: updateSummaries });
+const scheduleView = z.looseObject({
+  name: z.string(),
+  at: z.string(),
+  nextAt: textOrNull,
+  runs: z.array(z.looseObject({ id: z.string(), dueAt: z.string(), state: z.string(), why: z.string() })),
+});
 const labels = z.record(z.string(), z.string());
 const endpoints = z.looseObject({
   leader: textOrNull,
@@ -169,6 +176,8 @@ export const readReleaseRows = reader<ReleaseRow[]>(releaseRows, 'a list of rele
 export const readDeployPlan = reader<DeployPlan>(deployPlan, "a deployment's plan");
 export const readServiceViews = reader<ServiceView[]>(z.array(serviceView), 'a list of services');
 export const readServiceDetail = reader<ServiceDetail>(serviceDetail, 'a service');
+export const readScheduleView = reader<ScheduleView>(scheduleView, 'a schedule');
+export const readScheduleViews = reader<ScheduleView[]>(z.array(scheduleView), 'a list of schedules');
 export const readStaging = reader<StagingView | null>(stagingViewSchema.nullable(), 'the progress of staging');
 export const readSecretsView = reader<SecretsView>(secretsViewSchema, 'a list of secrets');
 export const readRecipients = reader<Recipient[]>(z.array(recipientSchema), 'a list of host keys');

@@ -193,6 +193,7 @@ describe('authorise', () => {
       `${cluster}/GetService`,
       `${cluster}/GetStaging`,
       `${cluster}/ListLabels`,
+      `${cluster}/ListSchedules`,
       `${cluster}/SurveyHosts`,
     ]);
     const denied = [...methodRoles.keys()].filter((path) => !may('operator', path));
@@ -227,6 +228,7 @@ describe('authorise', () => {
         'ListRecipients',
         'ListLabels',
         'ChangeLabels',
+        'ChangeSchedule',
         'ListEndpoints',
         'ListTargets',
         'SurveyHosts',

@@ -127,6 +127,7 @@ export function createReconciler(deps: GatherDeps, name: string): Reconciler {
           { remove: keys.definition(name) },
           { removeAll: keys.service(name) },
           { removeAll: keys.secretSets(name) },
+          { removeAll: keys.schedulesOf(name) },
         ]);
         return null;
       }

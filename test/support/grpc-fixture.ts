@@ -203,6 +203,8 @@ export async function createFixture(): Promise<Fixture> {
           recipients: no,
           labels: no,
           label: no,
+          schedules: no,
+          changeSchedule: no,
           ...options.services,
         },
         addressOf: options.addressOf ?? (async () => null),

@@ -1,0 +1,121 @@
+/** `claudecluster jobs …` */
+import { checkServiceName, isPartName, partNameRule } from '../../base/service-names.ts';
+import { type Context, type GlobalOptions, printRemark, printResult, withSession } from '../../client/context.ts';
+import { parseCount } from '../../client/duration.ts';
+import { type ExitCode, exit } from '../../client/exit-codes.ts';
+import { line } from '../../client/render/text.ts';
+import { jobsLines, nextText, runLine, type ServiceJobs } from '../../client/services/jobs-text.ts';
+import type { ScheduleRequest } from '../../deploy/schedules/api.ts';
+import type { RunView, ServiceControl } from '../../deploy/service-api.ts';
+import { asClusterError, ClusterError, isTransient } from '../../errors.ts';
+import { type CliCommand, type Register, withGlobals, withVia } from '../register.ts';
+
+const runExitCodes = `
+Exit codes: 0 succeeded, or started with --detach · 1 unexpected error · 2 usage · 3 refused · 4 failed
+            5 the result is unknown · 6 interrupted or connection lost (the run continues)`;
+const pollMs = 500;
+/** A change of the leader takes less, ms. */
+const outageMs = 60_000;
+
+export const register: Register = (program) => {
+  const jobs = withGlobals(program.command('jobs'))
+    .description('list, run, pause and resume the scheduled jobs of a service')
+    .examples('claudecluster jobs shop', 'claudecluster jobs run shop cleanup');
+  withVia(withGlobals(jobs.command('list', { isDefault: true })))
+    .description('show schedules, next times and recent runs (the default)')
+    .argument('[NAME]', 'the service (default: all services)')
+    .option('--limit <count>', 'maximum number of runs of each schedule (default: 5, with --json all that are kept)')
+    .examples('claudecluster jobs shop', 'claudecluster jobs list shop --limit 20 --json')
+    .runs(list, '');
+  const add = (name: string, description: string): CliCommand =>
+    withVia(withGlobals(jobs.command(name)))
+      .description(description)
+      .argument('<NAME>', 'the service')
+      .argument('<SCHEDULE>', 'a name under `schedule` in its manifest')
+      .examples(`claudecluster jobs ${name} shop cleanup`);
+  add('run', 'start a job now, even if it is paused, and wait for its result')
+    .option('--detach', 'return when it is started (default: wait)')
+    .runs(run, runExitCodes);
+  add('pause', 'start no more runs until `jobs resume`; a run that has begun continues').runs(
+    (ctx, service: string, schedule: string, options: GlobalOptions) =>
+      change(ctx, { service, schedule, action: 'pause' }, options),
+    '',
+  );
+  add('resume', 'end a pause; the due times of the pause are not caught up')
+    .option('--from-now', 'after a clock was wrong, allow due times that have started before (default: never)')
+    .runs(
+      (ctx, service: string, schedule: string, options: GlobalOptions & { fromNow?: boolean }) =>
+        change(ctx, { service, schedule, action: options.fromNow ? 'rewind' : 'resume' }, options),
+      '',
+    );
+};
+
+async function list(ctx: Context, name: string | undefined, options: GlobalOptions & { limit?: string }) {
+  const byDefault = options.json ? Infinity : 5;
+  const limit = options.limit === undefined ? byDefault : parseCount(options.limit, '--limit');
+  if (name !== undefined) checkServiceName(name);
+  const found = await withSession(ctx, options, async ({ services }): Promise<ServiceJobs[]> => {
+    const all =
+      name === undefined
+        ? (await services.list()).map(({ name: service, schedules = [] }) => ({ service, schedules }))
+        : [{ service: name, schedules: await services.schedules(name) }];
+    return all.flatMap(({ service, schedules }) =>
+      schedules.map((one) => ({ service, ...one, runs: one.runs.slice(0, limit) })),
+    );
+  });
+  return printResult(ctx, options, found, jobsLines(found, name));
+}
+
+function requestOf(ctx: Context, request: Omit<ScheduleRequest, 'by'>): ScheduleRequest {
+  checkServiceName(request.service);
+  if (isPartName(request.schedule)) return { ...request, by: ctx.user };
+  throw new ClusterError('usage', 'invalid name of a schedule', { seen: request.schedule, wanted: partNameRule });
+}
+
+async function change(ctx: Context, wanted: Omit<ScheduleRequest, 'by'>, options: GlobalOptions): Promise<ExitCode> {
+  const request = requestOf(ctx, wanted);
+  const { service, schedule } = request;
+  const view = await withSession(ctx, options, ({ services }) => services.changeSchedule(request));
+  const text = view.paused
+    ? `${schedule} of ${service} is paused. Continue with: claudecluster jobs resume ${service} ${schedule}`
+    : `${schedule} of ${service} is resumed. Next: ${nextText(view)}`;
+  const warning = view.stalled === undefined ? [] : [line(view.stalled, 'warn')];
+  return printResult(ctx, options, { service, ...view }, [line(text), ...warning]);
+}
+
+async function run(ctx: Context, service: string, schedule: string, options: GlobalOptions & { detach?: boolean }) {
+  const id = ctx.clock.randomId(8);
+  const request = requestOf(ctx, { service, schedule, action: 'run', id });
+  const result = await withSession(ctx, options, async ({ services }) => {
+    const { runs } = await services.changeSchedule(request).catch((thrown: unknown) => {
+      const error = asClusterError(thrown);
+      if (error.code !== 'unavailable') throw error;
+      const next = `check with \`claudecluster jobs ${service}\` whether the run started before you try again`;
+      throw new ClusterError('unavailable', error.message, { ...error.detail, next }, error);
+    });
+    const started = runs.find((one) => one.id === id) as RunView;
+    if (options.detach) return started;
+    await printRemark(ctx, `${schedule} runs on ${started.nodeId}. Log: claudecluster logs ${service} --job ${schedule}`);
+    return waitForResult(ctx, services, service, started);
+  });
+  await printResult(ctx, options, { service, ...result }, [runLine(service, result)]);
+  if (options.detach || result.state === 'succeeded') return exit.done;
+  return result.state === 'running' ? exit.detached : result.state === 'lost' ? exit.operator : exit.failed;
+}
+
+/** Returns the run as it was last seen if the user interrupts, or if the cluster no longer shows it. */
+async function waitForResult(ctx: Context, services: ServiceControl, service: string, started: RunView) {
+  const interrupted = ctx.interrupts();
+  let seen = { run: started, atMs: ctx.clock.nowMs() };
+  while (seen.run.state === 'running' && ctx.clock.nowMs() - seen.atMs < outageMs) {
+    await ctx.clock.sleep(pollMs, interrupted);
+    if (interrupted.aborted) break;
+    const schedules = await services.schedules(service).catch((thrown: unknown) => {
+      if (isTransient(asClusterError(thrown).code)) return [];
+      throw thrown;
+    });
+    const now = schedules.flatMap(({ runs }) => runs).find(({ id }) => id === started.id);
+    if (now !== undefined) seen = { run: now, atMs: ctx.clock.nowMs() };
+  }
+  return seen.run;
+}

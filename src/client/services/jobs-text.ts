@@ -1,0 +1,62 @@
+/** The text of `claudecluster jobs`. Pure. */
+import type { RunView, ScheduleView } from '../../deploy/service-api.ts';
+import { formatDuration } from '../duration.ts';
+import { minuteOf, userOf } from '../render/report.ts';
+import { type Line, line, type Style, table } from '../render/text.ts';
+
+
+export interface ServiceJobs extends ScheduleView {
+  service: string;
+}
+
+const styles: Partial<Record<RunView['state'], Style>> = { running: 'plain', succeeded: 'good', skipped: 'warn' };
+
+const resultOf = ({ state, times = 1 }: RunView): Line =>
+  line(times > 1 ? `${state} ${times} times` : state, styles[state] ?? 'bad');
+
+const durationOf = ({ startedAt, endedAt }: RunView): string =>
+  startedAt && endedAt ? formatDuration(Date.parse(endedAt) - Date.parse(startedAt)) : '-';
+
+export function nextText({ paused, nextAt, stalled }: ScheduleView): string {
+  if (nextAt !== null) return minuteOf(nextAt);
+  return paused ? 'paused' : stalled === undefined ? 'service stopped' : 'never';
+}
+
+/** With `name`, the runs follow in a table of their own. */
+export function jobsLines(schedules: ServiceJobs[], name: string | undefined): Line[] {
+  if (schedules.length === 0)
+    return [line(`${name === undefined ? 'No service has' : `${name} has no`} schedules. The manifest lists them under \`schedule\`.`)];
+  const first = <T>(cell: T): T[] => (name === undefined ? [cell] : []);
+  const overview = schedules.map((one) => [
+    ...first(line(one.service, 'bold')),
+    line(one.name, 'bold'),
+    line(one.at),
+    line(one.timeZone ?? 'UTC'),
+    line(nextText(one), one.nextAt === null ? 'warn' : 'plain'),
+    one.runs[0] === undefined ? line('-') : resultOf(one.runs[0]),
+    line(one.lastSuccessAt === undefined ? '-' : minuteOf(one.lastSuccessAt)),
+  ]);
+  const runs = (name === undefined ? [] : schedules.flatMap((one) => one.runs))
+    .sort((one, other) => Date.parse(other.dueAt) - Date.parse(one.dueAt))
+    .map((run) => [
+      line(minuteOf(run.dueAt)),
+      line(run.schedule, 'bold'),
+      resultOf(run),
+      line(run.nodeId ?? '-'),
+      line(durationOf(run)),
+      line([run.why, run.by && `run by ${userOf(run.by)}`].filter(Boolean).join('; ')),
+    ]);
+  return [
+    ...table([...first('SERVICE'), 'JOB', 'AT', 'ZONE', 'NEXT', 'LATEST', 'LAST SUCCESS'], overview),
+    ...schedules.flatMap((one) => (one.stalled === undefined ? [] : [line(`${one.name} is stalled: ${one.stalled}`, 'bad')])),
+    ...(runs.length === 0 ? [] : [[], ...table(['DUE', 'JOB', 'RESULT', 'NODE', 'TOOK', 'DETAILS'], runs)]),
+  ];
+}
+
+export function runLine(service: string, run: RunView): Line {
+  const { schedule, state, nodeId, why } = run;
+  const job = `${schedule} of ${service}`;
+  if (state === 'running') return line(`${job} was started on ${nodeId}. Result: claudecluster jobs ${service}`);
+  if (state === 'succeeded') return line(`${job} succeeded on ${nodeId} in ${durationOf(run)}`, 'good');
+  return line(`${job} ${state === 'failed' ? 'failed' : `was ${state}`} on ${nodeId}: ${why}`, 'bad');
+}
