@@ -3,6 +3,7 @@ import type { ConsentOptions } from '../consent.ts';
 import type { CliCommand } from '../register.ts';
 import { withGlobals } from '../register.ts';
 import type { AdoptFlags } from '../services/adoption.ts';
+import { onService, withNamedService } from '../services/service-argument.ts';
 
 const collect = (value: string, before: string[] = []): string[] => [...before, value];
 const load = () => import('../services/adoption.ts');
@@ -29,9 +30,8 @@ export function registerAdoption(services: CliCommand): void {
     .option('--as-root', 'accept a unit that runs as root; only operators can deploy it (default: refuse it)')
     .examples('claudecluster services adopt shop.service --dry-run', 'claudecluster services adopt nginx --as-root')
     .runs(async (ctx, unit: string, options: AdoptFlags) => (await load()).adoptUnit(ctx, unit, options));
-  withConfirmation(services.command('release-to-host'))
+  withConfirmation(withNamedService(services.command('release-to-host')))
     .description('undo an adoption on this host, keeping the newest committed code (requires root)')
-    .argument('<NAME>', 'the service')
     .examples('claudecluster services release-to-host shop')
-    .runs(async (ctx, name: string, options: ConsentOptions) => (await load()).returnUnit(ctx, name, options));
+    .runs(onService(async (ctx, name, options: ConsentOptions) => (await load()).returnUnit(ctx, name, options)));
 }

@@ -17,8 +17,9 @@ import {
   withChangeFlags,
   withRolloutFlags,
 } from '../services/flags.ts';
+import { type EnvOption, envOption } from '../services/service-argument.ts';
 
-interface DeployCommandOptions extends ChangeOptions {
+interface DeployCommandOptions extends ChangeOptions, EnvOption {
   version?: string;
   manifest?: string;
   format?: '1';
@@ -34,6 +35,7 @@ export const register: Register = (program) => {
       '[DIR|ARCHIVE]',
       'a directory with claudecluster.yaml, or a tar or zip archive of one (default: this directory)',
     )
+    .addOption(envOption('merge this section of `environments`, and deploy NAME-ENV (default: deploy NAME)'))
     .option('--version <version>', versionHelp)
     .option('--manifest <file>', manifestHelp)
     .addOption(new Option('--format <number>', formatHelp).choices(['1']))
@@ -42,13 +44,17 @@ export const register: Register = (program) => {
     withRolloutFlags(command),
     'claudecluster deploy                    show the plan, ask, and deploy; proposes a missing manifest',
     'claudecluster deploy --dry-run          show the order of the hosts and any refusals',
+    'claudecluster deploy --env staging      deploy shop-staging, with its own secrets and data',
     'claudecluster deploy --canary-for 10m   wait after the first host',
     'claudecluster deploy .next/standalone --manifest claudecluster.yaml   a build directory',
     'claudecluster deploy shop.tar.gz --version 1.8.0 --yes --json   for scripts; the last line is the report',
     'claudecluster deploy --yes --summary summary.md                 in a pipeline',
   ).runs((ctx, path: string | undefined, options: DeployCommandOptions) => {
     const prepare = (session: Session, attempt: DeployAttempt) => upload(ctx, session, path ?? '.', options, attempt);
-    return changeService(ctx, { action: 'deploy', args: [path], prepare }, options);
+    // Without these flags, the command in the advice would be about another service.
+    const { env, manifest } = options;
+    const args = [path, ...(manifest ? ['--manifest', manifest] : []), ...(env ? ['--env', env] : [])];
+    return changeService(ctx, { action: 'deploy', args, prepare }, options);
   });
 };
 
@@ -65,9 +71,9 @@ async function upload(
   const nodes = await session.control.targets();
   const report = async (text: string): Promise<void> => (options.verbose ? ctx.stderr.write(`${text}\n`) : undefined);
   await report(`packing ${clean(path)}`);
-  const { version, manifest } = options;
+  const { version, manifest, env: environment } = options;
   const format = options.format === undefined ? undefined : 1;
-  const request = { path, version, manifest, format, ...proposed, outputFile: attempt.summaryFile } as const;
+  const request = { path, version, manifest, environment, format, ...proposed, outputFile: attempt.summaryFile } as const;
   const packed = await packApplication(ctx, { ...request, nodes }, attempt.meter);
   try {
     attempt.service = packed.spec.name;

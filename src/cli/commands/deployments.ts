@@ -7,6 +7,7 @@ import { deploymentsTable } from '../../client/services/service-text.ts';
 import type { ControlAction } from '../../cluster/control/control-api.ts';
 import { ClusterError } from '../../errors.ts';
 import { type CliCommand, type Register, refuseUnknownSubcommand, withGlobals } from '../register.ts';
+import { type EnvOption, envOption, serviceOf } from '../services/service-argument.ts';
 import {
   type ListOptions,
   list,
@@ -31,17 +32,18 @@ export const register: Register = (program) => {
     .description('list, inspect, watch and control the deployments of a service')
     .examples('claudecluster deployments list shop', 'claudecluster deployments watch shop');
   refuseUnknownSubcommand(deployments);
-  const add = (name: string, description: string): CliCommand =>
-    withGlobals(deployments.command(name))
-      .description(description)
-      .argument(
-        '<NAME|ID>',
-        'a service, for its running or else its latest deployment; or an ID from `deployments list`',
-      );
+  const add = (name: string, description: string): CliCommand => {
+    const command = withGlobals(deployments.command(name)).description(description).addOption(envOption());
+    const help = 'a service, for its running or else its latest deployment; or an ID from `deployments list`';
+    // A command that stops something needs the name.
+    if (name === 'abort') return command.argument('<NAME|ID>', help);
+    return command.argument('[NAME|ID]', `${help} (default: the service in this directory)`);
+  };
 
   withGlobals(deployments.command('list', { isDefault: true }))
     .description('list deployments, newest first (the default)')
     .argument('[NAME]', 'the service (default: the running or latest deployment of each service)')
+    .addOption(envOption())
     .option('--limit <count>', 'maximum number of deployments (default: 20 with NAME, otherwise all)')
     .examples('claudecluster deployments', 'claudecluster deployments list shop --limit 5 --json')
     .runs(listDeployments);
@@ -70,20 +72,31 @@ function byNameOrId(
   name: string,
   subcommand: (ctx: Context, id: string | undefined, options: ServiceOptions) => Promise<ExitCode>,
 ) {
-  return (ctx: Context, given: string, options: ServiceOptions): Promise<ExitCode> => {
-    if (serviceOfId(given) !== null) return subcommand(ctx, given, options);
+  return async (ctx: Context, given: string | undefined, options: ServiceOptions & EnvOption): Promise<ExitCode> => {
+    const owner = serviceOfId(given ?? '');
+    if (owner !== null) {
+      if (options.env === undefined || owner.endsWith(`-${options.env}`)) return subcommand(ctx, given, options);
+      throw new ClusterError('usage', `${given} is not a deployment of the environment ${options.env}`, {
+        next: 'omit --env; an ID names its service',
+      });
+    }
     // The ID of an update is also a valid name, and "no such service" would not help.
-    if (/^u-\d{14}-[0-9a-f]+$/.test(given)) {
+    if (/^u-\d{14}-[0-9a-f]+$/.test(given ?? '')) {
       throw new ClusterError('usage', `${given} is an update of claudecluster, not a deployment`, {
         next: `claudecluster updates ${name} ${given}`,
       });
     }
-    return subcommand(ctx, undefined, { ...options, service: checkServiceName(given) });
+    return subcommand(ctx, undefined, { ...options, service: checkServiceName(await serviceOf(ctx, given, options)) });
   };
 }
 
-async function listDeployments(ctx: Context, service: string | undefined, options: ListOptions): Promise<ExitCode> {
-  if (service !== undefined) return list(ctx, { ...options, service: checkServiceName(service) });
+async function listDeployments(
+  ctx: Context,
+  given: string | undefined,
+  options: ListOptions & EnvOption,
+): Promise<ExitCode> {
+  if (given !== undefined || options.env !== undefined)
+    return list(ctx, { ...options, service: checkServiceName(await serviceOf(ctx, given, options)) });
   const limit = options.limit === undefined ? undefined : parseCount(options.limit, '--limit');
   const latest = (await withSession(ctx, options, ({ services }) => services.list()))
     .flatMap(({ name, deployment }) => (deployment === null ? [] : { service: name, ...deployment }))

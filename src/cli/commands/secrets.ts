@@ -13,6 +13,7 @@ import { type Register, withGlobals, withVia } from '../register.ts';
 import { changeService, type DeployAttempt, type DeployTarget } from '../services/change.ts';
 import { type ChangeOptions, withChangeFlags } from '../services/flags.ts';
 import { checkSecretName, readValue, readValues } from '../services/secret-values.ts';
+import { onService, withNamedService, withService } from '../services/service-argument.ts';
 
 interface SetOptions extends ChangeOptions {
   from?: string;
@@ -25,11 +26,9 @@ export const register: Register = (program) => {
   const secrets = withGlobals(program.command('secrets'))
     .description('set, list and remove the encrypted variables of a service')
     .examples('claudecluster secrets set shop DATABASE_URL', 'claudecluster secrets list shop');
-  const setCommand = secrets
-    .command('set')
+  const setCommand = withService(secrets.command('set'))
     .description('read a value from a prompt or standard input, and restart the service host by host')
-    .usage('[options] <NAME> [KEY]')
-    .argument('<NAME>', 'the service')
+    .usage('[options] [NAME] [KEY]')
     // Commander would quote a surplus argument or an unknown option, and either may be a value.
     .argument('[KEY...]', 'the name of one variable')
     .allowUnknownOption()
@@ -41,22 +40,20 @@ export const register: Register = (program) => {
     'claudecluster secrets set shop DATABASE_URL               ask for the value',
     'claudecluster secrets set shop TLS_KEY --yes < key.pem',
     'claudecluster secrets set shop --from .env                set several with one restart',
-  ).runs(set);
-  withVia(withGlobals(secrets.command('list')))
+    'claudecluster secrets set shop DATABASE_URL --env staging',
+  ).runs(onService(set));
+  withVia(withGlobals(withService(secrets.command('list'))))
     .description('show the names of the secrets, and who set them; values are never shown')
-    .argument('<NAME>', 'the service')
     .examples('claudecluster secrets list shop')
-    .runs(list, '');
-  withChangeFlags(secrets.command('remove'), 'claudecluster secrets remove shop OLD_TOKEN')
+    .runs(onService(list), '');
+  withChangeFlags(withNamedService(secrets.command('remove')), 'claudecluster secrets remove shop OLD_TOKEN')
     .description('delete secrets, and restart the service host by host')
-    .argument('<NAME>', 'the service')
     .argument('<KEY...>', 'the names of the variables')
     .option('--accept-old', acceptOldHelp)
-    .runs(remove);
-  withChangeFlags(secrets.command('accept'), 'claudecluster secrets accept shop')
+    .runs(onService(remove));
+  withChangeFlags(withService(secrets.command('accept')), 'claudecluster secrets accept shop')
     .description('after `recover`: replace newer secrets on the hosts with the stored ones')
-    .argument('<NAME>', 'the service')
-    .runs(accept);
+    .runs(onService(accept));
 };
 
 /** Throws ClusterError 'usage' without quoting any argument. */
@@ -107,10 +104,10 @@ function notesOn(name: string, value: string): string[] {
 
 /** Before the first deployment, only the manifest in the current directory says where the service will run. */
 async function hostsInManifest({ cwd }: Context, service: string): Promise<Placement | undefined> {
-  const { findManifest, parseManifest, readManifestFile } = await import('../../services/pack/manifest.ts');
+  const { findManifest, parseVariants, readManifestFile } = await import('../../services/pack/manifest.ts');
   const file = findManifest(cwd);
-  const manifest = file === null ? null : parseManifest(readManifestFile(file), file);
-  return manifest?.name === service ? manifest.hosts : undefined;
+  const variants = file === null ? [] : parseVariants(readManifestFile(file), file);
+  return variants.find(({ manifest }) => manifest.name === service)?.manifest.hosts;
 }
 
 async function remove(ctx: Context, service: string, names: string[], options: ChangeOptions): Promise<ExitCode> {

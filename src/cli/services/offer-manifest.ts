@@ -15,11 +15,12 @@ import type { ConsentOptions } from '../consent.ts';
 export async function showProposal(
   ctx: Context,
   path: string,
-  options: { json?: boolean; manifest?: string },
+  options: { json?: boolean; manifest?: string; env?: string },
 ): Promise<{ file: string; text: string } | null> {
   const dir = resolve(ctx.cwd, path);
-  if (options.manifest !== undefined || !existsSync(dir) || !statSync(dir).isDirectory() || findManifest(dir) !== null)
-    return null;
+  // A proposal has no environments.
+  if (options.manifest !== undefined || options.env !== undefined) return null;
+  if (!existsSync(dir) || !statSync(dir).isDirectory() || findManifest(dir) !== null) return null;
   refuseHome(dir, ctx.env);
   const proposal = proposeManifest(dir);
   if (proposal === null) return null;
@@ -41,7 +42,7 @@ export async function showProposal(
 export async function offerManifest(
   ctx: Context,
   path: string,
-  options: ConsentOptions & { manifest?: string },
+  options: ConsentOptions & { manifest?: string; env?: string },
 ): Promise<{ manifestText?: string } | null> {
   const proposal = await showProposal(ctx, path, options);
   if (proposal === null) return {};

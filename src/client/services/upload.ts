@@ -45,7 +45,7 @@ export function pushApplication(
 export async function uploadService(
   ctx: Pick<Context, 'cwd' | 'clock'>,
   session: Session,
-  request: Pick<PackOptions, 'path' | 'version' | 'manifest'>,
+  request: Pick<PackOptions, 'path' | 'version' | 'manifest' | 'environment'>,
   report: (text: string) => Promise<void>,
   meter = noMeter,
 ): Promise<{ service: string; buildHash: string; bytesTransferred: number; notes: string[] }> {

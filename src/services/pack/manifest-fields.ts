@@ -16,6 +16,7 @@ import {
   stopSignals,
 } from '../../release/service-spec.ts';
 import { cronProblem, timeZoneProblem } from '../cron.ts';
+import { environmentPattern, environmentRule } from './environments.ts';
 import { splitCommand } from './command-line.ts';
 import {
   anyText,
@@ -203,6 +204,8 @@ const env: Field<Required<Pick<ServiceSpec, 'env' | 'expand'>>> = {
       const given = value[key];
       if (isRecord(given) && 'expand' in given)
         variables.expand[key] = expanded.read(given, inside(at, key))?.expand ?? '';
+      else if (isRecord(given) && /^(staging|production|dev|development|test)$/.test(key))
+        refuse(given, inside(at, key), 'the value of a variable; an environment belongs in `environments`');
       else variables.env[key] = anyText.read(given, inside(at, key)) ?? '';
     }
     return variables;
@@ -346,60 +349,96 @@ const scheduleSettings = mapping(
 
 const scheduleName = partName({ web: '`web` is a process', run: '`run` stands for one-off commands in logs' });
 
+/** The fields that an environment may change. */
+const settings = {
+  run: described('One line or a list of arguments. $NAME is expanded. It starts in the release directory.', command),
+  unit: described('Instead of `run`: the systemd unit of `services adopt`.', unit),
+  port: described(
+    'Passed as PORT. Without `health`, a TCP connection is the health check.',
+    wholeNumber(specRanges.port),
+  ),
+  health: described('A path on `port`, a loopback URL, {path, host, headers}, or {exec: [bin/check]}.', health),
+  hosts: described('Node names, roles (`role: worker`) and labels (`zone=b`). Default: all nodes.', orEmpty(hosts)),
+  env: described('Variables that are not secret. Values stay as typed, except in {expand: $HOME/db}.', env),
+  requires: described('Variables that each host must set.', orEmpty(listOf(variableName))),
+  ready: described(
+    'Time from start to healthy. After it the node rolls back. Default: 60s.',
+    duration(specRanges.readyMs),
+  ),
+  soak: described(
+    'Time that one process must stay healthy before the commit. Default: 10s.',
+    duration(specRanges.soakMs),
+  ),
+  stop: described('Time from the first signal to SIGKILL. Default: 30s.', duration(specRanges.stopMs)),
+  stopSignal: described('The signal that asks the main process to stop. Default: SIGTERM.', stopSignal),
+  drain: described(
+    'Time out of the load balancer before the stop. Default: 5s, or 0s if nothing asks for readiness.',
+    duration(specRanges.drainMs),
+  ),
+  settle: described(
+    'Time back in rotation before the next node drains. Default: 10s, or 0s if nothing asks for readiness.',
+    duration(specRanges.settleMs),
+  ),
+  atOnce: described('Nodes out of service at once: a number, or a share such as 25%. Default: 1.', atOnce),
+  socket: described(
+    'systemd holds `port` during restarts, and passes it as descriptor 3. Requires an HTTP `health`.',
+    yesOrNo,
+  ),
+  data: described(
+    'Directories of the release that are writable and survive releases. They are not uploaded.',
+    orEmpty(data),
+  ),
+  writable: described(
+    'Directories of the release that it may change. The changes end with the release.',
+    orEmpty(data),
+  ),
+  releaseCommand: described('Runs once in the cluster before the first node changes, such as a migration.', command),
+  afterCommand: described('Runs once in the cluster after all nodes are committed.', command),
+  limits: described('Resource limits of each process.', orEmpty(limits)),
+  processes: described(
+    'Further processes by name, such as a worker: a command, or its settings.',
+    orEmpty(entriesOf(processName, commandOrSettings, processesMax + 1)),
+  ),
+  schedule: described(
+    'Commands by name that run once in the cluster at each due time.',
+    orEmpty(entriesOf(scheduleName, scheduleSettings, schedulesMax)),
+  ),
+};
+
+/** In an environment no field is required, and `null` removes one. */
+function asOverride(schema: object): object {
+  const orNull = (one: unknown): object => ({ anyOf: [one, { type: 'null' }] });
+  return JSON.parse(JSON.stringify(schema), (key, value: unknown) => {
+    if (key === 'required') return undefined;
+    if (key === 'properties' && isRecord(value))
+      return Object.fromEntries(Object.entries(value).map(([field, one]) => [field, orNull(one)]));
+    return key === 'additionalProperties' && isRecord(value) ? orNull(value) : value;
+  });
+}
+
+/** Its fields are read after environments.ts has merged them over the others. */
+const section: Field<Record<string, unknown>> = {
+  schema: { ...asOverride(mapping(settings).schema), type: ['object', 'null'] },
+  read(value, at) {
+    if ((value ?? '') === '') return {};
+    if (!isRecord(value)) return refuse(value, at, 'the fields that differ in this environment, such as `port: 8001`');
+    const { name: given, environments, ...others } = value;
+    if (given !== undefined)
+      refuse(given, inside(at, 'name'), 'no `name` here; the service is named after the environment, as in shop-staging');
+    if (environments !== undefined) refuse(environments, inside(at, 'environments'), 'this field only at the top level');
+    return others;
+  },
+};
+
+const environmentsMax = 64;
+
 export const manifestFields = mapping(
   {
     name: described('The name of the service. A new name is a new service.', name),
-    run: described('One line or a list of arguments. $NAME is expanded. It starts in the release directory.', command),
-    unit: described('Instead of `run`: the systemd unit of `services adopt`.', unit),
-    port: described(
-      'Passed as PORT. Without `health`, a TCP connection is the health check.',
-      wholeNumber(specRanges.port),
-    ),
-    health: described('A path on `port`, a loopback URL, {path, host, headers}, or {exec: [bin/check]}.', health),
-    hosts: described('Node names, roles (`role: worker`) and labels (`zone=b`). Default: all nodes.', orEmpty(hosts)),
-    env: described('Variables that are not secret. Values stay as typed, except in {expand: $HOME/db}.', env),
-    requires: described('Variables that each host must set.', orEmpty(listOf(variableName))),
-    ready: described(
-      'Time from start to healthy. After it the node rolls back. Default: 60s.',
-      duration(specRanges.readyMs),
-    ),
-    soak: described(
-      'Time that one process must stay healthy before the commit. Default: 10s.',
-      duration(specRanges.soakMs),
-    ),
-    stop: described('Time from the first signal to SIGKILL. Default: 30s.', duration(specRanges.stopMs)),
-    stopSignal: described('The signal that asks the main process to stop. Default: SIGTERM.', stopSignal),
-    drain: described(
-      'Time out of the load balancer before the stop. Default: 5s, or 0s if nothing asks for readiness.',
-      duration(specRanges.drainMs),
-    ),
-    settle: described(
-      'Time back in rotation before the next node drains. Default: 10s, or 0s if nothing asks for readiness.',
-      duration(specRanges.settleMs),
-    ),
-    atOnce: described('Nodes out of service at once: a number, or a share such as 25%. Default: 1.', atOnce),
-    socket: described(
-      'systemd holds `port` during restarts, and passes it as descriptor 3. Requires an HTTP `health`.',
-      yesOrNo,
-    ),
-    data: described(
-      'Directories of the release that are writable and survive releases. They are not uploaded.',
-      orEmpty(data),
-    ),
-    writable: described(
-      'Directories of the release that it may change. The changes end with the release.',
-      orEmpty(data),
-    ),
-    releaseCommand: described('Runs once in the cluster before the first node changes, such as a migration.', command),
-    afterCommand: described('Runs once in the cluster after all nodes are committed.', command),
-    limits: described('Resource limits of each process.', orEmpty(limits)),
-    processes: described(
-      'Further processes by name, such as a worker: a command, or its settings.',
-      orEmpty(entriesOf(processName, commandOrSettings, processesMax + 1)),
-    ),
-    schedule: described(
-      'Commands by name that run once in the cluster at each due time.',
-      orEmpty(entriesOf(scheduleName, scheduleSettings, schedulesMax)),
+    ...settings,
+    environments: described(
+      'Fields by environment. `deploy --env staging` merges them over the others, and deploys NAME-staging.',
+      orEmpty(entriesOf(matching(environmentPattern, environmentRule), section, environmentsMax)),
     ),
   },
   {
@@ -432,6 +471,9 @@ export const manifestFields = mapping(
       worker: 'processes',
       cron: 'schedule',
       jobs: 'schedule',
+      stages: 'environments',
+      destinations: 'environments',
+      staging: 'environments.staging',
     },
     unsupported: {
       replicas: 'each node in `hosts` runs one `web`, and other `processes` have `count`',

@@ -1,12 +1,14 @@
 /** Parses claudecluster.yaml as people save it, and reports all of its problems at once. */
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
-import { type Document, isMap, isNode, isSeq, LineCounter, parseDocument } from 'yaml';
+import { type Document, isMap, isNode, isSeq, LineCounter, parseDocument, visit } from 'yaml';
+import { isServiceName } from '../../base/service-names.ts';
 import { isRecord } from '../../base/strict-fields.ts';
 import { decodeText, findPasteArtifact } from '../../base/user-text.ts';
 import { ClusterError } from '../../errors.ts';
 import type { ProcessSpec, ServiceSpec } from '../../ports/services.ts';
 import { findNestedPath, notWithUnit, specBytesMax } from '../../release/service-spec.ts';
+import { applyEnvironment, checkEnvironment, locateProblem, serviceIn } from './environments.ts';
 import { inside, type Place, type Problem, refuse, visible } from './field-types.ts';
 import { type ManifestFields, manifestFields } from './manifest-fields.ts';
 import { resolveProcesses } from './processes.ts';
@@ -53,19 +55,83 @@ export function commandsOf(manifest: Manifest): Command[] {
 /** Reads only as much as `parseManifest` needs to refuse a file that is too long. Throws errno errors. */
 export const readManifestFile = (file: string): Buffer => readStart(file, 4 * specBytesMax + 8);
 
-/** Throws ClusterError 'config'. Its `seen` has one line for each problem. */
-export function parseManifest(content: string | Uint8Array, file = manifestName): Manifest {
-  const invalid = (lines: string[]): ClusterError =>
-    new ClusterError('config', `${file} is invalid`, {
-      seen: lines.join('\n'),
-      next: 'correct it, then run `claudecluster services check`',
-    });
+/** A manifest as it applies without an environment, or with one. */
+export interface Variant {
+  environment?: string;
+  manifest: Manifest;
+  /** Its fields as typed, after the merge and without `environments`. */
+  written: Record<string, unknown>;
+}
+
+/** Returns the manifest without an environment. Throws like `parseVariants`. */
+export const parseManifest = (content: string | Uint8Array, file = manifestName): Manifest =>
+  parseVariants(content, file)[0].manifest;
+
+/**
+ * Returns the variant without an environment first. A mistake in any environment makes the file invalid, because it may
+ * be a field that was indented too far. Throws ClusterError 'config'. Its `seen` has one line for each problem.
+ */
+export function parseVariants(content: string | Uint8Array, file = manifestName): [Variant, ...Variant[]] {
+  const { value, lineOf, artifact } = parseYaml(content, file);
+  const at: Place = { path: [], problems: [] };
+  const fields = manifestFields.read(value, at) ?? {};
+  const { environments: _, ...written } = isRecord(value) ? value : {};
+  const manifest = isRecord(value) ? toManifest(fields, written, at) : null;
+  const common = new Set(at.problems.map((problem) => JSON.stringify(problem)));
+  const variants = Object.entries(fields.environments ?? {}).flatMap(([environment, section]): Variant[] => {
+    const place = inside(inside(at, 'environments'), environment);
+    const merged = applyEnvironment(written, section, place);
+    const own: Place = { path: [], problems: [] };
+    const result = toManifest(manifestFields.read(merged, own) ?? {}, merged, own);
+    for (const problem of own.problems.filter((one) => !common.has(JSON.stringify(one))))
+      at.problems.push(locateProblem(problem, written, section, place));
+    return result === null ? [] : [{ environment, manifest: result, written: merged }];
+  });
+  if (manifest !== null && at.problems.length === 0) return [{ manifest, written }, ...variants];
+  const more = at.problems.length - problemsShownMax;
+  const lines = at.problems
+    .slice(0, problemsShownMax)
+    .map((problem) => ({ ...problem, line: lineOf(problem.path) }))
+    .sort((one, other) => one.line - other.line)
+    .map(
+      ({ line, path, actual, expected }) =>
+        `line ${line}: ${visible(path.join('.')) || 'manifest'}: got ${actual}, expected ${expected}`,
+    );
+  throw invalid(file, [artifact, lines, more > 0 ? `and ${more} more problems` : []].flat());
+}
+
+/**
+ * Returns the name of the service. Other fields may be invalid, so that a half-edited manifest delays no rollback.
+ * Throws like `parseVariants` and `checkEnvironment`.
+ */
+export function parseServiceName(content: Uint8Array, file: string, environment: string | undefined): string {
+  const { value } = parseYaml(content, file);
+  const { name, environments } = isRecord(value) ? value : {};
+  checkEnvironment(environment, Object.keys(isRecord(environments) ? environments : {}), file);
+  return serviceIn(isServiceName(name) ? name : parseManifest(content, file).name, environment);
+}
+
+const invalid = (file: string, lines: string[]): ClusterError =>
+  new ClusterError('config', `${file} is invalid`, {
+    seen: lines.join('\n'),
+    next: 'correct it, then run `claudecluster services check`',
+  });
+
+interface ParsedYaml {
+  value: unknown;
+  lineOf(path: Problem['path']): number;
+  /** A line about a pasted character that may explain a problem. */
+  artifact: string[];
+}
+
+/** Every scalar stays text, except `null` in an environment. Throws ClusterError 'config'. */
+function parseYaml(content: string | Uint8Array, file: string): ParsedYaml {
   const text = decodeText(typeof content === 'string' ? Buffer.from(content) : content).replace(/\r+\n?/g, '\n');
   if (text.length > specBytesMax || content.length > 4 * specBytesMax)
-    throw invalid([`got a longer file, expected at most ${specBytesMax} characters`]);
+    throw invalid(file, [`got a longer file, expected at most ${specBytesMax} characters`]);
   const lineCounter = new LineCounter();
   const document = parseDocument(text, { lineCounter, schema: 'failsafe', prettyErrors: false, logLevel: 'error' });
-  const artifact = findPasteArtifact(text) ?? [];
+  const artifact = [findPasteArtifact(text) ?? []].flat();
   // An unknown tag is only a warning in YAML, but it drops a part of the value.
   const syntax = [...document.errors, ...document.warnings].slice(0, 5).map(({ pos, code, message }) => {
     const { line } = lineCounter.linePos(pos[0]);
@@ -74,29 +140,22 @@ export function parseManifest(content: string | Uint8Array, file = manifestName)
     const why = code === 'MULTIPLE_DOCS' ? 'one document' : isBareCron ? 'quote the value of `at`' : message;
     return `line ${line}: got "${visible(written)}", expected valid YAML (${visible(why, 120)})`;
   });
-  if (syntax.length > 0) throw invalid([artifact, ...new Set(syntax)].flat());
-  let value: unknown;
+  if (syntax.length > 0) throw invalid(file, [...artifact, ...new Set(syntax)]);
+  const environments = document.get('environments', true);
+  visit(isNode(environments) ? environments : null, {
+    Scalar(place, node) {
+      if (place === 'value' && node.type === 'PLAIN' && /^(null|~)$/i.test(String(node.value))) node.value = null;
+    },
+  });
+  const lineOf = (path: Problem['path']): number => lineCounter.linePos(offsetOf(document, path)).line;
   try {
     // The round trip refuses an alias that contains itself.
-    value = JSON.parse(JSON.stringify(document.toJS()));
+    return { value: JSON.parse(JSON.stringify(document.toJS())), lineOf, artifact };
   } catch (thrown) {
-    throw invalid([
+    throw invalid(file, [
       `an alias cannot be resolved; quote a value that starts with * (${visible((thrown as Error).message, 120)})`,
     ]);
   }
-  const problems: Problem[] = [];
-  const manifest = readFields(value, { path: [], problems });
-  if (manifest !== null && problems.length === 0) return manifest;
-  const more = problems.length - problemsShownMax;
-  const lines = problems
-    .slice(0, problemsShownMax)
-    .map((problem) => ({ ...problem, line: lineCounter.linePos(offsetOf(document, problem.path)).line }))
-    .sort((one, other) => one.line - other.line)
-    .map(
-      ({ line, path, actual, expected }) =>
-        `line ${line}: ${visible(path.join('.')) || 'manifest'}: got ${actual}, expected ${expected}`,
-    );
-  throw invalid([artifact, lines, more > 0 ? `and ${more} more problems` : []].flat());
 }
 
 /** Where the key or item at `path` starts, or else its nearest parent. */
@@ -110,9 +169,8 @@ function offsetOf(document: Document, path: Problem['path']): number {
   return isNode(node) && node.range ? node.range[0] : offsetOf(document, path.slice(0, -1));
 }
 
-function readFields(value: unknown, at: Place): Manifest | null {
-  const fields = manifestFields.read(value, at);
-  if (fields === undefined || !isRecord(value)) return null;
+/** Checks the fields against each other, and adds the defaults. `value` has them as typed. */
+function toManifest(fields: ManifestFields, value: Record<string, unknown>, at: Place): Manifest | null {
   const { name, port = null, env: { env = {}, expand = {} } = {} } = fields;
   const processes = resolveProcesses(fields, value, at);
   if (port !== null && (env.PORT ?? expand.PORT) !== undefined)

@@ -6,6 +6,7 @@
  */
 import { existsSync, lstatSync, readdirSync, realpathSync, statSync } from 'node:fs';
 import { basename, join, resolve } from 'node:path';
+import { stringify } from 'yaml';
 import { ClusterError } from '../../errors.ts';
 import type { VersionInfo } from '../../ports/release-info.ts';
 import type { ServiceSpec } from '../../ports/services.ts';
@@ -32,6 +33,7 @@ import {
   hashDraft,
   isFile,
 } from './draft.ts';
+import { checkEnvironment } from './environments.ts';
 import { visible } from './field-types.ts';
 import { hashFiles } from './hash-files.ts';
 import { ignoreFile, readIgnoreRules } from './ignore-rules.ts';
@@ -41,7 +43,7 @@ import {
   type Manifest,
   manifestName,
   manifestNames,
-  parseManifest,
+  parseVariants,
   readManifestFile,
 } from './manifest.ts';
 import { notesOnManifest } from './manifest-notes.ts';
@@ -68,6 +70,8 @@ export interface PackOptions {
   env?: NodeJS.ProcessEnv | undefined;
   /** The manifest, if it is not the one in `path`. A relative path starts at `cwd`. */
   manifest?: string | undefined;
+  /** The section of the manifest's `environments` to merge over its other fields. Default: none. */
+  environment?: string | undefined;
   /** A manifest that is not saved in the project, such as a proposal. */
   manifestText?: string | undefined;
   /** The absolute path of a file that the command itself writes. It is left out. */
@@ -87,6 +91,8 @@ export interface PackedService {
   source: ReleaseSource;
   version: VersionInfo;
   spec: ServiceSpec;
+  /** The names of all environments in the manifest. */
+  environments: string[];
   sizeBytes: number;
   /** Sentences for the user. */
   notes: string[];
@@ -144,21 +150,40 @@ function projectIn(unpacked: string): string {
   return project;
 }
 
-/** `content` is present unless the manifest is a file of the project. */
-function loadManifest(project: string, options: PackOptions): { manifest: Manifest; content?: string | Buffer } {
+interface LoadedManifest {
+  manifest: Manifest;
+  environments: string[];
+  /** What the release has as its manifest, unless that is the project's file. */
+  content?: string | Buffer;
+}
+
+function loadManifest(project: string, options: PackOptions): LoadedManifest {
+  const { content, name, isInProject } = readManifest(project, options);
+  const [plain, ...others] = parseVariants(content, name);
+  const environments = others.flatMap(({ environment }) => environment ?? []);
+  checkEnvironment(options.environment, environments, name);
+  const { manifest, written } = others.find(({ environment }) => environment === options.environment) ?? plain;
+  // A release has only its own settings, so the section of another environment does not change its hash.
+  if (others.length > 0) return { manifest, environments, content: stringify(written, { schema: 'failsafe' }) };
+  return { manifest, environments, ...(isInProject ? {} : { content }) };
+}
+
+function readManifest(
+  project: string,
+  options: PackOptions,
+): { content: string | Buffer; name: string; isInProject?: true } {
   const { path, cwd = '.', manifest: given, manifestText } = options;
-  if (manifestText !== undefined) return { manifest: parseManifest(manifestText), content: manifestText };
+  if (manifestText !== undefined) return { content: manifestText, name: manifestName };
   if (given !== undefined) {
     const file = resolve(cwd, given);
     if (!existsSync(file) || statSync(file).isDirectory()) {
       const next = `pass the path of a ${manifestName}, from the working directory`;
       throw new ClusterError('usage', `--manifest: ${file} is not a file`, { next });
     }
-    const content = readManifestFile(file);
-    return { manifest: parseManifest(content, given), content };
+    return { content: readManifestFile(file), name: given };
   }
   const file = findManifest(project);
-  if (file !== null) return { manifest: parseManifest(readManifestFile(file), basename(file)) };
+  if (file !== null) return { content: readManifestFile(file), name: basename(file), isInProject: true };
   throw new ClusterError('not-found', `${path} has no ${manifestName}`, {
     next: 'create it with two lines such as `name: shop` and `run: node server.js`, or pass --manifest FILE',
   });
@@ -174,7 +199,7 @@ type FullOptions = PackOptions & {
 async function packProject(project: string, options: FullOptions): Promise<Omit<PackedService, 'done'>> {
   const { env, nodes, pushBytesMax: bytesMax, outputFile, archive, onProgress } = options;
   refuseHome(project, env);
-  const { manifest, content } = loadManifest(project, options);
+  const { manifest, environments, content } = loadManifest(project, options);
   const { data = [], writable = [], unit } = manifest;
   const format = chooseFormat(manifest, nodes, options.format);
   const hosts = hostsOf(manifest, nodes);
@@ -223,7 +248,7 @@ async function packProject(project: string, options: FullOptions): Promise<Omit<
   };
   // These links leave the release, so they come after every step that follows links.
   addDataDirectories(draft, spec);
-  return { ...stampDraft(draft, spec, await commit), spec, notes, secretNotes };
+  return { ...stampDraft(draft, spec, await commit), spec, environments, notes, secretNotes };
 }
 
 /** Returns a note for each file that may have secrets. Throws ClusterError 'release-invalid' for a key of a cluster. */
