@@ -6,6 +6,7 @@ import { parseAs } from '../base/parse-as.ts';
 import { memberRequestSchema, sessionRequestSchema } from '../cluster/members/client-requests.ts';
 import { leaveRequestSchema, readvertiseRequestSchema, renewRequestSchema } from '../cluster/members/node-requests.ts';
 import { notificationRequestSchema } from '../cluster/notifications/request.ts';
+import { scheduleRequestSchema } from '../deploy/schedules/api.ts';
 import { deployRequestSchema } from '../deploy/service-api.ts';
 import { redactCommand } from '../host/audit/secrets.ts';
 import { isNodeCommand } from '../host/tasks/request.ts';
@@ -110,6 +111,16 @@ export function deployment({ json }: DocumentMessage): AuditText {
   return {
     what: `service ${service}: ${action}${target}, by ${by || 'unknown'} ${JSON.stringify(options) ?? ''}`.trim(),
     stopsOrRollsBack: action === 'stop' || action === 'rollback',
+  };
+}
+
+export function scheduleChange({ json }: DocumentMessage): AuditText {
+  const parsed = parseAs(json, scheduleRequestSchema);
+  if ('problem' in parsed) return { what: 'invalid schedule request' };
+  const { service, schedule, action, id, by } = parsed.value;
+  return {
+    what: `service ${service}: ${action} the job ${schedule}${id === undefined ? '' : ` as ${id}`}, by ${by || 'unknown'}`,
+    stopsOrRollsBack: action === 'pause',
   };
 }
 

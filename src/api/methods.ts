@@ -15,6 +15,7 @@ import {
   verdictSchema,
 } from '../cluster/members/client-requests.ts';
 import { notificationRequestSchema } from '../cluster/notifications/request.ts';
+import { scheduleRequestSchema } from '../deploy/schedules/api.ts';
 import type { ServiceControl } from '../deploy/service-api.ts';
 import type { Survey } from '../deploy/survey.ts';
 import type { AuditLine } from '../host/audit/line.ts';
@@ -490,6 +491,29 @@ export const clusterMethods = {
       return services.label(nodeId, changes);
     },
     reply: documents.readLabels,
+  },
+  ListSchedules: {
+    port: 'services.schedules',
+    roles: everyone,
+    audit: 'read-only',
+    timeoutMs: queryMs,
+    needsServices: true,
+    send: (service) => ({ service }),
+    serve: ({ service }, { services, caller }) => services.schedules(needService(caller, checkServiceName(service))),
+    reply: documents.readScheduleViews,
+  },
+  ChangeSchedule: {
+    port: 'services.changeSchedule',
+    roles: deployers,
+    audit: describe.scheduleChange,
+    timeoutMs: preflightMs,
+    needsServices: true,
+    send: asJson,
+    serve({ json }, { services, caller }) {
+      const request = parseRequest(json, scheduleRequestSchema, 'schedule');
+      return services.changeSchedule({ ...request, by: requests.recordedBy(caller, request.by) });
+    },
+    reply: documents.readScheduleView,
   },
   ListEndpoints: {
     port: 'endpoints',

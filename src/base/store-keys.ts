@@ -92,6 +92,11 @@ export const keys = {
   deployments: `${root}/deploying/`,
   deploying: (name: string): string => `${root}/deploying/${name}`,
   lastDeployment: `${root}/last-deployment`,
+  /** The records of all schedules share a prefix too. Only a client reads a history (deploy/schedules/record.ts). */
+  schedules: `${root}/schedules/`,
+  schedulesOf: (name: string): string => `${root}/schedules/${name}/`,
+  schedule: (name: string, schedule: string): string => `${root}/schedules/${name}/${schedule}`,
+  scheduleHistory: (name: string, schedule: string): string => `${root}/services/${name}/runs/${schedule}/`,
   /** The encrypted secrets of a service by revision, and the pinned public key of each host (deploy/secrets/). */
   secretSets: (name: string): string => `${root}/secrets/${name}/`,
   secretSet: (name: string, revision: string): string => `${root}/secrets/${name}/${revision}`,

@@ -17,6 +17,7 @@ const groups: Record<string, Record<string, Loader>> = {
     logs: () => import('./commands/logs.ts'),
     services: () => import('./commands/services.ts'),
     deployments: () => import('./commands/deployments.ts'),
+    jobs: () => import('./commands/jobs.ts'),
     secrets: () => import('./commands/secrets.ts'),
     restart: async () => (await import('./commands/operate.ts')).operation('restart'),
     stop: async () => (await import('./commands/operate.ts')).operation('stop'),

@@ -21,7 +21,7 @@
  *
  * Some deployments also use plan-job.ts and change-job.ts (jobs), secrets/, and
  * adopted.ts. Between deployments, reconcile.ts, repair.ts, unblock.ts and last-resort.ts tend the hosts. Clients get
- * views.ts, route.ts and staging.ts through service-api.ts.
+ * views.ts, route.ts and staging.ts through service-api.ts. The same loop runs schedules/scheduler.ts.
  */
 
 import { checkServiceName, isServiceName } from '../base/service-names.ts';
@@ -48,6 +48,8 @@ import { type DeploymentsDeps, isOnline, readMembers, readNodes, summaryOf } fro
 import { preflight } from './preflight.ts';
 import { recordAdoptions } from './record-adoptions.ts';
 import { routeDeployments } from './route.ts';
+import { createScheduler, type Scheduler } from './schedules/scheduler.ts';
+import { viewHistories } from './schedules/views.ts';
 import { findRecipients } from './secrets/hosts.ts';
 import { readSecrets, viewSecrets } from './secrets/sets.ts';
 import type { ServiceControl } from './service-api.ts';
@@ -97,13 +99,15 @@ export function createDeployments(ports: DeploymentsDeps): Deployments {
     labels: createLabelReader(store),
   };
 
+  const scheduler = createScheduler(deps);
+
   const deployerOf = (name: string): Deployer => {
     const deployer = deployers.get(name) ?? createDeployer(deps, name, wake);
     deployers.set(name, deployer);
     return deployer;
   };
 
-  /** One round makes three reads, or four with labels, whatever the number of services (P12). */
+  /** One round makes three reads, and one each for labels and schedules, whatever the number of services (P12). */
   const tendAll = async (signal: AbortSignal, kind: 'poll' | undefined): Promise<void> => {
     const [definitions, nodes] = await Promise.all([deps.definitions(), readNodes(deps, kind)]);
     const usesLabels = definitions.some(({ hosts }) => hosts.labels !== undefined);
@@ -123,10 +127,11 @@ export function createDeployments(ports: DeploymentsDeps): Deployments {
       const isSurplus = definition?.removedAt != null && definition.removedAt <= newestSurplus;
       deployerOf(name).tend(definition, { members, epoch, isSurplus }, signal);
     }
+    await scheduler.tend(definitions, members, epoch);
   };
 
   return {
-    control: createServiceControl(deps, deployerOf, wake),
+    control: createServiceControl(deps, deployerOf, scheduler, wake),
     async lead(signal) {
       const stalls = createStallLogger(deps.logger);
       signal.addEventListener('abort', wake, { once: true });
@@ -135,7 +140,9 @@ export function createDeployments(ports: DeploymentsDeps): Deployments {
         wakeUp = new AbortController();
         if (raft.isLeader())
           await tendAll(signal, kind).then(stalls.reset, (thrown) => stalls.report(asClusterError(thrown)));
-        await clock.sleep(Math.max(raft.isLeader() ? 2_000 : 1_000, deps.heartbeatMs), wakeUp.signal, 'poll');
+        const pollMs = Math.max(raft.isLeader() ? 2_000 : 1_000, deps.heartbeatMs);
+        const dueInMs = scheduler.dueInMs();
+        await (dueInMs < pollMs ? clock.sleep(dueInMs, wakeUp.signal) : clock.sleep(pollMs, wakeUp.signal, 'poll'));
       }
       for (const deployer of deployers.values()) deployer.wake();
     },
@@ -181,6 +188,7 @@ async function mayFetch(deps: GatherDeps, nodeId: string, name: string): Promise
 function createServiceControl(
   deps: GatherDeps,
   deployerOf: (name: string) => Deployer,
+  scheduler: Scheduler,
   wake: () => void,
 ): ServiceControl {
   const { store } = deps;
@@ -223,6 +231,9 @@ function createServiceControl(
         const placed = (await readMembers(deps)).filter((node) => matchesPlacement(placement, node));
         return findRecipients(deps, name, definition === null ? placed : manageable(scopeOf(definition), placed));
       }),
+    schedules: async (name) => viewHistories(deps, await existing(name)),
+    changeSchedule: (request) =>
+      asLeader(async () => scheduler.change(await existing(request.service), request).finally(wake)),
     labels: async () => Object.fromEntries(await deps.labels()),
     label: (nodeId, changes) => changeLabels(store, nodeId, changes).finally(wake),
   };

@@ -23,6 +23,7 @@ import type {
 import type { Failure } from '../rollout/record.ts';
 import { partNameSchema, progressSchema, secretNameSchema, serviceNameSchema } from '../services/messages.ts';
 import { isSealedSecret, maxSecrets } from '../services/secrets/format.ts';
+import type { ScheduleControl } from './schedules/api.ts';
 
 const count = z.int().nonnegative();
 
@@ -191,10 +192,12 @@ export interface ScheduleView extends Omit<ScheduleSpec, 'run'> {
   paused: boolean;
   /** ISO 8601. null while it is paused or the service is stopped. */
   nextAt: string | null;
-  /** Newest first. A `ServiceView` has only the latest. */
+  /** Why it does not run although it is not paused. */
+  stalled?: string;
+  /** Those that run, then the ended ones, each newest first. A `ServiceView` has only the latest ended one. */
   runs: RunView[];
   lastSuccessAt?: string;
-  /** The due times with each result since the schedule was first deployed. */
+  /** The due times and requested runs with each result since the schedule was first deployed. */
   totals: Record<Exclude<RunView['state'], 'running'>, number>;
 }
 
@@ -246,7 +249,7 @@ export type StagingView = z.infer<typeof stagingViewSchema>;
  * All methods throw ClusterError. Only the leader serves `plan`, `start`, `staging` and `recipients`; other voters throw
  * 'not-leader'.
  */
-export interface ServiceControl {
+export interface ServiceControl extends ScheduleControl {
   list(): Promise<ServiceView[]>;
   /** Throws 'not-found'. */
   show(name: string): Promise<ServiceDetail>;

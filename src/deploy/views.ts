@@ -13,6 +13,7 @@ import { hasInstance, isOnline, readMembers, summaryOf } from './hosts.ts';
 import { isRolledBackLocally, localRollbackNotes } from './local-rollbacks.ts';
 import type { DeploymentRecord } from './record.ts';
 import { damageNotes } from './repair.ts';
+import { viewSchedules } from './schedules/views.ts';
 import type { InstanceView, ServiceDetail, ServiceReleaseRow, ServiceView } from './service-api.ts';
 import { answerAdvice, nameSome } from './task-rules.ts';
 import { reportedOutages } from './unblock.ts';
@@ -21,9 +22,10 @@ export async function listServices(deps: GatherDeps): Promise<ServiceView[]> {
   const definitions = (await deps.definitions()).filter(({ removedAt }) => removedAt === null);
   const members = definitions.length === 0 ? [] : await readMembers(deps);
   return Promise.all(
-    definitions.map(async (one) =>
-      viewOf(one, members, one.running === null ? null : await deps.journalOf(one.name).current()),
-    ),
+    definitions.map(async (one) => ({
+      ...viewOf(one, members, one.running === null ? null : await deps.journalOf(one.name).current()),
+      ...(await viewSchedules(deps, one)),
+    })),
   );
 }
 
@@ -46,7 +48,8 @@ export async function showService(deps: GatherDeps, definition: Definition): Pro
       failure: entry?.evidence ?? last?.failure ?? null,
     };
   });
-  return { ...viewOf(definition, members, running), releases, deployments: records.map(summariseDeployment) };
+  const view = { ...viewOf(definition, members, running), ...(await viewSchedules(deps, definition)) };
+  return { ...view, releases, deployments: records.map(summariseDeployment) };
 }
 
 export function viewOf(definition: Definition, members: NodeInfo[], running: DeploymentRecord | null): ServiceView {

@@ -80,6 +80,11 @@ export function fakeServices(change: Partial<ServiceControl> = {}): ServiceContr
     staging: async () => null,
     secrets: async () => ({ secrets: [] }),
     recipients: async () => [],
+    schedules: async () => [],
+    changeSchedule: async ({ schedule: name, action }) => {
+      const totals = { succeeded: 0, failed: 0, skipped: 0, missed: 0, lost: 0 };
+      return { name, at: '@daily', timeoutMs: 3_600_000, paused: action === 'pause', nextAt: null, runs: [], totals };
+    },
     labels: async () => ({}),
     label: async (_, changes) =>
       Object.fromEntries(Object.entries(changes).flatMap(([key, value]) => (value === null ? [] : [[key, value]]))),

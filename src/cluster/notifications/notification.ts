@@ -29,6 +29,11 @@ export const notificationTypes = [
   'service.crash-loop',
   'service.guard-bypassed',
   'service.damaged',
+  'job.failed',
+  'job.skipped',
+  'job.missed',
+  'job.lost',
+  'job.stalled',
   'test',
 ] as const;
 export type NotificationType = (typeof notificationTypes)[number];
