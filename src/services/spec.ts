@@ -1,13 +1,76 @@
-/** Applies the `hosts` of a service's spec to a node. Root's programs use this file, so it has no dependencies. */
-import type { Labels, Placement } from '../ports/services.ts';
+/** Applies a service's spec to a node: whether it belongs there, and which processes it runs. Root's programs use this file. */
+import {
+  type Assignment,
+  type Labels,
+  type Placement,
+  type ProcessSpec,
+  type ServiceSpec,
+  webProcess,
+} from '../ports/services.ts';
+
+const matchesAll = ({ names, roles, labels = [] }: Placement): boolean =>
+  names.length + roles.length + labels.length === 0;
 
 /** Whether the service belongs on this node. */
 export function matchesPlacement(
-  { names, roles, labels = [] }: Placement,
+  hosts: Placement,
   node: { nodeId: string; role: Placement['roles'][number]; labels?: Labels | undefined },
 ): boolean {
-  if (names.length + roles.length + labels.length === 0) return true;
+  if (matchesAll(hosts)) return true;
+  const { names, roles, labels = [] } = hosts;
   const hasAll = (wanted: Labels): boolean =>
     Object.entries(wanted).every(([key, value]) => node.labels?.[key] === value);
   return names.includes(node.nodeId) || roles.includes(node.role) || labels.some(hasAll);
 }
+
+export const hasWeb = ({ run, unit }: ServiceSpec): boolean => run.length > 0 || unit !== undefined;
+
+/** False for a release that runs `web`, and nothing else, on each of its hosts. */
+export const hasProcesses = (spec: ServiceSpec): boolean =>
+  spec.processes !== undefined || spec.web?.hosts !== undefined || !hasWeb(spec);
+
+/** One running copy of a process other than `web`. */
+export interface Replica {
+  /** Such as worker.2. */
+  name: string;
+  process: string;
+  singleton?: true;
+}
+
+/** The processes of a release that one host runs. */
+export function selectProcesses(spec: ServiceSpec, assignment: Assignment | null): { web: boolean; replicas: Replica[] } {
+  const isHere = (hosts: Placement | undefined): boolean =>
+    hosts === undefined || (assignment === null ? matchesAll(hosts) : matchesPlacement(hosts, assignment.node));
+  const replicas = Object.entries(spec.processes ?? {}).flatMap(([process, { count, hosts, singleton }]) =>
+    isHere(hosts) && (!singleton || assignment?.singletons.includes(process))
+      ? Array.from({ length: count }, (_, at) => ({ name: `${process}.${at + 1}`, process, ...(singleton && { singleton }) }))
+      : [],
+  );
+  return { web: hasWeb(spec) && isHere(spec.web?.hosts), replicas };
+}
+
+/**
+ * The release as one of its processes sees it: with that process's command, variables, check, limits and stop at the top
+ * level. Default: `web`. Throws an Error if the release has no such replica.
+ */
+export function specOfProcess(spec: ServiceSpec, replica?: string): ServiceSpec {
+  if (replica === undefined && spec.processes === undefined && spec.web === undefined) return spec;
+  const [process = webProcess, number = '1'] = replica?.split('.') ?? [];
+  const layOver = ({ env = {}, expand }: Partial<ProcessSpec> = {}): Pick<ServiceSpec, 'env' | 'expand'> => ({
+    env: { ...spec.env, ...env, CLAUDECLUSTER_PROCESS: process, CLAUDECLUSTER_REPLICA: number },
+    expand: {
+      ...Object.fromEntries(Object.entries(spec.expand ?? {}).filter(([name]) => !Object.hasOwn(env, name))),
+      ...expand,
+    },
+  });
+  if (replica === undefined) return { ...spec, ...layOver(spec.web) };
+  const own = Object.entries(spec.processes ?? {}).find(([name]) => name === process)?.[1];
+  if (own === undefined) throw new Error(`the release has no process ${process}`);
+  const { socket: _socket, ...shared } = spec;
+  const { run, health, limits, stopMs, stopSignal = 'SIGTERM' } = own;
+  return { ...shared, ...layOver(own), run, health, limits, stopMs, stopSignal, port: null };
+}
+
+/** The longest time that an instance may take to stop, in ms. The other processes stop together, after `web`. */
+export const instanceStopMs = ({ stopMs, processes = {} }: ServiceSpec): number =>
+  stopMs + Math.max(0, ...Object.values(processes).map((one) => one.stopMs));

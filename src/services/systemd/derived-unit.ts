@@ -1,0 +1,52 @@
+/**
+ * Writes the units of replicas and runs. A template has only one instance name, so root derives each of them from
+ * claudecluster-service@NAME.service: the user, the sandbox, the environment file and an operator's drop-ins are the same.
+ */
+import { basename, dirname, join } from 'node:path';
+import { type Disk, readTextOrNull, writeTextAtomic } from '../../base/files.ts';
+import { ClusterError } from '../../errors.ts';
+import { type Systemctl, showUnit } from '../../host/managers/systemd/systemctl.ts';
+import { type ServicePaths, serviceUnit } from './paths.ts';
+
+interface UnitHost {
+  paths: ServicePaths;
+  disk: Disk;
+  systemctl: Systemctl;
+}
+
+/** Matches each assignment to these keys, with its continuation lines. */
+const settings = (keys: string): RegExp => new RegExp(`^[ \\t]*(?:${keys})[ \\t]*=(?:.*\\\\\\n)*.*\\n?`, 'gm');
+
+/** An operator's drop-in cannot change these in a derived unit. */
+const identity = 'Description|Type|ExecStart|Restart|Sockets|SyslogIdentifier';
+const ofWeb = /^(?:#.*|LoadCredential=secrets:.*|SetCredential=secrets:.*)\n| ?claudecluster-start@%i\.service/gm;
+
+export const unitFile = ({ dropIns }: ServicePaths, unit: string): string => join(dirname(dropIns), unit);
+
+/**
+ * Returns a function that completes the text of a unit named `claudecluster-…@SERVICE.service`, in which `%i` is the
+ * service. Its argument has sections, and sets what is left out: Description, Type, Restart, SyslogIdentifier, the Exec
+ * commands, the credential `secrets`, the guard's unit, and the limits and mounts of the release. Throws ClusterError
+ * 'service-manager'.
+ */
+export async function readUnitTemplate({ paths, systemctl }: UnitHost): Promise<(own: string) => string> {
+  const unit = serviceUnit(paths.name);
+  const { FragmentPath, DropInPaths } = await showUnit(systemctl, unit, ['FragmentPath', 'DropInPaths']);
+  const template = readTextOrNull(FragmentPath) ?? '';
+  if (template === '')
+    throw new ClusterError('service-manager', `${unit} is masked or missing`, { next: `systemctl unmask ${unit}` });
+  const shared = template.replace(settings(`${identity}|ExecCondition|ExecStop|ExecStopPost`), '').replace(ofWeb, '');
+  // systemd applies the drop-ins for all services by itself, and the guard's own has the settings of `web`.
+  const operators = DropInPaths.split(' ')
+    .filter((path) => basename(dirname(path)).startsWith('claudecluster-service@'))
+    .filter((path) => path !== join(paths.dropIns, '10-release.conf'))
+    .map((path) => (readTextOrNull(path) ?? '').replace(settings(identity), ''));
+  return (own) => [shared, own, ...operators].join('\n');
+}
+
+/** Returns true if it has replaced another text, which systemd reads only at a reload. Throws errno errors. */
+export function writeUnit({ paths, disk }: UnitHost, unit: string, text: string): boolean {
+  const before = readTextOrNull(unitFile(paths, unit));
+  if (before !== text) writeTextAtomic(unitFile(paths, unit), text, disk);
+  return before !== null && before !== text;
+}
