@@ -30,6 +30,25 @@ describe('the instances in a heartbeat', () => {
     expect(JSON.stringify(servicesField(failing(400), olderReportBytes)).length).toBeLessThan(6_200);
   });
 
+  it('keep each valid process once, and an empty list of them', () => {
+    const worker = { name: 'worker', state: 'unhealthy', count: 2, healthy: 0 };
+    const processes = [worker, { ...worker, name: 'a"b' }, 7, { ...worker, reason: 'x'.repeat(900) }];
+    const given = { shop: { ...shop, processes, assigned: [1, 2] }, idle: { ...shop, processes: [], assigned: [1] } };
+    expect(instancesSchema.parse(given)).toEqual({
+      shop: { ...shop, processes: [{ ...worker, reason: 'x'.repeat(120) }], assigned: [1, 2] },
+      idle: { ...shop, processes: [] },
+    });
+  });
+
+  it('lose their workers before an instance, `web` or a singleton is left out', () => {
+    const process = (name: string) => ({ name, state: 'healthy' as const, count: 1, healthy: 1 });
+    const needed = [process('web'), { ...process('beat'), singleton: true as const }];
+    const processes = [...needed, ...Array.from({ length: 30 }, (_, n) => process(`worker-${n}`))];
+    const all = Object.fromEntries(Object.keys(failing(50)).map((name) => [name, { ...shop, processes }]));
+    const { services = {} } = servicesField(all, maxReportBytes);
+    expect(Object.values(services)).toEqual(Array(50).fill({ ...shop, processes: needed }));
+  });
+
   it('prevent the removal of their node only while they run', () => {
     const running = runningServices({ shop, blog: { ...shop, state: 'stopped' }, old: { ...shop, state: 'absent' } });
     expect(() => refuseWithServices('n1', running, ['n2'])).toThrow(/^n1 still runs shop$/);

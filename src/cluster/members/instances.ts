@@ -1,9 +1,9 @@
 /** The instances of services in a node's record: how they are read, how large they get, and what they prevent. */
 import { z } from 'zod';
 import { isBuildHash } from '../../base/build-hash.ts';
-import { isServiceName } from '../../base/service-names.ts';
+import { isPartName, isServiceName } from '../../base/service-names.ts';
 import { ClusterError } from '../../errors.ts';
-import { crashCounting, type InstanceSummary, instanceStates } from '../../ports/services.ts';
+import { crashCounting, type InstanceSummary, instanceStates, webProcess } from '../../ports/services.ts';
 
 type Instances = Record<string, InstanceSummary>;
 
@@ -17,18 +17,44 @@ const adoptionSchema = z.object({
   original: text(64).catch(''),
   bypassed: text(400).exactOptional(),
 });
+/** The fields that an instance and each of its processes have. */
+const healthFields = {
+  state: z.enum(instanceStates).catch('unhealthy'),
+  reason: text(120).optional().catch(undefined),
+  restarts: z.int().min(0).max(crashCounting.max).optional().catch(undefined),
+  lastCrash: text(120).optional().catch(undefined),
+};
+const withoutEmpty = (fields: object) => Object.fromEntries(Object.entries(fields).filter(([, one]) => one));
+
+/** More than a manifest may have. */
+const maxProcesses = 101;
+const replicas = z.int().min(0).max(10_000);
+const processSchema = z
+  .object({
+    name: z.string().refine(isPartName),
+    count: replicas,
+    healthy: replicas,
+    singleton: z.literal(true).optional().catch(undefined),
+    ...healthFields,
+  })
+  .transform(({ name, state, count, healthy, ...more }) => ({ name, state, count, healthy, ...withoutEmpty(more) }));
+/** A name counts once, because it becomes the label of a metric. */
+const processesSchema = z.array(z.unknown()).transform((all) => {
+  const valid = all.slice(0, maxProcesses).flatMap((one) => processSchema.safeParse(one).data ?? []);
+  return [...new Map(valid.map((one) => [one.name, one])).values()];
+});
+
 const summarySchema = z.object({
   release: text(64),
   version: text(128).catch(''),
-  state: z.enum(instanceStates).catch('unhealthy'),
-  reason: text(120).optional().catch(undefined),
+  ...healthFields,
+  processes: processesSchema.optional().catch(undefined),
+  assigned: z.tuple([z.int().nonnegative(), z.int().nonnegative()]).optional().catch(undefined),
   port: z.int().min(1).max(65_535).optional().catch(undefined),
   onTrial: z.literal(true).optional().catch(undefined),
   secrets: text(64).optional().catch(undefined),
   lastResort: z.literal(true).optional().catch(undefined),
   adopted: adoptionSchema.optional().catch(undefined),
-  restarts: z.int().min(0).max(crashCounting.max).optional().catch(undefined),
-  lastCrash: text(120).optional().catch(undefined),
   outageIn: text(100).optional().catch(undefined),
   localRollback: text(64).optional().catch(undefined),
   damaged: z.array(z.string().refine(isBuildHash)).max(8).optional().catch(undefined),
@@ -42,8 +68,7 @@ export const instancesSchema = z.unknown().transform((value): Instances => {
     const { data } = summarySchema.safeParse(entry);
     if (data === undefined || !isServiceName(name)) continue;
     const { release, version, state, ...optional } = data;
-    const present = Object.fromEntries(Object.entries(optional).filter(([, one]) => one));
-    instances[name] = { release, version, state, ...present };
+    instances[name] = { release, version, state, ...withoutEmpty(optional) };
   }
   return instances;
 });
@@ -51,16 +76,35 @@ export const instancesSchema = z.unknown().transform((value): Instances => {
 /** Room for the other fields of a record. */
 const otherFieldsBytes = 2_048;
 
-/** The `services` field of a record of at most `recordBytes`. If it is too large, reasons go first, then instances. */
+const bytesOf = (value: unknown): number => Buffer.byteLength(JSON.stringify(value));
+
+function withoutReasons({ reason: _, lastCrash: _why, damage: _how, ...summary }: InstanceSummary): InstanceSummary {
+  const processes = summary.processes?.map(({ reason: _reason, lastCrash: _crash, ...process }) => process);
+  return { ...summary, ...(processes && { processes }) };
+}
+
+/** The leader decides by `web` and by the singletons. The other processes are only shown. */
+function withoutWorkers(summary: InstanceSummary): InstanceSummary {
+  const processes = summary.processes?.filter(({ name, singleton }) => name === webProcess || singleton);
+  return { ...summary, ...(processes && { processes }) };
+}
+
+/**
+ * The `services` field of a record of at most `recordBytes`. If it is too large, reasons go first, then processes, then
+ * instances.
+ */
 export function servicesField(instances: Instances, recordBytes: number): { services?: Instances } {
-  const entries = Object.entries(instances);
-  if (entries.length === 0) return {};
-  const bytesOf = (value: unknown): number => Buffer.byteLength(JSON.stringify(value));
+  if (Object.keys(instances).length === 0) return {};
   let leftBytes = recordBytes - otherFieldsBytes;
-  if (bytesOf(instances) <= leftBytes) return { services: instances };
+  let entries = Object.entries(instances);
+  for (const shorten of [withoutReasons, withoutWorkers]) {
+    const services = Object.fromEntries(entries);
+    if (bytesOf(services) <= leftBytes) return { services };
+    entries = entries.map(([name, summary]) => [name, shorten(summary)]);
+  }
   const services: Instances = {};
   entries.sort(([, one], [, two]) => Number(one.state === 'absent') - Number(two.state === 'absent'));
-  for (const [name, { reason: _, lastCrash: _why, damage: _how, ...summary }] of entries) {
+  for (const [name, summary] of entries) {
     leftBytes -= bytesOf({ [name]: summary });
     if (leftBytes >= 0) services[name] = summary;
   }
