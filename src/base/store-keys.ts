@@ -88,6 +88,9 @@ export const keys = {
   /** The definitions of all services share a prefix, so that one read finds every change (P12). */
   definitions: `${root}/service-definitions/`,
   definition: (name: string): string => `${root}/service-definitions/${name}`,
+  /** The hosts of each service that has singletons or processes with `hosts` (deploy/assignments/). */
+  assignments: `${root}/assignments/`,
+  assignmentsOf: (name: string): string => `${root}/assignments/${name}`,
   /** The id of each running deployment, and of the one that began last. */
   deployments: `${root}/deploying/`,
   deploying: (name: string): string => `${root}/deploying/${name}`,

@@ -20,6 +20,7 @@ import { emptyRelease, emptyReleaseRef } from '../services/base-directory.ts';
 import type { ServiceRelease } from '../services/messages.ts';
 import { type LocalRollback, withRollbacks } from './local-rollbacks.ts';
 import { type Pace, paceAfter, paceSchema } from './pace.ts';
+import { hasWeb, partsOf } from './processes.ts';
 import type { DeploymentRecord } from './record.ts';
 import type { DeploymentSummary } from './service-api.ts';
 import { defaultTiming, isDone } from './task-rules.ts';
@@ -166,16 +167,18 @@ export function findRelease(definition: Definition | null, hash: string | null |
 export const refOf = ({ buildHash, version, gitCommit }: ReleaseRef): ReleaseRef => ({ buildHash, version, gitCommit });
 
 export function asKnownRelease({ version, spec, sizeBytes }: ServiceRelease): KnownRelease {
-  const { port, readyMs, soakMs, stopMs, atOnce, env, atOncePercent, drainMs, settleMs, unit } = spec;
+  const { port, readyMs, soakMs, atOnce, env, atOncePercent, drainMs, settleMs, unit } = spec;
   // A variable that the manifest sets is set on every host.
   const given = { ...env, ...spec.expand };
   const requires = spec.requires.filter((name) => !Object.hasOwn(given, name) || given[name] === '');
   const jobs = jobKinds.filter((kind) => spec[kind] !== undefined);
   const format = spec.v === 1 ? undefined : spec.v;
-  const traits = { format, socket: spec.socket, checksProcessOnly: spec.health.kind === 'process' || undefined };
+  const parts = partsOf(spec);
+  const checksProcessOnly = (spec.health.kind === 'process' && hasWeb(parts)) || undefined;
+  const traits = { format, socket: spec.socket, checksProcessOnly };
   const optional = { atOncePercent, drainMs, settleMs, unit, ...traits, jobs: jobs.length > 0 ? jobs : undefined };
   const present = Object.fromEntries(Object.entries(optional).filter(([, value]) => value !== undefined));
-  return { version, settings: { ...present, port, readyMs, soakMs, stopMs, atOnce, requires, sizeBytes } };
+  return { version, settings: { ...present, ...parts, port, readyMs, soakMs, atOnce, requires, sizeBytes } };
 }
 
 /** Returns the list with `release` first. The current, the previous and the adopted release are never dropped. */

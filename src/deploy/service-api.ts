@@ -91,6 +91,10 @@ export const deployRequestSchema = z
   .refine(({ action, options }) => action === 'secrets' || options?.acceptOld === undefined, {
     path: ['options', 'acceptOld'],
     message: "allowed only for the action 'secrets'",
+  })
+  .refine(({ action, options }) => action === 'restart' || options?.process === undefined, {
+    path: ['options', 'process'],
+    message: "allowed only for the action 'restart'",
   });
 
 export interface DeployRequest extends z.infer<typeof deployRequestSchema> {
@@ -106,8 +110,19 @@ export interface PlannedHost {
   /** null if the service does not run there yet. */
   from: ReleaseRef | null;
   state: InstanceState | 'offline';
+  /** The state of `web` alone, 'absent' on a host without it. Absent if `state` says the same. */
+  web?: InstanceState;
   /** 'retire': it stops running the service. 'later': it is offline and follows when it returns. */
   does: 'change' | 'retire' | 'nothing' | 'later';
+}
+
+export interface PlannedProcess {
+  name: string;
+  /** Its replicas on each host. */
+  count: number;
+  singleton?: true;
+  /** For a singleton: the host that keeps it, or else those among which the leader chooses. */
+  hosts: string[];
 }
 
 export interface DeployPlan {
@@ -134,6 +149,10 @@ export interface DeployPlan {
   jobs?: JobKind[];
   /** Present behind a load balancer. */
   rotation?: RotationTiming;
+  /** Where the processes of the target run. Absent if it has only `web`, on all hosts. */
+  processes?: PlannedProcess[];
+  /** For 'restart': only this process restarts. */
+  process?: string;
 }
 
 export interface InstanceView {

@@ -44,6 +44,8 @@ export interface Deployment {
   served?: string[];
   /** For 'restart': only this process restarts. */
   process?: string;
+  /** A known release of the service needs an `Assignment` on its hosts. */
+  assigns?: true;
   /** For 'remove': the `data` directories stay on the hosts. */
   keepData?: true;
   /** The local rollbacks that hosts reported at the start. */
@@ -89,6 +91,8 @@ export type ReleaseSettings = ReleaseTiming &
 export interface InstanceNotes {
   /** The state of the instance before this task changed it. */
   stateBefore?: InstanceState;
+  /** Its `web` was healthy then, although another process was not. */
+  servedBefore?: true;
   /** For a service with secrets: the revision that the host had committed. */
   secretsBefore?: string;
   /** The release listens only on loopback, unlike the one before it. */

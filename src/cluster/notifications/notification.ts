@@ -29,6 +29,8 @@ export const notificationTypes = [
   'service.crash-loop',
   'service.guard-bypassed',
   'service.damaged',
+  'service.singleton-unknown',
+  'service.singleton-known',
   'job.failed',
   'job.skipped',
   'job.missed',
