@@ -22,6 +22,15 @@ export function checkServiceName(name: string): string {
   throw new ClusterError('usage', 'invalid service name', { seen, wanted: serviceNameRule, next });
 }
 
+/**
+ * Names the command that deploys a service, for advice. A name with a hyphen may be that of an environment, and then
+ * the bare command would deploy production.
+ */
+export function deployCommand(service: string, flag?: string): string {
+  if (!service.includes('-')) return `\`claudecluster deploy${flag ? ` ${flag}` : ''}\``;
+  return `your \`deploy\` command for ${service}${flag ? ` with \`${flag}\`` : ''}`;
+}
+
 /** The ids of one service sort by time. `startedAt` is ISO 8601, and `suffix` has hex digits. */
 export function deploymentId(service: string, startedAt: string, suffix: string): string {
   return `d-${service}-${startedAt.replace(/\D/g, '').slice(0, 14)}-${suffix}`;

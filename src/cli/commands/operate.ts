@@ -2,6 +2,7 @@
 import type { Register } from '../register.ts';
 import { changeNamedService } from '../services/change.ts';
 import { type ChangeOptions, withChangeFlags } from '../services/flags.ts';
+import { onService, withNamedService, withService } from '../services/service-argument.ts';
 
 const descriptions = {
   restart: 'restart a service host by host, and check each one',
@@ -13,13 +14,12 @@ export function operation(action: keyof typeof descriptions): { register: Regist
   return {
     register(program) {
       withChangeFlags(
-        program.command(action),
+        (action === 'stop' ? withNamedService : withService)(program.command(action)),
         `claudecluster ${action} shop`,
         `claudecluster ${action} shop --yes --json`,
       )
         .description(descriptions[action])
-        .argument('<NAME>', 'the service')
-        .runs((ctx, name: string, options: ChangeOptions) => changeNamedService(ctx, action, name, options));
+        .runs(onService((ctx, name, options: ChangeOptions) => changeNamedService(ctx, action, name, options)));
     },
   };
 }

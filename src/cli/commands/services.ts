@@ -7,6 +7,7 @@ import { detailLines, listLines, readService, readServices } from '../../client/
 import { type Register, refuseUnknownSubcommand, withGlobals, withVia } from '../register.ts';
 import { changeNamedService, changeService } from '../services/change.ts';
 import { answerHelp, type ChangeOptions, withChangeFlags, withRolloutFlags } from '../services/flags.ts';
+import { type EnvOption, onService, withNamedService, withService } from '../services/service-argument.ts';
 import { registerAdoption } from './adopt.ts';
 import { registerCheck } from './services-check.ts';
 
@@ -19,36 +20,32 @@ export const register: Register = (program) => {
     .examples('claudecluster services', 'claudecluster services list --json')
     .runs(list, '');
   refuseUnknownSubcommand(services);
-  withVia(withGlobals(services.command('show')))
+  withVia(withGlobals(withService(services.command('show'))))
     .description('show the hosts, releases and deployments of a service')
-    .argument('<NAME>', 'the service')
     .examples('claudecluster services show shop')
-    .runs(show, '');
+    .runs(onService(show), '');
   registerCheck(services);
-  withVia(withGlobals(services.command('create')))
+  withVia(withGlobals(withService(services.command('create'))))
     .description('create a service, so that a deployer can deploy it')
-    .argument('<NAME>', 'the name in its manifest')
     .option('--yes', 'accepted for scripts (default: this command never asks)')
     .examples('claudecluster services create shop')
-    .runs(create, '');
+    .runs(onService(create), '');
   withChangeFlags(
-    withRolloutFlags(services.command('answer')),
+    withRolloutFlags(withNamedService(services.command('answer'))),
     'claudecluster services answer shop done',
     'claudecluster services answer shop again --yes',
   )
     .description('continue after a releaseCommand whose result is unknown')
-    .argument('<NAME>', 'the service')
     .argument('<done|again>', answerHelp)
-    .runs(answer);
+    .runs(onService(answer));
   withChangeFlags(
-    services.command('remove'),
+    withNamedService(services.command('remove')),
     'claudecluster services remove shop --dry-run   list the data that would be deleted',
     'claudecluster services remove shop --keep-data',
   )
     .description('stop a service and delete its releases, secrets and data directories')
     .option('--keep-data', 'leave the data directories on the hosts (default: list and delete them)')
-    .argument('<NAME>', 'the service')
-    .runs((ctx, name: string, options: ChangeOptions) => changeNamedService(ctx, 'remove', name, options));
+    .runs(onService((ctx, name, options: ChangeOptions) => changeNamedService(ctx, 'remove', name, options)));
   registerAdoption(services);
 };
 
@@ -63,11 +60,12 @@ async function show(ctx: Context, name: string, options: GlobalOptions): Promise
   return printResult(ctx, options, detail, detailLines(detail));
 }
 
-async function create(ctx: Context, name: string, options: GlobalOptions): Promise<ExitCode> {
+async function create(ctx: Context, name: string, options: GlobalOptions & EnvOption): Promise<ExitCode> {
   checkServiceName(name);
   await withSession(ctx, options, ({ services }) => services.create(name, ctx.user));
+  const flag = options.env === undefined ? '' : ` --env ${options.env}`;
   return printResult(ctx, options, { service: name }, [
-    line(`${name} is created. Deploy it with: claudecluster deploy DIR`),
+    line(`${name} is created. Deploy it with: claudecluster deploy DIR${flag}`),
   ]);
 }
 
