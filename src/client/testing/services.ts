@@ -1,7 +1,7 @@
 /** Documents of a service named shop, and a scripted ServiceControl, for tests. */
 
 import type { UpdateRecord } from '../../cluster/update/record.ts';
-import type { DeployPlan, ServiceControl, ServiceDetail, ServiceView } from '../../deploy/service-api.ts';
+import type { DeployPlan, ScheduleView, ServiceControl, ServiceDetail, ServiceView } from '../../deploy/service-api.ts';
 import { fakeRecord, newVersion } from './documents.ts';
 
 const nodeIds = ['n1', 'n2', 'n3'];
@@ -31,6 +31,39 @@ export function fakeServiceView(change: Partial<ServiceView> = {}): ServiceView 
 export function fakeServiceDetail(change: Partial<ServiceDetail> = {}): ServiceDetail {
   const current = { ...running, role: 'current', blocked: null, failure: null } as const;
   return { ...fakeServiceView(), releases: [current], deployments: [], ...change };
+}
+
+/** The service with a worker that crashes on n2, a singleton on the silent n3, and a schedule whose last run failed. */
+export function fakeProcessesDetail(change: Partial<ServiceDetail> = {}): ServiceDetail {
+  const web = { name: 'web', state: 'healthy', count: 1, healthy: 1 } as const;
+  const worker = { name: 'worker', state: 'healthy', count: 2, healthy: 2 } as const;
+  const crashed = { state: 'unhealthy', reason: 'worker.2: exit code 1', restarts: 2, lastCrash: 'exit code 1' } as const;
+  const changes = [
+    { processes: [web, worker] },
+    { ...crashed, healthy: false, processes: [web, { ...worker, ...crashed, healthy: 1 }] },
+    { state: 'offline' as const, healthy: false, url: null, reason: 'the node is offline', release: null },
+  ];
+  const run = { schedule: 'cleanup', nodeId: 'n1', id: 'a'.repeat(16) };
+  const cleanup: ScheduleView = {
+    name: 'cleanup',
+    at: '0 3 * * *',
+    timeZone: 'Europe/Berlin',
+    timeoutMs: 3_600_000,
+    paused: false,
+    nextAt: '2026-02-18T02:00:00.000Z',
+    lastSuccessAt: '2026-02-16T02:00:00.000Z',
+    runs: [
+      { ...run, dueAt: '2026-02-17T02:00:00.000Z', state: 'failed', why: 'exit code 2' },
+      { ...run, dueAt: '2026-02-16T02:00:00.000Z', state: 'succeeded', why: '' },
+    ],
+    totals: { succeeded: 40, failed: 1, skipped: 0, missed: 0, lost: 0 },
+  };
+  return fakeServiceDetail({
+    nodes: fakeServiceView().nodes.map((node, at) => ({ ...node, ...changes[at] })),
+    singletons: [{ name: 'beat', nodeId: 'n3', state: 'unknown' }],
+    schedules: [cleanup],
+    ...change,
+  });
 }
 
 export function fakeDeployPlan(change: Partial<DeployPlan> = {}): DeployPlan {
