@@ -1,6 +1,6 @@
 import { describe, expect, it, vi } from 'vitest';
 import type { Session } from '../../client/session.ts';
-import { fakeServiceDetail, fakeServices } from '../../client/testing/services.ts';
+import { fakeProcessesDetail, fakeServiceDetail, fakeServices } from '../../client/testing/services.ts';
 import { ClusterError } from '../../errors.ts';
 import type { LogPage } from '../../services/messages.ts';
 import { type FakeWorld, fakeSession, fakeStatus, fakeWorld, newRelease, run, unavailable } from '../testing/fakes.ts';
@@ -110,5 +110,59 @@ describe('logs', () => {
     const { code, out, err } = await run(['logs', 'shop', '-f'], world);
     expect([code, out().match(/line \d/g)]).toEqual([0, ['line 1', 'line 2', 'line 3']]);
     expect(err().match(/no log from n1/g)).toHaveLength(1);
+  });
+});
+
+describe('logs of processes and jobs', () => {
+  const writers = [{}, { process: 'worker.2' }, { job: 'cleanup' }];
+  /** It ignores the filter, as a node of an older release does. */
+  const unfiltered = async (): Promise<LogPage> => ({
+    ...page(3),
+    lines: page(1, 2, 3).lines.map((line, index) => ({ ...line, ...writers[index] })),
+  });
+  const logs = (flags: string, read: Session['serviceLogs'] = unfiltered, detail = fakeProcessesDetail()) =>
+    run(`logs shop --node n1 ${flags}`.trim().split(' '), worldOf(read, detail));
+
+  it.each([
+    ['', ['web | line 1', 'worker.2 | line 2', 'cleanup | line 3']],
+    ['--process web', ['web | line 1']],
+    ['--process worker', ['worker.2 | line 2']],
+    ['--process worker.1', []],
+    ['--process beat', []],
+    ['--job cleanup', ['cleanup | line 3']],
+    ['--job run', []],
+  ])('shows only the lines that "%s" selects, even if a node sends others', async (flags, lines) => {
+    const { code, out } = await logs(flags);
+    expect([code, out().match(/\S+ \|.*/g) ?? []]).toEqual([0, lines]);
+  });
+
+  it('names the process or the job in JSON', async () => {
+    expect((await logs('--json')).json()).toMatchObject([{ process: 'web' }, ...writers.slice(1)]);
+  });
+
+  it('sends the filter with every request while it follows', async () => {
+    const read = vi.fn<Session['serviceLogs']>(async (_, { cursor }) => {
+      if (cursor) world.interrupt.abort();
+      return unfiltered();
+    });
+    const world: FakeWorld = worldOf(read, fakeProcessesDetail());
+    const { out } = await run(['logs', 'shop', '--node', 'n1', '--job', 'cleanup', '-f'], world);
+    expect(read.mock.calls.map(([, query]) => query.job)).toEqual(['cleanup', 'cleanup']);
+    expect(out()).not.toMatch(/web|worker/);
+  });
+
+  it.each([
+    ['--process wroker', 'one of web, worker, beat'],
+    ['--process Worker! -f', 'one of web, worker, beat'],
+    ['--job backup', 'one of cleanup, run'],
+    ['--process cleanup', 'claudecluster logs shop --job cleanup'],
+    ['--process worker --job cleanup', 'name only one of them'],
+  ])('answers %s with "%s"', async (flags, advice) => {
+    const { code, err } = await logs(flags);
+    expect([code, err()]).toEqual([2, expect.stringContaining(advice)]);
+  });
+
+  it('shows the lines of a process that only a rolled-back release had', async () => {
+    expect((await logs('--process worker', unfiltered, fakeServiceDetail())).out()).toContain('worker.2 | line 2');
   });
 });

@@ -13,6 +13,8 @@ import { type Register, withGlobals, withVia } from '../register.ts';
 interface LogsOptions extends GlobalOptions {
   follow?: boolean;
   node?: string[];
+  process?: string;
+  job?: string;
   release?: string;
   since?: string;
   lines?: string;
@@ -32,21 +34,25 @@ export const register: Register = (program) => {
       'only this host; may be repeated (default: all hosts of the service)',
       (name: string, earlier: string[] | undefined) => [...(earlier ?? []), name],
     )
+    .option('--process <name>', 'only lines of this process, such as web or worker, or of one replica, such as worker.2 (default: all)')
+    .option('--job <name>', 'only lines of this schedule; `run` selects detached commands (default: all)')
     .option('--release <version|hash>', 'only lines of this release (default: all releases)')
     .option('--since <duration>', 'only lines of this age or less, such as 30m or 48h (default: any age)')
     .option('-n, --lines <count>', `how many of the latest lines (default ${defaultLines}; ${maxLines} with --since)`)
     .examples(
       'claudecluster logs shop -f',
       'claudecluster logs shop --node host2 --since 1h',
+      'claudecluster logs shop --process worker',
+      'claudecluster logs shop --job cleanup --since 24h',
       'claudecluster logs shop --release 1.9.0    if it failed, its last lines come first',
     )
     .runs(logs);
 };
 
-function requestOf(service: string, { node, release, since, lines }: LogsOptions): LogRequest {
+function requestOf(service: string, { node, process, job, release, since, lines }: LogsOptions): LogRequest {
   const sinceMs = since === undefined ? undefined : parseDuration(since, '--since');
   const limit = parseCount(lines ?? String(since === undefined ? defaultLines : maxLines), '--lines', 0);
-  if (limit <= maxLines) return { service, nodes: node, release, sinceMs, limit };
+  if (limit <= maxLines) return { service, nodes: node, process, job, release, sinceMs, limit };
   throw new ClusterError('usage', '--lines: too many', { seen: String(limit), wanted: `at most ${maxLines}` });
 }
 

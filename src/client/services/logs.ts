@@ -1,15 +1,17 @@
 /** Collects the log of a service from its hosts and merges it by time, once or continuously. */
 import { isBuildHash, isHashPrefix } from '../../base/build-hash.ts';
-import { checkServiceName } from '../../base/service-names.ts';
+import { checkServiceName, isPartName } from '../../base/service-names.ts';
 import type { ServiceDetail } from '../../deploy/service-api.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { ReleaseRef } from '../../ports/release-info.ts';
+import { webProcess } from '../../ports/services.ts';
+import { isProcessOrReplica, isSelected, type LogWriter, oneOffJob, processOf } from '../../services/log-sources.ts';
 import type { LogLine, LogQuery } from '../../services/messages.ts';
 import { type Line, releaseText, short, span } from '../render/text.ts';
 import type { NodeEndpoint, Session } from '../session.ts';
 import { plainOutput, withoutRepeats } from './error-line.ts';
-import { locateService, type PartialView } from './partial.ts';
+import { locateService, type MaybePartial, type PartialView } from './partial.ts';
 import { listText } from './words.ts';
 
 const hostsAtOnce = 16;
@@ -22,7 +24,8 @@ const maxPages = 32;
 /** A follower stops reading while this many lines wait to be printed. */
 const maxWaitingLines = 20_000;
 
-export interface LogRequest {
+/** `process` is a process or one of its replicas. */
+export interface LogRequest extends LogWriter {
   service: string;
   /** Default: all hosts of the service. */
   nodes?: string[] | undefined;
@@ -111,29 +114,38 @@ export async function followLogs(
   }
 }
 
-/** "2026-02-17T15:00:00.000Z host1 1.8.0 | listening" */
-export function logLine({ at, nodeId, version, release, text }: HostLogLine): Line {
-  const source = ` ${version || short(release) || '-'} | `;
+/** "2026-02-17T15:00:00.000Z host1 1.8.0 worker.2 | ready" */
+export function logLine({ at, nodeId, version, release, process, job = process, text }: HostLogLine): Line {
+  const source = ` ${version || short(release) || '-'}${job ? ` ${job}` : ''} | `;
   return [span(at && `${at} `, 'dim'), span(nodeId, 'bold'), span(source, 'dim'), span(plainOutput(text))];
 }
 
 interface Host extends NodeEndpoint {
   /** It is offline and was not asked for by name, so waiting for it is pointless. */
   isSkipped: boolean;
+  /** The service has more than `web`, so the lines of `web` name their process too. */
+  namesWeb: boolean;
 }
 
 async function readLatest(session: Session, request: LogRequest) {
-  const { service, sinceMs, limit } = request;
+  const { service, process, job, sinceMs, limit } = request;
+  if (process !== undefined && job !== undefined)
+    throw new ClusterError('usage', 'a line belongs to a process or to a job', { next: 'name only one of them' });
   const { detail, hosts } = await findHosts(session, request);
+  const unknown = unknownWriter(detail, request);
+  const isValid = (process === undefined || isProcessOrReplica(process)) && (job === undefined || isPartName(job));
+  if (!isValid) throw unknown ?? new ClusterError('usage', `invalid name: ${process ?? job}`);
   const release = request.release === undefined ? undefined : resolveRelease(detail, request.release);
-  const query = { service, ...(release === undefined ? {} : { release }) };
+  const query = { service, ...(release && { release }), ...(process && { process }), ...(job && { job }) };
   const latest = { ...query, limit: Math.max(1, limit), ...(sinceMs === undefined ? {} : { sinceMs }) };
   const logs: CollectedLogs = { failure: failureOf(detail, request, release), lines: [], unreachable: [] };
   if (detail.partial !== undefined) logs.partial = detail.partial;
   const cursors = new Map<string, string>();
+  let hasLines = false;
   const read = async (host: Host): Promise<void> => {
     try {
       for await (const lines of latestPages(session, host, latest, cursors)) {
+        hasLines ||= lines.length > 0;
         if (limit > 0) logs.lines = byTime([...lines, ...logs.lines]).slice(-limit);
       }
     } catch (thrown) {
@@ -144,7 +156,27 @@ async function readLatest(session: Session, request: LogRequest) {
   };
   const limited = createLimiter(hostsAtOnce);
   await Promise.all(hosts.map((host) => limited(() => read(host))));
+  // A process of a release that was rolled back is no longer known, but its lines tell why.
+  if (unknown !== null && !hasLines) throw unknown;
   return { logs, query, cursors, hosts };
+}
+
+/** The error for a process or a job that the service does not have now, or null. A partial view does not know them all. */
+function unknownWriter(detail: MaybePartial<ServiceDetail>, { process, job }: LogWriter): ClusterError | null {
+  const { name, nodes, singletons = [], schedules = [], partial } = detail;
+  const running = nodes.filter(({ release }) => release !== null).map(({ processes }) => processes);
+  const processes = [...running.flatMap((all) => all ?? { name: webProcess }), ...singletons].map((one) => one.name);
+  const known = {
+    process: running.length === 0 ? [webProcess, ...processes] : [...new Set(processes)],
+    job: [...schedules.map((one) => one.name), oneOffJob],
+  };
+  const [kind, other] = job === undefined ? (['process', 'job'] as const) : (['job', 'process'] as const);
+  const given = job ?? (process && processOf(process));
+  if (given === undefined || known[kind].includes(given) || partial !== undefined) return null;
+  return new ClusterError('not-found', `${name} has no ${kind} "${given}"`, {
+    wanted: known[kind].length === 0 ? `a job: ${known.job.join(', ')}` : `one of ${known[kind].join(', ')}`,
+    next: `claudecluster ${known[other].includes(given) ? `logs ${name} --${other} ${given}` : `services show ${name}`}`,
+  });
 }
 
 /** Yields the last `limit` lines of a host, the newest page first. */
@@ -159,7 +191,7 @@ async function* latestPages(
   for (let count = 1; ; count++) {
     yield page.lines;
     limit -= page.lines.length;
-    if (page.earlier === undefined || limit <= 0) return;
+    if (page.earlier === undefined || limit <= 0 || page.lines.length === 0) return;
     if (count === maxPages) throw new ClusterError('refused', `lines before its last ${maxPages} MB are left out`);
     // A follower continues from the newest page, so these cursors are dropped.
     page = await readPage(session, host, { ...query, limit, cursor: page.earlier }, new Map());
@@ -168,20 +200,23 @@ async function* latestPages(
 
 async function readPage(
   session: Session,
-  { nodeId, address, isSkipped }: Host,
+  { nodeId, address, isSkipped, namesWeb }: Host,
   query: LogQuery,
   cursors: Map<string, string>,
 ): Promise<{ lines: HostLogLine[]; more: boolean; earlier: string | undefined }> {
   if (isSkipped) throw new ClusterError('unavailable', 'the node is offline');
   const { lines, cursor, more, earlier } = await session.serviceLogs({ nodeId, address }, query);
   if (cursor !== '') cursors.set(nodeId, cursor);
-  return { lines: lines.map((one) => ({ ...one, nodeId })), more, earlier };
+  // A node of an older release ignores the filter, and returns the lines of `web`.
+  const selected = lines.filter((one) => isSelected(query, one));
+  const named = (one: LogLine): LogLine => (namesWeb && one.job === undefined ? { process: webProcess, ...one } : one);
+  return { lines: selected.map((one) => ({ ...named(one), nodeId })), more, earlier };
 }
 
 async function findHosts(
   session: Session,
   { service, nodes: named = [] }: LogRequest,
-): Promise<{ detail: ServiceDetail & Pick<CollectedLogs, 'partial'>; hosts: Host[] }> {
+): Promise<{ detail: MaybePartial<ServiceDetail>; hosts: Host[] }> {
   const [detail, nodes] = await locateService(session, checkServiceName(service));
   const unknown = named.find((name) => !nodes.some(({ nodeId }) => nodeId === name));
   if (unknown !== undefined) {
@@ -191,9 +226,12 @@ async function findHosts(
   // A host on which the first release failed runs nothing now, but it has the log.
   const involved = [...detail.nodes, ...detail.releases.flatMap(({ failure }) => failure ?? [])];
   const wanted = new Set(named.length > 0 ? named : involved.map(({ nodeId }) => nodeId));
+  const namesWeb = detail.schedules !== undefined || detail.nodes.some(({ processes }) => processes !== undefined);
   const hosts = nodes
     .filter(({ nodeId }) => wanted.has(nodeId))
-    .map(({ nodeId, address, status }) => ({ nodeId, address, isSkipped: status === 'offline' && named.length === 0 }));
+    .map(({ nodeId, address, status }) => {
+      return { nodeId, address, isSkipped: status === 'offline' && named.length === 0, namesWeb };
+    });
   return { detail, hosts };
 }
 
@@ -215,9 +253,11 @@ function resolveRelease({ name, releases, deployments }: ServiceDetail, given: s
 
 function failureOf(
   { releases, deployment }: ServiceDetail,
-  { nodes = [], sinceMs, limit }: LogRequest,
+  { nodes = [], process, job, sinceMs, limit }: LogRequest,
   release: string | undefined,
 ): CollectedLogs['failure'] {
+  // The recorded lines do not name their process.
+  if (process !== undefined || job !== undefined) return null;
   // The recorded lines have no times, so a request for a period gets them only if it names the release.
   const latest =
     deployment?.outcome === 'committed' || sinceMs !== undefined ? undefined : deployment?.target.buildHash;

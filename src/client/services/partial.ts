@@ -15,7 +15,7 @@ export interface PartialView {
   unreachable: string[];
 }
 
-type MaybePartial<T> = T & { partial?: PartialView };
+export type MaybePartial<T> = T & { partial?: PartialView };
 
 /** Returns `read`, or `instead` with a survey if the store does not respond. Throws ClusterError. */
 async function orFromHosts<T>(

@@ -38,3 +38,24 @@ it('the latest lines that exceed a page continue in an earlier one, across files
   expect([...oldest.lines, ...newest.lines].map(({ text }) => Number(text))).toEqual(numbers);
   expect(oldest.earlier).toBeUndefined();
 });
+
+it.each<[Partial<LogQuery>, string]>([
+  [{}, 'abcd'],
+  [{ process: 'web' }, 'a'],
+  [{ process: 'worker' }, 'bc'],
+  [{ process: 'worker.2', limit: 1 }, 'c'],
+  [{ job: 'cleanup', cursor: '0:0' }, 'd'],
+])('the log files of a service with workers and jobs answer %j', async (query, texts) => {
+  const dir = mkdtempSync(join(tmpdir(), 'service-log-'));
+  onTestFinished(() => rmSync(dir, { recursive: true }));
+  const at = '2026-01-01T00:00:00Z';
+  const lines = [
+    { text: 'a' },
+    { text: 'b', process: 'worker.1' },
+    { text: 'c', process: 'worker.2' },
+    { text: 'd', job: 'cleanup' },
+  ].map((line) => ({ at, release: 'r', version: '1', ...line }));
+  createLogWriter(dir)(lines);
+  const page = await readLog(dir, { service: 'shop', limit: 10, ...query }, at);
+  expect(page.lines).toEqual(lines.filter(({ text }) => texts.includes(text)));
+});

@@ -1,4 +1,7 @@
-import { expect, it } from 'vitest';
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { expect, it, onTestFinished } from 'vitest';
 import type { LogQuery } from '../messages.ts';
 import { isBefore, type JournalReader } from './journal.ts';
 import { readServiceLog } from './logs.ts';
@@ -13,8 +16,10 @@ const mark = (release: string) => ({
 });
 
 /** Reads a journal that has one of `rows` per second. */
-function read(rows: Record<string, unknown>[], query: Partial<LogQuery> = {}) {
+function read(rows: Record<string, unknown>[], query: Partial<LogQuery> = {}, events = '/nonexistent') {
+  let reads = 0;
   const journal: JournalReader = ({ matches, from, reverse, count }) => {
+    reads++;
     const all = rows.map((row, at) => ({
       cursor: `s=1;i=${at.toString(16)};b=1;m=1;t=1`,
       fields: { ...row, __REALTIME_TIMESTAMP: `${at}000000` },
@@ -32,10 +37,13 @@ function read(rows: Record<string, unknown>[], query: Partial<LogQuery> = {}) {
     return { entries: rest.filter(({ fields }) => isMatch(fields)).slice(0, count), cut: false };
   };
   const page = readServiceLog(
-    { journal, events: '/nonexistent', nowMs: rows.length * 1_000 },
+    { journal, events, nowMs: rows.length * 1_000 },
     { service: 'shop', limit: 100, ...query },
   );
-  return { ...page, texts: page.lines.map(({ version, text }) => `${version} ${text}`) };
+  const texts = page.lines.map(({ version, process, job, text }) =>
+    [version, process, job && `job ${job}`, text].filter((word) => word !== undefined).join(' '),
+  );
+  return { ...page, reads, texts };
 }
 
 const rolledBack = [mark(one), line('a'), mark(two), ...[...'bcdef'].map(line), mark(one), line('g')];
@@ -95,3 +103,65 @@ it('an invalid log cursor is refused', () => {
 it('journal entries keep their order when the clock is set back', () => {
   expect(isBefore('s=1;i=9;b=1;m=1;t=9', 's=2;i=1;b=1;m=2;t=1')).toBe(true);
 });
+
+const replicaUnit = (service: string, replica: string) => `claudecluster-process@${service}:${replica}.service`;
+const markOf = (source: string, release: string) => ({ ...mark(release), CLAUDECLUSTER_SOURCE: source });
+/** A line without a unit, as from a process that exited at once. */
+const lineOf = (source: string, MESSAGE: string) => ({ MESSAGE, _UID: '7', SYSLOG_IDENTIFIER: `ccs-shop/${source}` });
+
+/** A replica and a run finish their work in the old release after `web` has switched. */
+const deployed = [
+  ...[mark(one), markOf('worker.1', one), markOf('worker.2', one), markOf('cleanup', one)],
+  ...[line('a'), lineOf('worker.1', 'b'), mark(two), markOf('worker.2', two), line('c'), lineOf('worker.1', 'd')],
+  ...[lineOf('worker.2', 'e'), lineOf('cleanup', 'f'), markOf('run', two), lineOf('run', 'g')],
+];
+
+it.each<[Partial<LogQuery>, string[]]>([
+  [{}, ['v1 a', 'v1 worker.1 b', 'v2 c', 'v1 worker.1 d', 'v2 worker.2 e', 'v1 job cleanup f', 'v2 job run g']],
+  [{ process: 'web' }, ['v1 a', 'v2 c']],
+  [{ process: 'worker' }, ['v1 worker.1 b', 'v1 worker.1 d', 'v2 worker.2 e']],
+  [{ process: 'worker.1', release: one }, ['v1 worker.1 b', 'v1 worker.1 d']],
+  [{ process: 'work' }, []],
+  [{ process: 'cleanup' }, []],
+  [{ job: 'cleanup' }, ['v1 job cleanup f']],
+  [{ job: 'run' }, ['v2 job run g']],
+  [{ release: one }, ['v1 a', 'v1 worker.1 b', 'v1 worker.1 d', 'v1 job cleanup f']],
+  [{ release: two }, ['v2 c', 'v2 worker.2 e', 'v2 job run g']],
+])('the log of a service with workers and jobs answers %j, backwards and forwards', (query, texts) => {
+  expect(read(deployed, query).texts).toEqual(texts);
+  expect(read(deployed, { ...query, limit: 2 }).texts).toEqual(texts.slice(-2));
+  const followed: string[] = [];
+  for (let page = { ...read([]), more: true }; page.more; followed.push(...page.texts))
+    page = read(deployed, { ...query, cursor: page.cursor, limit: 1 });
+  expect(followed).toEqual(texts);
+});
+
+it("another service cannot write a replica's lines or marks, even with the user id that this one had", () => {
+  const own = lineOf('worker.1', 'own');
+  const rows = [
+    markOf('worker.1', one),
+    { ...markOf('worker.1', two), _UID: '8' },
+    { ...own, _SYSTEMD_UNIT: replicaUnit('shop', 'worker.1') },
+    { ...own, _UID: '8' },
+    { ...own, _SYSTEMD_UNIT: replicaUnit('shop-staging', 'worker.1') },
+    { ...own, _SYSTEMD_UNIT: 'other.service' },
+  ];
+  expect(read(rows).texts).toEqual(['v1 worker.1 own']);
+});
+
+it("a replica's lines keep their release after the journal deleted its mark", () => {
+  const events = mkdtempSync(join(tmpdir(), 'service-events-'));
+  onTestFinished(() => rmSync(events, { recursive: true }));
+  writeFileSync(join(events, 'marked.worker.1'), `${one} 7 v1\n`);
+  expect(read([lineOf('worker.1', 'a')], {}, events).texts).toEqual(['v1 worker.1 a']);
+});
+
+it.each<Partial<LogQuery>>([{ job: 'cleanup' }, { release: one }])(
+  'the query %j does not page through the newer lines of a busy web process',
+  (query) => {
+    const rows = [mark(one), markOf('cleanup', one), lineOf('cleanup', 'a'), mark(two), ...Array(200).fill(line('b'))];
+    const { texts, reads } = read(rows, { ...query, limit: 1 });
+    expect(texts).toEqual(['v1 job cleanup a']);
+    expect(reads).toBeLessThanOrEqual(3);
+  },
+);

@@ -1,18 +1,22 @@
 /**
- * The log of a service, with the release of each line. Root marks every change of release in the journal, and the
- * following lines belong to that release. A service can neither write a mark nor add lines to another service's log,
- * because the journal itself records the user and the unit of each entry.
+ * The log of a service, with the source and the release of each line. A source is `web`, a replica or a job, and has its
+ * own identifier in the journal. Root marks every change of a source's release there, and its following lines belong to
+ * that release. A service can neither write a mark nor add lines to another service's log, because the journal itself
+ * records the user and the unit of each entry.
  */
+import { readdirSync } from 'node:fs';
 import { isBuildHash } from '../../base/build-hash.ts';
-import { readTextOrNull } from '../../base/files.ts';
+import { orElse, readTextOrNull } from '../../base/files.ts';
 import { ClusterError } from '../../errors.ts';
+import { isSelected, processOf } from '../log-sources.ts';
 import type { LogLine, LogPage, LogQuery } from '../messages.ts';
 import { eventFile, parseUid, readEvent } from './events.ts';
-import { isBefore, isCursor, type JournalEntry, type JournalReader, textOf } from './journal.ts';
+import { isBefore, isCursor, type JournalEntry, type JournalReader, logIdentifier, textOf } from './journal.ts';
 import { checkUnit, serviceUnit } from './paths.ts';
 
-/** The part of the journal that one release wrote. A missing cursor is an open end. */
+/** The part of the journal that one source wrote in one release. A missing cursor is an open end. */
 interface Span {
+  source: string;
   from: string | undefined;
   to: string | undefined;
   release: string;
@@ -30,6 +34,8 @@ export interface LogSource {
   mask?(text: string): string;
 }
 
+/** The marks and the identifier of `web` name no source. */
+const web = '';
 const pageBytesMax = 1_000_000;
 const lineLengthMax = 48 * 1024;
 const marksMax = 2_000;
@@ -42,7 +48,9 @@ const before = 'before:';
 export function readServiceLog(source: LogSource, query: LogQuery): LogPage {
   const { service, cursor, limit, release, sinceMs = source.nowMs } = query;
   const { reverse, after } = parseCursor(cursor);
-  const spans = readSpans(source, service).filter((span) => !release || span.release === release);
+  const spans = readSpans(source, service).filter(
+    (span) => (!release || span.release === release) && isSelected(query, writerOf(span.source)),
+  );
   const page: LogPage = { lines: [], cursor: cursor || beginning, more: false };
   let bytes = 0;
   let previous = '';
@@ -72,25 +80,43 @@ function parseCursor(cursor = ''): { reverse: boolean; after: string | undefined
   return { reverse, after };
 }
 
-function lineOf({ fields }: JournalEntry, { release, version }: Span, mask = (text: string) => text): LogLine {
-  const at = new Date(Number(fields.__REALTIME_TIMESTAMP) / 1_000).toISOString();
-  return { at, release, version, text: mask(textOf(fields.MESSAGE)).slice(0, lineLengthMax) };
+function writerOf(source: string): Pick<LogLine, 'process' | 'job'> {
+  if (source === web) return {};
+  return processOf(source) === source ? { job: source } : { process: source };
 }
 
-/** Returns the spans, oldest first. The first one covers the lines whose mark the journal has already deleted. */
+function lineOf({ fields }: JournalEntry, span: Span, mask = (text: string) => text): LogLine {
+  const { source, release, version } = span;
+  const at = new Date(Number(fields.__REALTIME_TIMESTAMP) / 1_000).toISOString();
+  return { at, release, version, ...writerOf(source), text: mask(textOf(fields.MESSAGE)).slice(0, lineLengthMax) };
+}
+
+/**
+ * Returns the spans of all sources, oldest first for each. The first one of a source covers the lines whose mark the
+ * journal has already deleted.
+ */
 function readSpans({ journal, events }: LogSource, service: string): Span[] {
-  const current = readTextOrNull(eventFile(events, 'marked'));
   const matches = ['_UID=0', `CLAUDECLUSTER_SERVICE=${service}`];
-  const marks = journal({ matches, reverse: true, count: marksMax }).entries.reverse();
-  const oldest = marks[0] === undefined ? current : marks[0].fields.CLAUDECLUSTER_PREVIOUS;
-  return [oldest, ...marks.map((mark) => mark.fields.CLAUDECLUSTER_MARK)].map((text, at) => {
-    const [release, uid, ...version] = textOf(text).trim().split(' ');
-    const bounds = { from: marks[at - 1]?.cursor, to: marks[at]?.cursor };
-    return { ...bounds, release: isBuildHash(release) ? release : '', version: version.join(' '), uid: parseUid(uid) };
+  const all = journal({ matches, reverse: true, count: marksMax }).entries.reverse();
+  const markedSource = ({ fields }: JournalEntry): string => textOf(fields.CLAUDECLUSTER_SOURCE);
+  const ofThisBoot = orElse(() => readdirSync(events), []).flatMap((name) => /^marked\.(.+)/.exec(name)?.[1] ?? []);
+  return [...new Set([web, ...ofThisBoot, ...all.map(markedSource)])].flatMap((source) => {
+    const marks = all.filter((mark) => markedSource(mark) === source);
+    const markFile = `${eventFile(events, 'marked')}${source && `.${source}`}`;
+    const oldest = marks[0] === undefined ? readTextOrNull(markFile) : marks[0].fields.CLAUDECLUSTER_PREVIOUS;
+    return [oldest, ...marks.map((mark) => mark.fields.CLAUDECLUSTER_MARK)].map((text, at) => {
+      const [hash, uid, ...version] = textOf(text).trim().split(' ');
+      const release = isBuildHash(hash) ? hash : '';
+      const bounds = { from: marks[at - 1]?.cursor, to: marks[at]?.cursor };
+      return { source, ...bounds, release, version: version.join(' '), uid: parseUid(uid) };
+    });
   });
 }
 
-/** Yields the service's entries within the spans. It reads `count` at a time, and jumps over the gaps between spans. */
+/**
+ * Yields the service's entries within the spans. It reads `count` at a time, and asks only for the sources that are
+ * within a span, so it never pages through the lines of other releases or processes.
+ */
 function* scan(
   { journal, events }: LogSource,
   service: string,
@@ -100,31 +126,64 @@ function* scan(
   const [near, far] = reverse ? (['to', 'from'] as const) : (['from', 'to'] as const);
   const precedes = (one: string | undefined, other: string | undefined): boolean =>
     one !== undefined && other !== undefined && (reverse ? isBefore(other, one) : isBefore(one, other));
-  const left = (reverse ? spans.toReversed() : spans).filter((span) => !precedes(span[far], after));
   const units = [serviceUnit(service), checkUnit(service), readEvent(events, 'unit')].filter(Boolean);
-  const matches = matchesOf(service, units, left);
-  for (let position = after; left[0] !== undefined; ) {
-    const from = position === undefined || precedes(position, left[0][near]) ? left[0][near] : position;
-    const { entries, cut } = journal({ matches, from, reverse, count });
-    const fresh = entries.filter((entry) => from === undefined || precedes(from, entry.cursor));
+  const users = [...new Set(spans.flatMap(({ uid }) => (uid === null ? [] : `_UID=${uid}`)))];
+  const left = new Map<string, Span[]>();
+  for (const span of reverse ? spans.toReversed() : spans)
+    left.set(span.source, [...(left.get(span.source) ?? []), span]);
+  let position = after;
+  /** The first span of a source that has not ended before `position`. */
+  const spanOf = (source: string): Span | undefined => {
+    const own = left.get(source) ?? [];
+    while (precedes(own[0]?.[far], position)) own.shift();
+    return own[0];
+  };
+  const hasBegun = (span: Span): boolean =>
+    span[near] === undefined || (position !== undefined && !precedes(position, span[near]));
+
+  for (;;) {
+    const current = [...left.keys()].flatMap((source) => spanOf(source) ?? []);
+    const sources = current.filter(hasBegun).map(({ source }) => source);
+    const [nextStart] = current
+      .flatMap((span) => (hasBegun(span) ? [] : (span[near] ?? [])))
+      .sort((one, other) => (precedes(one, other) ? -1 : 1));
+    const from = position;
+    const { entries, cut } =
+      sources.length === 0
+        ? { entries: [], cut: false }
+        : journal({ matches: matchesOf(service, sources, units, users), from, reverse, count });
+    const fresh = entries.filter(
+      ({ cursor }) => (from === undefined || precedes(from, cursor)) && !precedes(nextStart, cursor),
+    );
     for (const entry of fresh) {
       position = entry.cursor;
-      while (precedes(left[0]?.[far], position)) left.shift();
-      const span = left.at(0);
-      if (span !== undefined && !precedes(position, span[near]) && isOwn(entry, units, span)) yield { entry, span };
+      const span = spanOf(sourceOf(service, entry));
+      if (span !== undefined && hasBegun(span) && isOwn(service, entry, units, span)) yield { entry, span };
     }
-    if (fresh.length === 0 || (!cut && entries.length < count)) return;
+    if (fresh.length > 0 && (cut || entries.length === count)) continue;
+    if (nextStart === undefined) return;
+    position = nextStart;
   }
 }
 
 /** The journal records no unit for a process that exits right after it writes. Its user still identifies it. */
-function matchesOf(service: string, units: string[], spans: Span[]): string[] {
-  const users = [...new Set(spans.flatMap(({ uid }) => (uid === null ? [] : `_UID=${uid}`)))];
-  const byUser = users.length === 0 ? [] : ['+', `SYSLOG_IDENTIFIER=ccs-${service}`, ...users];
-  return [...units.map((unit) => `_SYSTEMD_UNIT=${unit}`), ...byUser];
+function matchesOf(service: string, sources: string[], units: string[], users: string[]): string[] {
+  const identifiers = sources.map(
+    (source) => `SYSLOG_IDENTIFIER=${source === web ? `ccs-${service}` : logIdentifier(service, source)}`,
+  );
+  const byUnit = sources.includes(web) ? units.map((unit) => `_SYSTEMD_UNIT=${unit}`) : [];
+  if (byUnit.length === 0) return [...identifiers, ...users];
+  return users.length === 0 ? byUnit : [...byUnit, '+', ...identifiers, ...users];
 }
 
-function isOwn({ fields }: JournalEntry, units: string[], { uid }: Span): boolean {
+function sourceOf(service: string, { fields }: JournalEntry): string {
+  const [identifier, prefix] = [textOf(fields.SYSLOG_IDENTIFIER), logIdentifier(service, '')];
+  return identifier.startsWith(prefix) ? identifier.slice(prefix.length) : web;
+}
+
+function isOwn(service: string, { fields }: JournalEntry, units: string[], { source, uid }: Span): boolean {
   if (fields._SYSTEMD_UNIT === undefined) return fields._UID === String(uid);
-  return units.includes(textOf(fields._SYSTEMD_UNIT)) && fields.CLAUDECLUSTER_MARK === undefined;
+  const unit = textOf(fields._SYSTEMD_UNIT);
+  const isOfSource = source !== web && /^claudecluster-(?:process|run)[@-]([a-z0-9-]+)[@.:]/.exec(unit)?.[1] === service;
+  return (isOfSource || units.includes(unit)) && fields.CLAUDECLUSTER_MARK === undefined;
 }

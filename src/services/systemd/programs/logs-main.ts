@@ -13,8 +13,10 @@ import { servicePaths } from '../paths.ts';
 const journal = createJournalReader(10_000);
 
 function isQuery(value: unknown): value is LogQuery {
-  const { service, release = '', cursor = '', sinceMs = 0, limit } = Object(value) as Record<string, unknown>;
-  return [service, release, cursor].every((text) => isText(text, 300)) && typeof sinceMs === 'number' && isCount(limit);
+  const fields = Object(value) as Record<string, unknown>;
+  const { service, release = '', process = '', job = '', cursor = '', sinceMs = 0, limit } = fields;
+  const texts = [service, release, process, job, cursor];
+  return texts.every((text) => isText(text, 300)) && typeof sinceMs === 'number' && isCount(limit);
 }
 
 serveOnDemand(async (query) => {
