@@ -302,3 +302,83 @@ tests:
             exp_annotations:
               summary: shop does not run its current release on 1 of its hosts.
               runbook_url: file:///usr/share/doc/claudecluster/troubleshooting.md#host-on-another-release-of-a-service
+  - name: ProcessDown waits for the end of a deployment, and spares singletons and stopped services
+    interval: 1m
+    input_series:
+      - series: 'claudecluster_service_process_replicas_healthy{instance="n1",service="shop",process="web"}'
+        values: "3x20"
+      - series: 'claudecluster_service_process_replicas_healthy{instance="n1",service="shop",process="worker"}'
+        values: "0x20"
+      - series: 'claudecluster_service_process_replicas_healthy{instance="n1",service="shop",process="beat"}'
+        values: "0x20"
+      - series: 'claudecluster_service_singleton_state{instance="n1",service="shop",process="beat",state="healthy"}'
+        values: "0x20"
+      - series: 'claudecluster_service_enabled{instance="n1",service="shop"}'
+        values: "1x14 0x5"
+      - series: 'claudecluster_service_deployment_running{instance="n1",service="shop"}'
+        values: "1x5 0x14"
+    alert_rule_test:
+      - { eval_time: 7m, alertname: ClaudeclusterProcessDown, exp_alerts: [] }
+      - { eval_time: 18m, alertname: ClaudeclusterProcessDown, exp_alerts: [] }
+      - eval_time: 10m
+        alertname: ClaudeclusterProcessDown
+        exp_alerts:
+          - exp_labels: { severity: critical, service: shop, process: worker }
+            exp_annotations:
+              summary: The process worker of shop has no healthy replica.
+              runbook_url: file:///usr/share/doc/claudecluster/troubleshooting.md#process-down
+  - name: SingletonDown allows five minutes for a move, and spares a stopped service
+    interval: 1m
+    input_series:
+      - series: 'claudecluster_service_singleton_state{instance="n1",service="shop",process="beat",state="healthy"}'
+        values: "1x4 0x15"
+      - series: 'claudecluster_service_singleton_state{instance="n1",service="shop",process="beat",state="unknown"}'
+        values: "0x4 1x15"
+      - series: 'claudecluster_service_enabled{instance="n1",service="shop"}'
+        values: "1x14 0x5"
+    alert_rule_test:
+      - { eval_time: 8m, alertname: ClaudeclusterSingletonDown, exp_alerts: [] }
+      - { eval_time: 18m, alertname: ClaudeclusterSingletonDown, exp_alerts: [] }
+      - eval_time: 12m
+        alertname: ClaudeclusterSingletonDown
+        exp_alerts:
+          - exp_labels: { severity: critical, service: shop, process: beat }
+            exp_annotations:
+              summary: The singleton beat of shop is not healthy, or its state is unknown.
+              runbook_url: file:///usr/share/doc/claudecluster/troubleshooting.md#singleton-down
+  - name: ScheduledRunFailed fires for 15 minutes, also for a new schedule, and not again on the next leader
+    interval: 1m
+    input_series:
+      - series: 'claudecluster_service_schedule_runs{instance="n1",service="shop",schedule="cleanup",result="succeeded"}'
+        values: "0+1x60"
+      - series: 'claudecluster_service_schedule_runs{instance="n1",service="shop",schedule="cleanup",result="failed"}'
+        values: "0x2 1x27 stale"
+      - series: 'claudecluster_service_schedule_runs{instance="n2",service="shop",schedule="cleanup",result="failed"}'
+        values: "_x30 1x30"
+    alert_rule_test:
+      - { eval_time: 2m, alertname: ClaudeclusterScheduledRunFailed, exp_alerts: [] }
+      - { eval_time: 20m, alertname: ClaudeclusterScheduledRunFailed, exp_alerts: [] }
+      - { eval_time: 33m, alertname: ClaudeclusterScheduledRunFailed, exp_alerts: [] }
+      - eval_time: 5m
+        alertname: ClaudeclusterScheduledRunFailed
+        exp_alerts:
+          - exp_labels: { severity: warning, service: shop, schedule: cleanup, result: failed }
+            exp_annotations:
+              summary: The schedule cleanup of shop has a failed run.
+              runbook_url: file:///usr/share/doc/claudecluster/troubleshooting.md#scheduled-run-failed
+  - name: ScheduledRunFailed reports the runs that were missed during an hour without a leader
+    interval: 1m
+    input_series:
+      - series: 'claudecluster_service_schedule_runs{instance="n1",service="shop",schedule="cleanup",result="missed"}'
+        values: "0x10 stale"
+      - series: 'claudecluster_service_schedule_runs{instance="n2",service="shop",schedule="cleanup",result="missed"}'
+        values: "_x70 5x30"
+    alert_rule_test:
+      - { eval_time: 90m, alertname: ClaudeclusterScheduledRunFailed, exp_alerts: [] }
+      - eval_time: 72m
+        alertname: ClaudeclusterScheduledRunFailed
+        exp_alerts:
+          - exp_labels: { severity: warning, service: shop, schedule: cleanup, result: missed }
+            exp_annotations:
+              summary: The schedule cleanup of shop has a missed run.
+              runbook_url: file:///usr/share/doc/claudecluster/troubleshooting.md#scheduled-run-failed

@@ -137,3 +137,36 @@ groups:
         annotations:
           summary: "{{ $labels.service }} does not run its current release on {{ $value }} of its hosts."
           runbook_url: '{{ or $externalLabels.claudecluster_docs "file:///usr/share/doc/claudecluster" }}/troubleshooting.md#host-on-another-release-of-a-service'
+      - alert: ClaudeclusterProcessDown
+        # A singleton has its own alert.
+        expr: >-
+          max without (instance) (claudecluster_service_process_replicas_healthy) == 0
+          and ignoring (process) max without (instance) (claudecluster_service_enabled) == 1
+          and ignoring (process) max without (instance) (claudecluster_service_deployment_running) == 0
+          unless max without (instance, state) (claudecluster_service_singleton_state)
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: "The process {{ $labels.process }} of {{ $labels.service }} has no healthy replica."
+          runbook_url: '{{ or $externalLabels.claudecluster_docs "file:///usr/share/doc/claudecluster" }}/troubleshooting.md#process-down'
+      - alert: ClaudeclusterSingletonDown
+        expr: >-
+          max without (instance, state) (claudecluster_service_singleton_state{state="healthy"}) == 0
+          and ignoring (process) max without (instance) (claudecluster_service_enabled) == 1
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: "The singleton {{ $labels.process }} of {{ $labels.service }} is not healthy, or its state is unknown."
+          runbook_url: '{{ or $externalLabels.claudecluster_docs "file:///usr/share/doc/claudecluster" }}/troubleshooting.md#singleton-down'
+      - alert: ClaudeclusterScheduledRunFailed
+        # The totals are stored, so they continue on the next leader. The first half covers a schedule that is younger
+        # than 15 minutes, and the second half the runs that were missed while no leader reported.
+        expr: >-
+          max without (instance) (claudecluster_service_schedule_runs{result!="succeeded"})
+          > min without (instance) (min_over_time(claudecluster_service_schedule_runs[15m]))
+          or max without (instance) (claudecluster_service_schedule_runs{result!="succeeded"})
+          > max without (instance) (max_over_time(claudecluster_service_schedule_runs[7d] offset 15m))
+        labels: { severity: warning }
+        annotations:
+          summary: "The schedule {{ $labels.schedule }} of {{ $labels.service }} has a {{ $labels.result }} run."
+          runbook_url: '{{ or $externalLabels.claudecluster_docs "file:///usr/share/doc/claudecluster" }}/troubleshooting.md#scheduled-run-failed'

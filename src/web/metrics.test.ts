@@ -1,7 +1,7 @@
 import { readFileSync } from 'node:fs';
 import { describe, expect, it } from 'vitest';
 import { fakeRecord, fakeStatus, fakeTask, newVersion } from '../client/testing/documents.ts';
-import { fakeDeployment, fakeServiceView } from '../client/testing/services.ts';
+import { fakeDeployment, fakeProcessesDetail, fakeServiceView } from '../client/testing/services.ts';
 import type { UpdateRecord } from '../cluster/update/record.ts';
 import { ClusterError } from '../errors.ts';
 import { createMetrics, type MetricsDeps, type NodeFacts } from './metrics.ts';
@@ -67,8 +67,28 @@ describe('/metrics', () => {
     expect(of('update')).toEqual((await scrape({ services: async () => [] }))('update'));
   });
 
+  it('adds up the replicas of each process, and reports singletons and schedules', async () => {
+    const of = await scrape({ services: async () => [fakeProcessesDetail()] });
+    const series = of('service_').map((line) => line.replace(/claudecluster_service_|service="shop",/g, ''));
+    expect(series.filter((line) => /^(process|singleton|schedule)/.test(line) && !line.endsWith(' 0'))).toEqual([
+      'process_replicas_wanted{process="web"} 2',
+      'process_replicas_wanted{process="worker"} 4',
+      'process_replicas_healthy{process="web"} 2',
+      'process_replicas_healthy{process="worker"} 3',
+      'process_recent_restarts{process="worker"} 2',
+      'singleton_state{process="beat",state="unknown"} 1',
+      'schedule_runs{schedule="cleanup",result="succeeded"} 40',
+      'schedule_runs{schedule="cleanup",result="failed"} 1',
+      `schedule_last_success_timestamp_seconds{schedule="cleanup"} ${Date.UTC(2026, 1, 16, 2) / 1_000}`,
+      `schedule_next_timestamp_seconds{schedule="cleanup"} ${Date.UTC(2026, 1, 18, 2) / 1_000}`,
+    ]);
+    // The alerts compare these with 0.
+    expect(series).toContain('singleton_state{process="beat",state="healthy"} 0');
+    expect(series).toContain('schedule_runs{schedule="cleanup",result="missed"} 0');
+  });
+
   it('drops the series of a removed service', async () => {
-    const services = [shop];
+    const services = [fakeProcessesDetail()];
     const metrics = createMetrics({
       version: newVersion,
       node: () => facts,
@@ -173,6 +193,7 @@ it.each(['grafana/claudecluster.json', 'prometheus/alerts.yaml'])('%s uses only 
   const of = await scrape({
     status: async () => status,
     ended: async () => [fakeRecord({ tasks: [failed] })],
+    services: async () => [fakeProcessesDetail()],
   });
   const other = await scrape(
     {},

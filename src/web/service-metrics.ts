@@ -1,11 +1,12 @@
 /**
- * The leader's metrics for services. A service has at most 15 series, on any number of hosts. All are gauges of the
- * stored state, so the next leader reports the same values.
+ * The leader's metrics for services. A service has at most 15 series, and a few more for each process and schedule, on
+ * any number of hosts. All are gauges of the stored state, so the next leader reports the same values.
  */
 import type { Gauge } from 'prom-client';
 import type { ServiceView } from '../deploy/service-api.ts';
 
 const states = ['healthy', 'starting', 'unhealthy', 'stopped', 'absent', 'offline'] as const;
+const singletonStates = ['healthy', 'starting', 'unhealthy', 'stopped', 'absent', 'moving', 'unknown'] as const;
 
 /** Registers the gauges. The returned function replaces all their series. */
 export function createServiceMetrics(
@@ -27,6 +28,34 @@ export function createServiceMetrics(
     failed: gauge('deployment_failed', 'Whether the latest deployment failed, was rolled back or was reverted.'),
     started: gauge('deployment_start_timestamp_seconds', 'When the latest deployment started.'),
     ended: gauge('deployment_end_timestamp_seconds', 'When the latest deployment ended; absent while it runs.'),
+    wanted: gauge('process_replicas_wanted', 'Replicas of a process that the online hosts should run.', 'process'),
+    healthy: gauge('process_replicas_healthy', 'Healthy replicas of a process.', 'process'),
+    crashes: gauge('process_recent_restarts', 'Crashes of the replicas in the last 10 minutes.', 'process'),
+    singleton: gauge('singleton_state', 'Whether a singleton is in this state.', 'process', 'state'),
+    runs: gauge('schedule_runs', 'Runs and due times with this result since the first deployment.', 'schedule', 'result'),
+    paused: gauge('schedule_paused', 'Whether a schedule is paused.', 'schedule'),
+    success: gauge('schedule_last_success_timestamp_seconds', 'When a run last succeeded.', 'schedule'),
+    next: gauge('schedule_next_timestamp_seconds', 'The next due time; absent while paused or stopped.', 'schedule'),
+  };
+
+  const recordProcesses = ({ name: service, nodes, singletons = [] }: ServiceView): void => {
+    for (const { name: process, count, healthy, restarts = 0 } of nodes.flatMap(({ processes = [] }) => processes)) {
+      gauges.wanted.inc({ service, process }, count);
+      gauges.healthy.inc({ service, process }, healthy);
+      gauges.crashes.inc({ service, process }, restarts);
+    }
+    for (const { name: process, state: current } of singletons) {
+      for (const state of singletonStates) gauges.singleton.set({ service, process, state }, Number(state === current));
+    }
+  };
+
+  const recordSchedules = ({ name: service, schedules = [] }: ServiceView): void => {
+    for (const { name: schedule, totals, paused, lastSuccessAt, nextAt } of schedules) {
+      for (const [result, count] of Object.entries(totals)) gauges.runs.set({ service, schedule, result }, count);
+      gauges.paused.set({ service, schedule }, Number(paused));
+      if (lastSuccessAt) gauges.success.set({ service, schedule }, Date.parse(lastSuccessAt) / 1_000);
+      if (nextAt) gauges.next.set({ service, schedule }, Date.parse(nextAt) / 1_000);
+    }
   };
 
   const record = ({ name: service, release, stopped, nodes, deployment }: ServiceView): void => {
@@ -54,6 +83,6 @@ export function createServiceMetrics(
 
   return (services) => {
     for (const one of Object.values(gauges)) one.reset();
-    services.forEach(record);
+    for (const recorder of [record, recordProcesses, recordSchedules]) services.forEach(recorder);
   };
 }

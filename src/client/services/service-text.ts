@@ -11,12 +11,12 @@ import { formatLabels } from '../../services/labels.ts';
 import { minuteOf, outcomeCell, userOf } from '../render/report.ts';
 import { type Line, line, releaseText, type Style, short, span, table } from '../render/text.ts';
 import { noteLine } from './plan-text.ts';
+import { cronText, hasProcesses, problemsOf, processStyle, replicasText, runStyle, runText, showsUrls, singletonText } from './process-words.ts';
 import { crashLoopText, listText, mixedReleasesText, realRelease, restartsText, versionText } from './words.ts';
 
 /** The list shows this many hosts of a service, the unhealthy ones first. */
 const maxListedHosts = 10;
 const maxShownDeployments = 10;
-const instanceHead = ['HOST', 'RELEASE', 'STATE', 'URL', ''];
 
 export const isWell = ({ healthy, crashLoop }: InstanceView): boolean => healthy && !crashLoop;
 
@@ -31,6 +31,8 @@ export function servicesLines(services: ServiceView[]): Line[] {
       headLine(service),
       ...instancesTable(shown.slice(0, maxListedHosts)),
       ...(hidden > 0 ? [line(`  … ${hidden} more: claudecluster services show ${name}`, 'dim')] : []),
+      ...singletonsTable(service),
+      ...schedulesTable(service),
       ...notesOf(service),
     ];
   });
@@ -39,10 +41,13 @@ export function servicesLines(services: ServiceView[]): Line[] {
 export function serviceDetailLines(service: ServiceDetail): Line[] {
   const { hosts, nodes, releases, deployments } = service;
   const sections = [
-    instancesTable(nodes),
+    instancesTable(nodes, { withProcesses: false }),
+    processesTable(nodes),
+    singletonsTable(service),
+    schedulesTable(service),
     adoptionTable(nodes),
     notesOf(service),
-    releases.length === 0 ? [] : table(['RELEASE', 'VERSION', ''], releases.map(releaseRow), '  '),
+    section(['RELEASE', 'VERSION', ''], releases.map(releaseRow)),
     deployments.length === 0 ? [] : deploymentsTable(deployments.slice(0, maxShownDeployments), '  '),
   ];
   const body = sections.flatMap((rows) => (rows.length === 0 ? [] : [[], ...rows]));
@@ -81,6 +86,12 @@ export function servicesStatusLines(services: ServiceView[]): Line[] {
 }
 
 function healthOf(service: ServiceView): { text: string; style: Style } {
+  const { text, style } = instancesHealth(service);
+  const problems = problemsOf(service);
+  return problems.length === 0 ? { text, style } : { text: `${text}, ${listText(problems)}`, style: 'bad' };
+}
+
+function instancesHealth(service: ServiceView): { text: string; style: Style } {
   const { release, stopped, nodes, deployment } = service;
   const healthy = nodes.filter((node) => node.healthy).length;
   const text = `${healthy} of ${nodes.length} healthy`;
@@ -107,7 +118,8 @@ function headLine(service: ServiceView): Line {
   ];
 }
 
-function instancesTable(nodes: InstanceView[]): Line[] {
+function instancesTable(nodes: InstanceView[], { withProcesses = nodes.some(hasProcesses) } = {}): Line[] {
+  const withUrls = showsUrls(nodes);
   const rows = nodes.map((node) => {
     const { nodeId, release, state, healthy, onTrial, crashLoop, url, reason, lastCrash } = node;
     const style = crashLoop || state === 'unhealthy' ? 'bad' : healthy ? 'good' : 'warn';
@@ -116,11 +128,55 @@ function instancesTable(nodes: InstanceView[]): Line[] {
       line(nodeId),
       line(releaseText(realRelease(release))),
       line(crashLoop ? 'crash loop' : onTrial ? `${state}, on trial` : state, style),
-      line(url ?? '-'),
+      ...(withProcesses ? [line(replicasText(node))] : []),
+      ...(withUrls ? [line(url ?? '-')] : []),
       line(remarks.filter(Boolean).join('; ')),
     ];
   });
-  return rows.length === 0 ? [] : table(instanceHead, rows, '  ');
+  const head = ['HOST', 'RELEASE', 'STATE', ...(withProcesses ? ['PROCESSES'] : []), ...(withUrls ? ['URL'] : []), ''];
+  return section(head, rows);
+}
+
+const section = (head: string[], rows: Line[][]): Line[] => (rows.length === 0 ? [] : table(head, rows, '  '));
+
+function processesTable(nodes: InstanceView[]): Line[] {
+  const rows = nodes.flatMap(({ nodeId, processes = [] }) =>
+    processes.map((process) => {
+      const { name, state, healthy, count, reason = '', lastCrash } = process;
+      const remarks = [reason === state || reason === lastCrash ? '' : reason, restartsText(process)];
+      return [
+        line(nodeId),
+        line(name),
+        line(`${healthy} of ${count}`),
+        line(state, processStyle(state)),
+        line(remarks.filter(Boolean).join('; ')),
+      ];
+    }),
+  );
+  return section(['HOST', 'PROCESS', 'HEALTHY', 'STATE', ''], rows);
+}
+
+function singletonsTable({ singletons = [], stopped }: ServiceView): Line[] {
+  const rows = singletons.map((one) => [
+    line(one.name),
+    line(one.nodeId ?? '-'),
+    line(singletonText(one, stopped), processStyle(one.state)),
+  ]);
+  return section(['SINGLETON', 'HOST', 'STATE'], rows);
+}
+
+function schedulesTable({ schedules = [] }: ServiceView): Line[] {
+  const rows = schedules.map((schedule) => {
+    const { name, paused, nextAt, runs } = schedule;
+    const [last] = runs;
+    return [
+      line(name),
+      line(cronText(schedule)),
+      paused ? line('paused', 'warn') : line(minuteOf(nextAt ?? '')),
+      last === undefined ? line('-') : [span(`${minuteOf(last.dueAt)} `), span(runText(last), runStyle(last))],
+    ];
+  });
+  return section(['SCHEDULE', 'AT', 'NEXT', 'LAST RUN'], rows);
 }
 
 function notesOf({ notes = [] }: ServiceView): Line[] {
@@ -134,7 +190,7 @@ function adoptionTable(nodes: InstanceView[]): Line[] {
     const guard = bypassed ? line('bypassed', 'bad') : line('active', 'good');
     return [[line(nodeId), line(unit), line(code), line(asRoot ? `${user} (--as-root)` : user), guard]];
   });
-  return rows.length === 0 ? [] : table(['HOST', 'UNIT', 'CODE', 'USER', 'GUARD'], rows, '  ');
+  return section(['HOST', 'UNIT', 'CODE', 'USER', 'GUARD'], rows);
 }
 
 function releaseRow({ buildHash, version, role, blocked }: ServiceReleaseRow): Line[] {

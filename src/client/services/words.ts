@@ -39,7 +39,7 @@ export function listText(names: string[]): string {
 export const hostsText = (count: number): string => `${count} ${count === 1 ? 'host' : 'hosts'}`;
 
 /** "4 restarts in 10 min, last: exit code 1", or '' without any. */
-export function restartsText({ restarts = 0, lastCrash }: InstanceView): string {
+export function restartsText({ restarts = 0, lastCrash }: Pick<InstanceView, 'restarts' | 'lastCrash'>): string {
   if (restarts === 0) return '';
   const count = restarts === 1 ? '1 restart' : `${restarts}${restarts >= crashCounting.max ? '+' : ''} restarts`;
   return `${count} in ${crashCounting.windowMs / 60_000} min, last: ${lastCrash}`;

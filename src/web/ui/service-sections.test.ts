@@ -1,6 +1,6 @@
 import type { ServerResponse } from 'node:http';
 import { expect, it } from 'vitest';
-import { fakeDeployment, fakeServiceDetail, fakeServices, fakeServiceView } from '../../client/testing/services.ts';
+import { fakeDeployment, fakeProcessesDetail, fakeServiceDetail, fakeServices, fakeServiceView } from '../../client/testing/services.ts';
 import { fakeClock, fakeSession } from '../../client/testing/world.ts';
 import type { ServiceControl } from '../../deploy/service-api.ts';
 import { ClusterError } from '../../errors.ts';
@@ -94,4 +94,18 @@ it('the page marks a crash loop as a problem, and a normal start not', async () 
   expect(starting).not.toContain('✗');
   const looping = await load(withNodes({}, { crashLoop: true, restarts: 4, lastCrash: 'exit code 1' }));
   expect(looping).toMatch(/with a crash loop on 1 host.*✗ crash loop.*4 restarts in 10 min, last: exit code 1/s);
+});
+
+it('the page lists an unknown singleton and a failed run as problems, although all instances are healthy', async () => {
+  const page = await load({ list: async () => [fakeProcessesDetail({ nodes: fakeServiceView().nodes })] });
+  expect(page).toMatch(/✗ unknown: n3 is silent.*✗ failed on n1: exit code 2/s);
+  expect(page).toMatch(/shop: singleton beat unknown\..*shop: job cleanup failed\./s);
+  expect(page).not.toContain('No action required');
+});
+
+it('the page of a service shows its processes by host, its schedules and their runs', async () => {
+  const page = await load({ show: async () => fakeProcessesDetail() }, '/services/shop');
+  expect(page).toMatch(/web 1\/1, worker 1\/2.*<h2>Processes.*1 of 2.*✗ unhealthy: worker.2.*2 restarts/s);
+  expect(page).toMatch(/<h2>Schedules.*Europe\/Berlin.*2026-02-18 02:00 UTC.*<h2>Recent runs.*✓ succeeded on n1/s);
+  expect(await load({}, '/services/shop')).not.toMatch(/Processes|Singleton|Schedule|Recent runs/);
 });

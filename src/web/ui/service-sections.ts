@@ -1,15 +1,17 @@
 /** The sections of the page that show services: the overview with running deployments, and the page of one service. */
 
 import { html } from '../../client/render/html.ts';
-import { releaseText } from '../../client/render/text.ts';
+import { releaseText, type Style } from '../../client/render/text.ts';
 import type { Tree } from '../../client/render/tree.ts';
+import { cronText, hasProcesses, problemsOf, processStyle, replicasText, runStyle, runText, showsUrls, singletonText } from '../../client/services/process-words.ts';
 import { isWell, placementText } from '../../client/services/service-text.ts';
-import { crashLoopText, listText, mixedReleasesText, restartsText } from '../../client/services/words.ts';
+import { crashLoopText, listText, mixedReleasesText, restartsText, secondsText } from '../../client/services/words.ts';
 import { jobsSection } from '../../client/timeline/report-page.ts';
 import type { UpdateRecord } from '../../cluster/update/record.ts';
 import type {
   DeploymentSummary,
   InstanceView,
+  RunView,
   ServiceDetail,
   ServiceReleaseRow,
   ServiceView,
@@ -19,6 +21,8 @@ import type { ServicesSnapshot } from './service-feed.ts';
 
 /** The overview lists this many instances of a service. The service's own page lists all. */
 const instancesShown = 10;
+/** Of each schedule. `claudecluster jobs` has more. */
+const runsShown = 5;
 
 /** An adopted service runs before its first deployment. */
 const hasCode = ({ release, nodes }: ServiceView): boolean => release !== null || nodes.some(({ adopted }) => adopted);
@@ -41,6 +45,7 @@ export function serviceProblems({ list }: ServicesSnapshot): string[] {
     const bypassed = listText(service.nodes.filter(({ adopted }) => adopted?.bypassed).map(({ nodeId }) => nodeId));
     return [
       ...(isDegraded(service) ? [`${service.name} is ${healthText(service)}.`] : []),
+      ...problemsOf(service).map((problem) => `${service.name}: ${problem}.`),
       ...(bypassed ? [`${service.name} was changed outside claudecluster on ${bypassed}.`] : []),
     ];
   });
@@ -52,11 +57,12 @@ export function servicesSection({ list, problem }: ServicesSnapshot): Tree {
   if (list.length === 0) {
     return html`<p>No services yet. Run <code>claudecluster deploy</code> in the directory of your application.</p>`;
   }
+  const needsAction = (service: ServiceView): number => Number(isDegraded(service) || problemsOf(service).length > 0);
   return list
-    .toSorted((one, other) => Number(isDegraded(other)) - Number(isDegraded(one)))
+    .toSorted((one, other) => needsAction(other) - needsAction(one))
     .map(
       (service) =>
-        html`<div><h3><a href="/services/${service.name}">${service.name}</a></h3>${summary(service)}${instances(service, instancesShown)}</div>`,
+        html`<div><h3><a href="/services/${service.name}">${service.name}</a></h3>${summary(service)}${instances(service, instancesShown)}${singletons(service)}${schedules(service)}</div>`,
     );
 }
 
@@ -93,16 +99,82 @@ function instanceHealth({ healthy, state, reason, crashLoop }: InstanceView): Tr
 function instances({ name, nodes, stopped }: ServiceView, limit: number): Tree {
   if (nodes.length === 0) return null;
   const isIdle = (node: InstanceView): number => Number(isWell(node) && !node.onTrial);
+  const [withProcesses, withUrls] = [nodes.some(hasProcesses), showsUrls(nodes)];
   const row = (node: InstanceView): Tree => {
     const { nodeId, state, release, onTrial, url } = node;
     const health = html`${instanceHealth(node)}${node.restarts ? ` (${restartsText(node)})` : ''}`;
+    const replicas = withProcesses ? html`<td>${replicasText(node)}</td>` : null;
     // The URL is not a link: cookies ignore ports, so an application on this host would receive the login cookie.
-    return html`<tr><th scope="row">${nodeId}</th><td>${stopped && state === 'stopped' ? state : health}</td><td>${releaseText(release)}${onTrial ? ', on trial' : ''}</td><td>${url ?? '-'}</td></tr>`;
+    const address = withUrls ? html`<td>${url ?? '-'}</td>` : null;
+    return html`<tr><th scope="row">${nodeId}</th><td>${stopped && state === 'stopped' ? state : health}</td><td>${releaseText(release)}${onTrial ? ', on trial' : ''}</td>${replicas}${address}</tr>`;
   };
-  const heads = ['Host', 'Health', 'Release', 'URL'];
+  const heads = ['Host', 'Health', 'Release', ...(withProcesses ? ['Processes'] : []), ...(withUrls ? ['URL'] : [])];
   if (nodes.length <= limit) return table(heads, nodes.map(row));
   const shown = nodes.toSorted((one, other) => isIdle(one) - isIdle(other)).slice(0, limit);
   return html`${table(heads, shown.map(row))}<p><a href="/services/${name}">All ${nodes.length} hosts of ${name}</a></p>`;
+}
+
+/** A sign accompanies each colour. */
+function marked(text: string, style: Style): Tree {
+  if (style === 'good') return html`<span class="good">✓ ${text}</span>`;
+  return style === 'bad' ? html`<span class="bad">✗ ${text}</span>` : text;
+}
+
+/** A table whose first column heads the rows, or null without rows. */
+function rowsTable(heads: string[], rows: Tree[][]): Tree {
+  const row = ([head = '', ...cells]: Tree[]): Tree =>
+    html`<tr><th scope="row">${head}</th>${cells.map((cell) => html`<td>${cell}</td>`)}</tr>`;
+  return rows.length === 0 ? null : table(heads, rows.map(row));
+}
+
+const headed = (heading: string, body: Tree): Tree => body && html`<h2>${heading}</h2>${body}`;
+
+function processes({ nodes }: ServiceView): Tree {
+  const rows = nodes.flatMap(({ nodeId, processes: own = [] }) =>
+    own.map((process) => {
+      const { name, state, healthy, count, reason = state } = process;
+      const health = marked(reason === state ? state : `${state}: ${reason}`, processStyle(state));
+      return [nodeId, name, `${healthy} of ${count}`, health, restartsText(process) || '-'];
+    }),
+  );
+  return rowsTable(['Host', 'Process', 'Healthy replicas', 'State', 'Restarts'], rows);
+}
+
+function singletons({ singletons: all = [], stopped }: ServiceView): Tree {
+  const rows = all.map((one) => [
+    one.name,
+    one.nodeId ?? '-',
+    marked(singletonText(one, stopped), processStyle(one.state)),
+  ]);
+  return rowsTable(['Singleton', 'Host', 'State'], rows);
+}
+
+const resultOf = (run: RunView): Tree => marked(runText(run), runStyle(run));
+
+function schedules({ schedules: all = [] }: ServiceView): Tree {
+  const rows = all.map((schedule) => {
+    const { name, paused, nextAt, runs, lastSuccessAt } = schedule;
+    const [last] = runs;
+    return [
+      name,
+      html`<code>${cronText(schedule)}</code>`,
+      nextAt === null ? (paused ? 'paused' : '-') : whenOf(nextAt),
+      last === undefined ? '-' : html`${whenOf(last.dueAt)}, ${resultOf(last)}`,
+      lastSuccessAt === undefined ? '-' : whenOf(lastSuccessAt),
+    ];
+  });
+  return rowsTable(['Schedule', 'At', 'Next run', 'Last run', 'Last success'], rows);
+}
+
+function recentRuns({ schedules: all = [] }: ServiceDetail): Tree {
+  const rows = all.flatMap(({ name, runs }) =>
+    runs.slice(0, runsShown).map((run) => {
+      const { dueAt, startedAt, endedAt, by = '-' } = run;
+      const took = startedAt && endedAt ? secondsText(Date.parse(endedAt) - Date.parse(startedAt)) : '-';
+      return [name, whenOf(dueAt), resultOf(run), took, by];
+    }),
+  );
+  return rowsTable(['Schedule', 'Due', 'Result', 'Duration', 'By'], rows);
 }
 
 /** @param access the CSRF token if the user may control deployments, otherwise null */
@@ -125,20 +197,16 @@ function phaseCounts({ tasks }: UpdateRecord): string {
 }
 
 function adoptedUnits({ nodes }: ServiceView): Tree {
-  const rows = nodes.flatMap(({ nodeId, adopted }): Tree[] => {
+  const rows = nodes.flatMap(({ nodeId, adopted }) => {
     if (adopted === undefined) return [];
     const { unit, code, user, asRoot, bypassed } = adopted;
-    const guard = bypassed ? html`<span class="bad">✗ bypassed</span>` : html`<span class="good">✓ active</span>`;
-    return [
-      html`<tr><th scope="row">${nodeId}</th><td>${unit}</td><td>${code}</td><td>${user}${asRoot ? ' (--as-root)' : ''}</td><td>${guard}</td></tr>`,
-    ];
+    const guard = bypassed ? marked('bypassed', 'bad') : marked('active', 'good');
+    return [[nodeId, unit, code, asRoot ? `${user} (--as-root)` : user, guard]];
   });
-  return rows.length === 0
-    ? null
-    : html`<h2>Adopted units</h2>${table(['Host', 'Unit', 'Code', 'User', 'Guard'], rows)}`;
+  return rowsTable(['Host', 'Unit', 'Code', 'User', 'Guard'], rows);
 }
 
-/** The page of one service: all instances, its releases and its history. */
+/** The page of one service: all instances, its processes and schedules, its releases and its history. */
 export function serviceSection(service: ServiceDetail): Tree {
   const releaseRow = (release: ServiceReleaseRow): Tree => {
     const state =
@@ -149,7 +217,8 @@ export function serviceSection(service: ServiceDetail): Tree {
   const deploymentRow = (one: DeploymentSummary): Tree =>
     html`<tr><th scope="row"><a href="/updates/${one.id}">${one.id}</a></th><td>${actionText(one)}</td><td>${outcomeOf(one.outcome) ?? one.state}</td><td>${one.startedBy || '-'}</td><td>${whenOf(one.startedAt)}</td></tr>`;
   if (service.deployments.length === 0 && !hasCode(service)) return summary(service);
-  return html`${summary(service)}<h2>Instances</h2><p>Hosts: ${placementText(service.hosts)}.</p>${instances(service, service.nodes.length)}${adoptedUnits(service)}
+  return html`${summary(service)}<h2>Instances</h2><p>Hosts: ${placementText(service.hosts)}.</p>${instances(service, service.nodes.length)}${headed('Adopted units', adoptedUnits(service))}
+${headed('Processes', processes(service))}${headed('Singletons', singletons(service))}${headed('Schedules', schedules(service))}${headed('Recent runs', recentRuns(service))}
 <h2>Releases</h2>${table(['Release', 'Commit', 'State'], service.releases.map(releaseRow))}
 <h2>Deployments</h2>${table(['Deployment', 'Action', 'Outcome', 'By', 'Started'], service.deployments.map(deploymentRow))}`;
 }
