@@ -1,5 +1,5 @@
 /** Selects the update for commands that are called without an ID. */
-import { checkServiceName } from '../base/service-names.ts';
+import { checkServiceName, deployCommand } from '../base/service-names.ts';
 import type { ControlAction } from '../cluster/control/control-api.ts';
 import { ClusterError } from '../errors.ts';
 import type { Session } from './session.ts';
@@ -44,5 +44,5 @@ export async function updateToShow(session: Session, message: string, next: stri
 export async function deploymentOf(session: Session, service: string): Promise<string> {
   const { deployment } = await session.services.show(checkServiceName(service));
   if (deployment !== null) return deployment.id;
-  throw new ClusterError('not-found', `${service} has no deployment yet`, { next: 'claudecluster deploy DIR' });
+  throw new ClusterError('not-found', `${service} has no deployment yet`, { next: `run ${deployCommand(service)}` });
 }

@@ -1,5 +1,6 @@
 /** Keeps a release of format 2 away from nodes and packages that cannot read it (P11). Pure. */
 
+import { deployCommand } from '../base/service-names.ts';
 import { outdatedPart } from '../cluster/control/targets.ts';
 import { servicesProtocol } from '../cluster/update/features.ts';
 import { refusal } from '../cluster/update/refusals.ts';
@@ -29,12 +30,11 @@ export function refuseFormat(input: DeployInput, order: PlannedHost[]): Refusal[
   const { request, target, members } = input;
   if (target.settings.format !== 2 || request.action === 'stop') return [];
   const changed = new Set(order.filter(({ does }) => does === 'change').map(({ nodeId }) => nodeId));
-  const name = `${request.service} ${target.version.version}`;
   return members.flatMap((node) => {
     const { nodeId } = node;
     const part = isUsersDeploy(input) || changed.has(nodeId) ? outdatedPart(node) : undefined;
     if (part === undefined) return [];
-    const { seen, next } = describe(part, nodeId, name);
+    const { seen, next } = describe(part, nodeId, request.service, target.version.version);
     return refusal(part === 'release' ? 'protocol' : 'package', nodeId, seen, '0.5.0 or newer', next);
   });
 }
@@ -47,7 +47,7 @@ export function formatNotes(definition: Definition, members: NodeInfo[]): string
   const own = members.filter((node) => hasInstance(node, name) || matchesPlacement(hosts, node));
   return (['release', 'package', 'supervisor'] as const).flatMap((part) => {
     const nodes = nameSome(own.filter((node) => outdatedPart(node) === part).map(({ nodeId }) => nodeId));
-    const { seen, next } = describe(part, nodes, `${name} ${release.version.version}`);
+    const { seen, next } = describe(part, nodes, name, release.version.version);
     return nodes === '' ? [] : `${seen}; ${next}`;
   });
 }
@@ -55,7 +55,8 @@ export function formatNotes(definition: Definition, members: NodeInfo[]): string
 function describe(
   part: NonNullable<TargetNode['outdated']>,
   nodes: string,
-  release: string,
+  service: string,
+  version: string,
 ): Pick<Refusal, 'seen' | 'next'> {
   const [what, remedy] = {
     release: ['claudecluster', 'run `claudecluster update`'],
@@ -66,7 +67,7 @@ function describe(
     ],
   }[part];
   return {
-    seen: `${what} on ${nodes} is too old for ${release}, which has format 2`,
-    next: `${remedy}, or run \`claudecluster deploy --format 1\``,
+    seen: `${what} on ${nodes} is too old for ${service} ${version}, which has format 2`,
+    next: `${remedy}, or run ${deployCommand(service, '--format 1')}`,
   };
 }

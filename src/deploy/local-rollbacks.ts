@@ -64,12 +64,12 @@ export function yieldToLocalRollback(record: DeploymentRecord, task: HostTask, r
   const isOwnWork = task.direction === 'back' && installed === task.from?.buildHash;
   if (id === undefined || isPlanned || isOwnWork || installed === task.to) return null;
   const seen = 'rolled back with `rollback --local` during this deployment';
-  const next = `${task.nodeId} keeps its release until the next \`claudecluster deploy\` or \`rollback\``;
+  const next = `${task.nodeId} keeps its release until the next deployment or rollback of ${record.service}`;
   return { ...failureOf(task, 'unknown', seen, 'the host as it was planned', next, []), postponed: true };
 }
 
 export function localRollbackNotes(definition: Known, members: NodeInfo[]): string[] {
   const hosts = members.filter((node) => isRolledBackLocally(definition, node)).map(({ nodeId }) => nodeId);
-  const until = `the next \`claudecluster deploy\` or \`claudecluster rollback ${definition.name}\``;
+  const until = `the next deployment or \`claudecluster rollback ${definition.name}\``;
   return hosts.length === 0 ? [] : [`rolled back locally, and left alone until ${until}: ${nameSome(hosts)}`];
 }

@@ -3,6 +3,7 @@
  * starts it at most once. Any leader may therefore repeat the command, but none may choose another host.
  */
 
+import { deployCommand } from '../base/service-names.ts';
 import type { RecordedJob } from '../ports/deployment.ts';
 import type { JobKind } from '../ports/services.ts';
 import { findNode, noAnswer, waited } from '../rollout/observation.ts';
@@ -96,7 +97,7 @@ function finishAfter(record: DeploymentRecord, { kind, nodeId, state, why, lines
   const isAborted = !isUnknown && asksToStop(record);
   let seen = isAborted ? `${kind} was stopped by an operator` : `${kind} failed: ${why}`;
   let next = isBefore
-    ? 'check what it has changed, fix the cause, then run `claudecluster deploy` again'
+    ? `check what it has changed, fix the cause, then run ${deployCommand(record.service)} again`
     : 'fix the cause, then deploy the same release again: that runs only its afterCommand';
   if (isUnknown) {
     seen = `the result of ${kind} is unknown: ${why}`;

@@ -69,7 +69,7 @@ export function pathIn(root: string, path: string): string | Buffer {
 }
 
 function invalid(seen: string): ClusterError {
-  const next = 'deploy it again with `claudecluster deploy`';
+  const next = 'deploy it again';
   return new ClusterError('release-invalid', `invalid list of a release: ${seen}`, { seen, next });
 }
 
@@ -102,7 +102,7 @@ export function decodeList(bytes: Buffer, hash: string): ReleaseList {
   const records = bytes.subarray(headerBytes, stampAt);
   const seen = hashRecords(records, 'service');
   if (seen !== hash) {
-    const detail = { seen, wanted: hash, next: 'deploy it again with `claudecluster deploy`' };
+    const detail = { seen, wanted: hash, next: 'deploy it again' };
     throw new ClusterError('verify-failed', `the list does not match release ${hash.slice(0, 12)}`, detail);
   }
   const entries = decodeRecords(records);

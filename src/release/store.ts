@@ -164,7 +164,7 @@ export async function verifyRelease(base: string, hash: string): Promise<Verifie
       wanted: hash,
       next:
         serviceOfBase(base) !== null
-          ? 'upload it again: claudecluster deploy'
+          ? 'deploy it again'
           : 'stage it first: claudecluster node stage HASH --from NODE',
     });
   }

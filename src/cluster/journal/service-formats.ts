@@ -1,6 +1,7 @@
 /** Finds the services that an older release of claudecluster could not read, because they run format 2 (P11). */
 import { z } from 'zod';
 import { parseOrNull } from '../../base/parse-as.ts';
+import { deployCommand } from '../../base/service-names.ts';
 import { keys } from '../../base/store-keys.ts';
 import type { NodeInfo } from '../../ports/membership.ts';
 import type { VersionInfo } from '../../ports/release-info.ts';
@@ -42,7 +43,7 @@ export async function refuseServiceFormats(store: Store, target: VersionInfo, no
       null,
       `the service ${name} runs ${found.version.version} in format ${found.settings.format}, which claudecluster ${target.version} cannot read`,
       'format 1 for all services',
-      `in the project of ${name}, run \`claudecluster deploy --format 1\`; then update again`,
+      `in the project of ${name}, run ${deployCommand(name, '--format 1')}; then update again`,
     );
   });
 }
