@@ -1,19 +1,22 @@
 /** `claudecluster services check` */
 import { resolve } from 'node:path';
 import { type Context, type GlobalOptions, printLines, printResult } from '../../client/context.ts';
-import { formatBytes, parseCount } from '../../client/duration.ts';
+import { formatBytes, formatDuration, parseCount } from '../../client/duration.ts';
 import type { ExitCode } from '../../client/exit-codes.ts';
 import { createMeter, displayOnStderr } from '../../client/meter.ts';
-import { short, span } from '../../client/render/text.ts';
+import { type Line, line, short, span, table } from '../../client/render/text.ts';
 import { noteLine } from '../../client/services/plan-text.ts';
 import { placementText } from '../../client/services/service-text.ts';
 import { packApplication } from '../../client/services/upload.ts';
 import { ClusterError } from '../../errors.ts';
+import { type ProcessSpec, type ServiceSpec, webProcess } from '../../ports/services.ts';
+import type { PackedService } from '../../services/pack/pack.ts';
 import type { CliCommand } from '../register.ts';
 import { withGlobals } from '../register.ts';
 import { manifestHelp, versionHelp } from '../services/flags.ts';
+import { type EnvOption, envOption } from '../services/service-argument.ts';
 
-interface CheckOptions extends GlobalOptions {
+interface CheckOptions extends GlobalOptions, EnvOption {
   version?: string;
   manifest?: string;
   pushBytesMax?: string;
@@ -23,10 +26,11 @@ export function registerCheck(services: CliCommand): void {
   withGlobals(services.command('check'))
     .description("validate an application's manifest and files, without a cluster")
     .argument('[DIR|ARCHIVE]', 'default: this directory')
+    .addOption(envOption('show only this environment (default: the service itself and all environments)'))
     .option('--version <version>', versionHelp)
     .option('--manifest <file>', manifestHelp)
     .option('--push-bytes-max <bytes>', "the cluster's pushBytesMax, the largest size of a release (default: 2 GiB)")
-    .examples('claudecluster services check', 'claudecluster services check ./shop --json')
+    .examples('claudecluster services check', 'claudecluster services check ./shop --env staging --json')
     .runs(check);
 }
 
@@ -37,24 +41,81 @@ async function check(ctx: Context, given: string | undefined, options: CheckOpti
   if (options.config !== undefined) await refuseManifestInConfig(ctx, options.config);
   const proposal = await (await import('../services/offer-manifest.ts')).showProposal(ctx, path, options);
   const request = { path, version: options.version, manifest, manifestText: proposal?.text, pushBytesMax };
-  const packed = await packApplication(ctx, request, createMeter(ctx.clock, displayOnStderr(ctx)));
-  await packed.done();
-  const { spec, sizeBytes, notes } = packed;
+  const meter = createMeter(ctx.clock, displayOnStderr(ctx));
+  const pack = async (environment: string | undefined): Promise<PackedService> => {
+    const one = await packApplication(ctx, { ...request, environment }, meter);
+    await one.done();
+    return one;
+  };
+  const packed = await pack(options.env);
   if (proposal !== null) {
-    if (!json) await printLines(ctx, notes.map(noteLine));
+    if (!json) await printLines(ctx, packed.notes.map(noteLine));
     // A pipeline relies on this command to notice a manifest that is missing.
     const next = 'save the proposal as that file, or let `claudecluster deploy` save it';
     throw new ClusterError('release-invalid', `${proposal.file} does not exist`, { next });
   }
-  const { version, buildHash, gitCommit } = packed.version;
-  const facts = `  ${formatBytes(sizeBytes)}, release ${short(buildHash)}, for ${placementText(spec.hosts)}`;
-  const rows = [[span(`${spec.name} ${version} is valid.`, 'good'), span(facts, 'dim')], ...notes.map(noteLine)];
-  return printResult(
-    ctx,
-    options,
-    { service: spec.name, target: { version, buildHash, gitCommit }, sizeBytes, spec, notes },
-    rows,
+  const environments = new Map<string, PackedService>();
+  for (const name of options.env === undefined ? packed.environments : []) {
+    const inEnvironment = (error: unknown): never => {
+      if (!(error instanceof ClusterError)) throw error;
+      throw new ClusterError(error.code, `with --env ${name}: ${error.message}`, error.detail, error);
+    };
+    environments.set(name, await pack(name).catch(inEnvironment));
+  }
+  const report = await reportOf(ctx, packed);
+  const others = await Promise.all(
+    [...environments].map(async ([environment, one]) => ({ environment, ...(await reportOf(ctx, one)) })),
   );
+  const rows = [...reportLines(report, []), ...others.flatMap((one) => [[], ...reportLines(one, report.notes)])];
+  return printResult(ctx, options, { ...report, ...(others.length > 0 && { environments: others }) }, rows);
+}
+
+interface Report extends Pick<PackedService, 'sizeBytes' | 'spec' | 'notes'> {
+  service: string;
+  target: Pick<PackedService['version'], 'version' | 'buildHash' | 'gitCommit'>;
+  /** The next due times of each schedule, in ISO 8601. */
+  nextTimes?: Record<string, string[]>;
+}
+
+async function reportOf({ clock }: Context, packed: PackedService): Promise<Report> {
+  const { spec, sizeBytes, notes } = packed;
+  const { version, buildHash, gitCommit } = packed.version;
+  const report = { service: spec.name, target: { version, buildHash, gitCommit }, sizeBytes, spec, notes };
+  if (spec.schedule === undefined) return report;
+  const { dueTimes } = await import('../../services/cron.ts');
+  const entries = Object.entries(spec.schedule).map(([name, schedule]) => {
+    const dueAfter = dueTimes(schedule);
+    const first = dueAfter(Date.parse(clock.wallIso()));
+    const times = [first, dueAfter(first)].filter(Number.isFinite);
+    return [name, times.map((ms) => new Date(ms).toISOString())];
+  });
+  return { ...report, nextTimes: Object.fromEntries(entries) };
+}
+
+function reportLines({ spec, target, sizeBytes, notes, nextTimes = {} }: Report, shownNotes: string[]): Line[] {
+  const facts = `  ${formatBytes(sizeBytes)}, release ${short(target.buildHash)}, for ${placementText(spec.hosts)}`;
+  const schedules = Object.entries(spec.schedule ?? {}).map(([name, { at, timeZone = 'UTC', timeoutMs }]) => {
+    const next = nextTimes[name]?.map((time) => time.slice(0, 16).replace('T', ' ')) ?? [];
+    return [name, at, timeZone, formatDuration(timeoutMs), next.join(', ')].map((text) => line(text));
+  });
+  return [
+    [span(`${spec.name} ${target.version} is valid.`, 'good'), span(facts, 'dim')],
+    ...processLines(spec),
+    ...(schedules.length > 0 ? table(['SCHEDULE', 'AT', 'TIME ZONE', 'TIMEOUT', 'NEXT (UTC)'], schedules, '  ') : []),
+    ...notes.filter((note) => !shownNotes.includes(note)).map(noteLine),
+  ];
+}
+
+function processLines({ run, web, processes, hosts: all }: ServiceSpec): Line[] {
+  if (processes === undefined && web === undefined) return [];
+  const own: Record<string, Pick<ProcessSpec, 'run' | 'count' | 'hosts' | 'singleton'>> = {
+    ...(run.length > 0 && { [webProcess]: { run, count: 1, ...web } }),
+    ...processes,
+  };
+  const rows = Object.entries(own).map(([name, { run: argv, count, singleton, hosts = all }]) =>
+    [name, singleton ? 'singleton' : `${count} per host`, placementText(hosts), argv.join(' ')].map((text) => line(text)),
+  );
+  return table(['PROCESS', 'REPLICAS', 'HOSTS', 'COMMAND'], rows, '  ');
 }
 
 /** This command reads no configuration, so it would silently check another manifest than the one that the user named. */

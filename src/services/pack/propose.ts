@@ -1,9 +1,10 @@
 /** Proposes a manifest for a project that has none. It writes nothing. */
 import { existsSync, readdirSync, statSync } from 'node:fs';
 import { basename, join, resolve } from 'node:path';
-import { Document } from 'yaml';
-import { isServiceName } from '../../base/service-names.ts';
-import { namesText, visible } from './field-types.ts';
+import { Document, isPair, isSeq, visit } from 'yaml';
+import { isPartName, isServiceName, partNameRule } from '../../base/service-names.ts';
+import { isRecord } from '../../base/strict-fields.ts';
+import { processesMax } from '../../release/service-spec.ts';
 import { detectFramework, type Framework } from './frameworks.ts';
 import { readPackageJson, readProjectFile, readStart } from './project.ts';
 import { commandOf, resolveScripts } from './propose-command.ts';
@@ -21,21 +22,27 @@ export interface Proposal {
 
 interface Guess {
   source: string;
-  /** For a shell. */
-  line: string;
+  /** The command of `web`, for a shell. It is absent if a Procfile has only other processes. */
+  line?: string | undefined;
   /** Default: true for a known server, and if the command or its files mention PORT. */
-  listens?: boolean;
-  releaseLine?: string | undefined;
-  notes?: string[];
+  listens?: true;
 }
+
+type Fields = Record<string, unknown>;
 
 /** Returns null if nothing in `dir` says how the application starts. Throws errno errors. */
 export function proposeManifest(dir: string): Proposal | null {
   if (!statSync(dir).isDirectory()) return null;
-  const declared = fromProcfile(dir) ?? fromStartScript(dir);
+  const procfile = readProcfile(dir);
+  const { web: webLine, release: releaseLine = '', ...otherLines } = Object.fromEntries(procfile.lines);
+  const others = Object.entries(otherLines).map(([name, line]) => proposeProcess(dir, name, line));
+  const declared: Guess | null =
+    webLine !== undefined || others.length > 0
+      ? { source: 'Procfile', line: webLine, listens: true }
+      : fromStartScript(dir);
   // A worker shares its project with a server, but none of the server's settings.
-  const framework =
-    declared?.listens === false ? null : detectFramework(dir, resolveScripts(dir, declared?.line ?? '').line);
+  const hasNoWeb = declared !== null && declared.line === undefined;
+  const framework = hasNoWeb ? null : detectFramework(dir, resolveScripts(dir, declared?.line ?? '').line);
   const guess =
     (framework?.isBuildOutput ? null : declared) ??
     fromFramework(framework) ??
@@ -43,35 +50,73 @@ export function proposeManifest(dir: string): Proposal | null {
     fromPyproject(dir) ??
     fromExecutable(dir);
   if (guess === null) return null;
-  const start = resolveScripts(dir, guess.line);
-  const release = resolveScripts(dir, guess.releaseLine ?? '');
-  // Variables before a single command belong in `env`.
-  const [, assignments = '', line = start.line] =
-    /^((?:\w+=[\w./:@,=-]* +)+)([^;&|=\s][^;&|]*)$/.exec(start.line) ?? [];
-  const { PORT, ...env } = Object.fromEntries(
-    [...assignments.matchAll(/(\w+)=(\S*)/g)].map(([, name = '', value]) => [name, value]),
-  );
-  const port = findPort(dir, `${assignments}${line}`, framework?.port ?? (guess.listens ? 3000 : undefined));
-  const { health, env: defaults, ...others } = framework?.fields ?? {};
-  const fields = {
+  const web = hasNoWeb ? null : splitLine(dir, guess.line ?? '');
+  const { PORT, ...variables } = web?.variables ?? {};
+  const release = resolveScripts(dir, releaseLine);
+  const port = web === null ? undefined : findPort(dir, web.line, framework?.port ?? (guess.listens && 3000));
+  const { health, env: defaults, stopSignal, ...settings } = framework?.fields ?? {};
+  // Other processes would inherit these from the top level.
+  const own = present({ env: others.length > 0 ? variables : undefined, stopSignal });
+  const isApart = others.length > 0 && Object.keys(own).length > 0;
+  const fields = present({
     name: proposeName(dir),
-    run: commandOf(dir, line),
-    port: guess.listens === false ? undefined : port,
+    run: web?.run,
+    port,
     health,
-    env: defaults || Object.keys(env).length > 0 ? { ...(defaults ?? {}), ...env } : undefined,
-    ...others,
+    env: { ...(defaults ?? {}), ...(isApart ? {} : variables) },
+    stopSignal: isApart ? undefined : stopSignal,
+    ...settings,
     releaseCommand: release.line === '' ? undefined : commandOf(dir, release.line),
-  };
-  const document = new Document({});
-  for (const [key, value] of Object.entries(fields)) {
-    if (value !== undefined) document.set(key, document.createNode(value, { flow: key !== 'env' }));
-  }
-  const hints = [fields.port ? '' : '# port: 3000\n', health ? '' : '# health: /healthz\n'];
-  const notes = [guess.notes, start.notes, release.notes, framework?.notes].flatMap((some) => some ?? []);
+    processes: Object.fromEntries([...(isApart ? [['web', own]] : []), ...others.map(({ entry }) => entry)]),
+  });
+  const document = new Document(fields);
+  visit(document, {
+    Collection(_, node, path) {
+      const key = path.filter(isPair).map((pair) => String(pair.key))[0];
+      node.flow = isSeq(node) || (key !== undefined && key !== 'env' && key !== 'processes');
+    },
+  });
+  const hints = web === null ? [] : [port ? '' : '# port: 3000\n', health ? '' : '# health: /healthz\n'];
+  const notes = [procfile, web, ...others, release, framework].flatMap((part) => part?.notes ?? []);
   return {
     source: guess.source,
     text: document.toString({ lineWidth: 0, flowCollectionPadding: false }) + hints.join(''),
-    notes: notes.filter((note) => release.line === '' || !note.includes('releaseCommand')),
+    notes: [...new Set(notes)].filter((note) => release.line === '' || !note.includes('releaseCommand')),
+  };
+}
+
+/** Leaves out the fields that are undefined or have no entries. */
+const present = (fields: Fields): Fields =>
+  Object.fromEntries(
+    Object.entries(fields).filter(([, value]) => (isRecord(value) ? Object.keys(value).length > 0 : value !== undefined)),
+  );
+
+interface SplitLine {
+  /** The whole line, with the scripts of package.json in place. */
+  line: string;
+  run: string | string[];
+  variables: Record<string, string>;
+  notes: string[];
+}
+
+/** Variables before a single command belong in `env`. */
+function splitLine(dir: string, written: string): SplitLine {
+  const { line, notes } = resolveScripts(dir, written);
+  const [, assignments = '', command = line] = /^((?:\w+=[\w./:@,=-]* +)+)([^;&|=\s][^;&|]*)$/.exec(line) ?? [];
+  const pairs = [...assignments.matchAll(/(\w+)=(\S*)/g)].map(([, name = '', value = '']) => [name, value]);
+  return { line, run: commandOf(dir, command), variables: Object.fromEntries(pairs), notes };
+}
+
+function proposeProcess(dir: string, name: string, written: string): { entry: [string, unknown]; notes: string[] } {
+  const { line, run, variables, notes } = splitLine(dir, written);
+  // On several hosts, a scheduler would start each of its jobs several times.
+  const isScheduler =
+    /(^|[-_])(clock|scheduler|cron)$|^(celery[-_]?)?beat$/.test(name) || /\bcelery\b.* (beat|--beat|-B)( |$)/.test(line);
+  const settings = present({ env: variables, singleton: isScheduler || undefined });
+  const note = `${name} looks like a scheduler, so it is a singleton, which runs on only one host.`;
+  return {
+    entry: [name, Object.keys(settings).length > 0 ? { run, ...settings } : run],
+    notes: isScheduler ? [...notes, note] : notes,
   };
 }
 
@@ -109,29 +154,27 @@ function asServiceName(text = ''): string {
 const firstPresent = (dir: string, paths: string[]): string | undefined =>
   paths.find((path) => path !== '' && existsSync(join(dir, path)));
 
-function fromProcfile(dir: string): Guess | null {
-  const rows = readProjectFile(dir, 'Procfile')
-    .split(/\r\n?|\n/)
-    .map((row, index) => {
-      const [, type, line] = /^([\w-]+)\s*:\s*(\S.*)$/.exec(row.trim()) ?? [];
-      return { type, line, number: index + 1, isBlank: /^\s*(#|$)/.test(row) };
-    });
-  const release = rows.find(({ type }) => type === 'release');
-  const main = rows.find(({ type }) => type === 'web') ?? rows.find(({ type }) => type && type !== 'release');
-  if (main?.line === undefined) return null;
-  const others = rows.filter((row) => !row.isBlank && row !== main && row !== release);
-  const names = namesText(
-    others.map(({ type, number }) => `${visible(type ?? 'text without a name')} (line ${number})`),
-    20,
-  );
-  const remedy = 'A service runs one command: deploy each other one as a service of its own, with --manifest FILE.';
-  return {
-    source: 'Procfile',
-    line: main.line,
-    listens: main.type === 'web',
-    releaseLine: release?.line,
-    notes: others.length > 0 ? [`The proposal leaves out ${names} of the Procfile. ${remedy}`] : [],
+/** Returns the commands by the names of their processes, and a note for each line that cannot be used. */
+function readProcfile(dir: string): { lines: Map<string, string>; notes: string[] } {
+  const lines = new Map<string, string>();
+  const problemOf = (name: string, line: string): string | null => {
+    if (line === '') return 'it does not have the form `name: command`';
+    if (!isPartName(name) || name === 'run') return `the name of a process has ${partNameRule}, and is not "run"`;
+    if (lines.has(name)) return `an earlier line defines ${name}`;
+    // Heroku does not start these by default. They would exit at once, and fail the trial.
+    if (/^(console|shell|rake)$/.test(name)) return 'start such a command with `claudecluster run`';
+    const others = [...lines.keys(), name].filter((one) => one !== 'web' && one !== 'release');
+    return others.length > processesMax ? `a service has at most ${processesMax} processes beside web` : null;
   };
+  const notes: string[] = [];
+  for (const [index, row] of readProjectFile(dir, 'Procfile').split(/\r\n?|\n/).entries()) {
+    if (/^\s*(#|$)/.test(row)) continue;
+    const [, type = '', line = ''] = /^([\w-]+)\s*:\s*(\S.*)$/.exec(row.trim()) ?? [];
+    const problem = problemOf(type.toLowerCase(), line);
+    if (problem === null) lines.set(type.toLowerCase(), line);
+    else if (notes.length < 20) notes.push(`The proposal leaves out line ${index + 1} of the Procfile: ${problem}.`);
+  }
+  return { lines, notes };
 }
 
 const fromStartScript = (dir: string): Guess | null =>
