@@ -9,6 +9,7 @@ import type { ScheduleRequest } from '../../deploy/schedules/api.ts';
 import type { RunView, ServiceControl } from '../../deploy/service-api.ts';
 import { asClusterError, ClusterError, isTransient } from '../../errors.ts';
 import { type CliCommand, type Register, withGlobals, withVia } from '../register.ts';
+import { type EnvOption, envOption, onService, serviceOf, withNamedService } from '../services/service-argument.ts';
 
 const runExitCodes = `
 Exit codes: 0 succeeded, or started with --detach · 1 unexpected error · 2 usage · 3 refused · 4 failed
@@ -23,37 +24,40 @@ export const register: Register = (program) => {
     .examples('claudecluster jobs shop', 'claudecluster jobs run shop cleanup');
   withVia(withGlobals(jobs.command('list', { isDefault: true })))
     .description('show schedules, next times and recent runs (the default)')
-    .argument('[NAME]', 'the service (default: all services)')
+    .argument('[NAME]', 'the service (default: the one in this directory, or else all)')
+    .addOption(envOption())
     .option('--limit <count>', 'maximum number of runs of each schedule (default: 5, with --json all that are kept)')
     .examples('claudecluster jobs shop', 'claudecluster jobs list shop --limit 20 --json')
     .runs(list, '');
   const add = (name: string, description: string): CliCommand =>
-    withVia(withGlobals(jobs.command(name)))
+    withNamedService(withVia(withGlobals(jobs.command(name))))
       .description(description)
-      .argument('<NAME>', 'the service')
       .argument('<SCHEDULE>', 'a name under `schedule` in its manifest')
       .examples(`claudecluster jobs ${name} shop cleanup`);
   add('run', 'start a job now, even if it is paused, and wait for its result')
     .option('--detach', 'return when it is started (default: wait)')
-    .runs(run, runExitCodes);
+    .runs(onService(run), runExitCodes);
   add('pause', 'start no more runs until `jobs resume`; a run that has begun continues').runs(
-    (ctx, service: string, schedule: string, options: GlobalOptions) =>
-      change(ctx, { service, schedule, action: 'pause' }, options),
+    onService((ctx, service, schedule: string, options: GlobalOptions) =>
+      change(ctx, { service, schedule, action: 'pause' }, options)),
     '',
   );
   add('resume', 'end a pause; the due times of the pause are not caught up')
     .option('--from-now', 'after a clock was wrong, allow due times that have started before (default: never)')
     .runs(
-      (ctx, service: string, schedule: string, options: GlobalOptions & { fromNow?: boolean }) =>
-        change(ctx, { service, schedule, action: options.fromNow ? 'rewind' : 'resume' }, options),
+      onService((ctx, service, schedule: string, options: GlobalOptions & { fromNow?: boolean }) =>
+        change(ctx, { service, schedule, action: options.fromNow ? 'rewind' : 'resume' }, options)),
       '',
     );
 };
 
-async function list(ctx: Context, name: string | undefined, options: GlobalOptions & { limit?: string }) {
+async function list(ctx: Context, given: string | undefined, options: GlobalOptions & EnvOption & { limit?: string }) {
   const byDefault = options.json ? Infinity : 5;
   const limit = options.limit === undefined ? byDefault : parseCount(options.limit, '--limit');
-  if (name !== undefined) checkServiceName(name);
+  const isAll =
+    (given ?? options.env) === undefined &&
+    (await import('../../services/pack/manifest.ts')).findManifest(ctx.cwd) === null;
+  const name = isAll ? undefined : checkServiceName(await serviceOf(ctx, given, options));
   const found = await withSession(ctx, options, async ({ services }): Promise<ServiceJobs[]> => {
     const all =
       name === undefined

@@ -16,7 +16,7 @@ const maxAsked = 8;
 const limits = { timeoutMs: 10_000 };
 /** How much later than its request a run can start, ms. */
 const lateStartMs = instanceCommands.startRun.timeoutMs;
-/** The time for a host to end a run and to report it, ms. */
+/** The time for a host to kill a run that ignores the stop signal, and to report it, ms. */
 const marginMs = 30_000;
 /** After these errors, the host has finished with the request. After others it may still execute it. */
 const refusals: readonly ErrorCode[] = ['disk', 'refused', 'not-found', 'draining'];
@@ -107,7 +107,7 @@ export function createRunTracker(deps: DeploymentsDeps, { service, schedule }: S
         const one = track(run);
         const nowMs = clock.nowMs();
         if (answer?.state === 'running' && !one.hasStarted) Object.assign(one, { hasStarted: true, latestStartMs: nowMs });
-        const isOverdue = nowMs > one.latestStartMs + run.timeoutMs + run.stopMs + marginMs;
+        const isOverdue = nowMs > one.latestStartMs + run.timeoutMs + marginMs;
         return [run.id, { status: statusOf(answer, one), knownForMs: nowMs - one.knownSinceMs, isOverdue }];
       };
       return new Map(await Promise.all(runs.map(observe)));

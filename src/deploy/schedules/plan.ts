@@ -36,7 +36,6 @@ export interface RunObservation {
 export interface ScheduleInput {
   /** Absent if the committed release does not have the schedule. */
   spec: Omit<ScheduleSpec, 'run'> | undefined;
-  stopMs: number;
   service: 'running' | 'stopped' | 'removed';
   generation: number;
   nowMs: number;
@@ -212,10 +211,9 @@ function whyBusy({ running }: ScheduleRecord, { overlap }: Omit<ScheduleSpec, 'r
   return overlap === true ? `${maxOverlap} runs have not ended` : `the run on ${running[0]?.nodeId} has not ended`;
 }
 
-function newRun(id: string, dueMs: number, nodeId: string, spec: { timeoutMs: number }, input: ScheduleInput) {
-  const { nowMs, stopMs, generation } = input;
-  const limits = { timeoutMs: spec.timeoutMs, stopMs };
-  return { id, dueAt: iso(dueMs), nodeId, startedAt: iso(nowMs), ...limits, generation, declinedBy: [] };
+function newRun(id: string, dueMs: number, nodeId: string, { timeoutMs }: { timeoutMs: number }, input: ScheduleInput): ActiveRun {
+  const { nowMs, generation } = input;
+  return { id, dueAt: iso(dueMs), nodeId, startedAt: iso(nowMs), timeoutMs, generation, declinedBy: [] };
 }
 
 function begin(plan: Draft, run: ActiveRun): void {

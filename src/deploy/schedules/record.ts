@@ -22,9 +22,7 @@ const runSchema = z.object({
   /** The only host that may start it, and since when. */
   nodeId: z.string(),
   startedAt: z.string(),
-  /** Its host sends the stop signal after `timeoutMs`, and kills it `stopMs` later. */
   timeoutMs: z.number(),
-  stopMs: z.number(),
   /** The cluster generation in which it was recorded. */
   generation: z.number(),
   /** The hosts that have confirmed that they never start it. */

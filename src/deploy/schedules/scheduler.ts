@@ -19,7 +19,7 @@ import { asClusterError, ClusterError } from '../../errors.ts';
 import type { NodeInfo } from '../../ports/membership.ts';
 import type { Compare, Op } from '../../ports/store.ts';
 import { createFence } from '../../rollout/journal/fence.ts';
-import { type Definition, findRelease, readDefinition, unlessRemoved } from '../definition.ts';
+import { type Definition, readDefinition, unlessRemoved } from '../definition.ts';
 import { type DeploymentsDeps, isOnline, readMembers } from '../hosts.ts';
 import type { ScheduleView } from '../service-api.ts';
 import type { ScheduleRequest } from './api.ts';
@@ -158,7 +158,6 @@ export function createScheduler(deps: DeploymentsDeps): Scheduler {
     const deployedMs = definition?.generation === generation ? Date.parse(definition.last?.endedAt ?? '') : Number.NaN;
     return {
       spec: schedulesOf(definition).get(schedule),
-      stopMs: findRelease(definition, definition?.current)?.settings.stopMs ?? 0,
       service: definition === null ? 'removed' : definition.stopped ? 'stopped' : 'running',
       generation,
       nowMs,
