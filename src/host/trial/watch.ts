@@ -23,6 +23,8 @@ export interface WatchDeps<Check> {
   pollMs: number;
   /** Brings the facts that the guard reads up to date. Returns false if this poll must decide nothing. */
   refresh(): boolean | Promise<boolean>;
+  /** Whether the guard must run now, although no deadline has passed. Default false. */
+  isDue?(): boolean;
   runGuard(): Check | Promise<Check>;
   /** How long the guard must not run again after this check. Default 0. */
   holdOffMs?(check: Check): number;
@@ -46,7 +48,7 @@ export async function watchDeadlines<Check>(deps: WatchDeps<Check>): Promise<voi
   let notBeforeMs = 0;
   const poll = async (): Promise<number | null> => {
     if (!(await deps.refresh())) return pollMs;
-    const dueInMs = nextCheckInMs(deps);
+    const dueInMs = deps.isDue?.() ? 0 : nextCheckInMs(deps);
     const check = dueInMs === 0 && clock.nowMs() >= notBeforeMs ? await deps.runGuard() : null;
     if (check !== null && deps.holdOffMs !== undefined) notBeforeMs = clock.nowMs() + deps.holdOffMs(check);
     await deps.restartIfNeeded(dueInMs, check);

@@ -24,7 +24,7 @@ import { readSpec } from '../../release/service-tree.ts';
 import type { CheckNote, ServiceProcess } from '../service-host.ts';
 import type { InstanceFiles, ServiceGuardDeps } from './ports.ts';
 
-/** `process.json`: the latest start, and what happened to the processes of its trial in this boot. */
+/** `process.json`, or that of a replica: the latest start, and what happened to the processes of its trial in this boot. */
 export interface ProcessRecord extends ServiceProcess {
   bootId: string;
   /** '' outside a trial. */
@@ -36,9 +36,14 @@ export interface ProcessRecord extends ServiceProcess {
   byHand: boolean;
   /** Another program had the port at a start or a crash. It may be gone at the rollback. */
   portWasTaken: boolean;
+  singleton?: true;
 }
 
-type RunFile = 'process.json' | 'last-rollback.json' | 'last-job.json';
+type RunFile = 'process.json' | 'last-rollback.json' | 'last-job.json' | 'restarts.json' | `replica-${string}.json`;
+
+/** Default: that of `web`. */
+export const processFile = (replica?: string): RunFile =>
+  replica === undefined ? 'process.json' : `replica-${replica}.json`;
 
 export const runFile = ({ base, runDir }: InstanceFiles, name: RunFile): string =>
   join(runDir ?? nodePaths(base).run, name);
@@ -52,9 +57,9 @@ export function writeRunFile(deps: ServiceGuardDeps, name: RunFile, value: objec
   }
 }
 
-/** The latest start in this boot, or null. */
-export function readProcess(files: InstanceFiles): ProcessRecord | null {
-  const fields = readFields(runFile(files, 'process.json'));
+/** The latest start of `web` or of a replica in this boot, or null. */
+export function readProcess(files: InstanceFiles, replica?: string): ProcessRecord | null {
+  const fields = readFields(runFile(files, processFile(replica)));
   const { incarnation, release, state, why, startedAtMs, port, bootId, trialId, crashes } = fields;
   if (bootId !== files.bootId || !isText(incarnation) || !isBuildHash(release) || !isText(why, 500)) return null;
   if (state !== 'running' && state !== 'exited' && state !== 'stopped') return null;
@@ -67,9 +72,15 @@ export function readProcess(files: InstanceFiles): ProcessRecord | null {
     portWasTaken: fields.portWasTaken === true,
     ...(isRevision(fields.secrets) ? { secrets: fields.secrets } : {}),
     ...(isCrashes(fields.recentCrashes) ? { recentCrashes: fields.recentCrashes } : {}),
+    ...(isText(fields.series) ? { series: fields.series } : {}),
+    ...(isText(fields.restartId) ? { restartId: fields.restartId } : {}),
+    ...(isIdle(fields.idle) ? { idle: fields.idle } : {}),
+    ...(fields.singleton === true ? ({ singleton: true } as const) : {}),
   };
   return { incarnation, release, state, why, startedAtMs, port: isCount(port) ? port : null, bootId, ...history };
 }
+
+const isIdle = (value: unknown): value is NonNullable<ServiceProcess['idle']> => value === 'instance' || value === 'web';
 
 function isCrashes(value: unknown): value is NonNullable<ServiceProcess['recentCrashes']> {
   const { atMs, why } = (value ?? {}) as Record<string, unknown>;
@@ -87,11 +98,18 @@ export function writeNote(path: string, note: CheckNote): void {
 /** Parses a note of the daemon. Returns null if any field is invalid. */
 export function parseNote(text: string | null): CheckNote | null {
   if (text === null) return null;
-  const { incarnation, release, bootId, atMs, watchingSinceMs, healthy, seen, portTaken, excerpt } =
-    fieldsOf(text) ?? {};
+  const fields = fieldsOf(text) ?? {};
+  const { incarnation, release, bootId, atMs, watchingSinceMs, healthy, seen, portTaken, excerpt, replica } = fields;
   if (!isText(incarnation) || !isBuildHash(release) || !isText(bootId) || typeof seen !== 'string') return null;
   if (!isCount(atMs) || !isCount(watchingSinceMs) || typeof healthy !== 'boolean') return null;
-  const check = { healthy, seen: seen.slice(0, 500), portTaken: portTaken === true };
+  const check = {
+    healthy,
+    seen: seen.slice(0, 500),
+    portTaken: portTaken === true,
+    ...(fields.webHealthy === true && ({ webHealthy: true } as const)),
+    ...(isText(replica) && { replica }),
+    ...(fields.late === true && ({ late: true } as const)),
+  };
   const lines = Array.isArray(excerpt) ? excerpt.filter((line) => typeof line === 'string').slice(0, 2) : [];
   return { incarnation, release, bootId, atMs, watchingSinceMs, ...check, ...(lines[0] && { excerpt: lines }) };
 }
@@ -133,6 +151,17 @@ export function isStopped(base: string, release: string | null = readInstalled(b
 export function readProgress(base: string, trial: Trial): TrialProgress | null {
   const progress = progressOf(trial, readOrEmpty(progressPath(base)));
   return progress === 'unreadable' ? null : progress;
+}
+
+/** Never throws. */
+export function changeProgress(
+  deps: ServiceGuardDeps,
+  trial: Trial,
+  change: (before: TrialProgress) => Partial<TrialProgress>,
+): void {
+  const before = readProgress(deps.base, trial);
+  if (before !== null)
+    quietly(() => writeJsonAtomic(progressPath(deps.base), { ...before, ...change(before) }, deps.disk));
 }
 
 /** Returns null for the empty release, and for a release whose settings cannot be read. */

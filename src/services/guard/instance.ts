@@ -14,6 +14,7 @@ import { readVerdict } from './damage.ts';
 import { diskFullCause, findExternalCause, type TrialFacts } from './external-cause.ts';
 import { isStopped, readProcess, readProgress, readRevisions, runFile, specOf } from './files.ts';
 import type { InstanceFiles, UnitFacts } from './ports.ts';
+import { replicasOnTrial } from './replicas.ts';
 
 type Reader = InstanceFiles & { clock: Clock };
 export type ServiceRollbackRecord = RollbackRecord & ServiceRollback;
@@ -91,6 +92,7 @@ export function trialClock(reader: Reader): Clock {
 export function observeTrial(reader: Reader, trial: Trial, note: CheckNote | null): TrialFacts {
   const latest = readProcess(reader);
   const own = latest?.trialId === trial.id ? latest : null;
+  const all = [...(own === null ? [] : [own]), ...replicasOnTrial(reader, trial.id).map(([, record]) => record)];
   const rebooted = trial.bootId !== reader.bootId;
   const current =
     note?.release === trial.release && note.bootId === reader.bootId && (rebooted || note.atMs >= trial.startedAtMs);
@@ -100,11 +102,11 @@ export function observeTrial(reader: Reader, trial: Trial, note: CheckNote | nul
     healthTimeoutMs: trial.healthTimeoutMs,
     startedAtMs: own?.startedAtMs ?? null,
     port: own?.port ?? null,
-    crashes: own?.crashes ?? 0,
+    crashes: all.reduce((sum, { crashes }) => sum + crashes, 0),
     modified: readDamage(reader.base).some((one) => one.release === trial.release),
     portWasTaken: own?.portWasTaken ?? false,
     rebooted,
-    stoppedManually: own?.byHand ?? false,
+    stoppedManually: all.some(({ byHand }) => byHand),
     note: current ? note : null,
     facts: noFacts,
     logTail: [],

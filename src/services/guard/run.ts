@@ -17,6 +17,7 @@ import { unverifiedFile } from './damage.ts';
 import { diskFullCause, findExternalCause } from './external-cause.ts';
 import {
   hasInstalledSecrets,
+  type ProcessRecord,
   parseNote,
   readProcess,
   readProgress,
@@ -26,15 +27,17 @@ import {
 } from './files.ts';
 import { noFacts, observeTrial, readRollbackRecords, type ServiceRollbackRecord, trialClock } from './instance.ts';
 import type { ServiceGuardDeps, UnitFacts } from './ports.ts';
+import { readInstanceStart, replicasOnTrial } from './replicas.ts';
 import { shortenStackTraces } from './stack-traces.ts';
 
 /** Disk errors do not throw. Unless `reason` is 'start', the caller restarts the service after a rollback. */
 export function runServiceGuard(
   deps: ServiceGuardDeps,
   reason: GuardDeps['reason'],
-  rollback?: GuardDeps['rollback'],
+  forced?: GuardDeps['rollback'],
 ): GuardResult {
   const { base, bootId, clock } = deps;
+  const rollback = forced ?? findReplicaFailure(deps);
   acceptNote(deps);
   let writeFailed = false;
   const create: Disk['create'] = (...args) => {
@@ -68,6 +71,34 @@ export function runServiceGuard(
   });
 }
 
+/** Each replica has the trial's number of starts, and its time to become healthy from its own start. Never throws. */
+export function findReplicaFailure(deps: ServiceGuardDeps): GuardDeps['rollback'] {
+  const trial = readProcess(deps)?.series === undefined ? null : openTrial(deps.base);
+  const [worst] = trial === null ? [] : replicasOnTrial(deps, trial.id);
+  if (trial === null || worst === undefined) return undefined;
+  const [name, { crashes, why }] = worst;
+  if (crashes >= trial.bootsMax)
+    return { cause: 'boots', why: `${name} started ${crashes === 1 ? 'once' : `${crashes} times`}, ${why}` };
+  const note = noteOf(deps);
+  if (!note?.late || note.incarnation !== readInstanceStart(deps)?.incarnation) return undefined;
+  return { cause: 'healthy-deadline', why: `not healthy within ${trial.healthTimeoutMs} ms` };
+}
+
+/** The replica that explains a failed trial better than `web` does. */
+function findCulprit(deps: ServiceGuardDeps, trial: Trial, note: CheckNote | null): [string, ProcessRecord] | undefined {
+  const replicas = replicasOnTrial(deps, trial.id);
+  const web = readProcess(deps);
+  const webCrashes = web?.trialId === trial.id ? web.crashes : 0;
+  const crashed = replicas.find(([, { crashes }]) => crashes > webCrashes || crashes >= trial.bootsMax);
+  return crashed ?? replicas.find(([name]) => name === note?.replica);
+}
+
+/** Each line begins with the replica's name. Its exit is the last line, because it may have written nothing. */
+function replicaTail(deps: ServiceGuardDeps, [name, { release, why }]: [string, ProcessRecord]): string[] {
+  const lines = shortenStackTraces(orElse(() => deps.unit.logTail(release, name), []));
+  return [...maskedTail(deps, lines, 30), ...(why === '' ? [] : [why])].map((line) => `${name}: ${line}`);
+}
+
 function adaptInput(base: string, input: TrialInput): TrialInput {
   const damage = new Map(readDamage(base).map((one) => [one.release, one.why]));
   return {
@@ -89,13 +120,16 @@ function collectEvidence(deps: ServiceGuardDeps, record: RollbackRecord, writeFa
   const starts = (progress?.bootsUsed ?? 0) + (progress?.spared ?? 0);
   const seen = observeTrial(deps, trial, noteOf(deps));
   const facts = { ...factsOf(deps, trial.release, trial.secrets), ...(writeFailed ? { diskFull: true } : {}) };
+  const culprit = findCulprit(deps, trial, seen.note);
   // Reading the log takes seconds, in which the note ages and another guard may start the next process.
-  const lines = starts === 0 ? [] : orElse(() => deps.unit.logTail(trial.release), []);
-  const logTail = maskedTail(deps, shortenStackTraces(lines), 30);
+  const lines = starts === 0 || culprit !== undefined ? [] : orElse(() => deps.unit.logTail(trial.release), []);
+  const logTail = culprit === undefined ? maskedTail(deps, shortenStackTraces(lines), 30) : replicaTail(deps, culprit);
   const [lastCheck = ''] = maskedTail(deps, [seen.note?.seen ?? ''], 1);
   const excuse = findExternalCause({ ...seen, cause: record.cause, facts, logTail }) ?? requestHash(deps, trial);
   const response = maskedExcerpt(deps, seen.note?.excerpt ?? []);
-  return { ...record, logTail: [...logTail, ...response].slice(-30), excuse, starts, lastCheck };
+  // The record has the last exit of `web`.
+  const exit = culprit === undefined ? {} : { exitCode: null, signal: null };
+  return { ...record, ...exit, logTail: [...logTail, ...response].slice(-30), excuse, starts, lastCheck };
 }
 
 /**
@@ -139,10 +173,10 @@ export function factsOf(deps: ServiceGuardDeps, release: string, revision?: stri
 
 const noteOf = (deps: ServiceGuardDeps): CheckNote | null => orElse(() => parseNote(deps.unit.readNote()), null);
 
-/** A passed check of the latest process meets the trial's health deadline. Never throws. */
+/** A passed check of the latest process of `web` meets the trial's health deadline. Never throws. */
 export function acceptNote(deps: ServiceGuardDeps): void {
   const note = noteOf(deps);
-  const latest = note?.healthy ? readProcess(deps) : null;
+  const latest = note?.healthy || note?.webHealthy ? readInstanceStart(deps) : null;
   if (latest !== null && latest.incarnation === note?.incarnation) markHealthy(deps, latest);
 }
 

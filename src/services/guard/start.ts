@@ -1,81 +1,184 @@
-/** What a service manager calls around each run of a service. Neither function throws for a disk error. */
-import { quietly, writeJsonAtomic } from '../../base/files.ts';
+/** What a service manager calls around each run of a process. No function throws for a disk error. */
+import { join } from 'node:path';
+import { orElse, quietly, removeDurable, writeJsonAtomic } from '../../base/files.ts';
 import { nodePaths } from '../../base/paths.ts';
 import { asClusterError } from '../../errors.ts';
 import type { GuardDeps } from '../../host/trial/guard.ts';
-import { progressPath, type Trial, type TrialProgress } from '../../host/trial/trial-file.ts';
+import type { Trial } from '../../host/trial/trial-file.ts';
 import { openTrial, readInstalled } from '../../host/trial/trial-view.ts';
 import { crashCounting, type ServiceSpec } from '../../ports/services.ts';
 import { emptyRelease } from '../base-directory.ts';
 import { openRevision } from '../secrets/revisions.ts';
+import { hasProcesses, selectProcesses, specOfProcess } from '../spec.ts';
+import { readAssignment } from './assignment.ts';
 import { environmentCause } from './external-cause.ts';
 import {
+  changeProgress,
   isStopped,
   type ProcessRecord,
+  processFile,
   readProcess,
   readProgress,
   readRevisions,
+  runFile,
   specOf,
   writeRunFile,
 } from './files.ts';
 import { stopDelayMs } from './instance.ts';
 import type { ServiceGuardDeps } from './ports.ts';
+import { hasWebMoved, readSelection } from './replicas.ts';
 import { factsOf, markHealthy, runServiceGuard } from './run.ts';
+
+/** Plain text. */
+type Secrets = Record<string, string>;
 
 export interface StartPlan {
   incarnation: string;
   release: string;
-  /** null: run nothing until the next `ServiceUnit.restart`. `why` has the reason. `secrets` is plain text. */
-  run: { dir: string; spec: ServiceSpec; port: number | null; secrets: Record<string, string> } | null;
+  /** null: run nothing until the next restart. `why` has the reason. `spec` is that of `specOfProcess`. */
+  run: { dir: string; spec: ServiceSpec; port: number | null; secrets: Secrets } | null;
+  /** On a host that has the instance but not `web`: what the checks of its replicas need. */
+  withoutWeb?: { spec: ServiceSpec; secrets: Secrets };
   why: string;
   /** What the guard did, for the log. */
   notes: string[];
 }
 
-/** Counts the start or rolls back, selects the release, and records a new incarnation. The old process has ended. */
+/**
+ * Counts the start or rolls back, selects the release, and records a new incarnation. The old process of `web` has ended.
+ * Call it on a host without `web` too, and call `followWeb` after it.
+ */
 export function beforeStart(deps: ServiceGuardDeps): StartPlan {
-  const { base, bootId, clock } = deps;
+  const { base } = deps;
   quietly(() => deps.disk.mkdir(nodePaths(base).run));
   const trial = openTrial(base);
   const usedBefore = trial === null ? 0 : (readProgress(base, trial)?.bootsUsed ?? 0);
   const result = runServiceGuard(deps, 'start', trial === null ? undefined : prepareTrial(deps, trial));
   const release = result.release ?? readInstalled(base) ?? emptyRelease;
   const spec = specOf(base, release);
-  const port = spec === null ? null : (deps.unit.portOf?.(spec) ?? spec.port);
+  const hasWeb = spec === null || !hasProcesses(spec) || isWebHere(base, spec);
+  const port = spec === null || !hasWeb ? null : (deps.unit.portOf?.(spec) ?? spec.port);
   const revision = readRevisions(base, result).installed;
   const stopped = isStopped(base, release, revision);
   const dir = stopped || spec === null ? null : result.run;
   // Without its secrets, an application could fall back to insecure defaults.
   const { secrets, problem } = decrypt(deps, dir === null ? '' : revision);
-  const run = dir === null || spec === null || problem !== '' ? null : { dir, spec, port, secrets };
+  const active = dir === null || spec === null || problem !== '' ? null : { dir, spec, port, secrets };
+  const run = active !== null && hasWeb ? { ...active, spec: specOfProcess(active.spec) } : null;
   const open = result.trial?.release === release ? openTrial(base) : null;
   const trialId = open !== null && (open.secrets ?? revision) === revision ? open.id : '';
   const previous = readProcess(deps);
+  const why = active === null ? problem || whyIdle(release, stopped) : hasWeb ? '' : 'this node has no web process';
+  const next = nextRecord(deps, previous, { release, revision, trialId, why });
+  const record: ProcessRecord = {
+    ...next,
+    port,
+    counted: (result.trial?.bootsUsed ?? 0) > usedBefore,
+    portWasTaken: next.portWasTaken || (trialId !== '' && factsOf(deps, release).portTaken === true),
+  };
+  // A replica of an earlier release may still run, so the series lasts for the rest of the boot.
+  if (previous?.series !== undefined || (spec !== null && hasProcesses(spec))) {
+    if (run === null) record.idle = active === null ? 'instance' : 'web';
+    record.series = (continuesSeries(previous, record) && previous?.series) || record.incarnation;
+  }
+  writeRunFile(deps, 'process.json', record);
+  // An assignment that has arrived meanwhile may have seen the previous record.
+  if (active !== null && hasProcesses(active.spec) && hasWeb !== isWebHere(base, active.spec)) return beforeStart(deps);
+  if (release === emptyRelease) markHealthy(deps, record);
+  const plan = { incarnation: record.incarnation, release, run, why, notes: result.notes };
+  return active === null || hasWeb ? plan : { ...plan, withoutWeb: active };
+}
+
+function isWebHere(base: string, spec: ServiceSpec): boolean {
+  const assignment = orElse(() => readAssignment(base), null);
+  return selectProcesses(spec, assignment).web;
+}
+
+/** Whether the replicas may keep running through this start of `web`. */
+function continuesSeries(previous: ProcessRecord | null, { release, secrets, idle, trialId }: ProcessRecord): boolean {
+  if (previous?.release !== release || previous.secrets !== secrets) return false;
+  return (previous.idle === 'instance') === (idle === 'instance') && (trialId === '' || trialId === previous.trialId);
+}
+
+/** The record of a start, with what carries over from the previous one. It runs nothing unless `why` is ''. */
+function nextRecord(
+  { clock, bootId }: ServiceGuardDeps,
+  previous: ProcessRecord | null,
+  { release, revision, trialId, why }: { release: string; revision: string; trialId: string; why: string },
+): ProcessRecord {
   const { crashes, byHand, portWasTaken } =
     trialId !== '' && previous?.trialId === trialId ? previous : { crashes: 0, byHand: false, portWasTaken: false };
   const continues = trialId === '' && previous?.release === release && (previous.secrets ?? '') === revision;
-  const record: ProcessRecord = {
+  return {
     incarnation: clock.randomId(16),
     release,
-    state: run === null ? 'stopped' : 'running',
-    why: run === null ? problem || whyIdle(release, stopped) : '',
+    state: why === '' ? 'running' : 'stopped',
+    why,
     startedAtMs: clock.nowMs(),
-    port,
+    port: null,
     ...(revision === '' ? {} : { secrets: revision }),
     ...(continues && previous.recentCrashes && { recentCrashes: previous.recentCrashes }),
     bootId,
     trialId,
-    counted: (result.trial?.bootsUsed ?? 0) > usedBefore,
+    counted: false,
     crashes,
     byHand,
-    portWasTaken: portWasTaken || (trialId !== '' && factsOf(deps, release).portTaken === true),
+    portWasTaken,
   };
-  writeRunFile(deps, 'process.json', record);
-  if (release === emptyRelease) markHealthy(deps, record);
-  return { incarnation: record.incarnation, release, run, why: record.why, notes: result.notes };
 }
 
-function decrypt(deps: ServiceGuardDeps, revision: string): { secrets: Record<string, string>; problem: string } {
+/**
+ * Records a start of the replica with the release and the secrets of `web`, or deletes its record if it must not run.
+ * All processes of its previous start have ended.
+ */
+export function beforeReplicaStart(deps: ServiceGuardDeps, replica: string): StartPlan {
+  const previous = readProcess(deps, replica);
+  // Those who change the target read the record afterwards. So they see this start, or this start sees their change.
+  for (let target = readTarget(deps, replica); ; ) {
+    const plan = target === null ? retire(deps, replica) : recordReplicaStart(deps, previous, target);
+    const latest = readTarget(deps, replica);
+    if (JSON.stringify(latest?.replica) === JSON.stringify(target?.replica)) return plan;
+    target = latest;
+  }
+}
+
+function readTarget(deps: ServiceGuardDeps, name: string) {
+  const web = readProcess(deps);
+  const { spec, wanted } = readSelection(deps, web);
+  const replica = wanted.find((one) => one.name === name);
+  return web === null || spec === null || replica === undefined ? null : { web, spec, replica };
+}
+
+const runsNothing = (release: string, why: string): StartPlan => ({ incarnation: '-', release, run: null, why, notes: [] });
+
+function retire(deps: ServiceGuardDeps, replica: string): StartPlan {
+  quietly(() => removeDurable(runFile(deps, processFile(replica)), deps.disk));
+  return runsNothing(emptyRelease, `${replica} has ended on this node`);
+}
+
+function recordReplicaStart(
+  deps: ServiceGuardDeps,
+  previous: ProcessRecord | null,
+  { web, spec, replica }: NonNullable<ReturnType<typeof readTarget>>,
+): StartPlan {
+  const { name, series, restartId, singleton } = replica;
+  const { release, secrets: revision = '' } = web;
+  const trial = openTrial(deps.base);
+  const trialId = trial?.id === web.trialId ? trial.id : '';
+  if (trial !== null && trialId !== '' && previous?.trialId === trialId && previous.crashes >= trial.bootsMax)
+    return runsNothing(release, `${name} has used up its starts, and waits for the rollback`);
+  const { secrets, problem: why } = decrypt(deps, revision);
+  const record = nextRecord(deps, previous, { release, revision, trialId, why });
+  writeRunFile(deps, processFile(name), { ...record, series, restartId, singleton });
+  // Without a record, another host could be told that the singleton has ended.
+  if (singleton && readProcess(deps, name)?.incarnation !== record.incarnation)
+    return runsNothing(release, `cannot record the start of ${name}; free up disk space`);
+  const dir = join(nodePaths(deps.base).releases, release);
+  const run = why === '' ? { dir, spec: specOfProcess(spec, name), port: null, secrets } : null;
+  return { incarnation: record.incarnation, release, run, why, notes: [] };
+}
+
+function decrypt(deps: ServiceGuardDeps, revision: string): { secrets: Secrets; problem: string } {
   try {
     return { secrets: openRevision(deps, revision), problem: '' };
   } catch (thrown) {
@@ -94,24 +197,23 @@ function prepareTrial(deps: ServiceGuardDeps, trial: Trial): GuardDeps['rollback
   if (readInstalled(deps.base) !== trial.release) return undefined;
   const startedAtMs = trial.startedAtMs + stopDelayMs(deps, trial);
   if (startedAtMs > trial.startedAtMs) changeProgress(deps, trial, () => ({ startedAtMs, healthyFromMs: startedAtMs }));
+  spareMovedWeb(deps, trial);
   const cause = environmentCause(factsOf(deps, trial.release, trial.secrets));
   return cause === null ? undefined : { cause: 'operator', why: `not started: ${cause.seen}` };
 }
 
-function changeProgress(
-  deps: ServiceGuardDeps,
-  trial: Trial,
-  change: (before: TrialProgress) => Partial<TrialProgress>,
-): void {
-  const before = readProgress(deps.base, trial);
-  if (before !== null)
-    quietly(() => writeJsonAtomic(progressPath(deps.base), { ...before, ...change(before) }, deps.disk));
+/** A start that an assignment causes does not count, like one after a manual restart. */
+function spareMovedWeb(deps: ServiceGuardDeps, { id, release }: Trial): void {
+  const web = readProcess(deps);
+  if (web?.trialId !== id || !hasWebMoved(web, readSelection(deps, web))) return;
+  const lastExit = { release, exitCode: null, signal: null, at: deps.clock.wallIso(), outside: true };
+  quietly(() => writeJsonAtomic(nodePaths(deps.base).lastExit, lastExit, deps.disk));
 }
 
 export interface ServiceExit {
   /**
    * - itself: it exited, crashed, or was killed for exceeding a limit.
-   * - requested: by `ServiceUnit.restart`.
+   * - requested: by `ServiceUnit.restart` or `restartReplicas`.
    * - by-hand: any other stop or restart through the service manager, including a shutdown.
    * - never-ran: the service manager did not carry out the start.
    */
@@ -124,16 +226,16 @@ export interface ServiceExit {
   incarnation?: string;
 }
 
-/** Records how the latest start ended. Call it before the next `beforeStart`. Only the first call has an effect. */
-export function afterExit(deps: ServiceGuardDeps, exit: ServiceExit): void {
-  const latest = readProcess(deps);
+/** Records how the latest start of `web` or of a replica ended, before its next start. Only the first call has an effect. */
+export function afterExit(deps: ServiceGuardDeps, exit: ServiceExit, replica?: string): void {
+  const latest = readProcess(deps, replica);
   if (latest?.state !== 'running' || (exit.incarnation ?? latest.incarnation) !== latest.incarnation) return;
   const { how, exitCode, signal } = exit;
   const stoppedManually = how === 'by-hand';
   const trial = openTrial(deps.base);
   const why = describeExit(exit).slice(0, 500);
   const atMs = [...(latest.recentCrashes?.atMs ?? []), deps.clock.nowMs()].slice(-crashCounting.max);
-  writeRunFile(deps, 'process.json', {
+  writeRunFile(deps, processFile(replica), {
     ...latest,
     ...(how === 'itself' && trial?.id !== latest.trialId && { recentCrashes: { atMs, why } }),
     state: stoppedManually ? 'stopped' : 'exited',
@@ -144,7 +246,7 @@ export function afterExit(deps: ServiceGuardDeps, exit: ServiceExit): void {
       latest.portWasTaken ||
       (how === 'itself' && latest.trialId !== '' && factsOf(deps, latest.release).portTaken === true),
   } satisfies ProcessRecord);
-  if (trial?.id !== latest.trialId) return;
+  if (trial?.id !== latest.trialId || replica !== undefined) return;
   if (how !== 'never-ran') {
     const lastExit = { release: latest.release, exitCode, signal, at: deps.clock.wallIso(), outside: stoppedManually };
     quietly(() => writeJsonAtomic(nodePaths(deps.base).lastExit, lastExit, deps.disk));

@@ -7,7 +7,8 @@ import { watchDeadlines } from '../../host/trial/watch.ts';
 import { hasInstalledSecrets, type ProcessRecord, readProcess } from './files.ts';
 import { trialClock } from './instance.ts';
 import type { ServiceGuardDeps } from './ports.ts';
-import { acceptNote, runServiceGuard } from './run.ts';
+import { replicasOnTrial } from './replicas.ts';
+import { acceptNote, findReplicaFailure, runServiceGuard } from './run.ts';
 import { hashFailedRelease, hasUnverifiedTrial, verifiesQuickly, verifyRollbackTargets } from './verify.ts';
 
 export interface WatchOptions {
@@ -62,6 +63,7 @@ export async function watchTrial(
       acceptNote(deps);
       return true;
     },
+    isDue: () => findReplicaFailure(deps) !== undefined,
     runGuard() {
       const latest = readProcess(deps);
       const result = runServiceGuard(deps, 'tick');
@@ -92,7 +94,9 @@ export async function watchTrial(
 function needsRollbackTarget(deps: ServiceGuardDeps, trial: Trial, dueInMs: number | null): boolean {
   if (openTrial(deps.base) === null) return readInstalled(deps.base) !== trial.release;
   const latest = readProcess(deps);
-  const hasCrashed = latest?.trialId === trial.id && latest.crashes > 0;
+  const hasCrashed =
+    (latest?.trialId === trial.id && latest.crashes > 0) ||
+    replicasOnTrial(deps, trial.id).some(([, { crashes }]) => crashes > 0);
   return hasCrashed || (dueInMs !== null && dueInMs <= compareAheadMs) || !verifiesQuickly(deps);
 }
 
@@ -114,7 +118,9 @@ function createRestarter(deps: ServiceGuardDeps): (dueInMs: number | null, check
     // Another guard may have died between its switch and its restart.
     restartDue ||=
       wanted !== null &&
-      latest?.state === 'running' &&
+      latest !== null &&
+      // Replicas follow only a start of `web`, so they need one even if it does not run.
+      (latest.state === 'running' || (latest.state === 'stopped' && latest.series !== undefined)) &&
       (latest.release !== wanted || !hasInstalledSecrets(deps.base, latest, refused)) &&
       latest.incarnation !== restarted;
     if (!restartDue) return;

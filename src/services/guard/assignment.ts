@@ -1,0 +1,32 @@
+/** `data/assignment.json`: the leader's latest `Assignment` for this host. */
+import { join } from 'node:path';
+import { nodeIdPattern } from '../../base/address.ts';
+import { readTextOrNull } from '../../base/files.ts';
+import { nodePaths } from '../../base/paths.ts';
+import { isPartName } from '../../base/service-names.ts';
+import { type FieldCheck, isRecord } from '../../base/strict-fields.ts';
+import { fieldsOf, isCount, isText } from '../../host/trial/trial-file.ts';
+import type { Assignment } from '../../ports/services.ts';
+
+export const assignmentFile = (base: string): string => join(nodePaths(base).data, 'assignment.json');
+
+export const assignmentFields: Record<keyof Assignment, FieldCheck> = {
+  epoch: isCount,
+  sequence: isCount,
+  node: (node) =>
+    isRecord(node) &&
+    isText(node.nodeId) &&
+    nodeIdPattern.test(node.nodeId) &&
+    (node.role === 'voter' || node.role === 'worker') &&
+    isRecord(node.labels) &&
+    Object.values(node.labels).every((value) => isText(value)),
+  singletons: (names) => Array.isArray(names) && names.length <= 100 && names.every(isPartName),
+};
+
+/** Returns null if the file is missing or corrupt. Throws errno errors. */
+export function readAssignment(base: string): Assignment | null {
+  const text = readTextOrNull(assignmentFile(base));
+  const fields = text === null ? null : fieldsOf(text);
+  const isValid = fields !== null && Object.entries(assignmentFields).every(([name, check]) => check(fields[name]));
+  return isValid ? (fields as unknown as Assignment) : null;
+}

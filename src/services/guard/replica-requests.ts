@@ -1,0 +1,95 @@
+/** Makes the replicas of a host follow the start of `web`, an assignment, or a request to restart. */
+import { dirname } from 'node:path';
+import { writeJsonAtomic } from '../../base/files.ts';
+import { readFields } from '../../host/trial/trial-file.ts';
+import { openTrial } from '../../host/trial/trial-view.ts';
+import type { Assignment } from '../../ports/services.ts';
+import { createServiceBase } from '../base-directory.ts';
+import { selectProcesses } from '../spec.ts';
+import { assignmentFile, readAssignment } from './assignment.ts';
+import { changeProgress, readProcess, runFile, specOf, writeRunFile } from './files.ts';
+import type { ServiceGuardDeps } from './ports.ts';
+import { hasWebMoved, isCurrent, readInstanceStart, readSelection, recordedReplicas } from './replicas.ts';
+
+async function restart({ unit }: ServiceGuardDeps, names: string[]): Promise<void> {
+  if (names.length > 0) await unit.restartReplicas?.(names);
+}
+
+/** Restarts the replicas that differ from the latest start of `web`. Call it after each `beforeStart`. Throws ClusterError. */
+export async function followWeb(deps: ServiceGuardDeps): Promise<void> {
+  const web = readProcess(deps);
+  if (web?.series === undefined) return;
+  const { wanted } = readSelection(deps, web);
+  const current = wanted.filter((one) => isCurrent(one, readProcess(deps, one.name))).map(({ name }) => name);
+  const all = new Set([...wanted.map(({ name }) => name), ...recordedReplicas(deps)]);
+  await restart(
+    deps,
+    [...all].filter((name) => !current.includes(name)),
+  );
+}
+
+/** Stores the assignment unless the stored one is newer, and starts and stops what it changes. Throws errno errors too. */
+export async function assign(deps: ServiceGuardDeps, { epoch, sequence, node, singletons }: Assignment): Promise<void> {
+  const { base, disk } = deps;
+  createServiceBase(base, disk);
+  const stored = readAssignment(base);
+  const given = { epoch, sequence, node, singletons };
+  if (stored === null || (epoch - stored.epoch || sequence - stored.sequence) > 0) {
+    renewSoak(deps, stored, given);
+    writeJsonAtomic(assignmentFile(base), { v: 1, ...given }, disk);
+  } else {
+    // An earlier attempt may have died after its rename.
+    disk.fsyncDir(dirname(assignmentFile(base)));
+  }
+  const web = readProcess(deps);
+  const selection = readSelection(deps, web);
+  const wanted = selection.wanted.map(({ name }) => name);
+  await restart(deps, [
+    ...wanted.filter((name) => readProcess(deps, name) === null),
+    ...recordedReplicas(deps).filter((name) => !wanted.includes(name)),
+  ]);
+  if (hasWebMoved(web, selection)) await deps.unit.restart();
+}
+
+/** A trial must end (P3), so it waits for only this many changes. */
+const renewalsMax = 10;
+
+/** If the processes of a trial change, the leader may begin its soak again, and the commit deadline restarts. */
+function renewSoak(deps: ServiceGuardDeps, before: Assignment | null, after: Assignment): void {
+  const trial = openTrial(deps.base);
+  const start = readInstanceStart(deps);
+  const spec = trial === null || start?.trialId !== trial.id ? null : specOf(deps.base, trial.release);
+  if (trial === null || start === null || spec === null) return;
+  if (JSON.stringify(selectProcesses(spec, before)) === JSON.stringify(selectProcesses(spec, after))) return;
+  changeProgress(deps, trial, ({ replaced = [] }) =>
+    replaced.length >= renewalsMax ? {} : { replaced: [...replaced, start.incarnation], startedAtMs: deps.clock.nowMs() },
+  );
+}
+
+/** Makes the replicas of a process, or all replicas, out of date. Returns their names. The same `id` changes nothing. */
+export function markForRestart(deps: ServiceGuardDeps, id: string, process?: string): string[] {
+  const { wanted } = readSelection(deps, readProcess(deps));
+  const names = wanted.filter((one) => (process ?? one.process) === one.process).map(({ name }) => name);
+  if (names.length === 0) return [];
+  const marks = Object.fromEntries(names.map((name) => [name, id]));
+  writeRunFile(deps, 'restarts.json', { ...readFields(runFile(deps, 'restarts.json')), ...marks });
+  return names;
+}
+
+/** Restarts the replicas of one process, once for each `id`. Throws ClusterError. */
+export async function restartProcess(deps: ServiceGuardDeps, id: string, process: string): Promise<void> {
+  const names = markForRestart(deps, id, process);
+  await restart(
+    deps,
+    names.filter((name) => readProcess(deps, name)?.restartId !== id),
+  );
+}
+
+/** Starts the replicas that were stopped manually, or that could not start. Throws ClusterError. */
+export async function startStoppedReplicas(deps: ServiceGuardDeps): Promise<void> {
+  const names = readSelection(deps, readProcess(deps)).wanted.map(({ name }) => name);
+  await restart(
+    deps,
+    names.filter((name) => (readProcess(deps, name)?.state ?? 'stopped') === 'stopped'),
+  );
+}
