@@ -2,17 +2,15 @@
 import type { RunView, ScheduleView } from '../../deploy/service-api.ts';
 import { formatDuration } from '../duration.ts';
 import { minuteOf, userOf } from '../render/report.ts';
-import { type Line, line, type Style, table } from '../render/text.ts';
+import { type Line, line, table } from '../render/text.ts';
+import { runStyle } from './process-words.ts';
 
 
 export interface ServiceJobs extends ScheduleView {
   service: string;
 }
 
-const styles: Partial<Record<RunView['state'], Style>> = { running: 'plain', succeeded: 'good', skipped: 'warn' };
-
-const resultOf = ({ state, times = 1 }: RunView): Line =>
-  line(times > 1 ? `${state} ${times} times` : state, styles[state] ?? 'bad');
+const resultOf = (run: RunView): Line => line(run.times ? `${run.state} ${run.times} times` : run.state, runStyle(run));
 
 const durationOf = ({ startedAt, endedAt }: RunView): string =>
   startedAt && endedAt ? formatDuration(Date.parse(endedAt) - Date.parse(startedAt)) : '-';

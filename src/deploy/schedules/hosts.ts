@@ -20,6 +20,8 @@ const lateStartMs = instanceCommands.startRun.timeoutMs;
 const marginMs = 30_000;
 /** After these errors, the host has finished with the request. After others it may still execute it. */
 const refusals: readonly ErrorCode[] = ['disk', 'refused', 'not-found', 'draining'];
+/** As for a singleton, `nodes remove` confirms that a host is off for good. */
+const removed: RunStatus = { state: 'unknown', why: 'its host was removed from the cluster' };
 
 /**
  * Returns a healthy host with the committed release, or null. The host confirms that itself: its heartbeat outlives a
@@ -103,7 +105,8 @@ export function createRunTracker(deps: DeploymentsDeps, { service, schedule }: S
       tracked = new Map(runs.map((run) => [keyOf(run), track(run)]));
       const observe = async (run: ActiveRun): Promise<[string, RunObservation]> => {
         const asked = agentOf(run, members)?.call(service, 'run', { id: run.id }, limits);
-        const answer = (await asked?.catch(() => null)) ?? null;
+        const isMember = members.some(({ nodeId }) => nodeId === run.nodeId);
+        const answer = (await asked?.catch(() => null)) ?? (isMember ? null : removed);
         const one = track(run);
         const nowMs = clock.nowMs();
         if (answer?.state === 'running' && !one.hasStarted) Object.assign(one, { hasStarted: true, latestStartMs: nowMs });

@@ -127,8 +127,9 @@ function planRun(plan: Draft, run: ActiveRun, input: ScheduleInput): void {
     if (isOverdue || input.service !== 'running') plan.stop.push(run);
   } else if (status.state === 'none') {
     // An earlier request may still arrive, so only a stop settles that the host never starts it.
-    record.running.push(run);
     (mayStart && knownForMs < repeatMs ? plan.start : plan.stop).push(run);
+    if (isOverdue) end('lost', `${nodeId} has confirmed neither its start nor its stop`, {});
+    else record.running.push(run);
   } else if (status.notStarted === true) {
     const declinedBy = [...run.declinedBy, nodeId];
     if (!mayStart || host === null || declinedBy.includes(host) || declinedBy.length >= maxHosts)

@@ -217,6 +217,25 @@ describe('a run', () => {
     expect((await world.view()).runs[0]?.why).toBe('not started: the disk is full');
   });
 
+  it('does not block its schedule for ever on a host that can record neither its start nor its stop', async () => {
+    const world = await scheduled({ at: '1,6 * * * *', timeoutMs: minuteMs });
+    let isBroken = true;
+    failStarts(world, new ClusterError('unavailable', 'timeout'), () => isBroken);
+    for (const nodeId of nodeIds) intercept(world, nodeId, 'stopRun', () => Promise.reject(new Error('no space')));
+    await world.to('05:30');
+    isBroken = false;
+    await world.to('06:05');
+    expect(await world.history()).toEqual(['00:01 lost', '00:06 running']);
+  });
+
+  it('is lost as soon as its host is removed from the cluster', async () => {
+    const world = await scheduled();
+    await world.to('01:05');
+    (await world.holder()).info.status = 'pending_approval';
+    await world.to('02:05');
+    expect(await world.history()).toEqual(['00:01 lost', '00:02 running']);
+  });
+
   it('is lost, and not repeated, if its host forgets it', async () => {
     const world = await scheduled();
     await world.to('01:05');
