@@ -1,7 +1,9 @@
 /** Validates the daemon's requests for a service, for root's queue and for the service supervisor. Builtins only. */
 
+import { isPartName } from '../base/service-names.ts';
 import { parseFields, requestBytesMax, requestFields } from '../host/managers/systemd/helper-request.ts';
 import type { JobKind } from '../ports/services.ts';
+import { assignmentFields } from './guard/assignment.ts';
 import { isJobKind } from './job.ts';
 import type { SecretCommands } from './messages.ts';
 import { isPublicKey, isRevision, isSealedSecrets, maxSealedBytes } from './secrets/format.ts';
@@ -36,6 +38,7 @@ const fieldsOfChange: { [V in HostRequest['verb']]: readonly FieldOf<V>[] } = {
   restart: fenced,
   stop: fenced,
   start: fenced,
+  assign: ['epoch', 'sequence', 'node', 'singletons'],
   remove: [],
   'start-job': [...fenced, 'kind', 'release', 'secrets'],
   'stop-job': [...fenced, 'kind'],
@@ -49,12 +52,14 @@ const fieldsOfVerb: Record<Verb, readonly string[]> = {
   storeSecrets: ['sealed'],
   shareSecrets: ['sealed', 'publicKey'],
 };
-const optionalFields: Partial<typeof fieldsOfVerb> = { activate: ['secrets'], remove: ['keepData'] };
+const optionalFields: Partial<typeof fieldsOfVerb> = { activate: ['secrets'], restart: ['process'], remove: ['keepData'] };
 
 const fields = {
   ...requestFields,
+  ...assignmentFields,
   verb: (value: unknown) => typeof value === 'string' && Object.hasOwn(fieldsOfVerb, value),
   kind: isJobKind,
+  process: isPartName,
   secrets: isRevision,
   sealed: isSealedSecrets,
   publicKey: isPublicKey,
@@ -76,6 +81,6 @@ export function parseHostRequest(value: Record<string, unknown>): HostRequest | 
   const verb = value.verb as Verb;
   if (!Object.hasOwn(fieldsOfChange, verb)) return null;
   const known = ['verb', ...fieldsOfVerb[verb], ...(optionalFields[verb] ?? [])];
-  const request = parseQueueRequest(JSON.stringify(value, known));
+  const request = parseQueueRequest(JSON.stringify(Object.fromEntries(known.map((name) => [name, value[name]]))));
   return typeof request === 'string' ? null : (request as HostRequest);
 }

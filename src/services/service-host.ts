@@ -17,7 +17,9 @@ export type HostRequest =
   | { verb: 'import'; release: string }
   | Forwarded<'activate', 'activate'>
   | Forwarded<'commit', 'commit'>
-  | Forwarded<'rollback' | 'restart' | 'stop' | 'start', 'rollback'>
+  | Forwarded<'rollback' | 'stop' | 'start', 'rollback'>
+  | (Forwarded<'restart', 'rollback'> & { process?: string })
+  | Forwarded<'assign', 'assign'>
   | Forwarded<'start-job', 'startJob'>
   | Forwarded<'stop-job', 'stopJob'>
   | { verb: 'remove'; keepData?: boolean };
@@ -37,9 +39,13 @@ export interface CheckNote {
   portTaken: boolean;
   /** Parts of the response. They count as lines of the application's log, so the guard masks them. */
   excerpt?: string[];
+  /** `web` passed, but the instance did not. `replica` has failed, and is `late` if it never passed within `ready`. */
+  webHealthy?: true;
+  replica?: string;
+  late?: true;
 }
 
-/** The latest start of a service. */
+/** The latest start of `web`, which stands for the instance, or of a replica. */
 export interface ServiceProcess {
   /** As in `InstanceReport`. */
   incarnation: string;
@@ -57,6 +63,15 @@ export interface ServiceProcess {
   secrets?: string;
   /** The latest crashes of this release and revision outside a trial, oldest first, and how the last one ended. */
   recentCrashes?: { atMs: number[]; why: string };
+  /**
+   * Changes with the release, the secrets, a trial, a stop and a start. A replica is up to date while it has the series
+   * of `web`. Absent until a release with other processes has started in this boot.
+   */
+  series?: string;
+  /** With `series`, why `web` was not started: the instance runs nothing, or this host has no `web`. */
+  idle?: 'instance' | 'web';
+  /** The deployment that last restarted this replica before this start, or ''. */
+  restartId?: string;
 }
 
 /** All methods that return a promise throw ClusterError. */
@@ -73,12 +88,18 @@ export interface ServiceHost {
   request(name: string, request: HostRequest): Promise<void>;
   /** Returns null if the service has not started in this boot. Reads only a few small files. */
   process(name: string): ServiceProcess | null;
+  /** The replicas that have started and have not been retired, by name. It throws errno errors. Default: none. */
+  replicas?(name: string): Map<string, ServiceProcess>;
   /** Passes a health check on to the guard. Never throws. */
   note(name: string, note: CheckNote): void;
   /** Who listens on the TCP port, and which ports the service itself listens on. */
-  listener(name: string, port: number): Promise<{ owner: 'service' | 'other' | 'nobody'; ownPorts: number[] }>;
-  /** Runs the release's `exec` check with the service's user and environment. Returns '' or why it failed. */
-  execCheck(name: string, timeoutMs: number): Promise<string>;
+  listener(
+    name: string,
+    port: number,
+    replica?: string,
+  ): Promise<{ owner: 'service' | 'other' | 'nobody'; ownPorts: number[] }>;
+  /** Runs the `exec` check of `web` or of a replica, with its user and environment. Returns '' or why it failed. */
+  execCheck(name: string, timeoutMs: number, replica?: string): Promise<string>;
   /** Without `withData`, the result may lack `data`. */
   facts(name: string, requires: string[], withData: boolean): Promise<HostFacts>;
   logs(query: LogQuery): Promise<LogPage>;

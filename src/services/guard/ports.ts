@@ -5,6 +5,7 @@
  * - secret-commands.ts: those that need the host's private key
  * - jobs.ts: commands that run at most once
  * - start.ts: before each start, and after each exit
+ * - replicas.ts, replica-requests.ts, assignment.ts: the processes other than `web`
  * - watch.ts: the deadline watcher
  * - run.ts: one run of the guard, with the evidence of a rollback
  * - external-cause.ts: failures that do not count against a release
@@ -52,12 +53,17 @@ export interface ServiceUnit {
    * when the request is accepted. A request during the stop joins it. Throws ClusterError 'service-manager'.
    */
   restart(): Promise<void>;
+  /**
+   * Like `restart` for each of these replicas, with `beforeReplicaStart`. That runs only when all processes of the
+   * replica have ended, also before a restart after a crash. Default: releases have only `web`.
+   */
+  restartReplicas?(names: string[]): Promise<void>;
   /** Ensures that `watchTrial` runs. Throws ClusterError 'service-manager'. */
   watch(): Promise<void>;
-  /** For a manager that polls for exits: calls `afterExit` if the process has ended. */
+  /** For a manager that polls for exits: calls `afterExit` for each process that has ended. */
   refresh?(): Promise<void>;
-  /** The last lines that this release wrote, oldest first. */
-  logTail(release: string): string[];
+  /** The last lines that `web` or a replica of this release wrote, oldest first. */
+  logTail(release: string, replica?: string): string[];
   /** The daemon's latest `CheckNote` as JSON, or null. */
   readNote(): string | null;
   facts(spec: ServiceSpec): UnitFacts;

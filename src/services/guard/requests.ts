@@ -19,6 +19,7 @@ import { rollback } from '../../host/commands/rollback.ts';
 import { unmarkDamaged } from '../../host/trial/release-integrity.ts';
 import { readFields } from '../../host/trial/trial-file.ts';
 import { openTrial, readInstalled, readLastRollback } from '../../host/trial/trial-view.ts';
+import { webProcess } from '../../ports/services.ts';
 import { readSpec } from '../../release/service-tree.ts';
 import { createServiceBase, emptyRelease } from '../base-directory.ts';
 import { deploymentJob } from '../job.ts';
@@ -28,6 +29,8 @@ import type { HostRequest } from '../service-host.ts';
 import { hasInstalledSecrets, isStopped, readProcess, readRevisions, stopMark } from './files.ts';
 import { requireNoJob, startJob, stopJob, unfinishedJob } from './jobs.ts';
 import type { ServiceGuardDeps } from './ports.ts';
+import { assign, markForRestart, restartProcess, startStoppedReplicas } from './replica-requests.ts';
+import { readInstanceStart, readReplicas } from './replicas.ts';
 import { markHealthy, runServiceGuard } from './run.ts';
 import { hashBeforeImport, isMismatch, verifiesQuickly, verifyForUse, verifyRollbackTargets } from './verify.ts';
 
@@ -44,6 +47,7 @@ export async function applyRequest(deps: ServiceGuardDeps, request: HostRequest)
   try {
     if (request.verb === 'import') return await importRelease(deps, request.release);
     if (request.verb === 'remove') return await remove(deps, request.keepData === true);
+    if (request.verb === 'assign') return await assign(deps, request);
     requireUpdateId(request.updateId);
     if (request.verb === 'start-job' || request.verb === 'stop-job') {
       if (!existsSync(deps.base)) createServiceBase(deps.base, deps.disk);
@@ -57,7 +61,7 @@ export async function applyRequest(deps: ServiceGuardDeps, request: HostRequest)
       if (request.verb === 'activate') return activateRelease(deps, commands, request);
       if (request.verb === 'commit') return commitRelease(deps, commands, request);
       if (request.verb === 'rollback') return rollBack(deps, commands, request);
-      return operate(deps, commands, request.verb, request.updateId);
+      return operate(deps, commands, request.verb, request);
     });
   } catch (thrown) {
     throw asRequestError(thrown, `cannot ${request.verb.replace('-job', ' a command of')} ${deps.service}`);
@@ -155,7 +159,7 @@ async function activateRelease(
     return 'unasked';
   };
   const { changed, trial } = await beginTrial({ ...commands, admit, secrets }, request);
-  if (!changed && trial === null && release !== emptyRelease) await operate(deps, commands, 'start', updateId);
+  if (!changed && trial === null && release !== emptyRelease) await operate(deps, commands, 'start', { updateId });
 }
 
 async function commitRelease(
@@ -164,8 +168,8 @@ async function commitRelease(
   request: Request<'commit'>,
 ): Promise<void> {
   const checked = () => {
-    const latest = readProcess(deps);
-    const runs = latest?.state === 'running' || latest?.release === emptyRelease;
+    const latest = readInstanceStart(deps);
+    const runs = (latest?.state === 'running' || latest?.release === emptyRelease) && latest.isComplete;
     return runs && latest.incarnation === request.incarnation && hasInstalledSecrets(deps.base, latest) ? latest : null;
   };
   const beforeCommit = (): void => {
@@ -235,9 +239,9 @@ async function operate(
   deps: ServiceGuardDeps,
   commands: TrialCommandDeps,
   action: 'restart' | 'stop' | 'start',
-  updateId: string,
+  { updateId, process }: { updateId: string; process?: string },
 ): Promise<void> {
-  const { base, disk } = deps;
+  const { base, disk, service } = deps;
   const key = `${action} ${updateId}`;
   const latest = readProcess(deps);
   const incarnation = latest?.incarnation ?? '';
@@ -247,9 +251,16 @@ async function operate(
   if (repeated && (keys.at(-1) !== key || replaces !== incarnation)) return;
   const trial = openTrial(base);
   if (trial !== null) throw otherTrialError(commands, trial, updateId);
-  if (!repeated && action === 'start' && latest?.state === 'running' && !isStopped(base))
-    return recordOperation(deps, key, null);
+  if (process !== undefined && isStopped(base))
+    throw new ClusterError('refused', `${service} is stopped`, { next: `claudecluster start ${service}` });
+  if (!repeated && action === 'start' && !isStopped(base)) {
+    await startStoppedReplicas(deps);
+    if (latest?.state === 'running' || latest?.idle === 'web') return recordOperation(deps, key, null);
+  }
   if (!repeated) recordOperation(deps, key, incarnation);
+  if (process !== undefined && process !== webProcess) return restartProcess(deps, updateId, process);
+  // They restart after `web`.
+  if (action === 'restart' && process === undefined) markForRestart(deps, updateId);
   if (action === 'stop') writeJsonAtomic(stopMark(base), { v: 1 }, disk);
   else removeDurable(stopMark(base), disk);
   await deps.unit.restart();
@@ -270,7 +281,8 @@ function recordOperation({ base, disk }: ServiceGuardDeps, key: string, replaces
 
 async function remove(deps: ServiceGuardDeps, keepData: boolean): Promise<void> {
   const installed = readInstalled(deps.base) ?? emptyRelease;
-  if (installed !== emptyRelease || openTrial(deps.base) !== null || readProcess(deps)?.state === 'running') {
+  const runs = [readProcess(deps), ...readReplicas(deps).values()].some((one) => one?.state === 'running');
+  if (installed !== emptyRelease || openTrial(deps.base) !== null || runs) {
     throw new ClusterError('refused', `${deps.service} is still deployed on this node`, {
       wanted: 'no installed release, trial or process',
       next: `claudecluster services remove ${deps.service}`,
