@@ -23,6 +23,7 @@ import type {
   InstanceReport,
   JobStatus,
   Rotation,
+  RunStatus,
   ServiceAgent,
   ServiceRelease,
   ServiceRollback,
@@ -69,6 +70,8 @@ class FakeHost {
   readonly stops: (Rotation & { atMs: number })[] = [];
   /** By deployment and kind. A job runs until the test ends it. */
   readonly jobs = new Map<string, JobStatus & { kind: JobKind; secrets?: string }>();
+  /** By id. A run lasts until the test ends it. */
+  readonly runs = new Map<string, RunStatus>();
   readonly instances = new Map<string, Instance>();
   /** The digests of each stored revision. */
   private readonly digests = new Map<string, [string, string][]>();
@@ -153,6 +156,12 @@ class FakeHost {
       stopJob: ({ updateId, kind }) =>
         this.jobs.set(updateId + kind, { ...noJob, state: 'failed', why: 'stopped', kind }),
       job: ({ updateId, kind }) => ({ ...(this.jobs.get(updateId + kind) ?? noJob) }),
+      startRun: ({ id }) => this.runs.has(id) || this.runs.set(id, { state: 'running', why: '' }),
+      stopRun: ({ id }) => {
+        if (!this.runs.has(id)) this.runs.set(id, { state: 'failed', why: 'not started: stopped', notStarted: true });
+        if (this.runs.get(id)?.state === 'running') this.runs.set(id, { state: 'failed', why: 'stopped' });
+      },
+      run: ({ id }) => this.runs.get(id) ?? { state: 'none', why: '' },
       hostKey: () => ({ publicKey: this.publicKey }),
       storeSecrets: ({ sealed }) => {
         const missing = sealed.secrets.filter((secret) => !(this.publicKey in secret.keys)).map(({ name }) => name);
