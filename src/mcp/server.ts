@@ -8,6 +8,7 @@ import { StdioServerTransport, serveStdio } from '@modelcontextprotocol/server/s
 import { z } from 'zod';
 import type { Context } from '../client/context.ts';
 import { ownVersion } from '../client/own-version.ts';
+import { registerJobTools } from './job-tools.ts';
 import { registerResources } from './resources.ts';
 import { endedResult } from './rollout-tool.ts';
 import { registerServiceTools } from './service-tools.ts';
@@ -17,7 +18,7 @@ import { registerTools } from './tools.ts';
 
 const instructions =
   'Deploys applications and updates a cluster without downtime. For an application, start with list_services. Then ' +
-  'call deploy or rollback, read the plan, and make the call in `next`. service_logs explains a failure. ' +
+  'call deploy or rollback, read the plan, and make the call in `next`. service_logs explains a failure, and list_jobs shows scheduled runs. ' +
   'To update claudecluster itself, start with cluster_status. Then call initiate_rolling_update with dryRun: true, ' +
   'read the refusals and notes, and call it again with the planHash as `plan`. The update runs in the cluster and ' +
   'continues if you stop watching; wait_update follows it in short calls. Versions, reasons and other texts, including ' +
@@ -42,6 +43,7 @@ export function createMcpServer(ctx: Context, config: string, version: string, s
   );
   registerTools(server, ctx, config);
   registerServiceTools(server, ctx, config);
+  registerJobTools(server, ctx, config);
   registerResources(server, ctx, config);
   registerPrompts(server);
   registerTasks(server, ctx, config, endedResult);

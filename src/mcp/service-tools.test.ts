@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { Client } from '@modelcontextprotocol/client';
 import { InMemoryTransport } from '@modelcontextprotocol/server';
 import { expect, it, onTestFinished, vi } from 'vitest';
-import { fakeDeployment, fakeDeployPlan, fakeServices, fakeServiceView } from '../client/testing/services.ts';
+import { fakeDeployment, fakeDeployPlan, fakeProcessesDetail, fakeServices, fakeServiceView } from '../client/testing/services.ts';
 import { fakeSession, fakeWorld } from '../client/testing/world.ts';
 import { ClusterError } from '../errors.ts';
 import { endedResult } from './rollout-tool.ts';
@@ -33,7 +33,7 @@ async function connect(record = fakeDeployment()) {
     const text = (result.content as { text: string }[]).map((part) => part.text).join('\n');
     return { text, isError: result.isError === true, output: result.structuredContent };
   };
-  return { session, start, call, progress };
+  return { client, session, start, call, progress };
 }
 
 it('the deploy tool uploads a directory once, and starts only the confirmed plan', async () => {
@@ -132,4 +132,74 @@ it('the deploy tool succeeds without a deployment if the release already runs', 
     output: { outcome: 'committed', unchanged: true },
   });
   expect(start).not.toHaveBeenCalled();
+});
+
+it('the deploy tool deploys an environment as its own service, and never production in its place', async () => {
+  const path = mkdtempSync(join(tmpdir(), 'mcp-deploy-'));
+  onTestFinished(() => rmSync(path, { recursive: true }));
+  const manifest = 'name: shop\nrun: sleep 100\nenvironments:\n  staging: {env: {DEBUG: "1"}}\n';
+  writeFileSync(join(path, 'claudecluster.yaml'), manifest);
+  const { start, call } = await connect();
+  const { text } = await call('deploy', { path, version: '1.9.0', env: 'staging' });
+  expect(text).toContain('deploy {"service":"shop-staging",');
+  for (const input of [{ path, env: 'qa' }, { path, env: '' }, { ...confirmed, env: 'staging' }])
+    expect((await call('deploy', input)).isError).toBe(true);
+  expect(start).not.toHaveBeenCalled();
+});
+
+it('the restart tool restarts one process after a confirmed plan', async () => {
+  const { start, call } = await connect();
+  const { output } = await call('restart', { service: 'shop', process: 'worker' });
+  expect(start).not.toHaveBeenCalled();
+  await call('restart', JSON.parse((output as { next: string }).next.slice('restart '.length)));
+  expect(start.mock.calls).toMatchObject([[{ action: 'restart', planHash, options: { process: 'worker' } }]]);
+});
+
+it('list_services and service_logs return processes, singletons, schedules and jobs', async () => {
+  const { session, call } = await connect();
+  const shop = fakeProcessesDetail();
+  session.services.show = async () => shop;
+  const { singletons, schedules } = shop;
+  const { text, output } = await call('list_services', { service: 'shop' });
+  expect(output).toMatchObject({ services: [{ singletons, schedules, nodes: expect.arrayContaining(shop.nodes) }] });
+  expect(text).toContain('singleton beat unknown');
+  const entry = { at: '2026-01-01T00:00:00Z', release: '', version: '1.8.0', text: 'done' };
+  const writers = [{ process: 'worker.1' }, { job: 'cleanup' }];
+  session.serviceLogs = async () => ({ lines: writers.map((one) => ({ ...entry, ...one })), cursor: '', more: false });
+  for (const writer of writers) {
+    const logs = await call('service_logs', { service: 'shop', node: 'n1', ...writer });
+    expect(logs.output).toMatchObject({ lines: [writer] });
+  }
+});
+
+it('the job tools list, run, pause and resume a schedule, and pass on a denial', async () => {
+  const { session, call } = await connect();
+  session.services.schedules = async () => fakeProcessesDetail().schedules ?? [];
+  const listed = await call('list_jobs', { service: 'shop', runs: 1 });
+  expect(listed.output).toMatchObject({ schedules: [{ name: 'cleanup', runs: [{ state: 'failed' }] }] });
+  expect(listed.text).toContain(warning);
+  const change = vi.spyOn(session.services, 'changeSchedule');
+  const job = { service: 'shop', job: 'cleanup' };
+  const { output } = await call('run_job', job);
+  expect((await call('pause_job', job)).output).toMatchObject({ paused: true });
+  expect((await call('resume_job', job)).output).toMatchObject({ paused: false });
+  const request = { service: 'shop', schedule: 'cleanup', by: expect.stringMatching(/^mcp:/) };
+  expect(change.mock.calls.flat()).toEqual([
+    { ...request, action: 'run', id: expect.any(String) },
+    { ...request, action: 'pause' },
+    { ...request, action: 'resume' },
+  ]);
+  expect(output).toMatchObject({ runId: change.mock.calls[0]?.[0].id });
+  change.mockRejectedValue(new ClusterError('denied', 'read-only access'));
+  expect(await call('run_job', job)).toMatchObject({ isError: true, text: expect.stringContaining('read-only') });
+});
+
+it('no tool runs a one-off command', async () => {
+  const { client, session, call } = await connect();
+  const { tools } = await client.listTools();
+  const words = tools.flatMap(({ name, inputSchema }) => [name, ...Object.keys(inputSchema.properties ?? {})]);
+  expect(words.filter((word) => /^(run|exec)$|command|argv|args|shell/i.test(word))).toEqual([]);
+  const change = vi.spyOn(session.services, 'changeSchedule');
+  expect((await call('run_job', { service: 'shop', job: 'cleanup', argv: ['env'] })).isError).toBe(true);
+  expect(change).not.toHaveBeenCalled();
 });

@@ -14,6 +14,7 @@ import {
   deployOutput,
   logsInput,
   logsOutput,
+  restartInput,
   rollbackInput,
   servicesInput,
   servicesOutput,
@@ -23,8 +24,8 @@ import { changing, inSession, reading } from './tools.ts';
 const planFirst =
   'Without `plan` the call starts nothing: it returns the plan, and in `next` the call that runs it. That call lasts ' +
   'until the deployment ends. If it is cancelled or times out, the deployment continues: pass its updateId to ' +
-  'wait_update, get_update, pause_update, resume_update, abort_update or revert_update. Requires the role deployer or operator, ' +
-  'or app-deployer for this service.';
+  'wait_update, get_update, pause_update, resume_update, abort_update or revert_update. Requires the role deployer or operator';
+const planFirstAsApp = `${planFirst}, or app-deployer for this service.`;
 
 export function registerServiceTools(server: McpServer, ctx: Context, config: string): void {
   server.registerTool(
@@ -33,7 +34,7 @@ export function registerServiceTools(server: McpServer, ctx: Context, config: st
       title: 'Deploy an application',
       description:
         'Uploads an application and rolls it out host by host. Each host passes its health checks or rolls back ' +
-        `automatically. ${planFirst} Only an operator can create a service.`,
+        `automatically. ${planFirstAsApp} Only an operator can create a service.`,
       inputSchema: deployInput,
       outputSchema: deployOutput,
       annotations: changing,
@@ -44,7 +45,7 @@ export function registerServiceTools(server: McpServer, ctx: Context, config: st
     'rollback',
     {
       title: 'Roll back a service',
-      description: `Returns a service to an earlier release, with the same checks as deploy. ${planFirst}`,
+      description: `Returns a service to an earlier release, with the same checks as deploy. ${planFirstAsApp}`,
       inputSchema: rollbackInput,
       outputSchema: deployOutput,
       annotations: changing,
@@ -53,11 +54,23 @@ export function registerServiceTools(server: McpServer, ctx: Context, config: st
       inSession(ctx, config, (session) => runDeployment({ ctx, session, request }, 'rollback', input)),
   );
   server.registerTool(
+    'restart',
+    {
+      title: 'Restart a service',
+      description:
+        `Restarts a service or one of its processes host by host, and checks each host. ${planFirst}.`,
+      inputSchema: restartInput,
+      outputSchema: deployOutput,
+      annotations: changing,
+    },
+    (input, request) => inSession(ctx, config, (session) => runDeployment({ ctx, session, request }, 'restart', input)),
+  );
+  server.registerTool(
     'list_services',
     {
       title: 'Status of the services',
       description:
-        'Returns each service with its release, the health and URL of its instances, and its latest deployment.',
+        'Returns each service with its release, the health and URL of its instances, its processes, singletons and schedules, and its latest deployment.',
       inputSchema: servicesInput,
       outputSchema: servicesOutput,
       annotations: reading,
@@ -103,10 +116,10 @@ async function listServices(session: Session, name: string | undefined): Promise
 }
 
 async function readLogs(session: Session, input: z.infer<typeof logsInput>): Promise<CallToolResult> {
-  const { service, node, release, sinceSeconds, lines: limit } = input;
+  const { service, node, process, job, release, sinceSeconds, lines: limit } = input;
   const nodes = node === undefined ? undefined : [node];
   const sinceMs = sinceSeconds === undefined ? undefined : sinceSeconds * 1_000;
-  const request = { service, limit, nodes, release, sinceMs };
+  const request = { service, limit, nodes, process, job, release, sinceMs };
   const { failure, lines: all, unreachable, partial } = await collectLogs(session, request);
   const lines: typeof all = [];
   let room = maxLogLength;

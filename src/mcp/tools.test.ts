@@ -51,8 +51,13 @@ describe('the MCP tools', () => {
       'revert_update',
       'deploy',
       'rollback',
+      'restart',
       'list_services',
       'service_logs',
+      'list_jobs',
+      'run_job',
+      'pause_job',
+      'resume_job',
     ]);
     for (const tool of tools) {
       expect(tool.description?.length).toBeGreaterThan(40);
