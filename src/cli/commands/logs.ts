@@ -9,6 +9,7 @@ import { partialText } from '../../client/services/partial.ts';
 import { versionText } from '../../client/services/words.ts';
 import { ClusterError } from '../../errors.ts';
 import { type Register, withGlobals, withVia } from '../register.ts';
+import { onService, withService } from '../services/service-argument.ts';
 
 interface LogsOptions extends GlobalOptions {
   follow?: boolean;
@@ -25,9 +26,8 @@ const defaultLines = 100;
 const maxLines = 10_000;
 
 export const register: Register = (program) => {
-  withVia(withGlobals(program.command('logs')))
+  withService(withVia(withGlobals(program.command('logs'))))
     .description("show a service's log from all hosts, merged by time")
-    .argument('<NAME>', 'the service')
     .option('-f, --follow', 'print new lines until Ctrl-C, across restarts (default: print once)')
     .option(
       '--node <node>',
@@ -41,12 +41,13 @@ export const register: Register = (program) => {
     .option('-n, --lines <count>', `how many of the latest lines (default ${defaultLines}; ${maxLines} with --since)`)
     .examples(
       'claudecluster logs shop -f',
+      'claudecluster logs -f --env staging    in the directory of the project',
       'claudecluster logs shop --node host2 --since 1h',
       'claudecluster logs shop --process worker',
       'claudecluster logs shop --job cleanup --since 24h',
       'claudecluster logs shop --release 1.9.0    if it failed, its last lines come first',
     )
-    .runs(logs);
+    .runs(onService(logs));
 };
 
 function requestOf(service: string, { node, process, job, release, since, lines }: LogsOptions): LogRequest {

@@ -104,7 +104,7 @@ it('journal entries keep their order when the clock is set back', () => {
   expect(isBefore('s=1;i=9;b=1;m=1;t=9', 's=2;i=1;b=1;m=2;t=1')).toBe(true);
 });
 
-const replicaUnit = (service: string, replica: string) => `claudecluster-process@${service}:${replica}.service`;
+const replicaUnit = (service: string, replica: string) => `claudecluster-process-${replica}@${service}.service`;
 const markOf = (source: string, release: string) => ({ ...mark(release), CLAUDECLUSTER_SOURCE: source });
 /** A line without a unit, as from a process that exited at once. */
 const lineOf = (source: string, MESSAGE: string) => ({ MESSAGE, _UID: '7', SYSLOG_IDENTIFIER: `ccs-shop/${source}` });
@@ -144,9 +144,21 @@ it("another service cannot write a replica's lines or marks, even with the user 
     { ...own, _SYSTEMD_UNIT: replicaUnit('shop', 'worker.1') },
     { ...own, _UID: '8' },
     { ...own, _SYSTEMD_UNIT: replicaUnit('shop-staging', 'worker.1') },
+    { ...own, _SYSTEMD_UNIT: 'claudecluster-run@shop-staging.0123.service' },
     { ...own, _SYSTEMD_UNIT: 'other.service' },
   ];
   expect(read(rows).texts).toEqual(['v1 worker.1 own']);
+});
+
+it('the log has what a replica sends to syslog, and the runs of a service whose user no mark names', () => {
+  const withoutUser = (source: string) => ({ ...markOf(source, one), CLAUDECLUSTER_MARK: `${one} - v1` });
+  const rows = [
+    ...['worker.1', 'run'].map(withoutUser),
+    { MESSAGE: 'a', _UID: '7', SYSLOG_IDENTIFIER: 'celery', _SYSTEMD_UNIT: replicaUnit('shop', 'worker.1') },
+    { ...lineOf('run', 'b'), _SYSTEMD_UNIT: 'claudecluster-run@shop.0123.service' },
+    lineOf('run', 'of any user'),
+  ];
+  expect(read(rows).texts).toEqual(['v1 worker.1 a', 'v1 job run b']);
 });
 
 it("a replica's lines keep their release after the journal deleted its mark", () => {

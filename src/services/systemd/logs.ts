@@ -80,9 +80,12 @@ function parseCursor(cursor = ''): { reverse: boolean; after: string | undefined
   return { reverse, after };
 }
 
+const isJob = (source: string): boolean => processOf(source) === source;
+const replicaUnit = (service: string, replica: string): string => `claudecluster-process-${replica}@${service}.service`;
+
 function writerOf(source: string): Pick<LogLine, 'process' | 'job'> {
   if (source === web) return {};
-  return processOf(source) === source ? { job: source } : { process: source };
+  return isJob(source) ? { job: source } : { process: source };
 }
 
 function lineOf({ fields }: JournalEntry, span: Span, mask = (text: string) => text): LogLine {
@@ -166,24 +169,32 @@ function* scan(
   }
 }
 
-/** The journal records no unit for a process that exits right after it writes. Its user still identifies it. */
-function matchesOf(service: string, sources: string[], units: string[], users: string[]): string[] {
-  const identifiers = sources.map(
-    (source) => `SYSLOG_IDENTIFIER=${source === web ? `ccs-${service}` : logIdentifier(service, source)}`,
+/**
+ * The journal records no unit for a process that exits right after it writes. Its user still identifies it. Each run
+ * has a unit of its own, so the lines of a job are found only by their identifier.
+ */
+function matchesOf(service: string, sources: string[], webUnits: string[], users: string[]): string[] {
+  const units = sources.flatMap((source) =>
+    source === web ? webUnits : isJob(source) ? [] : replicaUnit(service, source),
   );
-  const byUnit = sources.includes(web) ? units.map((unit) => `_SYSTEMD_UNIT=${unit}`) : [];
-  if (byUnit.length === 0) return [...identifiers, ...users];
-  return users.length === 0 ? byUnit : [...byUnit, '+', ...identifiers, ...users];
+  const identifiers = sources.flatMap((source) =>
+    source !== web ? logIdentifier(service, source) : users.length === 0 ? [] : `ccs-${service}`,
+  );
+  const byUnit = units.map((unit) => `_SYSTEMD_UNIT=${unit}`);
+  if (identifiers.length === 0) return byUnit;
+  const byUser = [...identifiers.map((identifier) => `SYSLOG_IDENTIFIER=${identifier}`), ...users];
+  return byUnit.length === 0 ? byUser : [...byUnit, '+', ...byUser];
 }
 
 function sourceOf(service: string, { fields }: JournalEntry): string {
+  const replica = /^claudecluster-process-(.+)@/.exec(textOf(fields._SYSTEMD_UNIT))?.[1];
   const [identifier, prefix] = [textOf(fields.SYSLOG_IDENTIFIER), logIdentifier(service, '')];
-  return identifier.startsWith(prefix) ? identifier.slice(prefix.length) : web;
+  return replica ?? (identifier.startsWith(prefix) ? identifier.slice(prefix.length) : web);
 }
 
-function isOwn(service: string, { fields }: JournalEntry, units: string[], { source, uid }: Span): boolean {
+function isOwn(service: string, { fields }: JournalEntry, webUnits: string[], { source, uid }: Span): boolean {
   if (fields._SYSTEMD_UNIT === undefined) return fields._UID === String(uid);
+  if (fields.CLAUDECLUSTER_MARK !== undefined) return false;
   const unit = textOf(fields._SYSTEMD_UNIT);
-  const isOfSource = source !== web && /^claudecluster-(?:process|run)[@-]([a-z0-9-]+)[@.:]/.exec(unit)?.[1] === service;
-  return (isOfSource || units.includes(unit)) && fields.CLAUDECLUSTER_MARK === undefined;
+  return webUnits.includes(unit) || unit === replicaUnit(service, source) || unit.startsWith(`claudecluster-run@${service}.`);
 }
