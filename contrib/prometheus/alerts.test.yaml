@@ -382,3 +382,25 @@ tests:
             exp_annotations:
               summary: The schedule cleanup of shop has a missed run.
               runbook_url: file:///usr/share/doc/claudecluster/troubleshooting.md#scheduled-run-failed
+  - name: ScheduleStalled fires after five minutes, also for a due time that stays in the past
+    interval: 1m
+    input_series:
+      - series: 'claudecluster_service_schedule_stalled{instance="n1",service="shop",schedule="cleanup"}'
+        values: "0x4 1x10"
+      - series: 'claudecluster_service_schedule_next_timestamp_seconds{instance="n1",service="shop",schedule="late"}'
+        values: "240x15"
+      - series: 'claudecluster_service_schedule_next_timestamp_seconds{instance="n1",service="shop",schedule="often"}'
+        values: "0+60x15"
+    alert_rule_test:
+      - { eval_time: 8m, alertname: ClaudeclusterScheduleStalled, exp_alerts: [] }
+      - eval_time: 12m
+        alertname: ClaudeclusterScheduleStalled
+        exp_alerts:
+          - exp_labels: { severity: warning, service: shop, schedule: cleanup }
+            exp_annotations:
+              summary: The schedule cleanup of shop starts no runs although it is not paused.
+              runbook_url: file:///usr/share/doc/claudecluster/troubleshooting.md#schedule-stalled
+          - exp_labels: { severity: warning, service: shop, schedule: late }
+            exp_annotations:
+              summary: The schedule late of shop starts no runs although it is not paused.
+              runbook_url: file:///usr/share/doc/claudecluster/troubleshooting.md#schedule-stalled

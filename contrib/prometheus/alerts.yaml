@@ -170,3 +170,13 @@ groups:
         annotations:
           summary: "The schedule {{ $labels.schedule }} of {{ $labels.service }} has a {{ $labels.result }} run."
           runbook_url: '{{ or $externalLabels.claudecluster_docs "file:///usr/share/doc/claudecluster" }}/troubleshooting.md#scheduled-run-failed'
+      - alert: ClaudeclusterScheduleStalled
+        # The next time stays in the past while the leader cannot record a run.
+        expr: >-
+          max without (instance) (claudecluster_service_schedule_stalled) == 1
+          or time() - max without (instance) (claudecluster_service_schedule_next_timestamp_seconds) > 60
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "The schedule {{ $labels.schedule }} of {{ $labels.service }} starts no runs although it is not paused."
+          runbook_url: '{{ or $externalLabels.claudecluster_docs "file:///usr/share/doc/claudecluster" }}/troubleshooting.md#schedule-stalled'

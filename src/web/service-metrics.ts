@@ -34,6 +34,7 @@ export function createServiceMetrics(
     singleton: gauge('singleton_state', 'Whether a singleton is in this state.', 'process', 'state'),
     runs: gauge('schedule_runs', 'Runs and due times with this result since the first deployment.', 'schedule', 'result'),
     paused: gauge('schedule_paused', 'Whether a schedule is paused.', 'schedule'),
+    stalled: gauge('schedule_stalled', 'Whether a schedule does not run although it is not paused.', 'schedule'),
     success: gauge('schedule_last_success_timestamp_seconds', 'When a run last succeeded.', 'schedule'),
     next: gauge('schedule_next_timestamp_seconds', 'The next due time; absent while paused or stopped.', 'schedule'),
   };
@@ -50,9 +51,10 @@ export function createServiceMetrics(
   };
 
   const recordSchedules = ({ name: service, schedules = [] }: ServiceView): void => {
-    for (const { name: schedule, totals, paused, lastSuccessAt, nextAt } of schedules) {
+    for (const { name: schedule, totals, paused, stalled, lastSuccessAt, nextAt } of schedules) {
       for (const [result, count] of Object.entries(totals)) gauges.runs.set({ service, schedule, result }, count);
       gauges.paused.set({ service, schedule }, Number(paused));
+      gauges.stalled.set({ service, schedule }, Number(stalled !== undefined));
       if (lastSuccessAt) gauges.success.set({ service, schedule }, Date.parse(lastSuccessAt) / 1_000);
       if (nextAt) gauges.next.set({ service, schedule }, Date.parse(nextAt) / 1_000);
     }

@@ -15,7 +15,7 @@ import {
   newVersion,
   planHash,
 } from '../../src/client/testing/documents.ts';
-import { fakeDeployment, fakeServices, fakeServiceView } from '../../src/client/testing/services.ts';
+import { fakeDeployment, fakeProcessesDetail, fakeServices, fakeServiceView } from '../../src/client/testing/services.ts';
 import { fakeSession } from '../../src/client/testing/world.ts';
 import type { Control } from '../../src/cluster/control/control-api.ts';
 import type { ClusterStatus } from '../../src/cluster/control/status.ts';
@@ -302,17 +302,25 @@ describe('the page', () => {
   });
 
   it.each(['light', 'dark'] as const)('passes axe in %s mode at desktop and phone widths', async (colorScheme) => {
-    const { page } = await visit(updating);
+    const shop = fakeProcessesDetail();
+    const services = fakeServices({ list: async () => [shop], show: async () => shop });
+    const { page } = await visit(updating, { services });
     await page.emulateMedia({ colorScheme });
-    for (const width of [1_280, 390]) {
+    // The page's content security policy would block axe.
+    await page
+      .context()
+      .newCDPSession(page)
+      .then((tool) => tool.send('Page.setBypassCSP', { enabled: true }));
+    const views = [
+      ['', '/', 1_280],
+      ['', '/', 390],
+      ['service-', '/services/shop', colorScheme === 'light' ? 1_280 : 390],
+    ] as const;
+    for (const [name, path, width] of views) {
       await page.setViewportSize({ width, height: 800 });
-      await page.screenshot({ path: `${screenshots}${colorScheme}-${width}.png`, fullPage: true });
-      // The page's content security policy would block axe.
-      await page
-        .context()
-        .newCDPSession(page)
-        .then((tool) => tool.send('Page.setBypassCSP', { enabled: true }));
-      await page.reload();
+      await page.goto(new URL(path, page.url()).href);
+      await page.getByRole('rowheader', { name: 'beat' }).waitFor();
+      await page.screenshot({ path: `${screenshots}${name}${colorScheme}-${width}.png`, fullPage: true });
       await page.addScriptTag({ path: axe });
       const found = await page.evaluate(
         `axe.run().then(({ violations }) => violations.map(({ id, nodes }) => id + ': ' + nodes[0].html))`,

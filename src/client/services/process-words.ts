@@ -29,6 +29,12 @@ export function processStyle(state: InstanceState | SingletonView['state']): Sty
 /** "0 3 * * * Europe/Berlin" */
 export const cronText = ({ at, timeZone = 'UTC' }: ScheduleView): string => `${at} ${timeZone}`;
 
+/** Why a schedule does not run, or '' if it has a next time. */
+export function holdText({ paused, stalled, nextAt }: ScheduleView): string {
+  if (paused) return 'paused';
+  return stalled === undefined ? (nextAt === null ? '-' : '') : `stalled: ${stalled}`;
+}
+
 /** "failed on host2: exit code 1", "missed 3 times: no quorum" */
 export function runText({ state, times = 1, nodeId, why }: RunView): string {
   return `${state}${times > 1 ? ` ${times} times` : ''}${nodeId ? ` on ${nodeId}` : ''}${why && `: ${why}`}`;
@@ -46,8 +52,11 @@ export function problemsOf({ stopped, singletons = [], schedules = [] }: Service
     if (state === 'unknown') return `singleton ${name} unknown`;
     return nodeId === null && !stopped ? `singleton ${name} not running` : [];
   });
-  const ofSchedules = schedules.flatMap(({ name, paused, runs: [last] }) =>
-    !stopped && !paused && last !== undefined && runStyle(last) === 'bad' ? `job ${name} ${last.state}` : [],
-  );
+  const ofSchedules = schedules.flatMap(({ name, paused, stalled, runs }) => {
+    if (stopped || paused) return [];
+    if (stalled !== undefined) return `job ${name} stalled`;
+    const last = runs.find(({ state }) => state !== 'running');
+    return last !== undefined && runStyle(last) === 'bad' ? `job ${name} ${last.state}` : [];
+  });
   return [...ofSingletons, ...ofSchedules];
 }

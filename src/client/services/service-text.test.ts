@@ -41,3 +41,8 @@ it('the status names a failed run until its schedule is paused', () => {
   expect(status(false)).toEqual({ text: 'shop (3 of 3 healthy, job cleanup failed)', style: 'bad' });
   expect(status(true)).toEqual({ text: 'shop (3 of 3 healthy)', style: 'plain' });
 });
+
+it('a stalled schedule is a problem, and says why', () => {
+  const stalled = schedules.map((one) => ({ ...one, stalled: 'the clock went back' }));
+  expect(listed(fakeServiceView({ schedules: stalled }))).toMatch(/job cleanup stalled.*stalled: the clock went back/s);
+});

@@ -11,7 +11,7 @@ import { formatLabels } from '../../services/labels.ts';
 import { minuteOf, outcomeCell, userOf } from '../render/report.ts';
 import { type Line, line, releaseText, type Style, short, span, table } from '../render/text.ts';
 import { noteLine } from './plan-text.ts';
-import { cronText, hasProcesses, problemsOf, processStyle, replicasText, runStyle, runText, showsUrls, singletonText } from './process-words.ts';
+import { cronText, hasProcesses, holdText, problemsOf, processStyle, replicasText, runStyle, runText, showsUrls, singletonText } from './process-words.ts';
 import { crashLoopText, listText, mixedReleasesText, realRelease, restartsText, versionText } from './words.ts';
 
 /** The list shows this many hosts of a service, the unhealthy ones first. */
@@ -167,12 +167,12 @@ function singletonsTable({ singletons = [], stopped }: ServiceView): Line[] {
 
 function schedulesTable({ schedules = [] }: ServiceView): Line[] {
   const rows = schedules.map((schedule) => {
-    const { name, paused, nextAt, runs } = schedule;
+    const { name, nextAt, runs } = schedule;
     const [last] = runs;
     return [
       line(name),
       line(cronText(schedule)),
-      paused ? line('paused', 'warn') : line(minuteOf(nextAt ?? '')),
+      holdText(schedule) ? line(holdText(schedule), 'warn') : line(minuteOf(nextAt ?? '')),
       last === undefined ? line('-') : [span(`${minuteOf(last.dueAt)} `), span(runText(last), runStyle(last))],
     ];
   });

@@ -3,7 +3,7 @@
 import { html } from '../../client/render/html.ts';
 import { releaseText, type Style } from '../../client/render/text.ts';
 import type { Tree } from '../../client/render/tree.ts';
-import { cronText, hasProcesses, problemsOf, processStyle, replicasText, runStyle, runText, showsUrls, singletonText } from '../../client/services/process-words.ts';
+import { cronText, hasProcesses, holdText, problemsOf, processStyle, replicasText, runStyle, runText, showsUrls, singletonText } from '../../client/services/process-words.ts';
 import { isWell, placementText } from '../../client/services/service-text.ts';
 import { crashLoopText, listText, mixedReleasesText, restartsText, secondsText } from '../../client/services/words.ts';
 import { jobsSection } from '../../client/timeline/report-page.ts';
@@ -153,12 +153,12 @@ const resultOf = (run: RunView): Tree => marked(runText(run), runStyle(run));
 
 function schedules({ schedules: all = [] }: ServiceView): Tree {
   const rows = all.map((schedule) => {
-    const { name, paused, nextAt, runs, lastSuccessAt } = schedule;
+    const { name, nextAt, runs, lastSuccessAt } = schedule;
     const [last] = runs;
     return [
       name,
       html`<code>${cronText(schedule)}</code>`,
-      nextAt === null ? (paused ? 'paused' : '-') : whenOf(nextAt),
+      holdText(schedule) || whenOf(nextAt ?? ''),
       last === undefined ? '-' : html`${whenOf(last.dueAt)}, ${resultOf(last)}`,
       lastSuccessAt === undefined ? '-' : whenOf(lastSuccessAt),
     ];
