@@ -292,6 +292,8 @@ describe('a clock that jumps', () => {
     world.setClockAhead(hourMs);
     await world.to('01:13');
     world.host('h1').info.clockAheadMs = hourMs;
+    await world.to('01:30');
+    world.host('h3').online = false;
     await world.to('02:10');
     expect(await world.history()).toEqual(['00:01 succeeded', '00:02 succeeded']);
   });

@@ -250,13 +250,19 @@ function untilNextRoundMs(record: ScheduleRecord | null, nowMs: number): number 
 function createRounds({ clock, selfNodeId, heartbeatMs }: DeploymentsDeps) {
   let lastOffsetMs: number | undefined;
   let steadyFromMs = 0;
+  /** It outlasts the absence of a voter. */
+  let lastAheadMs = 0;
   return (members: NodeInfo[], epoch: number): Round | null => {
     const offsetMs = Date.parse(clock.wallIso()) - clock.nowMs();
-    if (Math.abs(offsetMs - (lastOffsetMs ?? offsetMs)) > jumpMs) steadyFromMs = clock.nowMs() + 3 * heartbeatMs + 2_000;
+    if (Math.abs(offsetMs - (lastOffsetMs ?? offsetMs)) > jumpMs) {
+ steadyFromMs = clock.nowMs() + 3 * heartbeatMs + 2_000;
+ lastAheadMs = 0;
+ }
     lastOffsetMs = offsetMs;
     if (clock.nowMs() < steadyFromMs) return null;
     const voters = members.filter((node) => node.role === 'voter' && isOnline(node));
-    const aheadMs = voters.length < 3 ? 0 : (voters.find(({ nodeId }) => nodeId === selfNodeId)?.clockAheadMs ?? 0);
+    if (voters.length >= 3) lastAheadMs = voters.find(({ nodeId }) => nodeId === selfNodeId)?.clockAheadMs ?? 0;
+    const aheadMs = lastAheadMs;
     return { members, epoch, aheadMs, nowMs: () => Math.round(clock.nowMs() + offsetMs - aheadMs) };
   };
 }
