@@ -15,7 +15,7 @@ it('services check shows the proposal for a missing manifest, saves nothing, and
   rmSync(join(cwd, 'claudecluster.yaml'));
   const { code, out } = await check(cwd);
   expect([code, existsSync(join(cwd, 'claudecluster.yaml'))]).toEqual([3, false]);
-  expect(out()).toMatch(/ {2}run: node a\.js\n.*Note: .*worker \(line 2\)/s);
+  expect(out()).toMatch(/ {2}run: node a\.js\n.* {2}processes:\n {4}worker: node b\.js\n/s);
 });
 
 it('services check takes a manifest from elsewhere, and the limit of a cluster', async () => {
@@ -23,6 +23,35 @@ it('services check takes a manifest from elsewhere, and the limit of a cluster',
   const args = ['out', '--manifest', 'claudecluster.yaml'];
   expect((await check(cwd, ...args)).out()).toMatch(/^shop \S+ is valid/);
   expect((await check(cwd, ...args, '--push-bytes-max', '5000')).err()).toContain('too large');
+});
+
+const withParts = `name: shop
+run: node a.js
+processes:
+  worker: {run: ./work, count: 2, hosts: tier=jobs}
+schedule:
+  cleanup: {at: "0 3 * * *", timeZone: Europe/Berlin, run: ./work}
+environments:
+  staging: {hosts: host3, schedule: null}
+`;
+
+it('services check shows the processes, the next times of schedules, and every environment', async () => {
+  const cwd = writeProject(root, { 'claudecluster.yaml': withParts, work: '#!/bin/sh' });
+  const [production, staging] = (await check(cwd)).out().split('\n\n');
+  expect(production).toMatch(/worker +2 per host +nodes with tier=jobs +\.\/work\n/);
+  expect(production).toMatch(/cleanup +0 3 \* \* \* +Europe\/Berlin .* 2026-02-18 02:00, 2026-02-19 02:00/);
+  expect(staging).toMatch(/^shop-staging \S+ is valid.* for host3\n/);
+  expect(staging).not.toContain('cleanup');
+  expect((await check(cwd, '--json')).json()).toMatchObject([
+    { service: 'shop', environments: [{ environment: 'staging', service: 'shop-staging' }] },
+  ]);
+  expect((await check(cwd, '--env', 'staging')).out()).toBe(staging);
+});
+
+it('services check fails for a program that only an environment lacks', async () => {
+  const manifest = `${withParts}  demo: {processes: {worker: ./demo}}`;
+  const { code, err } = await check(writeProject(root, { 'claudecluster.yaml': manifest, work: '#!/bin/sh' }));
+  expect([code, err()]).toEqual([3, expect.stringContaining('with --env demo: processes.worker.run: ./demo cannot run')]);
 });
 
 it('a manifest in --config is explained', async () => {

@@ -53,7 +53,7 @@ it.each<[string, Files, object]>([
     { ...django, Procfile: 'web: daphne a' },
     { run: ['daphne', 'a'], health: { kind: 'http' } },
   ],
-  ['a worker beside Django', { ...django, Procfile: 'worker: celery' }, { port: null, health: { kind: 'process' } }],
+  ['a worker beside Django', { ...django, Procfile: 'worker: celery' }, { run: [], port: null, health: { kind: 'process' }, processes: { worker: { run: ['celery'] } } }],
   [
     'FastAPI',
     { 'app/main.py': 'api = FastAPI()' },
@@ -108,10 +108,31 @@ it.each([
   for (const format of [1, 2] as const) expect(output(expandArgv(run, env, format))).toBe(output(['sh', '-c', line]));
 });
 
+it('a proposal has every line of a Procfile, and keeps the variables of each to itself', () => {
+  const Procfile =
+    'web: A=1 gunicorn a\nrelease: migrate\nWorker: QUEUE=* rake work\nmail: B=2 send\ntimer: celery -A a beat\nclock: tick';
+  const manifest = parseManifest(propose({ Procfile }).text);
+  expect(manifest).toMatchObject({
+    run: ['gunicorn', 'a'],
+    web: { env: { A: '1' } },
+    releaseCommand: ['migrate'],
+    processes: {
+      worker: { run: ['sh', '-c', 'QUEUE=* rake work'] },
+      mail: { run: ['send'], env: { B: '2' } },
+      timer: { singleton: true },
+      clock: { singleton: true },
+    },
+  });
+  expect([manifest.env, manifest.processes?.worker?.singleton]).toEqual([{}, undefined]);
+});
+
 it('a proposal names the lines and scripts that it leaves out', () => {
-  const Procfile = '# processes\nweb: npm start\nworker: a\n\nclock: b\nweb node c';
+  const Procfile = '# processes\nweb: npm start\nconsole: a\n\nweb: b\nweb node c\nrun: d';
   expect(propose({ Procfile, ...packageJson({ prestart: 'tsc', start: 'node a' }) }).notes).toEqual([
-    expect.stringContaining('worker (line 3), clock (line 5) and text without a name (line 6)'),
+    expect.stringMatching(/line 3 .*claudecluster run/),
+    expect.stringMatching(/line 5 .*earlier line/),
+    expect.stringMatching(/line 6 .*name: command/),
+    expect.stringMatching(/line 7 .*is not "run"/),
     expect.stringContaining('prestart'),
   ]);
 });
