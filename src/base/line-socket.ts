@@ -22,7 +22,7 @@ const maxLine = 64 * 1024;
 const maxPath = 107;
 
 /** Shortens a path that is too long for sun_path. `done` closes the descriptor opened for that. */
-function shortPath(path: string): { path: string; done(): void } {
+export function shortPath(path: string): { path: string; done(): void } {
   if (Buffer.byteLength(path) <= maxPath) return { path, done: () => {} };
   const fd = openSync(dirname(path), constants.O_RDONLY | constants.O_DIRECTORY);
   return { path: `/proc/self/fd/${fd}/${basename(path)}`, done: () => closeSync(fd) };

@@ -15,6 +15,8 @@ export interface Job {
 
 export const isJobKind = (value: unknown): value is JobKind => jobKinds.some((kind) => kind === value);
 
+export const isRunId = (value: unknown): value is string => typeof value === 'string' && /^[0-9a-f]{16}$/.test(value);
+
 /** Returns the job that a deployment's request names. */
 export function deploymentJob(updateId: string, kind: JobKind): Job {
   return {

@@ -92,7 +92,7 @@ export function afterJob(deps: ServiceGuardDeps, id: string, exit: ServiceExit):
 }
 
 /** A job that was told to stop may exit with code 0 before its work is done. */
-function outcomeOf(exit: ServiceExit): Pick<JobStatus, 'state' | 'why'> {
+export function outcomeOf(exit: ServiceExit): Pick<JobStatus, 'state' | 'why'> {
   if (exit.how === 'by-hand') return { state: 'unknown', why: 'it was stopped by hand or by a shutdown of the host' };
   if (exit.how === 'requested') return { state: 'failed', why: 'stopped before it finished' };
   if (exit.how === 'itself' && exit.exitCode === 0 && exit.why === undefined) return { state: 'succeeded', why: '' };

@@ -11,6 +11,7 @@ import { readRevisions } from './files.ts';
 import { unfinishedJob } from './jobs.ts';
 import type { ServiceGuardDeps } from './ports.ts';
 import { asRequestError } from './requests.ts';
+import { unfinishedRuns } from './runs.ts';
 
 type Deps = Pick<ServiceGuardDeps, 'base' | 'runDir' | 'bootId' | 'service' | 'disk' | 'keyFile'>;
 type Handlers = {
@@ -58,6 +59,7 @@ function store(deps: Deps, { revision, secrets }: SealedSecrets): string[] {
   if (missing.length > 0) return missing;
   createServiceBase(base, disk);
   const { installed, committed } = readRevisions(base);
-  writeRevision(base, { revision, secrets: own }, [installed, committed, unfinishedJob(deps)?.secrets ?? ''], disk);
+  const inUse = [unfinishedJob(deps), ...unfinishedRuns(deps)].flatMap((one) => one?.secrets ?? []);
+  writeRevision(base, { revision, secrets: own }, [installed, committed, ...inUse], disk);
   return [];
 }

@@ -79,9 +79,13 @@ function exitOf(unit: Record<(typeof properties)[number], string>, requested: bo
   if (unit.Result === 'resources') return { ...noStatus, how: 'never-ran' };
   const exitCode = Number(unit.ExecMainStatus);
   const exited = unit.ActiveState === 'failed' && unit.ExecMainCode === '1' && exitCode > 0;
-  if (!exited) return { ...noStatus, how: 'by-hand' };
+  return exited ? exitOfCode(exitCode) : { ...noStatus, how: 'by-hand' };
+}
+
+/** Reads an exit code as a shell reports it. */
+export function exitOfCode(exitCode: number): ServiceExit {
   const [signal] = Object.entries(constants.signals).find(([, number]) => number === exitCode - 128) ?? [];
-  return { ...noStatus, how: 'itself', ...(signal === undefined ? { exitCode } : { signal }) };
+  return signal === undefined ? { how: 'itself', exitCode, signal: null } : { how: 'itself', exitCode: null, signal };
 }
 
 /** The service can replace the file, so it is untrusted. Never throws. */

@@ -1,18 +1,21 @@
 /**
  * `service-job.js NAME` runs the job in its credential, as the service's user. It masks the output, passes it to the
  * journal, and keeps the last lines in a file. Its exit code is the job's, as a shell reports it.
+ * `service-job.js NAME run` keeps no file. If its credential has no arguments, the daemon brings a one-off command.
  */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
+import { createServer } from 'node:net';
 import { constants } from 'node:os';
 import { quietly, writeJsonAtomic } from '../../../base/files.ts';
 import { realTimers, within } from '../../../base/within.ts';
 import { hostPaths } from '../../../host/managers/systemd/host-paths.ts';
+import { acceptDaemon, serveOneOff } from '../../one-off/serve.ts';
 import { readLines } from '../../read-lines.ts';
 import { createMask } from '../../secrets/mask.ts';
 import { readCredential } from '../credentials.ts';
 import type { JobOutput } from '../jobs.ts';
-import { prepareLaunch, resolveCommand, throughPipe } from '../launch.ts';
+import { type Launch, prepareLaunch, resolveCommand, throughPipe } from '../launch.ts';
 import { servicePaths } from '../paths.ts';
 
 const linesKept = 50;
@@ -21,7 +24,7 @@ const saveEveryMs = 1_000;
 /** A process that the job left behind may keep its output open. */
 const lastOutputMs = 2_000;
 
-const name = process.argv[2] ?? '';
+const [name = '', mode] = process.argv.slice(2);
 const { job, secrets = {} } = readCredential(process.env.CREDENTIALS_DIRECTORY ?? '/nonexistent');
 const mask = createMask(Object.values(secrets));
 const output: JobOutput = { lines: [], lineCount: 0 };
@@ -36,15 +39,26 @@ function print(raw: string[]): void {
 }
 
 function save(): void {
-  if (savedCount === output.lineCount) return;
+  if (mode === 'run' || savedCount === output.lineCount) return;
   savedCount = output.lineCount;
   quietly(() => writeJsonAtomic(servicePaths(hostPaths(), name).jobOutput, { id: job?.id, ...output }));
 }
 
 async function run(): Promise<number> {
   if (job === undefined) throw new Error('only a deployment starts a job');
+  // They describe the daemon's socket, which the command does not get.
+  for (const key of Object.keys(process.env)) if (key.startsWith('LISTEN_')) delete process.env[key];
   const launch = prepareLaunch(hostPaths(), name);
-  const [shell = '', ...args] = throughPipe(resolveCommand(job.argv, launch));
+  if (job.argv.length > 0) return runLogged(resolveCommand(job.argv, launch), launch);
+  const socket = await acceptDaemon(createServer().listen({ fd: 3 }));
+  if (socket === null) throw new Error('the daemon did not send the one-off command');
+  const result = await serveOneOff(socket, { ...launch, version: launch.spec.version });
+  return typeof result === 'number' ? result : runLogged(result, launch);
+}
+
+async function runLogged(argv: string[], launch: Launch): Promise<number> {
+  if (interrupted) return 1;
+  const [shell = '', ...args] = throughPipe(argv);
   const child = spawn(shell, args, {
     cwd: launch.cwd,
     env: launch.env,

@@ -1,0 +1,81 @@
+/**
+ * A one-off command on its way from the client to the process that starts it. The daemon and that process exchange
+ * frames on a Unix socket. The package's programs use this file, so it uses only Node.js builtins.
+ */
+import type { Writable } from 'node:stream';
+
+export interface WindowSize {
+  rows: number;
+  columns: number;
+}
+
+export interface Command {
+  /** No variable in it is expanded. */
+  argv: string[];
+  /** The command outlives its client, and its output goes to the log. */
+  detach?: boolean;
+  /** The command gets a terminal of this size. `term` is the value of TERM. */
+  terminal?: WindowSize & { term: string };
+}
+
+/** `stop` is the id of a run to end. */
+export type OneOffRequest = { service: string } & (Command | { stop: string });
+
+export type OneOffInput = { stdin: Uint8Array } | { endOfInput: true } | { resize: WindowSize };
+
+export interface OneOffIo {
+  /** `version` is that of the release. Input is read only after this call. */
+  started(run: { id: string; version: string }): Promise<void>;
+  /** Only `endOfInput` closes the command's input, so that a lost client never looks like a complete file. */
+  input: AsyncIterable<OneOffInput>;
+  /** A pending promise pauses the command. */
+  stdout(chunk: Uint8Array): Promise<void>;
+  stderr(chunk: Uint8Array): Promise<void>;
+  /** Ends the command. */
+  signal: AbortSignal;
+}
+
+/** Returns the exit code as a shell reports it. Throws ClusterError if the host refuses, or the result is unknown. */
+export type RunOneOff = (request: OneOffRequest, io: OneOffIo) => Promise<number>;
+
+/** The package may be older or newer than the daemon, so kinds are only appended, and unknown ones are ignored. */
+const kinds = ['command', 'stdin', 'endOfInput', 'resize', 'started', 'stdout', 'stderr', 'alive', 'exit'] as const;
+export type FrameKind = (typeof kinds)[number];
+
+/** The index of the kind, and the length of the data. */
+const headerBytes = 5;
+/** No message of the API is larger. */
+const frameBytesMax = 4 << 20;
+
+/** Resolves when the stream has taken the bytes, or has failed. */
+export const written = (to: Writable, bytes: Uint8Array): Promise<void> =>
+  new Promise((resolve) => void to.write(bytes, () => resolve()));
+
+/** Never rejects. */
+export function writeFrame(to: Writable, kind: FrameKind, content: Uint8Array | string = ''): Promise<void> {
+  const data = typeof content === 'string' ? Buffer.from(content) : content;
+  const header = Buffer.alloc(headerBytes, kinds.indexOf(kind));
+  header.writeUInt32BE(data.length, 1);
+  return written(to, Buffer.concat([header, data]));
+}
+
+/** Ends when the stream ends or fails, and at a frame that is too large. Never throws. */
+export async function* readFrames(
+  from: AsyncIterable<Buffer>,
+): AsyncGenerator<{ kind: FrameKind | undefined; data: Buffer }, void> {
+  let pending: Buffer = Buffer.alloc(0);
+  try {
+    for await (const chunk of from) {
+      pending = Buffer.concat([pending, chunk]);
+      while (pending.length >= headerBytes) {
+        const length = pending.readUInt32BE(1);
+        if (length > frameBytesMax) return;
+        if (pending.length < headerBytes + length) break;
+        yield { kind: kinds[pending.readUInt8(0)], data: pending.subarray(headerBytes, headerBytes + length) };
+        pending = pending.subarray(headerBytes + length);
+      }
+    }
+  } catch {
+    // The reader notices that the last frame is missing.
+  }
+}
