@@ -2,9 +2,10 @@
 
 import { isPartName } from '../base/service-names.ts';
 import { parseFields, requestBytesMax, requestFields } from '../host/managers/systemd/helper-request.ts';
+import { isCount } from '../host/trial/trial-file.ts';
 import type { JobKind } from '../ports/services.ts';
 import { assignmentFields } from './guard/assignment.ts';
-import { isJobKind } from './job.ts';
+import { isJobKind, isRunId } from './job.ts';
 import type { SecretCommands } from './messages.ts';
 import { isPublicKey, isRevision, isSealedSecrets, maxSealedBytes } from './secrets/format.ts';
 import type { HostRequest } from './service-host.ts';
@@ -17,6 +18,7 @@ export type QueueRequest =
   | SecretRequest
   | { verb: 'variables' }
   | { verb: 'data' }
+  | { verb: 'run'; id: string }
   | { verb: 'job'; updateId: string; kind: JobKind };
 
 export const queueRequestBytesMax = maxSealedBytes + requestBytesMax;
@@ -42,12 +44,16 @@ const fieldsOfChange: { [V in HostRequest['verb']]: readonly FieldOf<V>[] } = {
   remove: [],
   'start-job': [...fenced, 'kind', 'release', 'secrets'],
   'stop-job': [...fenced, 'kind'],
+  'start-run': ['id', 'schedule', 'timeoutMs'],
+  'start-one-off': ['id'],
+  'stop-run': ['id'],
 };
 const fieldsOfVerb: Record<Verb, readonly string[]> = {
   ...fieldsOfChange,
   variables: [],
   data: [],
   job: ['updateId', 'kind'],
+  run: ['id'],
   hostKey: [],
   storeSecrets: ['sealed'],
   shareSecrets: ['sealed', 'publicKey'],
@@ -60,6 +66,9 @@ const fields = {
   verb: (value: unknown) => typeof value === 'string' && Object.hasOwn(fieldsOfVerb, value),
   kind: isJobKind,
   process: isPartName,
+  id: isRunId,
+  schedule: isPartName,
+  timeoutMs: isCount,
   secrets: isRevision,
   sealed: isSealedSecrets,
   publicKey: isPublicKey,

@@ -239,7 +239,11 @@ const jobStatus = z.object({
 export type JobStatus = z.infer<typeof jobStatus>;
 
 /** A run of a schedule, or a one-off command. Its output is in the log. */
-const runStatus = jobStatus.pick({ state: true, why: true }).extend({ durationMs: amount.exactOptional() });
+const runStatus = jobStatus.pick({ state: true, why: true }).extend({
+  durationMs: amount.exactOptional(),
+  /** With 'failed': its command never began on this host, and never will. */
+  notStarted: z.literal(true).exactOptional(),
+});
 export type RunStatus = z.infer<typeof runStatus>;
 
 export interface CommandRow {

@@ -3,10 +3,22 @@
  * (systemd/), or the service supervisor of `dev up` (supervisor/). Services run and roll back without the daemon.
  */
 import type { Adoption, JobKind } from '../ports/services.ts';
-import type { HostFacts, InstanceCommands, JobStatus, LogPage, LogQuery, SecretCommands } from './messages.ts';
+import type {
+  HostFacts,
+  InstanceCommands,
+  JobStatus,
+  LogPage,
+  LogQuery,
+  RunStatus,
+  SecretCommands,
+} from './messages.ts';
 
 /** A request with the fields of the leader's command. */
 type Forwarded<Verb, Command extends keyof InstanceCommands> = { verb: Verb } & InstanceCommands[Command]['request'];
+
+export type RunRequest =
+  | { verb: 'start-run'; id: string; schedule: string; timeoutMs: number }
+  | { verb: 'start-one-off' | 'stop-run'; id: string };
 
 /**
  * A change of one service's base directory. It has only names, hashes and numbers, because root may read it.
@@ -22,6 +34,7 @@ export type HostRequest =
   | Forwarded<'assign', 'assign'>
   | Forwarded<'start-job', 'startJob'>
   | Forwarded<'stop-job', 'stopJob'>
+  | RunRequest
   | { verb: 'remove'; keepData?: boolean };
 
 /** The daemon's latest health check of a release on trial. The guard reads it as untrusted data. */
@@ -104,6 +117,9 @@ export interface ServiceHost {
   facts(name: string, requires: string[], withData: boolean): Promise<HostFacts>;
   logs(query: LogQuery): Promise<LogPage>;
   job(name: string, updateId: string, kind: JobKind): Promise<JobStatus>;
+  run(name: string, id: string): Promise<RunStatus>;
+  /** Where a one-off command that has started waits for its arguments and streams. Default: this host runs none. */
+  runSocket?(name: string, id: string): string;
   secrets<C extends keyof SecretCommands>(
     name: string,
     command: C,

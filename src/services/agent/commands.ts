@@ -59,10 +59,10 @@ function createFences({ nodeId, own, storeEpoch, updateEnded }: CommandDeps) {
   return { admit, fence };
 }
 
-/** Jobs and stored secrets do not affect the running instance, so these commands need no host hold. */
+/** Jobs, runs and stored secrets do not affect the running instance, so these commands need no host hold. */
 export function createUnheldCommands(
   deps: CommandDeps,
-): Handlers<'startJob' | 'stopJob' | 'job' | keyof SecretCommands> {
+): Handlers<'startJob' | 'stopJob' | 'job' | 'startRun' | 'stopRun' | 'run' | keyof SecretCommands> {
   const { nodeId, own, host } = deps;
   const { admit, fence } = createFences(deps);
   return {
@@ -78,6 +78,17 @@ export function createUnheldCommands(
       return null;
     },
     job: (service, { updateId, kind }) => host.job(service, updateId, kind),
+    async startRun(service, { epoch, id, schedule, timeoutMs }) {
+      await admit(epoch);
+      await host.request(service, { verb: 'start-run', id, schedule, timeoutMs: Math.ceil(timeoutMs) });
+      return null;
+    },
+    async stopRun(service, { epoch, id }) {
+      refuseStaleEpoch(own, epoch, nodeId);
+      await host.request(service, { verb: 'stop-run', id });
+      return null;
+    },
+    run: (service, { id }) => host.run(service, id),
     hostKey: (service) => host.secrets(service, 'hostKey', {}),
     async storeSecrets(service, { epoch, sealed }) {
       await admit(epoch);

@@ -4,6 +4,7 @@
  * - requests.ts: the daemon's requests
  * - secret-commands.ts: those that need the host's private key
  * - jobs.ts: commands that run at most once
+ * - runs.ts: the runs of schedules, and one-off commands
  * - start.ts: before each start, and after each exit
  * - replicas.ts, replica-requests.ts, assignment.ts: the processes other than `web`
  * - watch.ts: the deadline watcher
@@ -46,6 +47,20 @@ export interface JobRunner {
   output(id: string): Pick<JobStatus, 'lines' | 'lineCount'>;
 }
 
+export interface RunPlan extends Omit<JobPlan, 'argv'> {
+  /** null for a one-off command, which has no timeout and gets its arguments through `ServiceHost.runSocket`. */
+  schedule: { argv: string[]; timeoutMs: number } | null;
+}
+
+/** Runs many runs at once as the service, and calls `afterRun` when one ends. The promises reject with ClusterError. */
+export interface RunRunner {
+  start(run: RunPlan): Promise<void>;
+  /** It does not wait for the end. */
+  stop(id: string): Promise<void>;
+  /** True from `start` until `afterRun`, unless the run is lost. */
+  isRunning(id: string): Promise<boolean>;
+}
+
 /** One service in its service manager. */
 export interface ServiceUnit {
   /**
@@ -71,6 +86,8 @@ export interface ServiceUnit {
   portOf?(spec: ServiceSpec): number | null;
   /** Default: jobs are refused. */
   jobs?: JobRunner;
+  /** Default: runs are refused. */
+  runs?: RunRunner;
 }
 
 /** The slow operations on a service's releases. All throw ClusterError. */

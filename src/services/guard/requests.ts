@@ -32,6 +32,7 @@ import type { ServiceGuardDeps } from './ports.ts';
 import { assign, markForRestart, restartProcess, startStoppedReplicas } from './replica-requests.ts';
 import { readInstanceStart, readReplicas } from './replicas.ts';
 import { markHealthy, runServiceGuard } from './run.ts';
+import { applyRunRequest, endAllRuns, stopScheduledRuns, unfinishedRuns } from './runs.ts';
 import { hashBeforeImport, isMismatch, verifiesQuickly, verifyForUse, verifyRollbackTargets } from './verify.ts';
 
 type Request<V> = HostRequest & { verb: V };
@@ -48,6 +49,7 @@ export async function applyRequest(deps: ServiceGuardDeps, request: HostRequest)
     if (request.verb === 'import') return await importRelease(deps, request.release);
     if (request.verb === 'remove') return await remove(deps, request.keepData === true);
     if (request.verb === 'assign') return await assign(deps, request);
+    if ('id' in request) return await applyRunRequest(deps, request);
     requireUpdateId(request.updateId);
     if (request.verb === 'start-job' || request.verb === 'stop-job') {
       if (!existsSync(deps.base)) createServiceBase(deps.base, deps.disk);
@@ -63,8 +65,9 @@ export async function applyRequest(deps: ServiceGuardDeps, request: HostRequest)
       if (request.verb === 'rollback') return rollBack(deps, commands, request);
       return operate(deps, commands, request.verb, request);
     });
+    if (request.verb === 'stop') await stopScheduledRuns(deps);
   } catch (thrown) {
-    throw asRequestError(thrown, `cannot ${request.verb.replace('-job', ' a command of')} ${deps.service}`);
+    throw asRequestError(thrown, `cannot ${request.verb.replace(/-.*/, ' a command of')} ${deps.service}`);
   }
 }
 
@@ -76,8 +79,8 @@ export function asRequestError(thrown: unknown, message: string): ClusterError {
 }
 
 async function prune(deps: ServiceGuardDeps, ...protect: string[]): Promise<unknown> {
-  const job = unfinishedJob(deps);
-  return deps.releases.prune([emptyRelease, ...protect, ...(job === null ? [] : [job.release])]);
+  const inUse = [unfinishedJob(deps), ...unfinishedRuns(deps)].flatMap((one) => one?.release ?? []);
+  return deps.releases.prune([emptyRelease, ...protect, ...inUse]);
 }
 
 /** Adapts the node commands. Any of them may find an expired trial, and every rollback ends with a start. */
@@ -289,5 +292,6 @@ async function remove(deps: ServiceGuardDeps, keepData: boolean): Promise<void> 
     });
   }
   await requireNoJob(deps);
+  await endAllRuns(deps);
   await deps.releases.removeAll(keepData);
 }

@@ -19,6 +19,7 @@ import { serviceNames, servicePaths, supervisorPaths } from './layout.ts';
 import { readLog } from './log-files.ts';
 import { findListener } from './ports.ts';
 import { type Message, messageLengthMax, replySchema, requestTimeoutMs } from './protocol.ts';
+import { runSocket } from './runs.ts';
 
 export interface SupervisedHostDeps {
   /** The node's base directory. */
@@ -76,6 +77,8 @@ export function createSupervisedHost(deps: SupervisedHostDeps): ServiceHost {
     },
     job: async (service, updateId, kind) =>
       JSON.parse(await ask({ cmd: 'job', service, updateId, kind }, requestTimeoutMs)),
+    run: async (service, id) => JSON.parse(await ask({ cmd: 'run', service, id }, requestTimeoutMs)),
+    runSocket: (name, id) => runSocket(pathsOf(name).base, id),
     secrets: async (service, cmd, request) => JSON.parse(await ask({ cmd, service, request }, requestTimeoutMs)),
     logs: async (query) => readLog(pathsOf(query.service).log, query, clock.wallIso()),
   };

@@ -41,12 +41,15 @@ const prlimit = '/usr/bin/prlimit';
 /** systemd's protocol names the process that may use the socket, and only that process knows its id in time. */
 const announceSocket = ['/bin/sh', '-c', 'export LISTEN_FDS=1 LISTEN_PID=$$; exec "$@"', 'claudecluster'];
 
+/** The words before a command that apply the limits which the kernel enforces. */
+export const limitWrapper = ({ openFiles }: ServiceLimits): string[] =>
+  openFiles !== undefined && existsSync(prlimit) ? [prlimit, `--nofile=${openFiles}`, '--'] : [];
+
 /** Starts the program in a new session. Never throws. */
 export function launch(options: LaunchOptions): Launched {
   const { cwd, limits, mark, clock, onLines, socket } = options;
   const env = { ...options.env, [markVariable]: mark };
-  const limited = limits.openFiles !== undefined && existsSync(prlimit);
-  const prefix = limited ? [prlimit, `--nofile=${limits.openFiles}`, '--'] : [];
+  const prefix = limitWrapper(limits);
   if (socket !== undefined) prefix.push(...announceSocket);
   const [file = '', ...args] = [...prefix, ...expandArgv(options.argv, env, options.format)];
   const family: Family = { mark, main: null, known: [] };

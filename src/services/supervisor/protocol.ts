@@ -5,6 +5,7 @@ import { errorReply } from '../../base/error-reply.ts';
 import { isServiceName } from '../../base/service-names.ts';
 import { jobKinds } from '../../ports/services.ts';
 import { parseHostRequest } from '../host-request.ts';
+import { runIdSchema } from '../messages.ts';
 import type { HostRequest } from '../service-host.ts';
 
 const service = z.string().refine(isServiceName);
@@ -18,8 +19,9 @@ const request = z
 export const messageSchema = z.discriminatedUnion('cmd', [
   z.object({ cmd: z.literal('request'), service, request, keepReleases: count }),
   z.object({ cmd: z.literal('check'), service, timeoutMs: z.number().positive() }),
-  // The results of these two are JSON. The guard validates a request about secrets.
+  // The results of these three are JSON. The guard validates a request about secrets.
   z.object({ cmd: z.literal('job'), service, updateId: z.string(), kind }),
+  z.object({ cmd: z.literal('run'), service, id: runIdSchema }),
   z.object({ cmd: z.enum(['hostKey', 'storeSecrets', 'shareSecrets']), service, request: z.custom<object>() }),
 ]);
 export type Message = z.infer<typeof messageSchema>;

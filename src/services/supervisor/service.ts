@@ -15,6 +15,7 @@ import { envFacts } from '../env-file.ts';
 import { afterJob, jobStatus } from '../guard/jobs.ts';
 import type { ServiceGuardDeps, ServiceUnit } from '../guard/ports.ts';
 import { applyRequest } from '../guard/requests.ts';
+import { afterRun, runStatus } from '../guard/runs.ts';
 import { applySecretCommand } from '../guard/secret-commands.ts';
 import { afterExit } from '../guard/start.ts';
 import { watchTrial } from '../guard/watch.ts';
@@ -25,6 +26,7 @@ import { servicePaths, supervisorPaths } from './layout.ts';
 import { assignPort, findListener } from './ports.ts';
 import type { Message } from './protocol.ts';
 import { Runner } from './runner.ts';
+import { createRuns } from './runs.ts';
 
 type QueuedMessage = Exclude<Message, { cmd: 'check' }>;
 
@@ -67,8 +69,14 @@ export function createSupervisedService(deps: ServiceDeps, service: string): Sup
     prepare: (plan) => runner.prepare(plan.release, plan),
     ended: (id, exit) => afterJob(guard, id, exit),
   });
+  const runs = createRuns({
+    base,
+    prepare: (plan) => runner.prepare(plan.release, plan, { job: plan.name }),
+    ended: (id, exit) => afterRun(guard, id, exit),
+  });
   const unit: ServiceUnit = {
     jobs,
+    runs,
     restart: async () => runner.restart(),
     async watch() {
       void watchers
@@ -113,6 +121,7 @@ export function createSupervisedService(deps: ServiceDeps, service: string): Sup
     if (closed.signal.aborted) throw new ClusterError('unavailable', 'the service supervisor is stopping');
     if (message.cmd === 'job')
       return JSON.stringify(await jobStatus(guard, deploymentJob(message.updateId, message.kind)));
+    if (message.cmd === 'run') return JSON.stringify(await runStatus(guard, message.id));
     if (message.cmd !== 'request') return JSON.stringify(applySecretCommand(guard, message.cmd, message.request));
     keep = message.keepReleases;
     if (message.request.verb === 'activate' || message.request.verb === 'start-job') claimPort();
@@ -131,7 +140,8 @@ export function createSupervisedService(deps: ServiceDeps, service: string): Sup
     handle: (message) => messages.run(() => carryOut(message)),
     async close() {
       closed.abort();
-      await Promise.all([runner.close(), messages.drained().then(jobs.close), watchers.drained()]);
+      const commands = messages.drained().then(() => Promise.all([jobs.close(), runs.close()]));
+      await Promise.all([runner.close(), commands, watchers.drained()]);
     },
   };
 }

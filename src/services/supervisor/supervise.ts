@@ -2,7 +2,7 @@
  * The service supervisor: one process for each node without systemd. It is separate from the daemon and from the node's
  * supervisor, so services keep running while those are updated, even to a release that knows no services.
  * - host.ts, control.ts, protocol.ts: how the daemon and `dev` reach it
- * - service.ts, runner.ts, jobs.ts: one service
+ * - service.ts, runner.ts, jobs.ts, runs.ts: one service
  * - hourly-hash.ts: the regular verification of releases
  * - launch.ts, processes.ts, ports.ts, held-socket.ts, log-files.ts: what systemd provides on an installed host
  */

@@ -14,15 +14,16 @@ export interface Credential {
   revision?: string;
   /** The variables that name the node. The service cannot read the node's configuration. */
   node?: Record<string, string>;
+  /** A job or a run. A one-off command has no arguments here. */
   job?: { id: string; release: string; argv: string[] };
 }
 
 type Writer = ServiceGuardDeps & { paths: ServicePaths };
 
-export const credentialFile = ({ secrets }: ServicePaths, unit: 'service' | 'job'): string => join(secrets, unit);
+export const credentialFile = ({ secrets }: ServicePaths, unit: string): string => join(secrets, unit);
 
 /** Throws errno errors. */
-export function writeCredential(guard: Writer, unit: 'service' | 'job', credential: Credential): void {
+export function writeCredential(guard: Writer, unit: string, credential: Credential): void {
   writeMasks(guard);
   const node = nodeVariables(guard.paths.nodeConfig);
   writePrivate(credentialFile(guard.paths, unit), { ...credential, node }, 0o600);

@@ -4,7 +4,7 @@
  * - paths.ts, events.ts: what the daemon, root's programs and the package's scripts share
  * - unit.ts: the guard's connection to systemd
  * - launch.ts: the environment and the program of a service
- * - credentials.ts, jobs.ts: its decrypted secrets, and its jobs
+ * - credentials.ts, jobs.ts, runs.ts: its decrypted secrets, its jobs and its runs
  * - logs.ts, journal.ts: its log
  * - listeners.ts: its ports
  * - programs/, on-demand.ts: the package's programs
@@ -28,15 +28,17 @@ import { withAdoptedUnits } from '../adopt/host.ts';
 import { createServiceInbox } from '../base-directory.ts';
 import { hasData } from '../data.ts';
 import { readProcess, specOf, writeNote } from '../guard/files.ts';
+import { readRunStatus } from '../guard/runs.ts';
 import { describeExit } from '../guard/start.ts';
 import type { QueueRequest, VariablesAnswer } from '../host-request.ts';
 import { deploymentJob } from '../job.ts';
-import type { JobStatus, LogPage } from '../messages.ts';
+import type { JobStatus, LogPage, RunStatus } from '../messages.ts';
 import type { ServiceHost, ServiceProcess } from '../service-host.ts';
 import { eventFile, readEvent, readHeldPort, readUnitStart } from './events.ts';
 import { findListener } from './listeners.ts';
 import { callOnDemand } from './on-demand.ts';
 import { logsSocket, queueUnit, type ServicePaths, servicePaths, servicesOf, serviceUnit } from './paths.ts';
+import { isRunActive, runSocket } from './runs.ts';
 
 export interface SystemdHostDeps {
   paths: HostPaths;
@@ -112,6 +114,12 @@ export function createSystemdHost(deps: SystemdHostDeps): ServiceHost {
     logs: async (query) =>
       readAnswer<LogPage>(await callOnDemand(logsSocket(host), 'claudecluster-logs', query, logsTimeoutMs)),
     job: createJobReader(deps, send),
+    async run(name, id) {
+      const known = readRunStatus({ ...of(name), bootId }, id);
+      if (known !== null) return known;
+      return isRunActive(of(name), id) ? { state: 'running', why: '' } : send<RunStatus>(of(name), { verb: 'run', id });
+    },
+    runSocket: (name, id) => runSocket(of(name), id),
     secrets(name, verb, request) {
       // Root refuses other fields, such as the caller's epoch.
       const { sealed, publicKey } = request as Record<string, unknown>;

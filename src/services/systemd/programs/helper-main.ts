@@ -1,6 +1,6 @@
 /**
  * Root's work on the releases of one service. Exit codes: 0 success, 1 failure (the reason is logged), 2 usage.
- * - `service-helper.js serve NAME` serves the pending requests, and records the result of a job that has ended.
+ * - `service-helper.js serve NAME` serves the pending requests, and records the results of jobs and runs that have ended.
  * - `service-helper.js watch NAME` watches the deadlines of the open trial.
  * - `service-helper.js verify NAME` hashes the installed release and the rollback targets, and marks damaged ones.
  */
@@ -29,6 +29,7 @@ import { readEnvFile } from '../../env-file.ts';
 import { jobStatus } from '../../guard/jobs.ts';
 import type { ServiceReleases } from '../../guard/ports.ts';
 import { applyRequest } from '../../guard/requests.ts';
+import { runStatus } from '../../guard/runs.ts';
 import { applySecretCommand } from '../../guard/secret-commands.ts';
 import { watchTrial } from '../../guard/watch.ts';
 import {
@@ -43,6 +44,7 @@ import { ensureCopy, pruneCopies } from '../../writable.ts';
 import { recordEndedJob } from '../jobs.ts';
 import { serveAndLinger } from '../linger.ts';
 import { type ServicePaths, servicePaths, servicesOf, sweepUnit } from '../paths.ts';
+import { recordEndedRuns, withRuns } from '../runs.ts';
 import { createSystemdGuard, type SystemdGuard } from '../unit.ts';
 import { verifyService } from '../verify.ts';
 
@@ -107,6 +109,8 @@ async function work(guard: SystemdGuard, request: QueueRequest): Promise<object>
       return { data: listData(guard.paths.state) };
     case 'job':
       return jobStatus(guard, deploymentJob(request.updateId, request.kind));
+    case 'run':
+      return runStatus(guard, request.id);
     case 'hostKey':
     case 'storeSecrets':
     case 'shareSecrets':
@@ -126,7 +130,8 @@ async function main([command, name]: string[]): Promise<number> {
   process.setgroups?.([]);
   const paths = servicePaths(host, name);
   // Root may adopt the service while this process waits, so each request gets its own guard.
-  const createGuard = (): SystemdGuard => withAdoption(createSystemdGuard(host, paths, createReleases(paths)));
+  const createGuard = (): SystemdGuard =>
+    withRuns(withAdoption(createSystemdGuard(host, paths, createReleases(paths))));
   if (command === 'watch') return watchTrial(createGuard(), { log }).then(() => 0);
   let awaited: 'activate' | 'commit' | null = null;
   const queue: QueueDeps<QueueRequest> = {
@@ -146,7 +151,8 @@ async function main([command, name]: string[]): Promise<number> {
     },
   };
   const guard = createGuard();
-  const serve = (): Promise<boolean> => serveQueue(queue).finally(() => recordEndedJob(guard));
+  const serve = (): Promise<boolean> =>
+    serveQueue(queue).finally(() => Promise.all([recordEndedJob(guard), recordEndedRuns(guard)]));
   const expectsMore = (): boolean => awaited === 'activate' || (awaited === 'commit' && openTrial(paths.base) !== null);
   const served = await serveAndLinger({ dir: queue.dir, clock: rootClock, serve, expectsMore });
   // The deletion waits until now, so that it takes nothing from the start of the new release.
