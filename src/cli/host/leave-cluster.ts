@@ -43,18 +43,22 @@ export async function statusUnlessRemoved(
  * @param status null if the cluster has removed the node, and so cannot stop its services any more
  */
 export function refuseRunningServices(
-  host: Pick<ServiceHost, 'names' | 'baseOf' | 'process' | 'adoption'>,
+  host: Pick<ServiceHost, 'names' | 'baseOf' | 'process' | 'replicas' | 'adoption'>,
   nodeId: string,
   status: Pick<ClusterStatus, 'nodes'> | null,
 ): void {
   // Even a stopped one needs its releases for its next start.
   const adopted = host.names().filter((name) => host.adoption?.(name));
   refuseWithServices(nodeId, [], [], adopted);
+  const replicasOf = (name: string) => [...(host.replicas?.(name).values() ?? [])];
   const runs = (name: string): boolean =>
-    (host.process(name)?.state ?? 'stopped') !== 'stopped' || openTrialOf(host.baseOf(name)) !== null;
+    [host.process(name), ...replicasOf(name)].some((one) => one !== null && one.state !== 'stopped') ||
+    openTrialOf(host.baseOf(name)) !== null;
   const running = host.names().filter(runs);
   if (status === null && running.length > 0) {
-    const next = `systemctl stop ${running.map((name) => `claudecluster-service@${name}`).join(' ')}`;
+    const unitsOf = (name: string): string =>
+      `claudecluster-service@${name}${replicasOf(name).length > 0 ? ` 'claudecluster-process-*@${name}.service'` : ''}`;
+    const next = `systemctl stop ${running.map(unitsOf).join(' ')}`;
     const message = `${nodeId} was removed from the cluster, but still runs ${running.join(', ')}`;
     throw new ClusterError('refused', message, { nodeId, next });
   }

@@ -16,6 +16,8 @@ export interface CheckResult {
 
 export interface CheckRequest {
   name: string;
+  /** Default: `web`. */
+  replica?: string;
   health: HealthCheckSpec;
   /** The instance's own port. */
   port: number | null;
@@ -35,12 +37,12 @@ export function healthOf({ v, health }: ServiceSpec): HealthCheckSpec {
 /** Throws ClusterError if the host cannot run the check. */
 export async function checkHealth(
   { host, probe }: { host: Pick<ServiceHost, 'listener' | 'execCheck'>; probe: Probe },
-  { name, health, port: ownPort, ownsSocket }: CheckRequest,
+  { name, replica, health, port: ownPort, ownsSocket }: CheckRequest,
 ): Promise<CheckResult> {
   const result = (seen: string, portTaken = false): CheckResult => ({ seen, portTaken });
   if (health.kind === 'process') return result('');
   if (health.kind === 'exec') {
-    const seen = await host.execCheck(name, checkTimeoutMs);
+    const seen = await host.execCheck(name, checkTimeoutMs, replica);
     return result(seen, seen !== '' && ownPort !== null && (await host.listener(name, ownPort)).owner === 'other');
   }
   const target = health.kind === 'http' ? health : { host: 'localhost', port: null, path: null, headers: {} };
@@ -48,7 +50,7 @@ export async function checkHealth(
   if (port === null) return result('the release has no port to check');
   if (!ownsSocket) {
     // The owner comes first, so that a release cannot make the daemon send requests to another program.
-    const { owner, ownPorts } = await host.listener(name, port);
+    const { owner, ownPorts } = await host.listener(name, port, replica);
     const others = ownPorts.filter((one) => one !== port).slice(0, 3);
     const instead = others.length === 0 ? '' : `; ${name} listens on ${others.join(', ')}`;
     if (owner === 'other') return result(`another process listens on port ${port}${instead}`, true);

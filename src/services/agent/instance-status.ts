@@ -4,12 +4,13 @@ import {
   crashCounting,
   type InstanceState,
   type InstanceSummary,
+  type ProcessSummary,
   type ServiceSpec,
 } from '../../ports/services.ts';
 import { emptyRelease } from '../base-directory.ts';
 import { describeExit } from '../guard/start.ts';
 import type { InstanceReport } from '../messages.ts';
-import type { ServiceProcess } from '../service-host.ts';
+import type { CheckNote, ServiceProcess } from '../service-host.ts';
 import type { reachOf } from '../sockets.ts';
 
 export interface DiskFacts {
@@ -33,7 +34,12 @@ export interface InstanceStatus extends DiskFacts {
   /** It is 'starting' only because this daemon has not checked it yet. */
   isUnchecked: boolean;
   /** What the checks have shown beside the state. */
-  findings: Pick<InstanceReport, 'passingSince' | 'outageIn' | 'loopbackOnly'>;
+  findings: Pick<InstanceReport, 'passingSince' | 'outageIn' | 'loopbackOnly' | 'web'>;
+  /** The rest is absent unless the instance has other processes than `web`. `process` then has its incarnation. */
+  processes?: ProcessSummary[];
+  /** A replica that still runs an earlier release or earlier secrets. */
+  outdated?: ServiceProcess;
+  failing?: Pick<CheckNote, 'replica' | 'late'>;
 }
 
 /** The checks of one incarnation. */
@@ -86,7 +92,7 @@ interface Circumstances {
   stopped: boolean;
 }
 
-type Verdict = [state: InstanceState, reason: string];
+export type Verdict = [state: InstanceState, reason: string];
 
 export function judge(facts: DiskFacts, checks: Checks, around: Circumstances): Verdict {
   const { process, installed, spec, onTrial, isPrevious } = facts;
@@ -115,30 +121,34 @@ function judgeRunning(
   return failuresInRow < (onTrial ? 1 : 2) ? ['healthy', ''] : ['unhealthy', seen];
 }
 
-export function intervalOf({ state, spec, onTrial, process }: InstanceStatus, { failuresInRow }: Checks): number {
+export function intervalOf({ state, spec, onTrial, process }: Pick<InstanceStatus, 'state' | 'spec' | 'onTrial' | 'process'>, { failuresInRow }: Checks): number {
   const every = spec?.health.kind === 'exec' ? intervals.exec : intervals.socket;
   if (state === 'starting') return every.starting;
   if (onTrial) return every.trial;
   return process?.state === 'running' && failuresInRow > 0 ? every.failing : every.idle;
 }
 
-export function countRestarts(crashes: ServiceProcess['recentCrashes'], nowMs: number): Partial<InstanceSummary> {
+export function countRestarts(crashes: ServiceProcess['recentCrashes'], nowMs: number): Pick<InstanceSummary, 'restarts' | 'lastCrash'> {
   const restarts = crashes?.atMs.filter((atMs) => nowMs - atMs < crashCounting.windowMs).length;
   return crashes && restarts ? { restarts, lastCrash: crashes.why.slice(0, 120) } : {};
 }
 
 /** A start passes through several reasons, which travel with the regular heartbeats. */
 export const announcedOf = (summary: InstanceSummary | null): string =>
-  JSON.stringify(summary?.state === 'starting' ? { ...summary, reason: undefined } : summary);
+  JSON.stringify(summary && { ...withoutStartReason(summary), processes: summary.processes?.map(withoutStartReason) });
+
+const withoutStartReason = (one: { state: InstanceState }): object =>
+  one.state === 'starting' ? { ...one, reason: undefined } : one;
 
 export function summarise(now: InstanceStatus, lastResort: boolean): InstanceSummary {
   const { installed, spec, state, reason, process, onTrial, secrets, adopted } = now;
-  const port = spec === null ? null : (process?.port ?? spec.port);
+  const port = spec === null || now.findings.web === 'absent' ? null : (process?.port ?? spec.port);
   return {
     release: installed,
     version: spec?.version ?? '',
     state,
     ...(reason === '' || state === 'absent' ? {} : { reason: reason.slice(0, 120) }),
+    ...(spec !== null && now.processes && { processes: now.processes }),
     ...(port === null ? {} : { port }),
     ...(onTrial ? { onTrial } : {}),
     ...(secrets !== '' && { secrets }),

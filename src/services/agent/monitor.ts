@@ -19,7 +19,6 @@ import { openTrialOf } from './hold.ts';
 import {
   announcedOf,
   type Checks,
-  countRestarts,
   type DiskFacts,
   type InstanceStatus,
   intervalOf,
@@ -33,6 +32,7 @@ import {
 } from './instance-status.ts';
 import { createOutageDetector } from './outage.ts';
 import type { Probe } from './probe.ts';
+import { createReplicaMonitor } from './replica-monitor.ts';
 import { InstanceRotation, type RotationDeps } from './rotation.ts';
 import type { WatchFiles } from './watch-files.ts';
 
@@ -83,6 +83,7 @@ export function createMonitor(deps: MonitorDeps, name: string): Monitor {
   const rotation = new InstanceRotation(deps, name);
   const watch = createWatch(deps, name, () => wake.abort());
   const outages = createOutageDetector(() => orElse(() => readServiceRollback(filesOf(deps, name)), null));
+  const replicas = createReplicaMonitor(deps, name, filesOf(deps, name));
   let checks = noChecks('');
   /** Of the committed release. */
   let reach: Checks['reach'] = null;
@@ -99,7 +100,7 @@ export function createMonitor(deps: MonitorDeps, name: string): Monitor {
 
   const hasLostReach = (of: Checks): boolean => reach === 'outside' && of.reach === 'loopback';
 
-  const status = (): InstanceStatus => {
+  const observe = (): { web: InstanceStatus; all: InstanceStatus } => {
     const { stopped, ...facts } = readFacts();
     const { process, onTrial } = facts;
     const nowMs = clock.nowMs();
@@ -117,20 +118,24 @@ export function createMonitor(deps: MonitorDeps, name: string): Monitor {
       ...(outageIn !== undefined && { outageIn }),
       ...(hasLostReach(checks) && ({ loopbackOnly: true } as const)),
     };
-    const now = { ...facts, state, reason, healthyForMs, isUnchecked, findings };
+    const web = { ...facts, state, reason, healthyForMs, isUnchecked, findings };
+    const all = replicas.observe(web);
     crashes = facts.isPrevious ? undefined : process?.recentCrashes;
-    rotation.observe(now);
+    rotation.observe({ ...web, state: all.findings.web ?? state });
     const before = summary;
-    summary = { ...summarise(now, rotation.lastResort), ...summariseDamage(deps.host.baseOf(name)) };
+    summary = { ...summarise(all, rotation.lastResort), ...summariseDamage(deps.host.baseOf(name)), ...replicas.assigned() };
     if (announcedOf(before) !== announcedOf(summary)) deps.onChange();
-    if (before?.state !== state) logger.info({ service: name, state, reason }, 'service state changed');
-    return now;
+    if (before?.state !== all.state)
+      logger.info({ service: name, state: all.state, reason: all.reason }, 'service state changed');
+    return { web, all };
   };
+  const status = (): InstanceStatus => observe().all;
 
   const noticeGap = (): void => {
     if (clock.nowMs() - awakeMs > roundMs + gapMs) {
       watchingSinceMs = clock.nowMs();
       checks.passingSinceMs = null;
+      replicas.noteGap();
     }
     awakeMs = clock.nowMs();
   };
@@ -156,32 +161,43 @@ export function createMonitor(deps: MonitorDeps, name: string): Monitor {
     if (mine.failuresInRow === 1 && roundMs > pollMs) wake.abort();
     if (!ownsSocket) mine.ownerSeenMs = atMs;
     if (seen === '' && before.state === 'healthy' && !onTrial && watch.isOn()) return;
-    const after = status();
+    const { web: after, all } = observe();
     if (process === null || !after.onTrial) return;
     // The answer may have come from a process that has ended since.
     const healthy = checks === mine && after.state === 'healthy';
-    notes.write(process, watchingSinceMs, { ...result, healthy, seen: healthy ? '' : seen || after.reason });
+    notes.write(process, all, watchingSinceMs, { ...result, healthy, seen: healthy ? '' : seen || after.reason });
   };
 
-  const check = async (maxAgeMs: number, now?: InstanceStatus): Promise<void> => {
+  const checkWeb = async (maxAgeMs: number, now?: InstanceStatus): Promise<void> => {
     if (clock.nowMs() - checks.lastMs < maxAgeMs) return;
-    checking ??= checkOnce(now ?? status()).finally(() => {
+    checking ??= checkOnce(now ?? observe().web).finally(() => {
       checking = null;
     });
     await checking;
   };
 
+  const checkReplicas = (maxAgeMs: (intervalMs: number) => number): Promise<void> | undefined =>
+    replicas.check(maxAgeMs)?.then(() => {
+      const { web, all } = observe();
+      // The leader may ask for a rollback at once, and its evidence needs the replica's name.
+      if (all.onTrial && all.failing && web.process) notes.repeat(web.process, all, watchingSinceMs);
+      if (replicas.intervalMs() < roundMs && roundMs > pollMs) wake.abort();
+    });
+
   return {
     rotation,
     status,
-    summary: () => ({
-      ...(summary ?? summarise(status(), rotation.lastResort)),
-      ...countRestarts(crashes, clock.nowMs()),
-    }),
-    check,
+    summary() {
+      const latest = summary ?? summarise(status(), rotation.lastResort);
+      return { ...latest, ...replicas.restarts(latest, crashes) };
+    },
+    async check(maxAgeMs) {
+      await Promise.all([checkWeb(maxAgeMs), checkReplicas(() => maxAgeMs)]);
+    },
     lastNote: notes.last,
     expectChange() {
       crash = '';
+      replicas.expectAssignment();
       expectUntilMs = clock.nowMs() + expectMs;
       wake.abort();
     },
@@ -190,12 +206,15 @@ export function createMonitor(deps: MonitorDeps, name: string): Monitor {
       while (!signal.aborted) {
         if (wake.signal.aborted) wake = new AbortController();
         noticeGap();
-        const now = status();
-        const everyMs = intervalOf(now, checks);
-        roundMs = watch.keep(everyMs >= watchedPollMs && now.state !== 'unhealthy') ? watchedPollMs : pollMs;
+        const { web, all } = observe();
+        const everyMs = Math.min(intervalOf(web, checks), replicas.intervalMs());
+        const isSettled = all.state !== 'unhealthy' && all.outdated === undefined;
+        roundMs = watch.keep(everyMs >= watchedPollMs && isSettled) ? watchedPollMs : pollMs;
         // The loop goes on while a check hangs. The last check ended a little after the last round began.
-        void check(everyMs - Math.min(everyMs, roundMs) / 2, now);
-        if (now.onTrial && now.process !== null) notes.keepFresh(now.process, watchingSinceMs);
+        const maxAgeMs = (intervalMs: number): number => intervalMs - Math.min(everyMs, roundMs) / 2;
+        void checkWeb(maxAgeMs(intervalOf(web, checks)), web);
+        void checkReplicas(maxAgeMs);
+        if (web.onTrial && web.process !== null) notes.keepFresh(web.process, all, watchingSinceMs);
         const nowMs = clock.nowMs();
         // Idle instances wake up together, which costs less than one after the other.
         const untilPollMs = nowMs < expectUntilMs ? intervals.socket.starting : roundMs - (nowMs % roundMs);
@@ -238,14 +257,29 @@ function createWatch({ watch }: MonitorDeps, name: string, wake: () => void) {
 function createNotes({ host, clock, bootId }: MonitorDeps, name: string) {
   type Result = CheckResult & { healthy: boolean };
   let last: CheckNote | null = null;
+  let ofWeb: { incarnation: string; result: Result } | null = null;
   let tookMs = 0;
   let runningSinceMs: number | null = null;
-  const write = ({ incarnation, release }: ServiceProcess, watchingSinceMs: number, result: Result): void => {
-    last = { ...result, incarnation, release, bootId, atMs: clock.nowMs(), watchingSinceMs };
+  /** `result` is that of the process `web`. */
+  const write = (web: ServiceProcess, all: InstanceStatus, watchingSinceMs: number, result: Result): void => {
+    ofWeb = { incarnation: web.incarnation, result };
+    const isCombined = all.processes !== undefined && result.healthy;
+    const incarnation = (isCombined ? all.process : web)?.incarnation ?? '';
+    const others = isCombined &&
+      all.state !== 'healthy' && { healthy: false, webHealthy: true as const, seen: all.reason, ...all.failing };
+    last = { ...result, ...others, incarnation, release: web.release, bootId, atMs: clock.nowMs(), watchingSinceMs };
     host.note(name, last);
+  };
+  /** A hanging check replaces the reason of an earlier failure. */
+  const repeat = (web: ServiceProcess, all: InstanceStatus, watchingSinceMs: number): void => {
+    const unanswered = { healthy: false, seen: 'no response to the health check', portTaken: false };
+    const hangs = runningSinceMs !== null && clock.nowMs() - runningSinceMs > tookMs + hangMs;
+    const result = ofWeb?.incarnation === web.incarnation ? ofWeb.result : unanswered;
+    write(web, all, watchingSinceMs, hangs && !result.healthy ? { ...result, seen: unanswered.seen } : result);
   };
   return {
     write,
+    repeat,
     last: () => last,
     timed(check: Promise<CheckResult>): Promise<CheckResult> {
       const sinceMs = clock.nowMs();
@@ -255,13 +289,9 @@ function createNotes({ host, clock, bootId }: MonitorDeps, name: string) {
         runningSinceMs = null;
       });
     },
-    /** Repeats the latest result while a slow check runs. A hanging check replaces the reason of an earlier failure. */
-    keepFresh(process: ServiceProcess, watchingSinceMs: number): void {
-      if (last !== null && clock.nowMs() - last.atMs < noteMs) return;
-      const unanswered = { healthy: false, seen: 'no response to the health check', portTaken: false };
-      const hangs = runningSinceMs !== null && clock.nowMs() - runningSinceMs > tookMs + hangMs;
-      const result = last?.incarnation === process.incarnation ? last : unanswered;
-      write(process, watchingSinceMs, hangs && !result.healthy ? { ...result, seen: unanswered.seen } : result);
+    /** Repeats the latest result while a slow check runs. */
+    keepFresh(web: ServiceProcess, all: InstanceStatus, watchingSinceMs: number): void {
+      if (last === null || clock.nowMs() - last.atMs >= noteMs) repeat(web, all, watchingSinceMs);
     },
   };
 }
@@ -287,6 +317,8 @@ function createFactsReader({ host, logger }: MonitorDeps, name: string) {
     };
     try {
       process = host.process(name);
+      // An instance without `web` needs a series of checks too, even if it has nothing to run.
+      if (process?.idle === 'web') process = { ...process, state: 'running', why: '' };
       const now = readInstalled(base) ?? emptyRelease;
       if (now !== installed) [installed, spec] = [now, null];
       if (now !== emptyRelease) spec ??= readSpec(releasePath(base, now));
@@ -315,7 +347,8 @@ async function examine(
   const { process, spec, isPrevious, reason } = now;
   const failed = { seen: reason || 'not running', portTaken: false };
   if (spec === null || process === null || isPrevious) return failed;
-  const { port, state } = process;
+  const { port, state, idle } = process;
+  if (idle === 'web') return { seen: '', portTaken: false };
   try {
     if (state === 'running') return await checkHealth(deps, { name, health: healthOf(spec), port, ownsSocket });
     if (!now.onTrial || port === null) return failed;

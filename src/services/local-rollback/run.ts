@@ -5,15 +5,18 @@
  */
 import { asClusterError } from '../../errors.ts';
 import { readEpoch } from '../../host/epoch.ts';
+import { readInstalled } from '../../host/trial/trial-view.ts';
 import type { InstanceState } from '../../ports/services.ts';
 import { readSpec } from '../../release/service-tree.ts';
 import { releasePath } from '../../release/store.ts';
 import { openTrialOf } from '../agent/hold.ts';
 import type { InstanceStatus } from '../agent/instance-status.ts';
 import { createMonitor, filesOf, type Monitor, type MonitorDeps } from '../agent/monitor.ts';
+import { specOf } from '../guard/files.ts';
 import { readInstance } from '../guard/instance.ts';
 import type { ServiceRollback } from '../messages.ts';
 import type { HostRequest } from '../service-host.ts';
+import { instanceStopMs } from '../spec.ts';
 import type { LocalPlan } from './choose-release.ts';
 
 export interface LocalResult {
@@ -47,7 +50,8 @@ export async function runLocalRollback(run: Run): Promise<LocalResult> {
   const over = new AbortController();
   const epoch = readEpoch(base);
   const request = (change: HostRequest): Promise<void> => host.request(service, change).finally(monitor.expectChange);
-  const { stopMs = 0, readyMs = 0, soakMs = 0 } = readSpec(releasePath(base, target.buildHash)) ?? {};
+  const { readyMs = 0, soakMs = 0 } = readSpec(releasePath(base, target.buildHash)) ?? {};
+  const stopMs = Math.max(...[target.buildHash, knownGood, readInstalled(base)].map((one) => stopMsOf(base, one)));
   const trialMs = stopMs + readyMs + soakMs + marginMs;
   let seen: string | null = null;
   try {
@@ -60,7 +64,7 @@ export async function runLocalRollback(run: Run): Promise<LocalResult> {
       seen = await soakAndCommit(run, monitor, trialMs, commit).catch((thrown) => asClusterError(thrown).message);
       if (openTrialOf(base) === id) await request({ verb: 'rollback', updateId: id, epoch });
     }
-    const { state, reason, spec, installed, onTrial } = await untilStarted(run, monitor);
+    const { state, reason, spec, installed, onTrial } = await untilStarted(run, monitor, stopMs);
     const instance = { version: spec?.version ?? 'unknown', state, reason };
     const { lastRollback } = readInstance(base, { clock, ...filesOf(run, service) });
     if (lastRollback?.updateId === id) {
@@ -72,6 +76,11 @@ export async function runLocalRollback(run: Run): Promise<LocalResult> {
   } finally {
     over.abort();
   }
+}
+
+function stopMsOf(base: string, release: string | null): number {
+  const spec = release === null ? null : specOf(base, release);
+  return spec === null ? 0 : instanceStopMs(spec);
 }
 
 /** Returns why the trial must be rolled back, or null if it has ended. One process must stay healthy (P4). */
@@ -100,8 +109,8 @@ async function soakAndCommit(
 }
 
 /** Waits until the installed release is healthy or has failed. */
-async function untilStarted({ clock, interrupted }: Run, monitor: Monitor): Promise<InstanceStatus> {
-  const { stopMs = 0, readyMs = 0 } = monitor.status().spec ?? {};
+async function untilStarted({ clock, interrupted }: Run, monitor: Monitor, stopMs: number): Promise<InstanceStatus> {
+  const { readyMs = 0 } = monitor.status().spec ?? {};
   const untilMs = clock.nowMs() + stopMs + readyMs + marginMs;
   for (; ; await clock.sleep(pollMs, interrupted)) {
     const now = monitor.status();
