@@ -79,6 +79,7 @@ function setUp() {
     facts: vi.fn(),
     logs: vi.fn(),
     job: vi.fn(),
+    run: vi.fn(),
     secrets: async (name, command, request) => applySecretCommand(guard(name), command, request),
   } satisfies ServiceHost;
   const transfer = { pull: vi.fn(), pullItemized: vi.fn(), push: vi.fn(), copy: vi.fn(), serve: vi.fn() };

@@ -85,11 +85,11 @@ export async function restartProcess(deps: ServiceGuardDeps, id: string, process
   );
 }
 
-/** Starts the replicas that were stopped manually, or that could not start. Throws ClusterError. */
+/** Starts the replicas that do not run, as after a manual stop. Throws ClusterError. */
 export async function startStoppedReplicas(deps: ServiceGuardDeps): Promise<void> {
   const names = readSelection(deps, readProcess(deps)).wanted.map(({ name }) => name);
   await restart(
     deps,
-    names.filter((name) => (readProcess(deps, name)?.state ?? 'stopped') === 'stopped'),
+    names.filter((name) => readProcess(deps, name)?.state !== 'running'),
   );
 }

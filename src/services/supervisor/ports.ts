@@ -53,11 +53,11 @@ export function readinessAddress(nodeBase: string): string | null {
   return claimed === undefined ? null : `127.0.0.1:${claimed}`;
 }
 
-/** Finds out whether the service owns every socket that listens on the port. */
-export function findListener(paths: ServicePaths, port: number): Awaited<ReturnType<ServiceHost['listener']>> {
+/** Finds out whether `web` or the replica owns every socket that listens on the port. */
+export function findListener(paths: ServicePaths, port: number, replica?: string): Awaited<ReturnType<ServiceHost['listener']>> {
   const before = listeningSockets();
   const heldInode = readOrEmpty(paths.socket);
-  const family = recordedFamily(paths);
+  const family = recordedFamily(paths, replica);
   const socketsOf = (members: { pid: number }[]) => {
     const open = new Set(
       members.flatMap(({ pid }) => namesIn(`/proc/${pid}/fd`).map((fd) => targetOf(`/proc/${pid}/fd/${fd}`))),

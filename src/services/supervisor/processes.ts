@@ -26,10 +26,15 @@ export interface Family {
   known: ProcessRow[];
 }
 
-/** The family of a service that another process started. */
-export function recordedFamily(paths: ServicePaths): Family {
-  const main = asIdentity(readFields(paths.main));
-  return { mark: paths.base, main: main?.bootId === readBootId() ? main : null, known: [] };
+/** The mark of `web` or of a replica, and the file with the identity of its main process. */
+export const familyFiles = ({ base, main }: ServicePaths, replica?: string): { mark: string; main: string } =>
+  replica === undefined ? { mark: base, main } : { mark: `${base}/replica/${replica}`, main: `${main}.${replica}` };
+
+/** The family of `web` or of a replica that another process started. */
+export function recordedFamily(paths: ServicePaths, replica?: string): Family {
+  const files = familyFiles(paths, replica);
+  const main = asIdentity(readFields(files.main));
+  return { mark: files.mark, main: main?.bootId === readBootId() ? main : null, known: [] };
 }
 
 /** Lists the live processes. Only the environments of this user's processes are readable. */

@@ -1,4 +1,4 @@
-/** Keeps one service running, as its systemd unit does on an installed host. */
+/** Keeps `web` or one replica of a service running, as its systemd unit does on an installed host. */
 import { fstatSync, mkdirSync, rmSync, writeFileSync } from 'node:fs';
 import { totalmem } from 'node:os';
 import { dirname, relative } from 'node:path';
@@ -12,15 +12,16 @@ import type { ServiceSpec } from '../../ports/services.ts';
 import { createData, linkData } from '../data.ts';
 import { defaultPath, nodeVariables, pruneBytecode, serviceEnvironment } from '../environment.ts';
 import type { ServiceGuardDeps } from '../guard/ports.ts';
+import { followWeb } from '../guard/replica-requests.ts';
 import { logTailLines } from '../guard/stack-traces.ts';
-import { afterExit, beforeStart, describeExit, type StartPlan } from '../guard/start.ts';
+import { afterExit, beforeReplicaStart, beforeStart, describeExit, type ServiceExit, type StartPlan } from '../guard/start.ts';
+import type { LogLine } from '../messages.ts';
 import { createMask } from '../secrets/mask.ts';
 import { copyOf, ensureCopy } from '../writable.ts';
 import { type HeldSocket, holdSocket } from './held-socket.ts';
 import { type Launched, type LaunchOptions, launch } from './launch.ts';
 import type { ServicePaths } from './layout.ts';
-import { createLogWriter } from './log-files.ts';
-import { exceededLimit, membersOf, type ProcessRow } from './processes.ts';
+import { exceededLimit, familyFiles, membersOf, type ProcessRow } from './processes.ts';
 
 export interface RunnerDeps {
   guard: ServiceGuardDeps;
@@ -29,6 +30,9 @@ export interface RunnerDeps {
   /** Added to the environment of every process. */
   env: Record<string, string>;
   port(): number | null;
+  writeLog(lines: LogLine[]): void;
+  /** Default: `web`. */
+  replica?: string;
 }
 
 type Planned = Pick<NonNullable<StartPlan['run']>, 'dir' | 'spec' | 'secrets'>;
@@ -53,7 +57,7 @@ const youngMs = 15_000;
 
 export class Runner {
   private readonly deps: RunnerDeps;
-  private readonly writeLog: ReturnType<typeof createLogWriter>;
+  private readonly files: ReturnType<typeof familyFiles>;
   /** Aborts to end the current run or pause. */
   private interrupt = new AbortController();
   private loop: Promise<void> | null = null;
@@ -66,7 +70,7 @@ export class Runner {
 
   constructor(deps: RunnerDeps) {
     this.deps = deps;
-    this.writeLog = createLogWriter(deps.paths.log);
+    this.files = familyFiles(deps.paths, deps.replica);
   }
 
   restart(): void {
@@ -81,14 +85,17 @@ export class Runner {
     await this.holdPort(null);
   }
 
-  /** Creates the directories of a release, and returns the options that start it. Throws errno errors or ClusterError. */
-  async prepare(release: string, { dir, spec, secrets }: Planned): Promise<LaunchOptions> {
+  /**
+   * Creates the directories of a release, and returns the options that start it. Throws errno errors or ClusterError.
+   * @param writer names its lines in the log
+   */
+  async prepare(release: string, { dir, spec, secrets }: Planned, writer: Pick<LogLine, 'process' | 'job'> = {}): Promise<LaunchOptions> {
     const { paths, guard } = this.deps;
     const { clock } = guard;
     const mask = createMask(Object.values(secrets));
     const onLines = (lines: string[]): void => {
       const at = clock.wallIso();
-      this.writeLog(lines.map((line) => ({ at, release, version: spec.version, text: mask(line) })));
+      this.deps.writeLog(lines.map((line) => ({ at, release, version: spec.version, ...writer, text: mask(line) })));
     };
     quietly(() => mkdirSync(paths.state, { recursive: true, mode: 0o700 }));
     // The link is relative, because the directory of a local cluster can be moved.
@@ -101,7 +108,7 @@ export class Runner {
     const host = { PATH: defaultPath(), ...nodeVariables(paths.nodeConfig) };
     const own = serviceEnvironment({ ...paths, spec, release, port: this.deps.port(), secrets, host });
     const env = { ...own, ...this.deps.env };
-    return { argv: spec.run, format: spec.v, cwd, env, limits: spec.limits, mark: paths.base, clock, onLines };
+    return { argv: spec.run, format: spec.v, cwd, env, limits: spec.limits, mark: this.files.mark, clock, onLines };
   }
 
   logTail(release: string): string[] {
@@ -164,12 +171,15 @@ export class Runner {
   }
 
   private async runOnce(signal: AbortSignal): Promise<void> {
-    const { guard, logger, paths } = this.deps;
-    const { release, run: planned, why, notes } = beforeStart(guard);
+    const { guard, logger, replica } = this.deps;
+    const ended = (exit: ServiceExit): void => afterExit(guard, exit, replica);
+    const { release, run: planned, why, notes } = replica === undefined ? beforeStart(guard) : beforeReplicaStart(guard, replica);
     logger.info({ release, notes }, why || 'starting');
+    if (replica === undefined)
+      void followWeb(guard).catch((thrown: unknown) => logger.error({ seen: String(thrown) }, 'cannot start the other processes'));
     if (this.tail.release !== release) this.tail = { release, lines: [] };
     const run = await this.start(release, planned).catch((thrown: unknown) => {
-      afterExit(guard, {
+      ended({
         how: 'itself',
         exitCode: null,
         signal: null,
@@ -183,14 +193,14 @@ export class Runner {
     this.run = null;
     if (exit !== null) {
       if (run.exceeded !== '') run.options.onLines([`claudecluster: killed: ${run.exceeded}`]);
-      afterExit(guard, { how: 'itself', ...exit, ...(run.exceeded === '' ? {} : { why: run.exceeded }) });
+      ended({ how: 'itself', ...exit, ...(run.exceeded === '' ? {} : { why: run.exceeded }) });
     }
     const graceMs = exit === null ? run.spec.stopMs : Math.min(run.spec.stopMs, leftoverGraceMs);
     const first = run.spec.v === 1 ? undefined : (run.spec.stopSignal ?? 'SIGTERM');
     const found = await run.launched.end(() => (this.closed ? Math.min(graceMs, shutdownGraceMs) : graceMs), first);
-    quietly(() => rmSync(paths.main));
+    quietly(() => rmSync(this.files.main));
     if (exit === null)
-      afterExit(guard, { how: this.closed ? 'by-hand' : 'requested', exitCode: null, signal: 'SIGTERM' });
+      ended({ how: this.closed ? 'by-hand' : 'requested', exitCode: null, signal: 'SIGTERM' });
     else if (exit.exitCode === 0 && found > 0) {
       run.options.onLines(['claudecluster: the program forked into the background; `run` must stay in the foreground']);
     }
@@ -209,18 +219,18 @@ export class Runner {
   private async start(release: string, planned: StartPlan['run']): Promise<Run | null> {
     await this.holdPort(planned?.spec.socket ? planned.port : null);
     if (planned === null) return null;
-    const { paths, guard } = this.deps;
+    const { guard, replica } = this.deps;
     const { clock } = guard;
     const { tail } = this;
     const { spec } = planned;
-    const prepared = await this.prepare(release, planned);
+    const prepared = await this.prepare(release, planned, replica === undefined ? {} : { process: replica });
     const onLines = (lines: string[]): void => {
       tail.lines = [...tail.lines, ...lines].slice(-logTailLines);
       prepared.onLines(lines);
     };
     const options = { ...prepared, onLines };
     const launched = launch({ ...options, socket: this.socket?.descriptor() });
-    quietly(() => writeFileSync(paths.main, JSON.stringify(launched.family.main)));
+    quietly(() => writeFileSync(this.files.main, JSON.stringify(launched.family.main)));
     return { spec, options, launched, startedAtMs: clock.nowMs(), exceeded: '', lastCheck: '' };
   }
 }

@@ -1,17 +1,19 @@
-/** `service-check.js NAME` runs the release's `exec` check for the daemon, which chooses only the time limit. */
+/** `service-check.js NAME` runs the `exec` checks of a release for the daemon, which chooses only the replica and the time limit. */
 import { createTail } from '../../../base/process-output.ts';
 import { hostPaths } from '../../../host/managers/systemd/host-paths.ts';
 import { runTask } from '../../../host/tasks/run.ts';
 import { expandArgv } from '../../expand.ts';
+import { isReplicaName } from '../../guard/replicas.ts';
 import { createMask } from '../../secrets/mask.ts';
 import { prepareLaunch, throughPipe, whyNotRunnable } from '../launch.ts';
 import { serveOnDemand } from '../on-demand.ts';
 
-let wasFailing = false;
+/** By replica. */
+const wasFailing = new Map<string | undefined, boolean>();
 
 /** Returns '' or why the check failed. Viewers see that text, so the check's output goes only to the log, once per outage. */
-async function check(timeoutMs: number): Promise<string> {
-  const { cwd, spec, env, secrets } = prepareLaunch(hostPaths(), process.argv[2] ?? '');
+async function check(timeoutMs: number, replica: string | undefined): Promise<string> {
+  const { cwd, spec, env, secrets } = prepareLaunch(hostPaths(), process.argv[2] ?? '', undefined, replica);
   if (spec.health.kind !== 'exec') return 'the running release has no check command';
   const argv = expandArgv(spec.health.argv, env, spec.v);
   const why = whyNotRunnable(argv[0] ?? '', cwd, env.PATH);
@@ -26,13 +28,17 @@ async function check(timeoutMs: number): Promise<string> {
     { onStdout: output.add, onStderr: output.add },
   );
   const failing = status.exitCode !== 0 || status.timedOut;
-  const lines = failing && !wasFailing ? mask(output.text()).slice(-1_000).split('\n').filter(Boolean).slice(-5) : [];
-  for (const line of lines) process.stdout.write(`health check: ${line}\n`);
-  wasFailing = failing;
+  const lines = failing && !wasFailing.get(replica) ? mask(output.text()).slice(-1_000).split('\n').filter(Boolean).slice(-5) : [];
+  for (const line of lines) process.stdout.write(`health check${replica ? ` of ${replica}` : ''}: ${line}\n`);
+  wasFailing.set(replica, failing);
   if (!failing) return '';
   if (status.timedOut) return `no result within ${timeoutMs} ms`;
   if (status.spawnError !== '') return 'cannot be run';
   return status.signal === null ? `exit code ${status.exitCode}` : `killed by ${status.signal}`;
 }
 
-serveOnDemand(async (request) => ({ failure: await check(Number((request as { timeoutMs?: unknown }).timeoutMs)) }));
+serveOnDemand(async (request) => {
+  const { timeoutMs, replica } = request as Record<string, unknown>;
+  if (replica !== undefined && (typeof replica !== 'string' || !isReplicaName(replica))) return { failure: 'no such replica' };
+  return { failure: await check(Number(timeoutMs), replica) };
+});

@@ -1,5 +1,8 @@
-/** `service-guard.js NAME` runs as root before each start of a service. */
+/** `service-guard.js NAME[:REPLICA]` runs as root before each start of a service's `web`, or of a replica. */
+import { prepareReplicaStart, withReplicas } from '../replicas.ts';
 import { prepareStart } from '../unit.ts';
 import { runBeforeStart } from './before-start.ts';
 
-runBeforeStart(prepareStart);
+runBeforeStart((guard, log, replica) =>
+  replica === undefined ? prepareStart(withReplicas(guard), log) : prepareReplicaStart(guard, replica, log),
+);
