@@ -15,6 +15,7 @@ import { callerGone, callerOf, fail, handlersOf, send, serverStream, unary } fro
 import type { Identity } from './identity.ts';
 import { type AgentContext, agentMethods } from './methods.ts';
 import { needTransferRight } from './node-services.ts';
+import { serveOneOffs } from './one-off-call.ts';
 import type {
   DrainReplyMessage,
   DrainRequestMessage,
@@ -246,6 +247,7 @@ export function createAgentService(deps: AgentDeps): Record<keyof typeof agentMe
     ExecuteTask: executeTask(deps),
     HealthCheck: healthCheck(deps),
     Drain: drain(deps),
+    RunCommand: serveOneOffs(deps.services.run, deps.logger),
     Transfer: transfer(deps, ownReleases),
     TransferService: transfer(deps, serviceReleases),
   };

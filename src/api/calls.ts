@@ -1,7 +1,7 @@
 /** Helpers for gRPC handlers: they convert errors to statuses and apply back-pressure to streams. */
 import type {
-  handleServerStreamingCall,
   handleUnaryCall,
+  ServerDuplexStream,
   ServerUnaryCall,
   ServerWritableStream,
   sendUnaryData,
@@ -114,11 +114,13 @@ export function fail(
   if (!call.cancelled) call.emit('error', toStatus(error));
 }
 
-/** Wraps an async function that sends its own messages as a server-streaming handler. */
-export function serverStream<Request, Reply>(
+type Streaming<Request, Reply> = ServerWritableStream<Request, Reply> | ServerDuplexStream<Request, Reply>;
+
+/** Wraps an async function that sends its own messages as the handler of a stream. */
+export function serverStream<Request, Reply, Call extends Streaming<Request, Reply> = ServerWritableStream<Request, Reply>>(
   logger: Logger,
-  handle: (call: ServerWritableStream<Request, Reply>, signal: AbortSignal) => Promise<void>,
-): handleServerStreamingCall<Request, Reply> {
+  handle: (call: Call, signal: AbortSignal) => Promise<void>,
+): (call: Call) => void {
   return (call) => {
     const signal = callerGone(call);
     handle(call, signal).then(

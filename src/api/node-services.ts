@@ -2,6 +2,7 @@
 import { ClusterError } from '../errors.ts';
 import type { Direction, ServeRequest } from '../ports/transfer.ts';
 import type { LogPage, LogQuery, ServiceAgent } from '../services/messages.ts';
+import type { RunOneOff } from '../services/one-off/protocol.ts';
 import type { Identity } from './identity.ts';
 import type { TransferEndMessage } from './proto.ts';
 import { needService, outOfScope } from './service-rights.ts';
@@ -12,6 +13,7 @@ type ServiceTransfer = Omit<ServeRequest, 'directory' | 'have'> & { hash: string
 export interface NodeServices {
   agent: ServiceAgent;
   logs(query: LogQuery): Promise<LogPage>;
+  run: RunOneOff;
   /** Whether an operator has created the service. */
   exists(service: string): Promise<boolean>;
   /** A voter may fetch every service, and a worker only those that are placed on it. */

@@ -13,8 +13,10 @@ import {
   type InstanceCommand,
   type InstanceCommands,
   instanceCommands,
+  runIdSchema,
   serviceNameSchema,
 } from '../services/messages.ts';
+import type { OneOffRequest } from '../services/one-off/protocol.ts';
 import { maxSealedBytes } from '../services/secrets/format.ts';
 import type { Identity } from './identity.ts';
 import type { InstanceRequestMessage, UpdateRequestMessage } from './proto.ts';
@@ -134,3 +136,19 @@ export function parseCommand(message: InstanceRequestMessage): {
   }
   return { command, request };
 }
+
+const cells = z.int().min(1).max(65_535);
+export const windowSizeSchema = z.object({ rows: cells, columns: cells });
+const withoutNul = z.string().refine((text) => !text.includes('\0'), 'no NUL character');
+
+/** Linux accepts no longer argument, and a command on a terminal becomes one. */
+export const oneOffLengthMax = 128 * 1024;
+export const oneOffSchema: z.ZodType<OneOffRequest> = z.union([
+  z.strictObject({ service: serviceNameSchema, stop: runIdSchema }),
+  z.object({
+    service: serviceNameSchema,
+    argv: z.array(withoutNul).min(1),
+    detach: z.boolean().exactOptional(),
+    terminal: windowSizeSchema.extend({ term: withoutNul }).exactOptional(),
+  }),
+]);

@@ -27,6 +27,7 @@ const channel = { connectTimeoutMs: 30_000 };
 const nodeServices: NodeServices = {
   agent: { call: (async (_, command) => (command === 'report' ? fakeReport : null)) as ServiceAgent['call'] },
   logs: async () => ({ lines: [], cursor: '', more: false }),
+  run: async () => 0,
   exists: async (service) => service === 'shop',
   mayFetch: async (_, service) => service === 'shop',
   serveTransfer: async () => ({ exitCode: 0, stderr: '' }),

@@ -41,7 +41,7 @@ export interface TransferPipe {
 /** Maximum size of one message, below every receiver's limit. */
 const maxChunkBytes = 256 * 1024;
 /** More would be faster over a long distance, but a keepalive waits behind these bytes on a slow link. */
-const windowBytes = 512 * 1024;
+export const windowBytes = 512 * 1024;
 
 type Call = ClientDuplexStream<TransferChunkMessage, TransferChunkMessage>;
 

@@ -1,6 +1,7 @@
 /** Implements a session over gRPC: control, services, watch, push and exec, with the configured certificate. */
 
 import { GrpcClientPool } from '../api/client-pool.ts';
+import { oneOffsOn } from '../api/one-off-call.ts';
 import { loadProto } from '../api/proto.ts';
 import { loadTls } from '../api/tls.ts';
 import { transfersWith } from '../api/transfer-client.ts';
@@ -78,6 +79,8 @@ export async function connectSession(file: string, deps: SessionDeps, via?: stri
       pool
         .getConnection(await reach.to(node), node.nodeId)
         .executeTaskStream(task, { onStdout: sinks.stdout, onStderr: sinks.stderr, signal }),
+    run: async (node, request, io) =>
+      oneOffsOn({ nodeId: node.nodeId, address: await reach.to(node) }, { tls, proto, channel })(request, io),
     lastChanges: async (node, count) => pool.getConnection(await reach.to(node), node.nodeId).lastChanges(count),
     close: async () => {
       pool.closeAll();

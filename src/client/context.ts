@@ -58,6 +58,10 @@ export interface Context {
   ask(question: string): Promise<boolean>;
   /** Reads all of standard input. On a terminal it prompts and reads without echo: one line, or with `verbatim` a whole paste. */
   readInput(prompt: string, verbatim?: boolean): Promise<Buffer>;
+  /** Standard input, as it arrives. */
+  stdin(): AsyncIterable<Uint8Array>;
+  /** Makes the terminal pass every byte unchanged, and reports changes of its size. Returns the function that undoes it. */
+  rawTerminal(onResize: () => void): Promise<() => void>;
   /**
    * Returns a signal that aborts at the next SIGINT, SIGTERM or SIGHUP, or when stdout fails. A second signal ends the
    * process, unless the command passes 'ignore' because its cleanup must finish.

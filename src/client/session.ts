@@ -10,6 +10,7 @@ import type { Task } from '../ports/agent.ts';
 import type { Progress } from '../ports/transfer.ts';
 import type { ReleaseSource } from '../release/list.ts';
 import type { LogPage, LogQuery } from '../services/messages.ts';
+import type { OneOffIo, OneOffRequest } from '../services/one-off/protocol.ts';
 
 /** A node and its address. No other node is accepted at that address. */
 export interface NodeEndpoint {
@@ -63,6 +64,8 @@ export interface Session {
   ): Promise<{ bytesTransferred: number }>;
   /** Runs a task on that node. Throws ClusterError when it could not be run or its end is not known. */
   exec(node: NodeEndpoint, task: Task, sinks: TaskSinks, signal: AbortSignal): Promise<TaskEnd>;
+  /** Runs a one-off command of a service on that node. See `RunOneOff`. */
+  run(node: NodeEndpoint, request: OneOffRequest, io: OneOffIo): Promise<number>;
   /** The last `count` audit entries of the node, oldest first. */
   lastChanges(node: NodeEndpoint, count: number): Promise<AuditLine[]>;
   /** One page of a service's log on that node. Throws ClusterError 'refused' if the node's release has no services. */

@@ -43,6 +43,8 @@ export function systemContext(process: NodeJS.Process, exitProcess: (code: numbe
           : (await import('../secret-input.ts')).readInput;
       return waitFor(read(process.stdin, stderr, prompt));
     },
+    stdin: () => process.stdin,
+    rawTerminal: (onResize) => rawTerminal(process, onResize),
     yieldToServices: () => setPriority(Math.max(nodeCommandNice, getPriority())),
     interrupts(second = 'leave') {
       ignoreSecond ||= second === 'ignore';
@@ -158,6 +160,20 @@ function syncFile(fd: number): void {
     // Devices such as /dev/null have nothing to sync.
     if (!['EINVAL', 'EROFS', 'ENOTSUP'].includes(errno(error))) throw error;
   }
+}
+
+/** Node.js also restores the terminal when the process exits. */
+async function rawTerminal({ stdin, stdout }: NodeJS.Process, onResize: () => void): Promise<() => void> {
+  const { spawnSync } = await import('node:child_process');
+  // A terminal that has hung up refuses these changes.
+  stdin.on('error', () => {}).setRawMode(true);
+  // The raw mode of Node.js still adds a carriage return to each line feed, which misplaces the cursor of an editor.
+  spawnSync('stty', ['-opost'], { stdio: ['inherit', 'ignore', 'ignore'] });
+  stdout.on('resize', onResize);
+  return () => {
+    stdout.off('resize', onResize);
+    if (!stdin.destroyed) stdin.setRawMode(false);
+  };
 }
 
 async function ask(process: NodeJS.Process, question: string): Promise<boolean> {

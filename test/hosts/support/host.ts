@@ -35,6 +35,8 @@ export interface Host {
   root: string;
   /** The directory of the cgroup (version 2) that has all its processes. */
   cgroup: string;
+  /** The command of this machine that runs `argv` as root on the host. */
+  command(argv: string[]): [string, ...string[]];
   /** Runs a command as root on the host. A non-zero exit code does not reject. */
   run(argv: string[], options?: { input?: string; timeoutMs?: number }): Promise<Ran>;
   /** Like `run`, but returns stdout and throws on a non-zero exit code. */
@@ -106,13 +108,16 @@ export function createHost({ fleet, name, address, dir, tree, packages, names, d
         { timeoutMs: 60_000, everyMs: 100 },
       );
     },
-    run(argv, { input = '', timeoutMs = 120_000 } = {}) {
+    command(argv) {
       const namespaces = ['-t', String(init), '-m', '-u', '-i', '-n', '-p', '-C'];
       const env = ['env', '-i', `PATH=${path}`, 'HOME=/root', 'LANG=C.UTF-8', 'USER=root'];
-      const all = [...namespaces, ...withoutClock, ...env, ...argv];
+      return ['nsenter', ...namespaces, ...withoutClock, ...env, ...argv];
+    },
+    run(argv, { input = '', timeoutMs = 120_000 } = {}) {
+      const [file, ...args] = host.command(argv);
       return new Promise((resolve) => {
         const options = { timeout: timeoutMs * patience, killSignal: 'SIGKILL', maxBuffer: 1 << 26 } as const;
-        const child = execFile('nsenter', all, options, (error, stdout, stderr) => {
+        const child = execFile(file, args, options, (error, stdout, stderr) => {
           const code = error === null ? 0 : typeof error.code === 'number' ? error.code : 255;
           resolve({ code, stdout, stderr });
         });

@@ -1,0 +1,156 @@
+/** `claudecluster run [NAME] -- CMD…` */
+import { constants } from 'node:os';
+import { PassThrough } from 'node:stream';
+import { checkServiceName } from '../../base/service-names.ts';
+import { type Context, type GlobalOptions, printRemark, printResult, withSession } from '../../client/context.ts';
+import { type ExitCode, exit } from '../../client/exit-codes.ts';
+import { line } from '../../client/render/text.ts';
+import { locateService } from '../../client/services/partial.ts';
+import { listText } from '../../client/services/words.ts';
+import type { NodeEndpoint, Session } from '../../client/session.ts';
+import type { InstanceView } from '../../deploy/service-api.ts';
+import { asClusterError, ClusterError } from '../../errors.ts';
+import type { OneOffInput, OneOffIo, OneOffRequest, WindowSize } from '../../services/one-off/protocol.ts';
+import { type Register, withGlobals, withVia } from '../register.ts';
+import { type EnvOption, serviceOf, withService } from '../services/service-argument.ts';
+
+interface RunOptions extends GlobalOptions, EnvOption {
+  node?: string;
+  detach?: boolean;
+  stop?: string;
+}
+
+export const register: Register = (program) => {
+  withService(withVia(withGlobals(program.command('run'))))
+    .description("run a command on one host, in a service's release and with its secrets")
+    .argument('[CMD...]', 'program and arguments, after --; no shell interprets them')
+    .usage('[options] [NAME] -- CMD...')
+    .option('--node <node>', 'the host (default: the first healthy one)')
+    .option('--detach', 'keep it running, with its output in `logs` (default: it ends with this command)')
+    .option('--stop <id>', 'end a detached command on the host of --node (default: start a command)')
+    .examples(
+      'claudecluster run shop -- python manage.py createsuperuser',
+      'claudecluster run shop -- sh -c \'pg_dump "$DATABASE_URL"\' > shop.sql',
+      'claudecluster run shop --detach -- bin/rails search:reindex',
+      "claudecluster run --env staging -- sh    in the project's directory",
+    )
+    .runs(
+      (ctx: Context, first: string | undefined, rest: string[], options: RunOptions) => {
+        // Commander does not say which words followed the --.
+        const { rawArgs } = program as unknown as { rawArgs: string[] };
+        const argv = rawArgs.includes('--') ? rawArgs.slice(rawArgs.indexOf('--') + 1) : [];
+        const words = first === undefined ? [] : [first, ...rest];
+        return run(ctx, words.slice(0, words.length - argv.length), argv, options);
+      },
+      `
+It is interactive if standard input and output are both terminals. Otherwise both are passed byte for byte.
+Exit codes: the command's; 128 + n if signal n ended it; 126 if it cannot be run; 127 if it was not found.
+If the host refused it or its result is unknown: 1 to 4, with the reason on stderr.`,
+    );
+};
+
+function checkUsage(names: string[], argv: string[], { stop, node, detach, json }: RunOptions): void {
+  const refuse = (message: string, next: string): ClusterError => new ClusterError('usage', message, { next });
+  if (stop === undefined) {
+    if (names.length > 1 || !argv[0]) throw refuse('the command must follow --', 'claudecluster run NAME -- CMD...');
+    if (json && !detach) throw refuse('--json needs --detach', "omit --json to get the command's own output");
+  } else if (names.length > 1 || argv.length > 0 || detach || node === undefined || !/^[0-9a-f]{16}$/.test(stop)) {
+    const next = 'claudecluster run NAME --node NODE --stop ID, as --detach printed it';
+    throw refuse('--stop takes the id of a run and --node, and no command', next);
+  }
+}
+
+async function run(ctx: Context, names: string[], argv: string[], options: RunOptions): Promise<ExitCode> {
+  checkUsage(names, argv, options);
+  const service = checkServiceName(await serviceOf(ctx, names[0], options));
+  const { stop, detach } = options;
+  return withSession(ctx, options, async (session) => {
+    const node = await chooseHost(session, service, options.node);
+    if (stop === undefined && !detach) return attach(ctx, session, node, { service, argv });
+    const { nodeId } = node;
+    let run = { id: stop ?? '', version: '' };
+    const exitCode = await session.run(node, stop === undefined ? { service, argv, detach: true } : { service, stop }, {
+      ...outputsOf(ctx),
+      input: new PassThrough().end(),
+      async started(started) {
+        run = started;
+      },
+    });
+    if (exitCode !== exit.done) return exitCode;
+    const { id, version } = run;
+    if (stop !== undefined)
+      return printResult(ctx, options, { service, nodeId, id }, [line(`Stopping run ${id} on ${nodeId}.`)]);
+    return printResult(ctx, options, { service, nodeId, id, version }, [
+      line(`Started run ${id} on ${nodeId}, in ${service} ${version}.`),
+      line(`Its output: claudecluster logs ${service} --job run --node ${nodeId} -f`),
+      line(`To end it:  claudecluster run ${service} --node ${nodeId} --stop ${id}`),
+    ]);
+  });
+}
+
+const outputsOf = (ctx: Context): Pick<OneOffIo, 'stdout' | 'stderr' | 'signal'> => ({
+  stdout: ctx.stdout.write,
+  stderr: ctx.stderr.write,
+  signal: ctx.interrupts(),
+});
+
+/** Each host has its own data, so the same state of the service always gives the same choice. */
+async function chooseHost(session: Session, service: string, wanted: string | undefined): Promise<NodeEndpoint> {
+  const [{ nodes: instances, release }, nodes] = await locateService(session, service);
+  const next = `claudecluster services show ${service}`;
+  const rank = (one: InstanceView): number =>
+    2 * Number(!one.onTrial && one.release?.buildHash !== release?.buildHash) + Number(!one.healthy);
+  const [best] = instances
+    .filter(({ state }) => state !== 'offline' && state !== 'absent')
+    .sort((one, other) => rank(one) - rank(other) || one.nodeId.localeCompare(other.nodeId));
+  // A host that no longer runs the service may still have a detached command.
+  const node = nodes.find(({ nodeId }) => nodeId === (wanted ?? best?.nodeId));
+  if (node !== undefined) return node;
+  if (wanted === undefined) throw new ClusterError('refused', `no host that is online has ${service}`, { next });
+  const hosts = listText(instances.map(({ nodeId }) => nodeId));
+  throw new ClusterError('not-found', 'unknown node', { seen: wanted, wanted: `one of ${hosts}`, next });
+}
+
+async function attach(
+  ctx: Context,
+  session: Session,
+  node: NodeEndpoint,
+  command: OneOffRequest & { argv: string[] },
+): Promise<ExitCode> {
+  const size = (): WindowSize => ({ rows: ctx.stdout.rows(), columns: ctx.stdout.columns() });
+  const terminal = ctx.canAsk && { ...size(), term: ctx.env.TERM || 'dumb' };
+  const outputs = outputsOf(ctx);
+  const input = new PassThrough({ objectMode: true, highWaterMark: 1 }).on('error', () => {});
+  const put = (one: OneOffInput): Promise<unknown> => new Promise((resolve) => input.write(one, resolve));
+  const readInput = async (): Promise<void> => {
+    for await (const stdin of ctx.stdin()) await put({ stdin });
+    if (!terminal) await put({ endOfInput: true });
+  };
+  let restore: (() => void) | undefined;
+  let hasStarted = false;
+  const started: OneOffIo['started'] = async ({ version }) => {
+    hasStarted = true;
+    if (ctx.stderr.isTty) await printRemark(ctx, `Running on ${node.nodeId}, in ${command.service} ${version}.`);
+    if (terminal) {
+      const resize = (): void => void put({ resize: size() });
+      restore = await ctx.rawTerminal(resize);
+      if (size().rows !== terminal.rows || size().columns !== terminal.columns) resize();
+    }
+    readInput().catch((cause: Error) =>
+      input.destroy(new ClusterError('usage', 'standard input cannot be read', { seen: cause.message }, cause)),
+    );
+  };
+  try {
+    return await session.run(node, { ...command, ...(terminal && { terminal }) }, { ...outputs, input, started });
+  } catch (thrown) {
+    // The reason is the name of a signal, unless standard output has failed.
+    const signals: Record<string, number | undefined> = constants.signals;
+    if (outputs.signal.aborted) return 128 + (signals[outputs.signal.reason] ?? constants.signals.SIGPIPE);
+    const { code, message, detail } = asClusterError(thrown);
+    if (!hasStarted || code !== 'unavailable' || detail.nodeId !== undefined) throw thrown;
+    const next = 'the host ends the command; check what it has done before you repeat it. --detach needs no connection';
+    throw new ClusterError(code, `lost the connection to ${node.nodeId}`, { seen: message, next }, thrown);
+  } finally {
+    restore?.();
+  }
+}
