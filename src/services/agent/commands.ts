@@ -3,12 +3,15 @@ import { ClusterError } from '../../errors.ts';
 import { admitEpoch, refuseStaleEpoch } from '../../host/epoch.ts';
 import type { Clock } from '../../ports/clock.ts';
 import { emptyRelease } from '../base-directory.ts';
+import { readAssignment } from '../guard/assignment.ts';
 import { isStopped } from '../guard/files.ts';
+import { heldSingletons } from '../guard/replicas.ts';
 import type { Fenced, InstanceCommand, InstanceCommands, SecretCommands } from '../messages.ts';
 import type { HostRequest, ServiceHost } from '../service-host.ts';
+import { instanceStopMs } from '../spec.ts';
 import { type HostHold, heldError, openTrialOf } from './hold.ts';
 import type { InstanceStatus } from './instance-status.ts';
-import type { Monitor } from './monitor.ts';
+import { filesOf, type Monitor } from './monitor.ts';
 import type { InstanceRotation } from './rotation.ts';
 
 export type Handlers<C extends InstanceCommand = InstanceCommand> = {
@@ -23,6 +26,7 @@ export interface CommandDeps {
   nodeId: string;
   /** The daemon's own directory, which has the epoch. */
   own: string;
+  bootId: string;
   clock: Clock;
   host: ServiceHost;
   /** Both read linearizably, and throw ClusterError 'unavailable' without a quorum. */
@@ -104,7 +108,7 @@ export function createUnheldCommands(
 export function createChangeCommands(
   deps: CommandDeps,
   { hold, monitorOf, request }: CommandParts,
-): Handlers<'hold' | 'activate' | 'commit' | 'rollback' | 'operate' | 'remove' | 'lastResort'> {
+): Handlers<'hold' | 'activate' | 'commit' | 'rollback' | 'operate' | 'assign' | 'remove' | 'lastResort'> {
   const { nodeId, own, clock, host } = deps;
   const { admit, fence } = createFences(deps);
   /** The number of unanswered requests that need the hold. */
@@ -128,7 +132,7 @@ export function createChangeCommands(
       const now = monitorOf(service)?.status();
       if (now === undefined) return true;
       if (now.onTrial) return false;
-      untilMs ??= clock.nowMs() + (now.spec?.stopMs ?? 0) + (now.spec?.readyMs ?? 0) + marginMs;
+      untilMs ??= clock.nowMs() + (now.spec === null ? 0 : instanceStopMs(now.spec) + now.spec.readyMs) + marginMs;
       if (clock.nowMs() >= untilMs) return true;
       if (now.state === 'absent') return true;
       if (isStopped(host.baseOf(service))) return now.state === 'stopped';
@@ -209,14 +213,23 @@ export function createChangeCommands(
       await request(service, change);
       return null;
     },
-    async operate(service, { updateId, epoch, action }) {
+    async operate(service, { updateId, epoch, action, process: only }) {
       await fence({ updateId, epoch });
       if (operations.get(service)?.updateId !== updateId) {
         const process = monitorOf(service)?.status().process;
         const stays = action === 'start' && process?.state === 'running';
         operations.set(service, { updateId, replaces: stays ? undefined : process?.incarnation });
       }
-      return disrupt(service, { verb: action, updateId, epoch }, operations.get(service)?.replaces);
+      const change = { verb: action, updateId, epoch, ...(action === 'restart' && only && { process: only }) };
+      return disrupt(service, change, operations.get(service)?.replaces);
+    },
+    async assign(service, { epoch, sequence, node, singletons }) {
+      await admit(epoch);
+      await request(service, { verb: 'assign', epoch, sequence, node, singletons });
+      const stored = readAssignment(host.baseOf(service));
+      if (stored === null)
+        throw new ClusterError('disk', `cannot read the assignment of ${service}`, { next: `check the disk of ${nodeId}` });
+      return { assigned: [stored.epoch, stored.sequence], held: heldSingletons(filesOf(deps, service), stored.singletons) };
     },
     async remove(service, { epoch, keepData }) {
       await admit(epoch);

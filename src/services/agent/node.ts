@@ -3,6 +3,7 @@
  * - commands.ts: the leader's commands that change an instance
  * - hold.ts: one disruption at a time
  * - monitor.ts, instance-status.ts, checks.ts, probe.ts, watch-files.ts: the health of each instance
+ * - replica-monitor.ts, replica-status.ts: that of its processes other than `web`
  * - outage.ts: trials that failed because of a dependency
  * - rotation.ts: what load balancers hear about it
  * - announce.ts: extra heartbeats
@@ -215,9 +216,12 @@ function readReport(
     findings: {},
   };
   const localRollback = readLocalRollback(base, onDisk.installed);
-  const release = describeRelease(base, process?.release ?? onDisk.installed);
+  // The leader counts `ready` from when the last old process has ended.
+  const outdated = now?.outdated;
+  const release = describeRelease(base, (outdated ?? process)?.release ?? onDisk.installed);
   return {
     ...onDisk,
+    ...(outdated && onDisk.secrets && { secrets: { ...onDisk.secrets, running: outdated.secrets ?? '' } }),
     ...findings,
     state,
     reason,

@@ -1,13 +1,14 @@
 /** Starts and stops the service supervisor of a node from another process. */
 import { spawn } from 'node:child_process';
 import { closeSync, openSync, rmSync } from 'node:fs';
-import { isSameProcess } from '../../base/boot.ts';
+import { isSameProcess, readBootId } from '../../base/boot.ts';
 import { orElse, quietly } from '../../base/files.ts';
 import { lockHolder } from '../../base/lock.ts';
 import { supervisorLock } from '../../host/managers/supervisor/ownership.ts';
 import type { Clock } from '../../ports/clock.ts';
+import { recordedReplicas } from '../guard/replicas.ts';
 import { serviceNames, servicePaths, supervisorPaths } from './layout.ts';
-import { endFamily, membersOf, recordedFamily, scanProcesses } from './processes.ts';
+import { endFamily, familyFiles, membersOf, recordedFamily, scanProcesses } from './processes.ts';
 import { shutdownGraceMs } from './runner.ts';
 
 export const supervisorArgv = (base: string, program: readonly string[]): string[] => [
@@ -63,17 +64,18 @@ export async function endLeftovers(base: string, clock: Clock): Promise<void> {
   const all = serviceNames(base).map((name) => servicePaths(base, name));
   if (all.length === 0) return;
   const table = scanProcesses();
-  const families = all.flatMap((paths) => {
-    const family = recordedFamily(paths);
-    // The record may be old, and another session may have had the same id since.
-    const main = family.main !== null && isSameProcess(family.main) ? family.main : null;
-    return [
-      { ...family, main },
-      { mark: `${paths.base}/check`, main: null, known: [] },
-      { mark: `${paths.base}/job`, main: null, known: [] },
-    ];
+  const recorded = all.flatMap((paths) => {
+    const replicas = orElse(() => recordedReplicas({ base: paths.base, bootId: readBootId() }), []);
+    return [undefined, ...replicas].map((replica) => ({ paths, replica }));
   });
+  const ofProcesses = recorded.map(({ paths, replica }) => {
+    const family = recordedFamily(paths, replica);
+    // The record may be old, and another session may have had the same id since.
+    return { ...family, main: family.main !== null && isSameProcess(family.main) ? family.main : null };
+  });
+  const marks = new Set(table.map(({ mark }) => mark).filter((mark) => all.some(({ base }) => mark.startsWith(`${base}/`))));
+  const families = [...ofProcesses, ...[...marks].map((mark) => ({ mark, main: null, known: [] }))];
   const alive = families.filter((family) => membersOf(family, table).length > 0);
   await Promise.all(alive.map((family) => endFamily(family, () => 2_000, clock)));
-  for (const paths of all) quietly(() => rmSync(paths.main));
+  for (const { paths, replica } of recorded) quietly(() => rmSync(familyFiles(paths, replica).main));
 }

@@ -13,6 +13,7 @@ import { createServiceBase } from '../base-directory.ts';
 import { listData } from '../data.ts';
 import { envFacts } from '../env-file.ts';
 import { readProcess, writeNote } from '../guard/files.ts';
+import { readReplicas } from '../guard/replicas.ts';
 import type { ServiceHost } from '../service-host.ts';
 import { hasNodeSupervisor, hasServiceSupervisor, startServiceSupervisor } from './control.ts';
 import { serviceNames, servicePaths, supervisorPaths } from './layout.ts';
@@ -61,12 +62,14 @@ export function createSupervisedHost(deps: SupervisedHostDeps): ServiceHost {
     },
     process(name) {
       const latest = readProcess({ base: pathsOf(name).base, bootId });
-      if (latest === null || ensureRunning() || latest.state !== 'running') return latest;
-      return { ...latest, state: 'exited', why: 'the service supervisor is not running' };
+      if (latest === null || ensureRunning() || (latest.state !== 'running' && latest.idle !== 'web')) return latest;
+      const { idle: _idle, ...rest } = latest;
+      return { ...rest, state: 'exited', why: 'the service supervisor is not running' };
     },
+    replicas: (name) => readReplicas({ base: pathsOf(name).base, bootId }),
     note: (name, note) => writeNote(pathsOf(name).note, note),
-    listener: async (name, port) => findListener(pathsOf(name), port),
-    execCheck: (service, timeoutMs) => ask({ cmd: 'check', service, timeoutMs }, timeoutMs + 5_000),
+    listener: async (name, port, replica) => findListener(pathsOf(name), port, replica),
+    execCheck: (service, timeoutMs, replica) => ask({ cmd: 'check', service, timeoutMs, replica }, timeoutMs + 5_000),
     async facts(name, requires) {
       // The plan tells the user to create the environment file in this directory.
       quietly(() => makeDir(supervisorPaths(base).services));

@@ -18,7 +18,7 @@ const request = z
 
 export const messageSchema = z.discriminatedUnion('cmd', [
   z.object({ cmd: z.literal('request'), service, request, keepReleases: count }),
-  z.object({ cmd: z.literal('check'), service, timeoutMs: z.number().positive() }),
+  z.object({ cmd: z.literal('check'), service, timeoutMs: z.number().positive(), replica: z.string().optional() }),
   // The results of these three are JSON. The guard validates a request about secrets.
   z.object({ cmd: z.literal('job'), service, updateId: z.string(), kind }),
   z.object({ cmd: z.literal('run'), service, id: runIdSchema }),

@@ -1,8 +1,8 @@
-/** One service in the service supervisor: connects its runner, its request queue and its watcher to the guard. */
+/** One service in the service supervisor: connects its runners, its request queue and its watcher to the guard. */
 
 import { statfsSync } from 'node:fs';
 import { readBootId } from '../../base/boot.ts';
-import { createDisk, quietly, readTextOrNull } from '../../base/files.ts';
+import { createDisk, orElse, quietly, readTextOrNull } from '../../base/files.ts';
 import { createQueue } from '../../base/queue.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
 import type { Clock } from '../../ports/clock.ts';
@@ -14,6 +14,7 @@ import { removeData } from '../data.ts';
 import { envFacts } from '../env-file.ts';
 import { afterJob, jobStatus } from '../guard/jobs.ts';
 import type { ServiceGuardDeps, ServiceUnit } from '../guard/ports.ts';
+import { recordedReplicas } from '../guard/replicas.ts';
 import { applyRequest } from '../guard/requests.ts';
 import { afterRun, runStatus } from '../guard/runs.ts';
 import { applySecretCommand } from '../guard/secret-commands.ts';
@@ -23,6 +24,7 @@ import { deploymentJob } from '../job.ts';
 import { ensureCopy, pruneCopies } from '../writable.ts';
 import { createJobs } from './jobs.ts';
 import { servicePaths, supervisorPaths } from './layout.ts';
+import { createLogWriter } from './log-files.ts';
 import { assignPort, findListener } from './ports.ts';
 import type { Message } from './protocol.ts';
 import { Runner } from './runner.ts';
@@ -31,7 +33,8 @@ import { createRuns } from './runs.ts';
 type QueuedMessage = Exclude<Message, { cmd: 'check' }>;
 
 export interface SupervisedService {
-  runner: Runner;
+  /** By the name of the replica; undefined for `web`. */
+  runners: ReadonlyMap<string | undefined, Runner>;
   /** Continues from the state that an earlier supervisor left on disk. */
   resume(): void;
   /** Messages run in order. Throws ClusterError. */
@@ -78,12 +81,13 @@ export function createSupervisedService(deps: ServiceDeps, service: string): Sup
     jobs,
     runs,
     restart: async () => runner.restart(),
+    restartReplicas: async (names) => restartReplicas(names),
     async watch() {
       void watchers
         .run(() => watchTrial(guard, { signal: closed.signal, log: (line) => logger.warn({}, line) }))
         .catch((thrown: unknown) => logger.error({ seen: String(thrown) }, 'the deadline watcher failed'));
     },
-    logTail: (release) => runner.logTail(release),
+    logTail: (release, replica) => runners.get(replica)?.logTail(release) ?? [],
     readNote: () => readTextOrNull(paths.note),
     portOf: (spec) => (spec.port === null ? null : port),
     facts: (spec) => ({
@@ -116,7 +120,16 @@ export function createSupervisedService(deps: ServiceDeps, service: string): Sup
       },
     },
   };
-  const runner = new Runner({ guard, paths, logger, env, port: () => port });
+  const shared = { guard, paths, env, writeLog: createLogWriter(paths.log) };
+  const runner = new Runner({ ...shared, logger, port: () => port });
+  const runners = new Map<string | undefined, Runner>([[undefined, runner]]);
+  const restartReplicas = (names: string[]): void => {
+    for (const replica of closed.signal.aborted ? [] : names) {
+      const own = runners.get(replica) ?? new Runner({ ...shared, replica, logger: logger.child({ replica }), port: () => null });
+      runners.set(replica, own);
+      own.restart();
+    }
+  };
   const carryOut = async (message: QueuedMessage): Promise<string> => {
     if (closed.signal.aborted) throw new ClusterError('unavailable', 'the service supervisor is stopping');
     if (message.cmd === 'job')
@@ -130,18 +143,21 @@ export function createSupervisedService(deps: ServiceDeps, service: string): Sup
   };
 
   return {
-    runner,
+    runners,
     resume() {
       quietly(claimPort);
-      afterExit(guard, { how: 'by-hand', exitCode: null, signal: 'SIGKILL' });
+      const replicas = orElse(() => recordedReplicas(guard), []);
+      for (const name of [undefined, ...replicas])
+        afterExit(guard, { how: 'by-hand', exitCode: null, signal: 'SIGKILL' }, name);
       runner.restart();
+      restartReplicas(replicas.filter((name) => !runners.has(name)));
       void unit.watch();
     },
     handle: (message) => messages.run(() => carryOut(message)),
     async close() {
       closed.abort();
       const commands = messages.drained().then(() => Promise.all([jobs.close(), runs.close()]));
-      await Promise.all([runner.close(), commands, watchers.drained()]);
+      await Promise.all([...[...runners.values()].map((one) => one.close()), commands, watchers.drained()]);
     },
   };
 }

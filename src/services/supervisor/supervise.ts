@@ -112,8 +112,9 @@ async function answer(line: string, serviceOf: (name: string) => SupervisedServi
       throw new ClusterError('usage', 'the service supervisor received an invalid request', { next });
     }
     const service = serviceOf(message.service);
-    if (message.cmd === 'check') return JSON.stringify({ result: await service.runner.execCheck(message.timeoutMs) });
-    return JSON.stringify({ result: await service.handle(message) });
+    if (message.cmd !== 'check') return JSON.stringify({ result: await service.handle(message) });
+    const result = await service.runners.get(message.replica)?.execCheck(message.timeoutMs);
+    return JSON.stringify({ result: result ?? 'the service is not running' });
   } catch (thrown) {
     return JSON.stringify({ error: asClusterError(thrown) });
   }
@@ -140,7 +141,8 @@ async function monitor(deps: ServiceSupervisorDeps, services: Map<string, Superv
     let table: ProcessRow[] | undefined;
     const scanOnce = (): ProcessRow[] => (table ??= scanProcesses());
     const thorough = poll % pollsPerScan === 0;
-    for (const { runner } of services.values()) runner.enforceLimits(scanOnce, thorough);
+    for (const { runners } of services.values())
+      for (const runner of runners.values()) runner.enforceLimits(scanOnce, thorough);
     if (thorough) rotateLog(paths.log, 2 * 1024 * 1024);
     if (thorough) hashIfDue(services.keys());
     await clock.sleep(pollMs, signal);

@@ -14,6 +14,7 @@ export interface Credential {
   revision?: string;
   /** The variables that name the node. The service cannot read the node's configuration. */
   node?: Record<string, string>;
+  replica?: { name: string; release: string };
   /** A job or a run. A one-off command has no arguments here. */
   job?: { id: string; release: string; argv: string[] };
 }

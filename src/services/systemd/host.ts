@@ -3,6 +3,7 @@
  * older package lacks, so services work as soon as the package is upgraded.
  * - paths.ts, events.ts: what the daemon, root's programs and the package's scripts share
  * - unit.ts: the guard's connection to systemd
+ * - replicas.ts, derived-unit.ts: the units of its other processes
  * - launch.ts: the environment and the program of a service
  * - credentials.ts, jobs.ts, runs.ts: its decrypted secrets, its jobs and its runs
  * - logs.ts, journal.ts: its log
@@ -28,16 +29,26 @@ import { withAdoptedUnits } from '../adopt/host.ts';
 import { createServiceInbox } from '../base-directory.ts';
 import { hasData } from '../data.ts';
 import { readProcess, specOf, writeNote } from '../guard/files.ts';
+import { readReplicas } from '../guard/replicas.ts';
 import { readRunStatus } from '../guard/runs.ts';
 import { describeExit } from '../guard/start.ts';
 import type { QueueRequest, VariablesAnswer } from '../host-request.ts';
 import { deploymentJob } from '../job.ts';
 import type { JobStatus, LogPage, RunStatus } from '../messages.ts';
 import type { ServiceHost, ServiceProcess } from '../service-host.ts';
-import { eventFile, readEvent, readHeldPort, readUnitStart } from './events.ts';
+import { eventFile, readEvent, readHeldPort, readUnitStart, type UnitStart } from './events.ts';
 import { findListener } from './listeners.ts';
 import { callOnDemand } from './on-demand.ts';
-import { logsSocket, queueUnit, type ServicePaths, servicePaths, servicesOf, serviceUnit } from './paths.ts';
+import {
+  eventsOf,
+  logsSocket,
+  queueUnit,
+  replicaUnit,
+  type ServicePaths,
+  servicePaths,
+  servicesOf,
+  serviceUnit,
+} from './paths.ts';
 import { isRunActive, runSocket } from './runs.ts';
 
 export interface SystemdHostDeps {
@@ -83,15 +94,27 @@ export function createSystemdHost(deps: SystemdHostDeps): ServiceHost {
         await discard(of(name).inbox, of(name).inbox).then(() => void emptyTrash(of(name).inbox));
     },
     process: (name) => currentProcess(of(name), bootId, clock.nowMs()),
+    replicas(name) {
+      const paths = of(name);
+      const records = [...readReplicas({ ...paths, bootId })];
+      return new Map(
+        records.map(([replica, record]) => {
+          const start = readUnitStart(eventsOf(paths, replica));
+          return [replica, withExit(record, start, () => replicaUnit(name, replica), clock.nowMs())];
+        }),
+      );
+    },
     note: (name, note) => writeNote(of(name).note, note),
-    listener: async (name, port) =>
-      findListener('/proc/net', readUnitStart(of(name).events)?.uid ?? null, port, readHeldPort(of(name).events)),
-    async execCheck(name, timeoutMs) {
-      if (readUnitStart(of(name).events)?.exit !== null) return 'the service is not running';
+    async listener(name, port, replica) {
+      const events = eventsOf(of(name), replica);
+      return findListener('/proc/net', readUnitStart(events)?.uid ?? null, port, readHeldPort(events));
+    },
+    async execCheck(name, timeoutMs, replica) {
+      if (readUnitStart(eventsOf(of(name), replica))?.exit !== null) return 'the service is not running';
       const response = await callOnDemand(
         of(name).checkSocket,
         `claudecluster-check@${name}`,
-        { timeoutMs },
+        { timeoutMs, replica },
         timeoutMs + startMs,
       );
       const parsed = parseAs(response, checkResponse);
@@ -218,9 +241,13 @@ function currentProcess(
       ...(latest?.secrets && { secrets: latest.secrets }),
     };
   }
-  if (latest?.state !== 'running') return latest;
+  return latest && withExit(latest, start, () => readEvent(events, 'unit') || serviceUnit(name), nowMs);
+}
+
+function withExit(latest: ServiceProcess, start: UnitStart | null, unit: () => string, nowMs: number): ServiceProcess {
+  if (latest.state !== 'running') return latest;
   if (start?.incarnation !== latest.incarnation) {
-    const why = `systemd has not started it; see systemctl status ${readEvent(events, 'unit') || serviceUnit(name)}`;
+    const why = `systemd has not started it; see systemctl status ${unit()}`;
     return nowMs - latest.startedAtMs < startMs ? latest : { ...latest, state: 'exited', why };
   }
   if (start.exit === null) return latest;

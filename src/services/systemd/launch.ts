@@ -11,9 +11,10 @@ import { readEnvFile } from '../env-file.ts';
 import { defaultPath, serviceEnvironment } from '../environment.ts';
 import { expandArgv } from '../expand.ts';
 import { readRevisions } from '../guard/files.ts';
+import { specOfProcess } from '../spec.ts';
 import { readCredential } from './credentials.ts';
 import { readUnitStart } from './events.ts';
-import { servicePaths } from './paths.ts';
+import { eventsOf, servicePaths } from './paths.ts';
 
 export interface Launch {
   cwd: string;
@@ -25,17 +26,20 @@ export interface Launch {
 /**
  * Reads the release of this unit's job, or the one that the guard selected. Creates its data directories, and builds its
  * environment from that of the unit. Throws if it cannot be run.
+ * @param checked the replica whose health check this is
  */
-export function prepareLaunch(host: HostPaths, name: string, unitEnv = process.env as Record<string, string>): Launch {
-  const { base, events } = servicePaths(host, name);
+export function prepareLaunch(host: HostPaths, name: string, unitEnv = process.env as Record<string, string>, checked?: string): Launch {
+  const paths = servicePaths(host, name);
+  const { base } = paths;
   const { STATE_DIRECTORY: state = '', CREDENTIALS_DIRECTORY: credentials = '/nonexistent' } = unitEnv;
-  const { secrets = {}, revision = '', node, job } = readCredential(credentials);
-  const start = readUnitStart(events);
-  const release = (job ?? start)?.release;
+  const { secrets = {}, revision = '', node, job, replica } = readCredential(credentials);
+  const start = readUnitStart(eventsOf(paths, checked));
+  const release = (job ?? replica ?? start)?.release;
   const cwd = release === undefined ? nodePaths(base).dist : join(nodePaths(base).releases, release);
-  const spec = readSpec(cwd);
-  if (spec === null) throw new Error(`no release of ${name} is deployed on this host`);
-  const unguarded = job === undefined && start?.incarnation === start?.invocation;
+  const whole = readSpec(cwd);
+  if (whole === null) throw new Error(`no release of ${name} is deployed on this host`);
+  const spec = job === undefined ? specOfProcess(whole, replica?.name ?? checked) : whole;
+  const unguarded = (job ?? replica) === undefined && start?.incarnation === start?.invocation;
   if (unguarded && revision !== readRevisions(base).installed)
     throw new Error(`the secrets of ${name} were not decrypted; see journalctl -u claudecluster-start@${name}`);
   const envFile = join(credentials, 'env');

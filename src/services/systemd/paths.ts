@@ -36,8 +36,11 @@ export interface ServicePaths {
 }
 
 export const serviceUnit = (name: string): string => `claudecluster-service@${name}.service`;
+/** Root writes this unit (derived-unit.ts). */
+export const replicaUnit = (name: string, replica: string): string => `claudecluster-process-${replica}@${name}.service`;
 export const checkUnit = (name: string): string => `claudecluster-check@${name}.service`;
-export const startUnit = (name: string): string => `claudecluster-start@${name}.service`;
+export const startUnit = (name: string, replica?: string): string =>
+  `claudecluster-start@${name}${replica === undefined ? '' : `:${replica}`}.service`;
 export const queueUnit = (name: string): string => `claudecluster-queue@${name}.path`;
 export const watchUnit = (name: string): string => `claudecluster-watch@${name}.path`;
 export const portUnit = (name: string): string => `claudecluster-port@${name}.socket`;
@@ -47,6 +50,8 @@ export const runJobUnit = (name: string): string => `claudecluster-run-job@${nam
 export const sweepUnit = 'claudecluster-sweep.service';
 export const readyUnit = 'claudecluster-ready.service';
 
+/** The directory of events of `web`, or of a replica. */
+export const eventsOf = ({ events }: ServicePaths, replica = ''): string => join(events, replica);
 export const hostKeyFile = ({ base }: HostPaths): string => join(base, 'secrets', 'host.key');
 export const servicesOf = (dir: string): string => join(dir, 'services');
 export const logsSocket = ({ run }: HostPaths): string => join(run, 'logs.sock');

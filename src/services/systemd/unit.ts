@@ -11,13 +11,14 @@ import { createHostDisk, type RootLog, rootClock } from '../../host/managers/sys
 import { type Systemctl, showUnit, systemctl } from '../../host/managers/systemd/systemctl.ts';
 import { writeDropIn } from '../../host/managers/systemd/unit-conf.ts';
 import { openTrial } from '../../host/trial/trial-view.ts';
-import type { ServiceSpec } from '../../ports/services.ts';
+import { type ServiceSpec, webProcess } from '../../ports/services.ts';
 import { linkData } from '../data.ts';
 import { envFacts } from '../env-file.ts';
 import { readProcess } from '../guard/files.ts';
 import type { ServiceGuardDeps, ServiceReleases, UnitFacts } from '../guard/ports.ts';
+import { followWeb } from '../guard/replica-requests.ts';
 import { logTailLines } from '../guard/stack-traces.ts';
-import { afterExit, beforeStart, type StartPlan } from '../guard/start.ts';
+import { afterExit, beforeReplicaStart, beforeStart, type StartPlan } from '../guard/start.ts';
 import { ensureCopy } from '../writable.ts';
 import { writeCredential } from './credentials.ts';
 import { eventFile, formatPlan, readHeldPort, readUnitStart } from './events.ts';
@@ -27,6 +28,7 @@ import { findListener } from './listeners.ts';
 import { readServiceLog } from './logs.ts';
 import { formatWritable } from './mounts.ts';
 import {
+  eventsOf,
   hostKeyFile,
   placeholderUnit,
   portUnit,
@@ -93,9 +95,10 @@ export function createSystemdGuard(
       restart: () => restart(guard),
       watch: async () => void (await run(['start', watchUnit(service)])),
       refresh: () => refresh(guard),
-      logTail(release) {
+      logTail(release, process = webProcess) {
         const source = { journal: createJournalReader(journalTimeoutMs), events, nowMs: Date.now() };
-        return readServiceLog(source, { service, release, limit: logTailLines }).lines.map((line) => line.text);
+        const { lines } = readServiceLog(source, { service, release, process, limit: logTailLines });
+        return lines.map((line) => line.text);
       },
       // The owner of the daemon's directory is the daemon's user. Looking it up by name would start a process.
       readNote: () => readSmall(paths.note, statSync(host.own), noteBytesMax),
@@ -143,10 +146,9 @@ export async function restart(guard: SystemdGuard): Promise<void> {
 }
 
 /** Keeps a late record of an exit from overwriting the next start. A stuck lock never prevents a start. */
-export async function withProcessLock<T>({ paths, clock }: SystemdGuard, work: () => T): Promise<T> {
-  const unlock = await takeCommandLock(join(paths.runDir, 'process.lock'), 'a start or an exit', clock, 2_000).catch(
-    () => null,
-  );
+export async function withProcessLock<T>({ paths, clock }: SystemdGuard, work: () => T, replica = 'process'): Promise<T> {
+  const path = join(paths.runDir, `${replica}.lock`);
+  const unlock = await takeCommandLock(path, 'a start or an exit', clock, 2_000).catch(() => null);
   try {
     return work();
   } finally {
@@ -185,13 +187,39 @@ export async function prepareStart(guard: SystemdGuard, log: RootLog): Promise<v
     if (Number(pid) > 0) return;
   }
   const plan = await planStart(guard, log, (next) => {
-    writeCredential(
-      guard,
-      'service',
-      next.run === null ? {} : { secrets: next.run.secrets, revision: readProcess(guard)?.secrets ?? '' },
-    );
+    const { secrets } = next.run ?? next.withoutWeb ?? {};
+    writeCredential(guard, 'service', secrets ? { secrets, revision: readProcess(guard)?.secrets ?? '' } : {});
   });
-  await applySettings(guard, plan.release, plan.run?.spec ?? null);
+  if (!hasReplicas(guard)) return applySettings(guard, plan);
+  try {
+    await applySettings(guard, plan).finally(() => followWeb(guard));
+  } finally {
+    writePlan(guard, paths.events, plan);
+  }
+}
+
+/** Only `prepareStart` starts replicas, so it writes its plan last. Without a plan, systemd runs it again. */
+const hasReplicas = (guard: SystemdGuard): boolean => readProcess(guard)?.series !== undefined;
+
+export const writePlan = ({ disk }: SystemdGuard, events: string, plan: StartPlan): void =>
+  writeTextAtomic(eventFile(events, 'plan'), formatPlan(plan), disk);
+
+/** Replaces the events of a unit's previous start by a new record. The caller holds the process lock. */
+export function recordNextStart(guard: SystemdGuard, replica?: string): StartPlan {
+  const events = eventsOf(guard.paths, replica);
+  const last = readUnitStart(events);
+  rmSync(eventFile(events, 'plan'), { force: true });
+  afterExit(guard, last?.exit ?? { ...noStatus, how: last === null ? 'never-ran' : 'itself' }, replica);
+  const next = replica === undefined ? beforeStart(guard) : beforeReplicaStart(guard, replica);
+  for (const name of ['started', 'ended', 'requested'] as const) rmSync(eventFile(events, name), { force: true });
+  return next;
+}
+
+/** Tells `service-stop` how to stop the next process. */
+export function writeStop({ disk }: SystemdGuard, events: string, spec: ServiceSpec | null): void {
+  const stop = eventFile(events, 'stop');
+  if (spec?.v !== 2) rmSync(stop, { force: true });
+  else writeTextAtomic(stop, `${(spec.stopSignal ?? 'SIGTERM').slice(3)} ${Math.ceil(spec.stopMs / 2)}\n`, disk);
 }
 
 /** Records the last exit, runs the guard, and writes its plan. The old process has ended. */
@@ -200,17 +228,11 @@ export async function planStart(
   log: RootLog,
   writeSecrets: (plan: StartPlan) => void,
 ): Promise<StartPlan> {
-  const { paths, disk } = guard;
-  const last = readUnitStart(paths.events);
   const wasOnTrial = openTrial(guard.base) !== null;
   const plan = await withProcessLock(guard, () => {
-    rmSync(eventFile(paths.events, 'plan'), { force: true });
-    afterExit(guard, last?.exit ?? { ...noStatus, how: last === null ? 'never-ran' : 'itself' });
-    const next = beforeStart(guard);
-    for (const name of ['started', 'ended', 'requested'] as const)
-      rmSync(eventFile(paths.events, name), { force: true });
+    const next = recordNextStart(guard);
     writeSecrets(next);
-    writeTextAtomic(eventFile(paths.events, 'plan'), formatPlan(next), disk);
+    if (!hasReplicas(guard)) writePlan(guard, guard.paths.events, next);
     return next;
   });
   const outcome = plan.run === null ? `not starting: ${plan.why}` : `starting ${plan.run.spec.version}`;
@@ -220,16 +242,13 @@ export async function planStart(
   return plan;
 }
 
-/** Sets the limits, the mounts and the stop, holds or frees the port, and connects the data. `spec` is null if nothing runs. */
-async function applySettings(
-  { service, paths, disk, systemctl: run }: SystemdGuard,
-  release: string,
-  spec: ServiceSpec | null,
-): Promise<void> {
-  const stop = eventFile(paths.events, 'stop');
-  if (spec?.v !== 2) rmSync(stop, { force: true });
-  else writeTextAtomic(stop, `${(spec.stopSignal ?? 'SIGTERM').slice(3)} ${Math.ceil(spec.stopMs / 2)}\n`, disk);
-  const port = spec?.socket ? spec.port : null;
+/** Sets the limits, the mounts and the stop, holds or frees the port, and connects the data. */
+async function applySettings(guard: SystemdGuard, plan: StartPlan): Promise<void> {
+  const { service, paths, disk, systemctl: run } = guard;
+  const { release } = plan;
+  const spec = (plan.run ?? plan.withoutWeb)?.spec ?? null;
+  writeStop(guard, paths.events, spec);
+  const port = plan.run?.spec.socket ? plan.run.spec.port : null;
   const held = readHeldPort(paths.events);
   // systemd refuses to open a socket whose placeholder is still active.
   if (held !== port) await run(['stop', ...(held === null ? [] : [portUnit(service)]), placeholderUnit(service)]);

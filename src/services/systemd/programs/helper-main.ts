@@ -44,6 +44,7 @@ import { ensureCopy, pruneCopies } from '../../writable.ts';
 import { recordEndedJob } from '../jobs.ts';
 import { serveAndLinger } from '../linger.ts';
 import { type ServicePaths, servicePaths, servicesOf, sweepUnit } from '../paths.ts';
+import { withReplicas } from '../replicas.ts';
 import { recordEndedRuns, withRuns } from '../runs.ts';
 import { createSystemdGuard, type SystemdGuard } from '../unit.ts';
 import { verifyService } from '../verify.ts';
@@ -131,7 +132,7 @@ async function main([command, name]: string[]): Promise<number> {
   const paths = servicePaths(host, name);
   // Root may adopt the service while this process waits, so each request gets its own guard.
   const createGuard = (): SystemdGuard =>
-    withRuns(withAdoption(createSystemdGuard(host, paths, createReleases(paths))));
+    withRuns(withAdoption(withReplicas(createSystemdGuard(host, paths, createReleases(paths)))));
   if (command === 'watch') return watchTrial(createGuard(), { log }).then(() => 0);
   let awaited: 'activate' | 'commit' | null = null;
   const queue: QueueDeps<QueueRequest> = {
