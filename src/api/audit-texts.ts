@@ -18,10 +18,11 @@ import type {
   DrainRequestMessage,
   InstanceRequestMessage,
   QuarantineRequestMessage,
+  RunInputMessage,
   TaskRequestMessage,
   UpdateRequestMessage,
 } from './proto.ts';
-import { isCommand, labelChangeSchema, parseCommand } from './requests.ts';
+import { isCommand, labelChangeSchema, oneOffSchema, parseCommand } from './requests.ts';
 
 export interface AuditText {
   what: string;
@@ -35,6 +36,15 @@ export function task({ argv }: TaskRequestMessage): AuditText | null {
   const command = isNodeCommand(argv) ? argv[2] : undefined;
   if (command === 'status' || command === 'rehearse') return null;
   return { what: redactCommand(argv), stopsOrRollsBack: command === 'rollback' };
+}
+
+export function oneOff({ request = '' }: RunInputMessage): AuditText {
+  const parsed = parseAs(request, oneOffSchema);
+  if ('problem' in parsed) return { what: 'invalid run request' };
+  const asked = parsed.value;
+  if ('stop' in asked) return { what: `service ${asked.service}: stop run ${asked.stop}`, stopsOrRollsBack: true };
+  const how = asked.detach ? ' detached' : asked.terminal ? ' on a terminal' : '';
+  return { what: `service ${asked.service}: run${how}: ${redactCommand(asked.argv)}` };
 }
 
 export const drain = ({ draining, updateId, epoch }: DrainRequestMessage): AuditText => ({

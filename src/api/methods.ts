@@ -189,6 +189,8 @@ export const agentMethods = {
     },
     reply: documents.readLogPage,
   },
+  // It reveals the service's secrets. A timer cannot wait much longer.
+  RunCommand: { roles: operators, audit: describe.oneOff, timeoutMs: 20 * 24 * hourMs },
 } satisfies Table<Proto['agent'], AgentPorts, AgentContext>;
 
 type ControlPorts = Omit<Control, 'watch'> & { survey(): Promise<Survey> };

@@ -15,6 +15,7 @@ const groups: Record<string, Record<string, Loader>> = {
     deploy: () => import('./commands/deploy.ts'),
     rollback: () => import('./commands/rollback.ts'),
     logs: () => import('./commands/logs.ts'),
+    run: () => import('./commands/run.ts'),
     services: () => import('./commands/services.ts'),
     deployments: () => import('./commands/deployments.ts'),
     jobs: () => import('./commands/jobs.ts'),

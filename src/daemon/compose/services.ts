@@ -12,6 +12,7 @@ import { sandboxedListJobs } from '../../host/managers/systemd/sandboxed-lists.t
 import { runListJob } from '../../release/list-transfer.ts';
 import { heldError } from '../../services/agent/hold.ts';
 import { createServiceNode, type ServiceNode } from '../../services/agent/node.ts';
+import { createOneOffs } from '../../services/agent/one-off.ts';
 import { probeLoopback } from '../../services/agent/probe.ts';
 import { createServiceTransfers, type ServiceTransfersDeps } from '../../services/agent/transfers.ts';
 import { watchDirectories } from '../../services/agent/watch-files.ts';
@@ -54,6 +55,7 @@ const cleanUpMs = 600_000;
 const rescanMs = 2_000;
 const servicesContract = 2;
 const listsContract = 3;
+const runsContract = 3;
 
 export function composeServices(
   { config, bundle, clock, logger, tls, proto }: NodeContext,
@@ -65,7 +67,7 @@ export function composeServices(
   const host = isInstalled(config)
     ? createSystemdHost({ paths: hostPaths(), clock, ...reserve })
     : createSupervisedHost({ base, program, clock, logger, keepReleases, ...reserve });
-  const shared = { host, clock, logger, requireSupport: () => requireServicesContract(config) };
+  const shared = { host, clock, logger, requireSupport: () => requireContract(config, servicesContract, 'services') };
   const releases = createServiceTransfers({
     ...shared,
     nodeId,
@@ -92,6 +94,7 @@ export function composeServices(
     rotationFiles: openRotationFiles({ config, logger }),
     watch: watchDirectories((service) => stateDirsOf(config, host, service)),
   });
+  const runOneOff = createOneOffs({ nodeId, host, clock });
   let scannedMs = clock.nowMs();
   return {
     summaries() {
@@ -117,6 +120,10 @@ export function composeServices(
       logs: async (query) => {
         shared.requireSupport();
         return host.logs(query);
+      },
+      run: async (request, io) => {
+        requireContract(config, runsContract, 'one-off commands');
+        return runOneOff(request, io);
       },
       exists: exists ?? (async () => false),
       mayFetch: (caller, service) => queries.mayFetch({ nodeId: caller, service, release: '', revoked: false }),
@@ -162,14 +169,14 @@ function listJobsOf(config: NodeConfig): ReturnType<ServiceTransfersDeps['listJo
 }
 
 /** The package is read each time, because upgrading it does not restart the daemon. */
-function requireServicesContract(config: NodeConfig): void {
+function requireContract(config: NodeConfig, contract: number, what: string): void {
   const installed = isInstalled(config) ? readHostPackage(hostPaths().package) : null;
-  if (installed === null || installed.contract >= servicesContract) return;
+  if (installed === null || installed.contract >= contract) return;
   const { nodeId } = config;
-  throw new ClusterError('refused', `the claudecluster package on ${nodeId} is too old to run services`, {
+  throw new ClusterError('refused', `the claudecluster package on ${nodeId} is too old to run ${what}`, {
     nodeId,
     seen: `package ${installed.package}, contract ${installed.contract}`,
-    wanted: `contract ${servicesContract}`,
+    wanted: `contract ${contract}`,
     next: `apt install the current claudecluster package on ${nodeId}; this does not affect the running daemon`,
   });
 }
