@@ -15,6 +15,8 @@ import type { HealthCheckRequestInput as _claudecluster_v1_HealthCheckRequestInp
 import type { InstanceRequestInput as _claudecluster_v1_InstanceRequestInput, InstanceRequestMessage as _claudecluster_v1_InstanceRequestMessage } from './claudecluster/v1/InstanceRequest.ts';
 import type { ListRequestInput as _claudecluster_v1_ListRequestInput, ListRequestMessage as _claudecluster_v1_ListRequestMessage } from './claudecluster/v1/ListRequest.ts';
 import type { QuarantineRequestInput as _claudecluster_v1_QuarantineRequestInput, QuarantineRequestMessage as _claudecluster_v1_QuarantineRequestMessage } from './claudecluster/v1/QuarantineRequest.ts';
+import type { RunEventInput as _claudecluster_v1_RunEventInput, RunEventMessage as _claudecluster_v1_RunEventMessage } from './claudecluster/v1/RunEvent.ts';
+import type { RunInputInput as _claudecluster_v1_RunInputInput, RunInputMessage as _claudecluster_v1_RunInputMessage } from './claudecluster/v1/RunInput.ts';
 import type { ServiceRequestInput as _claudecluster_v1_ServiceRequestInput, ServiceRequestMessage as _claudecluster_v1_ServiceRequestMessage } from './claudecluster/v1/ServiceRequest.ts';
 import type { StatusRequestInput as _claudecluster_v1_StatusRequestInput, StatusRequestMessage as _claudecluster_v1_StatusRequestMessage } from './claudecluster/v1/StatusRequest.ts';
 import type { TaskEventInput as _claudecluster_v1_TaskEventInput, TaskEventMessage as _claudecluster_v1_TaskEventMessage } from './claudecluster/v1/TaskEvent.ts';
@@ -57,6 +59,8 @@ export interface ProtoGrpcType {
       InstanceRequest: MessageTypeDefinition<_claudecluster_v1_InstanceRequestInput, _claudecluster_v1_InstanceRequestMessage>
       ListRequest: MessageTypeDefinition<_claudecluster_v1_ListRequestInput, _claudecluster_v1_ListRequestMessage>
       QuarantineRequest: MessageTypeDefinition<_claudecluster_v1_QuarantineRequestInput, _claudecluster_v1_QuarantineRequestMessage>
+      RunEvent: MessageTypeDefinition<_claudecluster_v1_RunEventInput, _claudecluster_v1_RunEventMessage>
+      RunInput: MessageTypeDefinition<_claudecluster_v1_RunInputInput, _claudecluster_v1_RunInputMessage>
       ServiceRequest: MessageTypeDefinition<_claudecluster_v1_ServiceRequestInput, _claudecluster_v1_ServiceRequestMessage>
       StatusRequest: MessageTypeDefinition<_claudecluster_v1_StatusRequestInput, _claudecluster_v1_StatusRequestMessage>
       TaskEvent: MessageTypeDefinition<_claudecluster_v1_TaskEventInput, _claudecluster_v1_TaskEventMessage>

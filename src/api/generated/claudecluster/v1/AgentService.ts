@@ -9,6 +9,8 @@ import type { HealthCheckReplyInput as _claudecluster_v1_HealthCheckReplyInput, 
 import type { HealthCheckRequestInput as _claudecluster_v1_HealthCheckRequestInput, HealthCheckRequestMessage as _claudecluster_v1_HealthCheckRequestMessage } from '../../claudecluster/v1/HealthCheckRequest.ts';
 import type { InstanceRequestInput as _claudecluster_v1_InstanceRequestInput, InstanceRequestMessage as _claudecluster_v1_InstanceRequestMessage } from '../../claudecluster/v1/InstanceRequest.ts';
 import type { ListRequestInput as _claudecluster_v1_ListRequestInput, ListRequestMessage as _claudecluster_v1_ListRequestMessage } from '../../claudecluster/v1/ListRequest.ts';
+import type { RunEventInput as _claudecluster_v1_RunEventInput, RunEventMessage as _claudecluster_v1_RunEventMessage } from '../../claudecluster/v1/RunEvent.ts';
+import type { RunInputInput as _claudecluster_v1_RunInputInput, RunInputMessage as _claudecluster_v1_RunInputMessage } from '../../claudecluster/v1/RunInput.ts';
 import type { ServiceRequestInput as _claudecluster_v1_ServiceRequestInput, ServiceRequestMessage as _claudecluster_v1_ServiceRequestMessage } from '../../claudecluster/v1/ServiceRequest.ts';
 import type { TaskEventInput as _claudecluster_v1_TaskEventInput, TaskEventMessage as _claudecluster_v1_TaskEventMessage } from '../../claudecluster/v1/TaskEvent.ts';
 import type { TaskRequestInput as _claudecluster_v1_TaskRequestInput, TaskRequestMessage as _claudecluster_v1_TaskRequestMessage } from '../../claudecluster/v1/TaskRequest.ts';
@@ -125,6 +127,19 @@ export interface AgentServiceClient extends grpc.Client {
   reportInstance(argument: _claudecluster_v1_ServiceRequestInput, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
   
   /**
+   * From protocol 4. Runs a one-off command in a service's committed release. Role: operator. Unless it is detached, the
+   * command ends with the call. The client sends input after `started`, and closes its side after `status`.
+   */
+  RunCommand(metadata: grpc.Metadata, options?: grpc.CallOptions): grpc.ClientDuplexStream<_claudecluster_v1_RunInputInput, _claudecluster_v1_RunEventMessage>;
+  RunCommand(options?: grpc.CallOptions): grpc.ClientDuplexStream<_claudecluster_v1_RunInputInput, _claudecluster_v1_RunEventMessage>;
+  /**
+   * From protocol 4. Runs a one-off command in a service's committed release. Role: operator. Unless it is detached, the
+   * command ends with the call. The client sends input after `started`, and closes its side after `status`.
+   */
+  runCommand(metadata: grpc.Metadata, options?: grpc.CallOptions): grpc.ClientDuplexStream<_claudecluster_v1_RunInputInput, _claudecluster_v1_RunEventMessage>;
+  runCommand(options?: grpc.CallOptions): grpc.ClientDuplexStream<_claudecluster_v1_RunInputInput, _claudecluster_v1_RunEventMessage>;
+  
+  /**
    * Carries rsync's byte stream. The client's first message describes the transfer.
    */
   Transfer(metadata: grpc.Metadata, options?: grpc.CallOptions): grpc.ClientDuplexStream<_claudecluster_v1_TransferChunkInput, _claudecluster_v1_TransferChunkMessage>;
@@ -193,6 +208,12 @@ export interface AgentServiceHandlers extends grpc.UntypedServiceImplementation 
   ReportInstance: grpc.handleUnaryCall<_claudecluster_v1_ServiceRequestMessage, _claudecluster_v1_DocumentInput>;
   
   /**
+   * From protocol 4. Runs a one-off command in a service's committed release. Role: operator. Unless it is detached, the
+   * command ends with the call. The client sends input after `started`, and closes its side after `status`.
+   */
+  RunCommand: grpc.handleBidiStreamingCall<_claudecluster_v1_RunInputMessage, _claudecluster_v1_RunEventInput>;
+  
+  /**
    * Carries rsync's byte stream. The client's first message describes the transfer.
    */
   Transfer: grpc.handleBidiStreamingCall<_claudecluster_v1_TransferChunkMessage, _claudecluster_v1_TransferChunkInput>;
@@ -213,6 +234,7 @@ export interface AgentServiceDefinition extends grpc.ServiceDefinition {
   ListChanges: MethodDefinition<_claudecluster_v1_ListRequestInput, _claudecluster_v1_DocumentInput, _claudecluster_v1_ListRequestMessage, _claudecluster_v1_DocumentMessage>
   ReadServiceLog: MethodDefinition<_claudecluster_v1_DocumentInput, _claudecluster_v1_DocumentInput, _claudecluster_v1_DocumentMessage, _claudecluster_v1_DocumentMessage>
   ReportInstance: MethodDefinition<_claudecluster_v1_ServiceRequestInput, _claudecluster_v1_DocumentInput, _claudecluster_v1_ServiceRequestMessage, _claudecluster_v1_DocumentMessage>
+  RunCommand: MethodDefinition<_claudecluster_v1_RunInputInput, _claudecluster_v1_RunEventInput, _claudecluster_v1_RunInputMessage, _claudecluster_v1_RunEventMessage>
   Transfer: MethodDefinition<_claudecluster_v1_TransferChunkInput, _claudecluster_v1_TransferChunkInput, _claudecluster_v1_TransferChunkMessage, _claudecluster_v1_TransferChunkMessage>
   TransferService: MethodDefinition<_claudecluster_v1_TransferChunkInput, _claudecluster_v1_TransferChunkInput, _claudecluster_v1_TransferChunkMessage, _claudecluster_v1_TransferChunkMessage>
 }

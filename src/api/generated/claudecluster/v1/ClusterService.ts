@@ -75,6 +75,21 @@ export interface ClusterServiceClient extends grpc.Client {
   changeNotices(argument: _claudecluster_v1_DocumentInput, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
   
   /**
+   * Runs, pauses or resumes a schedule. The request is in src/deploy/schedules/api.ts.
+   */
+  ChangeSchedule(argument: _claudecluster_v1_DocumentInput, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  ChangeSchedule(argument: _claudecluster_v1_DocumentInput, metadata: grpc.Metadata, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  ChangeSchedule(argument: _claudecluster_v1_DocumentInput, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  ChangeSchedule(argument: _claudecluster_v1_DocumentInput, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  /**
+   * Runs, pauses or resumes a schedule. The request is in src/deploy/schedules/api.ts.
+   */
+  changeSchedule(argument: _claudecluster_v1_DocumentInput, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  changeSchedule(argument: _claudecluster_v1_DocumentInput, metadata: grpc.Metadata, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  changeSchedule(argument: _claudecluster_v1_DocumentInput, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  changeSchedule(argument: _claudecluster_v1_DocumentInput, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  
+  /**
    * Checks that a user's or program's certificate is valid now, for servers that authenticate clients themselves. The documents:
    * src/cluster/members/client-requests.ts.
    */
@@ -221,6 +236,21 @@ export interface ClusterServiceClient extends grpc.Client {
   listReleases(argument: _claudecluster_v1_ListRequestInput, metadata: grpc.Metadata, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
   listReleases(argument: _claudecluster_v1_ListRequestInput, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
   listReleases(argument: _claudecluster_v1_ListRequestInput, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  
+  /**
+   * Lists the schedules of a service, with their recent runs.
+   */
+  ListSchedules(argument: _claudecluster_v1_ServiceRequestInput, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  ListSchedules(argument: _claudecluster_v1_ServiceRequestInput, metadata: grpc.Metadata, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  ListSchedules(argument: _claudecluster_v1_ServiceRequestInput, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  ListSchedules(argument: _claudecluster_v1_ServiceRequestInput, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  /**
+   * Lists the schedules of a service, with their recent runs.
+   */
+  listSchedules(argument: _claudecluster_v1_ServiceRequestInput, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  listSchedules(argument: _claudecluster_v1_ServiceRequestInput, metadata: grpc.Metadata, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  listSchedules(argument: _claudecluster_v1_ServiceRequestInput, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  listSchedules(argument: _claudecluster_v1_ServiceRequestInput, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
   
   /**
    * Lists the names of a service's secrets. No call returns their values.
@@ -427,6 +457,11 @@ export interface ClusterServiceHandlers extends grpc.UntypedServiceImplementatio
   ChangeNotices: grpc.handleUnaryCall<_claudecluster_v1_DocumentMessage, _claudecluster_v1_DocumentInput>;
   
   /**
+   * Runs, pauses or resumes a schedule. The request is in src/deploy/schedules/api.ts.
+   */
+  ChangeSchedule: grpc.handleUnaryCall<_claudecluster_v1_DocumentMessage, _claudecluster_v1_DocumentInput>;
+  
+  /**
    * Checks that a user's or program's certificate is valid now, for servers that authenticate clients themselves. The documents:
    * src/cluster/members/client-requests.ts.
    */
@@ -469,6 +504,11 @@ export interface ClusterServiceHandlers extends grpc.UntypedServiceImplementatio
   ListRecipients: grpc.handleUnaryCall<_claudecluster_v1_DocumentMessage, _claudecluster_v1_DocumentInput>;
   
   ListReleases: grpc.handleUnaryCall<_claudecluster_v1_ListRequestMessage, _claudecluster_v1_DocumentInput>;
+  
+  /**
+   * Lists the schedules of a service, with their recent runs.
+   */
+  ListSchedules: grpc.handleUnaryCall<_claudecluster_v1_ServiceRequestMessage, _claudecluster_v1_DocumentInput>;
   
   /**
    * Lists the names of a service's secrets. No call returns their values.
@@ -539,6 +579,7 @@ export interface ClusterServiceDefinition extends grpc.ServiceDefinition {
   ChangeLabels: MethodDefinition<_claudecluster_v1_DocumentInput, _claudecluster_v1_DocumentInput, _claudecluster_v1_DocumentMessage, _claudecluster_v1_DocumentMessage>
   ChangeMembers: MethodDefinition<_claudecluster_v1_DocumentInput, _claudecluster_v1_DocumentInput, _claudecluster_v1_DocumentMessage, _claudecluster_v1_DocumentMessage>
   ChangeNotices: MethodDefinition<_claudecluster_v1_DocumentInput, _claudecluster_v1_DocumentInput, _claudecluster_v1_DocumentMessage, _claudecluster_v1_DocumentMessage>
+  ChangeSchedule: MethodDefinition<_claudecluster_v1_DocumentInput, _claudecluster_v1_DocumentInput, _claudecluster_v1_DocumentMessage, _claudecluster_v1_DocumentMessage>
   CheckCertificate: MethodDefinition<_claudecluster_v1_DocumentInput, _claudecluster_v1_DocumentInput, _claudecluster_v1_DocumentMessage, _claudecluster_v1_DocumentMessage>
   ControlUpdate: MethodDefinition<_claudecluster_v1_ControlRequestInput, _claudecluster_v1_DocumentInput, _claudecluster_v1_ControlRequestMessage, _claudecluster_v1_DocumentMessage>
   CreateService: MethodDefinition<_claudecluster_v1_CreateServiceRequestInput, _claudecluster_v1_DocumentInput, _claudecluster_v1_CreateServiceRequestMessage, _claudecluster_v1_DocumentMessage>
@@ -551,6 +592,7 @@ export interface ClusterServiceDefinition extends grpc.ServiceDefinition {
   ListNotices: MethodDefinition<_claudecluster_v1_ListRequestInput, _claudecluster_v1_DocumentInput, _claudecluster_v1_ListRequestMessage, _claudecluster_v1_DocumentMessage>
   ListRecipients: MethodDefinition<_claudecluster_v1_DocumentInput, _claudecluster_v1_DocumentInput, _claudecluster_v1_DocumentMessage, _claudecluster_v1_DocumentMessage>
   ListReleases: MethodDefinition<_claudecluster_v1_ListRequestInput, _claudecluster_v1_DocumentInput, _claudecluster_v1_ListRequestMessage, _claudecluster_v1_DocumentMessage>
+  ListSchedules: MethodDefinition<_claudecluster_v1_ServiceRequestInput, _claudecluster_v1_DocumentInput, _claudecluster_v1_ServiceRequestMessage, _claudecluster_v1_DocumentMessage>
   ListSecrets: MethodDefinition<_claudecluster_v1_ServiceRequestInput, _claudecluster_v1_DocumentInput, _claudecluster_v1_ServiceRequestMessage, _claudecluster_v1_DocumentMessage>
   ListServices: MethodDefinition<_claudecluster_v1_StatusRequestInput, _claudecluster_v1_DocumentInput, _claudecluster_v1_StatusRequestMessage, _claudecluster_v1_DocumentMessage>
   ListTargets: MethodDefinition<_claudecluster_v1_StatusRequestInput, _claudecluster_v1_DocumentInput, _claudecluster_v1_StatusRequestMessage, _claudecluster_v1_DocumentMessage>
