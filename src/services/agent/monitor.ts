@@ -100,7 +100,7 @@ export function createMonitor(deps: MonitorDeps, name: string): Monitor {
 
   const hasLostReach = (of: Checks): boolean => reach === 'outside' && of.reach === 'loopback';
 
-  const observe = (): { web: InstanceStatus; all: InstanceStatus } => {
+  const observe = (): { web: InstanceStatus; all: InstanceStatus; summary: InstanceSummary } => {
     const { stopped, ...facts } = readFacts();
     const { process, onTrial } = facts;
     const nowMs = clock.nowMs();
@@ -127,7 +127,7 @@ export function createMonitor(deps: MonitorDeps, name: string): Monitor {
     if (announcedOf(before) !== announcedOf(summary)) deps.onChange();
     if (before?.state !== all.state)
       logger.info({ service: name, state: all.state, reason: all.reason }, 'service state changed');
-    return { web, all };
+    return { web, all, summary };
   };
   const status = (): InstanceStatus => observe().all;
 
@@ -188,7 +188,7 @@ export function createMonitor(deps: MonitorDeps, name: string): Monitor {
     rotation,
     status,
     summary() {
-      const latest = summary ?? summarise(status(), rotation.lastResort);
+      const latest = summary ?? observe().summary;
       return { ...latest, ...replicas.restarts(latest, crashes) };
     },
     async check(maxAgeMs) {

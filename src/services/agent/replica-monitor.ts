@@ -1,10 +1,11 @@
 /** Follows the replicas of one instance for its monitor, which decides when to read and when to check. */
+import { existsSync } from 'node:fs';
 import { orElse } from '../../base/files.ts';
 import { createQueue } from '../../base/queue.ts';
 import { asClusterError } from '../../errors.ts';
 import type { Clock } from '../../ports/clock.ts';
 import { type InstanceSummary, type ServiceSpec, webProcess } from '../../ports/services.ts';
-import { readAssignment } from '../guard/assignment.ts';
+import { assignmentFile, readAssignment } from '../guard/assignment.ts';
 import type { InstanceFiles } from '../guard/ports.ts';
 import { incarnationOf, isCurrent, outdatedReplicas, readSelection, type SelectedReplica } from '../guard/replicas.ts';
 import type { ServiceHost, ServiceProcess } from '../service-host.ts';
@@ -110,10 +111,11 @@ export function createReplicaMonitor(deps: ReplicaDeps, name: string, files: Ins
       };
     },
     assigned() {
+      mayBeAssigned &&= existsSync(assignmentFile(files.base));
       if (!mayBeAssigned) return {};
-      const assignment = orElse(() => readAssignment(files.base), undefined);
-      mayBeAssigned = assignment !== null;
-      return assignment ? { assigned: [assignment.epoch, assignment.sequence] } : {};
+      // One that cannot be read counts as outdated. Without any, the leader would conclude that no singleton runs.
+      const { epoch = 0, sequence = 0 } = orElse(() => readAssignment(files.base), null) ?? {};
+      return { assigned: [epoch, sequence] };
     },
     expectAssignment() {
       mayBeAssigned = true;
