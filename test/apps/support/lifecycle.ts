@@ -6,8 +6,8 @@ import type { Host } from '../../hosts/support/host.ts';
 import { waitForState } from '../../hosts/support/services.ts';
 import { waitFor } from '../../support/wait.ts';
 import { type Client, clientOf } from './client.ts';
-import type { Project } from './project.ts';
-import { readRecipe } from './recipe.ts';
+import { type Project, typeIn } from './project.ts';
+import { readRecipe, writeFiles } from './recipe.ts';
 
 export type Version = '1.0.0' | '2.0.0' | '3.0.0';
 
@@ -42,22 +42,12 @@ export function describeLifecycle(application: Application): void {
 
     beforeAll(async () => {
       project = await application.create(at(0), hosts);
-      for (const { path, text, isAppended } of recipe.files)
-        project.write(path, isAppended ? project.read(path) + text : text);
+      writeFiles(project, recipe);
       // This takes seconds, which would count against vitest's limit for the global teardown.
       return () => rm(project.dir, { recursive: true, force: true });
     });
 
-    /** Runs a command in the project, and prints what its user would see. */
-    async function type(argv: string[], exitCode = 0): Promise<string> {
-      const inProject = ['env', '-C', project.dirOnHost, 'sh', '-c', 'exec "$@" 2>&1', 'sh'];
-      const { code, stdout } = await at(0).run([...inProject, ...argv], { timeoutMs: 300_000 });
-      console.log(`$ ${argv.join(' ')}\n${stdout}`);
-      expect(code, stdout).toBe(exitCode);
-      // A warning about a tested recipe would teach users to ignore warnings.
-      expect(stdout).not.toMatch(/^warning:/im);
-      return stdout;
-    }
+    const type = (argv: string[], exitCode?: number): Promise<string> => typeIn(at(0), project, argv, exitCode);
 
     async function deploy(version: Version, exitCode?: number): Promise<string> {
       await application.versions[version](project);
@@ -86,7 +76,7 @@ export function describeLifecycle(application: Application): void {
     }
 
     step('first', 'serves after its first deployment', '1.0.0', async () => {
-      if (recipe.setSecrets !== undefined) await type([...recipe.setSecrets, '--yes']);
+      for (const command of recipe.setUp) await type(command);
       await deploy('1.0.0');
     });
 

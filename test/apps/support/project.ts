@@ -4,7 +4,7 @@ import { createHash } from 'node:crypto';
 import { existsSync, mkdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { delimiter, dirname, join } from 'node:path';
 import { promisify } from 'node:util';
-import { inject } from 'vitest';
+import { expect, inject } from 'vitest';
 import { nodeFor } from '../../../scripts/lib/runtime.js';
 import type { Host } from '../../hosts/support/host.ts';
 import { cache } from '../../hosts/support/tree.ts';
@@ -42,6 +42,17 @@ function projectIn(dir: string, rest: Pick<Project, 'dirOnHost' | 'sh'>): Projec
       write(path, changed);
     },
   };
+}
+
+/** Runs a command in the project on the host that deploys it. Prints and returns what its user would see. */
+export async function typeIn(host: Host, project: Project, argv: string[], exitCode = 0): Promise<string> {
+  const inProject = ['env', '-C', project.dirOnHost, 'sh', '-c', 'exec "$@" 2>&1', 'sh'];
+  const { code, stdout } = await host.run([...inProject, ...argv], { timeoutMs: 300_000 });
+  console.log(`$ ${argv.join(' ')}\n${stdout}`);
+  expect(code, stdout).toBe(exitCode);
+  // A warning about a tested recipe would teach users to ignore warnings.
+  expect(stdout).not.toMatch(/^warning:/im);
+  return stdout;
 }
 
 /** Generates a project on the host, with its Debian packages. */

@@ -7,6 +7,7 @@ import { join } from 'node:path';
 import { parse } from 'yaml';
 import { z } from 'zod';
 import { repoRoot } from '../../support/cli.ts';
+import type { Project } from './project.ts';
 
 export interface Recipe {
   /** Code blocks that begin with a comment such as `# PATH` or `# at the end of PATH`. */
@@ -15,7 +16,8 @@ export interface Recipe {
   port: number;
   /** The commands of the `sh` block: all but claudecluster's as one script, and those as argument lists. */
   build: string;
-  setSecrets: string[] | undefined;
+  /** What precedes the first deployment. None of them asks a question. */
+  setUp: string[][];
   deploy: string[];
 }
 
@@ -32,20 +34,23 @@ export function readRecipe(heading: string): Recipe {
     return path === undefined ? [] : [{ path, text, isAppended: atEnd !== undefined }];
   });
   const lines = blocks.find(({ language }) => language === 'sh')?.text.split('\n') ?? [];
-  const command = (start: string): string[] | undefined =>
-    lines
-      .find((line) => line.startsWith(`claudecluster ${start}`))
-      ?.replace(/ +#.*/, '')
-      .split(' ');
+  const isOurs = (line: string): boolean => line.startsWith('claudecluster ');
+  const commands = lines.filter(isOurs).map((line) => line.replace(/ +#.*/, '').split(' '));
   const manifest = files.find(({ path }) => path.endsWith('claudecluster.yaml'));
-  const deploy = command('deploy');
+  const deploy = commands.find(([, verb]) => verb === 'deploy');
   if (manifest === undefined || deploy === undefined)
     throw new Error(`docs/guides/frameworks.md has no section "${heading}" with a manifest and a deploy command`);
   return {
     files,
     ...z.object({ name: z.string(), port: z.number() }).parse(parse(manifest.text)),
-    build: lines.filter((line) => !line.startsWith('claudecluster ')).join('\n'),
-    setSecrets: command('secrets set'),
+    build: lines.filter((line) => !isOurs(line)).join('\n'),
+    setUp: commands
+      .filter((command) => command !== deploy)
+      .map((command) => (command[1] === 'secrets' ? [...command, '--yes'] : command)),
     deploy,
   };
+}
+
+export function writeFiles(project: Project, { files }: Recipe): void {
+  for (const { path, text, isAppended } of files) project.write(path, isAppended ? project.read(path) + text : text);
 }
