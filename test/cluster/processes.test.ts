@@ -78,7 +78,7 @@ longer('replicas restart alone, and follow restart, secrets, stop, start and rem
   expect(starts()).toEqual([1, 2, 2]);
   await client.run(['restart', 'queue', '--yes']);
   expect(starts()).toEqual([2, 3, 3]);
-  const set = await cluster.cli(['secrets', 'set', 'queue', 'TOKEN', '--yes'], { input: 'twelve chars' });
+  const set = await cluster.cli(['secrets', 'set', 'queue', 'TOKEN', '--yes'], { stdin: 'twelve chars' });
   expect(set.code, set.stderr).toBe(0);
   expect((await client.run(['logs', 'queue', '--process', 'mail'])).stdout).toContain('token 12');
   await client.run(['stop', 'queue', '--yes']);
