@@ -79,7 +79,9 @@ export function asRequestError(thrown: unknown, message: string): ClusterError {
 }
 
 async function prune(deps: ServiceGuardDeps, ...protect: string[]): Promise<unknown> {
-  const inUse = [unfinishedJob(deps), ...unfinishedRuns(deps)].flatMap((one) => one?.release ?? []);
+  // After a rollback, a replica may still finish its task in the release that failed.
+  const users = [unfinishedJob(deps), ...unfinishedRuns(deps), ...readReplicas(deps).values()];
+  const inUse = users.flatMap((one) => one?.release ?? []);
   return deps.releases.prune([emptyRelease, ...protect, ...inUse]);
 }
 
