@@ -25,6 +25,12 @@ const aliveEveryMs = 1_000;
 /** A process that the command left behind may keep its output open. */
 const lastOutput = { polls: 20, everyMs: 100 };
 
+/** The last line of a detached command in the log, which is the only place that shows its result. */
+export const detachedEnd = (id: string, code: number): string => `claudecluster: run ${id} ended with exit code ${code}`;
+
+export const shellCodeOf = (code: number | null, signal: string | null): number =>
+  code ?? 128 + constants.signals[signal as NodeJS.Signals];
+
 /** Accepts one connection, and closes the server. Returns null if none comes. */
 export async function acceptDaemon(server: Server): Promise<Socket | null> {
   const accepted = await within(realTimers, connectMs, once(server, 'connection')).finally(() => server.close());
@@ -108,5 +114,5 @@ async function follow(socket: Socket, gone: Promise<null>, streams: Streams, hos
   // The time that a slow client takes does not count.
   for (let idle = 0; idle < lastOutput.polls; idle += Number(sending === 0))
     if ((await within(realTimers, lastOutput.everyMs, drained)) !== null) break;
-  return code ?? 128 + constants.signals[signal];
+  return shellCodeOf(code, signal);
 }

@@ -11,7 +11,7 @@ import { asClusterError } from '../../errors.ts';
 import type { RunPlan, RunRunner } from '../guard/ports.ts';
 import { runStopMs, timedOut } from '../guard/runs.ts';
 import type { ServiceExit } from '../guard/start.ts';
-import { acceptDaemon, serveOneOff } from '../one-off/serve.ts';
+import { acceptDaemon, detachedEnd, serveOneOff, shellCodeOf } from '../one-off/serve.ts';
 import { type Launched, type LaunchOptions, launch, limitWrapper } from './launch.ts';
 import { endFamily, exceededLimit, type Family, markVariable, membersOf, scanProcesses } from './processes.ts';
 import { leftoverGraceMs } from './runner.ts';
@@ -129,7 +129,8 @@ async function follow(run: Run, work: Promise<ServiceExit>): Promise<ServiceExit
   }
   await (run.launched?.end(() => graceMs) ?? endFamily(run.family, () => graceMs, clock));
   // The client still gets the exit code of a command that was stopped.
-  await within(clock, leftoverGraceMs, work);
+  const exit = await within(clock, leftoverGraceMs, work);
   run.socket?.destroy();
+  if (exit !== null && run.socket && run.launched) onLines([detachedEnd(run.plan.id, shellCodeOf(exit.exitCode, exit.signal))]);
   return signal.reason;
 }

@@ -6,11 +6,10 @@
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { createServer } from 'node:net';
-import { constants } from 'node:os';
 import { quietly, writeJsonAtomic } from '../../../base/files.ts';
 import { realTimers, within } from '../../../base/within.ts';
 import { hostPaths } from '../../../host/managers/systemd/host-paths.ts';
-import { acceptDaemon, serveOneOff } from '../../one-off/serve.ts';
+import { acceptDaemon, detachedEnd, serveOneOff, shellCodeOf } from '../../one-off/serve.ts';
 import { readLines } from '../../read-lines.ts';
 import { createMask } from '../../secrets/mask.ts';
 import { readCredential } from '../credentials.ts';
@@ -53,7 +52,10 @@ async function run(): Promise<number> {
   const socket = await acceptDaemon(createServer().listen({ fd: 3 }));
   if (socket === null) throw new Error('the daemon did not send the one-off command');
   const result = await serveOneOff(socket, { ...launch, version: launch.spec.version });
-  return typeof result === 'number' ? result : runLogged(result, launch);
+  if (typeof result === 'number') return result;
+  const code = await runLogged(result, launch);
+  print([detachedEnd(job.id, code)]);
+  return code;
 }
 
 async function runLogged(argv: string[], launch: Launch): Promise<number> {
@@ -67,7 +69,7 @@ async function runLogged(argv: string[], launch: Launch): Promise<number> {
   const read = readLines(child.stdout, print);
   const [code, signal] = (await once(child, 'exit')) as [number | null, NodeJS.Signals];
   await within(realTimers, lastOutputMs, read);
-  return code ?? 128 + constants.signals[signal];
+  return shellCodeOf(code, signal);
 }
 
 function finish(code: number): void {
