@@ -176,7 +176,7 @@ export async function createFixture(): Promise<Fixture> {
         finishPush: async () => {},
         services: {
           agent: { call: no },
-          logs: no,
+          logs: no, run: no,
           exists: no,
           mayFetch: no,
           serveTransfer: no,

@@ -155,7 +155,8 @@ export function createScheduler(deps: DeploymentsDeps): Scheduler {
     const generation = generationOfEpoch(round.epoch);
     const nowMs = round.nowMs();
     // The leader may have died between a deployment and its next round. A recovered definition may be much older.
-    const deployedMs = definition?.generation === generation ? Date.parse(definition.last?.endedAt ?? '') : Number.NaN;
+    const last = definition?.generation === generation ? definition.last : null;
+    const deployedMs = Date.parse(last?.endedAt || last?.startedAt || '');
     return {
       spec: schedulesOf(definition).get(schedule),
       service: definition === null ? 'removed' : definition.stopped ? 'stopped' : 'running',
