@@ -13,6 +13,7 @@ import type { Line } from './render/text.ts';
 import { planLines } from './render/update-plan.ts';
 import { deployPlanLines, type ShownPlan } from './services/plan-text.ts';
 import type { Session } from './session.ts';
+import { asClusterError, ClusterError } from '../errors.ts';
 
 export type RolloutPlan = Pick<ShownPlan, 'planHash' | 'refusals' | 'unchanged'>;
 
@@ -76,13 +77,23 @@ export async function planDeployment(
   request: DeployRequest,
   { notes, areNotesShown = false, meter = noMeter }: DeploymentExtras,
 ): Promise<Planned<ShownPlan>> {
-  const fromLeader = markUnchanged(await meter.during({ verb: 'planning' }, () => services.plan(request)));
+  const ask = () => services.plan(request).catch((thrown: unknown) => explainOlderLeader(request, thrown));
+  const fromLeader = markUnchanged(await meter.during({ verb: 'planning' }, ask));
   const plan = { ...fromLeader, notes: [...notes, ...fromLeader.notes] };
   return {
     plan,
     lines: (detailed) => deployPlanLines(areNotesShown ? fromLeader : plan, { detailed, options: request.options }),
     start: (only) => meter.during({ verb: 'starting' }, () => services.start({ ...request, ...only })),
   };
+}
+
+/** A leader refuses an option that it does not know, but only by its name in the request. */
+function explainOlderLeader({ service, options }: DeployRequest, thrown: unknown): never {
+  const { code, detail } = asClusterError(thrown);
+  if (options?.process === undefined || code !== 'usage' || !detail.seen?.startsWith('options: ')) throw thrown;
+  const next = `run \`claudecluster update\`, or restart all of it: \`claudecluster restart ${service}\``;
+  const message = "the leader's release cannot restart a single process; nothing was restarted";
+  throw new ClusterError('refused', message, { wanted: '0.5.0 or newer', next }, thrown);
 }
 
 /** Pipelines are run again, so deploying the release that already runs is a success, unless an instance is down. */

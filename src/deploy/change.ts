@@ -64,6 +64,7 @@ function noteInstances(
   return changeTask(record, step.nodeId, {
     ...(instance && installed && { incarnationBefore: instance.incarnation, from: installed }),
     ...(isFirstAttempt && { stateBefore: instanceState }),
+    ...(isFirstAttempt && instance?.web !== undefined && { webBefore: instance.web }),
     ...(isFirstAttempt && deployment.secrets && { secretsBefore: instance?.secrets?.committed ?? '' }),
   });
 }

@@ -28,6 +28,7 @@ import { createStagingTracker } from './staging.ts';
 import { withVersions } from './task-rules.ts';
 import { createUnblocker } from './unblock.ts';
 import { noteDeploymentWait } from './waits.ts';
+import { createAssigner } from './assignments/assigner.ts';
 
 export interface Deployer {
   /** Writes the record of a user's deployment. Throws 'refused', 'update-running' or 'stale-epoch'. */
@@ -50,7 +51,7 @@ const concurrentSteps: readonly DeploymentStep['kind'][] = [
 ];
 const { finish } = createChanges(deploymentChangeRules);
 
-type Work = 'drive' | 'reconcile' | 'last-resort' | 'unblock' | 'repair';
+type Work = 'drive' | 'reconcile' | 'last-resort' | 'unblock' | 'repair' | 'assign';
 
 /** @param onChange called when a deployment has begun or ended */
 export function createDeployer(deps: GatherDeps, service: string, onChange: () => void): Deployer {
@@ -58,12 +59,13 @@ export function createDeployer(deps: GatherDeps, service: string, onChange: () =
   const journal = deps.journalOf(service);
   const logger = deps.logger.child({ service });
   const staging = createStagingTracker(deps, service);
+  const assigner = createAssigner(deps, service);
   const strategy: DeploymentStrategy = {
     rules: deploymentRules,
     changes: deploymentChangeRules,
     admit: (record) => refuseNewerRecord(record, deps.selfNodeId),
     observe: createInstanceObserver(deps, service),
-    execute: staging.following(createInstanceExecutor(deps)),
+    execute: staging.following(createInstanceExecutor(deps, assigner)),
     runsConcurrently: (_record, { kind }) => concurrentSteps.includes(kind),
     dueInMs: untilDueMs,
     idlePollMs,
@@ -158,8 +160,8 @@ export function createDeployer(deps: GatherDeps, service: string, onChange: () =
   };
 
   const isIdle = (): boolean => background.size === 0 && beginnings.size() === 0;
-  /** A repair may take minutes, and must not delay a straggler. */
-  const mayReconcile = (): boolean => beginnings.size() === 0 && [...background].every((kind) => kind === 'repair');
+  /** A repair may take minutes, and an assignment may wait for a silent host. Neither must delay a straggler. */
+  const mayReconcile = (): boolean => beginnings.size() === 0 && [...background].every((kind) => kind === 'repair' || kind === 'assign');
 
   return {
     start(request) {
@@ -176,6 +178,7 @@ export function createDeployer(deps: GatherDeps, service: string, onChange: () =
       if (definition?.running != null) void spawn('drive', () => run(snapshot.epoch, signal));
       else if (mayReconcile() && reconciler.isDue(definition, snapshot))
         void spawn('reconcile', () => reconcile(snapshot));
+      if (assigner.isDue(definition, snapshot)) void spawn('assign', () => assigner.apply(snapshot.epoch).then(() => false));
       const change = lastResort.due(definition, snapshot.members);
       if (change !== null) void spawn('last-resort', () => lastResort.apply(change, snapshot.epoch).then(() => false));
       const outages = unblocker.due(definition, snapshot.members);

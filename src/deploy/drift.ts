@@ -8,6 +8,7 @@ import { adoptedHostsOf, manageable, scopeOf } from './adopted.ts';
 import { type Definition, findRelease } from './definition.ts';
 import { hasInstance, isOnline, summaryOf } from './hosts.ts';
 import { isRolledBackLocally, type LocalRollback, unrecordedRollbacks } from './local-rollbacks.ts';
+import { hasWeb, summarisedWeb } from './processes.ts';
 
 export type Correction =
   /** A deployment for these nodes alone. */
@@ -108,7 +109,9 @@ function correctHosts({ definition, members, generation, mayTry }: DriftInput): 
     return isStopped(node) ? missed.includes(node.nodeId) : !isCurrent(node) || lacksSecrets(node);
   };
   const placed = members.filter((node) => isOnline(node) && matchesPlacement(hosts, node));
-  const othersServe = placed.every(has) && placed.some((node) => summaryOf(node, name)?.state === 'healthy');
+  const withWeb = hasWeb(findRelease(definition, current)?.settings);
+  const stateOf = (node: NodeInfo) => (withWeb ? summarisedWeb(summaryOf(node, name)) : summaryOf(node, name)?.state);
+  const othersServe = placed.every(has) && placed.some((node) => stateOf(node) === 'healthy');
   const deploy = (which: (node: NodeInfo) => boolean): Correction | null =>
     catchUp('deploy', (node) => which(node) && !isRolledBackLocally(definition, node));
   return deploy(isBehind) ?? deploy((node) => othersServe && has(node) && !matchesPlacement(hosts, node));

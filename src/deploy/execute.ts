@@ -15,6 +15,7 @@ import { type DeploymentsDeps, readNodes } from './hosts.ts';
 import type { DeploymentRecord, DeploymentStep, DeploymentStrategy, HostTask } from './record.ts';
 import { deliverSecrets } from './secrets/hosts.ts';
 import { checkLogAdvice, limitsOf, operationOf, retires, secretsOf, timingOf } from './task-rules.ts';
+import type { Assigner } from './assignments/assigner.ts';
 
 /** Timeout of a command that may hash a large release, without the time to stop the service, ms. */
 const commandTimeoutMs = 60_000;
@@ -29,7 +30,7 @@ interface Host {
   limits: { timeoutMs: number; signal?: AbortSignal };
 }
 
-export function createInstanceExecutor(deps: GatherDeps): DeploymentStrategy['execute'] {
+export function createInstanceExecutor(deps: GatherDeps, assigner: Assigner): DeploymentStrategy['execute'] {
   return async (step, record, signal) => {
     const nodeId = nodeOf(step);
     if (nodeId === null || isEnded(record)) return { kind: 'ok', ms: 0 };
@@ -40,17 +41,26 @@ export function createInstanceExecutor(deps: GatherDeps): DeploymentStrategy['ex
       ...(signal === undefined ? {} : { signal }),
     };
     const host: Host = { agent: deps.agents(task), record, task, fenced, limits };
+    const operation = operationOf(record, task);
+    const assigns = record.deployment.assigns && !retires(task) && (operation === null || operation === 'start');
     switch (step.kind) {
       case 'stage':
         return stage(deps, host, step);
       case 'drain':
-        return failIfRefused(deps, host, () => takeHold(host, step.drainMs));
+        return failIfRefused(deps, host, async () => {
+          // A singleton may take minutes to stop, and the host stays in rotation meanwhile.
+          if (assigns && task.phase === 'draining') await assigner.beforeHold(record, task, signal);
+          await takeHold(host, step.drainMs);
+        });
       case 'activate':
         if (step.lastResort === true)
           await bestEffort(() =>
             host.agent.call(record.service, 'lastResort', { epoch: record.epoch, on: true }, quick),
           );
-        return failIfRefused(deps, host, activate);
+        return failIfRefused(deps, host, async () => {
+          if (assigns) await assigner.beforeActivation(record, task, limits);
+          await activate(host);
+        });
       case 'job':
         return controlJob(deps, host, step);
       case 'commit':
@@ -190,6 +200,7 @@ async function activate({ agent, record, task, fenced, limits }: Host): Promise<
     };
     await agent.call(record.service, 'activate', request, limits);
   } else if (!retires(task)) {
-    await agent.call(record.service, 'operate', { ...fenced, action }, limits);
+    const { process } = record.deployment;
+    await agent.call(record.service, 'operate', { ...fenced, action, ...(process && { process }) }, limits);
   }
 }

@@ -2,6 +2,7 @@
 
 import pMap from 'p-map';
 import { isBuildHash } from '../base/build-hash.ts';
+import { deployCommand } from '../base/service-names.ts';
 import { refusal } from '../cluster/update/refusals.ts';
 import type { Refusal } from '../cluster/update/request.ts';
 import { asClusterError, isTransient } from '../errors.ts';
@@ -35,10 +36,13 @@ import { findNewerSecrets } from './secrets/recovered.ts';
 import { changeSecrets, readSecrets, type SecretSet } from './secrets/sets.ts';
 import type { DeployRequest } from './service-api.ts';
 import { checkOwnUpdate, type ServiceJournal } from './service-journal.ts';
+import type { Assignments } from './assignments/stored.ts';
+import { singletonsOf } from './processes.ts';
 
 export interface GatherDeps extends DeploymentsDeps {
   definitions(): Promise<Definition[]>;
   labels(): Promise<Map<string, Labels>>;
+  assignments(): Promise<Map<string, Assignments>>;
   journalOf(name: string): ServiceJournal;
 }
 
@@ -98,6 +102,7 @@ export async function gather(
   if (isUsersDeploy(input)) input.unansweredJob = await askAboutJob(deps, input);
   for (const { buildHash } of request.action === 'secrets' ? await journal.quarantined() : [])
     input.unblocks.push(findRelease(definition, buildHash)?.version.version ?? buildHash.slice(0, 12));
+  if (singletonsOf(found.target.settings).length > 0) input.assignments = (await deps.assignments()).get(service);
   const blocked = await journal.quarantine(found.target.version.buildHash);
   const asked = await askHosts(deps, { ...input, ...found, blocked });
   return { ...asked, newerSecrets: await findNewerSecrets(deps, asked) };
@@ -143,12 +148,13 @@ function refuseCaller(
       return deny('only operators remove services', `run \`claudecluster services remove ${service}\``);
     if (action === 'secrets') return deny('only operators change secrets', 'run `claudecluster secrets`');
     if (definition?.adopted?.some(({ asRoot }) => asRoot))
-      return deny(`only operators change ${service}, because its code runs as root`, `run \`claudecluster ${action}\``);
+      return deny(`only operators change ${service}, because its code runs as root`, 'make this change');
   }
   // An answer that stays in a script must not decide a future question.
   if (options?.answer !== undefined && (action !== 'deploy' || definition?.unanswered === undefined)) {
     const seen = `${service} has no releaseCommand with an unknown result`;
-    return [refusal('no-question', null, seen, 'a question to answer', 'run `claudecluster deploy` without an answer')];
+    const next = `run ${deployCommand(service)} without an answer`;
+    return [refusal('no-question', null, seen, 'a question to answer', next)];
   }
   if (definition !== null || ((action === 'deploy' || action === 'secrets') && isOperator)) return [];
   const next =
@@ -163,7 +169,7 @@ async function inspectUpload(
   { request, members, self, definition }: DeployInput,
 ): Promise<Pick<DeployInput, 'target' | 'comparison' | 'hosts' | 'sources'> | Refusal> {
   const { service, release = '' } = request;
-  const invalid = (seen: string, next = 'upload it again with `claudecluster deploy`'): Refusal =>
+  const invalid = (seen: string, next = `upload it again with ${deployCommand(service)}`): Refusal =>
     refusal('release-invalid', self, seen, `a verified release of ${service}`, next);
   const leader = members.find(({ nodeId }) => nodeId === self);
   if (!isBuildHash(release) || leader === undefined) return invalid('the request names no release on the leader');
@@ -198,7 +204,7 @@ function chooseRelease(input: DeployInput): { target: KnownRelease; hosts?: Depl
       null,
       seen,
       'a release that was deployed before',
-      `\`claudecluster services show ${service}\` lists its releases, and \`claudecluster deploy\` adds one`,
+      `\`claudecluster services show ${service}\` lists its releases, and ${deployCommand(service)} adds one`,
     );
   if (isUsersDeploy(input) && definition.unanswered !== undefined) {
     const target = findRelease(definition, definition.unanswered.release);

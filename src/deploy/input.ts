@@ -12,6 +12,7 @@ import { keepsRelease } from './local-rollbacks.ts';
 import type { DeploymentRecord } from './record.ts';
 import type { SecretSet } from './secrets/sets.ts';
 import type { DeployRequest, PlannedHost } from './service-api.ts';
+import type { Assignments } from './assignments/stored.ts';
 
 /** Everything that the plan of a deployment depends on. gather.ts collects it. */
 export interface DeployInput {
@@ -28,6 +29,8 @@ export interface DeployInput {
   /** For an upload: how it differs from the releases that the hosts have. */
   comparison?: Pick<ServiceRelease, 'changes' | 'writableBytes'>;
   hosts: Placement;
+  /** Read only if the target has a singleton. */
+  assignments?: Assignments | undefined;
   /** The secrets that the hosts get, or null if they keep what they have. */
   secrets: SecretSet | null;
   /** After a recovery: the revisions that may be newer than the stored one, by nodeId. */

@@ -7,8 +7,10 @@ import pMap from 'p-map';
 import type { NodeInfo } from '../ports/membership.ts';
 import { bestEffort } from '../rollout/attempt.ts';
 import { matchesPlacement } from '../services/spec.ts';
-import type { Definition } from './definition.ts';
-import { concurrency, type DeploymentsDeps, hasInstance, isOnline, pollReports, summaryOf } from './hosts.ts';
+import { type Definition, findRelease } from './definition.ts';
+import { concurrency, type DeploymentsDeps, isOnline, pollReports, summaryOf } from './hosts.ts';
+import { webProcess } from '../ports/services.ts';
+import { reportedWeb, selects, summarisedWeb } from './processes.ts';
 
 /** The instance of an offline node may still serve, so an unhealthy one joins it only after this long, ms. */
 const offlineGraceMs = 30_000;
@@ -34,10 +36,12 @@ export function createLastResortKeeper(deps: DeploymentsDeps, service: string): 
   const { clock, logger } = deps;
   let outageSinceMs: number | null = null;
   let changedMs = Number.NEGATIVE_INFINITY;
-  const stateOf = (node: NodeInfo) => summaryOf(node, service)?.state;
+  const stateOf = (node: NodeInfo) => summarisedWeb(summaryOf(node, service));
 
-  const findChange = ({ hosts }: Definition, members: NodeInfo[]): LastResortChange | null => {
+  const findChange = (definition: Definition, members: NodeInfo[]): LastResortChange | null => {
     const named = members.filter((node) => summaryOf(node, service)?.lastResort === true);
+    const withoutWeb = named.filter((node) => stateOf(node) === 'absent' && summaryOf(node, service)?.processes);
+    if (withoutWeb.length > 0) return { candidates: [], relieved: withoutWeb };
     const healthy = members.filter((node) => stateOf(node) === 'healthy');
     if (named.length > 0 || healthy.length > 0) {
       outageSinceMs = null;
@@ -46,8 +50,11 @@ export function createLastResortKeeper(deps: DeploymentsDeps, service: string): 
       return relieved.length === 0 ? null : { candidates: [], relieved };
     }
     outageSinceMs ??= clock.nowMs();
-    const instances = members.filter((node) => hasInstance(node, service));
-    const offline = members.filter((node) => !isOnline(node) && matchesPlacement(hosts, node)).length;
+    const instances = members.filter((node) => stateOf(node) !== 'absent');
+    const release = findRelease(definition, definition.current)?.settings;
+    const offline = members.filter(
+      (node) => !isOnline(node) && matchesPlacement(definition.hosts, node) && selects(release, webProcess, node),
+    ).length;
     if (instances.length + offline < 2 || (offline > 0 && clock.nowMs() - outageSinceMs < offlineGraceMs)) return null;
     const candidates = ['unhealthy', 'starting'].flatMap((state) => instances.filter((one) => stateOf(one) === state));
     return candidates.length === 0 ? null : { candidates: candidates.slice(0, maxAsked), relieved: [] };
@@ -70,7 +77,7 @@ export function createLastResortKeeper(deps: DeploymentsDeps, service: string): 
       // The heartbeats may be seconds old.
       const { reports } = await pollReports(deps, service, candidates);
       const chosen = candidates.find(({ nodeId }) => reports.has(nodeId));
-      if (chosen !== undefined && ![...reports.values()].some(({ state }) => state === 'healthy'))
+      if (chosen !== undefined && ![...reports.values()].some((report) => reportedWeb(report) === 'healthy'))
         await set(chosen, true);
     },
   };

@@ -19,6 +19,8 @@ import {
   type ServiceObservation,
 } from './record.ts';
 import { runsTarget, shouldServe, timingOf } from './task-rules.ts';
+import type { InstanceSummary } from '../ports/services.ts';
+import { reportedWeb, summarisedWeb } from './processes.ts';
 
 /** Maximum number of deployed hosts that are polled because they are suspect, and because they are recent. */
 const maxRechecked = 8;
@@ -49,7 +51,7 @@ export function createInstanceObserver(deps: DeploymentsDeps, service: string): 
         asked: instance !== undefined || errors.has(nodeId),
         healthError: errors.get(nodeId) ?? (isOnline(node) ? '' : 'offline'),
         ...(instance === undefined ? {} : { instance, installed: installedOf(node, service, instance) }),
-        ...(isOnline(node) ? { instanceState: (instance ?? summaryOf(node, service))?.state ?? 'absent' } : {}),
+        ...(isOnline(node) && statesOf(instance, summaryOf(node, service))),
       };
     });
     runTimers(timers, record, nodes, { busy, nowMs: clock.nowMs() });
@@ -63,6 +65,15 @@ export function createInstanceObserver(deps: DeploymentsDeps, service: string): 
       ...(job === undefined ? {} : { job }),
     };
   };
+}
+
+function statesOf(
+  report: InstanceReport | undefined,
+  summary: InstanceSummary | undefined,
+): Pick<InstanceObservation, 'instanceState' | 'webState'> {
+  const instanceState = (report ?? summary)?.state ?? 'absent';
+  const webState = report === undefined ? summarisedWeb(summary) : reportedWeb(report);
+  return { instanceState, ...(webState !== instanceState && { webState }) };
 }
 
 /** The observer returns the status of the unfinished job, and runs its timers. */
@@ -134,7 +145,7 @@ function rotationWitnesses(record: DeploymentRecord, members: NodeInfo[], inFlig
   const next = record.tasks.filter(({ phase }) => phase === 'staged').slice(0, 1);
   const changed = record.tasks.filter(({ phase }) => phase === 'committed' || phase === 'rolled-back');
   const healthy = members.filter(
-    (node) => summaryOf(node, record.service)?.state === 'healthy' && !inFlight.includes(node.nodeId),
+    (node) => summarisedWeb(summaryOf(node, record.service)) === 'healthy' && !inFlight.includes(node.nodeId),
   );
   return [...next, ...changed.slice(-maxRechecked), ...healthy.slice(-witnesses)].map(({ nodeId }) => nodeId);
 }

@@ -16,11 +16,13 @@ import {
   type HostTask,
   hostResponds,
   isDown,
+  observedWeb,
   type ServiceObservation,
 } from './record.ts';
 import { checkLogAdvice, isRevertible, retires, shouldServe, timingOf } from './task-rules.ts';
 import { waitReason } from './waits.ts';
 import { deploymentStepWaitReason } from './words.ts';
+import { hasWeb } from './processes.ts';
 
 export const deploymentRules: DeploymentStrategy['rules'] = {
   planBetweenHosts,
@@ -38,7 +40,18 @@ function planAnother(observation: ServiceObservation, record: DeploymentRecord, 
     other.phase === 'pending' ||
     (retires(task) && !retires(other) && (isOpen(other) || inFlightPhases.includes(other.phase)));
   if (record.tasks.some(comesFirst) || isLastInRotation(observation, record, task)) return null;
+  if (exceedsWebAtOnce(observation, record, task)) return null;
   return checkDeployed(observation, record) ?? beginHost(observation, record, task);
+}
+
+/** Many hosts with workers alone must not raise the number of hosts whose `web` is interrupted. */
+function exceedsWebAtOnce(observation: ServiceObservation, record: DeploymentRecord, task: HostTask): boolean {
+  const { webAtOnce } = record.deployment;
+  if (webAtOnce === undefined) return false;
+  const busy = busyNodes(observation);
+  const runsWeb = ({ nodeId }: HostTask): boolean => observedWeb(findNode(observation, nodeId)) !== 'absent';
+  const inFlight = record.tasks.filter(({ nodeId, phase }) => inFlightPhases.includes(phase) || busy.has(nodeId));
+  return runsWeb(task) && inFlight.filter(runsWeb).length >= webAtOnce;
 }
 
 const beginHost = (observation: ServiceObservation, record: DeploymentRecord, task: HostTask): DeploymentStep =>
@@ -83,7 +96,7 @@ function planOpen(observation: ServiceObservation, record: DeploymentRecord, ope
   const rankOf = (task: HostTask): number => {
     if (!responds(task)) return retires(task) ? 4 : 2;
     if (retires(task)) return 3;
-    return isDown(findNode(observation, task.nodeId)?.instanceState) ? 0 : 1;
+    return isDown(observedWeb(findNode(observation, task.nodeId))) ? 0 : 1;
   };
   const [next] = open.toSorted((one, two) => rankOf(one) - rankOf(two));
   if (next === undefined) {
@@ -149,12 +162,11 @@ function checkProgress(
   const failure = failures.find(({ kind }) => releaseFailureKinds.includes(kind)) ?? failures[0];
   if (failure !== undefined) return planStop(record, failure);
   const [first] = main;
-  if (
-    first === undefined ||
-    open.length === 0 ||
-    main.some(({ nodeId }) => findNode(observation, nodeId)?.instanceState === 'healthy')
-  )
-    return null;
+  const isHealthy = ({ nodeId }: HostTask): boolean => {
+    const node = findNode(observation, nodeId);
+    return (hasWeb(record.deployment.settings) ? observedWeb(node) : node?.instanceState) === 'healthy';
+  };
+  if (first === undefined || open.length === 0 || main.some(isHealthy)) return null;
   return planStop(
     record,
     failureOf(

@@ -255,7 +255,9 @@ function planRollingBack(host: Host): DeploymentStep {
     );
   }
   const isBack = report.state === 'stopped' || (!runsTarget(record, task, report) && !isDown(report.state));
-  if (isBack || isDown(task.stateBefore)) return { kind: 'rolledBack', nodeId, failure };
+  // The next host must not stop its `web` before this one serves again, even if a worker was down before.
+  const servesAgain = task.webBefore !== 'healthy' || (!runsTarget(record, task, report) && report.web === 'healthy');
+  if (isBack || (isDown(task.stateBefore) && servesAgain)) return { kind: 'rolledBack', nodeId, failure };
   if (!isOverdue && record.requested !== 'abort') return waitOn(report.reason || 'not started yet');
   return {
     kind: 'rolledBack',

@@ -9,6 +9,7 @@ import {
   type HostTask,
   hostResponds,
   type InstanceObservation,
+  observedWeb,
   type ServiceObservation,
 } from './record.ts';
 import { operationOf, shouldServe } from './task-rules.ts';
@@ -19,7 +20,7 @@ const reliefMs = 20_000;
 
 /** A last resort is in rotation without being healthy, and the heartbeat of a silent host proves nothing. */
 const serves = (node: InstanceObservation | undefined): boolean =>
-  node?.instanceState === 'healthy' && hostResponds(node) && (node.instance?.rotation?.state ?? 'in') === 'in';
+  observedWeb(node) === 'healthy' && hostResponds(node) && (node?.instance?.rotation?.state ?? 'in') === 'in';
 
 /** Returns the other nodes, without those that this deployment is changing. */
 function othersOf(observation: ServiceObservation, record: DeploymentRecord, task: HostTask): InstanceObservation[] {
@@ -30,21 +31,22 @@ function othersOf(observation: ServiceObservation, record: DeploymentRecord, tas
 
 /** Whether another host of the service does not respond. Its instance may well serve, because it needs no daemon. */
 function hasSilentHost(record: DeploymentRecord, others: InstanceObservation[]): boolean {
-  const hosts = new Set([...record.tasks.map(({ nodeId }) => nodeId), ...(record.deployment.serving ?? [])]);
+  const withWeb = record.tasks.filter(({ webBefore, phase }) => webBefore !== 'absent' || phase === 'committed');
+  const hosts = new Set([...withWeb.map(({ nodeId }) => nodeId), ...(record.deployment.serving ?? [])]);
   return others.some((node) => !hostResponds(node) && hosts.has(node.nodeId));
 }
 
 /** After a restart of the daemon or of the instance, requests can arrive before the first check has passed. */
 function mayHaveRequests(node: InstanceObservation | undefined): boolean {
-  if (node?.instanceState !== 'starting') return node?.instanceState === 'healthy';
-  return (node.instance?.rotation?.state ?? 'out') !== 'out';
+  if (observedWeb(node) !== 'starting') return observedWeb(node) === 'healthy';
+  return (node?.instance?.rotation?.state ?? 'out') !== 'out';
 }
 
 /** Whether the task stops an instance to which a load balancer sends requests. */
 function interrupts(observation: ServiceObservation, record: DeploymentRecord, task: HostTask): boolean {
   return (
     record.deployment.rotation !== undefined &&
-    findNode(observation, task.nodeId)?.instanceState === 'healthy' &&
+    observedWeb(findNode(observation, task.nodeId)) === 'healthy' &&
     operationOf(record, task) !== 'start'
   );
 }
@@ -58,7 +60,7 @@ export function needsLastResort(observation: ServiceObservation, record: Deploym
   if (!shouldServe(record, task) || !isLastInRotation(observation, record, task)) return false;
   const others = observation.nodes.filter(({ nodeId }) => nodeId !== task.nodeId);
   if (others.some(serves) || hasSilentHost(record, others)) return false;
-  return others.some(({ instanceState = 'absent' }) => instanceState !== 'absent');
+  return others.some((node) => (observedWeb(node) ?? 'absent') !== 'absent');
 }
 
 /** Returns how long the instance must be out of rotation before it stops, in ms. With 0 it is not drained. */
@@ -106,7 +108,7 @@ export function waitForOthers(
   const [relief, settle] = [`relief:${task.nodeId}`, `settle:${task.nodeId}`];
   const mayReturn =
     hasSilentHost(record, others) ||
-    others.some(({ instanceState }) => instanceState === 'starting' || instanceState === 'healthy');
+    others.some((node) => observedWeb(node) === 'starting' || observedWeb(node) === 'healthy');
   if (!others.some(serves) && mayReturn && waited(observation, relief) < reliefMs)
     return waitFor(observation, relief, task.nodeId, waitReason('rotation', task.nodeId), 'none is', reliefMs);
 

@@ -23,6 +23,10 @@ import { refuseDeployment } from './refusals.ts';
 import { revisionBefore } from './secrets/recovered.ts';
 import type { DeployPlan, PlannedHost } from './service-api.ts';
 import { allowsRevert, defaultTiming, staysStopped } from './task-rules.ts';
+import { webProcess } from '../ports/services.ts';
+import { usesAssignments } from './assignments/stored.ts';
+import { plannedProcesses, plannedWeb, runsProcess, sparesWeb } from './plan-processes.ts';
+import { hasWeb, needsAssignment, reportedWeb, selects, summarisedWeb } from './processes.ts';
 
 /** The defaults if a load balancer asks for readiness. */
 const balanced: RotationTiming = { drainMs: 5_000, settleMs: 10_000 };
@@ -34,20 +38,24 @@ export function preflight(input: DeployInput): DeployPlan {
   const { service, action, options = {} } = request;
   const onlyStores = action === 'secrets' && (definition?.current == null || definition.stopped);
   const candidates = input.obstacles.length > 0 || onlyStores ? [] : manageable(scopeOfInput(input), input.members);
+  const withWeb = webHostsOf(input);
   const order = candidates
     .filter(({ nodeId }) => stragglers?.has(nodeId) ?? true)
     .flatMap((node) => plannedHost(input, node) ?? [])
-    .sort((one, two) => rankOf(one) - rankOf(two));
+    .sort((one, two) => rankOf(one, withWeb) - rankOf(two, withWeb));
   const changed = order.filter(({ does }) => does === 'change');
   const rotation = rotationOf(input);
-  const placed = candidates.filter((node) => isOnline(node) && matchesPlacement(input.hosts, node)).length;
-  const wanted = atOnceOf(input, placed);
-  const atOnce = rotation === undefined ? wanted : Math.max(1, Math.min(wanted, placed - 1));
+  const placed = placedOnline(input, candidates).length;
+  const atOnce = limitedAtOnce(input, placed, rotation);
+  const webAtOnce = webAtOnceOf(input, rotation) ?? atOnce;
+  const restarted = sparesWeb(input) ? [] : changed.filter(({ nodeId }) => withWeb.has(nodeId));
   const jobs = jobsOf(input, order);
   const deletes = deletesOf(input);
   const ends = action === 'stop' || action === 'remove';
-  const healthy = (hosts: PlannedHost[]): number => hosts.filter(({ state }) => state === 'healthy').length;
-  const staying = changed.length + healthy(order.filter(({ does }) => does === 'nothing'));
+  const healthy = (hosts: PlannedHost[]): number => hosts.filter((host) => plannedWeb(host) === 'healthy').length;
+  const staying = restarted.length + healthy(order.filter(({ does }) => does === 'nothing' || sparesWeb(input)));
+  const processes = plannedProcesses(input);
+  const { process } = options;
   // Health is not part of the hash: instances that crash in a loop must not invalidate the plan of their fix.
   const hashed = [
     service,
@@ -60,8 +68,9 @@ export function preflight(input: DeployInput): DeployPlan {
     jobs,
     deletes,
     options.keepData ?? false,
+    ...(process === undefined ? [] : [process]),
   ];
-  const servingAtOnce = rotation === undefined ? atOnce : Math.max(1, Math.min(atOnce, healthy(order) - 1));
+  const servingAtOnce = rotation === undefined ? webAtOnce : Math.max(1, Math.min(webAtOnce, healthy(order) - 1));
   const plan: DeployPlan = {
     service,
     action,
@@ -70,7 +79,7 @@ export function preflight(input: DeployInput): DeployPlan {
     planHash: createHash('sha256').update(JSON.stringify(hashed)).digest('hex'),
     order,
     atOnce,
-    keepServing: ends ? 0 : Math.min(staying, healthy(order) - Math.min(servingAtOnce, healthy(changed))),
+    keepServing: ends ? 0 : Math.min(staying, healthy(order) - Math.min(servingAtOnce, healthy(restarted))),
     sizeBytes: target.settings.sizeBytes,
     sendBytes: sum(bytesToSend(input, changed)),
     expectedMs: expectedMsOf(input, { order, atOnce, jobs }, healthy(order) > 1 ? rotation : undefined),
@@ -79,12 +88,15 @@ export function preflight(input: DeployInput): DeployPlan {
     ...(deletes.length > 0 ? { deletes } : {}),
     ...(jobs.length > 0 ? { jobs } : {}),
     ...(rotation === undefined ? {} : { rotation }),
+    ...(processes && { processes }),
+    ...(process && { process }),
   };
   plan.notes = notesOf(input, plan);
-  if (atOnce < Math.min(wanted, placed))
+  if (atOnce < Math.min(atOnceOf(input, placed), placed))
     plan.notes.push(`\`atOnce\` is limited to ${atOnce}, so that one host stays in rotation`);
-  if (!ends && healthy(changed) > 0 && staying <= atOnce && plan.keepServing === 0 && !holdsPort(input, changed)) {
-    const cause = staying === 1 ? `${service} runs on a single host` : `\`atOnce\` covers all hosts of ${service}`;
+  if (!ends && healthy(restarted) > 0 && staying <= webAtOnce && plan.keepServing === 0 && !holdsPort(input, restarted)) {
+    const what = processes === undefined ? service : `the web process of ${service}`;
+    const cause = staying === 1 ? `${what} runs on a single host` : `\`atOnce\` covers all hosts of ${what}`;
     plan.notes.push(`${cause}, so it is interrupted while it restarts`);
   }
   if (request.planHash !== undefined && !plan.planHash.startsWith(request.planHash)) {
@@ -115,8 +127,32 @@ function atOnceOf({ request: { action }, target: { settings } }: DeployInput, ho
   return atOncePercent === undefined ? atOnce : Math.max(1, Math.floor((hosts * atOncePercent) / 100));
 }
 
-/** Returns undefined if neither the hosts nor the manifest suggest a load balancer. */
-function rotationOf({ request, target, definition, reports }: DeployInput): RotationTiming | undefined {
+/** Behind a load balancer, one of the `placed` hosts stays in rotation. */
+function limitedAtOnce(input: DeployInput, placed: number, rotation: RotationTiming | undefined): number {
+  const wanted = atOnceOf(input, placed);
+  return rotation === undefined ? wanted : Math.max(1, Math.min(wanted, placed - 1));
+}
+
+const placedOnline = ({ hosts }: DeployInput, nodes: NodeInfo[]): NodeInfo[] =>
+  nodes.filter((node) => isOnline(node) && matchesPlacement(hosts, node));
+
+/** The nodes that run the target's `web` if they are hosts of the service. */
+const webHostsOf = ({ members, target }: DeployInput): Set<string> =>
+  new Set(members.filter((node) => selects(target.settings, webProcess, node)).map(({ nodeId }) => nodeId));
+
+/** Returns undefined unless `web` has `hosts` of its own. */
+function webAtOnceOf(input: DeployInput, rotation: RotationTiming | undefined): number | undefined {
+  const { settings } = input.target;
+  if (settings.processes?.[webProcess]?.hosts === undefined) return undefined;
+  const withWeb = placedOnline(input, input.members).filter((node) => selects(settings, webProcess, node));
+  return limitedAtOnce(input, withWeb.length, rotation);
+}
+
+/** Returns undefined if no `web` stops, or if neither the hosts nor the manifest suggest a load balancer. */
+function rotationOf(input: DeployInput): RotationTiming | undefined {
+  const { request, target, definition, reports } = input;
+  const anyWeb = hasWeb(target.settings) || [...reports.values()].some((report) => reportedWeb(report) !== 'absent');
+  if (!anyWeb || sparesWeb(input)) return undefined;
   const isAsked = [...reports.values()].some(({ rotation }) => rotation?.asked === true);
   const { settings } = (request.action === 'remove' ? findRelease(definition, definition?.current) : null) ?? target;
   const { drainMs = isAsked ? balanced.drainMs : 0, settleMs = isAsked ? balanced.settleMs : 0 } = settings;
@@ -130,23 +166,29 @@ function deletesOf({ request, members, facts, definition }: DeployInput): NonNul
     .filter(({ paths }) => paths.length > 0);
 }
 
-/** Instances that are down come first, then new hosts, so that capacity grows before it shrinks. */
-function rankOf({ does, state }: PlannedHost): number {
-  if (does === 'retire') return 3;
-  if (does === 'later') return 4;
-  if (isDown(state)) return 0;
-  return state === 'absent' ? 1 : 2;
+/**
+ * Hosts whose `web` is down come first, then those that get it, so that capacity grows before it shrinks. Hosts without
+ * `web` follow those with it.
+ */
+function rankOf(host: PlannedHost, withWeb: ReadonlySet<string>): number {
+  if (host.does === 'retire') return 6;
+  if (host.does === 'later') return 7;
+  const rank = (state: PlannedHost['state']): number => (isDown(state) ? 0 : state === 'absent' ? 1 : 2);
+  return withWeb.has(host.nodeId) ? rank(plannedWeb(host)) : 3 + rank(host.state);
 }
 
 /** Returns null for a node that has nothing to do with the service. */
 function plannedHost(input: DeployInput, node: NodeInfo): PlannedHost | null {
   const { nodeId } = node;
-  const { action, service } = input.request;
+  const { action, service, options: { process } = {} } = input.request;
   const isPlaced = matchesPlacement(input.hosts, node);
   const report = input.reports.get(nodeId);
-  if (report === undefined)
-    return isPlaced || hasInstance(node, service) ? { nodeId, from: null, state: 'offline', does: 'later' } : null;
-  const { state } = report;
+  const isAffected = process === undefined || runsProcess(input, process, node, report);
+  if (report === undefined) {
+    const isHost = isPlaced || hasInstance(node, service);
+    return isHost && isAffected ? { nodeId, from: null, state: 'offline', does: 'later' } : null;
+  }
+  const { state, web = state } = report;
   const committed = report.trial?.knownGood ?? report.installed;
   const installs = isPlaced && ['deploy', 'rollback', 'start'].includes(action);
   if (committed === emptyRelease && !installs) return null;
@@ -155,7 +197,8 @@ function plannedHost(input: DeployInput, node: NodeInfo): PlannedHost | null {
     nodeId,
     from: committed === emptyRelease ? null : refOf(known),
     state,
-    does: changeOf(input, report, isPlaced),
+    ...(web !== state && { web }),
+    does: isAffected ? changeOf(input, report, isPlaced) : 'nothing',
   };
 }
 
@@ -225,13 +268,17 @@ function optionalPartsOf(input: DeployInput, plan: DeployPlan): Partial<Deployme
   const { action, jobs, rotation, order, sendBytes } = plan;
   const parts: Partial<Deployment> = plannedRollbacks(input.reports);
   if (sendBytes) parts.sendBytes = sendBytes;
+  if (plan.process !== undefined) parts.process = plan.process;
+  if (needsAssignment(input.target.settings) || usesAssignments(input.definition)) parts.assigns = true;
+  const webAtOnce = webAtOnceOf(input, rotation);
+  if (webAtOnce !== undefined) parts.webAtOnce = webAtOnce;
   const migratedBy = migratedByOf(input);
   if (migratedBy !== undefined) parts.migratedBy = migratedBy;
   if (rotation !== undefined) parts.rotation = rotation;
   if (rotation !== undefined) parts.serving = servingBeside(input, order);
   const passing = order.flatMap(({ nodeId }): [string, number][] => {
-    const since = input.reports.get(nodeId)?.passingSince;
-    return since === undefined ? [] : [[nodeId, since]];
+    const { passingSince: since, web } = input.reports.get(nodeId) ?? {};
+    return since === undefined || web === 'absent' ? [] : [[nodeId, since]];
   });
   if (passing.length > 0) parts.passingSince = passing.slice(-maxServing);
   if (jobs !== undefined) parts.jobsDue = jobs;
@@ -253,9 +300,12 @@ function offlineHosts({ members, definition }: DeployInput, order: PlannedHost[]
 
 function servingBeside(input: DeployInput, order: PlannedHost[]): string[] {
   const { members, stragglers, request } = input;
-  if (stragglers === null) return offlineHosts(input, order).slice(0, maxServing);
+  if (stragglers === null) {
+    const withWeb = webHostsOf(input);
+    return offlineHosts(input, order).filter((nodeId) => withWeb.has(nodeId)).slice(0, maxServing);
+  }
   return members
-    .filter((node) => !stragglers.has(node.nodeId) && summaryOf(node, request.service)?.state === 'healthy')
+    .filter((node) => !stragglers.has(node.nodeId) && summarisedWeb(summaryOf(node, request.service)) === 'healthy')
     .slice(0, maxServing)
     .map(({ nodeId }) => nodeId);
 }
@@ -295,6 +345,6 @@ function tasksOf(input: DeployInput, { order, action }: DeployPlan): HostTask[] 
     const secrets = report?.secrets === undefined ? {} : { secretsBefore: report.secrets.committed };
     const phase = does === 'nothing' ? 'skipped' : isOnDisk ? 'staged' : 'pending';
     const task = newTask({ nodeId, address: addresses.get(nodeId) ?? '', from, to, phase });
-    return [{ ...task, ...secrets, stateBefore: state }];
+    return [{ ...task, ...secrets, stateBefore: state, ...(report?.web && { webBefore: report.web }) }];
   });
 }

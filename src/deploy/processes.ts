@@ -4,7 +4,7 @@ import type { ReleaseSettings } from '../ports/deployment.ts';
 import type { NodeInfo } from '../ports/membership.ts';
 import { type InstanceState, type InstanceSummary, type ServiceSpec, webProcess } from '../ports/services.ts';
 import type { InstanceReport } from '../services/messages.ts';
-import { matchesPlacement } from '../services/spec.ts';
+import { hasProcesses, hasWeb as hasWebCommand, instanceStopMs, matchesPlacement } from '../services/spec.ts';
 
 type Processes = NonNullable<ReleaseSettings['processes']>;
 /** Undefined for a release that the definition does not know. */
@@ -12,20 +12,17 @@ type Release = Pick<ReleaseSettings, 'processes'> | undefined;
 
 const onlyWeb: Processes = { [webProcess]: { count: 1 } };
 
-/** Returns the settings that cover all processes and schedules. A host stops them together, so the longest stop counts. */
+/** Returns the settings that cover all processes and schedules. */
 export function partsOf(spec: ServiceSpec): Pick<ReleaseSettings, 'stopMs' | 'processes' | 'schedule'> {
-  const others = Object.entries(spec.processes ?? {});
-  const runsWeb = spec.run.length > 0 || spec.unit !== undefined;
-  const processes: Processes = runsWeb
+  const processes: Processes = hasWebCommand(spec)
     ? { [webProcess]: { count: 1, ...(spec.web?.hosts && { hosts: spec.web.hosts }) } }
     : {};
-  for (const [name, { count, hosts, singleton }] of others)
+  for (const [name, { count, hosts, singleton }] of Object.entries(spec.processes ?? {}))
     processes[name] = { count, ...(hosts && { hosts }), ...(singleton && { singleton }) };
-  const isPlain = runsWeb && others.length === 0 && spec.web?.hosts === undefined;
   const schedule = Object.entries(spec.schedule ?? {}).map(([name, { run: _, ...rest }]) => [name, rest]);
   return {
-    stopMs: Math.max(spec.stopMs, ...others.map(([, { stopMs }]) => stopMs)),
-    ...(!isPlain && { processes }),
+    stopMs: instanceStopMs(spec),
+    ...(hasProcesses(spec) && { processes }),
     ...(schedule.length > 0 && { schedule: Object.fromEntries(schedule) }),
   };
 }

@@ -33,7 +33,13 @@ export interface InstanceObservation extends HostObservation {
   installed?: ReleaseRef;
   /** The state from that report, or else from the heartbeat. Absent if the node is offline. */
   instanceState?: InstanceState;
+  /** The state of `web` alone, if it differs. */
+  webState?: InstanceState;
 }
+
+/** Only `web` serves, so a host whose worker crashes still does, and a host without `web` never does. */
+export const observedWeb = (node: InstanceObservation | undefined): InstanceState | undefined =>
+  node?.webState ?? node?.instanceState;
 
 /** Whether the host responds. For one that was not polled, its heartbeat decides. */
 export function hostResponds(node: InstanceObservation | undefined): boolean {

@@ -1,5 +1,6 @@
 /** Every reason why a deployment cannot begin, each with its remedy (P8). Pure. */
 
+import { deployCommand } from '../base/service-names.ts';
 import { outdatedPart } from '../cluster/control/targets.ts';
 import { servicesProtocol } from '../cluster/update/features.ts';
 import { refusal } from '../cluster/update/refusals.ts';
@@ -7,13 +8,16 @@ import type { Refusal } from '../cluster/update/request.ts';
 import type { NodeInfo } from '../ports/membership.ts';
 import { emptyRelease } from '../services/base-directory.ts';
 import { matchesPlacement } from '../services/spec.ts';
-import { type Definition, findRelease } from './definition.ts';
+import { type Definition, findRelease, type KnownRelease } from './definition.ts';
 import { refuseFormat } from './format.ts';
 import { hasInstance, summaryOf } from './hosts.ts';
 import { changeOn, type DeployInput, isUsersDeploy, jobsOf, releaseFor, scopeOfInput } from './input.ts';
 import { refuseOldSecrets } from './secrets/recovered.ts';
 import type { PlannedHost } from './service-api.ts';
 import { answerAdvice, nameSome } from './task-rules.ts';
+import { webProcess } from '../ports/services.ts';
+import { refuseProcessHosts, refuseRestart } from './plan-processes.ts';
+import { selects, summarisedWeb } from './processes.ts';
 
 /** The first contract of the host package that runs services. */
 const servicesContract = 2;
@@ -76,11 +80,13 @@ export function refuseDeployment(input: DeployInput, order: PlannedHost[]): Refu
     .flatMap((node) => refuseHost(input, node));
   // New secrets need at least one trial, unless nothing runs.
   if (request.action === 'secrets') return order.length === 0 ? [] : [...refusePlacement(input, order), ...ofHosts];
+  const ofPlacement = refusePlacement(input, order);
   const found = [
     ...refuseRelease(input),
     ...refuseWorkersRelease(input, order),
     ...members.filter(({ nodeId }) => does.has(nodeId)).flatMap(refusePackage),
-    ...refusePlacement(input, order),
+    ...(ofPlacement.length > 0 ? ofPlacement : refuseProcessHosts(input, order)),
+    ...(input.definition?.stopped === true ? [] : refuseRestart(input, order)),
     ...ofHosts,
   ];
   const hasWork = jobsOf(input, order).length > 0 || request.options?.answer !== undefined;
@@ -153,8 +159,11 @@ function refuseRelease({ request, blocked, target, sources, definition, reports 
       : [];
   }
   if (blocked !== null && options?.again !== true && blocked.buildHash !== definition?.current) {
-    const command = action === 'deploy' ? 'deploy' : `rollback ${service} ${blocked.buildHash.slice(0, 12)}`;
-    const next = `deploy a fixed release, or try this one once more: \`claudecluster ${command} --again\``;
+    const command =
+      action === 'deploy'
+        ? deployCommand(service, '--again')
+        : `\`claudecluster rollback ${service} ${blocked.buildHash.slice(0, 12)} --again\``;
+    const next = `deploy a fixed release, or try this one once more: ${command}`;
     // A release that has failed must not run again (P10).
     return [refusal('quarantined', null, `${name} is blocked: ${blocked.why}`, 'a release that is not blocked', next)];
   }
@@ -171,7 +180,7 @@ function refuseRelease({ request, blocked, target, sources, definition, reports 
       null,
       `no responding host has ${name} on its disk`,
       'a copy of the release',
-      'upload it again with `claudecluster deploy`',
+      `upload it again with ${deployCommand(service)}`,
     ),
   ];
 }
@@ -190,9 +199,8 @@ function refuseWorkersRelease(
   )
     return [];
   const seen = `only workers have ${service} ${version}, and no recorded deployment brought it`;
-  return [
-    refusal('release-invalid', null, seen, 'a release that a user uploaded', 'upload it with `claudecluster deploy`'),
-  ];
+  const next = `upload it with ${deployCommand(service)}`;
+  return [refusal('release-invalid', null, seen, 'a release that a user uploaded', next)];
 }
 
 function refusePlacement({ request, hosts, members, stragglers }: DeployInput, order: PlannedHost[]): Refusal[] {
@@ -228,7 +236,7 @@ function refuseHost(input: DeployInput, node: NodeInfo): Refusal[] {
   const report = input.reports.get(nodeId);
   const isOnDisk = report?.staged.includes(releaseFor(input, report)) === true;
   if (isOriginal === true && !isOnDisk && action !== 'restart') {
-    const next = 'upload that code with `claudecluster deploy`';
+    const next = `upload that code with ${deployCommand(service)}`;
     return [refusal('no-way-back', nodeId, 'its adopted code is no longer on its disk', 'the adopted release', next)];
   }
   const facts = input.facts.get(nodeId);
@@ -280,13 +288,17 @@ function refusePort({ target, others }: DeployInput, node: NodeInfo): Refusal[] 
   const { port } = target.settings;
   const isPlaced = ({ adopted }: Definition, hosts: Definition['hosts']): boolean =>
     matchesPlacement(hosts, node) && (adopted?.some(({ nodeId }) => nodeId === node.nodeId) ?? true);
-  const owner = others.find(
-    (other) =>
-      (findRelease(other, other.current)?.settings.port === port && isPlaced(other, other.hosts)) ||
-      (other.running?.port === port && isPlaced(other, other.running.hosts)) ||
-      (hasInstance(node, other.name) && summaryOf(node, other.name)?.port === port),
-  );
-  if (port === null || owner === undefined) return [];
+  const hasPort = (release: KnownRelease | undefined): boolean => selects(release?.settings, webProcess, node);
+  const owner = others.find((other) => {
+    const [current, summary] = [findRelease(other, other.current), summaryOf(node, other.name)];
+    return (
+      (current?.settings.port === port && isPlaced(other, other.hosts) && hasPort(current)) ||
+      // A deployment puts its target first among the releases.
+      (other.running?.port === port && isPlaced(other, other.running.hosts) && hasPort(other.releases[0])) ||
+      (hasInstance(node, other.name) && summary?.port === port && summarisedWeb(summary) !== 'absent')
+    );
+  });
+  if (port === null || owner === undefined || !hasPort(target)) return [];
   return [
     refusal(
       'port',

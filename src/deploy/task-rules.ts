@@ -1,5 +1,6 @@
 /** The meaning of a task in a deployment, and its time limits. Pure. */
 
+import { deployCommand } from '../base/service-names.ts';
 import type { UpdateOptions } from '../cluster/update/options.ts';
 import type { Deployment, ReleaseTiming } from '../ports/deployment.ts';
 import { commitMarginMs, type Rollout } from '../rollout/record.ts';
@@ -93,9 +94,10 @@ export function limitsOf({
 
 /** Returns the command that repeats this deployment, in backticks. */
 export function commandOf(record: DeploymentRecord): string {
-  const { action } = record.deployment;
-  if (action === 'deploy') return '`claudecluster deploy`';
+  const { action, process } = record.deployment;
+  if (action === 'deploy') return deployCommand(record.service);
   if (action === 'secrets') return 'your `claudecluster secrets` command';
+  if (process !== undefined) return `\`claudecluster restart ${record.service} --process ${process}\``;
   const release = action === 'rollback' ? ` ${record.target.buildHash.slice(0, 12)}` : '';
   return `\`claudecluster ${action === 'remove' ? 'services remove' : action} ${record.service}${release}\``;
 }

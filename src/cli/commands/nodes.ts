@@ -7,6 +7,9 @@ import { asClusterError, ClusterError } from '../../errors.ts';
 import { type Register, refuseUnknownSubcommand, withGlobals, withVia } from '../register.ts';
 import { labelNode, listNodes } from './node-labels.ts';
 import { deliverToken } from './token.ts';
+import { confirmRemoval } from '../services/removal-warning.ts';
+
+const yesHelp = 'move its singletons without confirmation (default: warn, and ask on a terminal)';
 
 export const register: Register = (program) => {
   const nodes = program.command('nodes').description('list, label, approve, remove and replace nodes');
@@ -30,6 +33,7 @@ export const register: Register = (program) => {
     .description('permanently remove a failed node from the cluster')
     .argument('<NODE>', 'node name, as shown by `status`')
     .option('--dead', 'remove and disconnect the node even if it still responds (default: refuse)')
+    .option('--yes', yesHelp)
     .examples('claudecluster nodes remove n4')
     .addHelpText('after', '\nTo remove a running node, run `claudecluster leave` on its host.')
     .runs(remove);
@@ -37,6 +41,7 @@ export const register: Register = (program) => {
     .description('permanently remove a failed node and print a join token for a replacement with the same role')
     .argument('<DEAD>', 'name of the failed node, as shown by `status`')
     .requiredOption('--with <node>', 'name of the replacement node; only it can use the token (required)')
+    .option('--yes', yesHelp)
     .examples('claudecluster nodes replace n2 --with n4 | ssh n4 claudecluster join 10.0.0.1 --token-file -')
     .runs(replace);
 };
@@ -44,9 +49,11 @@ export const register: Register = (program) => {
 /** Lifetime of the replacement's join token, in ms. */
 const replacementTtlMs = 3_600_000;
 
-async function replace(ctx: Context, dead: string, options: GlobalOptions & { with: string }): Promise<ExitCode> {
+async function replace(ctx: Context, dead: string, options: GlobalOptions & { with: string; yes?: boolean }): Promise<ExitCode> {
   const node = options.with;
-  return withSession(ctx, options, async ({ control }) => {
+  return withSession(ctx, options, async (session) => {
+    const { control } = session;
+    if (!(await confirmRemoval(ctx, session, dead, options))) return exit.done;
     const { removed = 'worker' } = await control.changeMembers({ do: 'remove', node: dead, dead: false }, ctx.user);
     const token = { do: 'create-token', role: removed, node, uses: 1, ttlMs: replacementTtlMs } as const;
     const made = await control.changeMembers(token, ctx.user).catch((cause: unknown) => {
@@ -71,9 +78,10 @@ async function replace(ctx: Context, dead: string, options: GlobalOptions & { wi
   });
 }
 
-async function remove(ctx: Context, node: string, options: GlobalOptions & { dead?: boolean }): Promise<ExitCode> {
-  return withSession(ctx, options, async ({ control }) => {
-    const { removed } = await control.changeMembers({ do: 'remove', node, dead: options.dead === true }, ctx.user);
+async function remove(ctx: Context, node: string, options: GlobalOptions & { dead?: boolean; yes?: boolean }): Promise<ExitCode> {
+  return withSession(ctx, options, async (session) => {
+    if (!(await confirmRemoval(ctx, session, node, options))) return exit.done;
+    const { removed } = await session.control.changeMembers({ do: 'remove', node, dead: options.dead === true }, ctx.user);
     return printResult(ctx, options, { nodeId: node, removed }, [
       line(`${removed} ${node} was removed from the cluster`),
     ]);

@@ -60,7 +60,8 @@ export function changeNamedService(
     service: checkServiceName(service),
     ...(release === undefined ? {} : { release }),
   });
-  return changeService(ctx, { action, args: [service, release], service, prepare }, options);
+  const only = options.process === undefined ? [] : ['--process', options.process];
+  return changeService(ctx, { action, args: [service, release, ...only], service, prepare }, options);
 }
 
 export async function changeService(ctx: Context, change: ServiceChange, options: ChangeOptions): Promise<ExitCode> {

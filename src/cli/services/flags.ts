@@ -7,6 +7,7 @@ import type { CliCommand } from '../register.ts';
 import { withGlobals, withVia } from '../register.ts';
 import type { RolloutOptions } from '../rollout.ts';
 import { updateOptionsOf } from '../update-flags.ts';
+import { isPartName, partNameRule } from '../../base/service-names.ts';
 
 export interface ChangeOptions extends RolloutOptions {
   again?: boolean;
@@ -14,6 +15,7 @@ export interface ChangeOptions extends RolloutOptions {
   keepData?: boolean;
   acceptOld?: boolean;
   summary?: string;
+  process?: string;
 }
 
 export function withChangeFlags(command: CliCommand, ...exampleLines: string[]): CliCommand {
@@ -45,7 +47,14 @@ export function withRolloutFlags(command: CliCommand): CliCommand {
 
 /** Only the given flags are sent, because the cluster has the defaults. Throws ClusterError 'usage'. */
 export function deployOptionsOf(given: ChangeOptions): DeployOptions {
-  const { onFailure, canary, canaryFor, again, answer, keepData, acceptOld } = given;
+  const { onFailure, canary, canaryFor, again, answer, keepData, acceptOld, process } = given;
+  if (process !== undefined && !isPartName(process)) {
+    throw new ClusterError('usage', 'invalid name of a process', {
+      seen: JSON.stringify(process),
+      wanted: partNameRule,
+      next: 'name the process as the manifest does, such as worker; all its replicas restart',
+    });
+  }
   if (answer !== undefined && answer !== 'done' && answer !== 'again') {
     throw new ClusterError('usage', 'invalid answer', {
       seen: `"${answer}"`,
@@ -59,6 +68,7 @@ export function deployOptionsOf(given: ChangeOptions): DeployOptions {
     ...(answer ? { answer } : {}),
     ...(keepData ? { keepData } : {}),
     ...(acceptOld ? { acceptOld } : {}),
+    ...(process ? { process } : {}),
   };
 }
 

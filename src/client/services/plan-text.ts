@@ -4,6 +4,7 @@ import { formatBytes } from '../duration.ts';
 import { type Line, line, releaseText, span, table } from '../render/text.ts';
 import { refusalLines } from '../render/update-plan.ts';
 import { actionText, hostsText, listText, realRelease, secondsText, versionText } from './words.ts';
+import { webProcess } from '../../ports/services.ts';
 
 /** The plan of a deployment as the command line and MCP present it. */
 export interface ShownPlan extends DeployPlan {
@@ -18,7 +19,7 @@ export function deployPlanLines(
 ): Line[] {
   if (plan.unchanged) return [...unchangedLines(plan), ...plan.notes.map(noteLine)];
   const isRefused = plan.refusals.length > 0;
-  const rows = isRefused ? [] : [...intentLines(plan), ...stepLines(plan, options), ...dataLines(plan, options)];
+  const rows = isRefused ? [] : [...intentLines(plan), ...processLines(plan), ...stepLines(plan, options), ...dataLines(plan, options)];
   rows.push(...plan.notes.map(noteLine));
   if (detailed && plan.order.length > 0) rows.push([], ...detailLines(plan));
   if (!isRefused) return rows;
@@ -42,6 +43,17 @@ function intentLines(plan: DeployPlan): Line[] {
   const retired = hostsThat(plan, 'retire');
   if (retired && plan.action !== 'remove') rows.push(line(`Then it stops running on ${retired}.`));
   return [...rows, ...laterLines(plan)];
+}
+
+/** "  worker  2 each on host2 and host3" */
+function processLines({ action, processes = [] }: DeployPlan): Line[] {
+  if (action === 'restart' || action === 'secrets') return [];
+  const width = Math.max(...processes.map(({ name }) => name.length));
+  return processes.map(({ name, count, singleton, hosts }) => {
+    const [each, oneOf] = hosts.length > 1 ? [' each', 'one of '] : ['', ''];
+    const where = singleton ? `singleton, on ${oneOf}` : `${count}${each} on `;
+    return [span(`  ${name.padEnd(width)}  `, 'bold'), span(where + (listText(hosts) || 'no host'))];
+  });
 }
 
 function laterLines(plan: DeployPlan): Line[] {
@@ -96,6 +108,7 @@ function intentText(plan: DeployPlan): string {
       ? `will restart with the changed secrets on ${hosts}.`
       : 'will get the changed secrets without a restart.';
   if (hosts === '') return action === 'rollback' ? `will be set to ${versionText(target)}.` : 'restarts on no host.';
+  if (plan.process !== undefined) return `will restart its process ${plan.process} on ${hosts}.`;
   if (action !== 'deploy' && action !== 'rollback') return `will ${action} on ${hosts}.`;
   if (plan.isNew) return `is new. It will run on ${hosts}.`;
   const before = plan.order.flatMap(({ from, does }) => (does === 'change' && realRelease(from)) || []);
@@ -115,10 +128,12 @@ function detailLines(plan: DeployPlan): Line[] {
     line(releaseText(realRelease(from))),
     line(actions[does] ?? does),
   ]);
+  const hasWeb = plan.processes?.some(({ name }) => name === webProcess) ?? true;
+  const serving = hasWeb ? `; ${hostsText(plan.keepServing)} will keep serving` : '';
   return [
     ...table(['#', 'HOST', 'STATE', 'CURRENT', 'ACTION'], rows, '  '),
     [],
-    line(`${hostsText(plan.atOnce)} at a time; ${hostsText(plan.keepServing)} will keep serving.`),
+    line(`${hostsText(plan.atOnce)} at a time${serving}.`),
     [span('Plan hash: '), span(plan.planHash, 'bold')],
   ];
 }

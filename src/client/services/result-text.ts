@@ -83,7 +83,7 @@ function resultOf(record: UpdateRecord, task: NodeTask): Line[] {
         task.direction === 'back' ? revertedLine(record, task) : [span('✓ ', 'good'), span(doneText(record, task))],
       ];
     case 'skipped':
-      return [line('no change needed', 'dim')];
+      return [line(record.deployment?.process ? `does not run ${record.deployment.process}` : 'no change needed', 'dim')];
     case 'rolled-back':
       return [...why, line(rolledBackText(record, task))];
     case 'failed':
@@ -194,6 +194,10 @@ function successText({ service, target, tasks, deployment }: UpdateRecord, now: 
       ? 'Its data and environment files'
       : 'Environment files, and state outside `data`,';
     return `${service} is removed. ${kept} stay on the hosts.`;
+  }
+  if (deployment?.process !== undefined) {
+    const restarted = tasks.filter(({ phase }) => phase === 'committed');
+    return `${deployment.process} of ${service} was restarted on ${hostsText(restarted.length)}.`;
   }
   const done = tasks.filter(({ to, phase }) => to !== emptyRelease && (phase === 'committed' || phase === 'skipped'));
   // Offline hosts have no task, and retired hosts no longer count.

@@ -1,7 +1,7 @@
 /** The instances of services in a node's record: how they are read, how large they get, and what they prevent. */
 import { z } from 'zod';
 import { isBuildHash } from '../../base/build-hash.ts';
-import { isPartName, isServiceName } from '../../base/service-names.ts';
+import { deployCommand, isPartName, isServiceName } from '../../base/service-names.ts';
 import { ClusterError } from '../../errors.ts';
 import { crashCounting, type InstanceSummary, instanceStates, webProcess } from '../../ports/services.ts';
 
@@ -135,7 +135,7 @@ export function refuseWithServices(nodeId: string, services: string[], others: s
   if (first === undefined) return;
   const hosts = others.length > 10 ? 'list the other nodes under `hosts`' : `set \`hosts: [${others.join(', ')}]\``;
   const move =
-    others.length === 0 ? '' : `${hosts} in the claudecluster.yaml of ${first} and run \`claudecluster deploy\`, or `;
+    others.length === 0 ? '' : `${hosts} in the claudecluster.yaml of ${first} and run ${deployCommand(first)}, or `;
   const rest = services.length === 1 ? '' : `; do the same for ${services.slice(1).join(', ')}`;
   throw new ClusterError('refused', `${nodeId} still runs ${services.join(', ')}`, {
     nodeId,

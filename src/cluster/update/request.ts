@@ -91,6 +91,7 @@ export type RefusalCode =
   | 'plan-changed'
   // Only for deployments.
   | 'no-hosts'
+  | 'unknown-process'
   | 'port'
   | 'requires'
   | 'env-file'

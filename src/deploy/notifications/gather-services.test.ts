@@ -190,3 +190,30 @@ it('damage is notified once for each host, without names of files, and again aft
   );
   expect(JSON.stringify(await sent())).not.toContain('SECRET');
 });
+
+it('a singleton whose host stays silent is notified once across leaders, and so is the end of that', async () => {
+  const { shop, leadFor, sent, types } = await setUp();
+  const setBeat = (nodeId: string, state: string) => Object.assign(shop, { singletons: [{ name: 'beat', nodeId, state }] });
+  setBeat('w1', 'unknown');
+  await leadFor(10_000);
+  expect(await types()).toEqual([]);
+  await leadFor(30_000);
+  await leadFor(30_000);
+  setBeat('w2', 'healthy');
+  await leadFor(1);
+  expect(await sent()).toMatchObject([
+    { type: 'service.singleton-unknown', text: expect.stringContaining('nodes remove w1'), data: { process: 'beat' } },
+    { type: 'service.singleton-known', text: 'the state of beat of shop is known again: it is healthy on w2' },
+  ]);
+});
+
+it.each([
+  ['web', 'connection refused', 'web: connection refused'],
+  ['worker', 'worker.2: exit code 1', 'worker.2: exit code 1'],
+])('the notification about an unhealthy instance names the process %s', async (name, reason, shown) => {
+  const { shop, leadFor, sent } = await setUp();
+  const processes = [{ name, state: 'unhealthy' as const, count: 1, healthy: 0 }];
+  shop.nodes = instances(1, 'unhealthy').map((node) => ({ ...node, reason, processes }));
+  await leadFor(60_000);
+  expect(await sent()).toMatchObject([{ text: expect.stringContaining(`(w0: ${shown})`), data: { process: name } }]);
+});

@@ -1,0 +1,30 @@
+/** Warns before the removal of a node moves its singletons, because the cluster then trusts that the host is off. */
+
+import type { Context, GlobalOptions } from '../../client/context.ts';
+import { listText } from '../../client/services/words.ts';
+import type { Session } from '../../client/session.ts';
+
+/**
+ * Returns false if the user declines. Scripts have always removed nodes without a flag, so only a terminal is asked.
+ */
+export async function confirmRemoval(
+  ctx: Context,
+  { services }: Pick<Session, 'services'>,
+  nodeId: string,
+  { yes, json }: GlobalOptions & { yes?: boolean },
+): Promise<boolean> {
+  // A cluster that is too old for services has no singletons, and the removal reports any other error itself.
+  const views = await services.list().catch(() => []);
+  const held = views.flatMap(({ name: service, singletons = [] }) =>
+    singletons.filter((one) => one.nodeId === nodeId && one.state === 'unknown').map(({ name }) => `${name} of ${service}`),
+  );
+  if (held.length === 0) return true;
+  const [singleton, it] = held.length === 1 ? ['singleton', 'it'] : ['singletons', 'each'];
+  await ctx.stderr.write(
+    `Warning: ${nodeId} may still run the ${singleton} ${listText(held)}, and the removal starts ${it} on another host. ` +
+      `${nodeId} must be off for good: if it still runs or boots again, ${it} runs twice.\n`,
+  );
+  if (yes || json || !ctx.canAsk || (await ctx.ask(`Is ${nodeId} off for good? [y/N] `))) return true;
+  await ctx.stderr.write('Cancelled. No node was removed.\n');
+  return false;
+}
