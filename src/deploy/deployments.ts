@@ -19,7 +19,7 @@
  *
  * The data that they pass to each other is defined in record.ts, input.ts, definition.ts and task-rules.ts.
  *
- * Some deployments also use plan-job.ts and change-job.ts (jobs), secrets/, and
+ * Some deployments also use plan-job.ts and change-job.ts (jobs), plan-processes.ts and assignments/, secrets/, and
  * adopted.ts. Between deployments, reconcile.ts, repair.ts, unblock.ts and last-resort.ts tend the hosts. Clients get
  * views.ts, route.ts and staging.ts through service-api.ts. The same loop runs schedules/scheduler.ts.
  */
@@ -56,6 +56,7 @@ import type { ServiceControl } from './service-api.ts';
 import { createServiceJournal, type ServiceJournal } from './service-journal.ts';
 import { storedForm } from './stored-form.ts';
 import { listServices, showService } from './views.ts';
+import { createAssignmentReader, usesAssignments } from './assignments/stored.ts';
 
 export interface Deployments {
   control: ServiceControl;
@@ -97,6 +98,7 @@ export function createDeployments(ports: DeploymentsDeps): Deployments {
     journalOf,
     definitions: createDefinitionReader(store),
     labels: createLabelReader(store),
+    assignments: createAssignmentReader(store),
   };
 
   const scheduler = createScheduler(deps);
@@ -110,7 +112,7 @@ export function createDeployments(ports: DeploymentsDeps): Deployments {
   /** One round makes three reads, and one each for labels and schedules, whatever the number of services (P12). */
   const tendAll = async (signal: AbortSignal, kind: 'poll' | undefined): Promise<void> => {
     const [definitions, nodes] = await Promise.all([deps.definitions(), readNodes(deps, kind)]);
-    const usesLabels = definitions.some(({ hosts }) => hosts.labels !== undefined);
+    const usesLabels = definitions.some((one) => one.hosts.labels !== undefined || usesAssignments(one));
     const members = usesLabels ? withLabels(nodes, await deps.labels()) : nodes;
     const services = servicesOf(definitions, members);
     for (const [name, deployer] of deployers) if (!services.has(name) && deployer.isIdle()) deployers.delete(name);

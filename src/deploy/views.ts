@@ -17,16 +17,25 @@ import { viewSchedules } from './schedules/views.ts';
 import type { InstanceView, ServiceDetail, ServiceReleaseRow, ServiceView } from './service-api.ts';
 import { answerAdvice, nameSome } from './task-rules.ts';
 import { reportedOutages } from './unblock.ts';
+import type { Assignments } from './assignments/stored.ts';
+import { processNotes, singletonViews } from './assignments/views.ts';
+import { singletonsOf, summarisedWeb } from './processes.ts';
 
 export async function listServices(deps: GatherDeps): Promise<ServiceView[]> {
   const definitions = (await deps.definitions()).filter(({ removedAt }) => removedAt === null);
   const members = definitions.length === 0 ? [] : await readMembers(deps);
+  const assignments = await readAssignments(deps, definitions);
   return Promise.all(
     definitions.map(async (one) => ({
-      ...viewOf(one, members, one.running === null ? null : await deps.journalOf(one.name).current()),
+      ...viewOf(one, members, one.running === null ? null : await deps.journalOf(one.name).current(), assignments),
       ...(await viewSchedules(deps, one)),
     })),
   );
+}
+
+async function readAssignments(deps: GatherDeps, definitions: Definition[]): Promise<Map<string, Assignments>> {
+  const hasSingletons = (one: Definition): boolean => singletonsOf(findRelease(one, one.current)?.settings).length > 0;
+  return definitions.some(hasSingletons) ? deps.assignments() : new Map();
 }
 
 export async function showService(deps: GatherDeps, definition: Definition): Promise<ServiceDetail> {
@@ -48,15 +57,18 @@ export async function showService(deps: GatherDeps, definition: Definition): Pro
       failure: entry?.evidence ?? last?.failure ?? null,
     };
   });
-  const view = { ...viewOf(definition, members, running), ...(await viewSchedules(deps, definition)) };
+  const assignments = await readAssignments(deps, [definition]);
+  const view = { ...viewOf(definition, members, running, assignments), ...(await viewSchedules(deps, definition)) };
   return { ...view, releases, deployments: records.map(summariseDeployment) };
 }
 
-export function viewOf(definition: Definition, members: NodeInfo[], running: DeploymentRecord | null): ServiceView {
+export function viewOf(definition: Definition, members: NodeInfo[], running: DeploymentRecord | null, assignments?: Map<string, Assignments>): ServiceView {
   const { name, hosts, stopped, last } = definition;
   const current = findRelease(definition, definition.current);
   const included = new Set(manageable(scopeOf(definition), members));
+  const singletons = singletonViews(definition, members, assignments?.get(name));
   const notes = [
+    ...processNotes(definition, members, singletons),
     ...adoptionNotes(scopeOf(definition), members),
     ...formatNotes(definition, members),
     ...localRollbackNotes(definition, members),
@@ -74,6 +86,7 @@ export function viewOf(definition: Definition, members: NodeInfo[], running: Dep
       .filter((node) => hasInstance(node, name) || isPlaced(node))
       .map((node) => instanceOf(definition, node)),
     deployment: running === null ? last : summariseDeployment(running),
+    ...(singletons.length > 0 && { singletons }),
     ...(notes.length > 0 ? { notes } : {}),
   };
 }
@@ -121,15 +134,17 @@ function instanceOf(definition: Definition, node: NodeInfo): InstanceView {
     lastCrash = '',
     damaged,
     damage = '',
+    processes,
   } = summary;
   return {
     nodeId,
     healthy: state === 'healthy',
     state,
-    url: port === undefined ? null : `http://${address.replace(/:\d+$/, '')}:${port}`,
+    url: port === undefined || summarisedWeb(summary) === 'absent' ? null : `http://${address.replace(/:\d+$/, '')}:${port}`,
     reason: state === 'healthy' ? '' : reason,
     release: { buildHash: release, version, gitCommit: findRelease(definition, release)?.version.gitCommit ?? '' },
     onTrial,
+    ...(processes && { processes }),
     ...(restarts > 0 && { restarts, lastCrash }),
     ...(restarts >= crashCounting.loop && state !== 'stopped' && { crashLoop: true }),
     ...(damaged !== undefined && { damaged, damage }),

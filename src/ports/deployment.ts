@@ -46,6 +46,8 @@ export interface Deployment {
   process?: string;
   /** A known release of the service needs an `Assignment` on its hosts. */
   assigns?: true;
+  /** If only some hosts have `web`: how many of those change at once. */
+  webAtOnce?: number;
   /** For 'remove': the `data` directories stay on the hosts. */
   keepData?: true;
   /** The local rollbacks that hosts reported at the start. */
@@ -91,8 +93,8 @@ export type ReleaseSettings = ReleaseTiming &
 export interface InstanceNotes {
   /** The state of the instance before this task changed it. */
   stateBefore?: InstanceState;
-  /** Its `web` was healthy then, although another process was not. */
-  servedBefore?: true;
+  /** That of `web` alone, 'absent' on a host without it. Absent if the release had only `web`. */
+  webBefore?: InstanceState;
   /** For a service with secrets: the revision that the host had committed. */
   secretsBefore?: string;
   /** The release listens only on loopback, unlike the one before it. */

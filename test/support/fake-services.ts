@@ -12,7 +12,7 @@ import type { TrialView } from '../../src/ports/agent.ts';
 import type { Clock } from '../../src/ports/clock.ts';
 import type { Logger } from '../../src/ports/logger.ts';
 import type { NodeInfo } from '../../src/ports/membership.ts';
-import type { Adoption, InstanceState, JobKind, ServiceSpec } from '../../src/ports/services.ts';
+import type { Adoption, Assignment, InstanceState, JobKind, ProcessSpec, ProcessSummary, ServiceSpec } from '../../src/ports/services.ts';
 import { isEnded } from '../../src/rollout/record.ts';
 import { emptyRelease, emptyReleaseRef } from '../../src/services/base-directory.ts';
 import type {
@@ -30,6 +30,7 @@ import type {
 } from '../../src/services/messages.ts';
 import { secretDigest } from '../../src/services/secrets/revisions.ts';
 import { steppedClock } from './stepped-clock.ts';
+import { hasProcesses, selectProcesses } from '../../src/services/spec.ts';
 
 interface Instance {
   installed: string;
@@ -43,6 +44,9 @@ interface Instance {
   drainsSinceMs: number | null;
   lastResort: boolean;
   localRollback?: { id: string; release: string };
+  assignment?: Assignment;
+  /** When each singleton that was told to stop has ended. */
+  endsMs: Map<string, number>;
 }
 
 type Commands = { [C in InstanceCommand]: (request: InstanceCommands[C]['request']) => unknown };
@@ -53,8 +57,11 @@ const noJob: JobStatus = { state: 'none', why: '', lines: [], lineCount: 0 };
 
 class FakeHost {
   online = true;
-  /** The versions and the revisions of secrets that crash on this host. */
+  /** The versions, the revisions of secrets, and the processes of a version ("2 worker") that crash on this host. */
   broken = new Set<string>();
+  singletonStopMs = 0;
+  /** The latest `operate`. */
+  operation: InstanceCommands['operate']['request'] | undefined;
   excuse: ExternalCause | null = null;
   heldBy: InstanceReport['heldBy'] = null;
   info: Partial<NodeInfo> = {};
@@ -96,6 +103,7 @@ class FakeHost {
       secrets: { installed: '', committed: '', stored: new Set(['']) },
       drainsSinceMs: null,
       lastResort: false,
+      endsMs: new Map(),
     };
     this.instances.set(service, instance);
     return instance;
@@ -110,6 +118,7 @@ class FakeHost {
     const { installed: running, committed } = one.secrets;
     return {
       state,
+      ...(this.processesOf(one) && { web: this.webOf(one) }),
       installed,
       trial,
       lastRollback: lastRollback && { ...lastRollback, ...this.verdict },
@@ -200,9 +209,18 @@ class FakeHost {
         this.heldBy = null;
       },
       rollback: () => this.rollBack(one, 'leader'),
-      operate: ({ updateId, action }) => {
-        checkHold(updateId);
-        this.run(one, one.installed, action === 'stop');
+      operate: (request) => {
+        checkHold(request.updateId);
+        this.operation = request;
+        this.run(one, one.installed, request.action === 'stop');
+      },
+      assign: (given) => {
+        const { epoch, sequence } = one.assignment ?? given;
+        if (given.epoch > epoch || (given.epoch === epoch && given.sequence >= sequence))
+          this.change(one, { assignment: given });
+        const stored = one.assignment ?? given;
+        const held = new Set([...stored.singletons, ...this.singletons(service)]);
+        return { assigned: [stored.epoch, stored.sequence], held: [...held] };
       },
       remove: ({ keepData }) => {
         if (keepData !== true) delete this.facts.data;
@@ -214,6 +232,7 @@ class FakeHost {
   node(nodeId: string): NodeInfo {
     const services = [...this.instances.keys()].map((name) => {
       const { installed, release, state, trial, secrets, adopted, outageIn, localRollback, staged } = this.report(name);
+      const { assignment } = this.instance(name);
       const more = {
         secrets: secrets?.installed,
         adopted,
@@ -222,6 +241,8 @@ class FakeHost {
         // A test damages the installed release by taking it out of `staged`.
         ...(!staged.includes(installed) && { damaged: [installed], damage: 'server.js has different content' }),
         lastResort: this.instance(name).lastResort || undefined,
+        processes: this.processesOf(this.instance(name)),
+        assigned: assignment && [assignment.epoch, assignment.sequence],
       };
       return [
         name,
@@ -249,11 +270,48 @@ class FakeHost {
     const nowMs = this.clock.nowMs();
     if (one.drainsSinceMs !== null && !one.lastResort)
       return { ...this.readiness, state: 'draining', forMs: nowMs - one.drainsSinceMs };
-    const state = one.lastResort || this.stateOf(one) === 'healthy' ? 'in' : 'out';
+    const state = one.lastResort || this.webOf(one) === 'healthy' ? 'in' : 'out';
     return { ...this.readiness, state, forMs: Math.max(0, nowMs - one.startedMs - startMs) };
   }
 
-  private stateOf({ installed, stopped, startedMs, secrets }: Instance): InstanceState {
+  /** The singletons that run, or have not ended yet. */
+  singletons(service: string): string[] {
+    const one = this.instance(service);
+    const ending = [...one.endsMs].filter(([, atMs]) => atMs > this.clock.nowMs()).map(([name]) => name);
+    return [...new Set([...this.startedSingletons(one), ...ending])];
+  }
+
+  private startedSingletons(one: Instance): string[] {
+    return (this.processesOf(one) ?? []).flatMap(({ name, singleton }) => (singleton && !one.stopped ? name : []));
+  }
+
+  private change(one: Instance, changes: Partial<Instance>): void {
+    for (const name of this.startedSingletons(one)) one.endsMs.set(name, this.clock.nowMs() + this.singletonStopMs);
+    Object.assign(one, changes);
+  }
+
+  private processesOf(one: Instance): ProcessSummary[] | undefined {
+    const spec = this.releases.get(one.installed)?.spec;
+    if (spec === undefined || !hasProcesses(spec)) return undefined;
+    const { web, replicas } = selectProcesses(spec, one.assignment ?? null);
+    const shared = this.sharedStateOf(one);
+    return [...new Set([...(web ? ['web'] : []), ...replicas.map(({ process }) => process)])].map((name) => {
+      const { count = 1, singleton } = spec.processes?.[name] ?? {};
+      const state = shared === 'healthy' && this.broken.has(`${spec.version} ${name}`) ? 'unhealthy' : shared;
+      return { name, state, count, healthy: state === 'healthy' ? count : 0, ...(singleton && { singleton }) };
+    });
+  }
+
+  private webOf(one: Instance): InstanceState {
+    const processes = this.processesOf(one);
+    return processes ? (processes.find(({ name }) => name === 'web')?.state ?? 'absent') : this.sharedStateOf(one);
+  }
+
+  private stateOf(one: Instance): InstanceState {
+    return this.processesOf(one)?.some(({ state }) => state === 'unhealthy') ? 'unhealthy' : this.sharedStateOf(one);
+  }
+
+  private sharedStateOf({ installed, stopped, startedMs, secrets }: Instance): InstanceState {
     if (installed === emptyRelease) return 'absent';
     if (stopped) return 'stopped';
     if (this.clock.nowMs() - startedMs < startMs) return 'starting';
@@ -263,7 +321,7 @@ class FakeHost {
 
   run(one: Instance, installed: string, stopped = false): void {
     if (one.installed !== emptyRelease) this.stops.push({ ...this.rotationOf(one), atMs: this.clock.nowMs() });
-    Object.assign(one, {
+    this.change(one, {
       installed,
       stopped,
       drainsSinceMs: null,
@@ -291,6 +349,10 @@ class FakeHost {
     one.trial = null;
     this.heldBy = null;
   }
+}
+
+export function processSpec(more: Partial<ProcessSpec> = {}): ProcessSpec {
+  return { run: ['work'], count: 1, env: {}, health: { kind: 'process' }, limits: {}, stopMs: 1_000, ...more };
 }
 
 function releaseOf(version: string, more: Partial<ServiceSpec>): ServiceRelease {
@@ -365,6 +427,7 @@ export function fakeServices() {
     memory,
     logger,
     host,
+    hosts,
     calls,
     ...lead('h1', 1),
     elect: (leader: string, epoch: number): void => void Object.assign(world, lead(leader, epoch)),

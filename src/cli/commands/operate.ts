@@ -13,11 +13,14 @@ const descriptions = {
 export function operation(action: keyof typeof descriptions): { register: Register } {
   return {
     register(program) {
-      withChangeFlags(
+      const command = withChangeFlags(
         (action === 'stop' ? withNamedService : withService)(program.command(action)),
         `claudecluster ${action} shop`,
         `claudecluster ${action} shop --yes --json`,
-      )
+      );
+      if (action === 'restart')
+        command.option('--process <name>', 'restart only this process, on the hosts that run it (default: all)');
+      command
         .description(descriptions[action])
         .runs(onService((ctx, name, options: ChangeOptions) => changeNamedService(ctx, action, name, options)));
     },

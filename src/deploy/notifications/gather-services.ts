@@ -25,6 +25,7 @@ import {
   healthChanged,
   releaseDamaged,
 } from './service-drafts.ts';
+import { readSingletons } from './singletons.ts';
 
 export interface ServiceGatherDeps {
   store: Pick<Store, 'get' | 'list' | 'txn'>;
@@ -48,13 +49,15 @@ const reportedSchema = z.object({
   crashLoop: z.string().optional(),
   /** The nodes whose damaged release was reported. */
   damaged: z.array(z.string()).optional(),
+  /** The singletons whose unknown state was reported. */
+  unknown: z.array(z.string()).optional(),
 });
 type Reported = z.infer<typeof reportedSchema>;
 
 /** No more deployments of one service end between two polls. Their notifications fit into one transaction. */
 const recentDeployments = 8;
 /** How long a change of health must last before it is reported, ms. This hides restarts and brief recoveries. */
-const holdsMs = { unhealthy: 60_000, recovered: 30_000 };
+const holdsMs = { unhealthy: 60_000, recovered: 30_000, unknown: 30_000 };
 
 function parseReported(stored: KeyValue | undefined): Reported {
   return parseOrNull(stored?.value, reportedSchema) ?? { running: '', ended: [], unhealthy: [] };
@@ -126,30 +129,33 @@ async function readDeployments(journal: Pick<ServiceJournal, 'list' | 'get'>, be
  * the running deployments, and writes nothing.
  */
 export function createServiceGatherer({ store, deployments, clock, logger }: ServiceGatherDeps): () => Promise<void> {
-  /** When each unreported change of health began, by service and then by node and direction. */
+  /** When each unreported change of health began, by service and then by node or singleton, and direction. */
   const since = new Map<string, Map<string, number>>();
   /** Removed services whose last deployment this leader has reported. */
   const removed = new Set<string>();
 
-  const readHealth = (view: ServiceView, before: readonly string[]) => {
+  const readHealth = (view: ServiceView, before: Reported) => {
     const nowMs = clock.nowMs();
-    const reported = new Set(before);
+    const reported = new Set(before.unhealthy);
     const [earlier, timers] = [since.get(view.name), new Map<string, number>()];
     since.set(view.name, timers);
-    const hasLasted = (change: keyof typeof holdsMs, { nodeId }: InstanceView): boolean => {
-      const fromMs = earlier?.get(`${nodeId} ${change}`) ?? nowMs;
-      timers.set(`${nodeId} ${change}`, fromMs);
+    const hasLasted = (change: keyof typeof holdsMs, name: string): boolean => {
+      const fromMs = earlier?.get(`${name} ${change}`) ?? nowMs;
+      timers.set(`${name} ${change}`, fromMs);
       return nowMs - fromMs >= holdsMs[change];
     };
     const known = view.nodes.filter(({ nodeId }) => reported.has(nodeId));
     const others = view.stopped ? [] : view.nodes.filter(({ nodeId }) => !reported.has(nodeId));
-    const failing = others.filter((node) => isFailing(node) && hasLasted('unhealthy', node));
-    const recovered = new Set(known.filter((node) => node.healthy && hasLasted('recovered', node)));
+    const failing = others.filter((node) => isFailing(node) && hasLasted('unhealthy', node.nodeId));
+    const recovered = new Set(known.filter((node) => node.healthy && hasLasted('recovered', node.nodeId)));
+    const singletons = readSingletons(view, before.unknown, (name) => hasLasted('unknown', name));
     return {
+      unknown: singletons.unknown,
       unhealthy: [...known.filter((node) => !recovered.has(node)), ...failing].map(({ nodeId }) => nodeId).sort(),
       drafts: [
         ...healthChanged('service.unhealthy', view, failing),
         ...healthChanged('service.recovered', view, [...recovered]),
+        ...singletons.drafts,
       ],
     };
   };
@@ -171,7 +177,7 @@ export function createServiceGatherer({ store, deployments, clock, logger }: Ser
     const { running, ended, drafts } = isReported(view, before)
       ? { ...before, drafts: [] }
       : await readDeployments(deployments.journalOf(view.name), before, view.deployment?.id ?? '');
-    const health = readHealth(view, before.unhealthy);
+    const health = readHealth(view, before);
     const record = running === '' ? null : await deployments.journalOf(view.name).get(running);
     const pause = record && deploymentPaused(record);
     const newPause = pause !== null && before.paused !== running ? [pause] : [];
@@ -186,6 +192,7 @@ export function createServiceGatherer({ store, deployments, clock, logger }: Ser
       bypassed: guards.bypassed,
       crashLoop: loop.release,
       damaged: damage.nodeIds,
+      unknown: health.unknown,
     };
     if (JSON.stringify(after) === JSON.stringify(before)) return;
     await save(view.name, stored?.modRevision ?? 0, after, [
