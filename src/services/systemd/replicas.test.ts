@@ -1,0 +1,98 @@
+/** The units of replicas, with the package's template and a stand-in for systemctl. */
+import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { dirname, join } from 'node:path';
+import { expect, it } from 'vitest';
+import { repoRoot } from '../../../test/support/cli.ts';
+import { tempDir } from '../../../test/support/temp.ts';
+import { switchLink } from '../../base/files.ts';
+import { hostPaths } from '../../host/managers/systemd/host-paths.ts';
+import type { ProcessSpec } from '../../ports/services.ts';
+import { createServiceBase } from '../base-directory.ts';
+import { readProcess } from '../guard/files.ts';
+import { addServiceRelease } from '../testing/service-tree.ts';
+import { unitFile } from './derived-unit.ts';
+import { eventFile } from './events.ts';
+import { eventsOf, replicaUnit, servicePaths } from './paths.ts';
+import { prepareReplicaStart, withReplicas } from './replicas.ts';
+import { createSystemdGuard, noReleaseWork, prepareStart } from './unit.ts';
+
+const template = join(repoRoot, 'packaging/files/systemd/claudecluster-service@.service');
+const worker: ProcessSpec = { run: ['work'], count: 1, env: {}, health: { kind: 'process' }, limits: {}, stopMs: 9_000 };
+
+function setUp() {
+  const root = tempDir('replica-units');
+  const paths = servicePaths(hostPaths(root), 'shop');
+  const override = join(root, 'claudecluster-service@shop.service.d/override.conf');
+  for (const path of [paths.base, paths.dropIns, override]) mkdirSync(dirname(path), { recursive: true });
+  writeFileSync(override, '[Service]\nExecStart=\nExecStart=/bin/web \\\n  --flag\nReadWritePaths=/srv\n');
+  createServiceBase(paths.base);
+  const install = (changes: Partial<ProcessSpec> = {}): void => {
+    const spec = { v: 2, limits: { tasks: 77 }, processes: { worker: { ...worker, ...changes } } } as const;
+    switchLink(join(paths.base, 'dist'), `releases/${addServiceRelease(paths.base, spec)}`);
+  };
+  install();
+  const systemd = { state: 'inactive', refuses: '', calls: [] as string[] };
+  const guard = withReplicas(
+    createSystemdGuard(hostPaths(root), paths, noReleaseWork, async ([verb = '']) => {
+      systemd.calls.push(verb);
+      if (verb === systemd.refuses) throw new Error('timed out');
+      const dropIns = `${join(paths.dropIns, '10-release.conf')} ${override}`;
+      return `ActiveState=${systemd.state}\nFragmentPath=${template}\nDropInPaths=${dropIns}\n`;
+    }),
+  );
+  return {
+    guard,
+    systemd,
+    install,
+    startWeb: () => prepareStart(guard, () => {}),
+    startWorker: () => prepareReplicaStart(guard, 'worker.1', () => {}),
+    hasPlan: (replica?: string) => existsSync(eventFile(eventsOf(paths, replica), 'plan')),
+    unit: () => readFileSync(unitFile(paths, replicaUnit('shop', 'worker.1')), 'utf8').split('\n'),
+  };
+}
+
+it("a replica's unit has the sandbox and the operator's settings, but not the commands and limits of web", async () => {
+  const { startWeb, unit } = setUp();
+  await startWeb();
+  const sandbox = readFileSync(template, 'utf8').replace(/.*(?=DynamicUser)/s, '').match(/^\w+=.*/gm) ?? [];
+  expect(unit()).toEqual(expect.arrayContaining([...sandbox, 'ReadWritePaths=/srv', 'TimeoutStopSec=9000ms']));
+  expect(unit().filter((line) => /^ExecStart=|--flag|=77|start@|secrets:\//.test(line))).toEqual([
+    'Wants=claudecluster-start@shop:worker.1.service',
+    'After=claudecluster-start@shop:worker.1.service',
+    'ExecStart=/usr/lib/claudecluster/service-launch %i',
+    expect.stringMatching(/^LoadCredential=secrets:.*shop\/worker\.1$/),
+  ]);
+});
+
+it('a replica stops with its old settings, and systemd reloads only when they change', async () => {
+  const { startWeb, startWorker, install, unit, systemd } = setUp();
+  await startWeb();
+  systemd.calls = [];
+  await startWorker();
+  expect(systemd.calls).not.toContain('daemon-reload');
+  install({ stopMs: 2_000 });
+  await startWeb();
+  expect(unit()).toContain('TimeoutStopSec=9000ms');
+  systemd.calls = [];
+  await startWorker();
+  expect(unit()).toContain('TimeoutStopSec=2000ms');
+  expect(systemd.calls).toContain('daemon-reload');
+});
+
+it('the guard of a replica that still stops records nothing, and plans no start', async () => {
+  const { startWeb, startWorker, systemd, guard, hasPlan } = setUp();
+  await startWeb();
+  systemd.state = 'deactivating';
+  await startWorker();
+  expect([readProcess(guard, 'worker.1'), hasPlan('worker.1')]).toEqual([null, false]);
+});
+
+it('web gets no plan until systemd has accepted the restart of the replicas', async () => {
+  const { startWeb, systemd, hasPlan } = setUp();
+  systemd.refuses = 'restart';
+  await expect(startWeb()).rejects.toThrow('timed out');
+  expect(hasPlan()).toBe(false);
+  systemd.refuses = '';
+  await startWeb();
+  expect(hasPlan()).toBe(true);
+});
