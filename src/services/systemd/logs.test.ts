@@ -5,6 +5,7 @@ import { expect, it, onTestFinished } from 'vitest';
 import type { LogQuery } from '../messages.ts';
 import { isBefore, type JournalReader } from './journal.ts';
 import { readServiceLog } from './logs.ts';
+import { replicaUnit } from './paths.ts';
 
 const [one, two] = ['1'.repeat(64), '2'.repeat(64)];
 const line = (MESSAGE: unknown) => ({ MESSAGE, _UID: '7', _SYSTEMD_UNIT: 'claudecluster-service@shop.service' });
@@ -104,7 +105,7 @@ it('journal entries keep their order when the clock is set back', () => {
   expect(isBefore('s=1;i=9;b=1;m=1;t=9', 's=2;i=1;b=1;m=2;t=1')).toBe(true);
 });
 
-const replicaUnit = (service: string, replica: string) => `claudecluster-process-${replica}@${service}.service`;
+const runUnit = (service: string) => `claudecluster-run-0123456789abcdef@${service}.service`;
 const markOf = (source: string, release: string) => ({ ...mark(release), CLAUDECLUSTER_SOURCE: source });
 /** A line without a unit, as from a process that exited at once. */
 const lineOf = (source: string, MESSAGE: string) => ({ MESSAGE, _UID: '7', SYSLOG_IDENTIFIER: `ccs-shop/${source}` });
@@ -144,7 +145,7 @@ it("another service cannot write a replica's lines or marks, even with the user 
     { ...own, _SYSTEMD_UNIT: replicaUnit('shop', 'worker.1') },
     { ...own, _UID: '8' },
     { ...own, _SYSTEMD_UNIT: replicaUnit('shop-staging', 'worker.1') },
-    { ...own, _SYSTEMD_UNIT: 'claudecluster-run@shop-staging.0123.service' },
+    { ...own, _SYSTEMD_UNIT: runUnit('shop-staging') },
     { ...own, _SYSTEMD_UNIT: 'other.service' },
   ];
   expect(read(rows).texts).toEqual(['v1 worker.1 own']);
@@ -155,7 +156,7 @@ it('the log has what a replica sends to syslog, and the runs of a service whose 
   const rows = [
     ...['worker.1', 'run'].map(withoutUser),
     { MESSAGE: 'a', _UID: '7', SYSLOG_IDENTIFIER: 'celery', _SYSTEMD_UNIT: replicaUnit('shop', 'worker.1') },
-    { ...lineOf('run', 'b'), _SYSTEMD_UNIT: 'claudecluster-run@shop.0123.service' },
+    { ...lineOf('run', 'b'), _SYSTEMD_UNIT: runUnit('shop') },
     lineOf('run', 'of any user'),
   ];
   expect(read(rows).texts).toEqual(['v1 worker.1 a', 'v1 job run b']);

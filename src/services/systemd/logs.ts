@@ -12,7 +12,7 @@ import { isSelected, processOf } from '../log-sources.ts';
 import type { LogLine, LogPage, LogQuery } from '../messages.ts';
 import { eventFile, parseUid, readEvent } from './events.ts';
 import { isBefore, isCursor, type JournalEntry, type JournalReader, logIdentifier, textOf } from './journal.ts';
-import { checkUnit, serviceUnit } from './paths.ts';
+import { checkUnit, replicaUnit, serviceUnit } from './paths.ts';
 
 /** The part of the journal that one source wrote in one release. A missing cursor is an open end. */
 interface Span {
@@ -81,7 +81,6 @@ function parseCursor(cursor = ''): { reverse: boolean; after: string | undefined
 }
 
 const isJob = (source: string): boolean => processOf(source) === source;
-const replicaUnit = (service: string, replica: string): string => `claudecluster-process-${replica}@${service}.service`;
 
 function writerOf(source: string): Pick<LogLine, 'process' | 'job'> {
   if (source === web) return {};
@@ -102,7 +101,7 @@ function readSpans({ journal, events }: LogSource, service: string): Span[] {
   const matches = ['_UID=0', `CLAUDECLUSTER_SERVICE=${service}`];
   const all = journal({ matches, reverse: true, count: marksMax }).entries.reverse();
   const markedSource = ({ fields }: JournalEntry): string => textOf(fields.CLAUDECLUSTER_SOURCE);
-  const ofThisBoot = orElse(() => readdirSync(events), []).flatMap((name) => /^marked\.(.+)/.exec(name)?.[1] ?? []);
+  const ofThisBoot = orElse(() => readdirSync(events), []).flatMap((name) => /^marked\.([a-z].*)/.exec(name)?.[1] ?? []);
   return [...new Set([web, ...ofThisBoot, ...all.map(markedSource)])].flatMap((source) => {
     const marks = all.filter((mark) => markedSource(mark) === source);
     const markFile = `${eventFile(events, 'marked')}${source && `.${source}`}`;
@@ -196,5 +195,6 @@ function isOwn(service: string, { fields }: JournalEntry, webUnits: string[], { 
   if (fields._SYSTEMD_UNIT === undefined) return fields._UID === String(uid);
   if (fields.CLAUDECLUSTER_MARK !== undefined) return false;
   const unit = textOf(fields._SYSTEMD_UNIT);
-  return webUnits.includes(unit) || unit === replicaUnit(service, source) || unit.startsWith(`claudecluster-run@${service}.`);
+  const serviceOfRun = /^claudecluster-run-[0-9a-f]{16}@(.+)\.service$/.exec(unit)?.[1];
+  return webUnits.includes(unit) || unit === replicaUnit(service, source) || serviceOfRun === service;
 }
