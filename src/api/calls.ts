@@ -117,10 +117,11 @@ export function fail(
 type Streaming<Request, Reply> = ServerWritableStream<Request, Reply> | ServerDuplexStream<Request, Reply>;
 
 /** Wraps an async function that sends its own messages as the handler of a stream. */
-export function serverStream<Request, Reply, Call extends Streaming<Request, Reply> = ServerWritableStream<Request, Reply>>(
-  logger: Logger,
-  handle: (call: Call, signal: AbortSignal) => Promise<void>,
-): (call: Call) => void {
+export function serverStream<
+  Request,
+  Reply,
+  Call extends Streaming<Request, Reply> = ServerWritableStream<Request, Reply>,
+>(logger: Logger, handle: (call: Call, signal: AbortSignal) => Promise<void>): (call: Call) => void {
   return (call) => {
     const signal = callerGone(call);
     handle(call, signal).then(

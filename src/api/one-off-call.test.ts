@@ -48,7 +48,12 @@ function* forever(onChunk = (): void => {}): Generator<Uint8Array> {
   for (; ; onChunk()) yield Buffer.alloc(64 * 1024, 'y\n');
 }
 
-async function run(request: string[] | OneOffRequest, io: Partial<OneOffIo> = {}, tls = fixture.operator, at = address) {
+async function run(
+  request: string[] | OneOffRequest,
+  io: Partial<OneOffIo> = {},
+  tls = fixture.operator,
+  at = address,
+) {
   const [stdout, stderr]: [Uint8Array[], Uint8Array[]] = [[], []];
   const code = await oneOffsOn({ nodeId: 'n1', address: at }, { tls, proto })(
     Array.isArray(request) ? { service: 'shop', argv: request } : request,
@@ -100,9 +105,9 @@ it.each([
 
 it('a one-off command ends although a process that it left behind keeps its output open', async () => {
   const { stdout } = await run(['sh', '-c', 'sleep 600 & echo $!']);
-  const wasAlive = alive(Number(stdout));
+  expect(stdout).toMatch(/^[1-9]\d+\n$/);
+  expect(alive(Number(stdout))).toBe(true);
   process.kill(Number(stdout));
-  expect(wasAlive).toBe(true);
 });
 
 it.each([
@@ -118,7 +123,10 @@ it.each([
   gone.abort();
   await expect(running).rejects.toMatchObject({ code: 'unavailable' });
   expect(await served).toBe(143);
-  expect([alive(Number(readFileSync(join(cwd, 'pid'), 'utf8'))), existsSync(join(cwd, 'complete'))]).toEqual([false, false]);
+  expect([alive(Number(readFileSync(join(cwd, 'pid'), 'utf8'))), existsSync(join(cwd, 'complete'))]).toEqual([
+    false,
+    false,
+  ]);
 });
 
 it('a command on a terminal gets its arguments as typed, its size, and TERM', async () => {

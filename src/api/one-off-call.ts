@@ -8,7 +8,7 @@ import { send, serverStream } from './calls.ts';
 import { type ChannelSettings, createChannel } from './channel.ts';
 import { fromStatus, isUnknownCall } from './errors.ts';
 import { agentMethods } from './methods.ts';
-import type { Proto, RunEventInput, RunEventMessage, RunInputInput, RunInputMessage } from './proto.ts';
+import type { Proto, RunEventInput, RunEventMessage, RunInputMessage } from './proto.ts';
 import { parseRequest } from './request-checks.ts';
 import { oneOffLengthMax, oneOffSchema, windowSizeSchema } from './requests.ts';
 import type { Tls } from './tls.ts';
@@ -69,14 +69,14 @@ export function oneOffsOn(
   };
 }
 
-async function follow(call: ClientDuplexStream<RunInputInput, RunEventMessage>, io: OneOffIo): Promise<number> {
+async function follow(call: ClientDuplexStream<RunInputMessage, RunEventMessage>, io: OneOffIo): Promise<number> {
   let exitCode: number | undefined;
   let inputError: unknown;
   const passInput = async (): Promise<void> => {
     for await (const one of io.input) {
       if (exitCode !== undefined || call.destroyed) return;
       const message = 'resize' in one ? { resize: JSON.stringify(one.resize) } : one;
-      await new Promise((resolve) => call.write(message, resolve));
+      await new Promise((resolve) => call.write(message as RunInputMessage, resolve));
     }
   };
   try {

@@ -24,7 +24,7 @@ export type { HealthCheckRequestMessage } from './generated/claudecluster/v1/Hea
 export type { InstanceRequestMessage } from './generated/claudecluster/v1/InstanceRequest.ts';
 export type { QuarantineRequestMessage } from './generated/claudecluster/v1/QuarantineRequest.ts';
 export type { RunEventInput, RunEventMessage } from './generated/claudecluster/v1/RunEvent.ts';
-export type { RunInputInput, RunInputMessage } from './generated/claudecluster/v1/RunInput.ts';
+export type { RunInputMessage } from './generated/claudecluster/v1/RunInput.ts';
 export type { TaskEventInput, TaskEventMessage } from './generated/claudecluster/v1/TaskEvent.ts';
 export type { TaskRequestMessage } from './generated/claudecluster/v1/TaskRequest.ts';
 export type { TaskStatusMessage } from './generated/claudecluster/v1/TaskStatus.ts';

@@ -100,7 +100,8 @@ describe.skipIf(isShortRun)('a run on an installed host', () => {
   });
 
   it('keeps the release of a detached command through deployments and a restart of the daemon', async () => {
-    const script = 'echo "has $TOKEN"; until [ -e $HOME/go ]; do sleep 0.2; done; grep -o "version.:[^,]*" package.json';
+    const script =
+      'echo "has $TOKEN"; until [ -e $HOME/go ]; do sleep 0.2; done; grep -o "version.:[^,]*" package.json';
     await at(0).ok(['claudecluster', 'run', 'shop', '--detach', '--', 'sh', '-c', script]);
     await logged('run', 'has ***');
     for (let count = 0; count < 5; count++) await deployGood(at(0), { manifest });

@@ -67,5 +67,9 @@ it('run restores the terminal when the connection is lost', async () => {
   });
   const { code, err } = await run(['run', 'shop', '--', 'sh'], world);
   expect(remote.mock.calls[0]?.[1]).toMatchObject({ terminal: { rows: 40, columns: 100 } });
-  expect([code, restore.mock.calls.length, err()]).toEqual([1, 1, expect.stringContaining('lost the connection to n1')]);
+  expect([code, restore.mock.calls.length, err()]).toEqual([
+    1,
+    1,
+    expect.stringContaining('lost the connection to n1'),
+  ]);
 });

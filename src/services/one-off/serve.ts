@@ -26,7 +26,8 @@ const aliveEveryMs = 1_000;
 const lastOutput = { polls: 20, everyMs: 100 };
 
 /** The last line of a detached command in the log, which is the only place that shows its result. */
-export const detachedEnd = (id: string, code: number): string => `claudecluster: run ${id} ended with exit code ${code}`;
+export const detachedEnd = (id: string, code: number): string =>
+  `claudecluster: run ${id} ended with exit code ${code}`;
 
 export const shellCodeOf = (code: number | null, signal: string | null): number =>
   code ?? 128 + constants.signals[signal as NodeJS.Signals];

@@ -26,8 +26,8 @@ export interface Streams {
   hangUp(): void;
 }
 
-/** Prints the id of a process whose input is a pipe, and keeps it until descriptor 3 closes. */
-const holdPipe = 'exec 3<&0; : | { read -r pid _ </proc/self/stat; echo "$pid"; read -r _ <&3; }';
+/** Prints the id of a process whose descriptor 4 is a pipe. It lasts until the shell's input closes. */
+const holdPipe = 'exec 3<&0; : | { exec 4<&0; read -r pid _ </proc/self/stat; echo "$pid"; read -r _ <&3; }';
 
 /**
  * Node.js gives a child sockets, which Linux cannot open as /dev/stdin or /dev/stdout. Opening a named pipe that way
@@ -37,7 +37,7 @@ async function openPipe(): Promise<[read: number, write: number]> {
   const shell = spawn('/bin/sh', ['-c', holdPipe], { env: {}, stdio: ['pipe', 'pipe', 'ignore'] });
   try {
     const [pid] = await Promise.race([once(shell.stdout, 'data'), once(shell, 'close')]);
-    const path = `/proc/${Number(pid)}/fd/0`;
+    const path = `/proc/${Number(pid)}/fd/4`;
     return [openSync(path, constants.O_RDONLY), openSync(path, constants.O_WRONLY)];
   } finally {
     shell.stdin.destroy();

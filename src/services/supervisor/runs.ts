@@ -131,6 +131,7 @@ async function follow(run: Run, work: Promise<ServiceExit>): Promise<ServiceExit
   // The client still gets the exit code of a command that was stopped.
   const exit = await within(clock, leftoverGraceMs, work);
   run.socket?.destroy();
-  if (exit !== null && run.socket && run.launched) onLines([detachedEnd(run.plan.id, shellCodeOf(exit.exitCode, exit.signal))]);
+  if (exit !== null && run.socket && run.launched)
+    onLines([detachedEnd(run.plan.id, shellCodeOf(exit.exitCode, exit.signal))]);
   return signal.reason;
 }
