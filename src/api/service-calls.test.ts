@@ -200,6 +200,7 @@ it("the leader's commands and their results lose no field, and the audit log get
       {},
       {
         ...fakeReport,
+        web: 'healthy',
         startsAtBoot: true,
         localRollback: fence.updateId,
         passingSince: 5,
@@ -243,7 +244,14 @@ it("the leader's commands and their results lose no field, and the audit log get
     activate: [{ ...fence, release: hash, trialMs: 1, healthTimeoutMs: 1, bootsMax: 3, secrets: revision }, null],
     commit: [{ ...fence, incarnation: 'i' }, null],
     rollback: [fence, null],
-    operate: [{ ...fence, action: 'stop' }, null],
+    operate: [{ ...fence, action: 'restart', process: 'worker' }, null],
+    assign: [
+      { epoch: 3, sequence: 2, node: { nodeId: 'n1', role: 'worker', labels: { tier: 'jobs' } }, singletons: ['beat'] },
+      { assigned: [3, 2], held: ['beat'] },
+    ],
+    startRun: [{ epoch: 3, id: revision, schedule: 'cleanup', timeoutMs: 1 }, null],
+    stopRun: [{ epoch: 3, id: revision }, null],
+    run: [{ id: revision }, { state: 'failed', why: 'not started', durationMs: 0, notStarted: true }],
     remove: [{ epoch: 3, keepData: true }, null],
   };
   const events: AuditEvent[] = [];
