@@ -18,9 +18,12 @@ describe('a cron expression', () => {
     expect(cronProblem(at)).toBeNull();
   });
 
-  it.each(['', '* * * *', '* * * * * *', '@reboot', 'daily', '2030-01-01T00:00:00', '*/0 * * * *'])('is not "%s"', (at) => {
-    expect(cronProblem(at)).toContain('five cron fields');
-  });
+  it.each(['', '* * * *', '* * * * * *', '@reboot', 'daily', '2030-01-01T00:00:00', '*/0 * * * *'])(
+    'is not "%s"',
+    (at) => {
+      expect(cronProblem(at)).toContain('five cron fields');
+    },
+  );
 
   it('is refused with the field that is wrong', () => {
     expect(cronProblem('0 24 * * *')).toContain('the hour cannot be "24"');
@@ -45,8 +48,14 @@ describe('a time zone', () => {
 
 describe('a change of daylight saving time', () => {
   it('moves a job of the skipped hour to its end, and runs one of the repeated hour the first time', () => {
-    expect(timesAfter('2027-03-27T12:00Z', 2, '30 2 * * *', 'Europe/Berlin')).toEqual(['2027-03-28T01:00', '2027-03-29T00:30']);
-    expect(timesAfter('2027-10-30T12:00Z', 2, '30 2 * * *', 'Europe/Berlin')).toEqual(['2027-10-31T00:30', '2027-11-01T01:30']);
+    expect(timesAfter('2027-03-27T12:00Z', 2, '30 2 * * *', 'Europe/Berlin')).toEqual([
+      '2027-03-28T01:00',
+      '2027-03-29T00:30',
+    ]);
+    expect(timesAfter('2027-10-30T12:00Z', 2, '30 2 * * *', 'Europe/Berlin')).toEqual([
+      '2027-10-31T00:30',
+      '2027-11-01T01:30',
+    ]);
   });
 
   // Lord Howe changes by half an hour and Troll by two. Santiago, Havana and Nuuk change at midnight.

@@ -24,7 +24,10 @@ function deploy(version: string) {
     gated: job('gated'),
     endless: job('endless', { timeout: '1s' }),
   };
-  writeFileSync(join(path, 'claudecluster.yaml'), stringify({ name: 'batch', soak: '500ms', env: { WORK: work }, schedule }));
+  writeFileSync(
+    join(path, 'claudecluster.yaml'),
+    stringify({ name: 'batch', soak: '500ms', env: { WORK: work }, schedule }),
+  );
   const script = `echo ${version} >> "$WORK/$1"; echo "hello from $1"
     case $1 in
       broken) exit 3;;
@@ -37,7 +40,9 @@ function deploy(version: string) {
 
 const startsOf = (name: string): string[] => (readTextOrNull(join(work, name)) ?? '').split('\n').filter(Boolean);
 const jobOf = async (name: string): Promise<ServiceJobs> =>
-  ((await client.run(['jobs', 'batch', '--json'])).json.at(-1) as ServiceJobs[]).find((one) => one.name === name) as ServiceJobs;
+  ((await client.run(['jobs', 'batch', '--json'])).json.at(-1) as ServiceJobs[]).find(
+    (one) => one.name === name,
+  ) as ServiceJobs;
 
 beforeAll(async () => {
   cluster = await startDevCluster({ nodes: 1, workers: 1, startMs: 180_000 });
@@ -49,7 +54,9 @@ afterAll(() => cluster?.stop());
 it('`jobs run` waits for the result, and `jobs` and `logs --job` show it', async () => {
   expect((await client.run(['jobs', 'run', 'batch', 'greet'])).stdout).toMatch(/^greet of batch succeeded on (n1|w1)/);
   expect(startsOf('greet')).toEqual(['1.0.0']);
-  expect((await client.run(['jobs', 'batch'])).stdout).toMatch(/greet +@yearly +Asia\/Tokyo +\d+-12-31 15:00Z +succeeded/);
+  expect((await client.run(['jobs', 'batch'])).stdout).toMatch(
+    /greet +@yearly +Asia\/Tokyo +\d+-12-31 15:00Z +succeeded/,
+  );
   expect((await client.run(['logs', 'batch', '--job', 'greet'])).stdout).toContain('hello from greet');
 });
 
@@ -77,7 +84,9 @@ longer('a run outlasts a deployment, and the next one has the new release', asyn
 longer('a deployer pauses and resumes a job, and a viewer only lists it', async () => {
   const as = async (role: string): Promise<Client> => {
     const file = join(cluster.dir, `${role}.yaml`);
-    writeFileSync(file, (await client.run(['operator', 'create', `a-${role}`, '--role', role])).stdout, { mode: 0o600 });
+    writeFileSync(file, (await client.run(['operator', 'create', `a-${role}`, '--role', role])).stdout, {
+      mode: 0o600,
+    });
     return clientOf(cluster, file);
   };
   const [deployer, viewer] = [await as('deployer'), await as('viewer')];

@@ -64,9 +64,13 @@ describe.skipIf(isShortRun)('a job that is due every minute', () => {
   /** Every due time so far has one result, and the hosts have started as many runs as the history has. */
   async function expectAccounted(): Promise<void> {
     const { runs, totals, nextAt } = await until('no run', (one) => one.runs[0]?.state !== 'running');
-    const due = runs.flatMap(({ dueAt, times = 1 }) => Array.from({ length: times }, (_, n) => Date.parse(dueAt) / 60_000 + n));
+    const due = runs.flatMap(({ dueAt, times = 1 }) =>
+      Array.from({ length: times }, (_, n) => Date.parse(dueAt) / 60_000 + n),
+    );
     const first = Math.min(...due);
-    expect(due.toSorted()).toEqual(Array.from({ length: Date.parse(nextAt ?? '') / 60_000 - first }, (_, n) => first + n));
+    expect(due.toSorted()).toEqual(
+      Array.from({ length: Date.parse(nextAt ?? '') / 60_000 - first }, (_, n) => first + n),
+    );
     const starts = hosts.reduce((sum, host) => sum + startsOn(host), 0);
     // A due time may have begun since the list was read.
     if ((await view()).nextAt === nextAt) expect(starts).toBe(totals.succeeded + totals.failed + totals.lost);
@@ -92,7 +96,11 @@ describe.skipIf(isShortRun)('a job that is due every minute', () => {
     const { leads, other } = await roles();
     client = other;
     await leads.ok(['sh', '-c', 'systemctl kill --signal=KILL claudecluster; systemctl stop claudecluster']);
-    await waitFor('another leader', async () => ![null, leads.name].includes((await statusOf(other)).cluster.leader), patiently);
+    await waitFor(
+      'another leader',
+      async () => ![null, leads.name].includes((await statusOf(other)).cluster.leader),
+      patiently,
+    );
     await leads.ok(['systemctl', 'start', 'claudecluster']);
     release();
     await waitForEnd(run, 'succeeded');

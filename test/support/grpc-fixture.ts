@@ -176,7 +176,8 @@ export async function createFixture(): Promise<Fixture> {
         finishPush: async () => {},
         services: {
           agent: { call: no },
-          logs: no, run: no,
+          logs: no,
+          run: no,
           exists: no,
           mayFetch: no,
           serveTransfer: no,

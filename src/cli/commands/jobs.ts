@@ -39,14 +39,16 @@ export const register: Register = (program) => {
     .runs(onService(run), runExitCodes);
   add('pause', 'start no more runs until `jobs resume`; a run that has begun continues').runs(
     onService((ctx, service, schedule: string, options: GlobalOptions) =>
-      change(ctx, { service, schedule, action: 'pause' }, options)),
+      change(ctx, { service, schedule, action: 'pause' }, options),
+    ),
     '',
   );
   add('resume', 'end a pause; the due times of the pause are not caught up')
     .option('--from-now', 'after a clock was wrong, allow due times that have started before (default: never)')
     .runs(
       onService((ctx, service, schedule: string, options: GlobalOptions & { fromNow?: boolean }) =>
-        change(ctx, { service, schedule, action: options.fromNow ? 'rewind' : 'resume' }, options)),
+        change(ctx, { service, schedule, action: options.fromNow ? 'rewind' : 'resume' }, options),
+      ),
       '',
     );
 };
@@ -99,7 +101,10 @@ async function run(ctx: Context, service: string, schedule: string, options: Glo
     });
     const started = runs.find((one) => one.id === id) as RunView;
     if (options.detach) return started;
-    await printRemark(ctx, `${schedule} runs on ${started.nodeId}. Log: claudecluster logs ${service} --job ${schedule}`);
+    await printRemark(
+      ctx,
+      `${schedule} runs on ${started.nodeId}. Log: claudecluster logs ${service} --job ${schedule}`,
+    );
     return waitForResult(ctx, services, service, started);
   });
   await printResult(ctx, options, { service, ...result }, [runLine(service, result)]);

@@ -5,7 +5,6 @@ import { minuteOf, userOf } from '../render/report.ts';
 import { type Line, line, table } from '../render/text.ts';
 import { runStyle } from './process-words.ts';
 
-
 export interface ServiceJobs extends ScheduleView {
   service: string;
 }
@@ -23,7 +22,11 @@ export function nextText({ paused, nextAt, stalled }: ScheduleView): string {
 /** With `name`, the runs follow in a table of their own. */
 export function jobsLines(schedules: ServiceJobs[], name: string | undefined): Line[] {
   if (schedules.length === 0)
-    return [line(`${name === undefined ? 'No service has' : `${name} has no`} schedules. The manifest lists them under \`schedule\`.`)];
+    return [
+      line(
+        `${name === undefined ? 'No service has' : `${name} has no`} schedules. The manifest lists them under \`schedule\`.`,
+      ),
+    ];
   const first = <T>(cell: T): T[] => (name === undefined ? [cell] : []);
   const overview = schedules.map((one) => [
     ...first(line(one.service, 'bold')),
@@ -46,7 +49,9 @@ export function jobsLines(schedules: ServiceJobs[], name: string | undefined): L
     ]);
   return [
     ...table([...first('SERVICE'), 'JOB', 'AT', 'ZONE', 'NEXT', 'LATEST', 'LAST SUCCESS'], overview),
-    ...schedules.flatMap((one) => (one.stalled === undefined ? [] : [line(`${one.name} is stalled: ${one.stalled}`, 'bad')])),
+    ...schedules.flatMap((one) =>
+      one.stalled === undefined ? [] : [line(`${one.name} is stalled: ${one.stalled}`, 'bad')],
+    ),
     ...(runs.length === 0 ? [] : [[], ...table(['DUE', 'JOB', 'RESULT', 'NODE', 'TOOK', 'DETAILS'], runs)]),
   ];
 }

@@ -41,7 +41,8 @@ export async function findHost(
     : [current];
   const ranked = members.flatMap((node) => {
     const { state, processes, release, onTrial = false } = summaryOf(node, service) ?? {};
-    const isServing = state === 'healthy' || processes?.some((one) => one.name === webProcess && one.state === 'healthy');
+    const isServing =
+      state === 'healthy' || processes?.some((one) => one.name === webProcess && one.state === 'healthy');
     const isPlaced = isOnline(node) && matchesPlacement(definition.hosts, node);
     if (!isServing || !isPlaced || !(onTrial || releases.includes(release))) return [];
     const isChanging = onTrial || release !== current || node.status !== 'active';
@@ -76,13 +77,21 @@ export interface RunTracker {
 }
 
 /** Follows the runs of one schedule during one epoch. */
-export function createRunTracker(deps: DeploymentsDeps, { service, schedule }: ScheduleName, epoch: number): RunTracker {
+export function createRunTracker(
+  deps: DeploymentsDeps,
+  { service, schedule }: ScheduleName,
+  epoch: number,
+): RunTracker {
   const { clock, logger } = deps;
   let tracked = new Map<string, Tracked>();
   const keyOf = ({ id, nodeId }: ActiveRun): string => `${id} ${nodeId}`;
   const track = (run: ActiveRun): Tracked => {
     const nowMs = clock.nowMs();
-    const one = tracked.get(keyOf(run)) ?? { knownSinceMs: nowMs, latestStartMs: nowMs + lateStartMs, hasStarted: false };
+    const one = tracked.get(keyOf(run)) ?? {
+      knownSinceMs: nowMs,
+      latestStartMs: nowMs + lateStartMs,
+      hasStarted: false,
+    };
     tracked.set(keyOf(run), one);
     return one;
   };
@@ -109,7 +118,8 @@ export function createRunTracker(deps: DeploymentsDeps, { service, schedule }: S
         const answer = (await asked?.catch(() => null)) ?? (isMember ? null : removed);
         const one = track(run);
         const nowMs = clock.nowMs();
-        if (answer?.state === 'running' && !one.hasStarted) Object.assign(one, { hasStarted: true, latestStartMs: nowMs });
+        if (answer?.state === 'running' && !one.hasStarted)
+          Object.assign(one, { hasStarted: true, latestStartMs: nowMs });
         const isOverdue = nowMs > one.latestStartMs + run.timeoutMs + marginMs;
         return [run.id, { status: statusOf(answer, one), knownForMs: nowMs - one.knownSinceMs, isOverdue }];
       };

@@ -30,7 +30,9 @@ export function dueNotifications(
     if (notifiedMs !== null && Math.abs(nowMs - notifiedMs) < quietMs) continue;
     const how = `${count > 1 ? ` ${count} times, last` : ''}${nodeId === null ? '' : ` on ${nodeId}`}`;
     const next =
-      kind === 'failed' ? `Log: claudecluster logs ${service} --job ${schedule}` : `Check: claudecluster jobs ${service}`;
+      kind === 'failed'
+        ? `Log: claudecluster logs ${service} --job ${schedule}`
+        : `Check: claudecluster jobs ${service}`;
     const text = `the job ${schedule} of ${service} ${verbs[kind]}${how}: ${why}. ${next}`;
     drafts.push({ type: `job.${kind}`, subject: service, text, data: { service, schedule, count, nodeId } });
     problems[kind] = { count: 0, why: '', nodeId: null, notifiedMs: nowMs };

@@ -94,7 +94,17 @@ export function planSchedule(stored: ScheduleRecord | null, input: ScheduleInput
 }
 
 function newRecord(generation: number, cursorMs: number): ScheduleRecord {
-  return { v: 1, at: '', generation, paused: false, cursorMs, nextMs: null, running: [], totals: noTotals, problems: {} };
+  return {
+    v: 1,
+    at: '',
+    generation,
+    paused: false,
+    cursorMs,
+    nextMs: null,
+    running: [],
+    totals: noTotals,
+    problems: {},
+  };
 }
 
 /** Returns why due times do not count now, or null if they do. */
@@ -212,7 +222,13 @@ function whyBusy({ running }: ScheduleRecord, { overlap }: Omit<ScheduleSpec, 'r
   return overlap === true ? `${maxOverlap} runs have not ended` : `the run on ${running[0]?.nodeId} has not ended`;
 }
 
-function newRun(id: string, dueMs: number, nodeId: string, { timeoutMs }: { timeoutMs: number }, input: ScheduleInput): ActiveRun {
+function newRun(
+  id: string,
+  dueMs: number,
+  nodeId: string,
+  { timeoutMs }: { timeoutMs: number },
+  input: ScheduleInput,
+): ActiveRun {
   const { nowMs, generation } = input;
   return { id, dueAt: iso(dueMs), nodeId, startedAt: iso(nowMs), timeoutMs, generation, declinedBy: [] };
 }
@@ -276,7 +292,13 @@ function addEntry({ record, entries }: Draft, added: Omit<HistoryEntry, 'number'
   else addProblem(record, state, why, nodeId, times);
 }
 
-function addProblem({ problems }: ScheduleRecord, kind: ProblemKind, why: string, nodeId: string | null, times: number) {
+function addProblem(
+  { problems }: ScheduleRecord,
+  kind: ProblemKind,
+  why: string,
+  nodeId: string | null,
+  times: number,
+) {
   const { count = 0, notifiedMs = null } = problems[kind] ?? {};
   problems[kind] = { count: count + times, why, nodeId, notifiedMs };
 }

@@ -67,7 +67,11 @@ async function scheduled(more: Partial<ScheduleSpec> = {}) {
 }
 
 /** Requests to start a run fail with `error` on the hosts that `isFailing`. */
-function failStarts(world: Awaited<ReturnType<typeof scheduled>>, error: ClusterError, isFailing: (nodeId: string) => boolean) {
+function failStarts(
+  world: Awaited<ReturnType<typeof scheduled>>,
+  error: ClusterError,
+  isFailing: (nodeId: string) => boolean,
+) {
   for (const nodeId of nodeIds) {
     intercept(world, nodeId, 'startRun', () => {
       if (isFailing(nodeId)) throw error;
@@ -266,7 +270,10 @@ describe('a clock that jumps', () => {
     world.setClockAhead(-100_000);
     world.elect('h2', 2);
     await world.to('04:50');
-    expect([await world.history(), world.starts()]).toEqual([['00:01 succeeded', '00:02 succeeded', '00:03 succeeded'], 3]);
+    expect([await world.history(), world.starts()]).toEqual([
+      ['00:01 succeeded', '00:02 succeeded', '00:03 succeeded'],
+      3,
+    ]);
   });
 
   it('a year ahead starts one run and counts the others, and its return is reported', async () => {
@@ -376,7 +383,9 @@ describe('a schedule', () => {
     await world.to('00:50');
     const writes = vi.spyOn(world.memory.store, 'txn');
     await world.clock.pass(61 * minuteMs);
-    expect((await world.notifications()).map(({ data }) => data.count).reduce((a, b) => Number(a) + Number(b))).toBeGreaterThanOrEqual(60);
+    expect(
+      (await world.notifications()).map(({ data }) => data.count).reduce((a, b) => Number(a) + Number(b)),
+    ).toBeGreaterThanOrEqual(60);
     expect([(await world.notifications()).length, writes.mock.calls.length]).toEqual([2, 2 * 61 + 2]);
     const values = Object.entries(world.memory.held).filter(([key]) => key.includes('tick'));
     expect(values).toHaveLength(1 + keptEntries);

@@ -110,7 +110,8 @@ export function createScheduler(deps: DeploymentsDeps): Scheduler {
       const stored = await readState(store);
       const also = { compares: [await fenceOf(round.epoch), unchanged], ops: scheduleOps(name, record) };
       // The record keeps the problems until a later round succeeds.
-      if (stored === null || (await append(store, stored, stored.state, drafts, clock.wallIso(), also)) === null) return;
+      if (stored === null || (await append(store, stored, stored.state, drafts, clock.wallIso(), also)) === null)
+        return;
       for (const { type, text, data } of drafts) logger.info({ notice: type, ...data }, text);
     });
   };
@@ -120,7 +121,10 @@ export function createScheduler(deps: DeploymentsDeps): Scheduler {
     const own = watch(name, epoch);
     let { record, unchanged } = await readSchedule(store, name);
     const running = record?.running ?? [];
-    if (request?.id !== undefined && [...running, ...(await readHistory(store, name))].some(({ id }) => id === request.id))
+    if (
+      request?.id !== undefined &&
+      [...running, ...(await readHistory(store, name))].some(({ id }) => id === request.id)
+    )
       return;
 
     const runs = await own.runs.observe(running, members);
@@ -181,11 +185,14 @@ export function createScheduler(deps: DeploymentsDeps): Scheduler {
     const own = watch(name, round.epoch);
     try {
       // The list also leaves out a definition that this build cannot read. That service is not removed.
-      await own.steps.run(async () => step(name, listed ?? (await readDefinition(store, name.service)).definition, round));
+      await own.steps.run(async () =>
+        step(name, listed ?? (await readDefinition(store, name.service)).definition, round),
+      );
       own.lastError = '';
     } catch (thrown) {
       const error = asClusterError(thrown);
-      if (error.message !== own.lastError) logger.warn({ ...name, err: error.toJSON() }, 'schedule is waiting, will retry');
+      if (error.message !== own.lastError)
+        logger.warn({ ...name, err: error.toJSON() }, 'schedule is waiting, will retry');
       own.lastError = error.message;
     }
   };
@@ -256,9 +263,9 @@ function createRounds({ clock, selfNodeId, heartbeatMs }: DeploymentsDeps) {
   return (members: NodeInfo[], epoch: number): Round | null => {
     const offsetMs = Date.parse(clock.wallIso()) - clock.nowMs();
     if (Math.abs(offsetMs - (lastOffsetMs ?? offsetMs)) > jumpMs) {
- steadyFromMs = clock.nowMs() + 3 * heartbeatMs + 2_000;
- lastAheadMs = 0;
- }
+      steadyFromMs = clock.nowMs() + 3 * heartbeatMs + 2_000;
+      lastAheadMs = 0;
+    }
     lastOffsetMs = offsetMs;
     if (clock.nowMs() < steadyFromMs) return null;
     const voters = members.filter((node) => node.role === 'voter' && isOnline(node));
