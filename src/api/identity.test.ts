@@ -210,6 +210,7 @@ describe('authorise', () => {
     expect([...methodRoles.keys()].filter((path) => !may('node', path))).toEqual([
       `${agent}/ListChanges`,
       `${agent}/ReadServiceLog`,
+      `${agent}/RunCommand`,
       ...[
         'ControlUpdate',
         'SetQuarantine',

@@ -128,6 +128,7 @@ export function createReconciler(deps: GatherDeps, name: string): Reconciler {
           { removeAll: keys.service(name) },
           { removeAll: keys.secretSets(name) },
           { removeAll: keys.schedulesOf(name) },
+          { remove: keys.assignmentsOf(name) },
         ]);
         return null;
       }
