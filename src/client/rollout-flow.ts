@@ -8,12 +8,12 @@ import type { UpdateRecord } from '../cluster/update/record.ts';
 import type { UpdatePlan } from '../cluster/update/request.ts';
 import { isDown } from '../deploy/record.ts';
 import type { DeployPlan, DeployRequest } from '../deploy/service-api.ts';
+import { asClusterError, ClusterError } from '../errors.ts';
 import { type Meter, noMeter } from './meter.ts';
 import type { Line } from './render/text.ts';
 import { planLines } from './render/update-plan.ts';
 import { deployPlanLines, type ShownPlan } from './services/plan-text.ts';
 import type { Session } from './session.ts';
-import { asClusterError, ClusterError } from '../errors.ts';
 
 export type RolloutPlan = Pick<ShownPlan, 'planHash' | 'refusals' | 'unchanged'>;
 

@@ -10,6 +10,7 @@ import { createChanges } from '../rollout/change.ts';
 import { Drive } from '../rollout/drive.ts';
 import { isEnded } from '../rollout/record.ts';
 import { createStallLogger } from '../rollout/stalls.ts';
+import { createAssigner } from './assignments/assigner.ts';
 import { deploymentChangeRules } from './change.ts';
 import type { Definition } from './definition.ts';
 import { createInstanceExecutor } from './execute.ts';
@@ -28,7 +29,6 @@ import { createStagingTracker } from './staging.ts';
 import { withVersions } from './task-rules.ts';
 import { createUnblocker } from './unblock.ts';
 import { noteDeploymentWait } from './waits.ts';
-import { createAssigner } from './assignments/assigner.ts';
 
 export interface Deployer {
   /** Writes the record of a user's deployment. Throws 'refused', 'update-running' or 'stale-epoch'. */
@@ -161,7 +161,8 @@ export function createDeployer(deps: GatherDeps, service: string, onChange: () =
 
   const isIdle = (): boolean => background.size === 0 && beginnings.size() === 0;
   /** A repair may take minutes, and an assignment may wait for a silent host. Neither must delay a straggler. */
-  const mayReconcile = (): boolean => beginnings.size() === 0 && [...background].every((kind) => kind === 'repair' || kind === 'assign');
+  const mayReconcile = (): boolean =>
+    beginnings.size() === 0 && [...background].every((kind) => kind === 'repair' || kind === 'assign');
 
   return {
     start(request) {
@@ -178,7 +179,8 @@ export function createDeployer(deps: GatherDeps, service: string, onChange: () =
       if (definition?.running != null) void spawn('drive', () => run(snapshot.epoch, signal));
       else if (mayReconcile() && reconciler.isDue(definition, snapshot))
         void spawn('reconcile', () => reconcile(snapshot));
-      if (assigner.isDue(definition, snapshot)) void spawn('assign', () => assigner.apply(snapshot.epoch).then(() => false));
+      if (assigner.isDue(definition, snapshot))
+        void spawn('assign', () => assigner.apply(snapshot.epoch).then(() => false));
       const change = lastResort.due(definition, snapshot.members);
       if (change !== null) void spawn('last-resort', () => lastResort.apply(change, snapshot.epoch).then(() => false));
       const outages = unblocker.due(definition, snapshot.members);

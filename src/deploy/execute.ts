@@ -9,13 +9,13 @@ import { outcomeOfStaging } from '../rollout/staging.ts';
 import { emptyRelease } from '../services/base-directory.ts';
 import type { Fenced, Rotation, ServiceAgent } from '../services/messages.ts';
 import { matchesPlacement } from '../services/spec.ts';
+import type { Assigner } from './assignments/assigner.ts';
 import { readDefinition } from './definition.ts';
 import type { GatherDeps } from './gather.ts';
 import { type DeploymentsDeps, readNodes } from './hosts.ts';
 import type { DeploymentRecord, DeploymentStep, DeploymentStrategy, HostTask } from './record.ts';
 import { deliverSecrets } from './secrets/hosts.ts';
 import { checkLogAdvice, limitsOf, operationOf, retires, secretsOf, timingOf } from './task-rules.ts';
-import type { Assigner } from './assignments/assigner.ts';
 
 /** Timeout of a command that may hash a large release, without the time to stop the service, ms. */
 const commandTimeoutMs = 60_000;

@@ -11,6 +11,7 @@ import type { Labels } from '../ports/services.ts';
 import { emptyRelease } from '../services/base-directory.ts';
 import { type HostFacts, type JobStatus, maxCompared } from '../services/messages.ts';
 import { matchesPlacement } from '../services/spec.ts';
+import type { Assignments } from './assignments/stored.ts';
 import {
   asKnownRelease,
   type Definition,
@@ -31,13 +32,12 @@ import {
   summaryOf,
 } from './hosts.ts';
 import { type DeployInput, isUsersDeploy } from './input.ts';
+import { singletonsOf } from './processes.ts';
 import { refuseOlderNodes } from './refusals.ts';
 import { findNewerSecrets } from './secrets/recovered.ts';
 import { changeSecrets, readSecrets, type SecretSet } from './secrets/sets.ts';
 import type { DeployRequest } from './service-api.ts';
 import { checkOwnUpdate, type ServiceJournal } from './service-journal.ts';
-import type { Assignments } from './assignments/stored.ts';
-import { singletonsOf } from './processes.ts';
 
 export interface GatherDeps extends DeploymentsDeps {
   definitions(): Promise<Definition[]>;

@@ -6,13 +6,13 @@ import type { JobKind, Placement } from '../ports/services.ts';
 import type { QuarantineEntry } from '../rollout/journal/quarantine.ts';
 import type { HostFacts, InstanceReport, JobStatus, ReleaseChange, ServiceRelease } from '../services/messages.ts';
 import type { Scope } from './adopted.ts';
+import type { Assignments } from './assignments/stored.ts';
 import type { Definition, KnownRelease } from './definition.ts';
 import { summaryOf } from './hosts.ts';
 import { keepsRelease } from './local-rollbacks.ts';
 import type { DeploymentRecord } from './record.ts';
 import type { SecretSet } from './secrets/sets.ts';
 import type { DeployRequest, PlannedHost } from './service-api.ts';
-import type { Assignments } from './assignments/stored.ts';
 
 /** Everything that the plan of a deployment depends on. gather.ts collects it. */
 export interface DeployInput {

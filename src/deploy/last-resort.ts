@@ -5,11 +5,11 @@
 
 import pMap from 'p-map';
 import type { NodeInfo } from '../ports/membership.ts';
+import { webProcess } from '../ports/services.ts';
 import { bestEffort } from '../rollout/attempt.ts';
 import { matchesPlacement } from '../services/spec.ts';
 import { type Definition, findRelease } from './definition.ts';
 import { concurrency, type DeploymentsDeps, isOnline, pollReports, summaryOf } from './hosts.ts';
-import { webProcess } from '../ports/services.ts';
 import { reportedWeb, selects, summarisedWeb } from './processes.ts';
 
 /** The instance of an offline node may still serve, so an unhealthy one joins it only after this long, ms. */

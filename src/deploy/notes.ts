@@ -1,9 +1,9 @@
 /** The warnings in the plan of a deployment. Pure. */
 import { adoptionNotes } from './adopted.ts';
 import { type DeployInput, lacksSecrets, migratedByOf, scopeOfInput } from './input.ts';
+import { plannedWeb, processPlanNotes, sparesWeb } from './plan-processes.ts';
 import type { DeployPlan } from './service-api.ts';
 import { nameSome } from './task-rules.ts';
-import { plannedWeb, processPlanNotes, sparesWeb } from './plan-processes.ts';
 
 export function notesOf(input: DeployInput, plan: DeployPlan): string[] {
   if (input.obstacles.length > 0) return [];
@@ -39,7 +39,12 @@ export function notesOf(input: DeployInput, plan: DeployPlan): string[] {
   const unlisted = order.map(({ nodeId }) => nodeId).filter((nodeId) => !input.facts.has(nodeId));
   if (action === 'remove' && input.request.options?.keepData !== true && unlisted.length > 0)
     notes.push(`any \`data\` directories on ${nameSome(unlisted)} are deleted too, but cannot be listed now`);
-  return [...notes, ...processPlanNotes(input, plan), ...(sparesWeb(input) ? [] : readinessNotes(input, plan)), ...adoptionNotes(scopeOfInput(input), input.members)];
+  return [
+    ...notes,
+    ...processPlanNotes(input, plan),
+    ...(sparesWeb(input) ? [] : readinessNotes(input, plan)),
+    ...adoptionNotes(scopeOfInput(input), input.members),
+  ];
 }
 
 /** Warns if a load balancer seems intended, but does not follow the readiness of a host that is about to restart. */

@@ -2,6 +2,7 @@
 
 import type { NodeInfo } from '../ports/membership.ts';
 import type { ReleaseRef } from '../ports/release-info.ts';
+import type { InstanceSummary } from '../ports/services.ts';
 import { findNode } from '../rollout/observation.ts';
 import { inFlightPhases } from '../rollout/record.ts';
 import { noteAwait, type Timers, waitsAt } from '../rollout/timers.ts';
@@ -10,6 +11,7 @@ import type { InstanceReport, JobStatus } from '../services/messages.ts';
 import { isUnfinished } from './change-job.ts';
 import { type DeploymentsDeps, isOnline, pollReports, readNodes, reportTimeoutMs, summaryOf } from './hosts.ts';
 import { asksToStop, jobCandidates, latestJob } from './plan-job.ts';
+import { reportedWeb, summarisedWeb } from './processes.ts';
 import {
   type DeploymentRecord,
   type DeploymentStrategy,
@@ -19,8 +21,6 @@ import {
   type ServiceObservation,
 } from './record.ts';
 import { runsTarget, shouldServe, timingOf } from './task-rules.ts';
-import type { InstanceSummary } from '../ports/services.ts';
-import { reportedWeb, summarisedWeb } from './processes.ts';
 
 /** Maximum number of deployed hosts that are polled because they are suspect, and because they are recent. */
 const maxRechecked = 8;

@@ -9,6 +9,7 @@ import { isSteady } from './observe.ts';
 import { planHost, planUnreachable, stopAt } from './plan-host.ts';
 import { jobCandidates, planAfterCommand, planJob, planJobStart } from './plan-job.ts';
 import { drainStep, isLastInRotation, waitForOthers } from './plan-rotation.ts';
+import { hasWeb } from './processes.ts';
 import {
   type DeploymentRecord,
   type DeploymentStep,
@@ -22,7 +23,6 @@ import {
 import { checkLogAdvice, isRevertible, retires, shouldServe, timingOf } from './task-rules.ts';
 import { waitReason } from './waits.ts';
 import { deploymentStepWaitReason } from './words.ts';
-import { hasWeb } from './processes.ts';
 
 export const deploymentRules: DeploymentStrategy['rules'] = {
   planBetweenHosts,

@@ -11,7 +11,10 @@ const on = (...names: string[]) => ({ hosts: { names, roles: [] } });
 const worker = { processes: { worker: processSpec() } };
 const drain = { drainMs: 2_000, settleMs: 0 };
 const planOf = (world: World, spec: Partial<ServiceSpec>) => world.control.plan(world.upload('2', spec));
-const textOf = (plan: DeployPlan) => deployPlanLines(plan, { detailed: true }).map((row) => paint(row, false)).join('\n');
+const textOf = (plan: DeployPlan) =>
+  deployPlanLines(plan, { detailed: true })
+    .map((row) => paint(row, false))
+    .join('\n');
 const drained = ({ hosts }: World) =>
   [...hosts].filter(([, host]) => host.stops.some(({ state }) => state === 'draining')).map(([nodeId]) => nodeId);
 const restart = (process: string) => ({ action: 'restart', options: { process } }) as const;
@@ -159,14 +162,23 @@ describe('the restart of one process', () => {
   it('has a plan of its own, in which all hosts keep serving', async () => {
     const world = await runningShop(spec);
     const [one, other] = [await world.plan(restart('worker')), await world.plan(restart('beat'))];
-    expect(textOf(one)).toMatch(/will restart its process worker on h2 and h3\.[^]*3 hosts will keep serving/);
+    expect(textOf(one)).toMatch(/will restart its process worker on h2 and h3\..*3 hosts will keep serving/s);
     expect(one.planHash).not.toBe(other.planHash);
+  });
+
+  it('warns that another unhealthy process fails its check', async () => {
+    const world = await runningShop(spec);
+    world.host('h2').broken.add('1 worker');
+    expect((await world.plan(restart('web'))).notes[0]).toContain('unhealthy: worker on h2');
+    expect((await world.plan(restart('worker'))).notes).toEqual([]);
   });
 
   it('is refused for an unknown process, a schedule, and a process on no responding host', async () => {
     const world = await runningShop({ ...spec, schedule: { cleanup: { at: '@daily', run: ['x'], timeoutMs: 1_000 } } });
     const refusalsOf = async (process: string) => (await world.plan(restart(process))).refusals;
-    expect(await refusalsOf('wroker')).toMatchObject([{ code: 'unknown-process', next: 'its processes are web, worker, beat' }]);
+    expect(await refusalsOf('wroker')).toMatchObject([
+      { code: 'unknown-process', next: 'its processes are web, worker, beat' },
+    ]);
     expect(await refusalsOf('cleanup')).toMatchObject([{ next: expect.stringContaining('jobs run shop cleanup') }]);
     for (const nodeId of ['h2', 'h3']) world.host(nodeId).online = false;
     expect(await refusalsOf('worker')).toMatchObject([{ code: 'no-hosts', seen: 'no responding host runs worker' }]);

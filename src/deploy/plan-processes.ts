@@ -11,6 +11,7 @@ import type { DeployInput } from './input.ts';
 import { processesOf, reportedWeb, selects, singletonsOf } from './processes.ts';
 import type { DeployPlan, PlannedHost, PlannedProcess } from './service-api.ts';
 import { nameSome } from './task-rules.ts';
+import { summaryOf } from './hosts.ts';
 
 export const plannedWeb = ({ web, state }: PlannedHost): InstanceState | 'offline' => web ?? state;
 
@@ -85,8 +86,22 @@ export function refuseProcessHosts(input: DeployInput, order: PlannedHost[]): Re
   });
 }
 
-export function processPlanNotes(input: DeployInput, { action, processes = [] }: DeployPlan): string[] {
+/** A host checks all processes of an instance together, also after the restart of one. */
+function restartNotes({ members, request }: DeployInput, { process, order }: DeployPlan): string[] {
+  const restarted = new Set(order.filter(({ does }) => does === 'change').map(({ nodeId }) => nodeId));
+  const failing = members.flatMap((node) => {
+    const processes = restarted.has(node.nodeId) ? (summaryOf(node, request.service)?.processes ?? []) : [];
+    const other = processes.find(({ name, state }) => name !== process && state === 'unhealthy');
+    return other === undefined ? [] : `${other.name} on ${node.nodeId}`;
+  });
+  const result = `${process} restarts, but the check after it fails while another process is unhealthy`;
+  return failing.length === 0 ? [] : [`${result}: ${nameSome(failing)}`];
+}
+
+export function processPlanNotes(input: DeployInput, plan: DeployPlan): string[] {
   const { definition, target } = input;
+  const { action, processes = [] } = plan;
+  if (plan.process !== undefined) return restartNotes(input, plan);
   if (action !== 'deploy' && action !== 'rollback') return [];
   const current = findRelease(definition, definition?.current);
   const kept = new Set(processesOf(target.settings).map(([name]) => name));

@@ -6,11 +6,13 @@ import { servicesProtocol } from '../cluster/update/features.ts';
 import { refusal } from '../cluster/update/refusals.ts';
 import type { Deployment, ReleaseTiming, RotationTiming } from '../ports/deployment.ts';
 import type { NodeInfo } from '../ports/membership.ts';
+import { webProcess } from '../ports/services.ts';
 import { commitMarginMs, defaultRolloutOptions, newRollout, newTask, type RolloutOptions } from '../rollout/record.ts';
 import { emptyRelease, emptyReleaseRef } from '../services/base-directory.ts';
 import type { InstanceReport } from '../services/messages.ts';
 import { matchesPlacement } from '../services/spec.ts';
 import { manageable } from './adopted.ts';
+import { usesAssignments } from './assignments/stored.ts';
 import { findRelease, refOf } from './definition.ts';
 import { bytesToSend, expectedMsOf } from './estimate.ts';
 import { hasInstance, isOnline, summaryOf } from './hosts.ts';
@@ -18,15 +20,13 @@ import { type DeployInput, jobsOf, lacksSecrets, migratedByOf, releaseFor, scope
 import { plannedRollbacks } from './local-rollbacks.ts';
 import { notesOf } from './notes.ts';
 import { sum } from './pace.ts';
+import { plannedProcesses, plannedWeb, runsProcess, sparesWeb } from './plan-processes.ts';
+import { hasWeb, needsAssignment, reportedWeb, selects, summarisedWeb } from './processes.ts';
 import { type DeploymentRecord, type HostTask, isDown } from './record.ts';
 import { refuseDeployment } from './refusals.ts';
 import { revisionBefore } from './secrets/recovered.ts';
 import type { DeployPlan, PlannedHost } from './service-api.ts';
 import { allowsRevert, defaultTiming, staysStopped } from './task-rules.ts';
-import { webProcess } from '../ports/services.ts';
-import { usesAssignments } from './assignments/stored.ts';
-import { plannedProcesses, plannedWeb, runsProcess, sparesWeb } from './plan-processes.ts';
-import { hasWeb, needsAssignment, reportedWeb, selects, summarisedWeb } from './processes.ts';
 
 /** The defaults if a load balancer asks for readiness. */
 const balanced: RotationTiming = { drainMs: 5_000, settleMs: 10_000 };
@@ -94,7 +94,13 @@ export function preflight(input: DeployInput): DeployPlan {
   plan.notes = notesOf(input, plan);
   if (atOnce < Math.min(atOnceOf(input, placed), placed))
     plan.notes.push(`\`atOnce\` is limited to ${atOnce}, so that one host stays in rotation`);
-  if (!ends && healthy(restarted) > 0 && staying <= webAtOnce && plan.keepServing === 0 && !holdsPort(input, restarted)) {
+  if (
+    !ends &&
+    healthy(restarted) > 0 &&
+    staying <= webAtOnce &&
+    plan.keepServing === 0 &&
+    !holdsPort(input, restarted)
+  ) {
     const what = processes === undefined ? service : `the web process of ${service}`;
     const cause = staying === 1 ? `${what} runs on a single host` : `\`atOnce\` covers all hosts of ${what}`;
     plan.notes.push(`${cause}, so it is interrupted while it restarts`);
@@ -302,7 +308,9 @@ function servingBeside(input: DeployInput, order: PlannedHost[]): string[] {
   const { members, stragglers, request } = input;
   if (stragglers === null) {
     const withWeb = webHostsOf(input);
-    return offlineHosts(input, order).filter((nodeId) => withWeb.has(nodeId)).slice(0, maxServing);
+    return offlineHosts(input, order)
+      .filter((nodeId) => withWeb.has(nodeId))
+      .slice(0, maxServing);
   }
   return members
     .filter((node) => !stragglers.has(node.nodeId) && summarisedWeb(summaryOf(node, request.service)) === 'healthy')

@@ -6,18 +6,18 @@ import { servicesProtocol } from '../cluster/update/features.ts';
 import { refusal } from '../cluster/update/refusals.ts';
 import type { Refusal } from '../cluster/update/request.ts';
 import type { NodeInfo } from '../ports/membership.ts';
+import { webProcess } from '../ports/services.ts';
 import { emptyRelease } from '../services/base-directory.ts';
 import { matchesPlacement } from '../services/spec.ts';
 import { type Definition, findRelease, type KnownRelease } from './definition.ts';
 import { refuseFormat } from './format.ts';
 import { hasInstance, summaryOf } from './hosts.ts';
 import { changeOn, type DeployInput, isUsersDeploy, jobsOf, releaseFor, scopeOfInput } from './input.ts';
+import { refuseProcessHosts, refuseRestart } from './plan-processes.ts';
+import { selects, summarisedWeb } from './processes.ts';
 import { refuseOldSecrets } from './secrets/recovered.ts';
 import type { PlannedHost } from './service-api.ts';
 import { answerAdvice, nameSome } from './task-rules.ts';
-import { webProcess } from '../ports/services.ts';
-import { refuseProcessHosts, refuseRestart } from './plan-processes.ts';
-import { selects, summarisedWeb } from './processes.ts';
 
 /** The first contract of the host package that runs services. */
 const servicesContract = 2;

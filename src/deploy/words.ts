@@ -48,7 +48,8 @@ function stepEvent(record: DeploymentRecord, step: DeploymentStep, phase: TaskPh
       const task = currentTask(record, step.nodeId);
       const [action, secrets] = [actionOf(record, task), secretsText(task)];
       const { process } = record.deployment;
-      if (action !== null) return `${action} ${process === undefined ? '' : `${process} of `}${record.service} on ${step.nodeId}`;
+      if (action !== null)
+        return `${action} ${process === undefined ? '' : `${process} of `}${record.service} on ${step.nodeId}`;
       return secrets === null ? describeStep(step) : `restart ${record.service} on ${step.nodeId} with ${secrets}`;
     }
     case 'rollback':

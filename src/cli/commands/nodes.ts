@@ -5,9 +5,9 @@ import { type ExitCode, exit } from '../../client/exit-codes.ts';
 import { line } from '../../client/render/text.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
 import { type Register, refuseUnknownSubcommand, withGlobals, withVia } from '../register.ts';
+import { confirmRemoval } from '../services/removal-warning.ts';
 import { labelNode, listNodes } from './node-labels.ts';
 import { deliverToken } from './token.ts';
-import { confirmRemoval } from '../services/removal-warning.ts';
 
 const yesHelp = 'move its singletons without confirmation (default: warn, and ask on a terminal)';
 
@@ -49,7 +49,11 @@ export const register: Register = (program) => {
 /** Lifetime of the replacement's join token, in ms. */
 const replacementTtlMs = 3_600_000;
 
-async function replace(ctx: Context, dead: string, options: GlobalOptions & { with: string; yes?: boolean }): Promise<ExitCode> {
+async function replace(
+  ctx: Context,
+  dead: string,
+  options: GlobalOptions & { with: string; yes?: boolean },
+): Promise<ExitCode> {
   const node = options.with;
   return withSession(ctx, options, async (session) => {
     const { control } = session;
@@ -78,10 +82,17 @@ async function replace(ctx: Context, dead: string, options: GlobalOptions & { wi
   });
 }
 
-async function remove(ctx: Context, node: string, options: GlobalOptions & { dead?: boolean; yes?: boolean }): Promise<ExitCode> {
+async function remove(
+  ctx: Context,
+  node: string,
+  options: GlobalOptions & { dead?: boolean; yes?: boolean },
+): Promise<ExitCode> {
   return withSession(ctx, options, async (session) => {
     if (!(await confirmRemoval(ctx, session, node, options))) return exit.done;
-    const { removed } = await session.control.changeMembers({ do: 'remove', node, dead: options.dead === true }, ctx.user);
+    const { removed } = await session.control.changeMembers(
+      { do: 'remove', node, dead: options.dead === true },
+      ctx.user,
+    );
     return printResult(ctx, options, { nodeId: node, removed }, [
       line(`${removed} ${node} was removed from the cluster`),
     ]);

@@ -1,5 +1,6 @@
 /** The flags and help texts that all commands which change a service share. */
 
+import { isPartName, partNameRule } from '../../base/service-names.ts';
 import { verboseHelp } from '../../client/show-progress.ts';
 import type { DeployOptions } from '../../deploy/service-api.ts';
 import { ClusterError } from '../../errors.ts';
@@ -7,7 +8,6 @@ import type { CliCommand } from '../register.ts';
 import { withGlobals, withVia } from '../register.ts';
 import type { RolloutOptions } from '../rollout.ts';
 import { updateOptionsOf } from '../update-flags.ts';
-import { isPartName, partNameRule } from '../../base/service-names.ts';
 
 export interface ChangeOptions extends RolloutOptions {
   again?: boolean;

@@ -6,7 +6,10 @@ import { fakeSession, fakeWorld, run } from '../testing/fakes.ts';
 
 describe('restart --process', () => {
   const restart = (process: string, plan: ServiceControl['plan']) =>
-    run(['restart', 'shop', '--process', process, '--dry-run'], fakeWorld(fakeSession({}, { services: fakeServices({ plan }) })));
+    run(
+      ['restart', 'shop', '--process', process, '--dry-run'],
+      fakeWorld(fakeSession({}, { services: fakeServices({ plan }) })),
+    );
 
   it('passes the process to the leader', async () => {
     const plan = vi.fn(async () => fakeDeployPlan());
@@ -20,7 +23,9 @@ describe('restart --process', () => {
   });
 
   it('explains the refusal of an older leader', async () => {
-    const older = new ClusterError('usage', 'invalid deployment request', { seen: 'options: Unrecognized key: "process"' });
+    const older = new ClusterError('usage', 'invalid deployment request', {
+      seen: 'options: Unrecognized key: "process"',
+    });
     const { code, err } = await restart('web', () => Promise.reject(older));
     expect([code, err()]).toEqual([3, expect.stringContaining('cannot restart a single process')]);
   });
@@ -33,7 +38,10 @@ describe('the removal of a node that may run a singleton', () => {
     const world = fakeWorld(fakeSession({ changeMembers }, { services: fakeServices({ list }) }));
     Object.assign(world.ctx, { canAsk: answer !== undefined, ask: async () => answer });
     const { err } = await run(['nodes', ...args], world);
-    return { isWarned: /beat of shop.*w1 must be off for good/.test(err()), isRemoved: changeMembers.mock.calls.length > 0 };
+    return {
+      isWarned: /beat of shop.*w1 must be off for good/.test(err()),
+      isRemoved: changeMembers.mock.calls.length > 0,
+    };
   }
 
   it.each([

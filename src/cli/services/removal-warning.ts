@@ -16,7 +16,9 @@ export async function confirmRemoval(
   // A cluster that is too old for services has no singletons, and the removal reports any other error itself.
   const views = await services.list().catch(() => []);
   const held = views.flatMap(({ name: service, singletons = [] }) =>
-    singletons.filter((one) => one.nodeId === nodeId && one.state === 'unknown').map(({ name }) => `${name} of ${service}`),
+    singletons
+      .filter((one) => one.nodeId === nodeId && one.state === 'unknown')
+      .map(({ name }) => `${name} of ${service}`),
   );
   if (held.length === 0) return true;
   const [singleton, it] = held.length === 1 ? ['singleton', 'it'] : ['singletons', 'each'];

@@ -1,10 +1,10 @@
 /** Renders the plan of a deployment: one sentence, then its warnings and refusals. */
 import type { DeployOptions, DeployPlan, PlannedHost } from '../../deploy/service-api.ts';
+import { webProcess } from '../../ports/services.ts';
 import { formatBytes } from '../duration.ts';
 import { type Line, line, releaseText, span, table } from '../render/text.ts';
 import { refusalLines } from '../render/update-plan.ts';
 import { actionText, hostsText, listText, realRelease, secondsText, versionText } from './words.ts';
-import { webProcess } from '../../ports/services.ts';
 
 /** The plan of a deployment as the command line and MCP present it. */
 export interface ShownPlan extends DeployPlan {
@@ -19,7 +19,9 @@ export function deployPlanLines(
 ): Line[] {
   if (plan.unchanged) return [...unchangedLines(plan), ...plan.notes.map(noteLine)];
   const isRefused = plan.refusals.length > 0;
-  const rows = isRefused ? [] : [...intentLines(plan), ...processLines(plan), ...stepLines(plan, options), ...dataLines(plan, options)];
+  const rows = isRefused
+    ? []
+    : [...intentLines(plan), ...processLines(plan), ...stepLines(plan, options), ...dataLines(plan, options)];
   rows.push(...plan.notes.map(noteLine));
   if (detailed && plan.order.length > 0) rows.push([], ...detailLines(plan));
   if (!isRefused) return rows;

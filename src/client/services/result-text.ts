@@ -83,7 +83,9 @@ function resultOf(record: UpdateRecord, task: NodeTask): Line[] {
         task.direction === 'back' ? revertedLine(record, task) : [span('✓ ', 'good'), span(doneText(record, task))],
       ];
     case 'skipped':
-      return [line(record.deployment?.process ? `does not run ${record.deployment.process}` : 'no change needed', 'dim')];
+      return [
+        line(record.deployment?.process ? `does not run ${record.deployment.process}` : 'no change needed', 'dim'),
+      ];
     case 'rolled-back':
       return [...why, line(rolledBackText(record, task))];
     case 'failed':

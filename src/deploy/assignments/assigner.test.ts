@@ -80,7 +80,10 @@ describe('a singleton', () => {
   it('is covered by the trial of the release that adds it', async () => {
     const world = await shop({});
     for (const host of world.hosts.values()) host.broken.add('2 beat');
-    expect(await world.deploy('2', withBeat(on('h3')))).toMatchObject({ outcome: 'reverted', failure: { nodeId: 'h3' } });
+    expect(await world.deploy('2', withBeat(on('h3')))).toMatchObject({
+      outcome: 'reverted',
+      failure: { nodeId: 'h3' },
+    });
     await world.clock.pass(5_000);
     expect(world.runs()).toBe('1 1 1');
     expect(world.host('h3').instance('shop').assignment?.singletons).toEqual([]);
@@ -98,7 +101,10 @@ describe('a singleton', () => {
     world.host('h1').singletonStopMs = 60_000;
     await label(world, 'h1', null);
     await world.clock.pass(50_000);
-    expect([running(world), await viewOf(world)]).toEqual(['beat h1', [{ name: 'beat', nodeId: 'h1', state: 'moving' }]]);
+    expect([running(world), await viewOf(world)]).toEqual([
+      'beat h1',
+      [{ name: 'beat', nodeId: 'h1', state: 'moving' }],
+    ]);
     world.elect('h3', 2);
     await world.clock.pass(15_000);
     expect(running(world)).toBe('beat h2');
@@ -227,7 +233,10 @@ describe('a singleton', () => {
 
   it('moves while a canary waits, if its node is removed', async () => {
     const world = await shop(withBeat(on('h2', 'h3')));
-    const record = await world.control.start({ ...world.upload('2', withBeat(on('h2', 'h3'))), options: { canary: true } });
+    const record = await world.control.start({
+      ...world.upload('2', withBeat(on('h2', 'h3'))),
+      options: { canary: true },
+    });
     await world.until(record, (now) => currentTask(now, 'h1').phase === 'committed');
     world.hosts.delete('h2');
     await world.clock.pass(5_000);
@@ -254,7 +263,10 @@ describe('a singleton', () => {
     await world.deploy('1', withBeat());
     world.elect('h2', 2);
     await world.clock.pass(5_000);
-    expect([running(world), await viewOf(world)]).toEqual(['beat h1', [{ name: 'beat', nodeId: 'h1', state: 'healthy' }]]);
+    expect([running(world), await viewOf(world)]).toEqual([
+      'beat h1',
+      [{ name: 'beat', nodeId: 'h1', state: 'healthy' }],
+    ]);
   });
 });
 
@@ -274,7 +286,10 @@ describe.each(['an older holder', 'no holder'])('after a recovery from a backup 
     const { world, backup } = await movedSinceBackup();
     recover(world, backup);
     await world.clock.pass(10_000);
-    expect([running(world), await viewOf(world)]).toEqual(['beat h2', [{ name: 'beat', nodeId: 'h2', state: 'healthy' }]]);
+    expect([running(world), await viewOf(world)]).toEqual([
+      'beat h2',
+      [{ name: 'beat', nodeId: 'h2', state: 'healthy' }],
+    ]);
   });
 
   it('a host is asked even if its heartbeat shows no instance', async () => {
@@ -301,7 +316,10 @@ describe.each(['an older holder', 'no holder'])('after a recovery from a backup 
 
 describe('assignments', () => {
   const processesOn = (world: World, nodeId: string) =>
-    world.host(nodeId).node(nodeId).services?.shop?.processes?.map(({ name }) => name);
+    world
+      .host(nodeId)
+      .node(nodeId)
+      .services?.shop?.processes?.map(({ name }) => name);
 
   it('cost a service without singletons or `hosts` of a process nothing', async () => {
     const world = cluster();

@@ -171,7 +171,10 @@ export function createAssigner(deps: GatherDeps, service: string): Assigner {
 
 function newGrants(before: Assignments | null, after: Assignments): { nodeId: string; singleton: string }[] {
   const grantsOf = (assignments: Assignments | null) =>
-    assignments?.hosts.flatMap(({ nodeId, singletons }) => singletons.map((singleton) => ({ nodeId, singleton }))) ?? [];
+    assignments?.hosts.flatMap(({ nodeId, singletons }) => singletons.map((singleton) => ({ nodeId, singleton }))) ??
+    [];
   const old = grantsOf(before);
-  return grantsOf(after).filter((one) => !old.some((was) => was.nodeId === one.nodeId && was.singleton === one.singleton));
+  return grantsOf(after).filter(
+    (one) => !old.some((was) => was.nodeId === one.nodeId && was.singleton === one.singleton),
+  );
 }

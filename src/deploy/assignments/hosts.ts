@@ -1,6 +1,7 @@
 /** Combines the stored assignments with the hosts' answers and heartbeats into what each host may be running. Pure. */
 
 import { generationOfEpoch } from '../../cluster/complete-recovery.ts';
+import { outdatedPart } from '../../cluster/control/targets.ts';
 import type { NodeInfo } from '../../ports/membership.ts';
 import { type InstanceSummary, webProcess } from '../../ports/services.ts';
 import { matchesPlacement } from '../../services/spec.ts';
@@ -9,7 +10,6 @@ import { isOnline, summaryOf } from '../hosts.ts';
 import { selects, summarisedWeb } from '../processes.ts';
 import type { DeploymentRecord, HostTask } from '../record.ts';
 import type { AssignedHost, Assignments } from './stored.ts';
-import { outdatedPart } from '../../cluster/control/targets.ts';
 
 /** The result of an `assign` whose assignment the host has stored. */
 export interface Answer {

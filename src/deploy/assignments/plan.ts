@@ -167,7 +167,11 @@ function entryOf(input: AssignmentInput, { node, before, singletons, stopping, u
   return { nodeId: node.nodeId, epoch, sequence, digest, singletons, stopping, unconfirmed };
 }
 
-function deliveryOf({ definition, epoch }: AssignmentInput, host: Host, entry: AssignedHost): Omit<Delivery, 'awaited'> {
+function deliveryOf(
+  { definition, epoch }: AssignmentInput,
+  host: Host,
+  entry: AssignedHost,
+): Omit<Delivery, 'awaited'> {
   const { node, summary } = host;
   const { sequence, singletons } = entry;
   const [itsEpoch = 0, itsSequence] = summary?.assigned ?? [];

@@ -193,7 +193,8 @@ it('damage is notified once for each host, without names of files, and again aft
 
 it('a singleton whose host stays silent is notified once across leaders, and so is the end of that', async () => {
   const { shop, leadFor, sent, types } = await setUp();
-  const setBeat = (nodeId: string, state: string) => Object.assign(shop, { singletons: [{ name: 'beat', nodeId, state }] });
+  const setBeat = (nodeId: string, state: string) =>
+    Object.assign(shop, { singletons: [{ name: 'beat', nodeId, state }] });
   setBeat('w1', 'unknown');
   await leadFor(10_000);
   expect(await types()).toEqual([]);
