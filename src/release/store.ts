@@ -163,9 +163,7 @@ export async function verifyRelease(base: string, hash: string): Promise<Verifie
       seen: 'no such release on disk',
       wanted: hash,
       next:
-        serviceOfBase(base) !== null
-          ? 'deploy it again'
-          : 'stage it first: claudecluster node stage HASH --from NODE',
+        serviceOfBase(base) !== null ? 'deploy it again' : 'stage it first: claudecluster node stage HASH --from NODE',
     });
   }
   return verify(serviceOfBase(base), path, hash, async () => (await readManifest(base, hash))?.entries);

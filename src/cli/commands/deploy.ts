@@ -73,7 +73,15 @@ async function upload(
   await report(`packing ${clean(path)}`);
   const { version, manifest, env: environment } = options;
   const format = options.format === undefined ? undefined : 1;
-  const request = { path, version, manifest, environment, format, ...proposed, outputFile: attempt.summaryFile } as const;
+  const request = {
+    path,
+    version,
+    manifest,
+    environment,
+    format,
+    ...proposed,
+    outputFile: attempt.summaryFile,
+  } as const;
   const packed = await packApplication(ctx, { ...request, nodes }, attempt.meter);
   try {
     attempt.service = packed.spec.name;

@@ -51,7 +51,10 @@ it('services check shows the processes, the next times of schedules, and every e
 it('services check fails for a program that only an environment lacks', async () => {
   const manifest = `${withParts}  demo: {processes: {worker: ./demo}}`;
   const { code, err } = await check(writeProject(root, { 'claudecluster.yaml': manifest, work: '#!/bin/sh' }));
-  expect([code, err()]).toEqual([3, expect.stringContaining('with --env demo: processes.worker.run: ./demo cannot run')]);
+  expect([code, err()]).toEqual([
+    3,
+    expect.stringContaining('with --env demo: processes.worker.run: ./demo cannot run'),
+  ]);
 });
 
 it('a manifest in --config is explained', async () => {

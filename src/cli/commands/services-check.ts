@@ -113,7 +113,9 @@ function processLines({ run, web, processes, hosts: all }: ServiceSpec): Line[] 
     ...processes,
   };
   const rows = Object.entries(own).map(([name, { run: argv, count, singleton, hosts = all }]) =>
-    [name, singleton ? 'singleton' : `${count} per host`, placementText(hosts), argv.join(' ')].map((text) => line(text)),
+    [name, singleton ? 'singleton' : `${count} per host`, placementText(hosts), argv.join(' ')].map((text) =>
+      line(text),
+    ),
   );
   return table(['PROCESS', 'REPLICAS', 'HOSTS', 'COMMAND'], rows, '  ');
 }

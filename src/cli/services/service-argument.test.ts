@@ -79,9 +79,15 @@ it('a variable in --env is explained and not repeated', async () => {
 });
 
 it('the name is required outside a project, and where the manifest has none', async () => {
-  expect(await runIn(root, 'services show')).toMatchObject({ code: 2, err: expect.stringContaining('name the service') });
+  expect(await runIn(root, 'services show')).toMatchObject({
+    code: 2,
+    err: expect.stringContaining('name the service'),
+  });
   const nameless = writeProject(root, { 'claudecluster.yaml': 'run: a' });
-  expect(await runIn(nameless, 'services show')).toMatchObject({ code: 2, err: expect.stringContaining('line 1: name') });
+  expect(await runIn(nameless, 'services show')).toMatchObject({
+    code: 2,
+    err: expect.stringContaining('line 1: name'),
+  });
 });
 
 it('a mistake in another field of the manifest does not delay a rollback', async () => {

@@ -56,7 +56,8 @@ export async function serviceOf(
   const file = findManifest(cwd);
   const missing = (seen: string, next: string, cause?: unknown): ClusterError =>
     new ClusterError('usage', "missing required argument 'NAME'", { seen, next }, cause);
-  if (file === null) throw missing(`no ${manifestName} in ${cwd}`, "name the service, or change to its project's directory");
+  if (file === null)
+    throw missing(`no ${manifestName} in ${cwd}`, "name the service, or change to its project's directory");
   try {
     return parseServiceName(readManifestFile(file), file, env);
   } catch (thrown) {

@@ -8,7 +8,8 @@ import { inside, namesText, type Place, type Problem, refuse, visible } from './
 type Written = Record<string, unknown>;
 
 export const environmentPattern = /^[a-z0-9]([a-z0-9-]*[a-z0-9])?$/;
-export const environmentRule = 'the name of an environment such as staging: lower-case letters, digits and inner hyphens';
+export const environmentRule =
+  'the name of an environment such as staging: lower-case letters, digits and inner hyphens';
 
 /** The result may be too long for a service. */
 export const serviceIn = (name: string, environment: string | undefined): string =>
@@ -44,7 +45,10 @@ function mergeMapping(base: Written, changes: Written, at: Place): Written {
 
 function mergeValue(base: unknown, change: unknown, at: Place): unknown {
   // The path inside the section, with * for the name of a process.
-  const field = at.path.slice(2).join('/').replace(/^processes\/[^/]+/, 'processes/*');
+  const field = at.path
+    .slice(2)
+    .join('/')
+    .replace(/^processes\/[^/]+/, 'processes/*');
   const own = field.replace('processes/*/', '');
   // A list or mapping whose lines are all commented out changes nothing.
   const isList = ['hosts', 'requires', 'data', 'writable'].includes(own);
@@ -78,7 +82,9 @@ export function checkEnvironment(environment: string | undefined, known: string[
   const close = nearest(environment, known) ?? known.find((name) => environment !== '' && name.startsWith(environment));
   const names = known.map((name) => visible(name));
   throw new ClusterError('usage', `${file} has no environment "${visible(environment)}"`, {
-    ...(known.length > 0 && { seen: `${known.length === 1 ? 'the environment' : 'the environments'} ${namesText(names)}` }),
+    ...(known.length > 0 && {
+      seen: `${known.length === 1 ? 'the environment' : 'the environments'} ${namesText(names)}`,
+    }),
     next: close ? `did you mean --env ${visible(close)}?` : 'add a section with that name to `environments`',
   });
 }

@@ -16,8 +16,8 @@ import {
   stopSignals,
 } from '../../release/service-spec.ts';
 import { cronProblem, timeZoneProblem } from '../cron.ts';
-import { environmentPattern, environmentRule } from './environments.ts';
 import { splitCommand } from './command-line.ts';
+import { environmentPattern, environmentRule } from './environments.ts';
 import {
   anyText,
   described,
@@ -424,8 +424,13 @@ const section: Field<Record<string, unknown>> = {
     if (!isRecord(value)) return refuse(value, at, 'the fields that differ in this environment, such as `port: 8001`');
     const { name: given, environments, ...others } = value;
     if (given !== undefined)
-      refuse(given, inside(at, 'name'), 'no `name` here; the service is named after the environment, as in shop-staging');
-    if (environments !== undefined) refuse(environments, inside(at, 'environments'), 'this field only at the top level');
+      refuse(
+        given,
+        inside(at, 'name'),
+        'no `name` here; the service is named after the environment, as in shop-staging',
+      );
+    if (environments !== undefined)
+      refuse(environments, inside(at, 'environments'), 'this field only at the top level');
     return others;
   },
 };

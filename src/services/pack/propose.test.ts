@@ -53,7 +53,11 @@ it.each<[string, Files, object]>([
     { ...django, Procfile: 'web: daphne a' },
     { run: ['daphne', 'a'], health: { kind: 'http' } },
   ],
-  ['a worker beside Django', { ...django, Procfile: 'worker: celery' }, { run: [], port: null, health: { kind: 'process' }, processes: { worker: { run: ['celery'] } } }],
+  [
+    'a worker beside Django',
+    { ...django, Procfile: 'worker: celery' },
+    { run: [], port: null, health: { kind: 'process' }, processes: { worker: { run: ['celery'] } } },
+  ],
   [
     'FastAPI',
     { 'app/main.py': 'api = FastAPI()' },

@@ -88,7 +88,9 @@ export function proposeManifest(dir: string): Proposal | null {
 /** Leaves out the fields that are undefined or have no entries. */
 const present = (fields: Fields): Fields =>
   Object.fromEntries(
-    Object.entries(fields).filter(([, value]) => (isRecord(value) ? Object.keys(value).length > 0 : value !== undefined)),
+    Object.entries(fields).filter(([, value]) =>
+      isRecord(value) ? Object.keys(value).length > 0 : value !== undefined,
+    ),
   );
 
 interface SplitLine {
@@ -111,7 +113,8 @@ function proposeProcess(dir: string, name: string, written: string): { entry: [s
   const { line, run, variables, notes } = splitLine(dir, written);
   // On several hosts, a scheduler would start each of its jobs several times.
   const isScheduler =
-    /(^|[-_])(clock|scheduler|cron)$|^(celery[-_]?)?beat$/.test(name) || /\bcelery\b.* (beat|--beat|-B)( |$)/.test(line);
+    /(^|[-_])(clock|scheduler|cron)$|^(celery[-_]?)?beat$/.test(name) ||
+    /\bcelery\b.* (beat|--beat|-B)( |$)/.test(line);
   const settings = present({ env: variables, singleton: isScheduler || undefined });
   const note = `${name} looks like a scheduler, so it is a singleton, which runs on only one host.`;
   return {
@@ -167,7 +170,9 @@ function readProcfile(dir: string): { lines: Map<string, string>; notes: string[
     return others.length > processesMax ? `a service has at most ${processesMax} processes beside web` : null;
   };
   const notes: string[] = [];
-  for (const [index, row] of readProjectFile(dir, 'Procfile').split(/\r\n?|\n/).entries()) {
+  for (const [index, row] of readProjectFile(dir, 'Procfile')
+    .split(/\r\n?|\n/)
+    .entries()) {
     if (/^\s*(#|$)/.test(row)) continue;
     const [, type = '', line = ''] = /^([\w-]+)\s*:\s*(\S.*)$/.exec(row.trim()) ?? [];
     const problem = problemOf(type.toLowerCase(), line);
