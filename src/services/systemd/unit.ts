@@ -191,11 +191,10 @@ export async function prepareStart(guard: SystemdGuard, log: RootLog): Promise<v
     writeCredential(guard, 'service', secrets ? { secrets, revision: readProcess(guard)?.secrets ?? '' } : {});
   });
   if (!hasReplicas(guard)) return applySettings(guard, plan);
-  try {
-    await applySettings(guard, plan).finally(() => followWeb(guard));
-  } finally {
+  await applySettings(guard, plan).finally(async () => {
+    await followWeb(guard);
     writePlan(guard, paths.events, plan);
-  }
+  });
 }
 
 /** Only `prepareStart` starts replicas, so it writes its plan last. Without a plan, systemd runs it again. */
