@@ -37,7 +37,12 @@ export function runDeployment(call: ToolCall, action: Action, input: Input): Pro
     const { canary, canarySeconds, onFailure, again, answer, process } = input;
     const options = { canary, canarySeconds, onFailure, again, answer, process };
     // Name the release by its hash, so that the second call deploys the reviewed files and uploads nothing.
-    const confirmed = { service, ...(action !== 'restart' && { release: target.buildHash }), ...options, plan: planHash };
+    const confirmed = {
+      service,
+      ...(action !== 'restart' && { release: target.buildHash }),
+      ...options,
+      plan: planHash,
+    };
     return {
       planned,
       noun: action === 'restart' ? 'a restart' : 'a deployment',
@@ -72,8 +77,7 @@ async function resolveTarget(
     const uploaded = await uploadService(ctx, session, source, progress.send, progress.meter);
     return { ...uploaded, release: uploaded.buildHash };
   }
-  const isNamed =
-    service !== undefined && (release !== undefined || action !== 'deploy' || input.answer !== undefined);
+  const isNamed = service !== undefined && (release !== undefined || action !== 'deploy' || input.answer !== undefined);
   if (isNamed && [path, version, manifest, env].every((given) => given === undefined))
     return { service, release, bytesTransferred: 0, notes: [] };
   throw new ClusterError('usage', 'cannot tell what to deploy', {

@@ -185,7 +185,14 @@ export const logsOutput = z.looseObject({
     .nullable()
     .describe('the last lines of a failed release'),
   lines: z.array(
-    z.looseObject({ at: z.string(), nodeId: z.string(), version: z.string(), process: z.string().optional(), job: z.string().optional(), text: z.string().describe(output) }),
+    z.looseObject({
+      at: z.string(),
+      nodeId: z.string(),
+      version: z.string(),
+      process: z.string().optional(),
+      job: z.string().optional(),
+      text: z.string().describe(output),
+    }),
   ),
   truncated: z.boolean().describe('true: lines were shortened or left out to limit the size of the result'),
   unreachable: z.array(z.looseObject({ nodeId: z.string(), why: z.string() })),

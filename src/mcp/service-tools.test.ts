@@ -4,7 +4,13 @@ import { join } from 'node:path';
 import { Client } from '@modelcontextprotocol/client';
 import { InMemoryTransport } from '@modelcontextprotocol/server';
 import { expect, it, onTestFinished, vi } from 'vitest';
-import { fakeDeployment, fakeDeployPlan, fakeProcessesDetail, fakeServices, fakeServiceView } from '../client/testing/services.ts';
+import {
+  fakeDeployment,
+  fakeDeployPlan,
+  fakeProcessesDetail,
+  fakeServices,
+  fakeServiceView,
+} from '../client/testing/services.ts';
 import { fakeSession, fakeWorld } from '../client/testing/world.ts';
 import { ClusterError } from '../errors.ts';
 import { endedResult } from './rollout-tool.ts';
@@ -142,7 +148,11 @@ it('the deploy tool deploys an environment as its own service, and never product
   const { start, call } = await connect();
   const { text } = await call('deploy', { path, version: '1.9.0', env: 'staging' });
   expect(text).toContain('deploy {"service":"shop-staging",');
-  for (const input of [{ path, env: 'qa' }, { path, env: '' }, { ...confirmed, env: 'staging' }])
+  for (const input of [
+    { path, env: 'qa' },
+    { path, env: '' },
+    { ...confirmed, env: 'staging' },
+  ])
     expect((await call('deploy', input)).isError).toBe(true);
   expect(start).not.toHaveBeenCalled();
 });

@@ -57,8 +57,7 @@ export function registerServiceTools(server: McpServer, ctx: Context, config: st
     'restart',
     {
       title: 'Restart a service',
-      description:
-        `Restarts a service or one of its processes host by host, and checks each host. ${planFirst}.`,
+      description: `Restarts a service or one of its processes host by host, and checks each host. ${planFirst}.`,
       inputSchema: restartInput,
       outputSchema: deployOutput,
       annotations: changing,

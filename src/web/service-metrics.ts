@@ -32,7 +32,12 @@ export function createServiceMetrics(
     healthy: gauge('process_replicas_healthy', 'Healthy replicas of a process.', 'process'),
     crashes: gauge('process_recent_restarts', 'Crashes of the replicas in the last 10 minutes.', 'process'),
     singleton: gauge('singleton_state', 'Whether a singleton is in this state.', 'process', 'state'),
-    runs: gauge('schedule_runs', 'Runs and due times with this result since the first deployment.', 'schedule', 'result'),
+    runs: gauge(
+      'schedule_runs',
+      'Runs and due times with this result since the first deployment.',
+      'schedule',
+      'result',
+    ),
     paused: gauge('schedule_paused', 'Whether a schedule is paused.', 'schedule'),
     stalled: gauge('schedule_stalled', 'Whether a schedule does not run although it is not paused.', 'schedule'),
     success: gauge('schedule_last_success_timestamp_seconds', 'When a run last succeeded.', 'schedule'),

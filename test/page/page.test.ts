@@ -15,7 +15,12 @@ import {
   newVersion,
   planHash,
 } from '../../src/client/testing/documents.ts';
-import { fakeDeployment, fakeProcessesDetail, fakeServices, fakeServiceView } from '../../src/client/testing/services.ts';
+import {
+  fakeDeployment,
+  fakeProcessesDetail,
+  fakeServices,
+  fakeServiceView,
+} from '../../src/client/testing/services.ts';
 import { fakeSession } from '../../src/client/testing/world.ts';
 import type { Control } from '../../src/cluster/control/control-api.ts';
 import type { ClusterStatus } from '../../src/cluster/control/status.ts';

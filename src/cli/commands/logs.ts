@@ -34,7 +34,10 @@ export const register: Register = (program) => {
       'only this host; may be repeated (default: all hosts of the service)',
       (name: string, earlier: string[] | undefined) => [...(earlier ?? []), name],
     )
-    .option('--process <name>', 'only lines of this process, such as web or worker, or of one replica, such as worker.2 (default: all)')
+    .option(
+      '--process <name>',
+      'only lines of this process, such as web or worker, or of one replica, such as worker.2 (default: all)',
+    )
     .option('--job <name>', 'only lines of this schedule; `run` selects detached commands (default: all)')
     .option('--release <version|hash>', 'only lines of this release (default: all releases)')
     .option('--since <duration>', 'only lines of this age or less, such as 30m or 48h (default: any age)')

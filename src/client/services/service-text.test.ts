@@ -12,11 +12,46 @@ const oneHost = (change: Partial<InstanceView>): InstanceView[] =>
 const { schedules = [] } = fakeProcessesDetail();
 
 it('the list of services shows the replicas of each host, singletons and schedules', () => {
-  expect(listed(fakeProcessesDetail())).toMatchInlineSnapshot();
+  expect(listed(fakeProcessesDetail())).toMatchInlineSnapshot(`
+    "shop 1.8.0  1 of 3 healthy, singleton beat unknown and job cleanup failed
+      HOST  RELEASE           STATE      PROCESSES            URL
+      n1    1.8.0 8888888888  healthy    web 1/1, worker 2/2  http://n1:3000
+      n2    1.8.0 8888888888  unhealthy  web 1/1, worker 1/2  http://n2:3000  worker.2: exit code 1; 2 restarts in 10 min, last: exit code 1
+      n3    -                 offline    -                    -               the node is offline
+      SINGLETON  HOST  STATE
+      beat       n3    unknown: n3 is silent, and may still run it
+      SCHEDULE  AT                       NEXT               LAST RUN
+      cleanup   0 3 * * * Europe/Berlin  2026-02-18 02:00Z  2026-02-17 02:00Z failed on n1: exit code 2
+    "
+  `);
 });
 
 it('the details of a service have a row for each process on each host', () => {
-  expect(paintAll(serviceDetailLines(fakeProcessesDetail()), false)).toMatchInlineSnapshot();
+  expect(paintAll(serviceDetailLines(fakeProcessesDetail()), false)).toMatchInlineSnapshot(`
+    "shop 1.8.0  1 of 3 healthy, singleton beat unknown and job cleanup failed
+    hosts: all nodes
+
+      HOST  RELEASE           STATE      URL
+      n1    1.8.0 8888888888  healthy    http://n1:3000
+      n2    1.8.0 8888888888  unhealthy  http://n2:3000  worker.2: exit code 1; 2 restarts in 10 min, last: exit code 1
+      n3    -                 offline    -               the node is offline
+
+      HOST  PROCESS  HEALTHY  STATE
+      n1    web      1 of 1   healthy
+      n1    worker   2 of 2   healthy
+      n2    web      1 of 1   healthy
+      n2    worker   1 of 2   unhealthy  worker.2: exit code 1; 2 restarts in 10 min, last: exit code 1
+
+      SINGLETON  HOST  STATE
+      beat       n3    unknown: n3 is silent, and may still run it
+
+      SCHEDULE  AT                       NEXT               LAST RUN
+      cleanup   0 3 * * * Europe/Berlin  2026-02-18 02:00Z  2026-02-17 02:00Z failed on n1: exit code 2
+
+      RELEASE     VERSION
+      8888888888  1.8.0    current
+    "
+  `);
 });
 
 it('a service with only web has no column of processes, and one without web has no column of URLs', () => {

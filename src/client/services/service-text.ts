@@ -11,7 +11,18 @@ import { formatLabels } from '../../services/labels.ts';
 import { minuteOf, outcomeCell, userOf } from '../render/report.ts';
 import { type Line, line, releaseText, type Style, short, span, table } from '../render/text.ts';
 import { noteLine } from './plan-text.ts';
-import { cronText, hasProcesses, holdText, problemsOf, processStyle, replicasText, runStyle, runText, showsUrls, singletonText } from './process-words.ts';
+import {
+  cronText,
+  hasProcesses,
+  holdText,
+  problemsOf,
+  processStyle,
+  replicasText,
+  runStyle,
+  runText,
+  showsUrls,
+  singletonText,
+} from './process-words.ts';
 import { crashLoopText, listText, mixedReleasesText, realRelease, restartsText, versionText } from './words.ts';
 
 /** The list shows this many hosts of a service, the unhealthy ones first. */

@@ -101,7 +101,9 @@ function readSpans({ journal, events }: LogSource, service: string): Span[] {
   const matches = ['_UID=0', `CLAUDECLUSTER_SERVICE=${service}`];
   const all = journal({ matches, reverse: true, count: marksMax }).entries.reverse();
   const markedSource = ({ fields }: JournalEntry): string => textOf(fields.CLAUDECLUSTER_SOURCE);
-  const ofThisBoot = orElse(() => readdirSync(events), []).flatMap((name) => /^marked\.([a-z].*)/.exec(name)?.[1] ?? []);
+  const ofThisBoot = orElse(() => readdirSync(events), []).flatMap(
+    (name) => /^marked\.([a-z].*)/.exec(name)?.[1] ?? [],
+  );
   return [...new Set([web, ...ofThisBoot, ...all.map(markedSource)])].flatMap((source) => {
     const marks = all.filter((mark) => markedSource(mark) === source);
     const markFile = `${eventFile(events, 'marked')}${source && `.${source}`}`;

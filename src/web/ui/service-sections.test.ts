@@ -1,6 +1,12 @@
 import type { ServerResponse } from 'node:http';
 import { expect, it } from 'vitest';
-import { fakeDeployment, fakeProcessesDetail, fakeServiceDetail, fakeServices, fakeServiceView } from '../../client/testing/services.ts';
+import {
+  fakeDeployment,
+  fakeProcessesDetail,
+  fakeServiceDetail,
+  fakeServices,
+  fakeServiceView,
+} from '../../client/testing/services.ts';
 import { fakeClock, fakeSession } from '../../client/testing/world.ts';
 import type { ServiceControl } from '../../deploy/service-api.ts';
 import { ClusterError } from '../../errors.ts';

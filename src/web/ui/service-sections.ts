@@ -3,7 +3,18 @@
 import { html } from '../../client/render/html.ts';
 import { releaseText, type Style } from '../../client/render/text.ts';
 import type { Tree } from '../../client/render/tree.ts';
-import { cronText, hasProcesses, holdText, problemsOf, processStyle, replicasText, runStyle, runText, showsUrls, singletonText } from '../../client/services/process-words.ts';
+import {
+  cronText,
+  hasProcesses,
+  holdText,
+  problemsOf,
+  processStyle,
+  replicasText,
+  runStyle,
+  runText,
+  showsUrls,
+  singletonText,
+} from '../../client/services/process-words.ts';
 import { isWell, placementText } from '../../client/services/service-text.ts';
 import { crashLoopText, listText, mixedReleasesText, restartsText, secondsText } from '../../client/services/words.ts';
 import { jobsSection } from '../../client/timeline/report-page.ts';
