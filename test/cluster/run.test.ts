@@ -96,7 +96,7 @@ longer('exits with 130 after SIGINT, and with 141 when its reader is gone', asyn
 
 longer('refuses a command without --, and a host without the service', async () => {
   expect((await client.run(['run', 'shop', 'ls'], 2)).stderr).toContain('must follow --');
-  expect((await client.run(['run', 'shop', '--node', voter.nodeId, '--', 'ls'], 2)).stderr).toContain('not deployed');
+  expect((await client.run(['run', 'shop', '--node', voter.nodeId, '--', 'ls'], 3)).stderr).toContain(`on ${voter.nodeId}`);
   expect((await client.run(['run', 'shop', '--detach', '--', 'nowhere'], 127)).stderr).toContain('not found');
 });
 

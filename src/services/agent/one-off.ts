@@ -26,7 +26,10 @@ export function createOneOffs(deps: OneOffDeps): RunOneOff {
     }
     if ('stop' in request) return stop(deps, service, request.stop);
     const id = clock.randomId(8);
-    await host.request(service, { verb: 'start-one-off', id });
+    await host.request(service, { verb: 'start-one-off', id }).catch((thrown: unknown) => {
+      const { code, message, detail } = asClusterError(thrown);
+      throw new ClusterError(code, `cannot run a command on ${nodeId}: ${message}`, { ...detail, nodeId }, thrown);
+    });
     const socket = await connectTo(host.runSocket(service, id));
     const exitCode = socket === null ? null : await relay(socket, id, request, io);
     if (exitCode !== null) return exitCode;
