@@ -77,7 +77,7 @@ describe('a page session', () => {
     expect(refusedTo(session)).toEqual([
       ...['Transfer', 'TransferService', 'ReadServiceLog', 'StartUpdate', 'SetQuarantine', 'OpenSession'],
       ...['CheckCertificate', 'Tunnel', 'PlanDeployment', 'StartDeployment', 'GetStaging', 'ListSecrets'],
-      ...['ListLabels', 'ListTargets', 'SurveyHosts'],
+      ...['ListLabels', 'ListSchedules', 'ChangeSchedule', 'ListTargets', 'SurveyHosts'],
       // These methods are for monitoring tools, not for the page.
       ...['Check', 'Watch', 'List', 'ServerReflectionInfo', 'ServerReflectionInfo'],
     ]);

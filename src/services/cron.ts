@@ -3,7 +3,6 @@
  * that every command loads must not import it.
  */
 import { Cron, CronDate, CronPattern } from 'croner';
-import type { ScheduleSpec } from '../ports/services.ts';
 
 const mode = '5-part';
 const minuteMs = 60_000;
@@ -12,7 +11,7 @@ const inUtc = (at: string): Cron => new Cron(at, { mode, utcOffset: 0 });
 
 /** Returns what was expected instead, or null if `at` is valid and is ever due. */
 export function cronProblem(at: string): string | null {
-  const { valid, field, value } = Cron.validate(at, { mode });
+  const { valid, field, value }: { valid: boolean; field?: string; value?: string } = Cron.validate(at, { mode });
   // The library takes a text with a colon for a single date.
   if (valid && !at.includes(':'))
     return inUtc(at).nextRun(new Date(0)) === null ? 'a cron expression with a day that exists in its month' : null;
@@ -36,7 +35,7 @@ export function timeZoneProblem(zone: string): string | null {
  * its times: once in a repeated hour, and at the end of a skipped one. The library's own rule would skip a job if that
  * end is on the next day, as in Nuuk, so it gets only local times here.
  */
-export function dueTimes({ at, timeZone }: Pick<ScheduleSpec, 'at' | 'timeZone'>): (afterMs: number) => number {
+export function dueTimes({ at, timeZone }: { at: string; timeZone?: string | undefined }): (afterMs: number) => number {
   const nextOf = (cron: Cron) => (afterMs: number) => cron.nextRun(new Date(afterMs))?.getTime() ?? Infinity;
   const nextLocal = nextOf(inUtc(at));
   if (timeZone === undefined) return nextLocal;
