@@ -1,7 +1,7 @@
 /** Reads what the page shows of services. */
 import type { Control } from '../../cluster/control/control-api.ts';
 import type { UpdateRecord } from '../../cluster/update/record.ts';
-import type { ServiceControl, ServiceView } from '../../deploy/service-api.ts';
+import type { ServiceControl, ServiceDetail, ServiceView } from '../../deploy/service-api.ts';
 import { asClusterError } from '../../errors.ts';
 
 export interface ServicesSnapshot {
@@ -27,4 +27,13 @@ export async function readServices(
     const next = detail.next ? ` Next: ${detail.next}` : '';
     return { list: [], running: [], problem: `Cannot list services: ${message}.${next}` };
   }
+}
+
+/** `show` has only the latest run of each schedule. Throws ClusterError. */
+export async function readServiceWithRuns(
+  services: Pick<ServiceControl, 'show' | 'schedules'>,
+  name: string,
+): Promise<ServiceDetail> {
+  const detail = await services.show(name);
+  return detail.schedules === undefined ? detail : { ...detail, schedules: await services.schedules(name) };
 }

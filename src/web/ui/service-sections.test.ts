@@ -110,7 +110,9 @@ it('the page lists an unknown singleton and a failed run as problems, although a
 });
 
 it('the page of a service shows its processes by host, its schedules and their runs', async () => {
-  const page = await load({ show: async () => fakeProcessesDetail() }, '/services/shop');
+  const { schedules = [] } = fakeProcessesDetail();
+  const shop = fakeProcessesDetail({ schedules: schedules.map((one) => ({ ...one, runs: one.runs.slice(0, 1) })) });
+  const page = await load({ show: async () => shop, schedules: async () => schedules }, '/services/shop');
   expect(page).toMatch(/web 1\/1, worker 1\/2.*<h2>Processes.*1 of 2.*✗ unhealthy: worker.2.*2 restarts/s);
   expect(page).toMatch(/<h2>Schedules.*Europe\/Berlin.*2026-02-18 02:00 UTC.*<h2>Recent runs.*✓ succeeded on n1/s);
   expect(await load({}, '/services/shop')).not.toMatch(/Processes|Singleton|Schedule|Recent runs/);

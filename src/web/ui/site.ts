@@ -21,6 +21,7 @@ import {
   timelineSection,
   updateSection,
 } from './sections.ts';
+import { readServiceWithRuns } from './service-feed.ts';
 import { deploymentsSection, serviceProblems, serviceSection, servicesSection } from './service-sections.ts';
 
 export interface SiteOptions {
@@ -90,7 +91,7 @@ export function sendAsset(path: string, response: ServerResponse): boolean {
 
 /** The connection to the cluster that is used on behalf of the user. */
 export type PageClient = Pick<Session, 'control' | 'lastChanges'> & {
-  services: Pick<Session['services'], 'list' | 'show'>;
+  services: Pick<Session['services'], 'list' | 'show' | 'schedules'>;
 };
 
 export function createSite(client: PageClient, clock: Clock, options: SiteOptions): Site {
@@ -162,7 +163,7 @@ export function createSite(client: PageClient, clock: Clock, options: SiteOption
         return answerWith(onePage('Update plan', planSection(plan, mayStart ? token : null)));
       }
       if (kind === 'services' && isServiceName(id)) {
-        return answerWith(onePage(`Service ${id}`, serviceSection(await client.services.show(id))));
+        return answerWith(onePage(`Service ${id}`, serviceSection(await readServiceWithRuns(client.services, id))));
       }
       if (kind !== 'updates') return answerWith(onePage('Page not found', null), 404);
       const record = await control.getUpdate(id);
