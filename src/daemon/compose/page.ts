@@ -100,7 +100,11 @@ function forViewers({ control, services }: LocalApi): PageClient {
   };
   return {
     control: viewerControl,
-    services: { list: () => redacted(services.list()), show: (name) => redacted(services.show(name)) },
+    services: {
+      list: () => redacted(services.list()),
+      show: (name) => redacted(services.show(name)),
+      schedules: (name) => redacted(services.schedules(name)),
+    },
     lastChanges: async () => [],
   };
 }
