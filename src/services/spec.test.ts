@@ -29,7 +29,15 @@ const spec = {
 } as Partial<ServiceSpec> as ServiceSpec;
 
 const envOf = (own: ServiceSpec) =>
-  serviceEnvironment({ spec: own, release: '', state: '/s', envFile: '/nonexistent', port: own.port, secrets: {}, host: {} });
+  serviceEnvironment({
+    spec: own,
+    release: '',
+    state: '/s',
+    envFile: '/nonexistent',
+    port: own.port,
+    secrets: {},
+    host: {},
+  });
 
 it('a replica has its own variables, limits and stop, and nothing of web', () => {
   const own = specOfProcess(spec, 'worker.2');

@@ -38,12 +38,19 @@ export interface Replica {
 }
 
 /** The processes of a release that one host runs. */
-export function selectProcesses(spec: ServiceSpec, assignment: Assignment | null): { web: boolean; replicas: Replica[] } {
+export function selectProcesses(
+  spec: ServiceSpec,
+  assignment: Assignment | null,
+): { web: boolean; replicas: Replica[] } {
   const isHere = (hosts: Placement | undefined): boolean =>
     hosts === undefined || (assignment === null ? matchesAll(hosts) : matchesPlacement(hosts, assignment.node));
   const replicas = Object.entries(spec.processes ?? {}).flatMap(([process, { count, hosts, singleton }]) =>
     isHere(hosts) && (!singleton || assignment?.singletons.includes(process))
-      ? Array.from({ length: count }, (_, at) => ({ name: `${process}.${at + 1}`, process, ...(singleton && { singleton }) }))
+      ? Array.from({ length: count }, (_, at) => ({
+          name: `${process}.${at + 1}`,
+          process,
+          ...(singleton && { singleton }),
+        }))
       : [],
   );
   return { web: hasWeb(spec) && isHere(spec.web?.hosts), replicas };

@@ -69,7 +69,9 @@ longer('replicas restart alone, and follow restart, secrets, stop, start and rem
   const withoutWeb = { hosts: ['n1'], run: undefined, port: undefined, health: undefined };
   const app = release('queue', '1.0.0', { worker: { run: work, count: 2 }, mail: { run: work, health } }, withoutWeb);
   const starts = (): number[] =>
-    ['worker.1', 'worker.2', 'mail.1'].map((one) => traceOf('queue', one).filter((line) => /^starts/.test(line)).length);
+    ['worker.1', 'worker.2', 'mail.1'].map(
+      (one) => traceOf('queue', one).filter((line) => /^starts/.test(line)).length,
+    );
   await client.deploy(app);
   process.kill(Number(readFileSync(fileOf('queue', 'pid-worker.2'), 'utf8')), 'SIGKILL');
   await until('the restart', () => starts()[1] === 2);

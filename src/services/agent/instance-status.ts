@@ -121,14 +121,20 @@ function judgeRunning(
   return failuresInRow < (onTrial ? 1 : 2) ? ['healthy', ''] : ['unhealthy', seen];
 }
 
-export function intervalOf({ state, spec, onTrial, process }: Pick<InstanceStatus, 'state' | 'spec' | 'onTrial' | 'process'>, { failuresInRow }: Checks): number {
+export function intervalOf(
+  { state, spec, onTrial, process }: Pick<InstanceStatus, 'state' | 'spec' | 'onTrial' | 'process'>,
+  { failuresInRow }: Checks,
+): number {
   const every = spec?.health.kind === 'exec' ? intervals.exec : intervals.socket;
   if (state === 'starting') return every.starting;
   if (onTrial) return every.trial;
   return process?.state === 'running' && failuresInRow > 0 ? every.failing : every.idle;
 }
 
-export function countRestarts(crashes: ServiceProcess['recentCrashes'], nowMs: number): Pick<InstanceSummary, 'restarts' | 'lastCrash'> {
+export function countRestarts(
+  crashes: ServiceProcess['recentCrashes'],
+  nowMs: number,
+): Pick<InstanceSummary, 'restarts' | 'lastCrash'> {
   const restarts = crashes?.atMs.filter((atMs) => nowMs - atMs < crashCounting.windowMs).length;
   return crashes && restarts ? { restarts, lastCrash: crashes.why.slice(0, 120) } : {};
 }

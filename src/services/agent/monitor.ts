@@ -123,7 +123,11 @@ export function createMonitor(deps: MonitorDeps, name: string): Monitor {
     crashes = facts.isPrevious ? undefined : process?.recentCrashes;
     rotation.observe({ ...web, state: all.findings.web ?? state });
     const before = summary;
-    summary = { ...summarise(all, rotation.lastResort), ...summariseDamage(deps.host.baseOf(name)), ...replicas.assigned() };
+    summary = {
+      ...summarise(all, rotation.lastResort),
+      ...summariseDamage(deps.host.baseOf(name)),
+      ...replicas.assigned(),
+    };
     if (announcedOf(before) !== announcedOf(summary)) deps.onChange();
     if (before?.state !== all.state)
       logger.info({ service: name, state: all.state, reason: all.reason }, 'service state changed');

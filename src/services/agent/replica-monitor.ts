@@ -77,7 +77,8 @@ export function createReplicaMonitor(deps: ReplicaDeps, name: string, files: Ins
         const record = records.get(one.name) ?? null;
         const key = `${one.series} ${record?.incarnation}`;
         const known = before.get(one.name);
-        const { checks, sinceMs } = known?.checks.incarnation === key ? known : { checks: noChecks(key), sinceMs: nowMs };
+        const { checks, sinceMs } =
+          known?.checks.incarnation === key ? known : { checks: noChecks(key), sinceMs: nowMs };
         const facts = { ...one, spec: own, record, checks, sinceMs };
         return { ...facts, verdict: judgeReplica(web, facts, nowMs) };
       };
@@ -90,7 +91,9 @@ export function createReplicaMonitor(deps: ReplicaDeps, name: string, files: Ins
     },
     intervalMs: () => Math.min(...replicas.map(intervalFor)),
     check(maxAgeMs) {
-      const due = replicas.filter((one) => runs(one) && clock.nowMs() - one.checks.lastMs >= maxAgeMs(intervalFor(one)));
+      const due = replicas.filter(
+        (one) => runs(one) && clock.nowMs() - one.checks.lastMs >= maxAgeMs(intervalFor(one)),
+      );
       for (const one of due) if (!checking.has(one.name)) checking.set(one.name, checkOnce(one));
       return due.length === 0 ? null : Promise.all(due.map((one) => checking.get(one.name)));
     },
@@ -102,9 +105,13 @@ export function createReplicaMonitor(deps: ReplicaDeps, name: string, files: Ins
       if (processes === undefined) return countRestarts(ofWeb, nowMs);
       const all = [
         { name: webProcess, process: webProcess, crashes: ofWeb },
-        ...replicas.map((one) => ({ ...one, crashes: isCurrent(one, one.record) ? one.record?.recentCrashes : undefined })),
+        ...replicas.map((one) => ({
+          ...one,
+          crashes: isCurrent(one, one.record) ? one.record?.recentCrashes : undefined,
+        })),
       ];
-      const count = (some: typeof all) => countRestarts(mergeCrashes(some.map((one) => [one.name, one.crashes])), nowMs);
+      const count = (some: typeof all) =>
+        countRestarts(mergeCrashes(some.map((one) => [one.name, one.crashes])), nowMs);
       return {
         ...count(all),
         processes: processes.map((one) => ({ ...one, ...count(all.filter(({ process }) => process === one.name)) })),

@@ -26,7 +26,8 @@ const restartMs = 15_000;
 
 export function judgeReplica(web: InstanceStatus, replica: ReplicaFacts, nowMs: number): Verdict {
   const { spec, record, checks, sinceMs } = replica;
-  if (web.process?.idle === 'instance') return record?.state === 'running' ? ['starting', 'stopping'] : ['stopped', 'stopped'];
+  if (web.process?.idle === 'instance')
+    return record?.state === 'running' ? ['starting', 'stopping'] : ['stopped', 'stopped'];
   if (record !== null && !isCurrent(replica, record))
     return ['starting', record.state === 'running' ? 'the previous process is stopping' : 'not started'];
   const { atMs = [], why = '' } = record?.recentCrashes ?? {};
@@ -72,7 +73,10 @@ export function combine({ web, hasWeb, replicas, outdated, incarnation }: Combin
   };
   const [state, reason] = decide();
   const { passingSince, ...findings } = web.findings;
-  const series = replicas.map(({ checks: { lastMs, passingSinceMs } }) => ({ lastMs, sinceMs: passingSinceMs ?? lastMs }));
+  const series = replicas.map(({ checks: { lastMs, passingSinceMs } }) => ({
+    lastMs,
+    sinceMs: passingSinceMs ?? lastMs,
+  }));
   const isHealthy = state === 'healthy';
   const isPassing = isHealthy && replicas.every(({ checks }) => checks.passingSinceMs !== null);
   const failing = replicas.find(({ verdict }) => verdict[0] === 'unhealthy') ?? replicas.find(isFailingChecks);
@@ -116,7 +120,9 @@ function summariseProcesses(webPart: Part[], replicas: ReplicaStatus[]): Process
 
 /** The crashes of several processes as those of one. The reason names the one that crashed last. */
 export function mergeCrashes(all: [name: string, ServiceProcess['recentCrashes']][]): ServiceProcess['recentCrashes'] {
-  const each = all.flatMap(([name, crashes]) => crashes?.atMs.map((ms) => ({ ms, why: `${name}: ${crashes.why}` })) ?? []);
+  const each = all.flatMap(
+    ([name, crashes]) => crashes?.atMs.map((ms) => ({ ms, why: `${name}: ${crashes.why}` })) ?? [],
+  );
   const latest = each.sort((one, other) => one.ms - other.ms).slice(-crashCounting.max);
   const last = latest.at(-1);
   return last && { atMs: latest.map(({ ms }) => ms), why: last.why };

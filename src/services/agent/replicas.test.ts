@@ -137,7 +137,8 @@ function setUp() {
   const activate = async (version: string, spec: Partial<ServiceSpec> | null): Promise<void> => {
     createServiceBase(base);
     const web = { port: 3000, health: { kind: 'tcp' } } as const;
-    const release = spec === null ? emptyRelease : addServiceRelease(base, { v: 2, version, ...web, soakMs: 2_000, ...spec });
+    const release =
+      spec === null ? emptyRelease : addServiceRelease(base, { v: 2, version, ...web, soakMs: 2_000, ...spec });
     await hold();
     await node.call('shop', 'activate', { ...fenced(), release, trialMs: 30_000, healthTimeoutMs: 5_000, bootsMax: 3 });
   };
@@ -313,7 +314,12 @@ describe('after the commit', () => {
     const [web, first] = incarnations();
     for (let crash = 0; crash < 4; crash++) await start('worker.2', 'itself');
     expect(incarnations().slice(0, 2)).toEqual([web, first]);
-    expect(await report()).toMatchObject({ state: 'unhealthy', web: 'healthy', rotation: { state: 'in' }, trial: null });
+    expect(await report()).toMatchObject({
+      state: 'unhealthy',
+      web: 'healthy',
+      rotation: { state: 'in' },
+      trial: null,
+    });
     const crashes = { reason: 'worker.2: exit code 1', restarts: 4, lastCrash: 'worker.2: exit code 1' };
     expect(summary()).toMatchObject(crashes);
     expect(summary()?.processes).toEqual([

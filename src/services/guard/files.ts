@@ -80,7 +80,8 @@ export function readProcess(files: InstanceFiles, replica?: string): ProcessReco
   return { incarnation, release, state, why, startedAtMs, port: isCount(port) ? port : null, bootId, ...history };
 }
 
-const isIdle = (value: unknown): value is NonNullable<ServiceProcess['idle']> => value === 'instance' || value === 'web';
+const isIdle = (value: unknown): value is NonNullable<ServiceProcess['idle']> =>
+  value === 'instance' || value === 'web';
 
 function isCrashes(value: unknown): value is NonNullable<ServiceProcess['recentCrashes']> {
   const { atMs, why } = (value ?? {}) as Record<string, unknown>;

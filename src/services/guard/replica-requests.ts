@@ -62,7 +62,9 @@ function renewSoak(deps: ServiceGuardDeps, before: Assignment | null, after: Ass
   if (trial === null || start === null || spec === null) return;
   if (JSON.stringify(selectProcesses(spec, before)) === JSON.stringify(selectProcesses(spec, after))) return;
   changeProgress(deps, trial, ({ replaced = [] }) =>
-    replaced.length >= renewalsMax ? {} : { replaced: [...replaced, start.incarnation], startedAtMs: deps.clock.nowMs() },
+    replaced.length >= renewalsMax
+      ? {}
+      : { replaced: [...replaced, start.incarnation], startedAtMs: deps.clock.nowMs() },
   );
 }
 

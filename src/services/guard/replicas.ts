@@ -87,7 +87,10 @@ export function outdatedReplicas(web: ServiceProcess, records: Records): [string
 export function incarnationOf(web: ServiceProcess, { wanted }: Selection, records: Records): string {
   if (wanted.length === 0) return web.incarnation;
   const starts = wanted.map(({ name, restartId }) => `${name} ${restartId} ${records.get(name)?.incarnation}`);
-  return createHash('sha256').update([web.incarnation, ...starts].join('\n')).digest('hex').slice(0, 32);
+  return createHash('sha256')
+    .update([web.incarnation, ...starts].join('\n'))
+    .digest('hex')
+    .slice(0, 32);
 }
 
 /** The record of `web` with the incarnation of the instance. `isComplete`: all that should run does, and nothing older. */
@@ -101,8 +104,15 @@ export function readInstanceStart(files: InstanceFiles): (ProcessRecord & { isCo
   const isComplete =
     !hasWebMoved(web, selection) &&
     outdatedReplicas(web, records).length === 0 &&
-    selection.wanted.every((one) => isCurrent(one, records.get(one.name)) && records.get(one.name)?.state === 'running');
-  return { ...web, state: runs ? 'running' : web.state, incarnation: incarnationOf(web, selection, records), isComplete };
+    selection.wanted.every(
+      (one) => isCurrent(one, records.get(one.name)) && records.get(one.name)?.state === 'running',
+    );
+  return {
+    ...web,
+    state: runs ? 'running' : web.state,
+    incarnation: incarnationOf(web, selection, records),
+    isComplete,
+  };
 }
 
 /** The replicas that were started on this trial, those with the most crashes first. Never throws. */

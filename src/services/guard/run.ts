@@ -85,7 +85,11 @@ export function findReplicaFailure(deps: ServiceGuardDeps): GuardDeps['rollback'
 }
 
 /** The replica that explains a failed trial better than `web` does. */
-function findCulprit(deps: ServiceGuardDeps, trial: Trial, note: CheckNote | null): [string, ProcessRecord] | undefined {
+function findCulprit(
+  deps: ServiceGuardDeps,
+  trial: Trial,
+  note: CheckNote | null,
+): [string, ProcessRecord] | undefined {
   const replicas = replicasOnTrial(deps, trial.id);
   const web = readProcess(deps);
   const webCrashes = web?.trialId === trial.id ? web.crashes : 0;

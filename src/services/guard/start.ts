@@ -149,7 +149,13 @@ function readTarget(deps: ServiceGuardDeps, name: string) {
   return web === null || spec === null || replica === undefined ? null : { web, spec, replica };
 }
 
-const runsNothing = (release: string, why: string): StartPlan => ({ incarnation: '-', release, run: null, why, notes: [] });
+const runsNothing = (release: string, why: string): StartPlan => ({
+  incarnation: '-',
+  release,
+  run: null,
+  why,
+  notes: [],
+});
 
 function retire(deps: ServiceGuardDeps, replica: string): StartPlan {
   quietly(() => removeDurable(runFile(deps, processFile(replica)), deps.disk));

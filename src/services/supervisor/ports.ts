@@ -54,7 +54,11 @@ export function readinessAddress(nodeBase: string): string | null {
 }
 
 /** Finds out whether `web` or the replica owns every socket that listens on the port. */
-export function findListener(paths: ServicePaths, port: number, replica?: string): Awaited<ReturnType<ServiceHost['listener']>> {
+export function findListener(
+  paths: ServicePaths,
+  port: number,
+  replica?: string,
+): Awaited<ReturnType<ServiceHost['listener']>> {
   const before = listeningSockets();
   const heldInode = readOrEmpty(paths.socket);
   const family = recordedFamily(paths, replica);

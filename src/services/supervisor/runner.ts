@@ -14,7 +14,14 @@ import { defaultPath, nodeVariables, pruneBytecode, serviceEnvironment } from '.
 import type { ServiceGuardDeps } from '../guard/ports.ts';
 import { followWeb } from '../guard/replica-requests.ts';
 import { logTailLines } from '../guard/stack-traces.ts';
-import { afterExit, beforeReplicaStart, beforeStart, describeExit, type ServiceExit, type StartPlan } from '../guard/start.ts';
+import {
+  afterExit,
+  beforeReplicaStart,
+  beforeStart,
+  describeExit,
+  type ServiceExit,
+  type StartPlan,
+} from '../guard/start.ts';
 import type { LogLine } from '../messages.ts';
 import { createMask } from '../secrets/mask.ts';
 import { copyOf, ensureCopy } from '../writable.ts';
@@ -89,7 +96,11 @@ export class Runner {
    * Creates the directories of a release, and returns the options that start it. Throws errno errors or ClusterError.
    * @param writer names its lines in the log
    */
-  async prepare(release: string, { dir, spec, secrets }: Planned, writer: Pick<LogLine, 'process' | 'job'> = {}): Promise<LaunchOptions> {
+  async prepare(
+    release: string,
+    { dir, spec, secrets }: Planned,
+    writer: Pick<LogLine, 'process' | 'job'> = {},
+  ): Promise<LaunchOptions> {
     const { paths, guard } = this.deps;
     const { clock } = guard;
     const mask = createMask(Object.values(secrets));
@@ -173,10 +184,17 @@ export class Runner {
   private async runOnce(signal: AbortSignal): Promise<void> {
     const { guard, logger, replica } = this.deps;
     const ended = (exit: ServiceExit): void => afterExit(guard, exit, replica);
-    const { release, run: planned, why, notes } = replica === undefined ? beforeStart(guard) : beforeReplicaStart(guard, replica);
+    const {
+      release,
+      run: planned,
+      why,
+      notes,
+    } = replica === undefined ? beforeStart(guard) : beforeReplicaStart(guard, replica);
     logger.info({ release, notes }, why || 'starting');
     if (replica === undefined)
-      void followWeb(guard).catch((thrown: unknown) => logger.error({ seen: String(thrown) }, 'cannot start the other processes'));
+      void followWeb(guard).catch((thrown: unknown) =>
+        logger.error({ seen: String(thrown) }, 'cannot start the other processes'),
+      );
     if (this.tail.release !== release) this.tail = { release, lines: [] };
     const run = await this.start(release, planned).catch((thrown: unknown) => {
       ended({
@@ -199,8 +217,7 @@ export class Runner {
     const first = run.spec.v === 1 ? undefined : (run.spec.stopSignal ?? 'SIGTERM');
     const found = await run.launched.end(() => (this.closed ? Math.min(graceMs, shutdownGraceMs) : graceMs), first);
     quietly(() => rmSync(this.files.main));
-    if (exit === null)
-      ended({ how: this.closed ? 'by-hand' : 'requested', exitCode: null, signal: 'SIGTERM' });
+    if (exit === null) ended({ how: this.closed ? 'by-hand' : 'requested', exitCode: null, signal: 'SIGTERM' });
     else if (exit.exitCode === 0 && found > 0) {
       run.options.onLines(['claudecluster: the program forked into the background; `run` must stay in the foreground']);
     }

@@ -17,7 +17,14 @@ import { prepareReplicaStart, withReplicas } from './replicas.ts';
 import { createSystemdGuard, noReleaseWork, prepareStart } from './unit.ts';
 
 const template = join(repoRoot, 'packaging/files/systemd/claudecluster-service@.service');
-const worker: ProcessSpec = { run: ['work'], count: 1, env: {}, health: { kind: 'process' }, limits: {}, stopMs: 9_000 };
+const worker: ProcessSpec = {
+  run: ['work'],
+  count: 1,
+  env: {},
+  health: { kind: 'process' },
+  limits: {},
+  stopMs: 9_000,
+};
 
 function setUp() {
   const root = tempDir('replica-units');
@@ -54,7 +61,10 @@ function setUp() {
 it("a replica's unit has the sandbox and the operator's settings, but not the commands and limits of web", async () => {
   const { startWeb, unit } = setUp();
   await startWeb();
-  const sandbox = readFileSync(template, 'utf8').replace(/.*(?=DynamicUser)/s, '').match(/^\w+=.*/gm) ?? [];
+  const sandbox =
+    readFileSync(template, 'utf8')
+      .replace(/.*(?=DynamicUser)/s, '')
+      .match(/^\w+=.*/gm) ?? [];
   expect(unit()).toEqual(expect.arrayContaining([...sandbox, 'ReadWritePaths=/srv', 'TimeoutStopSec=9000ms']));
   expect(unit().filter((line) => /^ExecStart=|--flag|=77|start@|secrets:\//.test(line))).toEqual([
     'Wants=claudecluster-start@shop:worker.1.service',

@@ -109,7 +109,10 @@ async function recordExits(guard: SystemdGuard): Promise<void> {
 
 /** `systemctl stop` cancels a start that waits for its guard. */
 async function findCancelledStart(guard: SystemdGuard, name: string): Promise<ServiceExit | null> {
-  const { ActiveState, Job } = await showUnit(guard.systemctl, replicaUnit(guard.service, name), ['ActiveState', 'Job']);
+  const { ActiveState, Job } = await showUnit(guard.systemctl, replicaUnit(guard.service, name), [
+    'ActiveState',
+    'Job',
+  ]);
   const isOver = Job === '' && ['failed', 'inactive'].includes(ActiveState);
   return isOver && readUnitStart(eventsOf(guard.paths, name)) === null
     ? { how: 'by-hand', exitCode: null, signal: null }

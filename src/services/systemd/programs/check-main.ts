@@ -28,7 +28,8 @@ async function check(timeoutMs: number, replica: string | undefined): Promise<st
     { onStdout: output.add, onStderr: output.add },
   );
   const failing = status.exitCode !== 0 || status.timedOut;
-  const lines = failing && !wasFailing.get(replica) ? mask(output.text()).slice(-1_000).split('\n').filter(Boolean).slice(-5) : [];
+  const lines =
+    failing && !wasFailing.get(replica) ? mask(output.text()).slice(-1_000).split('\n').filter(Boolean).slice(-5) : [];
   for (const line of lines) process.stdout.write(`health check${replica ? ` of ${replica}` : ''}: ${line}\n`);
   wasFailing.set(replica, failing);
   if (!failing) return '';
@@ -39,6 +40,7 @@ async function check(timeoutMs: number, replica: string | undefined): Promise<st
 
 serveOnDemand(async (request) => {
   const { timeoutMs, replica } = request as Record<string, unknown>;
-  if (replica !== undefined && (typeof replica !== 'string' || !isReplicaName(replica))) return { failure: 'no such replica' };
+  if (replica !== undefined && (typeof replica !== 'string' || !isReplicaName(replica)))
+    return { failure: 'no such replica' };
   return { failure: await check(Number(timeoutMs), replica) };
 });
