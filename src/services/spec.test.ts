@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest';
 import type { ProcessSpec, ServiceSpec } from '../ports/services.ts';
 import { serviceEnvironment } from './environment.ts';
-import { instanceStopMs, selectProcesses, specOfProcess } from './spec.ts';
+import { childrenStopMs, instanceStopMs, selectProcesses, specOfProcess } from './spec.ts';
 
 const worker: ProcessSpec = {
   run: ['work'],
@@ -53,6 +53,10 @@ it('a host without an assignment has no role', () => {
   const node = { nodeId: 'w1', role: 'worker', labels: {} } as const;
   const { replicas } = selectProcesses(spec, { epoch: 1, sequence: 1, node, singletons: [] });
   expect(replicas.map(({ name }) => name)).toEqual(['worker.1', 'worker.2']);
+});
+
+it('the children of a process have nearly all of a long `stop` for their tasks', () => {
+  expect([4_000, 30_000, 300_000].map(childrenStopMs)).toEqual([2_000, 15_000, 285_000]);
 });
 
 it('the other processes stop after web', () => {

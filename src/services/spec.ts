@@ -81,3 +81,6 @@ export function specOfProcess(spec: ServiceSpec, replica?: string): ServiceSpec 
 /** The longest time that an instance may take to stop, in ms. The other processes stop together, after `web`. */
 export const instanceStopMs = ({ stopMs, processes = {} }: ServiceSpec): number =>
   stopMs + Math.max(0, ...Object.values(processes).map((one) => one.stopMs));
+
+/** When the children of a main process that still stops get SIGTERM, in ms. Until then they may finish their tasks. */
+export const childrenStopMs = (stopMs: number): number => Math.ceil(Math.max(stopMs / 2, stopMs - 15_000));

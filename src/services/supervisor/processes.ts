@@ -7,6 +7,7 @@ import { quietly, readOrEmpty } from '../../base/files.ts';
 import { readFields } from '../../host/trial/trial-file.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { ServiceLimits } from '../../ports/services.ts';
+import { childrenStopMs } from '../spec.ts';
 import { namesIn, type ServicePaths } from './layout.ts';
 
 export const markVariable = 'CLAUDECLUSTER_INSTANCE';
@@ -69,7 +70,7 @@ const killWaitMs = 3_000;
 
 /**
  * Sends SIGTERM, and SIGKILL after `graceMs()`, which may shrink meanwhile. With `first`, the main process gets that
- * signal instead, and the others get theirs when it has exited or after half of the time. Returns how many processes it
+ * signal instead, and the others get theirs when it has exited or after `childrenStopMs`. Returns how many processes it
  * found.
  */
 export async function endFamily(
@@ -92,7 +93,7 @@ export async function endFamily(
     pauseMs = Math.min(2 * pauseMs, 200)
   ) {
     const others = left.filter(({ pid }) => pid !== main?.pid);
-    if (othersWait && (others.length === left.length || clock.nowMs() - sinceMs >= graceMs() / 2)) {
+    if (othersWait && (others.length === left.length || clock.nowMs() - sinceMs >= childrenStopMs(graceMs()))) {
       signalAll(others, 'SIGTERM');
       othersWait = false;
     }
