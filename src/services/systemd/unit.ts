@@ -19,6 +19,7 @@ import type { ServiceGuardDeps, ServiceReleases, UnitFacts } from '../guard/port
 import { followWeb } from '../guard/replica-requests.ts';
 import { logTailLines } from '../guard/stack-traces.ts';
 import { afterExit, beforeReplicaStart, beforeStart, type StartPlan } from '../guard/start.ts';
+import { childrenStopMs } from '../spec.ts';
 import { ensureCopy } from '../writable.ts';
 import { writeCredential } from './credentials.ts';
 import { eventFile, formatPlan, readHeldPort, readUnitStart } from './events.ts';
@@ -218,7 +219,7 @@ export function recordNextStart(guard: SystemdGuard, replica?: string): StartPla
 export function writeStop({ disk }: SystemdGuard, events: string, spec: ServiceSpec | null): void {
   const stop = eventFile(events, 'stop');
   if (spec?.v !== 2) rmSync(stop, { force: true });
-  else writeTextAtomic(stop, `${(spec.stopSignal ?? 'SIGTERM').slice(3)} ${Math.ceil(spec.stopMs / 2)}\n`, disk);
+  else writeTextAtomic(stop, `${(spec.stopSignal ?? 'SIGTERM').slice(3)} ${childrenStopMs(spec.stopMs)}\n`, disk);
 }
 
 /** Records the last exit, runs the guard, and writes its plan. The old process has ended. */
