@@ -7,6 +7,7 @@ import { bundleMixed } from './mixed/bundle.ts';
 import { readOptions } from './options.ts';
 import type { Sum } from './seeds.ts';
 import { bundleServices } from './services/bundle.ts';
+import { featureNames } from './services/features.ts';
 import { runWorker } from './worker.ts';
 
 const help = `npm run sim -- [options]
@@ -15,6 +16,7 @@ const help = `npm run sim -- [options]
   --seed S    the first one (default 1)
   --times T   runs of each seed; their traces must be equal (default 1)
   --services  deploy services instead of updating claudecluster; not with --mixed
+  --with F    with --services: only the seeds that use this feature: ${featureNames.join(', ')}
   --mixed     run this version and released versions in one cluster
   --before V  with --mixed: only with the versions whose name has V in it (default: all)
   --trace     print the trace of one seed
@@ -25,13 +27,17 @@ Exit code 0: no promise was broken, and every repeated seed had the same trace; 
 
 const options = readOptions(help, {
   numbers: { seeds: 1_000, seed: 1, times: 1, jobs: availableParallelism() },
-  texts: { before: '' },
+  texts: { before: '', with: '' },
   flags: ['trace', 'mixed', 'services'],
 });
 
 async function main(): Promise<number> {
   if (options.services && options.mixed) {
     process.stderr.write('--services cannot be combined with --mixed: the mixed simulation has no services\n');
+    return 2;
+  }
+  if (options.with !== '' && !(options.services && featureNames.some((name) => name === options.with))) {
+    process.stderr.write(`--with needs --services, and one of ${featureNames.join(', ')}\n`);
     return 2;
   }
   const dir = await mkdtemp(join(tmpdir(), 'claudecluster-sim-'));
@@ -66,6 +72,7 @@ async function main(): Promise<number> {
         String(jobs),
         '--times',
         String(options.times),
+        ...(options.with === '' ? [] : ['--with', options.with]),
       ];
       return runWorker(file, options.trace ? [...args, '--trace'] : args, onLine);
     });

@@ -21,7 +21,11 @@ function* seedsOf(args: string[], value: (name: string, otherwise: number) => nu
 }
 
 /** Returns the exit code. */
-export function runSeeds(args: string[], runSeed: (seed: number, keepLines: boolean) => RunResult): number {
+export function runSeeds(
+  args: string[],
+  runSeed: (seed: number, keepLines: boolean) => RunResult,
+  isWanted = (_seed: number): boolean => true,
+): number {
   // Errors such as ENOENT are frequent, and a stack trace costs more than the rest of the event.
   Error.stackTraceLimit = args.includes('--stacks') ? 10 : 0;
   const value = (name: string, otherwise: number): number => {
@@ -35,6 +39,7 @@ export function runSeeds(args: string[], runSeed: (seed: number, keepLines: bool
   const print = (value: unknown): void => void process.stdout.write(`${JSON.stringify(value)}\n`);
 
   for (const seed of seedsOf(args, value)) {
+    if (!isWanted(seed)) continue;
     const result = runSeed(seed, trace);
     sum.seeds += 1;
     sum.events += result.events;

@@ -20,7 +20,7 @@ export async function brokenBy(file: string, seeds: number[], { first = false } 
  * depends on process timing.
  */
 export async function search(
-  { file, sound }: Made,
+  { file, sound, mutant }: Made,
   caught: Found[],
   { last, wanted, jobs }: { last: number; wanted: number; jobs: number },
 ): Promise<void> {
@@ -41,6 +41,7 @@ export async function search(
   };
   const run = (_: unknown, at: number): Promise<void> => {
     const args = ['--seed', `${at + 1}`, '--seeds', `${last - at}`, '--step', `${jobs}`];
+    if (mutant.feature !== undefined) args.push('--with', mutant.feature);
     return runWorker(file, args, onLine, enough.signal);
   };
   try {

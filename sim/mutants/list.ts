@@ -1,5 +1,6 @@
 /** Each mutant removes one safeguard by replacing exact source text. */
 import type { Replacement } from '../replacement.ts';
+import type { Features } from '../services/features.ts';
 
 export interface Mutant {
   name: string;
@@ -10,6 +11,8 @@ export interface Mutant {
   mixed?: true;
   /** It runs in the simulation of services (sim/services/). */
   services?: true;
+  /** A search skips the seeds without this feature. */
+  feature?: keyof Features;
 }
 
 const one = (name: string, promise: string, file: string, old: string, fresh: string): Mutant => ({

@@ -1,4 +1,4 @@
-/** Safeguards of deployments. These mutants run in the simulation of services. */
+/** Safeguards of deployments, processes and schedules. These mutants run in the simulation of services. */
 import type { Mutant } from './list.ts';
 
 type Change = [file: string, old: string, fresh: string];
@@ -16,7 +16,7 @@ const jobs = 'services/guard/jobs.ts';
 const verify = 'services/guard/verify.ts';
 const commands = 'services/agent/commands.ts';
 
-export const serviceMutants: Mutant[] = [
+const deploymentMutants: Mutant[] = [
   mutant('dist is removed before the switch', 'P2', [
     'host/trial/arm.ts',
     'disk.fsyncDir(releases);',
@@ -103,4 +103,88 @@ export const serviceMutants: Mutant[] = [
     ' || lacksSecrets(node)',
     '',
   ]),
+];
+
+const replicas = 'services/guard/replicas.ts';
+
+const processMutants: Mutant[] = [
+  mutant('a singleton moves before its stop is confirmed', 'one singleton', [
+    'deploy/assignments/plan.ts',
+    'if (rivals.some(mayHold)) continue;',
+    '',
+  ]),
+  mutant('a host confirms the stop of a singleton that still runs', 'one singleton', [
+    replicas,
+    '...recorded.map(processOf)',
+    '',
+  ]),
+  mutant('a recovered store knows where a singleton runs', 'one singleton', [
+    'deploy/assignments/hosts.ts',
+    'const isInDoubt =',
+    'const isInDoubt = false; const unused =',
+  ]),
+  mutant('a crashing worker does not fail the trial', 'one trial', [
+    'services/guard/run.ts',
+    'if (crashes >= trial.bootsMax)',
+    'if (false)',
+  ]),
+  mutant('a commit does not wait for the soak of a worker', 'one trial', [
+    'services/agent/replica-status.ts',
+    '...series.map((one) => one.lastMs - one.sinceMs)',
+    'Infinity',
+  ]),
+  mutant('a rollback leaves the workers on the failed release', 'one trial', [
+    'services/guard/replica-requests.ts',
+    'if (web?.series === undefined) return;',
+    "if (web?.series === undefined || (web.trialId === '' && recordedReplicas(deps).length > 0)) return;",
+  ]),
+];
+
+const planSchedule = 'deploy/schedules/plan.ts';
+const scheduler = 'deploy/schedules/scheduler.ts';
+const runs = 'services/guard/runs.ts';
+
+const scheduleMutants: Mutant[] = [
+  mutant('a repeated command starts a run again', 'at most once', [
+    runs,
+    'if (readMark(deps, id) !== null) return;',
+    '',
+  ]),
+  mutant('a run starts before it is recorded', 'at most once', [
+    scheduler,
+    'const plan = planSchedule(record, input);',
+    'const plan = planSchedule(record, input); for (const run of plan.start) await own.runs.start(run, members);',
+  ]),
+  mutant('a recovered store catches up', 'at most once', [
+    planSchedule,
+    'const never = isRecovered',
+    'const never = false',
+  ]),
+  mutant('the due times of an outage are not reported', 'never silently missed', [
+    planSchedule,
+    'if (earlier > 0) pass(',
+    'if (false) pass(',
+  ]),
+  mutant('a problem of a schedule causes no notification', 'convergence', [
+    planSchedule,
+    'else addProblem(record, state, why, nodeId, times);',
+    '',
+  ]),
+  mutant('a run on a silent host counts as ended', 'no overlap', [
+    'deploy/schedules/hosts.ts',
+    'const isOverdue =',
+    'const isOverdue = answer === null ||',
+  ]),
+  mutant('a run starts in the release on trial', 'run release', [runs, 'openTrial(deps.base)?.knownGood ??', '']),
+  mutant('a deployment may delete the release of a run', 'run release', [
+    'services/guard/requests.ts',
+    '...unfinishedRuns(deps)',
+    '...[]',
+  ]),
+];
+
+export const serviceMutants: Mutant[] = [
+  ...deploymentMutants,
+  ...processMutants.map((one) => ({ ...one, feature: 'processes' as const })),
+  ...scheduleMutants.map((one) => ({ ...one, feature: 'schedules' as const })),
 ];

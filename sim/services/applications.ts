@@ -1,13 +1,19 @@
 /** The releases of simulated applications. Their files are real enough for the guard, but nothing hashes them. */
 import { createHash } from 'node:crypto';
-import type { JobKind, ServiceSpec } from '../../src/ports/services.ts';
+import type { JobKind, Placement, ProcessSpec, ScheduleSpec, ServiceSpec } from '../../src/ports/services.ts';
 import { metadataDir, serviceStamp, specFile } from '../../src/release/service-tree.ts';
 import { serviceStampFile } from '../../src/release/tree-hash.js';
 import type { ServiceRelease } from '../../src/services/messages.ts';
 import { type DirNode, type DiskNode, newDir } from '../world/disk.ts';
+import type { Random } from '../world/random.ts';
+import type { Features } from './features.ts';
 
 export const serviceNames = ['shop', 'blog', 'mail'];
 export const timing = { readyMs: 2_000, soakMs: 150, stopMs: 3_000 };
+
+export const scheduleNames = ['cleanup', 'report'];
+/** The cron expressions of the stories, with the time between their due times. */
+export const periodsMs: Record<string, number> = { '* * * * *': 60_000, '*/2 * * * *': 120_000 };
 
 export type Flaw = 'crashes' | 'hangs' | 'never listens' | 'healthy, then dead' | 'healthy, then failing';
 
@@ -17,6 +23,9 @@ export interface Behaviour {
   onlyOn: string | null;
   /** It ignores SIGTERM, so its stop takes longer than `ready`. */
   slowToStop: boolean;
+  slowReplicas: boolean;
+  /** The process that has the flaw. */
+  flawIn: string;
 }
 
 export interface ReleaseFiles extends ServiceRelease {
@@ -25,7 +34,7 @@ export interface ReleaseFiles extends ServiceRelease {
   tree: DirNode;
 }
 
-export type Release = ReleaseFiles & Behaviour;
+export type Release = ReleaseFiles & Behaviour & { parts: Parts };
 
 function dirOf(entries: [string, DiskNode][]): DirNode {
   return { ...newDir(), entries: new Map(entries), durable: new Map(entries) };
@@ -36,11 +45,61 @@ function metadata(path: string, value: object): [string, DiskNode] {
   return [path.slice(metadataDir.length + 1), { kind: 'file', text, synced: text }];
 }
 
+/** The fields of a manifest that have its processes and schedules. */
+export type Parts = Partial<Pick<ServiceSpec, 'v' | 'run' | 'port' | 'health' | 'processes' | 'web' | 'schedule'>>;
+
+const inTier: Placement = { names: [], roles: [], labels: [{ tier: 'jobs' }] };
+
+function pickProcesses(random: Random): Record<string, ProcessSpec> {
+  const pickProcess = (): ProcessSpec => ({
+    run: ['work'],
+    count: 1,
+    env: {},
+    health: random.chance(0.3) ? { kind: 'exec', argv: ['ping'] } : { kind: 'process' },
+    limits: {},
+    stopMs: random.pick([timing.stopMs, 8_000]),
+    ...(random.chance(0.5) && { hosts: inTier }),
+  });
+  const hasSingleton = random.chance(0.7);
+  return {
+    ...((!hasSingleton || random.chance(0.6)) && { worker: { ...pickProcess(), count: random.pick([1, 1, 2]) } }),
+    ...(hasSingleton && { beat: { ...pickProcess(), singleton: true } }),
+  };
+}
+
+/** Only `report` may overlap, so that the checker need not know which release a leader has read. */
+function pickSchedules(random: Random): Record<string, ScheduleSpec> {
+  const pickSchedule = (name: string): [string, ScheduleSpec] => [
+    name,
+    {
+      at: random.chance(0.9) ? '* * * * *' : '*/2 * * * *',
+      run: [name],
+      timeoutMs: random.pick([20_000, 90_000]),
+      ...(name === 'report' && { overlap: true }),
+    },
+  ];
+  return Object.fromEntries(random.pick([['cleanup'], ['cleanup'], ['report'], scheduleNames]).map(pickSchedule));
+}
+
+export function pickParts(random: Random, { processes, schedules, balancer }: Features): Parts {
+  if ((!processes && !schedules) || random.chance(0.08)) return {};
+  const webChoices: Parts[] = [{}, {}, {}, { run: [], port: null, health: { kind: 'process' } }];
+  if (processes) webChoices.push({ web: { hosts: inTier } });
+  return {
+    v: 2,
+    // The checker of the rotation expects `web` on every host.
+    ...(balancer === null && random.pick(webChoices)),
+    ...(processes && { processes: pickProcesses(random) }),
+    ...(schedules && { schedule: pickSchedules(random) }),
+  };
+}
+
 /** The stories combine few manifests, so all seeds share their files. */
 const known = new Map<string, ReleaseFiles>();
 
 export function releaseFiles(
-  fields: Pick<ServiceSpec, 'name' | 'version' | 'hosts' | 'atOnce' | 'soakMs' | 'drainMs' | 'settleMs' | JobKind>,
+  fields: Pick<ServiceSpec, 'name' | 'version' | 'hosts' | 'atOnce' | 'soakMs' | 'drainMs' | 'settleMs' | JobKind> &
+    Parts,
 ): ReleaseFiles {
   const key = JSON.stringify(fields);
   const found = known.get(key);
@@ -61,6 +120,7 @@ export function releaseFiles(
   const version = serviceStamp({ buildHash: hash, version: spec.version, gitCommit: '' }, '2026-01-01T00:00:00.000Z');
   const tree = dirOf([[metadataDir, dirOf([metadata(specFile, spec), metadata(serviceStampFile, version)])]]);
   const files = { hash, spec, version, tree, sizeBytes: 1_000, inodes: 3 };
+  if (known.size > 5_000) known.clear();
   known.set(key, files);
   return files;
 }

@@ -63,6 +63,9 @@ export const shortcuts: Replacement[] = [
     old: 'announcedOf(before) !== announcedOf(summary)',
     new: ['release', 'version', 'state', 'port', 'onTrial', 'secrets', 'lastResort', 'damaged?.join()']
       .map((field) => `before?.${field} !== summary.${field}`)
+      .concat(
+        'JSON.stringify([before?.processes, before?.assigned]) !== JSON.stringify([summary.processes, summary.assigned])',
+      )
       .concat("(summary.state !== 'starting' && before?.reason !== summary.reason)")
       .join(' || '),
   },

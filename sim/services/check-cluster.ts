@@ -28,7 +28,9 @@ export class SimClusterChecker implements ClusterChecker {
 
   constructor(world: World) {
     this.world = world;
+    if (world.features.schedules) world.store.onRemove = (key) => world.schedules.stored(key, null);
     world.store.onPut = (key, value) => {
+      if (world.features.schedules) world.schedules.stored(key, value);
       if (world.features.secrets) world.secrets.scan(key, readBack(value));
       if (!key.startsWith(prefix)) return;
       const end = key.indexOf('/', prefix.length);
@@ -75,7 +77,8 @@ export class SimClusterChecker implements ClusterChecker {
     if ((this.blocked.get(release) ?? updateId) !== updateId && !this.forgiven.has(release) && !isOwn) {
       world.violate('P10', `${name} puts the blocked ${world.label(release)} on trial`);
     }
-    if (app?.flaw === null && instance.illness() === '') this.interruptions.add(id);
+    const hasFlawedReplica = app?.release.flawIn !== 'web' && Boolean(app?.release.flaw);
+    if (app?.flaw === null && !hasFlawedReplica && instance.illness() === '') this.interruptions.add(id);
     const open = world.hosts.filter((host) => host.instance(service).checker.trial?.updateId === updateId).length;
     if (world.hasNoFaults && open > (world.releases.get(record?.target.buildHash ?? '')?.spec.atOnce ?? 1)) {
       world.violate('atOnce', `${service} is on trial on ${open} hosts`);

@@ -7,6 +7,7 @@ import { emptyRelease } from '../../src/services/base-directory.ts';
 import type { HostRequest } from '../../src/services/service-host.ts';
 import { readBack } from '../world/texts.ts';
 import { timing } from './applications.ts';
+import { assignedProcesses } from './check-processes.ts';
 import type { Daemon, Instance, InstanceChecker } from './types.ts';
 
 /** The watcher's poll, and a start. */
@@ -37,6 +38,8 @@ export class SimInstanceChecker implements InstanceChecker {
   begins(request: HostRequest): void {
     const { world, base } = this.instance;
     this.request = request;
+    // A change of the processes on trial renews the deadline of the commit.
+    if (request.verb === 'assign') this.limits.sinceMs = this.nowMs;
     this.requested = { atMs: this.nowMs, knewOfDamage: world.copies !== 'intact' && readDamage(base).length > 0 };
   }
 
@@ -64,6 +67,7 @@ export class SimInstanceChecker implements InstanceChecker {
 
   restartAsked(): void {
     const verb = this.request?.verb;
+    if (verb === 'assign') this.limits.starts -= 1;
     if (verb === 'activate' || verb === 'rollback' || verb === 'restart' || verb === 'stop')
       this.instance.world.rotation.plannedStop(this.instance);
     if (verb !== 'restart' && verb !== 'stop' && verb !== 'start') return;
@@ -113,8 +117,10 @@ export class SimInstanceChecker implements InstanceChecker {
     if (app !== null && app.release.hash !== this.installed && nowMs - this.switchedAtMs > stopMs) {
       this.violate('P3', `still runs ${app.release.spec.version}, which is no longer installed`);
     }
+    this.instance.world.processes.tick(this.instance, this.installed, nowMs - this.switchedAtMs);
     if (trial === null) return;
-    const limitMs = limits.wasHealthy || trial.release === emptyRelease ? trial.trialMs : trial.healthTimeoutMs;
+    const limitMs =
+      limits.wasHealthy || !assignedProcesses(this.instance, trial.release).web ? trial.trialMs : trial.healthTimeoutMs;
     // The guard waits ten more seconds for a first start.
     const startMs = limits.starts > 0 ? 0 : 10_000;
     if (nowMs - limits.sinceMs > stopMs + startMs + limitMs) this.violate('P3', `is on trial beyond its ${limitMs} ms`);
@@ -153,10 +159,13 @@ export class SimInstanceChecker implements InstanceChecker {
       this.violate('P7', `${action} a damaged ${world.label(release)}`);
   }
 
-  private commit({ release, secrets = this.revision }: Trial): void {
+  private commit(trial: Trial): void {
+    const { release, secrets = this.revision } = trial;
     const { app, world, name } = this.instance;
     world.trace.line(`${name} commits ${world.label(release)}`);
-    if ((app?.release.hash ?? emptyRelease) !== release) this.violate('P4', 'commits a release that is not running');
+    if (app?.release.hash !== (assignedProcesses(this.instance, release).web ? release : undefined))
+      this.violate('P4', 'commits a release that is not running');
+    world.processes.commits(this.instance, trial, world.secrets.passwordOf(secrets));
     if (app !== null && this.nowMs > this.checks.provedUntilMs) this.violate('P4', 'commits without a whole soak');
     if (app !== null && !this.hasSecrets(secrets)) this.violate('P4', 'commits secrets that are not in use');
     this.requireVerified(release, 'commits');

@@ -1,7 +1,9 @@
 /** The state that a cluster must reach after its faults have ended. */
+import { generationOfEpoch } from '../../src/cluster/complete-recovery.ts';
 import { type Definition, maxAttempts } from '../../src/deploy/definition.ts';
 import { emptyRelease } from '../../src/services/base-directory.ts';
 import { matchesPlacement } from '../../src/services/spec.ts';
+import { assignedProcesses } from './check-processes.ts';
 import { isWrongPassword } from './check-secrets.ts';
 import { findUnrepaired, hasLostRelease } from './damage.ts';
 import type { Instance, World } from './types.ts';
@@ -17,32 +19,46 @@ export function findUnsettled(world: World): string {
     }
     if (host.daemon?.node.heldBy() !== null) return `${host.id} is still held`;
   }
-  return world.services.map((service) => world.rotation.findUnsettled(service)).find(Boolean) ?? '';
+  const checkers = world.features.schedules ? [world.rotation, world.schedules] : [world.rotation];
+  return world.services.flatMap((service) => checkers.map((one) => one.findUnsettled(service))).find(Boolean) ?? '';
 }
 
+const processesOf = ({ app, replicas }: Instance) => [...(app === null ? [] : [app]), ...replicas.running.values()];
+
 function findDrift(instance: Instance, definition: Definition | null): string {
-  const { world, host, service, app, checker } = instance;
+  const { world, host, service, checker } = instance;
   if (checker.trial !== null) return 'is on trial';
-  if (app !== null && app.release.hash !== checker.committed) return 'runs a release that is not installed';
-  if (app !== null && app.password !== world.secrets.passwordOf(checker.revision))
+  const apps = processesOf(instance);
+  if (apps.some(({ release }) => release.hash !== checker.committed)) return 'runs a release that is not installed';
+  if (apps.some(({ password }) => password !== world.secrets.passwordOf(checker.revision)))
     return 'runs with secrets that are not installed';
   if (definition === null) return checker.committed === emptyRelease ? '' : 'runs without a definition';
   const records = world.checker.ended.filter((one) => one.service === service);
   const decided = records.findLast(({ kind, outcome }) => kind === 'update' && outcome === 'committed');
   const current = definition.current ?? emptyRelease;
-  if (decided !== undefined && decided.target.buildHash !== current) return 'has a definition that no user deployed';
+  // After a recovery the release on most hosts counts, and a tie is left to the operator.
+  const isRecovered = generationOfEpoch(world.epoch) > 0 && definition.generation !== generationOfEpoch(world.epoch);
+  if (!isRecovered && decided !== undefined && decided.target.buildHash !== current)
+    return 'has a definition that no user deployed';
 
   if (hasLostRelease(world, service)) return '';
+  // Its only copy may have gone with a removed node.
+  if (
+    current !== emptyRelease &&
+    world.outcomes['fault: node removed'] &&
+    !world.instancesOf(service).some((one) => one.has(current))
+  )
+    return '';
   // After an abort or repeated failures, the leader leaves the host to the operator. A record must show the failure.
   const failed = records.filter(
     ({ failure, tasks }) => failure !== null || tasks.some((task) => task.failure !== null),
   );
   const leftAlone = failed.length === 0 ? [] : definition.attempts.filter(([, count]) => count >= maxAttempts);
   if (leftAlone.some(([nodeId]) => nodeId === host.id)) return '';
-  if (definition.stopped) return app === null ? '' : 'runs although the service is stopped';
+  if (definition.stopped) return apps.length === 0 ? '' : 'runs although the service is stopped';
   // A `stop` that did not complete is never undone.
   const staysStopped = (one: Instance): boolean =>
-    one.app === null && failed.some(({ deployment }) => deployment?.action === 'stop');
+    processesOf(one).length === 0 && failed.some(({ deployment }) => deployment?.action === 'stop');
   if (staysStopped(instance)) return '';
 
   const password = world.secrets.committed(service);
@@ -53,7 +69,9 @@ function findDrift(instance: Instance, definition: Definition | null): string {
   // A host retires only when the others serve.
   if (!isPlaced && current !== emptyRelease && (isFlawed || hasNoHost || leftAlone.length > 0)) return '';
   const wanted = isPlaced ? current : emptyRelease;
+  if (isRecovered && checker.committed !== wanted) return '';
   if (checker.committed !== wanted) return `has ${world.label(checker.committed)} instead of ${world.label(wanted)}`;
-  if (app !== null && app.password !== password) return 'does not have the committed secrets';
-  return wanted === emptyRelease || isFlawed || instance.illness() === '' ? '' : 'does not serve';
+  if (apps.some((app) => app.password !== password)) return 'does not have the committed secrets';
+  if (!isFlawed && assignedProcesses(instance, wanted).web && instance.illness() !== '') return 'does not serve';
+  return world.features.processes ? world.processes.findDrift(instance, isFlawed) : '';
 }

@@ -69,9 +69,13 @@ export class SimCopies implements Copies {
       // Some hashes take longer than a trial.
       hash: (hash) => check(hash, copies === 'intact' ? 5 : slowWork.pick([5, 150, 150, 6_000]), () => true),
       import: (hash) => this.import(proc, hash),
-      // A story has fewer releases than a host keeps.
-      prune: async () => {},
+      // A story has fewer releases than a host keeps, so this only checks what a host with more of them could delete.
+      prune: async (protect) => {
+        const { committed, trial } = this.instance.checker;
+        world.schedules.keepsOnly(this.instance, [...protect, committed, trial?.release ?? committed]);
+      },
       removeAll: async () => {
+        world.schedules.keepsOnly(this.instance, []);
         removeDir(base);
         this.damage.clear();
       },

@@ -2,6 +2,8 @@
 
 import { serviceOfId } from '../../src/base/service-names.ts';
 import { keys } from '../../src/base/store-keys.ts';
+import { clockSkews } from '../../src/cluster/members/clock-skew.ts';
+import type { NodeRecord } from '../../src/cluster/members/records.ts';
 import { createDeployments, type Deployments } from '../../src/deploy/deployments.ts';
 import { ClusterError } from '../../src/errors.ts';
 import { readDamage } from '../../src/host/trial/release-integrity.ts';
@@ -33,7 +35,7 @@ export class SimDaemon implements Daemon {
   private readonly world: World;
   private readonly clock: Clock;
   readonly calls = new Set<{ refuse(): void; hang(): void }>();
-  heartbeat = { atMs: -Infinity, draining: false, services: {} as Record<string, InstanceSummary> };
+  heartbeat = { atMs: -Infinity, draining: false, wallOffsetMs: 0, services: {} as Record<string, InstanceSummary> };
   private hasLed = false;
 
   constructor(host: Host) {
@@ -54,7 +56,7 @@ export class SimDaemon implements Daemon {
       store,
       selfNodeId: id,
       heartbeatMs: 1_000,
-      membership: { getAllNodes: () => read(() => world.hosts.map(SimDaemon.describe)) },
+      membership: { getAllNodes: () => read(() => withSkews(world, world.hosts.map(SimDaemon.describe))) },
       raft: {
         isLeader: () => world.leader === this && this.hasLease(),
         leadership: () => read(() => ({ leader: world.leader?.host.id ?? null, epoch: world.epoch })),
@@ -102,7 +104,12 @@ export class SimDaemon implements Daemon {
       if ((services[service]?.state ?? 'absent') === 'absent') delete services[service];
       else this.uploads.delete(service);
     }
-    this.heartbeat = { atMs: world.sched.now(), draining: host.ownUpdate === 'drain', services };
+    this.heartbeat = {
+      atMs: world.sched.now(),
+      draining: host.ownUpdate === 'drain',
+      wallOffsetMs: host.wallOffsetMs,
+      services,
+    };
     host.announced = this;
     const { leader } = world;
     if (leader?.isConnected()) world.sched.after(leader.proc, 1, () => leader.deployments.hear([host.id]));
@@ -143,7 +150,8 @@ export class SimDaemon implements Daemon {
     return {
       call(service, command, request, limits) {
         if (proc.dead) return new Promise(() => {});
-        if (command !== 'report') world.reach(command, to.instance(service));
+        const isPoll = command === 'report' || command === 'run';
+        if (!isPoll) world.reach(command, to.instance(service));
         const arrive: Parameters<typeof net.call>[3] = (answer, refuse, hang) => {
           const { daemon } = to;
           if (daemon === null) return to.isUp ? refuse() : hang();
@@ -165,7 +173,7 @@ export class SimDaemon implements Daemon {
           if (daemon.proc.frozenUntil > sched.now()) hang();
           sched.after(daemon.proc, 0, serve);
         };
-        return net.call(proc, to.id, limits?.timeoutMs ?? 3_000, arrive as never, command === 'report' ? '' : command);
+        return net.call(proc, to.id, limits?.timeoutMs ?? 3_000, arrive as never, isPoll ? '' : command);
       },
     };
   }
@@ -203,6 +211,20 @@ export class SimDaemon implements Daemon {
       },
     };
   }
+}
+
+/** Adds how far the clock in each voter's heartbeat is from the median. */
+function withSkews(world: World, nodes: NodeInfo[]): NodeInfo[] {
+  if (world.clockErrorMs === 0) return nodes;
+  const voters = nodes.filter(({ role, status }) => role === 'voter' && status !== 'offline');
+  const skews = clockSkews(
+    voters.map(({ nodeId, role }) => ({ nodeId, role, heartbeatMs: 1_000 }) as NodeRecord),
+    new Map(voters.map(({ nodeId }) => [nodeId, world.host(nodeId).announced?.heartbeat.wallOffsetMs ?? 0])),
+  );
+  return nodes.map((node) => {
+    const clockAheadMs = skews.get(node.nodeId);
+    return clockAheadMs === undefined ? node : { ...node, clockAheadMs };
+  });
 }
 
 function loggerOf(world: World, proc: Proc): Logger {

@@ -1,5 +1,8 @@
-/** Up to two faults for each seed, each aimed at a moment of a deployment. Every fault ends. */
+/** Up to three faults for each seed, each aimed at a moment of a deployment or a run. Every fault ends. */
+import { keys } from '../../src/base/store-keys.ts';
+import { generationOfEpoch } from '../../src/cluster/complete-recovery.ts';
 import { existsSync, unlinkSync, writeFileSync } from '../world/fs-shim.ts';
+import { changeTier } from './story.ts';
 import { type Host, type Instance, type Moment, required, type World } from './types.ts';
 
 /** Begins a fault of `ms`, and returns what ends it, if anything must. */
@@ -53,6 +56,65 @@ function updateDaemon(host: Host): void {
   world.finishAfter(world.random.int(0, 500), activate);
 }
 
+/** `nodes remove`, some time after the host has gone off for good. */
+function removeNode(host: Host): (() => void) | undefined {
+  const { world } = host;
+  const { hosts, store } = world;
+  const otherVoters = hosts.filter((one) => one !== host && one.role === 'voter' && one.isUp);
+  if (!host.isUp || otherVoters.length === 0 || host.ownUpdate !== null) return undefined;
+  host.isGone = true;
+  host.reboot('power cut');
+  return () => {
+    world.trace.line(`${host.id} is removed`);
+    hosts.splice(hosts.indexOf(host), 1);
+    for (const key of [keys.member, keys.labelsOf, keys.hostKey]) store.remove(key(host.id));
+  };
+}
+
+/**
+ * `recover`, with a backup from the beginning of the fault. The checkers of deployments cannot go back in time, so the
+ * recovery waits until none runs, and loses nothing if one has run since the backup.
+ */
+function recover({ world, host }: Instance): () => void {
+  const { store, checker } = world;
+  const backup = new Map(store.kvs);
+  const deployments = checker.ended.length;
+  const hostCount = world.hosts.length;
+  const restoreChecker = world.schedules.backUp();
+  // A singleton may move after the backup.
+  if (world.features.processes) changeTier(host);
+  const restoreStore = (): void => {
+    for (const key of store.kvs.keys()) if (!backup.has(key)) store.remove(key);
+    for (const [key, { value }] of backup) if (store.get(key)?.value !== value) store.put(key, value);
+  };
+  const complete = (): void => {
+    if (checker.running.size > 0) return void world.finishAfter(500, complete);
+    const hasBackup = checker.ended.length === deployments && world.hosts.length === hostCount;
+    world.trace.line(`the cluster is recovered from ${hasBackup ? 'a backup' : 'a survivor'}`);
+    for (const voter of world.hosts.filter(({ role }) => role === 'voter'))
+      world.finishAfter(world.random.int(500, 5_000), stopDaemon(voter));
+    if (hasBackup) restoreChecker(restoreStore);
+    world.leader = null;
+    world.epoch = (generationOfEpoch(world.epoch) + 1) * 1_000_000;
+    store.put(keys.epoch, String(world.epoch));
+  };
+  return complete;
+}
+
+/** The wall clock of one host or of all hosts is wrong for a while. */
+function jumpClocks({ world, host }: Instance): () => void {
+  const { random } = world;
+  const hosts = random.pick([[host], [world.leader?.host ?? host], [...world.hosts]]);
+  const ms = random.pick([-1, 1]) * random.pick([5_000, 45_000, 100_000, 100_000, 3_600_000]);
+  const move = (byMs: number): void => {
+    world.trace.line(`the clocks of ${hosts.map(({ id }) => id)} jump by ${byMs} ms`);
+    for (const one of hosts) one.wallOffsetMs += byMs;
+  };
+  world.clockErrorMs += Math.abs(ms);
+  move(ms);
+  return () => move(-ms);
+}
+
 const faults: Record<string, Fault> = {
   'leader killed': ({ world }) => stopDaemon(world.leader?.host),
   'leader frozen': ({ world }, ms) => void world.leader?.freeze(ms),
@@ -91,6 +153,17 @@ const faults: Record<string, Fault> = {
   'own update': ({ host }) => void updateDaemon(host),
 };
 
+/** Only the seeds with processes or schedules have these. */
+const furtherFaults: Record<string, Fault> = {
+  'host off': ({ host }, ms) => void host.reboot('power cut', ms),
+  'no quorum': ({ world }) => isolate(world, 'store'),
+  'node removed': ({ host }) => removeNode(host),
+  recovery: recover,
+  'clock jump': jumpClocks,
+  'labels changed': ({ host }) => void changeTier(host),
+  'replica killed': ({ world, replicas }) => void replicas.crash(world.random.pick(['worker.1', 'beat.1'])),
+};
+
 const frequent = ['power cut between writes', 'late call'];
 const choices = Object.keys(faults).flatMap((one) => (frequent.includes(one) ? [one, one] : [one]));
 const aims: Moment[][] = [
@@ -123,28 +196,64 @@ function featureAims({ features }: World): [Moment[], string[]][] {
     ]);
   // The host misses the change, and has to catch up.
   if (features.secrets) found.push([['hostKey'], ['daemon stopped', 'reboot']]);
+  if (features.processes)
+    found.push(
+      [['singleton starts'], ['labels changed', 'labels changed', 'node removed', 'recovery', 'partition']],
+      [
+        ['singleton stops', 'assign'],
+        ['late call', 'leader killed', 'power cut between writes', 'disk full'],
+      ],
+      [
+        ['start', 'activate'],
+        ['labels changed', 'replica killed', 'daemon stopped'],
+      ],
+    );
+  if (features.schedules)
+    found.push(
+      [
+        ['startRun', 'nearly due'],
+        ['late call', 'leader killed', 'leader frozen', 'power cut between writes', 'disk full'],
+      ],
+      [['run runs'], ['host off', 'partition', 'reboot', 'node removed', 'leader killed']],
+      [
+        ['nearly due', 'run runs'],
+        ['clock jump', 'clock jump', 'no quorum', 'recovery'],
+      ],
+    );
   return found;
 }
 
 function pickFault(world: World): { name: string; aim: Moment[]; skips: number } {
-  const { random, hosts } = world;
+  const { random, hosts, features } = world;
   const special = featureAims(world);
   const name = random.pick(choices);
-  if (special.length === 0 || random.chance(0.5))
+  if (special.length === 0 || random.chance(features.processes || features.schedules ? 0.25 : 0.5))
     return { name, aim: random.pick(aims), skips: random.chance(0.5) ? 0 : random.int(0, hosts.length - 1) };
   const [aim, names] = random.pick(special);
   return { name: random.chance(0.6) ? random.pick(names) : name, aim, skips: Number(random.chance(0.25)) };
 }
 
+function announceDueTimes(world: World): void {
+  const { random, hosts, services } = world;
+  const firstMs = 60_000 - (world.wallMs() % 60_000);
+  for (const ms of [firstMs, firstMs + 60_000])
+    world.after(ms - 100, () => world.reach('nearly due', random.pick(hosts).instance(random.pick(services))));
+}
+
 export function planFaults(world: World): void {
-  const { random, hosts } = world;
-  for (let left = random.pick([0, 1, 1, 1, 2, 2, 2]); left > 0; left -= 1) {
+  const { random, hosts, features } = world;
+  if (features.schedules) announceDueTimes(world);
+  const hasParts = features.processes || features.schedules;
+  for (let left = random.pick(hasParts ? [0, 1, 2, 2, 3, 3] : [0, 1, 1, 1, 2, 2, 2]); left > 0; left -= 1) {
     const { name, aim, skips } = pickFault(world);
-    const begin = required(faults[name], name);
+    const begin = required(faults[name] ?? furtherFaults[name], name);
     let skipped = skips;
     // A few faults outlast the deadlines of the trial and of the leader.
-    const ms = random.chance(0.04) ? random.int(20_000, 75_000) : random.int(100, 5_000);
+    const isLong = random.chance(features.schedules ? 0.35 : 0.04);
+    const longestMs = name === 'no quorum' || name === 'host off' || name === 'recovery' ? 200_000 : 75_000;
+    const ms = isLong ? random.int(20_000, longestMs) : random.int(100, 5_000);
     const hit = (instance: Instance): void => {
+      if (instance.host.isGone) return;
       world.hasNoFaults = false;
       world.hadFault = true;
       world.count(`fault: ${name}`);

@@ -1,6 +1,6 @@
 /** The optional features that a seed uses. Most seeds use none, because each makes a story longer. */
 import type { ServiceSpec } from '../../src/ports/services.ts';
-import type { Random } from '../world/random.ts';
+import { createRandom, type Random } from '../world/random.ts';
 
 export interface Features {
   /** The manifests' times behind a load balancer, or null without one. */
@@ -8,9 +8,26 @@ export interface Features {
   jobs: boolean;
   secrets: boolean;
   labels: boolean;
+  processes: boolean;
+  schedules: boolean;
 }
 
-export function pickFeatures(random: Random): Features {
+export const featureNames = ['balancer', 'jobs', 'secrets', 'labels', 'processes', 'schedules'] as const;
+
+export function featuresOf(seed: number): Features {
+  const random = createRandom(seed, 'services');
+  const parts = random.fork('parts');
+  const schedules = parts.chance(0.05);
+  const features = {
+    ...pickOthers(random.fork('features')),
+    schedules,
+    processes: parts.chance(schedules ? 0.25 : 0.1),
+  };
+  // A story of schedules lasts minutes, in which the balancer's questions would cost more than all the rest.
+  return schedules ? { ...features, balancer: null } : features;
+}
+
+function pickOthers(random: Random): Omit<Features, 'processes' | 'schedules'> {
   const main = random.chance(0.3) ? random.pick(['balancer', 'balancer', 'jobs', 'jobs', 'secrets', 'labels']) : null;
   const uses = (name: keyof Features): boolean => main === name || (main !== null && random.chance(0.15));
   const times = random.chance(0.06) ? {} : { drainMs: 800, settleMs: random.pick([0, 1_200]) };

@@ -16,8 +16,9 @@ export class SimHost implements Host {
   readonly disks: SimDisk[];
   readonly instances: Instance[];
   readonly procs = new Map<number, Proc>();
-  readonly wallOffsetMs = 0;
+  wallOffsetMs = 0;
   isUp = false;
+  isGone = false;
   bootId = '';
   bootedAtMs = 0;
   daemon: Daemon | null = null;
@@ -76,7 +77,7 @@ export class SimHost implements Host {
     this.reboot('power cut');
   }
 
-  reboot(how: 'orderly' | 'power cut'): void {
+  reboot(how: 'orderly' | 'power cut', offMs?: number): void {
     if (!this.isUp) return;
     const { world } = this;
     this.isUp = false;
@@ -84,7 +85,8 @@ export class SimHost implements Host {
     this.stopDaemon();
     for (const instance of this.instances) instance.shutDown(how === 'orderly');
     for (const proc of this.procs.values()) endProc(proc);
-    world.finishAfter(world.random.int(500, 5_000), () => {
+    if (this.isGone) return;
+    world.finishAfter(offMs ?? world.random.int(500, 5_000), () => {
       for (const disk of this.disks) {
         if (how === 'orderly') disk.syncAll();
         else disk.powerCut(world.random);

@@ -4,7 +4,9 @@ import { noteCommitted } from '../../src/release/committed.ts';
 import { createServiceBase } from '../../src/services/base-directory.ts';
 import { afterJob } from '../../src/services/guard/jobs.ts';
 import type { ServiceGuardDeps, UnitFacts } from '../../src/services/guard/ports.ts';
+import { followWeb } from '../../src/services/guard/replica-requests.ts';
 import { applyRequest } from '../../src/services/guard/requests.ts';
+import { afterRun } from '../../src/services/guard/runs.ts';
 import { afterExit, beforeStart, type ServiceExit } from '../../src/services/guard/start.ts';
 import { watchTrial } from '../../src/services/guard/watch.ts';
 import type { CheckNote, HostRequest } from '../../src/services/service-host.ts';
@@ -16,6 +18,8 @@ import { SimInstanceChecker } from './check-instance.ts';
 import { isWrongPassword } from './check-secrets.ts';
 import { SimCopies } from './copies.ts';
 import { SimJobRunner } from './jobs.ts';
+import { SimReplicas } from './replicas.ts';
+import { SimRunRunner } from './runs.ts';
 import {
   type App,
   type Copies,
@@ -39,6 +43,8 @@ export class SimInstance implements Instance {
   readonly checker: InstanceChecker;
   readonly copies: Copies = new SimCopies(this);
   app: App | null = null;
+  replicas = this.newReplicas(nobody);
+  runs = this.newRuns(nobody);
   note: CheckNote | null = null;
   portWanted = false;
   lacksVariable = false;
@@ -85,6 +91,8 @@ export class SimInstance implements Instance {
   boot(): void {
     this.proc = this.host.spawn(this.name);
     this.jobs = new SimJobRunner(this, this.proc, (id, exit) => afterJob(this.guard, id, exit));
+    this.replicas = this.newReplicas(this.proc);
+    this.runs = this.newRuns(this.proc);
     this.deps = this.guardDeps(this.proc, this.jobs);
     this.tmpfs.root.entries.clear();
     this.tmpfs.version += 1;
@@ -102,6 +110,10 @@ export class SimInstance implements Instance {
     if (isOrderly) this.checker.touchedByHand();
     if (isOrderly && this.app !== null) this.world.sched.as(this.proc, () => this.exit('by-hand'));
     if (isOrderly) this.world.sched.as(this.proc, () => this.jobs?.shutDown());
+    this.world.sched.as(this.proc, () => {
+      this.replicas.shutDown(isOrderly);
+      this.runs.shutDown(isOrderly);
+    });
     this.app = null;
     if (this.world.features.balancer !== null) this.world.rotation.heard(this, 'out');
   }
@@ -162,6 +174,14 @@ export class SimInstance implements Instance {
     return required(this.deps, 'guard before the first boot');
   }
 
+  private newReplicas(proc: Proc): SimReplicas {
+    return new SimReplicas(this, proc, () => this.guard);
+  }
+
+  private newRuns(proc: Proc): SimRunRunner {
+    return new SimRunRunner(this, proc, (id, exit) => afterRun(this.guard, id, exit));
+  }
+
   private async apply(request: HostRequest): Promise<void> {
     this.checker.begins(request);
     try {
@@ -201,11 +221,12 @@ export class SimInstance implements Instance {
     if (plan.run !== null) this.launch(world.release(plan.release), plan.run.secrets.PASSWORD);
     this.checker.started(plan.release);
     if (this.checker.trial !== null) world.reach('start', this);
+    followWeb(this.guard).catch((thrown: unknown) => world.checker.failed(`the replicas of ${this.name}`, thrown));
   }
 
   private launch(release: Release, password: string | undefined): void {
     const { random, sched } = this.world;
-    const ownFlaw = (release.onlyOn ?? this.host.id) === this.host.id ? release.flaw : null;
+    const ownFlaw = release.flawIn === 'web' && (release.onlyOn ?? this.host.id) === this.host.id ? release.flaw : null;
     const usualFlaw = isWrongPassword(password) ? random.pick(['crashes', 'never listens'] as const) : ownFlaw;
     const isDamaged = usualFlaw === null && this.copies.damageOf(release.hash).some(({ isFatal }) => isFatal);
     const flaw = isDamaged ? 'crashes' : usualFlaw;
@@ -235,7 +256,7 @@ export class SimInstance implements Instance {
   }
 
   private guardDeps(proc: Proc, jobs: SimJobRunner): ServiceGuardDeps {
-    const { world, host, service, base, runDir } = this;
+    const { world, host, service, base, runDir, replicas, runs } = this;
     return {
       service,
       base,
@@ -246,6 +267,10 @@ export class SimInstance implements Instance {
       keyFile: `/${host.id}/secrets/host.key`,
       unit: {
         jobs,
+        runs,
+        async restartReplicas(names) {
+          for (const name of names) replicas.restart(name);
+        },
         restart: async () => {
           if (proc.dead) return;
           this.stoppedByHand = false;

@@ -5,6 +5,7 @@ import type { RunResult } from '../world/world.ts';
 import { findUnsettled } from './convergence.ts';
 import { planDamage } from './damage.ts';
 import { planFaults } from './faults.ts';
+import { featureNames, featuresOf } from './features.ts';
 import { startStory } from './story.ts';
 import { SimWorld } from './world.ts';
 
@@ -42,4 +43,6 @@ function runSeed(seed: number, keepLines: boolean): RunResult {
   };
 }
 
-process.exitCode = runSeeds(process.argv.slice(2), runSeed);
+const args = process.argv.slice(2);
+const wanted = featureNames.find((name) => args.includes('--with') && args.includes(name));
+process.exitCode = runSeeds(args, runSeed, (seed) => wanted === undefined || Boolean(featuresOf(seed)[wanted]));

@@ -2,6 +2,8 @@
 
 import { readProcess } from '../../src/services/guard/files.ts';
 import { jobStatus } from '../../src/services/guard/jobs.ts';
+import { readReplicas } from '../../src/services/guard/replicas.ts';
+import { runStatus } from '../../src/services/guard/runs.ts';
 import { applySecretCommand } from '../../src/services/guard/secret-commands.ts';
 import { deploymentJob } from '../../src/services/job.ts';
 import type { ServiceHost } from '../../src/services/service-host.ts';
@@ -13,6 +15,7 @@ export const instanceAt = (host: Host, port: number): Instance => required(host.
 export function serviceHostOf(host: Host, proc: Proc): ServiceHost {
   const baseOf = (name: string): string => host.instance(name).base;
   const runDirOf = (name: string): string => host.instance(name).runDir;
+  const filesOf = (name: string) => ({ base: baseOf(name), runDir: runDirOf(name), bootId: host.bootId });
   const notSimulated = (): Promise<never> => Promise.reject(new Error('not simulated'));
   return {
     baseOf,
@@ -20,7 +23,8 @@ export function serviceHostOf(host: Host, proc: Proc): ServiceHost {
     inboxOf: baseOf,
     names: () => host.instances.filter((one) => one.exists()).map(({ service }) => service),
     request: (name, request) => host.instance(name).request(proc, request),
-    process: (name) => readProcess({ base: baseOf(name), runDir: runDirOf(name), bootId: host.bootId }),
+    process: (name) => readProcess(filesOf(name)),
+    replicas: (name) => readReplicas(filesOf(name)),
     note(name, note) {
       host.instance(name).note = note;
     },
@@ -31,9 +35,10 @@ export function serviceHostOf(host: Host, proc: Proc): ServiceHost {
     },
     job: (name, updateId, kind) =>
       host.instance(name).enqueue(proc, (guard) => jobStatus(guard, deploymentJob(updateId, kind))),
+    run: (name, id) => host.instance(name).enqueue(proc, (guard) => runStatus(guard, id)),
     secrets: (name, command, request) =>
       host.instance(name).enqueue(proc, async (guard) => applySecretCommand(guard, command, request)),
-    execCheck: notSimulated,
+    execCheck: async (name, _timeoutMs, replica = '') => host.instance(name).replicas.illness(replica),
     logs: notSimulated,
   };
 }

@@ -3,15 +3,23 @@ import { keys } from '../../src/base/store-keys.ts';
 import { generationOfEpoch } from '../../src/cluster/complete-recovery.ts';
 import type { Control, ControlAction } from '../../src/cluster/control/control-api.ts';
 import { asKnownRelease, type Definition, newDefinition } from '../../src/deploy/definition.ts';
-import type { DeployRequest, SecretsChange } from '../../src/deploy/service-api.ts';
+import type { DeployRequest, SecretsChange, ServiceControl } from '../../src/deploy/service-api.ts';
 import type { Placement } from '../../src/ports/services.ts';
 import { sealSecret } from '../../src/services/secrets/seal.ts';
 import { matchesPlacement } from '../../src/services/spec.ts';
 import { nobody } from '../world/scheduler.ts';
 import { textOf } from '../world/texts.ts';
-import { type Flaw, type Release, releaseFiles, timing } from './applications.ts';
+import {
+  type Flaw,
+  type Parts,
+  pickParts,
+  type Release,
+  type ReleaseFiles,
+  releaseFiles,
+  timing,
+} from './applications.ts';
 import { newPassword } from './check-secrets.ts';
-import type { Daemon, UserRequest, World } from './types.ts';
+import type { Daemon, Host, UserRequest, World } from './types.ts';
 
 const flaws: Flaw[] = ['crashes', 'hangs', 'never listens', 'healthy, then dead', 'healthy, then failing'];
 const everywhere: Placement = { names: [], roles: [] };
@@ -20,6 +28,8 @@ const inZone = (zone: string): Placement => ({ ...everywhere, labels: [{ zone }]
 export function startStory(world: World): void {
   const { random, hosts, services, features } = world;
   if (features.labels) planLabels(world);
+  if (features.processes) planTiers(world);
+  if (features.schedules) planJobCommands(world);
   for (const service of services) if (random.chance(0.85)) provision(world, service);
   for (const host of hosts) {
     host.boot();
@@ -28,7 +38,8 @@ export function startStory(world: World): void {
   world.after(10, () => world.elect());
   for (const service of services) {
     world.finishAfter(
-      random.int(20, 200),
+      // Some deployments meet the second due time, when the runs of the first may still last.
+      features.schedules && random.chance(0.25) ? random.int(56_000, 63_000) : random.int(20, 200),
       () => void actAsUser(world, service, random.chance((features.secrets ? 0.6 : 0.3) / services.length)),
     );
   }
@@ -46,12 +57,61 @@ function planLabels(world: World): void {
     const { id } = random.pick(hosts);
     const zone = zones.get(id) === 'a' ? random.pick(['b', null]) : 'a';
     zones.set(id, zone ?? '');
-    world.unfinished += 1;
-    world.after(random.int(20, 2_500), async () => {
-      await atLeader(world, `label ${id} zone=${zone}`, ({ deployments }) => deployments.control.label(id, { zone }));
-      world.unfinished -= 1;
-    });
+    askAfter(world, random.int(20, 2_500), `label ${id} zone=${zone}`, (control) => control.label(id, { zone }));
   }
+}
+
+/** The run does not end before the leader has answered. */
+function askAfter(world: World, ms: number, what: string, ask: (control: ServiceControl) => Promise<unknown>): void {
+  world.unfinished += 1;
+  world.after(ms, async () => {
+    await atLeader(world, what, ({ deployments }) => ask(deployments.control));
+    world.unfinished -= 1;
+  });
+}
+
+/** The label `tier` selects the hosts of single processes. */
+function planTiers({ random, hosts, store }: World): void {
+  for (const host of hosts) {
+    store.put(keys.member(host.id), '{}');
+    const labels = { ...host.asMember().labels, tier: host === hosts[0] || random.chance(0.7) ? 'jobs' : 'web' };
+    store.put(keys.labelsOf(host.id), JSON.stringify(labels));
+  }
+}
+
+export function changeTier(host: Host): void {
+  const tier = host.asMember().labels.tier === 'jobs' ? 'web' : 'jobs';
+  askAfter(host.world, 0, `label ${host.id} tier=${tier}`, (control) => control.label(host.id, { tier }));
+}
+
+/** A user runs a schedule now, or pauses and resumes it. */
+function planJobCommands(world: World): void {
+  const { random, services, store } = world;
+  store.put(keys.notices.state, JSON.stringify({ next: 1, update: { id: '', after: 0, ended: true }, told: {} }));
+  if (random.chance(0.7)) return;
+  const request = { service: random.pick(services), schedule: 'cleanup', by: 'user' };
+  let ms = 0;
+  for (const action of random.pick([['run'], ['run', 'run'], ['pause', 'resume'], ['pause', 'run']] as const)) {
+    ms += random.int(100, random.pick([3_000, 65_000]));
+    const asked = { ...request, action, ...(action === 'run' && { id: random.hex(8) }) };
+    askAfter(world, ms, `jobs ${action} ${request.service}`, (control) => control.changeSchedule(asked));
+  }
+}
+
+/** Most releases have the processes and schedules of the one before them. */
+function nextParts({ random, features, releases }: World, name: string): Parts {
+  if (!features.processes && !features.schedules) return {};
+  const before = [...releases.values()].findLast(({ spec }) => spec.name === name);
+  return before === undefined || random.chance(0.3) ? pickParts(random, features) : before.parts;
+}
+
+/** Only a check finds a replica that fails without an exit. */
+function placeFlaw({ random }: World, { spec }: ReleaseFiles, flaw: Flaw | null): Pick<Release, 'flaw' | 'flawIn'> {
+  if (spec.processes === undefined) return { flaw: spec.run.length > 0 ? flaw : null, flawIn: 'web' };
+  if (spec.run.length > 0 && random.chance(0.3)) return { flaw, flawIn: 'web' };
+  const [flawIn, { health }] = random.pick(Object.entries(spec.processes));
+  const exits = flaw === null || health.kind === 'exec' || flaw === 'healthy, then dead';
+  return { flaw: exits ? flaw : 'crashes', flawIn };
 }
 
 function newRelease(world: World, name: string, version: string, hosts: Placement, flaw: Flaw | null): Release {
@@ -61,6 +121,7 @@ function newRelease(world: World, name: string, version: string, hosts: Placemen
     ...(random.chance(0.4) && { afterCommand: ['clean'] }),
   };
   const soakMs = random.chance(0.1) ? 1_200 : timing.soakMs;
+  const parts = nextParts(world, name);
   const files = releaseFiles({
     name,
     version,
@@ -69,12 +130,15 @@ function newRelease(world: World, name: string, version: string, hosts: Placemen
     atOnce: random.pick([1, 1, 2]),
     ...features.balancer,
     ...jobs,
+    ...parts,
   });
   const onlyOn = random.chance(0.4) ? random.pick(world.hosts).id : null;
-  const release = { ...files, flaw, onlyOn, slowToStop: random.chance(0.06) };
+  const slowness = { slowToStop: random.chance(0.06), slowReplicas: features.processes && random.chance(0.3) };
+  const release = { ...files, parts, ...placeFlaw(world, files, flaw), onlyOn, ...slowness };
   world.releases.set(release.hash, release);
   const where = hosts.labels?.[0]?.zone ?? `${hosts.names}${hosts.roles}`;
   world.trace.line(`${name} ${version} for [${where}]: ${flaw ?? 'good'} on ${onlyOn ?? 'all'}`);
+  if (parts.v === 2) world.trace.line(`${name} ${version}, flawed in ${release.flawIn}: ${JSON.stringify(parts)}`);
   return release;
 }
 
@@ -153,6 +217,8 @@ function pickRequest(world: World, service: string, before: UserRequest | null):
   }
   if (before?.action === 'stop' && random.chance(0.5)) return { ...request, action: 'start' };
   if (before?.action === 'deploy' && random.chance(0.35)) return { ...before, options: { again: random.chance(0.5) } };
+  if (definition !== null && features.processes && random.chance(0.1))
+    return { ...request, action: 'restart', options: { process: random.pick(['web', 'worker', 'beat']) } };
   if (definition !== null && random.chance(0.3))
     return { ...request, action: random.pick(['rollback', 'restart', 'stop', 'remove']) };
   const hosts = random.chance(0.2) ? pickPlacement(world) : (definition?.hosts ?? everywhere);

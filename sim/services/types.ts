@@ -8,7 +8,7 @@ import type { Trial } from '../../src/host/trial/trial-file.ts';
 import type { NodeRole } from '../../src/ports/membership.ts';
 import type { InstanceSummary, JobKind, Labels } from '../../src/ports/services.ts';
 import type { ServiceNode } from '../../src/services/agent/node.ts';
-import type { JobPlan, ServiceGuardDeps, ServiceReleases, UnitFacts } from '../../src/services/guard/ports.ts';
+import type { JobPlan, RunPlan, ServiceGuardDeps, ServiceReleases, UnitFacts } from '../../src/services/guard/ports.ts';
 import type { ServiceExit } from '../../src/services/guard/start.ts';
 import type { InstanceCommand, Rotation } from '../../src/services/messages.ts';
 import type { CheckNote, HostRequest } from '../../src/services/service-host.ts';
@@ -23,7 +23,18 @@ import type { Flaw, Release } from './applications.ts';
 import type { Features } from './features.ts';
 
 /** The leader sends a command, a process on trial starts or passes its first check, or other work begins. */
-export type Moment = InstanceCommand | 'start' | 'healthy' | 'job runs' | 'draining' | 'upload' | 'import';
+export type Moment =
+  | InstanceCommand
+  | 'start'
+  | 'healthy'
+  | 'job runs'
+  | 'draining'
+  | 'upload'
+  | 'import'
+  | 'singleton starts'
+  | 'singleton stops'
+  | 'run runs'
+  | 'nearly due';
 
 /** For the action 'secrets', `password` is the new plain text. Without it, the user removes the secret. */
 export type UserRequest = DeployRequest & { password?: string };
@@ -43,7 +54,10 @@ export interface World {
   readonly rotation: RotationChecker;
   readonly jobs: JobChecker;
   readonly secrets: SecretChecker;
+  readonly processes: ProcessChecker;
+  readonly schedules: ScheduleChecker;
   readonly services: string[];
+  /** Without the nodes that were removed. */
   readonly hosts: Host[];
   readonly releases: Map<string, Release>;
   readonly outcomes: Record<string, number>;
@@ -58,6 +72,12 @@ export interface World {
   /** No fault has begun, and no user has aborted or reverted. */
   hasNoFaults: boolean;
   hadFault: boolean;
+  /** The last time at which a user or a fault had not finished. */
+  busyUntilMs: number;
+  /** The furthest that a wall clock has been from the truth. */
+  clockErrorMs: number;
+  /** What a correct wall clock shows. */
+  wallMs(): number;
   /** Creates the file system `/NAME`. */
   mount(name: string, host: Host, onChange?: (change: string, path: string) => void): SimDisk;
   host(id: string): Host;
@@ -84,8 +104,10 @@ export interface Host {
   readonly disks: SimDisk[];
   readonly instances: Instance[];
   readonly procs: Map<number, Proc>;
-  readonly wallOffsetMs: number;
+  wallOffsetMs: number;
   isUp: boolean;
+  /** It is off for good. */
+  isGone: boolean;
   bootId: string;
   bootedAtMs: number;
   daemon: Daemon | null;
@@ -103,7 +125,8 @@ export interface Host {
   startDaemon(): void;
   stopDaemon(): void;
   beforeWrite(change: string, path: string): void;
-  reboot(how: 'orderly' | 'power cut'): void;
+  /** `offMs` defaults to a few seconds. */
+  reboot(how: 'orderly' | 'power cut', offMs?: number): void;
 }
 
 export interface Daemon {
@@ -113,7 +136,12 @@ export interface Daemon {
   readonly deployments: Deployments;
   /** The services with a pushed release that waits for its deployment. Heartbeats omit them while they are absent. */
   readonly uploads: Set<string>;
-  readonly heartbeat: { atMs: number; draining: boolean; services: Record<string, InstanceSummary> };
+  readonly heartbeat: {
+    atMs: number;
+    draining: boolean;
+    wallOffsetMs: number;
+    services: Record<string, InstanceSummary>;
+  };
   /** The calls that it is serving. */
   readonly calls: Set<{ refuse(): void; hang(): void }>;
   hasLease(): boolean;
@@ -135,6 +163,29 @@ export interface App {
   failsAtMs: number;
   /** Why it is stopping, or null. */
   stopping: ServiceExit['how'] | null;
+}
+
+/** One process of a replica. */
+export interface ReplicaApp extends Pick<App, 'release' | 'flaw' | 'password' | 'failsAtMs'> {
+  process: string;
+  startedAtMs: number;
+  stopMs: number;
+  isSingleton: boolean;
+  isStopping: boolean;
+}
+
+export interface Replicas {
+  /** By name, such as worker.1. */
+  readonly running: ReadonlyMap<string, ReplicaApp>;
+  crash(name: string): void;
+  /** Returns why its check would fail now, or ''. */
+  illness(name: string): string;
+}
+
+/** A run of a schedule that has really started. */
+export interface Run extends Pick<JobRun, 'release' | 'result'> {
+  schedule: string;
+  hostId: string;
 }
 
 export interface FileDamage {
@@ -166,7 +217,11 @@ export interface Instance {
   readonly disk: SimDisk;
   readonly checker: InstanceChecker;
   readonly copies: Copies;
+  /** The process of `web`. */
   app: App | null;
+  readonly replicas: Replicas;
+  /** By id. */
+  readonly runs: { readonly running: ReadonlyMap<string, Run> };
   note: CheckNote | null;
   /** Another program takes the port as soon as it is free. */
   portWanted: boolean;
@@ -257,6 +312,28 @@ export interface JobChecker extends DeploymentListener {
   readonly migrated: Set<string>;
   started(instance: Instance, plan: JobPlan): JobRun;
   trialBegins(instance: Instance, trial: Trial): void;
+}
+
+export interface ProcessChecker {
+  started(instance: Instance, name: string, app: ReplicaApp): void;
+  crashes(instance: Instance, name: string): void;
+  commits(instance: Instance, trial: Trial, password: string | undefined): void;
+  /** `sinceMs` have passed since `dist` was switched to `installed`. */
+  tick(instance: Instance, installed: string | null, sinceMs: number): void;
+  /** Returns how the processes of a committed instance differ from its release and its labels, or ''. */
+  findDrift(instance: Instance, isFlawed: boolean): string;
+}
+
+export interface ScheduleChecker {
+  started(instance: Instance, plan: RunPlan): Run;
+  /** The host may delete all other releases. */
+  keepsOnly(instance: Instance, releases: string[]): void;
+  /** `value` is null for a deleted key. */
+  stored(key: string, value: string | null): void;
+  /** Returns the function that takes the checker back to this moment, together with the store. */
+  backUp(): (restoreStore: () => void) => void;
+  /** Returns what the schedules still have to do, or ''. */
+  findUnsettled(service: string): string;
 }
 
 export interface SecretChecker extends DeploymentListener {

@@ -4,6 +4,7 @@ import type { Definition } from '../../src/deploy/definition.ts';
 import { createSimDisk, type SimDisk } from '../world/disk.ts';
 import { createGroup } from '../world/group.ts';
 import { createNetwork, type Network } from '../world/network.ts';
+import { wallStart } from '../world/ports.ts';
 import { createRandom, type Random } from '../world/random.ts';
 import { createScheduler, nobody, type Scheduler } from '../world/scheduler.ts';
 import { createStore, type SimStore } from '../world/store.ts';
@@ -14,9 +15,11 @@ import type { Violation } from '../world/types.ts';
 import { type Release, serviceNames } from './applications.ts';
 import { SimClusterChecker } from './check-cluster.ts';
 import { SimJobChecker } from './check-jobs.ts';
+import { SimProcessChecker } from './check-processes.ts';
 import { SimRotationChecker } from './check-rotation.ts';
+import { SimScheduleChecker } from './check-schedules.ts';
 import { SimSecretChecker } from './check-secrets.ts';
-import { type Features, pickFeatures } from './features.ts';
+import { type Features, featuresOf } from './features.ts';
 import { SimHost } from './host.ts';
 import {
   type ClusterChecker,
@@ -25,8 +28,10 @@ import {
   type Instance,
   type JobChecker,
   type Moment,
+  type ProcessChecker,
   type RotationChecker,
   required,
+  type ScheduleChecker,
   type SecretChecker,
   type World,
 } from './types.ts';
@@ -50,6 +55,8 @@ export class SimWorld implements World {
   readonly rotation: RotationChecker = new SimRotationChecker(this);
   readonly jobs: JobChecker = new SimJobChecker(this);
   readonly secrets: SecretChecker = new SimSecretChecker(this);
+  readonly processes: ProcessChecker = new SimProcessChecker(this);
+  readonly schedules: ScheduleChecker = new SimScheduleChecker(this);
   readonly services: string[];
   readonly hosts: Host[];
   readonly releases = new Map<string, Release>();
@@ -62,6 +69,11 @@ export class SimWorld implements World {
   unfinished = 0;
   hasNoFaults = true;
   hadFault = false;
+  busyUntilMs = 0;
+  clockErrorMs = 0;
+  private readonly wallOffsetMs: number;
+  /** With the nodes that were removed. */
+  private readonly allHosts: Host[];
   private readonly mounts = new Map<string, Mount>();
 
   constructor(seed: number, keepLines: boolean) {
@@ -74,21 +86,30 @@ export class SimWorld implements World {
     group.leader = 'store';
     group.start('store');
     this.random = random;
-    this.features = pickFeatures(random.fork('features'));
+    this.features = featuresOf(seed);
+    // The first due time of a schedule comes during the first deployment.
+    this.wallOffsetMs = this.features.schedules ? 120_000 - random.int(300, 3_000) : 0;
     this.slowWork = random.fork('copies');
     this.copies = this.slowWork.chance(0.15) ? this.slowWork.pick(['damaged', 'damaged', 'writable']) : 'intact';
     this.trace = trace;
     this.sched = sched;
     this.net = net;
-    this.store = createStore({ sched, group, net, isVoter: () => false });
+    this.store = createStore({ sched, group, net, isVoter: () => false, nested: keys.schedules });
     this.checker = new SimClusterChecker(this);
     this.install();
     // Most stories are small, because the cost grows with hosts times services.
     this.services = serviceNames.slice(0, random.chance(0.15) ? random.pick([2, 2, 2, 3]) : 1);
-    const fewest = this.features.balancer !== null || this.features.labels ? 2 : 1;
-    const length = random.pick(random.chance(0.18) ? [3, 3, 4] : [fewest, 2]);
+    const { balancer, labels, processes, schedules } = this.features;
+    const fewest = balancer !== null || labels || processes ? 2 : 1;
+    const length = random.pick(random.chance(schedules ? 0.35 : 0.18) ? [3, 3, 4] : [fewest, 2]);
     const voters = random.pick([1, 3, 3]);
     this.hosts = Array.from({ length }, (_, at) => new SimHost(this, `n${at + 1}`, at < voters ? 'voter' : 'worker'));
+    this.allHosts = [...this.hosts];
+    for (const host of this.hosts) host.wallOffsetMs = this.wallOffsetMs;
+  }
+
+  wallMs(): number {
+    return wallStart + this.wallOffsetMs + this.sched.now();
   }
 
   mount(name: string, host: Host, onChange?: Mount['onChange']): SimDisk {
@@ -99,7 +120,7 @@ export class SimWorld implements World {
 
   host(id: string): Host {
     return required(
-      this.hosts.find((one) => one.id === id),
+      this.allHosts.find((one) => one.id === id),
       id,
     );
   }
@@ -148,6 +169,7 @@ export class SimWorld implements World {
   }
 
   tick(): void {
+    if (this.unfinished > 0) this.busyUntilMs = this.sched.now();
     if (this.leader?.hasLease() === false) this.leader = null;
     for (const host of this.hosts) {
       host.daemon?.beat();

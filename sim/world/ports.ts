@@ -16,7 +16,7 @@ import { countCall, type Proc } from './scheduler.ts';
 import { readBack } from './texts.ts';
 import type { Host, World } from './types.ts';
 
-const wallStart = Date.UTC(2026, 0, 1);
+export const wallStart = Date.UTC(2026, 0, 1);
 
 export function clockOf(
   world: Pick<World, 'sched' | 'random'>,

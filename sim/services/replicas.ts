@@ -1,0 +1,93 @@
+/** A model of the service manager's replicas, for one instance in one boot. The real guard decides about each start. */
+import type { ServiceGuardDeps } from '../../src/services/guard/ports.ts';
+import { afterExit, beforeReplicaStart, type ServiceExit } from '../../src/services/guard/start.ts';
+import type { Event, Proc } from '../world/scheduler.ts';
+import type { Release } from './applications.ts';
+import type { Instance, ReplicaApp, Replicas } from './types.ts';
+
+export class SimReplicas implements Replicas {
+  readonly running = new Map<string, ReplicaApp>();
+  private readonly instance: Instance;
+  private readonly proc: Proc;
+  private readonly guard: () => ServiceGuardDeps;
+  /** The next start or exit of each replica. */
+  private readonly next = new Map<string, Event>();
+
+  constructor(instance: Instance, proc: Proc, guard: () => ServiceGuardDeps) {
+    this.instance = instance;
+    this.proc = proc;
+    this.guard = guard;
+  }
+
+  restart(name: string): void {
+    const { world } = this.instance;
+    const app = this.running.get(name);
+    if (this.proc.dead || app?.isStopping) return;
+    if (app !== undefined) app.isStopping = true;
+    const stopMs = app?.release.slowReplicas ? app.stopMs : world.random.int(1, 30);
+    this.schedule(name, stopMs, () => {
+      this.exit(name, 'requested');
+      this.schedule(name, world.random.int(1, 20), () => this.start(name, 250));
+    });
+    if (app?.isSingleton) world.reach('singleton stops', this.instance);
+  }
+
+  crash(name: string, backoffMs = 250): void {
+    if (this.running.get(name)?.isStopping !== false) return;
+    this.schedule(name, 0, () => {
+      this.instance.world.processes.crashes(this.instance, name);
+      this.exit(name, 'itself');
+      const pauseMs = this.instance.checker.trial === null ? Math.min(10_000, 2 * backoffMs) : 250;
+      this.schedule(name, pauseMs, () => this.start(name, pauseMs));
+    });
+  }
+
+  shutDown(isOrderly: boolean): void {
+    if (isOrderly) for (const name of this.running.keys()) this.exit(name, 'by-hand');
+    this.running.clear();
+  }
+
+  illness(name: string): string {
+    const app = this.running.get(name);
+    if (app === undefined) return 'not running';
+    return this.instance.world.sched.now() >= app.failsAtMs ? 'exit code 1' : '';
+  }
+
+  private schedule(name: string, ms: number, act: () => void): void {
+    const { sched } = this.instance.world;
+    const before = this.next.get(name);
+    if (before !== undefined) sched.cancel(before);
+    this.next.set(name, sched.after(this.proc, ms, act));
+  }
+
+  private exit(name: string, how: ServiceExit['how']): void {
+    if (!this.running.delete(name)) return;
+    this.instance.world.trace.line(`${this.instance.name} ${name} exits: ${how}`);
+    afterExit(this.guard(), { how, exitCode: how === 'itself' ? 1 : 0, signal: null }, name);
+  }
+
+  private start(name: string, backoffMs: number): void {
+    const { world } = this.instance;
+    const { run, release, why } = beforeReplicaStart(this.guard(), name);
+    if (this.proc.dead) return;
+    world.trace.line(`${this.instance.name} ${name} starts ${run === null ? `nothing: ${why}` : world.label(release)}`);
+    if (run !== null) this.launch(name, world.release(release), run.secrets.PASSWORD, backoffMs);
+  }
+
+  private launch(name: string, release: Release, password: string | undefined, backoffMs: number): void {
+    const { world, host } = this.instance;
+    const { random, sched } = world;
+    const [process = ''] = name.split('.');
+    const { singleton = false, stopMs = 0 } = release.spec.processes?.[process] ?? {};
+    const flaw = release.flawIn === process && (release.onlyOn ?? host.id) === host.id ? release.flaw : null;
+    const fails = flaw === 'crashes' || flaw === 'hangs' || flaw === 'never listens';
+    const lifeMs = fails ? random.pick([5, 20, 100]) : random.int(100, release.spec.soakMs + 1_500);
+    const failsAtMs = flaw === null ? Infinity : sched.now() + (fails ? 0 : lifeMs);
+    const times = { startedAtMs: sched.now(), failsAtMs, stopMs };
+    const app = { process, release, flaw, password, ...times, isSingleton: singleton, isStopping: false };
+    this.running.set(name, app);
+    world.processes.started(this.instance, name, app);
+    if (flaw === 'crashes' || flaw === 'healthy, then dead')
+      this.schedule(name, lifeMs, () => this.crash(name, backoffMs));
+  }
+}
