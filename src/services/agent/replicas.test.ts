@@ -336,13 +336,13 @@ describe('after the commit', () => {
     ['worker', [false, true, true]],
     ['elsewhere', [false, false, false]],
   ])('a restart of %s happens once', async (only, changed) => {
-    const { deploy, operate, incarnations, node, fenced } = setUp();
+    const { deploy, operate, incarnations, guard, fenced } = setUp();
     await deploy('1', workers);
     const before = incarnations();
     await operate('restart', only);
     const after = incarnations();
     expect(after.map((one, at) => one !== before[at])).toEqual(changed);
-    await node.call('shop', 'operate', { ...fenced(), action: 'restart', ...(only && { process: only }) });
+    await applyRequest(guard, { verb: 'restart', ...fenced(), ...(only && { process: only }) });
     expect(incarnations()).toEqual(after);
   });
 
