@@ -7,11 +7,11 @@ import { type InstanceState, webProcess } from '../ports/services.ts';
 import type { InstanceReport } from '../services/messages.ts';
 import { matchesPlacement } from '../services/spec.ts';
 import { findRelease } from './definition.ts';
+import { summaryOf } from './hosts.ts';
 import type { DeployInput } from './input.ts';
 import { processesOf, reportedWeb, selects, singletonsOf } from './processes.ts';
 import type { DeployPlan, PlannedHost, PlannedProcess } from './service-api.ts';
 import { nameSome } from './task-rules.ts';
-import { summaryOf } from './hosts.ts';
 
 export const plannedWeb = ({ web, state }: PlannedHost): InstanceState | 'offline' => web ?? state;
 

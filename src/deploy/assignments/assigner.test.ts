@@ -55,10 +55,10 @@ async function shop(spec: Partial<ServiceSpec> = withBeat(), jobHosts: string[] 
 }
 
 /** Replaces the assignments in the store, as `recover` does with a backup. */
-function recover(world: World, backup: string | undefined): void {
+function recover(world: World, backup: string | undefined, epoch = recoveredEpoch): void {
   const key = keys.assignmentsOf('shop');
   void world.memory.store.txn([], [backup === undefined ? { remove: key } : { put: key, value: backup }]);
-  world.elect('h3', recoveredEpoch);
+  world.elect('h3', epoch);
 }
 
 describe('a singleton', () => {
@@ -152,6 +152,25 @@ describe('a singleton', () => {
     await label(world, 'h1', null);
     await world.clock.pass(30_000);
     expect(running(world)).toBe('beat h1');
+  });
+
+  it('counts as granted when the answer is lost, whatever the host answered before', async () => {
+    const world = await shop(withBeat(labelled), ['h1', 'h2', 'h3']);
+    const host = world.host('h2');
+    const commands = host.commands;
+    host.commands = (service) => ({
+      ...commands(service),
+      async assign(request) {
+        await commands(service).assign(request);
+        host.online = false;
+        throw new ClusterError('unavailable', 'no response');
+      },
+    });
+    await label(world, 'h1', null);
+    await world.clock.pass(5_000);
+    await label(world, 'h2', null);
+    await world.clock.pass(10_000);
+    expect(running(world)).toBe('beat h2');
   });
 
   it('is recorded before it is granted', async () => {
@@ -282,14 +301,17 @@ describe.each(['an older holder', 'no holder'])('after a recovery from a backup 
     return { world, backup };
   }
 
-  it('a singleton stays where it runs', async () => {
+  // A store that was restored without `recover` keeps its generation.
+  const epochs = backupHas === 'no holder' ? [recoveredEpoch] : [recoveredEpoch, 2];
+  it.each(epochs)('a singleton keeps running where it is, in epoch %i', async (epoch) => {
     const { world, backup } = await movedSinceBackup();
-    recover(world, backup);
-    await world.clock.pass(10_000);
-    expect([running(world), await viewOf(world)]).toEqual([
-      'beat h2',
-      [{ name: 'beat', nodeId: 'h2', state: 'healthy' }],
-    ]);
+    const instance = world.host('h2').instance('shop');
+    const granted = new Set<string | undefined>();
+    intercept(world, 'h2', 'assign', () => granted.add(instance.assignment?.singletons.join()));
+    recover(world, backup, epoch);
+    await world.clock.pass(5_000);
+    expect([instance.assignment, [...granted]]).toMatchObject([{ epoch, singletons: ['beat'] }, ['beat']]);
+    expect(await viewOf(world)).toEqual([{ name: 'beat', nodeId: 'h2', state: 'healthy' }]);
   });
 
   it('a host is asked even if its heartbeat shows no instance', async () => {
