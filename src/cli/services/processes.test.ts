@@ -32,9 +32,9 @@ describe('restart --process', () => {
 });
 
 describe('the removal of a node that may run a singleton', () => {
-  async function remove(args: string[], answer?: boolean) {
+  async function remove(args: string[], answer?: boolean, state: 'unknown' | 'stopped' = 'unknown') {
     const changeMembers = vi.fn(async () => ({ removed: 'worker' as const, token: 'CC1.x' }));
-    const list = async () => [fakeServiceView({ singletons: [{ name: 'beat', nodeId: 'w1', state: 'unknown' }] })];
+    const list = async () => [fakeServiceView({ singletons: [{ name: 'beat', nodeId: 'w1', state }] })];
     const world = fakeWorld(fakeSession({ changeMembers }, { services: fakeServices({ list }) }));
     Object.assign(world.ctx, { canAsk: answer !== undefined, ask: async () => answer });
     const { err } = await run(['nodes', ...args], world);
@@ -52,6 +52,10 @@ describe('the removal of a node that may run a singleton', () => {
     [['remove', 'w1'], undefined, true],
   ])('%j warns, and with the answer %s removes it: %s', async (args, answer, isRemoved) => {
     expect(await remove(args, answer)).toEqual({ isWarned: true, isRemoved });
+  });
+
+  it('also warns if it was stopped by hand', async () => {
+    expect(await remove(['remove', 'w1', '--dead'], false, 'stopped')).toEqual({ isWarned: true, isRemoved: false });
   });
 
   it('does not concern other nodes', async () => {

@@ -15,9 +15,10 @@ export async function confirmRemoval(
 ): Promise<boolean> {
   // A cluster that is too old for services has no singletons, and the removal reports any other error itself.
   const views = await services.list().catch(() => []);
-  const held = views.flatMap(({ name: service, singletons = [] }) =>
+  const held = views.flatMap(({ name: service, stopped, singletons = [] }) =>
     singletons
-      .filter((one) => one.nodeId === nodeId && one.state === 'unknown')
+      // One that was stopped by hand starts at the next boot.
+      .filter((one) => one.nodeId === nodeId && (one.state === 'unknown' || (one.state === 'stopped' && !stopped)))
       .map(({ name }) => `${name} of ${service}`),
   );
   if (held.length === 0) return true;
