@@ -357,49 +357,53 @@ longer("a failed deployment shows in metrics and notifications, without the appl
   expect(JSON.stringify(received)).not.toContain('private text');
 });
 
-longer('an MCP client operates the workers and jobs of an environment, and metrics show them', async () => {
-  const ports = await freePorts(hosts.length, systemClock);
-  await reconfigure(cluster, (at) => `metrics: { listen: "127.0.0.1:${ports[at]}" }`);
-  const { call, close } = await startAgent(join(dist, 'index.js'), cluster.config);
-  onTestFinished(close);
-  const planAndRun = async (tool: string, input: Record<string, unknown>): Promise<void> => {
-    const { next } = await call<{ next: string }>(tool, input);
-    expect(await call(tool, JSON.parse(next.slice(tool.length)))).toMatchObject({ outcome: 'committed' });
-  };
-  const path = join(work, 'batch');
-  const run = ['sh', '-c', 'echo ready; exec sleep 600'];
-  const manifest = {
-    name: 'batch',
-    processes: { worker: { run, count: 2 }, beat: { run, singleton: true } },
-    schedule: { report: { at: '0 0 29 2 *', run: 'echo reported' } },
-    environments: { qa: { hosts: ['n3'] } },
-  };
-  mkdirSync(path);
-  writeFileSync(join(path, 'claudecluster.yaml'), JSON.stringify(manifest));
-  const service = 'batch-qa';
-  await planAndRun('deploy', { path, version: '1.0.0', env: 'qa' });
-  await planAndRun('restart', { service, process: 'worker' });
-  const { runId } = await call<{ runId: string }>('run_job', { service, job: 'report' });
-  await eventually('the run, its output and the metrics', async () => {
-    const runs = [{ id: runId, state: 'succeeded' }];
-    expect(await call('list_jobs', { service })).toMatchObject({ schedules: [{ runs }] });
-    const { lines } = await call<{ lines: LogLine[] }>('service_logs', { service, job: 'report' });
-    expect(lines).toContainEqual(expect.objectContaining({ job: 'report', text: 'reported' }));
-    const pages = await Promise.all(ports.map((port) => get(`http://127.0.0.1:${port}/metrics`)));
-    for (const series of [
-      'process_replicas_healthy{service="batch-qa",process="worker"} 2',
-      'singleton_state{service="batch-qa",process="beat",state="healthy"} 1',
-      'schedule_runs{service="batch-qa",schedule="report",result="succeeded"} 1',
-    ])
-      expect(pages.join('\n')).toContain(series);
-    return true;
-  });
-  const ready = { process: 'worker.2', text: 'ready' };
-  expect(await call('service_logs', { service, process: 'worker.2' })).toMatchObject({ lines: [ready, ready] });
-  expect(await call('service_logs', { service, process: 'beat' })).toMatchObject({ lines: [{ process: 'beat.1' }] });
-  const singletons = [{ name: 'beat', nodeId: 'n3', state: 'healthy' }];
-  expect(await call('list_services', { service })).toMatchObject({ services: [{ singletons }] });
-}, 180_000);
+longer(
+  'an MCP client operates the workers and jobs of an environment, and metrics show them',
+  async () => {
+    const ports = await freePorts(hosts.length, systemClock);
+    await reconfigure(cluster, (at) => `metrics: { listen: "127.0.0.1:${ports[at]}" }`);
+    const { call, close } = await startAgent(join(dist, 'index.js'), cluster.config);
+    onTestFinished(close);
+    const planAndRun = async (tool: string, input: Record<string, unknown>): Promise<void> => {
+      const { next } = await call<{ next: string }>(tool, input);
+      expect(await call(tool, JSON.parse(next.slice(tool.length)))).toMatchObject({ outcome: 'committed' });
+    };
+    const path = join(work, 'batch');
+    const run = ['sh', '-c', 'echo ready; exec sleep 600'];
+    const manifest = {
+      name: 'batch',
+      processes: { worker: { run, count: 2 }, beat: { run, singleton: true } },
+      schedule: { report: { at: '0 0 29 2 *', run: 'echo reported' } },
+      environments: { qa: { hosts: ['n3'] } },
+    };
+    mkdirSync(path);
+    writeFileSync(join(path, 'claudecluster.yaml'), JSON.stringify(manifest));
+    const service = 'batch-qa';
+    await planAndRun('deploy', { path, version: '1.0.0', env: 'qa' });
+    await planAndRun('restart', { service, process: 'worker' });
+    const { runId } = await call<{ runId: string }>('run_job', { service, job: 'report' });
+    await eventually('the run, its output and the metrics', async () => {
+      const runs = [{ id: runId, state: 'succeeded' }];
+      expect(await call('list_jobs', { service })).toMatchObject({ schedules: [{ runs }] });
+      const { lines } = await call<{ lines: LogLine[] }>('service_logs', { service, job: 'report' });
+      expect(lines).toContainEqual(expect.objectContaining({ job: 'report', text: 'reported' }));
+      const pages = await Promise.all(ports.map((port) => get(`http://127.0.0.1:${port}/metrics`)));
+      for (const series of [
+        'process_replicas_healthy{service="batch-qa",process="worker"} 2',
+        'singleton_state{service="batch-qa",process="beat",state="healthy"} 1',
+        'schedule_runs{service="batch-qa",schedule="report",result="succeeded"} 1',
+      ])
+        expect(pages.join('\n')).toContain(series);
+      return true;
+    });
+    const ready = { process: 'worker.2', text: 'ready' };
+    expect(await call('service_logs', { service, process: 'worker.2' })).toMatchObject({ lines: [ready, ready] });
+    expect(await call('service_logs', { service, process: 'beat' })).toMatchObject({ lines: [{ process: 'beat.1' }] });
+    const singletons = [{ name: 'beat', nodeId: 'n3', state: 'healthy' }];
+    expect(await call('list_services', { service })).toMatchObject({ services: [{ singletons }] });
+  },
+  180_000,
+);
 
 it('`dev down` ends every service before it returns', async () => {
   expect(hosts.flatMap(pidsOn)).toHaveLength(hosts.length);

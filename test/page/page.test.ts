@@ -308,7 +308,11 @@ describe('the page', () => {
 
   it.each(['light', 'dark'] as const)('passes axe in %s mode at desktop and phone widths', async (colorScheme) => {
     const shop = fakeProcessesDetail();
-    const services = fakeServices({ list: async () => [shop], show: async () => shop, schedules: async () => shop.schedules ?? [] });
+    const services = fakeServices({
+      list: async () => [shop],
+      show: async () => shop,
+      schedules: async () => shop.schedules ?? [],
+    });
     const { page } = await visit(updating, { services });
     await page.emulateMedia({ colorScheme });
     // The page's content security policy would block axe.
