@@ -355,6 +355,19 @@ describe('after the commit', () => {
     expect(await report()).toMatchObject({ state: 'starting', incarnation: expect.not.stringMatching(incarnation) });
   });
 
+  it('a restart holds the host until web is back, even if a worker crashes', async () => {
+    const { deploy, operate, probe, start, clock, node } = setUp();
+    await deploy('1', workers);
+    probe.mockResolvedValue('connection refused');
+    await operate('restart');
+    await start('worker.1', 'itself');
+    await clock.pass(1_000);
+    expect(node.heldBy()).not.toBeNull();
+    probe.mockResolvedValue('');
+    await clock.pass(1_000);
+    expect(node.heldBy()).toBeNull();
+  });
+
   it('a service is stopped when its last replica has ended, and starts them all again', async () => {
     const { deploy, operate, busy, finish, report, running, summary } = setUp();
     await deploy('1', workers);
