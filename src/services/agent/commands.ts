@@ -137,7 +137,7 @@ export function createChangeCommands(
       if (now.state === 'absent') return true;
       if (isStopped(host.baseOf(service))) return now.state === 'stopped';
       const isReplaced = failed || replaces === undefined || now.process?.incarnation !== replaces;
-      return isReplaced && now.state !== 'starting';
+      return isReplaced && now.state !== 'starting' && now.findings.web !== 'starting';
     });
     usedBy.set(service, change.updateId);
     pending += 1;
