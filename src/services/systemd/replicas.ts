@@ -54,7 +54,8 @@ ExecStopPost=-+/usr/lib/claudecluster/service-event ended %i/${replica}
 SyslogIdentifier=${logIdentifier(paths.name, replica)}
 Restart=always
 LoadCredential=secrets:${credentialFile(paths, replica)}
-SetCredential=secrets:{}
+# Without its credential, the launcher must not take this unit for that of web.
+SetCredential=secrets:{"replica":{"name":"-"}}
 ${settings ?? ''}`;
 }
 
