@@ -249,9 +249,9 @@ it("the leader's commands and their results lose no field, and the audit log get
       { epoch: 3, sequence: 2, node: { nodeId: 'n1', role: 'worker', labels: { tier: 'jobs' } }, singletons: ['beat'] },
       { assigned: [3, 2], held: ['beat'] },
     ],
-    startRun: [{ epoch: 3, id: revision, schedule: 'cleanup', timeoutMs: 1 }, null],
-    stopRun: [{ epoch: 3, id: revision }, null],
-    run: [{ id: revision }, { state: 'failed', why: 'not started', durationMs: 0, notStarted: true }],
+    startRun: [{ epoch: 3, id: hash.slice(0, 16), schedule: 'cleanup', timeoutMs: 1 }, null],
+    stopRun: [{ epoch: 3, id: hash.slice(0, 16) }, null],
+    run: [{ id: hash.slice(0, 16) }, { state: 'failed', why: 'not started', durationMs: 0, notStarted: true }],
     remove: [{ epoch: 3, keepData: true }, null],
   };
   const events: AuditEvent[] = [];

@@ -20,8 +20,9 @@ const schedule = {
   quick: { at: '@yearly', run: ['sh', '-c', 'echo "cleaned with $TOKEN"'] },
   slow: { at: '@yearly', run: ['sh', '-c', 'trap "exit 0" TERM; sleep 600 & wait'], timeout: '1s' },
 };
+const limits = { memory: '300M' };
 const shop = (version: string): Application =>
-  application('node', version, { manifest: { hosts: [worker.nodeId], data: ['uploads'], schedule } });
+  application('node', version, { manifest: { hosts: [worker.nodeId], data: ['uploads'], limits, schedule } });
 
 beforeAll(async () => {
   cluster = await startDevCluster({ nodes: 1, workers: 1 });
@@ -67,7 +68,7 @@ it('is interactive on a terminal, and restores it', async () => {
   await terminal.waitFor('code 130\nrestored');
 });
 
-it('ends the command and its children when the client is killed', async () => {
+it('ends the command when the client is killed', async () => {
   const { cli, pid } = await begin('exec sleep 600');
   cli.kill('SIGKILL');
   await ends(pid);
@@ -94,9 +95,24 @@ longer('exits with 130 after SIGINT, and with 141 when its reader is gone', asyn
   await Promise.all([ends(interrupted.pid), ends(unread.pid)]);
 });
 
+longer('ends the command of a client that falls silent, as behind a lost network', async () => {
+  const { cli, pid, code } = await begin('exec sleep 600');
+  cli.kill('SIGSTOP');
+  await ends(pid).finally(() => cli.kill('SIGCONT'));
+  expect(await code).toBe(1);
+});
+
+longer('kills a command that exceeds the memory of the service', async () => {
+  const script = 'globalThis.kept = Buffer.alloc(400e6, 1); setInterval(() => {}, 1000)';
+  await client.run(['run', 'shop', '--', 'node', '-e', script], 137);
+  expect(await logs('run')).toContain('out of memory');
+});
+
 longer('refuses a command without --, and a host without the service', async () => {
   expect((await client.run(['run', 'shop', 'ls'], 2)).stderr).toContain('must follow --');
-  expect((await client.run(['run', 'shop', '--node', voter.nodeId, '--', 'ls'], 3)).stderr).toContain(`on ${voter.nodeId}`);
+  expect((await client.run(['run', 'shop', '--node', voter.nodeId, '--', 'ls'], 3)).stderr).toContain(
+    `on ${voter.nodeId}`,
+  );
   expect((await client.run(['run', 'shop', '--detach', '--', 'nowhere'], 127)).stderr).toContain('not found');
 });
 
