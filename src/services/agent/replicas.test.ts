@@ -223,8 +223,9 @@ describe('the trial of several processes', () => {
     await activate('2', workers);
     afterExit(guard, { how: 'by-hand', exitCode: 0, signal: null });
     // The guard that rolls back dies before its restart.
-    vi.spyOn(guard.unit, 'restart').mockRejectedValueOnce(new Error('killed'));
+    const restart = vi.spyOn(guard.unit, 'restart').mockRejectedValue(new Error('killed'));
     await applyRequest(guard, { verb: 'rollback', updateId: 'd-2', epoch: 2 }).catch(() => {});
+    restart.mockRestore();
     await clock.pass(1_000);
     expect(Object.values(running)).toEqual(['1', '1', '1']);
   });
