@@ -223,6 +223,8 @@ function changeOf(input: DeployInput, report: InstanceReport, isPlaced: boolean)
   if (!isPlaced) return 'retire';
   const isAtTarget =
     report.installed === releaseFor(input, report) && report.trial === null && !lacksSecrets(input, report);
+  // Some of its processes may have been stopped manually. The host starts only those that do not run.
+  if (action === 'start' && report.state === 'unhealthy' && report.web !== undefined) return 'change';
   return isAtTarget && (report.state !== 'stopped' || action === 'rollback') ? 'nothing' : 'change';
 }
 
