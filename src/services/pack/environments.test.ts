@@ -108,7 +108,7 @@ it("the manifest in an environment's release describes that service", async () =
 it.each([
   ['stagign', 'did you mean --env staging?'],
   ['stag', 'did you mean --env staging?'],
-  ['production', 'add a section'],
+  ['production', 'omit --env'],
   ['', 'add a section'],
 ])('the unknown environment "%s" packs nothing', async (environment, next) => {
   await expect(pack(withStaging(''), environment)).rejects.toMatchObject({

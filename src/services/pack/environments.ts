@@ -80,11 +80,13 @@ export function locateProblem(problem: Problem, base: Written, section: Written,
 export function checkEnvironment(environment: string | undefined, known: string[], file: string): void {
   if (environment === undefined || known.includes(environment)) return;
   const close = nearest(environment, known) ?? known.find((name) => environment !== '' && name.startsWith(environment));
+  const add = 'add a section with that name to `environments`';
+  const remedy = /^(prod|production|live)$/.test(environment) ? `for the service itself, omit --env; or ${add}` : add;
   const names = known.map((name) => visible(name));
   throw new ClusterError('usage', `${file} has no environment "${visible(environment)}"`, {
     ...(known.length > 0 && {
       seen: `${known.length === 1 ? 'the environment' : 'the environments'} ${namesText(names)}`,
     }),
-    next: close ? `did you mean --env ${visible(close)}?` : 'add a section with that name to `environments`',
+    next: close ? `did you mean --env ${visible(close)}?` : remedy,
   });
 }

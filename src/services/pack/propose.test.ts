@@ -130,6 +130,12 @@ it('a proposal has every line of a Procfile, and keeps the variables of each to 
   expect([manifest.env, manifest.processes?.worker?.singleton]).toEqual([{}, undefined]);
 });
 
+it('a proposal warns of a pasted space in a Procfile, which joins two arguments', () => {
+  expect(propose({ Procfile: 'web: a\nworker: celery\u00a0worker' }).notes).toEqual([
+    expect.stringContaining('line 2 has a non-breaking'),
+  ]);
+});
+
 it('a proposal names the lines and scripts that it leaves out', () => {
   const Procfile = '# processes\nweb: npm start\nconsole: a\n\nweb: b\nweb node c\nrun: d';
   expect(propose({ Procfile, ...packageJson({ prestart: 'tsc', start: 'node a' }) }).notes).toEqual([

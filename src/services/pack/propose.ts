@@ -4,6 +4,7 @@ import { basename, join, resolve } from 'node:path';
 import { Document, isPair, isSeq, visit } from 'yaml';
 import { isPartName, isServiceName, partNameRule } from '../../base/service-names.ts';
 import { isRecord } from '../../base/strict-fields.ts';
+import { findPasteArtifact } from '../../base/user-text.ts';
 import { processesMax } from '../../release/service-spec.ts';
 import { detectFramework, type Framework } from './frameworks.ts';
 import { readPackageJson, readProjectFile, readStart } from './project.ts';
@@ -169,10 +170,10 @@ function readProcfile(dir: string): { lines: Map<string, string>; notes: string[
     const others = [...lines.keys(), name].filter((one) => one !== 'web' && one !== 'release');
     return others.length > processesMax ? `a service has at most ${processesMax} processes beside web` : null;
   };
-  const notes: string[] = [];
-  for (const [index, row] of readProjectFile(dir, 'Procfile')
-    .split(/\r\n?|\n/)
-    .entries()) {
+  const text = readProjectFile(dir, 'Procfile');
+  const artifact = text.trim() === '' ? null : findPasteArtifact(text);
+  const notes = artifact === null ? [] : [`In the Procfile, ${artifact}.`];
+  for (const [index, row] of text.split(/\r\n?|\n/).entries()) {
     if (/^\s*(#|$)/.test(row)) continue;
     const [, type = '', line = ''] = /^([\w-]+)\s*:\s*(\S.*)$/.exec(row.trim()) ?? [];
     const problem = problemOf(type.toLowerCase(), line);
