@@ -33,7 +33,7 @@ const nextJs: Detect = (dir, line) => {
   }
   if (!/\bnext start\b/.test(line) && !uses(dir, 'next')) return null;
   const smaller =
-    'The standalone build is smaller. To deploy it: claudecluster deploy .next/standalone --manifest FILE';
+    'The standalone build is smaller. To deploy it, add `.next/standalone --manifest FILE` to the command.';
   const notes = !has(dir, '.next') ? ['Run `next build` first.'] : has(dir, '.next/standalone') ? [smaller] : [];
   return { ...framework, start: 'next start', notes };
 };

@@ -31,7 +31,7 @@ export function refuseHome(dir: string, env: NodeJS.ProcessEnv): void {
   throw new ClusterError('release-invalid', `deploying ${dir} would upload your home directory`, {
     seen: join(home, found),
     wanted: 'a directory with only the application',
-    next: 'name that directory: claudecluster deploy DIR',
+    next: 'pass that directory as the argument DIR',
   });
 }
 
