@@ -28,8 +28,10 @@ async function unknownWords(line: string): Promise<string[]> {
   let help = await readHelp();
   for (const word of words) {
     if (!/^Usage: .*\[command\]/.test(help) || !/^[a-z][a-z-]*$/.test(word)) break;
-    if (!new RegExp(`^  ${word}[ |]`, 'm').test(help)) return [word];
-    path.push(word);
+    const isCommand = new RegExp(`^  ${word}[ |]`, 'm').test(help);
+    // In `jobs shop`, the word is the argument of the default subcommand.
+    if (!isCommand && !help.includes(`  claudecluster ${[...path, word].join(' ')}\n`)) return [word];
+    path.push(isCommand ? word : 'list');
     help = await readHelp();
   }
   return words.filter((word) => /^--[a-z-]+$/.test(word) && !help.includes(` ${word} `));
