@@ -362,6 +362,23 @@ describe('assignments', () => {
     expect(processesOn(world, 'h3')).toEqual(['web', 'worker']);
   });
 
+  it('are sent again to a host that has stored one, and then failed to start its processes', async () => {
+    const world = await shop({ processes: { worker: processSpec(labelled) } }, ['h1']);
+    const host = world.host('h2');
+    const commands = host.commands;
+    host.commands = (service) => ({
+      ...commands(service),
+      async assign(request) {
+        await commands(service).assign(request);
+        host.commands = commands;
+        throw new ClusterError('service-manager', 'systemctl timed out');
+      },
+    });
+    await label(world, 'h2', 'jobs');
+    await world.clock.pass(60_000);
+    expect(assigned(world)).toEqual(['assign h2', 'assign h2']);
+  });
+
   it('reach a straggler before its activation', async () => {
     const world = await shop({});
     world.host('h3').online = false;

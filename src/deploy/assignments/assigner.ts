@@ -53,7 +53,7 @@ export function createAssigner(deps: GatherDeps, service: string): Assigner {
   /** What the store had after the latest decision. Only the leader writes it, so it holds until its epoch ends. */
   let known: { epoch: number; assignments: Assignments } | null = null;
   const answers = new Map<string, Answer>();
-  const sent = new Map<string, { sequence: number; atMs: number }>();
+  const sent = new Map<string, { sequence: number; atMs: number; hasFailed: boolean }>();
   /** When each task of the running deployment began to wait for a stop. */
   const waitsSinceMs = new Map<string, number>();
 
@@ -97,8 +97,10 @@ export function createAssigner(deps: GatherDeps, service: string): Assigner {
 
   const deliver = async ({ node, assignment }: Delivery, limits: Limits): Promise<void> => {
     const { epoch, sequence } = assignment;
-    sent.set(node.nodeId, { sequence, atMs: clock.nowMs() });
+    const attempt = { sequence, atMs: clock.nowMs(), hasFailed: true };
+    sent.set(node.nodeId, attempt);
     const { assigned, held } = await deps.agents(node).call(service, 'assign', assignment, limits);
+    attempt.hasFailed = false;
     if (assigned[0] === epoch && assigned[1] === sequence) answers.set(node.nodeId, { sequence, held });
   };
 
@@ -115,10 +117,12 @@ export function createAssigner(deps: GatherDeps, service: string): Assigner {
 
   const dueIn = ({ deliveries }: AssignmentPlan): Delivery[] =>
     deliveries.filter(({ node, assignment, needs }) => {
-      // A node that is too old for assignments runs no release that needs one.
-      if (needs === null || outdatedPart(node) !== undefined) return false;
       const last = sent.get(node.nodeId);
-      return last?.sequence !== assignment.sequence || clock.nowMs() - last.atMs >= repeatMs[needs];
+      // A heartbeat also shows an assignment that the host has stored, but failed to apply.
+      const due = needs ?? (last?.hasFailed ? 'update' : null);
+      // A node that is too old for assignments runs no release that needs one.
+      if (due === null || outdatedPart(node) !== undefined) return false;
+      return last?.sequence !== assignment.sequence || clock.nowMs() - last.atMs >= repeatMs[due];
     });
 
   return {
