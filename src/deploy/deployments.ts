@@ -33,6 +33,7 @@ import type { NodeInfo } from '../ports/membership.ts';
 import { createStallLogger } from '../rollout/stalls.ts';
 import { matchesPlacement } from '../services/spec.ts';
 import { manageable, scopeOf } from './adopted.ts';
+import { createAssignmentReader, usesAssignments } from './assignments/stored.ts';
 import {
   createDefinitionReader,
   type Definition,
@@ -56,7 +57,6 @@ import type { ServiceControl } from './service-api.ts';
 import { createServiceJournal, type ServiceJournal } from './service-journal.ts';
 import { storedForm } from './stored-form.ts';
 import { listServices, showService } from './views.ts';
-import { createAssignmentReader, usesAssignments } from './assignments/stored.ts';
 
 export interface Deployments {
   control: ServiceControl;

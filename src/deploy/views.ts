@@ -6,20 +6,20 @@ import { crashCounting } from '../ports/services.ts';
 import { parseRecord } from '../rollout/journal/stored-record.ts';
 import { matchesPlacement } from '../services/spec.ts';
 import { adoptionNotes, manageable, scopeOf } from './adopted.ts';
+import type { Assignments } from './assignments/stored.ts';
+import { processNotes, singletonViews } from './assignments/views.ts';
 import { type Definition, findRelease, refOf, summariseDeployment } from './definition.ts';
 import { formatNotes } from './format.ts';
 import type { GatherDeps } from './gather.ts';
 import { hasInstance, isOnline, readMembers, summaryOf } from './hosts.ts';
 import { isRolledBackLocally, localRollbackNotes } from './local-rollbacks.ts';
+import { singletonsOf, summarisedWeb } from './processes.ts';
 import type { DeploymentRecord } from './record.ts';
 import { damageNotes } from './repair.ts';
 import { viewSchedules } from './schedules/views.ts';
 import type { InstanceView, ServiceDetail, ServiceReleaseRow, ServiceView } from './service-api.ts';
 import { answerAdvice, nameSome } from './task-rules.ts';
 import { reportedOutages } from './unblock.ts';
-import type { Assignments } from './assignments/stored.ts';
-import { processNotes, singletonViews } from './assignments/views.ts';
-import { singletonsOf, summarisedWeb } from './processes.ts';
 
 export async function listServices(deps: GatherDeps): Promise<ServiceView[]> {
   const definitions = (await deps.definitions()).filter(({ removedAt }) => removedAt === null);
@@ -62,7 +62,12 @@ export async function showService(deps: GatherDeps, definition: Definition): Pro
   return { ...view, releases, deployments: records.map(summariseDeployment) };
 }
 
-export function viewOf(definition: Definition, members: NodeInfo[], running: DeploymentRecord | null, assignments?: Map<string, Assignments>): ServiceView {
+export function viewOf(
+  definition: Definition,
+  members: NodeInfo[],
+  running: DeploymentRecord | null,
+  assignments?: Map<string, Assignments>,
+): ServiceView {
   const { name, hosts, stopped, last } = definition;
   const current = findRelease(definition, definition.current);
   const included = new Set(manageable(scopeOf(definition), members));
@@ -140,7 +145,10 @@ function instanceOf(definition: Definition, node: NodeInfo): InstanceView {
     nodeId,
     healthy: state === 'healthy',
     state,
-    url: port === undefined || summarisedWeb(summary) === 'absent' ? null : `http://${address.replace(/:\d+$/, '')}:${port}`,
+    url:
+      port === undefined || summarisedWeb(summary) === 'absent'
+        ? null
+        : `http://${address.replace(/:\d+$/, '')}:${port}`,
     reason: state === 'healthy' ? '' : reason,
     release: { buildHash: release, version, gitCommit: findRelease(definition, release)?.version.gitCommit ?? '' },
     onTrial,

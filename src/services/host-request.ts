@@ -58,7 +58,11 @@ const fieldsOfVerb: Record<Verb, readonly string[]> = {
   storeSecrets: ['sealed'],
   shareSecrets: ['sealed', 'publicKey'],
 };
-const optionalFields: Partial<typeof fieldsOfVerb> = { activate: ['secrets'], restart: ['process'], remove: ['keepData'] };
+const optionalFields: Partial<typeof fieldsOfVerb> = {
+  activate: ['secrets'],
+  restart: ['process'],
+  remove: ['keepData'],
+};
 
 const fields = {
   ...requestFields,

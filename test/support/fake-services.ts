@@ -12,7 +12,15 @@ import type { TrialView } from '../../src/ports/agent.ts';
 import type { Clock } from '../../src/ports/clock.ts';
 import type { Logger } from '../../src/ports/logger.ts';
 import type { NodeInfo } from '../../src/ports/membership.ts';
-import type { Adoption, Assignment, InstanceState, JobKind, ProcessSpec, ProcessSummary, ServiceSpec } from '../../src/ports/services.ts';
+import type {
+  Adoption,
+  Assignment,
+  InstanceState,
+  JobKind,
+  ProcessSpec,
+  ProcessSummary,
+  ServiceSpec,
+} from '../../src/ports/services.ts';
 import { isEnded } from '../../src/rollout/record.ts';
 import { emptyRelease, emptyReleaseRef } from '../../src/services/base-directory.ts';
 import type {
@@ -29,8 +37,8 @@ import type {
   ServiceRollback,
 } from '../../src/services/messages.ts';
 import { secretDigest } from '../../src/services/secrets/revisions.ts';
-import { steppedClock } from './stepped-clock.ts';
 import { hasProcesses, selectProcesses } from '../../src/services/spec.ts';
+import { steppedClock } from './stepped-clock.ts';
 
 interface Instance {
   installed: string;

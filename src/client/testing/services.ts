@@ -37,7 +37,12 @@ export function fakeServiceDetail(change: Partial<ServiceDetail> = {}): ServiceD
 export function fakeProcessesDetail(change: Partial<ServiceDetail> = {}): ServiceDetail {
   const web = { name: 'web', state: 'healthy', count: 1, healthy: 1 } as const;
   const worker = { name: 'worker', state: 'healthy', count: 2, healthy: 2 } as const;
-  const crashed = { state: 'unhealthy', reason: 'worker.2: exit code 1', restarts: 2, lastCrash: 'exit code 1' } as const;
+  const crashed = {
+    state: 'unhealthy',
+    reason: 'worker.2: exit code 1',
+    restarts: 2,
+    lastCrash: 'exit code 1',
+  } as const;
   const changes = [
     { processes: [web, worker] },
     { ...crashed, healthy: false, processes: [web, { ...worker, ...crashed, healthy: 1 }] },

@@ -88,16 +88,23 @@ export function healthChanged(
   if (first === undefined) return [];
   const { hosts, nodeIds } = nameHosts(changed);
   const healthy = nodes.filter((node) => node.healthy).length;
-  const process = ['unhealthy', 'stopped', 'starting'].flatMap((worst) => first.processes?.find((one) => one.state === worst) ?? [])[0];
+  const process = ['unhealthy', 'stopped', 'starting'].flatMap(
+    (worst) => first.processes?.find((one) => one.state === worst) ?? [],
+  )[0];
   // The reason of a replica begins with its name.
   const why = first.reason || first.state;
   const reason = process === undefined || why.startsWith(process.name) ? why : `${process.name}: ${why}`;
   const state =
-    type === 'service.recovered'
-      ? `healthy again on ${hosts}`
-      : `unhealthy on ${hosts} (${first.nodeId}: ${reason})`;
+    type === 'service.recovered' ? `healthy again on ${hosts}` : `unhealthy on ${hosts} (${first.nodeId}: ${reason})`;
   const text = `${service} is ${state}. ${healthy} of ${nodes.length} instances are healthy`;
-  const data = { service, nodeIds, count: changed.length, healthy, instances: nodes.length, ...(process && { process: process.name }) };
+  const data = {
+    service,
+    nodeIds,
+    count: changed.length,
+    healthy,
+    instances: nodes.length,
+    ...(process && { process: process.name }),
+  };
   return [{ type, subject: service, text, data }];
 }
 
@@ -109,9 +116,17 @@ export function crashLoopBegan({ name: service, nodes }: ServiceView): Notificat
   const { hosts, nodeIds } = nameHosts(looping);
   const { nodeId, restarts = 0, lastCrash, release } = first;
   const process = first.processes?.toSorted((one, two) => (two.restarts ?? 0) - (one.restarts ?? 0))[0]?.name;
-  const [subject, filter] = process === undefined ? [service, ''] : [`${process} of ${service}`, ` --process ${process}`];
+  const [subject, filter] =
+    process === undefined ? [service, ''] : [`${process} of ${service}`, ` --process ${process}`];
   const text = `${subject} ${release?.version} keeps crashing on ${hosts} (${nodeId}: ${restarts} restarts within ${crashCounting.windowMs / 60_000} minutes, last: ${lastCrash}). Log: claudecluster logs ${service} --node ${nodeId}${filter}`;
-  const data = { service, nodeIds, count: looping.length, restarts, version: release?.version ?? null, ...(process && { process }) };
+  const data = {
+    service,
+    nodeIds,
+    count: looping.length,
+    restarts,
+    version: release?.version ?? null,
+    ...(process && { process }),
+  };
   return [{ type: 'service.crash-loop', subject: service, text, data }];
 }
 

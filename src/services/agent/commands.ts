@@ -228,8 +228,13 @@ export function createChangeCommands(
       await request(service, { verb: 'assign', epoch, sequence, node, singletons });
       const stored = readAssignment(host.baseOf(service));
       if (stored === null)
-        throw new ClusterError('disk', `cannot read the assignment of ${service}`, { next: `check the disk of ${nodeId}` });
-      return { assigned: [stored.epoch, stored.sequence], held: heldSingletons(filesOf(deps, service), stored.singletons) };
+        throw new ClusterError('disk', `cannot read the assignment of ${service}`, {
+          next: `check the disk of ${nodeId}`,
+        });
+      return {
+        assigned: [stored.epoch, stored.sequence],
+        held: heldSingletons(filesOf(deps, service), stored.singletons),
+      };
     },
     async remove(service, { epoch, keepData }) {
       await admit(epoch);

@@ -73,7 +73,9 @@ export async function endLeftovers(base: string, clock: Clock): Promise<void> {
     // The record may be old, and another session may have had the same id since.
     return { ...family, main: family.main !== null && isSameProcess(family.main) ? family.main : null };
   });
-  const marks = new Set(table.map(({ mark }) => mark).filter((mark) => all.some(({ base }) => mark.startsWith(`${base}/`))));
+  const marks = new Set(
+    table.map(({ mark }) => mark).filter((mark) => all.some(({ base }) => mark.startsWith(`${base}/`))),
+  );
   const families = [...ofProcesses, ...[...marks].map((mark) => ({ mark, main: null, known: [] }))];
   const alive = families.filter((family) => membersOf(family, table).length > 0);
   await Promise.all(alive.map((family) => endFamily(family, () => 2_000, clock)));

@@ -125,7 +125,8 @@ export function createSupervisedService(deps: ServiceDeps, service: string): Sup
   const runners = new Map<string | undefined, Runner>([[undefined, runner]]);
   const restartReplicas = (names: string[]): void => {
     for (const replica of closed.signal.aborted ? [] : names) {
-      const own = runners.get(replica) ?? new Runner({ ...shared, replica, logger: logger.child({ replica }), port: () => null });
+      const own =
+        runners.get(replica) ?? new Runner({ ...shared, replica, logger: logger.child({ replica }), port: () => null });
       runners.set(replica, own);
       own.restart();
     }

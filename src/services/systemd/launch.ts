@@ -28,7 +28,12 @@ export interface Launch {
  * environment from that of the unit. Throws if it cannot be run.
  * @param checked the replica whose health check this is
  */
-export function prepareLaunch(host: HostPaths, name: string, unitEnv = process.env as Record<string, string>, checked?: string): Launch {
+export function prepareLaunch(
+  host: HostPaths,
+  name: string,
+  unitEnv = process.env as Record<string, string>,
+  checked?: string,
+): Launch {
   const paths = servicePaths(host, name);
   const { base } = paths;
   const { STATE_DIRECTORY: state = '', CREDENTIALS_DIRECTORY: credentials = '/nonexistent' } = unitEnv;

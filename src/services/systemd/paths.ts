@@ -37,7 +37,8 @@ export interface ServicePaths {
 
 export const serviceUnit = (name: string): string => `claudecluster-service@${name}.service`;
 /** Root writes this unit (derived-unit.ts). */
-export const replicaUnit = (name: string, replica: string): string => `claudecluster-process-${replica}@${name}.service`;
+export const replicaUnit = (name: string, replica: string): string =>
+  `claudecluster-process-${replica}@${name}.service`;
 export const checkUnit = (name: string): string => `claudecluster-check@${name}.service`;
 export const startUnit = (name: string, replica?: string): string =>
   `claudecluster-start@${name}${replica === undefined ? '' : `:${replica}`}.service`;

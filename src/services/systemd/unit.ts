@@ -147,7 +147,11 @@ export async function restart(guard: SystemdGuard): Promise<void> {
 }
 
 /** Keeps a late record of an exit from overwriting the next start. A stuck lock never prevents a start. */
-export async function withProcessLock<T>({ paths, clock }: SystemdGuard, work: () => T, replica = 'process'): Promise<T> {
+export async function withProcessLock<T>(
+  { paths, clock }: SystemdGuard,
+  work: () => T,
+  replica = 'process',
+): Promise<T> {
   const path = join(paths.runDir, `${replica}.lock`);
   const unlock = await takeCommandLock(path, 'a start or an exit', clock, 2_000).catch(() => null);
   try {
