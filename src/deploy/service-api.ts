@@ -23,7 +23,7 @@ import type {
 import type { Failure } from '../rollout/record.ts';
 import { partNameSchema, progressSchema, secretNameSchema, serviceNameSchema } from '../services/messages.ts';
 import { isSealedSecret, maxSecrets } from '../services/secrets/format.ts';
-import type { ScheduleControl } from './schedules/api.ts';
+import type { ScheduleRequest } from './schedules/api.ts';
 
 const count = z.int().nonnegative();
 
@@ -265,10 +265,10 @@ export const stagingViewSchema = z.object({
 export type StagingView = z.infer<typeof stagingViewSchema>;
 
 /**
- * All methods throw ClusterError. Only the leader serves `plan`, `start`, `staging` and `recipients`; other voters throw
- * 'not-leader'.
+ * All methods throw ClusterError. Only the leader serves `plan`, `start`, `staging`, `recipients` and `changeSchedule`;
+ * other voters throw 'not-leader'.
  */
-export interface ServiceControl extends ScheduleControl {
+export interface ServiceControl {
   list(): Promise<ServiceView[]>;
   /** Throws 'not-found'. */
   show(name: string): Promise<ServiceDetail>;
@@ -282,6 +282,10 @@ export interface ServiceControl extends ScheduleControl {
   secrets(name: string): Promise<SecretsView>;
   /** `hosts` applies until the service's first deployment. */
   recipients(name: string, hosts?: Placement): Promise<Recipient[]>;
+  /** Returns the schedules of the committed release, with their history. Throws 'not-found'. */
+  schedules(name: string): Promise<ScheduleView[]>;
+  /** Throws 'not-found', or 'refused' if a run cannot start now. */
+  changeSchedule(request: ScheduleRequest): Promise<ScheduleView>;
   /** Returns the labels by node. */
   labels(): Promise<Record<string, Labels>>;
   /** Changes the labels of a node, and returns all of them. null removes one. */

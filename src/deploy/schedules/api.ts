@@ -1,8 +1,7 @@
-/** The cluster's API for schedules. Every client loads this file, so it imports no cron library. */
+/** A request to run, pause or resume a schedule. Every client loads this file, so it imports no cron library. */
 
 import { z } from 'zod';
 import { partNameSchema, runIdSchema, serviceNameSchema } from '../../services/messages.ts';
-import type { ScheduleView } from '../service-api.ts';
 
 export const scheduleRequestSchema = z
   .object({
@@ -20,10 +19,3 @@ export const scheduleRequestSchema = z
     message: "required for the action 'run', and not allowed for others",
   });
 export type ScheduleRequest = z.infer<typeof scheduleRequestSchema>;
-
-export interface ScheduleControl {
-  /** Returns the schedules of the committed release, with their history. Throws 'not-found'. */
-  schedules(name: string): Promise<ScheduleView[]>;
-  /** Only the leader serves it. Throws 'not-found', or 'refused' if a run cannot start now. */
-  changeSchedule(request: ScheduleRequest): Promise<ScheduleView>;
-}
