@@ -44,7 +44,7 @@ export interface Scheduler {
   tend(definitions: Definition[], members: NodeInfo[], epoch: number): Promise<void>;
   /** The time until it needs the next call of `tend`. Infinity if the usual poll is enough. */
   dueInMs(): number;
-  /** Throws like `ScheduleControl.changeSchedule`. */
+  /** Throws like `ServiceControl.changeSchedule`. */
   change(definition: Definition, request: ScheduleRequest): Promise<ScheduleView>;
 }
 

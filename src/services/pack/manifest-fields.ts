@@ -366,7 +366,7 @@ const settings = {
     duration(specRanges.readyMs),
   ),
   soak: described(
-    'Time that one process must stay healthy before the commit. Default: 10s.',
+    'Time that all processes must stay healthy before the commit. Default: 10s.',
     duration(specRanges.soakMs),
   ),
   stop: described('Time from the first signal to SIGKILL. Default: 30s.', duration(specRanges.stopMs)),
