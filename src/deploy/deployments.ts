@@ -24,7 +24,9 @@
  * views.ts, route.ts and staging.ts through service-api.ts. The same loop runs schedules/scheduler.ts.
  */
 
+import { createPrefixReader } from '../base/prefix-reader.ts';
 import { checkServiceName, isServiceName } from '../base/service-names.ts';
+import { keys } from '../base/store-keys.ts';
 import { atLeader } from '../cluster/control/control.ts';
 import type { Control } from '../cluster/control/control-api.ts';
 import { changeLabels, createLabelReader, withLabels } from '../cluster/members/labels.ts';
@@ -49,6 +51,7 @@ import { type DeploymentsDeps, isOnline, readMembers, readNodes, summaryOf } fro
 import { preflight } from './preflight.ts';
 import { recordAdoptions } from './record-adoptions.ts';
 import { routeDeployments } from './route.ts';
+import { scheduleRecordSchema } from './schedules/record.ts';
 import { createScheduler, type Scheduler } from './schedules/scheduler.ts';
 import { viewHistories } from './schedules/views.ts';
 import { findRecipients } from './secrets/hosts.ts';
@@ -99,6 +102,7 @@ export function createDeployments(ports: DeploymentsDeps): Deployments {
     definitions: createDefinitionReader(store),
     labels: createLabelReader(store),
     assignments: createAssignmentReader(store),
+    schedules: createPrefixReader(store, keys.schedules, scheduleRecordSchema),
   };
 
   const scheduler = createScheduler(deps);

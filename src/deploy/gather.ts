@@ -34,6 +34,7 @@ import {
 import { type DeployInput, isUsersDeploy } from './input.ts';
 import { singletonsOf } from './processes.ts';
 import { refuseOlderNodes } from './refusals.ts';
+import type { ScheduleRecord } from './schedules/record.ts';
 import { findNewerSecrets } from './secrets/recovered.ts';
 import { changeSecrets, readSecrets, type SecretSet } from './secrets/sets.ts';
 import type { DeployRequest } from './service-api.ts';
@@ -43,6 +44,8 @@ export interface GatherDeps extends DeploymentsDeps {
   definitions(): Promise<Definition[]>;
   labels(): Promise<Map<string, Labels>>;
   assignments(): Promise<Map<string, Assignments>>;
+  /** By SERVICE/SCHEDULE. */
+  schedules(): Promise<Map<string, ScheduleRecord>>;
   journalOf(name: string): ServiceJournal;
 }
 

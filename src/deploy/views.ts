@@ -24,11 +24,14 @@ import { reportedOutages } from './unblock.ts';
 export async function listServices(deps: GatherDeps): Promise<ServiceView[]> {
   const definitions = (await deps.definitions()).filter(({ removedAt }) => removedAt === null);
   const members = definitions.length === 0 ? [] : await readMembers(deps);
-  const assignments = await readAssignments(deps, definitions);
+  const [assignments, schedules] = await Promise.all([
+    readAssignments(deps, definitions),
+    viewSchedules(deps, definitions),
+  ]);
   return Promise.all(
-    definitions.map(async (one) => ({
+    definitions.map(async (one, at) => ({
       ...viewOf(one, members, one.running === null ? null : await deps.journalOf(one.name).current(), assignments),
-      ...(await viewSchedules(deps, one)),
+      ...schedules[at],
     })),
   );
 }
@@ -58,7 +61,10 @@ export async function showService(deps: GatherDeps, definition: Definition): Pro
     };
   });
   const assignments = await readAssignments(deps, [definition]);
-  const view = { ...viewOf(definition, members, running, assignments), ...(await viewSchedules(deps, definition)) };
+  const view = {
+    ...viewOf(definition, members, running, assignments),
+    ...(await viewSchedules(deps, [definition]))[0],
+  };
   return { ...view, releases, deployments: records.map(summariseDeployment) };
 }
 

@@ -58,6 +58,15 @@ describe('the removal of a node that may run a singleton', () => {
     expect(await remove(['remove', 'w1', '--dead'], false, 'stopped')).toEqual({ isWarned: true, isRemoved: false });
   });
 
+  it('warns and asks if the cluster cannot say which singletons it has', async () => {
+    const changeMembers = vi.fn();
+    const list = () => Promise.reject(new ClusterError('unavailable', 'no leader'));
+    const world = fakeWorld(fakeSession({ changeMembers }, { services: fakeServices({ list }) }));
+    Object.assign(world.ctx, { canAsk: true, ask: async () => false });
+    const { err } = await run(['nodes', 'remove', 'w1'], world);
+    expect([err(), changeMembers.mock.calls]).toEqual([expect.stringContaining('w1 must be off for good'), []]);
+  });
+
   it('does not concern other nodes', async () => {
     expect(await remove(['remove', 'w2'], false)).toEqual({ isWarned: false, isRemoved: true });
   });

@@ -206,6 +206,12 @@ it('a singleton whose host stays silent is notified once across leaders, and so 
     { type: 'service.singleton-unknown', text: expect.stringContaining('nodes remove w1'), data: { process: 'beat' } },
     { type: 'service.singleton-known', text: 'the state of beat of shop is known again: it is healthy on w2' },
   ]);
+  setBeat('w2', 'unknown');
+  await leadFor(30_000);
+  await leadFor(30_000);
+  Object.assign(shop, { singletons: [] });
+  await leadFor(1);
+  expect((await sent()).at(-1)?.text).toContain('may run it until it returns');
 });
 
 it.each([

@@ -125,7 +125,7 @@ async function readDeployments(journal: Pick<ServiceJournal, 'list' | 'get'>, be
 }
 
 /**
- * Returns a poll function, which throws ClusterError 'unavailable'. While nothing changes, a poll reads two lists and
+ * Returns a poll function, which throws ClusterError 'unavailable'. While nothing changes, a poll reads a few lists and
  * the running deployments, and writes nothing.
  */
 export function createServiceGatherer({ store, deployments, clock, logger }: ServiceGatherDeps): () => Promise<void> {

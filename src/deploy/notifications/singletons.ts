@@ -24,12 +24,16 @@ export function readSingletons(
     data: { service, process: name, nodeId },
   });
   const ended = (name: string): NotificationDraft => {
-    const { nodeId = null, state = 'absent' } = singletons.find((one) => one.name === name) ?? {};
+    const singleton = singletons.find((one) => one.name === name);
+    const { nodeId = null, state = 'absent' } = singleton ?? {};
     const now = nodeId === null ? 'it runs on no host' : `it is ${state} on ${nodeId}`;
     return {
       type: 'service.singleton-known',
       subject: service,
-      text: `the state of ${name} of ${service} is known again: ${now}`,
+      text:
+        singleton === undefined
+          ? `${service} no longer has the singleton ${name}; an offline host may run it until it returns`
+          : `the state of ${name} of ${service} is known again: ${now}`,
       data: { service, process: name, nodeId, state },
     };
   };

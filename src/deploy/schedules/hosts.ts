@@ -7,6 +7,7 @@ import { type InstanceReport, instanceCommands, type RunStatus } from '../../ser
 import { matchesPlacement } from '../../services/spec.ts';
 import { type Definition, findRelease } from '../definition.ts';
 import { type DeploymentsDeps, isOnline, pollReports, summaryOf } from '../hosts.ts';
+import { isRolledBackLocally } from '../local-rollbacks.ts';
 import type { RunObservation } from './plan.ts';
 import type { ActiveRun, ScheduleName } from './record.ts';
 
@@ -34,11 +35,15 @@ export async function findHost(
   members: NodeInfo[],
 ): Promise<string | null> {
   const { current, running, last } = definition;
-  const target = running === null ? undefined : findRelease(definition, last?.target.buildHash);
-  // A host that has committed the running deployment's release has no other.
-  const releases = Object.hasOwn(target?.settings.schedule ?? {}, schedule)
-    ? [current, target?.version.buildHash]
-    : [current];
+  // A host may have committed the running deployment's release, or an earlier one by `rollback --local`.
+  const others = [
+    ...(running === null ? [] : [last?.target.buildHash]),
+    ...members.filter((node) => isRolledBackLocally(definition, node)).map((node) => summaryOf(node, service)?.release),
+  ];
+  const releases = [
+    current,
+    ...others.filter((hash) => Object.hasOwn(findRelease(definition, hash)?.settings.schedule ?? {}, schedule)),
+  ];
   const ranked = members.flatMap((node) => {
     const { state, processes, release, onTrial = false } = summaryOf(node, service) ?? {};
     const isServing =

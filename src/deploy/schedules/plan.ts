@@ -259,8 +259,10 @@ function followDefinition(record: ScheduleRecord, wasPaused: boolean, input: Sch
   record.generation = input.generation;
   if (input.service === 'removed') record.paused = false;
   if (spec === undefined || whyInactive(record.paused, input) !== null) {
-    if (record.nextMs !== null || isRecovered) record.cursorMs = Math.max(record.cursorMs, nowMs);
-    Object.assign(record, { nextMs: null, stalled: undefined });
+    // The record of a removed schedule expires by its cursor, which a pause has held back.
+    const isJustRemoved = spec === undefined && record.at !== '';
+    if (record.nextMs !== null || isRecovered || isJustRemoved) record.cursorMs = Math.max(record.cursorMs, nowMs);
+    Object.assign(record, { at: spec?.at ?? '', nextMs: null, stalled: undefined });
     return;
   }
   const rewinds = request?.action === 'rewind' && record.cursorMs > nowMs;

@@ -370,6 +370,30 @@ describe('a schedule', () => {
     expect(Object.keys(world.memory.held).filter((key) => key.includes('tick'))).toEqual([]);
   });
 
+  it('keeps a pause of several days through a deployment that removes it, and its rollback', async () => {
+    const world = await scheduled();
+    await world.ask('pause');
+    world.setClockAhead(48 * hourMs);
+    await world.clock.pass(2 * minuteMs);
+    await world.deploy('2');
+    await world.clock.pass(2 * minuteMs);
+    await world.run({ action: 'rollback' });
+    await world.clock.pass(2 * minuteMs);
+    expect([(await world.view()).paused, world.starts()]).toEqual([true, 0]);
+  });
+
+  it('runs on hosts that were rolled back locally, if there is no other', async () => {
+    const world = await scheduled();
+    const release = world.host('h1').instance('shop').installed;
+    await world.deploy('2', withTick());
+    for (const host of world.hosts) {
+      host.run(host.instance('shop'), release);
+      host.instance('shop').localRollback = { id: 'local-1', release };
+    }
+    await world.to('01:30');
+    expect(await world.history()).toEqual(['00:01 running']);
+  });
+
   it('in a zone that the leader does not know is reported', async () => {
     const world = await scheduled({ timeZone: 'Mars/Olympus' });
     await world.to('01:05');

@@ -7,12 +7,10 @@
  *   5. hosts.ts    starts and stops runs
  *   6. notify.ts   words the problems (pure), which then go to the outbox
  *
- * Clients get views.ts through api.ts.
+ * Clients get views.ts, and send the requests of api.ts.
  */
 
-import { createPrefixReader } from '../../base/prefix-reader.ts';
 import { createQueue, type Queue } from '../../base/queue.ts';
-import { keys } from '../../base/store-keys.ts';
 import { generationOfEpoch } from '../../cluster/complete-recovery.ts';
 import { append, readState } from '../../cluster/notifications/outbox.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
@@ -20,20 +18,14 @@ import type { NodeInfo } from '../../ports/membership.ts';
 import type { Compare, Op } from '../../ports/store.ts';
 import { createFence } from '../../rollout/journal/fence.ts';
 import { type Definition, readDefinition, unlessRemoved } from '../definition.ts';
+import type { GatherDeps } from '../gather.ts';
 import { type DeploymentsDeps, isOnline, readMembers } from '../hosts.ts';
 import type { ScheduleView } from '../service-api.ts';
 import type { ScheduleRequest } from './api.ts';
 import { createRunTracker, findHost, type RunTracker } from './hosts.ts';
 import { dueNotifications } from './notify.ts';
 import { isDue, planSchedule, type ScheduleInput } from './plan.ts';
-import {
-  readHistory,
-  readSchedule,
-  type ScheduleName,
-  type ScheduleRecord,
-  scheduleOps,
-  scheduleRecordSchema,
-} from './record.ts';
+import { readHistory, readSchedule, type ScheduleName, type ScheduleRecord, scheduleOps } from './record.ts';
 import { schedulesOf, viewHistories } from './views.ts';
 
 export interface Scheduler {
@@ -73,9 +65,8 @@ interface Watched {
   lastError?: string;
 }
 
-export function createScheduler(deps: DeploymentsDeps): Scheduler {
+export function createScheduler(deps: GatherDeps): Scheduler {
   const { store, clock, logger, selfNodeId } = deps;
-  const readRecords = createPrefixReader(store, keys.schedules, scheduleRecordSchema);
   const fence = createFence(store, selfNodeId);
   const beginRound = createRounds(deps);
   /** All notifications compare one key, so concurrent ones would only fail each other. */
@@ -202,7 +193,7 @@ export function createScheduler(deps: DeploymentsDeps): Scheduler {
       // Earlier releases count too, because a new leader must find the records of removed schedules.
       const hasSchedules = definitions.some(({ releases }) => releases.some(({ settings }) => settings.schedule));
       if (!hasSchedules && watched.size === 0) return;
-      const records = await readRecords();
+      const records = await deps.schedules();
       const round = beginRound(members, epoch);
       if (round === null) return;
       const wanted = definitions.flatMap((one) => [...schedulesOf(one).keys()].map((name) => `${one.name}/${name}`));

@@ -1,34 +1,38 @@
 /** Describes schedules for clients, from their records. No host is asked. */
 
-import { parseOrNull } from '../../base/parse-as.ts';
-import { keys } from '../../base/store-keys.ts';
 import type { ScheduleSpec } from '../../ports/services.ts';
 import { type Definition, findRelease } from '../definition.ts';
-import type { DeploymentsDeps } from '../hosts.ts';
+import type { GatherDeps } from '../gather.ts';
 import type { RunView, ScheduleView, ServiceView } from '../service-api.ts';
 import { isChanged, nextDueMs } from './plan.ts';
-import { type HistoryEntry, noTotals, readHistory, type ScheduleRecord, scheduleRecordSchema } from './record.ts';
+import { type HistoryEntry, noTotals, readHistory, type ScheduleRecord } from './record.ts';
 
-type Deps = Pick<DeploymentsDeps, 'store' | 'clock'>;
+type Deps = Pick<GatherDeps, 'store' | 'clock' | 'schedules'>;
+type Records = Map<string, ScheduleRecord>;
 
 /** The schedules of the committed release, by name. */
 export function schedulesOf(definition: Definition | null): Map<string, Omit<ScheduleSpec, 'run'>> {
   return new Map(Object.entries(findRelease(definition, definition?.current)?.settings.schedule ?? {}));
 }
 
-/** Returns the service's part of a `ServiceView`. It reads nothing for a service without schedules. */
-export async function viewSchedules(deps: Deps, definition: Definition): Promise<Pick<ServiceView, 'schedules'>> {
-  return schedulesOf(definition).size === 0 ? {} : { schedules: await readViews(deps, definition, false) };
+/** Returns each service's part of a `ServiceView`. It makes one read, or none if no service has schedules. */
+export async function viewSchedules(deps: Deps, definitions: Definition[]): Promise<Pick<ServiceView, 'schedules'>[]> {
+  const hasSchedules = (definition: Definition): boolean => schedulesOf(definition).size > 0;
+  const records: Records = definitions.some(hasSchedules) ? await deps.schedules() : new Map();
+  return Promise.all(
+    definitions.map(async (one) =>
+      hasSchedules(one) ? { schedules: await readViews(deps, one, records, false) } : {},
+    ),
+  );
 }
 
-export const viewHistories = (deps: Deps, definition: Definition): Promise<ScheduleView[]> =>
-  readViews(deps, definition, true);
+export const viewHistories = async (deps: Deps, definition: Definition): Promise<ScheduleView[]> =>
+  readViews(deps, definition, await deps.schedules(), true);
 
-async function readViews({ store, clock }: Deps, definition: Definition, withHistory: boolean) {
+async function readViews({ store, clock }: Deps, definition: Definition, records: Records, withHistory: boolean) {
   const { name: service, stopped } = definition;
-  const values = new Map((await store.list(keys.schedulesOf(service))).map(({ key, value }) => [key, value]));
   const view = async ([schedule, spec]: [string, Omit<ScheduleSpec, 'run'>]): Promise<ScheduleView> => {
-    const record = parseOrNull(values.get(keys.schedule(service, schedule)), scheduleRecordSchema);
+    const record = records.get(`${service}/${schedule}`) ?? null;
     const { paused = false, totals = noTotals, last, lastSuccessAt, stalled } = record ?? {};
     const ended = withHistory ? await readHistory(store, { service, schedule }) : last === undefined ? [] : [last];
     // The leader records a new expression a moment after its deployment.
