@@ -51,19 +51,19 @@ export type Parts = Partial<Pick<ServiceSpec, 'v' | 'run' | 'port' | 'health' | 
 const inTier: Placement = { names: [], roles: [], labels: [{ tier: 'jobs' }] };
 
 function pickProcesses(random: Random): Record<string, ProcessSpec> {
-  const pickProcess = (): ProcessSpec => ({
+  const pickProcess = (shareInTier: number): ProcessSpec => ({
     run: ['work'],
     count: 1,
     env: {},
     health: random.chance(0.3) ? { kind: 'exec', argv: ['ping'] } : { kind: 'process' },
     limits: {},
     stopMs: random.pick([timing.stopMs, 8_000]),
-    ...(random.chance(0.5) && { hosts: inTier }),
+    ...(random.chance(shareInTier) && { hosts: inTier }),
   });
   const hasSingleton = random.chance(0.7);
   return {
-    ...((!hasSingleton || random.chance(0.6)) && { worker: { ...pickProcess(), count: random.pick([1, 1, 2]) } }),
-    ...(hasSingleton && { beat: { ...pickProcess(), singleton: true } }),
+    ...((!hasSingleton || random.chance(0.6)) && { worker: { ...pickProcess(0.4), count: random.pick([1, 1, 2]) } }),
+    ...(hasSingleton && { beat: { ...pickProcess(0.75), singleton: true } }),
   };
 }
 
@@ -74,7 +74,7 @@ function pickSchedules(random: Random): Record<string, ScheduleSpec> {
     {
       at: random.chance(0.9) ? '* * * * *' : '*/2 * * * *',
       run: [name],
-      timeoutMs: random.pick([20_000, 90_000]),
+      timeoutMs: random.pick([20_000, 90_000, 90_000]),
       ...(name === 'report' && { overlap: true }),
     },
   ];

@@ -106,7 +106,7 @@ export class SimProcessChecker implements ProcessChecker {
     }
   }
 
-  findDrift(instance: Instance, isFlawed: boolean): string {
+  findDrift(instance: Instance, mayLackSome: boolean): string {
     const { world, host, checker, replicas, service } = instance;
     if (keepsLastWeb(world.instancesOf(service))) return '';
     const release = world.releases.get(checker.committed);
@@ -116,7 +116,7 @@ export class SimProcessChecker implements ProcessChecker {
     if (instance.app !== null && !allowed.web) return 'runs web, which belongs on other hosts';
     const extra = [...replicas.running].find(([name, app]) => !allowed.replicas.includes(name) || app.isStopping);
     if (extra !== undefined) return `still runs ${extra[0]}`;
-    if (isFlawed) return '';
+    if (mayLackSome) return '';
     const runsAnywhere = (name: string): boolean =>
       world.instancesOf(service).some((one) => one.replicas.running.has(name));
     const missing = allowed.replicas.find((name) =>

@@ -73,5 +73,6 @@ function findDrift(instance: Instance, definition: Definition | null): string {
   if (checker.committed !== wanted) return `has ${world.label(checker.committed)} instead of ${world.label(wanted)}`;
   if (apps.some((app) => app.password !== password)) return 'does not have the committed secrets';
   if (!isFlawed && assignedProcesses(instance, wanted).web && instance.illness() !== '') return 'does not serve';
-  return world.features.processes ? world.processes.findDrift(instance, isFlawed) : '';
+  // A singleton stays with its host while that is stopped.
+  return world.features.processes ? world.processes.findDrift(instance, isFlawed || placed.some(staysStopped)) : '';
 }

@@ -198,6 +198,8 @@ function featureAims({ features }: World): [Moment[], string[]][] {
   if (features.secrets) found.push([['hostKey'], ['daemon stopped', 'reboot']]);
   if (features.processes)
     found.push(
+      [['at rest'], ['labels changed', 'labels changed', 'recovery', 'node removed']],
+      [['at rest'], ['labels changed', 'recovery']],
       [['singleton starts'], ['labels changed', 'labels changed', 'node removed', 'recovery', 'partition']],
       [
         ['singleton stops', 'assign'],
@@ -210,6 +212,8 @@ function featureAims({ features }: World): [Moment[], string[]][] {
     );
   if (features.schedules)
     found.push(
+      [['at rest'], ['recovery']],
+      [['run runs'], ['partition', 'daemon stopped']],
       [
         ['startRun', 'nearly due'],
         ['late call', 'leader killed', 'leader frozen', 'power cut between writes', 'disk full'],
@@ -230,7 +234,11 @@ function pickFault(world: World): { name: string; aim: Moment[]; skips: number }
   if (special.length === 0 || random.chance(features.processes || features.schedules ? 0.25 : 0.5))
     return { name, aim: random.pick(aims), skips: random.chance(0.5) ? 0 : random.int(0, hosts.length - 1) };
   const [aim, names] = random.pick(special);
-  return { name: random.chance(0.6) ? random.pick(names) : name, aim, skips: Number(random.chance(0.25)) };
+  return {
+    name: random.chance(0.6) ? random.pick(names) : name,
+    aim,
+    skips: Number(random.chance(0.25) && aim[0] !== 'at rest'),
+  };
 }
 
 function announceDueTimes(world: World): void {
@@ -240,17 +248,28 @@ function announceDueTimes(world: World): void {
     world.after(ms - 100, () => world.reach('nearly due', random.pick(hosts).instance(random.pick(services))));
 }
 
+/** The users have finished for the first time. The instance is the one with the singleton, if any runs. */
+function announceRest(world: World): void {
+  if (world.unfinished > 0 || world.checker.running.size > 0) return void world.after(1_000, () => announceRest(world));
+  const instances = world.hosts.flatMap((host) => host.instances);
+  world.reach(
+    'at rest',
+    instances.find(({ replicas }) => replicas.running.has('beat.1')) ?? world.random.pick(instances),
+  );
+}
+
 export function planFaults(world: World): void {
   const { random, hosts, features } = world;
   if (features.schedules) announceDueTimes(world);
   const hasParts = features.processes || features.schedules;
+  if (hasParts) world.after(999, () => announceRest(world));
   for (let left = random.pick(hasParts ? [0, 1, 2, 2, 3, 3] : [0, 1, 1, 1, 2, 2, 2]); left > 0; left -= 1) {
     const { name, aim, skips } = pickFault(world);
     const begin = required(faults[name] ?? furtherFaults[name], name);
     let skipped = skips;
     // A few faults outlast the deadlines of the trial and of the leader.
-    const isLong = random.chance(features.schedules ? 0.35 : 0.04);
-    const longestMs = name === 'no quorum' || name === 'host off' || name === 'recovery' ? 200_000 : 75_000;
+    const isLong = random.chance(features.schedules ? (name === 'recovery' ? 0.7 : 0.35) : 0.04);
+    const longestMs = name === 'no quorum' || name === 'host off' ? 200_000 : 75_000;
     const ms = isLong ? random.int(20_000, longestMs) : random.int(100, 5_000);
     const hit = (instance: Instance): void => {
       if (instance.host.isGone) return;

@@ -16,7 +16,7 @@ export const featureNames = ['balancer', 'jobs', 'secrets', 'labels', 'processes
 
 export function featuresOf(seed: number): Features {
   const random = createRandom(seed, 'services');
-  const parts = random.fork('parts');
+  const parts = random.fork('schedules');
   const schedules = parts.chance(0.05);
   const features = {
     ...pickOthers(random.fork('features')),

@@ -24,7 +24,7 @@ export class SimReplicas implements Replicas {
     const app = this.running.get(name);
     if (this.proc.dead || app?.isStopping) return;
     if (app !== undefined) app.isStopping = true;
-    const stopMs = app?.release.slowReplicas ? app.stopMs : world.random.int(1, 30);
+    const stopMs = app?.release.slowReplicas ? app.stopMs : world.random.pick([1, 30, 30, 200]);
     this.schedule(name, stopMs, () => {
       this.exit(name, 'requested');
       this.schedule(name, world.random.int(1, 20), () => this.start(name, 250));

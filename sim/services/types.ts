@@ -34,7 +34,8 @@ export type Moment =
   | 'singleton starts'
   | 'singleton stops'
   | 'run runs'
-  | 'nearly due';
+  | 'nearly due'
+  | 'at rest';
 
 /** For the action 'secrets', `password` is the new plain text. Without it, the user removes the secret. */
 export type UserRequest = DeployRequest & { password?: string };
@@ -321,7 +322,7 @@ export interface ProcessChecker {
   /** `sinceMs` have passed since `dist` was switched to `installed`. */
   tick(instance: Instance, installed: string | null, sinceMs: number): void;
   /** Returns how the processes of a committed instance differ from its release and its labels, or ''. */
-  findDrift(instance: Instance, isFlawed: boolean): string;
+  findDrift(instance: Instance, mayLackSome: boolean): string;
 }
 
 export interface ScheduleChecker {
