@@ -119,8 +119,8 @@ export class SimScheduleChecker implements ScheduleChecker {
     // It says so if a wrong clock has used up its due times.
     if (!isActive || record.stalled !== undefined) return '';
     const hasHost = this.hasHealthyHost(service);
-    // The latest due time may wait for a host.
-    if (this.countUnaccounted(key, record, world.wallMs()) > Number(!hasHost))
+    // The latest due time may wait for a host, but the story goes on until one is reported as missed.
+    if (this.countUnaccounted(key, record, world.wallMs()) > Number(!hasHost && record.totals.missed > 0))
       return `${key} has not accounted for a due time`;
     const hasFired = (this.lastStartMs.get(key) ?? -1) >= world.busyUntilMs;
     return hasFired || !hasHost ? '' : `${key} has not started since the last fault`;
