@@ -94,7 +94,7 @@ longer("replicas have the service's user, sandbox, secrets and drop-ins, and the
   expect(await host.ok(['claudecluster', 'logs', 'shop', '--process', 'worker'])).toContain(
     'I am worker.2, port none, queue operator, token 12',
   );
-  const sandbox = '--property=UID,ProtectSystem,SystemCallFilter,InaccessiblePaths,BindPaths,CapabilityBoundingSet';
+  const sandbox = '--property=UID,Slice,ProtectSystem,SystemCallFilter,InaccessiblePaths,BindPaths,NoNewPrivileges';
   const shown = (unit: string): Promise<string> => host.ok(['systemctl', 'show', sandbox, unit]);
   expect(await shown(replicaUnit('worker.2'))).toBe(await shown(unitOf('shop')));
   expect(await property(host, replicaUnit('worker.2'), 'TasksMax')).toBe('50');

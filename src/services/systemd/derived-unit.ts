@@ -21,6 +21,9 @@ const settings = (keys: string): RegExp => new RegExp(`^[ \\t]*(?:${keys})[ \\t]
 const identity = 'Description|Type|ExecStart|Restart|Sockets|SyslogIdentifier';
 const ofWeb = /^(?:#.*|LoadCredential=secrets:.*|SetCredential=secrets:.*)\n| ?claudecluster-start@%i\.service/gm;
 
+/** That of `web`. By default, systemd would create a slice for each unit's name and keep it. */
+const slice = '[Service]\nSlice=system-claudecluster\\x2dservice.slice';
+
 export const unitFile = ({ dropIns }: ServicePaths, unit: string): string => join(dirname(dropIns), unit);
 
 /**
@@ -41,7 +44,7 @@ export async function readUnitTemplate({ paths, systemctl }: UnitHost): Promise<
     .filter((path) => basename(dirname(path)).startsWith('claudecluster-service@'))
     .filter((path) => path !== join(paths.dropIns, '10-release.conf'))
     .map((path) => (readTextOrNull(path) ?? '').replace(settings(identity), ''));
-  return (own) => [shared, own, ...operators].join('\n');
+  return (own) => [slice, shared, own, ...operators].join('\n');
 }
 
 /** Returns true if it has replaced another text, which systemd reads only at a reload. Throws errno errors. */
