@@ -87,7 +87,8 @@ export function createReplicaMonitor(deps: ReplicaDeps, name: string, files: Ins
       if (outdated.length === 0 && (spec === null || !hasProcesses(spec))) return web;
       const hasWeb = process.idle === undefined || (process.idle === 'instance' && selection.web);
       const incarnation = incarnationOf(process, selection, records);
-      return combine({ web: { ...web, process }, hasWeb, replicas, outdated, incarnation });
+      const { isWebReplaced = false } = selection;
+      return combine({ web: { ...web, process }, hasWeb, isWebReplaced, replicas, outdated, incarnation });
     },
     intervalMs: () => Math.min(...replicas.map(intervalFor)),
     check(maxAgeMs) {

@@ -56,17 +56,19 @@ export interface Combination {
   /** The status of `web`. On a host without it, that of a process which is always healthy. */
   web: InstanceStatus & { process: ServiceProcess };
   hasWeb: boolean;
+  isWebReplaced: boolean;
   replicas: ReplicaStatus[];
   /** See `outdatedReplicas` and `incarnationOf`. */
   outdated: [string, ServiceProcess][];
   incarnation: string;
 }
 
-export function combine({ web, hasWeb, replicas, outdated, incarnation }: Combination): InstanceStatus {
+export function combine({ web, hasWeb, isWebReplaced, replicas, outdated, incarnation }: Combination): InstanceStatus {
   const webPart: Part[] = hasWeb ? [[webProcess, [web.state, web.reason]]] : [];
   const stopping = outdated.map(([name]): Part => [name, ['starting', 'the previous process is stopping']]);
   const decide = (): Verdict => {
     if (web.isPrevious) return [web.state, web.reason];
+    if (isWebReplaced) return ['starting', `${webProcess}: the previous process is stopping`];
     if (web.process.idle === 'instance') return stopping.length > 0 ? verdictOf(stopping, '') : [web.state, web.reason];
     const all = verdictOf([...webPart, ...replicas.map(partOf), ...stopping], '');
     return all[0] === 'healthy' ? [web.state, web.reason] : all;

@@ -356,6 +356,19 @@ describe('after the commit', () => {
     expect(await report()).toMatchObject({ state: 'starting', incarnation: expect.not.stringMatching(incarnation) });
   });
 
+  it('a restart of web is not over when a replica starts meanwhile', async () => {
+    const { deploy, operate, guard, start, clock, report } = setUp();
+    await deploy('1', workers);
+    vi.spyOn(guard.unit, 'restart').mockResolvedValueOnce();
+    await operate('restart', 'web');
+    await start('worker.1');
+    await clock.pass(3_000);
+    expect(await report()).toMatchObject({ state: 'starting', web: 'healthy' });
+    await start('web');
+    await clock.pass(1_000);
+    expect((await report()).state).toBe('healthy');
+  });
+
   it('a restart holds the host until web is back, even if a worker crashes', async () => {
     const { deploy, operate, probe, start, clock, node } = setUp();
     await deploy('1', workers);

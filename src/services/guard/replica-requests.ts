@@ -7,7 +7,7 @@ import type { Assignment } from '../../ports/services.ts';
 import { createServiceBase } from '../base-directory.ts';
 import { selectProcesses } from '../spec.ts';
 import { assignmentFile, readAssignment } from './assignment.ts';
-import { changeProgress, readProcess, runFile, specOf, writeRunFile } from './files.ts';
+import { changeProgress, type ProcessRecord, readProcess, runFile, specOf, writeRunFile } from './files.ts';
 import type { ServiceGuardDeps } from './ports.ts';
 import { hasWebMoved, isCurrent, readInstanceStart, readSelection, recordedReplicas } from './replicas.ts';
 
@@ -73,9 +73,17 @@ export function markForRestart(deps: ServiceGuardDeps, id: string, process?: str
   const { wanted } = readSelection(deps, readProcess(deps));
   const names = wanted.filter((one) => (process ?? one.process) === one.process).map(({ name }) => name);
   if (names.length === 0) return [];
-  const marks = Object.fromEntries(names.map((name) => [name, id]));
-  writeRunFile(deps, 'restarts.json', { ...readFields(runFile(deps, 'restarts.json')), ...marks });
+  addMarks(deps, Object.fromEntries(names.map((name) => [name, id])));
   return names;
+}
+
+/** A replica that starts changes the instance's incarnation too, so that alone does not show that `web` has restarted. */
+export function markWebReplaced(deps: ServiceGuardDeps, web: ProcessRecord | null): void {
+  if (web?.series !== undefined) addMarks(deps, { web: web.incarnation });
+}
+
+function addMarks(deps: ServiceGuardDeps, marks: Record<string, string>): void {
+  writeRunFile(deps, 'restarts.json', { ...readFields(runFile(deps, 'restarts.json')), ...marks });
 }
 
 /** Restarts the replicas of one process, once for each `id`. Throws ClusterError. */

@@ -31,6 +31,8 @@ export interface Selection {
   /** The replicas that belong on this host, and those that should run now: none while the instance is stopped. */
   placed: SelectedReplica[];
   wanted: SelectedReplica[];
+  /** A restart has been requested for this start of `web`. */
+  isWebReplaced?: boolean;
 }
 
 export const isReplicaName = (name: string): boolean => processOf(name) !== name && isPartName(processOf(name));
@@ -49,7 +51,8 @@ export function readSelection(files: InstanceFiles, web: ServiceProcess | null):
     const restartId = restarts[replica.name];
     return { ...replica, series, restartId: isText(restartId) ? restartId : '' };
   });
-  return { spec, web: selected.web, placed, wanted: web.idle === 'instance' ? [] : placed };
+  const isWebReplaced = web.state === 'running' && restarts.web === web.incarnation;
+  return { spec, web: selected.web, placed, wanted: web.idle === 'instance' ? [] : placed, isWebReplaced };
 }
 
 /** The replicas that have a record, including one that is corrupt or from another boot. Throws errno errors. */
