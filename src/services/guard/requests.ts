@@ -29,7 +29,7 @@ import type { HostRequest } from '../service-host.ts';
 import { hasInstalledSecrets, isStopped, readProcess, readRevisions, stopMark } from './files.ts';
 import { requireNoJob, startJob, stopJob, unfinishedJob } from './jobs.ts';
 import type { ServiceGuardDeps } from './ports.ts';
-import { assign, markForRestart, restartProcess, startStoppedReplicas } from './replica-requests.ts';
+import { assign, markForRestart, markWebReplaced, restartProcess, startStoppedReplicas } from './replica-requests.ts';
 import { readInstanceStart, readReplicas } from './replicas.ts';
 import { markHealthy, runServiceGuard } from './run.ts';
 import { applyRunRequest, endAllRuns, stopScheduledRuns, unfinishedRuns } from './runs.ts';
@@ -269,6 +269,7 @@ async function operate(
   if (action === 'stop') writeJsonAtomic(stopMark(base), { v: 1 }, disk);
   else removeDurable(stopMark(base), disk);
   await deps.unit.restart();
+  if (action === 'restart') markWebReplaced(deps, latest);
 }
 
 const operationsFile = (base: string): string => join(nodePaths(base).data, 'operations.json');
