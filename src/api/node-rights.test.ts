@@ -59,6 +59,7 @@ const readCalls = {
   ListReleases: 'yes',
   ListServices: 'yes',
   GetService: 'yes',
+  ListSchedules: 'yes',
 };
 const reports = { Transfer: 'yes', TransferService: 'yes', Attach: 'yes', Ask: 'yes' };
 const userCalls = { PlanUpdate: 'denied', StartUpdate: 'denied' };
