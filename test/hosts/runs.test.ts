@@ -38,7 +38,7 @@ describe.skipIf(isShortRun)('a run on an installed host', () => {
   const until = <T>(what: string, condition: Parameters<typeof waitFor<T>>[1]): Promise<T> =>
     waitFor(what, condition, { timeoutMs: 60_000, everyMs: 300 });
   const units = (): Promise<string> =>
-    at(0).ok(['systemctl', 'list-units', '--all', '--plain', '--no-legend', 'claudecluster-run-*']);
+    at(0).ok(['systemctl', 'list-units', '--all', '--plain', '--no-legend', 'claudecluster-run-*', 'system-*x2drun*']);
   const noUnits = (): Promise<boolean> => until('the units of runs to end', async () => (await units()) === '');
   const logged = (job: string, text: string): Promise<boolean> =>
     until(`"${text}" in the log`, async () => (await cli('logs', 'shop', '--job', job)).stdout.includes(text));
@@ -111,7 +111,7 @@ describe.skipIf(isShortRun)('a run on an installed host', () => {
     await logged('run', `version":"${app.version}"`);
   });
 
-  it('records a success, and leaves no unit and no decrypted secret behind', async () => {
+  it('records a success, and leaves no unit, no slice and no decrypted secret behind', async () => {
     await at(0).ok(['claudecluster', 'jobs', 'run', 'shop', 'quick']);
     await logged('quick', 'cleaned with ***');
     await noUnits();

@@ -93,12 +93,14 @@ function formatUnit(paths: ServicePaths, { id, name, release, spec, schedule }: 
   return `${lines.join('\n')}\n${limits}${formatWritable(paths, release, spec, { handOver: true })}`;
 }
 
+/** Without `Slice=`, systemd would keep a slice for each run until the next boot. */
 function formatSocket(paths: ServicePaths, id: string): string {
   return `[Unit]
 Description=%i: streams of a one-off command (claudecluster run)
 CollectMode=inactive-or-failed
 StopWhenUnneeded=yes
 [Socket]
+Slice=system-claudecluster\\x2dservice.slice
 ListenStream=${runSocket(paths, id)}
 SocketUser=claudecluster
 SocketGroup=claudecluster
