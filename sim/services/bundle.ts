@@ -63,9 +63,8 @@ export const shortcuts: Replacement[] = [
     old: 'announcedOf(before) !== announcedOf(summary)',
     new: ['release', 'version', 'state', 'port', 'onTrial', 'secrets', 'lastResort', 'damaged?.join()']
       .map((field) => `before?.${field} !== summary.${field}`)
-      .concat(
-        'JSON.stringify([before?.processes, before?.assigned]) !== JSON.stringify([summary.processes, summary.assigned])',
-      )
+      .concat('before?.assigned?.join() !== summary.assigned?.join()')
+      .concat('((before?.processes ?? summary.processes) && announcedOf(before) !== announcedOf(summary))')
       .concat("(summary.state !== 'starting' && before?.reason !== summary.reason)")
       .join(' || '),
   },
