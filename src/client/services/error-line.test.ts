@@ -27,6 +27,13 @@ it.each([
   expect(errorLine(output.split('\n'))).toBe(wanted);
 });
 
+it('finds the error of a replica, and names the replica once', () => {
+  const output = ['the following error occurred:', '  File "a.py", line 1', 'KeyError: DB', 'exit code 2'];
+  const evidence = output.map((text) => `worker.1: ${text}`);
+  expect(errorLine(evidence, 'was healthy, then ended')).toBe('worker.1: KeyError: DB');
+  expect(errorLine(evidence, 'worker.1 started 3 times')).toBe('KeyError: DB');
+});
+
 it.each([
   ['a b a b a b', 'a b'],
   ['c d e a b c d e', 'a b c d e'],

@@ -30,8 +30,18 @@ const releaseDirectory = /(file:\/\/)?\/[^\s'"]*\/releases\/[0-9a-f]{64}\//g;
 /** Removes colours and control characters from a line of an application. */
 export const plainOutput = (text: string): string => clean(stripVTControlCharacters(text));
 
-/** Returns the last error message, or else the last line that is no part of a stack trace, or else ''. */
-export function errorLine(output: readonly string[]): string {
+/**
+ * Returns the last error message, or else the last line that is no part of a stack trace, or else ''.
+ * @param output the lines of a replica all begin with its name. So does the result, unless `seen` has that name
+ */
+export function errorLine(output: readonly string[], seen = ''): string {
+  const [prefix = '', replica = ''] = /^([a-z][\w-]*\.\d+): /.exec(output[0] ?? '') ?? [];
+  if (prefix === '' || !output.every((text) => text.startsWith(prefix))) return findError(output);
+  const found = findError(output.map((text) => text.slice(prefix.length)));
+  return found === '' || seen.includes(replica) ? found : prefix + found;
+}
+
+function findError(output: readonly string[]): string {
   const lines = output
     .flatMap((text) => text.split('\n'))
     .map((text) => plainOutput(text.slice(0, 5 * maxLength)).trim())
