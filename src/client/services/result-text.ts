@@ -135,7 +135,8 @@ const responseLines = ({ evidence }: Failure): Line[] =>
 /** "failed: started 3 times, exit code 1: Cannot find module 'pg'" */
 export function failureLine({ kind, seen, evidence, excused }: Failure): Line {
   if (kind === 'operator') return [span('interrupted: ', 'warn'), span(seen)];
-  const cause = excused || kind === 'internal' ? '' : errorLine(evidence.filter((one) => !isResponse(one)));
+  const output = evidence.filter((one) => !isResponse(one));
+  const cause = excused || kind === 'internal' ? '' : errorLine(output, seen);
   return [span(kind === 'job' ? '' : 'failed: ', 'bad'), span(seen.includes(cause) ? seen : `${seen}: ${cause}`)];
 }
 
