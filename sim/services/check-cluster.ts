@@ -78,7 +78,9 @@ export class SimClusterChecker implements ClusterChecker {
       world.violate('P10', `${name} puts the blocked ${world.label(release)} on trial`);
     }
     const hasFlawedReplica = app?.release.flawIn !== 'web' && Boolean(app?.release.flaw);
-    if (app?.flaw === null && !hasFlawedReplica && instance.illness() === '') this.interruptions.add(id);
+    // The leader saw an instance as down if a replica had not passed its first check.
+    const isStarting = [...instance.replicas.running.values()].some((one) => world.sched.now() - one.startedAtMs < 500);
+    if (app?.flaw === null && !hasFlawedReplica && !isStarting && instance.illness() === '') this.interruptions.add(id);
     const open = world.hosts.filter((host) => host.instance(service).checker.trial?.updateId === updateId).length;
     if (world.hasNoFaults && open > (world.releases.get(record?.target.buildHash ?? '')?.spec.atOnce ?? 1)) {
       world.violate('atOnce', `${service} is on trial on ${open} hosts`);

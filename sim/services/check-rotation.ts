@@ -82,9 +82,10 @@ export class SimRotationChecker implements RotationChecker {
       return isSteady && this.serves(other) && other.host.daemon?.node.heldBy()?.service !== service;
     });
     const isKnown = backend.lostAtMs < sinceMs && world.checker.running.get(service)?.deployment?.isFirst === false;
-    // A rollback that was ordered for an instance out of rotation does not wait if it arrives late (P3).
+    // A rollback that was ordered for an instance out of rotation does not wait if it arrives late (P3). Neither does
+    // the restart of one that was still starting after its host had returned.
     const isLate =
-      instance.checker.request?.verb === 'rollback' &&
+      (instance.checker.request?.verb === 'rollback' || backend.hiddenAtMs >= sinceMs) &&
       world.hadFault &&
       backend.servesSinceMs > sinceMs &&
       this.serves(instance);

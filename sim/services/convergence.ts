@@ -67,7 +67,9 @@ function findDrift(instance: Instance, definition: Definition | null): string {
   const placed = world.instancesOf(service).filter((one) => matchesPlacement(definition.hosts, one.host.asMember()));
   const hasNoHost = placed.every((one) => staysStopped(one) && one.checker.committed !== emptyRelease);
   // A host retires only when the others serve.
-  if (!isPlaced && current !== emptyRelease && (isFlawed || hasNoHost || leftAlone.length > 0)) return '';
+  const hasWeb = (one: Instance): boolean => assignedProcesses(one, current).web;
+  const mustStay = isFlawed || hasNoHost || leftAlone.length > 0 || (hasWeb(instance) && !placed.some(hasWeb));
+  if (!isPlaced && current !== emptyRelease && mustStay) return '';
   const wanted = isPlaced ? current : emptyRelease;
   if (isRecovered && checker.committed !== wanted) return '';
   if (checker.committed !== wanted) return `has ${world.label(checker.committed)} instead of ${world.label(wanted)}`;
