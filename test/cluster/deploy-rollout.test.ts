@@ -324,10 +324,20 @@ longer('an MCP client deploys and rolls back after a plan, and reads status and 
   expect(await call('service_logs', { service })).toMatchObject({ lines });
 });
 
-longer("a failed deployment shows in metrics and notifications, without the application's output", async () => {
+let metricsPorts: number[] | undefined;
+
+/** The first call restarts all daemons. */
+async function serveMetrics(): Promise<number[]> {
+  if (metricsPorts !== undefined) return metricsPorts;
   const ports = await freePorts(hosts.length, systemClock);
-  const pids = hosts.map(pidsOn);
   await reconfigure(cluster, (at) => `metrics: { listen: "127.0.0.1:${ports[at]}" }`);
+  metricsPorts = ports;
+  return ports;
+}
+
+longer("a failed deployment shows in metrics and notifications, without the application's output", async () => {
+  const pids = hosts.map(pidsOn);
+  const ports = await serveMetrics();
   expect(hosts.map(pidsOn), 'services outlive their daemons').toEqual(pids);
   const received: unknown[] = [];
   const receiver = createServer(async (request, response) => {
@@ -360,8 +370,7 @@ longer("a failed deployment shows in metrics and notifications, without the appl
 longer(
   'an MCP client operates the workers and jobs of an environment, and metrics show them',
   async () => {
-    const ports = await freePorts(hosts.length, systemClock);
-    await reconfigure(cluster, (at) => `metrics: { listen: "127.0.0.1:${ports[at]}" }`);
+    const ports = await serveMetrics();
     const { call, close } = await startAgent(join(dist, 'index.js'), cluster.config);
     onTestFinished(close);
     const planAndRun = async (tool: string, input: Record<string, unknown>): Promise<void> => {
