@@ -256,6 +256,8 @@ async function askHosts(deps: GatherDeps, input: DeployInput): Promise<DeployInp
   const isHost = (node: NodeInfo): boolean =>
     stragglers?.has(node.nodeId) ??
     (hasInstance(node, service) ||
+      // A retirement that is not committed may still roll back.
+      summaryOf(node, service)?.onTrial === true ||
       // A former host still has its data.
       (action === 'remove' && summaryOf(node, service) !== undefined) ||
       matchesPlacement(hosts, node) ||

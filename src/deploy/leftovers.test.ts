@@ -1,7 +1,10 @@
 import { describe, expect, it } from 'vitest';
-import { runningShop, type World } from '../../test/support/fake-services.ts';
+import { fakeServices, intercept, runningShop, type World } from '../../test/support/fake-services.ts';
+import { keys } from '../base/store-keys.ts';
+import { ClusterError } from '../errors.ts';
 import { planStep } from '../rollout/plan.ts';
 import type { Step } from '../rollout/record.ts';
+import { emptyRelease } from '../services/base-directory.ts';
 import { deploymentRules } from './plan-deployment.ts';
 import type { DeploymentRecord } from './record.ts';
 
@@ -69,4 +72,20 @@ describe('a host that is left behind', () => {
     expect(world.host('h2').online).toBe(false);
     expect(late.stops.at(-1)?.forMs).toBeGreaterThanOrEqual(spec.drainMs);
   });
+});
+
+it('a host whose retirement is still on trial is part of the next deployment, because it would roll back', async () => {
+  const hosts = { names: [], roles: [], labels: [{ zone: 'a' }] };
+  const world = fakeServices();
+  for (const nodeId of ['h1', 'h2']) {
+    world.memory.put(keys.member(nodeId), '{}');
+    await world.control.label(nodeId, { zone: 'a' });
+  }
+  await world.deploy('1', { hosts });
+  intercept(world, 'h2', 'commit', () => Promise.reject(new ClusterError('unavailable', 'no response')));
+  await world.control.label('h2', { zone: null });
+  await world.clock.pass(10_000);
+  expect(world.host('h2').report('shop')).toMatchObject({ installed: emptyRelease, trial: expect.any(Object) });
+  const { order } = await world.control.plan({ service: 'shop', action: 'start', by: 'ann' });
+  expect(order).toContainEqual(expect.objectContaining({ nodeId: 'h2', does: 'retire' }));
 });
