@@ -135,6 +135,18 @@ it('the hourly hash marks a damaged rollback target, which a comparison then nei
   expect([await hashNeededReleases(host.deps), summariseDamage(host.base)]).toEqual([[], {}]);
 });
 
+it('the hourly hash ends the report of a failed release that the repair of a shared file has mended', async () => {
+  const host = await installedHost();
+  await host.activate(host.v2);
+  const repair = damage(host, host.v2);
+  crashThreeTimes(host);
+  await watchTrial(host.deps);
+  expect(summariseDamage(host.base).damaged).toEqual([host.v2]);
+  repair();
+  await hashNeededReleases(host.deps);
+  expect(summariseDamage(host.base)).toEqual({});
+});
+
 it('the hourly hash leaves a release on trial alone, and reports an installed release that is gone', async () => {
   const host = await installedHost();
   await host.activate(host.v2);

@@ -9,7 +9,7 @@ import { readFields } from '../../host/trial/trial-file.ts';
 import { openTrial, readInstalled } from '../../host/trial/trial-view.ts';
 import { committedHere } from '../../release/committed.ts';
 import { emptyRelease } from '../base-directory.ts';
-import { damagedTrialFile, isOnDisk, neededReleases, unverifiedFile } from './damage.ts';
+import { damagedTrialFile, isOnDisk, neededReleases, summariseDamage, unverifiedFile } from './damage.ts';
 import type { ServiceGuardDeps, ServiceReleases } from './ports.ts';
 
 type HashDeps = Pick<ServiceGuardDeps, 'base' | 'clock' | 'disk'> & { releases: Pick<ServiceReleases, 'hash'> };
@@ -58,7 +58,9 @@ export async function verifyRollbackTargets(deps: ServiceGuardDeps, trial: Trial
  */
 export async function hashNeededReleases(deps: HashDeps): Promise<string[]> {
   const found: string[] = [];
-  for (const release of neededReleases(deps.base)) {
+  // The repair of a shared file may have mended a failed release that is still reported.
+  const { damaged = [] } = summariseDamage(deps.base);
+  for (const release of new Set([...neededReleases(deps.base), ...damaged])) {
     const trial = openTrial(deps.base);
     if (release === trial?.release && release !== trial.knownGood) continue;
     const why = await findDamage(deps, release);
