@@ -171,7 +171,8 @@ describe.skipIf(isShortRun)('a migration', () => {
   it('runs once if the leader is killed before it', async () => {
     // The migration waits until this host has staged the release.
     const { other: late } = await roles();
-    await late.ok(['systemctl', 'stop', 'claudecluster-queue@shop.path']);
+    // Root's helper stays for a minute after the previous test's import.
+    await late.ok(['systemctl', 'stop', 'claudecluster-queue@shop.path', 'claudecluster-queue@shop.service']);
     const app = await begin();
     await killLeader();
     expect(await eventsOf(app)).toBe('');
