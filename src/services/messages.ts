@@ -12,6 +12,7 @@ import { isPartName, isServiceName, partNameRule, serviceNameRule } from '../bas
 import type { TrialView } from '../ports/agent.ts';
 import { type Adoption, instanceStates, jobKinds, type SealedSecrets, type ServiceSpec } from '../ports/services.ts';
 import { invalidSpecField, specBytesMax, specPatterns } from '../release/service-spec.ts';
+import { isRunId } from './job.ts';
 import { isProcessOrReplica } from './log-sources.ts';
 import { isPublicKey, isRevision, isSealedSecrets, isSecretName, isWrappedKey, maxSecrets } from './secrets/format.ts';
 
@@ -44,7 +45,7 @@ const sealed = z.custom<SealedSecrets>(isSealedSecrets, 'encrypted secrets');
 
 export const serviceNameSchema = z.string().refine(isServiceName, serviceNameRule);
 export const partNameSchema = z.string().refine(isPartName, partNameRule);
-export const runIdSchema = z.string().regex(/^[0-9a-f]{16}$/);
+export const runIdSchema = z.string().refine(isRunId, '16 lower-case hex digits');
 export const secretNameSchema = z.string().refine(isSecretName, 'the name of a variable');
 export const progressSchema = z.object({ files: count, filesTotal: count, bytes: count, bytesTotal: count });
 

@@ -10,6 +10,7 @@ import { listText } from '../../client/services/words.ts';
 import type { NodeEndpoint, Session } from '../../client/session.ts';
 import type { InstanceView } from '../../deploy/service-api.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
+import { isRunId } from '../../services/job.ts';
 import type { OneOffInput, OneOffIo, OneOffRequest, WindowSize } from '../../services/one-off/protocol.ts';
 import { type Register, withGlobals, withVia } from '../register.ts';
 import { type EnvOption, serviceOf, withService } from '../services/service-argument.ts';
@@ -54,7 +55,7 @@ function checkUsage(names: string[], argv: string[], { stop, node, detach, json 
   if (stop === undefined) {
     if (names.length > 1 || !argv[0]) throw refuse('the command must follow --', 'claudecluster run NAME -- CMD...');
     if (json && !detach) throw refuse('--json needs --detach', "omit --json to get the command's own output");
-  } else if (names.length > 1 || argv.length > 0 || detach || node === undefined || !/^[0-9a-f]{16}$/.test(stop)) {
+  } else if (names.length > 1 || argv.length > 0 || detach || node === undefined || !isRunId(stop)) {
     const next = 'claudecluster run NAME --node NODE --stop ID, as --detach printed it';
     throw refuse('--stop takes the id of a run and --node, and no command', next);
   }

@@ -2,12 +2,12 @@
 
 import { asClusterError, type ErrorCode } from '../../errors.ts';
 import type { NodeInfo } from '../../ports/membership.ts';
-import { webProcess } from '../../ports/services.ts';
 import { type InstanceReport, instanceCommands, type RunStatus } from '../../services/messages.ts';
 import { matchesPlacement } from '../../services/spec.ts';
 import { type Definition, findRelease } from '../definition.ts';
 import { type DeploymentsDeps, isOnline, pollReports, summaryOf } from '../hosts.ts';
 import { isRolledBackLocally } from '../local-rollbacks.ts';
+import { summarisedWeb } from '../processes.ts';
 import type { RunObservation } from './plan.ts';
 import type { ActiveRun, ScheduleName } from './record.ts';
 
@@ -45,9 +45,9 @@ export async function findHost(
     ...others.filter((hash) => Object.hasOwn(findRelease(definition, hash)?.settings.schedule ?? {}, schedule)),
   ];
   const ranked = members.flatMap((node) => {
-    const { state, processes, release, onTrial = false } = summaryOf(node, service) ?? {};
-    const isServing =
-      state === 'healthy' || processes?.some((one) => one.name === webProcess && one.state === 'healthy');
+    const summary = summaryOf(node, service);
+    const { state, release, onTrial = false } = summary ?? {};
+    const isServing = state === 'healthy' || summarisedWeb(summary) === 'healthy';
     const isPlaced = isOnline(node) && matchesPlacement(definition.hosts, node);
     if (!isServing || !isPlaced || !(onTrial || releases.includes(release))) return [];
     const isChanging = onTrial || release !== current || node.status !== 'active';

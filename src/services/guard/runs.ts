@@ -12,6 +12,7 @@ import { asClusterError, ClusterError } from '../../errors.ts';
 import { isCount, isRevision, isText } from '../../host/trial/trial-file.ts';
 import { openTrial, readInstalled } from '../../host/trial/trial-view.ts';
 import { emptyRelease } from '../base-directory.ts';
+import { oneOffJob } from '../log-sources.ts';
 import type { RunStatus } from '../messages.ts';
 import { listNumbered, type NumberedFile, pruneNumbered, readNumbered, writeNumbered } from '../numbered-files.ts';
 import { openRevision } from '../secrets/revisions.ts';
@@ -25,8 +26,6 @@ import type { ServiceExit } from './start.ts';
 
 /** The time from SIGTERM to SIGKILL when a run is stopped or times out. */
 export const runStopMs = 10_000;
-/** What logs call a one-off command. No schedule has this name. */
-export const oneOffName = 'run';
 
 /** Each kind of mark has its own directory and bound, so that one-off commands never displace the mark of a schedule. */
 const kept = { scheduled: 500, spare: 500, oneOff: 50 };
@@ -163,7 +162,7 @@ function planRun(deps: ServiceGuardDeps, request: RunRequest, release: string, r
   const cause = environmentCause(factsOf(deps, release, revision));
   if (cause !== null) throw new ClusterError('refused', cause.seen);
   const plan = { id: request.id, release, dir: join(nodePaths(base).releases, release), spec, secrets };
-  if (request.verb !== 'start-run') return { ...plan, name: oneOffName, schedule: null };
+  if (request.verb !== 'start-run') return { ...plan, name: oneOffJob, schedule: null };
   const { schedule: name, timeoutMs } = request;
   if (isStopped(base, release, revision)) throw new ClusterError('refused', `${service} is stopped on this host`);
   const argv = spec.schedule?.[name]?.run;
