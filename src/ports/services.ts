@@ -133,6 +133,13 @@ export interface ServiceSpec {
   overlap?: false;
   /** Format 2, only with `domain`. The manifest names `atOnce`, so it also limits the hosts that switch together. */
   atOnceGiven?: true;
+  /** The Debian packages that its hosts need. */
+  packages?: string[];
+  /**
+   * A host built the release. `arch` is that of `Platform`, and `output` that of the recipe. With `node`, the release has
+   * its own Node.js.
+   */
+  built?: { arch: string; output?: string; node?: true };
 }
 
 /** The two places in which a release that overlaps runs `web` (ADR 61). Each has the files and the unit of a replica. */

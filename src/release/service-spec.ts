@@ -39,6 +39,8 @@ export const specPatterns = {
   /** Only the form of these two. services/cron.ts decides whether they mean anything. */
   cron: /^[ -~]{1,200}$/,
   timeZone: /^[A-Za-z][\w+/-]{0,63}$/,
+  /** A Debian package. It cannot be an option of apt, or a request to remove one. */
+  debianPackage: /^[a-z0-9][a-z0-9+.-]{0,100}[a-z0-9+]$/,
   /** At least two labels, and no address. It is safe in the proxy's configuration, and as the name of a file. */
   domain: /^(?=.{1,240}$)([a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?\.)+[a-z]([a-z0-9-]{0,61}[a-z0-9])?$/,
 };
@@ -66,6 +68,8 @@ export function fieldsOfFormat2(spec: Omit<ServiceSpec, 'v' | 'version'>): strin
     processes: spec.processes ?? spec.web,
     schedule: spec.schedule,
     domain: spec.domain,
+    packages: spec.packages,
+    build: spec.built,
   };
   return Object.entries(used).flatMap(([field, value]) => (value === undefined ? [] : [field]));
 }
@@ -82,6 +86,7 @@ export const processesMax = 16;
 export const schedulesMax = 64;
 /** Each has a certificate, and one request to root carries them all. */
 export const domainsMax = 20;
+export const packagesMax = 100;
 
 /** A normalised path inside a release. None of its characters needs quoting in a unit. */
 export function isDataPath(value: unknown): value is string {
@@ -259,6 +264,10 @@ const specFields: Record<keyof ServiceSpec, Check> = {
   domain: optional(isDomains),
   overlap: optional(oneOf(false)),
   atOnceGiven: optional(oneOf(true)),
+  packages: optional(
+    (value) => Array.isArray(value) && value.length <= packagesMax && value.every(matches(specPatterns.debianPackage)),
+  ),
+  built: optional(shaped({ arch: matches(/^\w{1,16}$/), output: optional(isDataPath), node: optional(oneOf(true)) })),
 };
 
 const usesOwnPort = (health: ServiceSpec['health']): boolean =>

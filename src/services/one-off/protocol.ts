@@ -39,7 +39,10 @@ export interface OneOffIo {
 export type RunOneOff = (request: OneOffRequest, io: OneOffIo) => Promise<number>;
 
 /** The package may be older or newer than the daemon, so kinds are only appended, and unknown ones are ignored. */
-const kinds = ['command', 'stdin', 'endOfInput', 'resize', 'started', 'stdout', 'stderr', 'alive', 'exit'] as const;
+const kinds = [
+  ...(['command', 'stdin', 'endOfInput', 'resize', 'started', 'stdout', 'stderr', 'alive', 'exit'] as const),
+  ...(['received', 'built', 'failed'] as const),
+];
 export type FrameKind = (typeof kinds)[number];
 
 /** The index of the kind, and the length of the data. */

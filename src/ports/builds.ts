@@ -1,0 +1,59 @@
+/**
+ * A build on a host (ADR 65). The client lists the source, the leader chooses a host, and that host's sandbox runs the
+ * script and packs an ordinary release. All texts come from a deployer or from the build, and are untrusted.
+ */
+import type { Platform } from './membership.ts';
+import type { ServiceSpec } from './services.ts';
+
+/** The manifest's settings for a build, with their defaults. */
+export interface BuildRecipe {
+  /** For `sh -e`, in the top directory of the source. */
+  script: string;
+  /** The subdirectory that becomes the release. Default: all of it. */
+  output?: string;
+  /** The Node.js to fetch: a version, a semver range, `lts/*`, `lts/NAME` or `latest`. Default: none. */
+  node?: string;
+  /** The names of the service's secrets that the script gets. */
+  secrets: string[];
+  timeoutMs: number;
+  /** Default: a share of the host's memory. */
+  memoryBytes?: number;
+}
+
+/** What a client asks of the leader. */
+export interface BuildRequest {
+  /** The spec of the release to make, without `built` and `dataDirectories`. */
+  spec: ServiceSpec;
+  recipe: BuildRecipe;
+  /** The hash of the source. It is listed like a release, with this spec and a stamp, but has no links to data. */
+  source: string;
+  /** Builds even if an earlier release can be reused. Default false. */
+  rebuild?: boolean;
+}
+
+/** A build that the leader has admitted. Its id is random, and lets one client run it. */
+export interface BuildTicket {
+  id: string;
+  node: { nodeId: string; address: string };
+}
+
+/** The leader has the release of an equal request, or names the host that builds it. */
+export type BuildAdmission = { reuse: { release: string; builtAt: string } } | { ticket: BuildTicket };
+
+/** What the leader gives the build host, and its daemon the sandbox. */
+export interface BuildOrder extends Pick<BuildRequest, 'recipe' | 'source'> {
+  id: string;
+  /** The request's spec with `built`. The release must have it, and may add only `dataDirectories`. */
+  spec: ServiceSpec;
+  /** One host of the service for each distinct platform, for the checks of packing. */
+  hosts: (Platform & { nodeId: string })[];
+  /** The size limit of the source, and of the release. */
+  bytesMax: number;
+}
+
+/** A release that the build host has imported. */
+export interface BuildResult {
+  release: string;
+  /** Sentences for the user, as from packing. */
+  notes: string[];
+}
