@@ -93,6 +93,8 @@ function createSynced(path: string, text: string | Uint8Array, mode: number): vo
 }
 
 function fsyncDirectory(path: string): void {
+  // Windows, where only a client runs, refuses to sync a directory.
+  if (process.platform === 'win32') return;
   const fd = openSync(path, 'r');
   try {
     fsyncSync(fd);

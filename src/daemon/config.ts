@@ -9,7 +9,9 @@ import { isDeepStrictEqual } from 'node:util';
 import { z } from 'zod';
 import { isPem } from '../api/pem-files.ts';
 import { addressPattern, hostAndPort, nodeIdPattern } from '../base/address.ts';
+import { orElse } from '../base/files.ts';
 import { inlineConfig, readInlineConfig } from '../base/inline-config.ts';
+import { sshDestination } from '../base/ssh.ts';
 import { decodeText, encodingOf, findPasteArtifact } from '../base/user-text.ts';
 import { lineOf, parseSettings } from '../base/yaml-file.ts';
 import { type NodeRecord, publicAddressesMax, publicAddressSchema } from '../cluster/members/records.ts';
@@ -207,6 +209,8 @@ export type NodeConfig = Omit<z.infer<typeof nodeConfigSchema>, 'own'> & {
 /** The configuration of a node that connects to the store directly. */
 export type ConfigWithEtcd = NodeConfig & { etcd: EtcdConfig };
 
+const destination = z.string().refine((given) => orElse(() => sshDestination(given), null), '[USER@]HOST[:PORT]');
+
 const clientConfigSchema = z.strictObject({
   /** gRPC addresses of nodes; any of them will do. */
   addresses: z.array(hostPort).min(1),
@@ -217,6 +221,10 @@ const clientConfigSchema = z.strictObject({
    * nodes. Default: true for an app-deployer, otherwise false.
    */
   relay: z.boolean().optional(),
+  /** Destinations for ssh, by address. The client uses them if it cannot connect to the address. They imply `relay`. */
+  ssh: z.record(hostPort, destination).optional(),
+  /** Destinations for ssh of all hosts, by nodeId. Only `setup` uses them. */
+  hosts: z.record(nodeId, destination).optional(),
   tls: tlsSchema,
 });
 export type ClientConfig = z.infer<typeof clientConfigSchema> & { file: string; warnings: string[] };
@@ -410,6 +418,19 @@ export function loadClientConfig(path: string): ClientConfig {
     // A worker's daemon only redirects to the voters, and it may be down.
     return { file, addresses: [advertise, ...voters], ...(nodes && { nodes }), tls, warnings };
   }
+  return checkClientConfig(settings, file);
+}
+
+/** Like `loadClientConfig`, for the text of a client's own `file`. */
+export function parseClientConfig(text: string, file: string): ClientConfig {
+  refuseManifest(text, file);
+  return checkClientConfig({ value: parseSettings(text, file), text, encoding: 'UTF-8' }, file);
+}
+
+function checkClientConfig(settings: Settings, file: string): ClientConfig {
   const { config, warnings } = check(clientConfigSchema, settings, file);
+  for (const address of Object.keys(config.ssh ?? {}).filter((one) => !config.addresses.includes(one))) {
+    warnings.push(`${file}: ssh.${address} is ignored: it is not one of \`addresses\``);
+  }
   return { ...config, file, warnings, tls: absoluteTls(config.tls, dirname(file)) };
 }
