@@ -6,15 +6,18 @@ import { parseAs } from '../base/parse-as.ts';
 import { memberRequestSchema, sessionRequestSchema } from '../cluster/members/client-requests.ts';
 import { leaveRequestSchema, readvertiseRequestSchema, renewRequestSchema } from '../cluster/members/node-requests.ts';
 import { notificationRequestSchema } from '../cluster/notifications/request.ts';
+import { finishedBuildSchema } from '../deploy/builds/api.ts';
 import { describeDomainsChange, domainsChangeSchema } from '../deploy/domains/certificates/api.ts';
 import { scheduleRequestSchema } from '../deploy/schedules/api.ts';
 import { deployRequestSchema } from '../deploy/service-api.ts';
 import { redactCommand } from '../host/audit/secrets.ts';
 import { isNodeCommand } from '../host/tasks/request.ts';
+import type { BuildOrder } from '../ports/builds.ts';
 import type { PeerCertificate, Site } from '../ports/proxy.ts';
 import type { SealedSecret, SealedSecrets } from '../ports/services.ts';
-import { instanceCommands } from '../services/messages.ts';
+import { buildRequestSchema, instanceCommands } from '../services/messages.ts';
 import type {
+  BuildInputMessage,
   ControlRequestMessage,
   DocumentMessage,
   DrainRequestMessage,
@@ -24,7 +27,7 @@ import type {
   TaskRequestMessage,
   UpdateRequestMessage,
 } from './proto.ts';
-import { isCommand, labelChangeSchema, oneOffSchema, parseCommand } from './requests.ts';
+import { buildTicketSchema, isCommand, labelChangeSchema, oneOffSchema, parseCommand } from './requests.ts';
 
 export interface AuditText {
   what: string;
@@ -126,6 +129,28 @@ export function deployment({ json }: DocumentMessage): AuditText {
   };
 }
 
+/** The script is omitted, because it may contain a token. */
+export function buildAdmission({ json }: DocumentMessage): AuditText {
+  const parsed = parseAs(json, buildRequestSchema);
+  if ('problem' in parsed) return { what: 'invalid build request' };
+  const { spec, recipe, source, rebuild } = parsed.value;
+  const secrets = recipe.secrets.length > 0 ? `, with the secrets ${recipe.secrets.join(' ')}` : '';
+  return { what: `service ${spec.name}: ${rebuild ? 'rebuild' : 'build'} of the source ${source}${secrets}` };
+}
+
+export function buildRun({ request = '' }: BuildInputMessage): AuditText {
+  const parsed = parseAs(request, buildTicketSchema);
+  if ('problem' in parsed) return { what: 'invalid build request' };
+  return { what: `service ${parsed.value.service}: run build ${parsed.value.id}` };
+}
+
+export function buildEnd({ json }: DocumentMessage): AuditText {
+  const parsed = parseAs(json, finishedBuildSchema);
+  if ('problem' in parsed) return { what: 'invalid build request' };
+  const { service, id, nodeId } = parsed.value;
+  return { what: `service ${service}: finish build ${id} of ${nodeId}` };
+}
+
 export function scheduleChange({ json }: DocumentMessage): AuditText {
   const parsed = parseAs(json, scheduleRequestSchema);
   if ('problem' in parsed) return { what: 'invalid schedule request' };
@@ -147,9 +172,15 @@ export function domainsChange({ json }: DocumentMessage): AuditText {
   return { what: 'problem' in parsed ? 'invalid domains request' : `domains: ${describeDomainsChange(parsed.value)}` };
 }
 
-/** The audit log outlives a secret, so it gets no ciphertext either. Certificates are only named. */
-function withoutCiphertext(all: { sealed?: SealedSecrets; site?: Site; peer?: PeerCertificate }): object {
-  const { sealed, site, peer: _peer, ...request } = all;
+/** The audit log outlives a secret, so it gets no ciphertext either. Certificates and builds are only named. */
+function withoutCiphertext(all: {
+  sealed?: SealedSecrets;
+  site?: Site;
+  peer?: PeerCertificate;
+  order?: BuildOrder;
+}): object {
+  const { sealed, site, peer: _peer, order, ...request } = all;
+  if (order !== undefined) return { ...request, id: order.id, source: order.source, names: order.recipe.secrets };
   if (site !== undefined) {
     const certificates = site.certificates.map(({ id }) => id.slice(0, 12));
     return { ...request, digest: site.digest, domains: site.domains, certificates };

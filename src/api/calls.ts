@@ -11,7 +11,7 @@ import { ClusterError } from '../errors.ts';
 import type { Logger } from '../ports/logger.ts';
 import { toStatus } from './errors.ts';
 import { fingerprintOf, type Identity, identityOfAltName } from './identity.ts';
-import type { Rules, Served } from './methods.ts';
+import type { Rules, Served } from './method-row.ts';
 import type { DocumentMessage } from './proto.ts';
 import { documentFor } from './redact.ts';
 

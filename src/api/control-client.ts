@@ -9,7 +9,8 @@ import { asClusterError, ClusterError } from '../errors.ts';
 import { readStatusEndpoints, readUpdateEvent } from './documents.ts';
 import { fromStatus, isUnknownCall, olderNodesError } from './errors.ts';
 import { createFailoverClient, type FailoverClient, type FailoverOptions, shouldFailOver } from './failover-client.ts';
-import { clusterMethods, clusterPorts, type Sent } from './methods.ts';
+import type { Sent } from './method-row.ts';
+import { clusterMethods, clusterPorts } from './methods.ts';
 import { findOlderNodes, rememberRefusal } from './older-nodes.ts';
 import { documentMethod, loadProto, type Proto, type UpdateEventMessage } from './proto.ts';
 

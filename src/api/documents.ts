@@ -27,6 +27,7 @@ import type { Survey } from '../deploy/survey.ts';
 import { ClusterError } from '../errors.ts';
 import { type AuditLine, auditLineSchema } from '../host/audit/line.ts';
 import type { NodeHealth } from '../ports/agent.ts';
+import type { BuildAdmission } from '../ports/builds.ts';
 import type { Labels } from '../ports/services.ts';
 import {
   type InstanceCommand,
@@ -181,6 +182,16 @@ export const readNotifications = reader<ClusterNotification[]>(z.array(notificat
 export const readAuditLines = reader<AuditLine[]>(z.array(auditLineSchema), 'an audit log excerpt');
 export const readReleaseRows = reader<ReleaseRow[]>(releaseRows, 'a list of releases');
 export const readDeployPlan = reader<DeployPlan>(deployPlan, "a deployment's plan");
+export const readBuildAdmission = reader<BuildAdmission>(
+  z.union([
+    z.looseObject({ reuse: z.looseObject({ release: z.string(), builtAt: z.string() }) }),
+    z.looseObject({
+      ticket: z.looseObject({ id: z.string(), node: z.looseObject({ nodeId: z.string(), address: z.string() }) }),
+    }),
+  ]),
+  'the admission of a build',
+);
+export const readBuiltRelease = reader<{ release: string }>(z.looseObject({ release: z.string() }), 'a built release');
 export const readServiceViews = reader<ServiceView[]>(z.array(serviceView), 'a list of services');
 export const readServiceDetail = reader<ServiceDetail>(serviceDetail, 'a service');
 export const readScheduleView = reader<ScheduleView>(scheduleView, 'a schedule');

@@ -1,11 +1,3 @@
-/**
- * The table of API methods. A row says who may call a method, what the audit log records, how long a client waits, and
- * how the arguments and the result cross the wire. Clients, handlers, rights and redirects are derived from it.
- *
- * A new method needs its line in proto/claudecluster.proto (then `npm run proto`), a row, and the function that the row
- * serves. The compiler asks for a missing row, and a method without one is denied.
- */
-import type { MethodDefinition } from '@grpc/proto-loader';
 import { checkServiceName } from '../base/service-names.ts';
 import type { Control } from '../cluster/control/control-api.ts';
 import {
@@ -15,113 +7,39 @@ import {
   verdictSchema,
 } from '../cluster/members/client-requests.ts';
 import { notificationRequestSchema } from '../cluster/notifications/request.ts';
-import { domainsChangeSchema } from '../deploy/domains/certificates/api.ts';
-import { scheduleRequestSchema } from '../deploy/schedules/api.ts';
 import type { ServiceControl } from '../deploy/service-api.ts';
 import type { Survey } from '../deploy/survey.ts';
 import type { AuditLine } from '../host/audit/line.ts';
 import { type LogPage, type LogQuery, logQuerySchema } from '../services/messages.ts';
 import * as describe from './audit-texts.ts';
 import * as documents from './documents.ts';
-import { clusterReaders, type Identity, type Role, userRoles } from './identity.ts';
+import { clusterReaders, userRoles } from './identity.ts';
+import {
+  allButNodes,
+  asJson,
+  changeMs,
+  deployers,
+  everyone,
+  hourMs,
+  ignore,
+  nodes,
+  noFields,
+  operators,
+  preflightMs,
+  queryMs,
+  type Rules,
+  type Sent,
+  serviceDeployers,
+  type Table,
+} from './method-row.ts';
 import type { NodeServices } from './node-services.ts';
 import { agentServiceName, clusterServiceName, type Proto, workerServiceName } from './proto.ts';
 import { checkHash, checkNodeId, checkUpdateId, parseRequest } from './request-checks.ts';
 import * as requests from './requests.ts';
-import {
-  domainsFor,
-  mayUseService,
-  type NodeScope,
-  needControl,
-  needRecord,
-  needService,
-  outOfScope,
-} from './service-rights.ts';
-
-/** What the interceptors enforce before a handler gets a message. */
-export interface Rules<Message = never> {
-  roles: readonly Role[];
-  /** A page session may call it. Few methods allow that, because a cookie is easier to steal than a file. */
-  page?: true;
-  /** Which callers of role node it accepts (node-rights.ts). Default: every approved node of the cluster. */
-  nodes?: {
-    only?: 'leader' | 'voters';
-    /** Only where nodes of 0.1.0 may exist, which forward an operator's request to the leader. */
-    onlyForwarded?: true;
-    /** The caller must be known even where nodes of 0.1.0 may exist, because no such cluster deploys services. */
-    mustBeKnown?: true;
-    /** Also if the called node cannot check the caller's membership. */
-    evenUnchecked?: true;
-    evenUnapproved?: true;
-  };
-  /** Describes the change that the first message requests; it returns null for none. */
-  audit: 'read-only' | ((message: Message) => describe.AuditText | null);
-}
-
-/** The server's side of a method that answers with a document. Other methods have a handler of their own. */
-export interface Served<Message, Context> {
-  /** Validates the request, checks the rights that depend on it, and returns the document. */
-  serve(message: Message, context: Context & { caller: Identity; fingerprint: string }): Promise<unknown>;
-  /** By default, only some roles get the log excerpts in it (redact.ts). */
-  unredacted?: true;
-}
-
-/** The client's side of such a method. */
-export interface Sent<Args extends unknown[] = unknown[], Input = object, Result = unknown> {
-  /** The function of the client that calls it. */
-  port: string;
-  send(...args: Args): Input;
-  reply(json: string, address: string): Result;
-  /** For one node's answer. */
-  timeoutMs: number;
-  /**
-   * By default, the client tries one node after another, so the call must be safe to repeat. 'once': it finds a node
-   * that responds, and never repeats the call. 'same-node': it asks only the node that responded last.
-   */
-  delivery?: 'once' | 'same-node';
-  /** Tells the user how to find out whether the call ran, if its response is lost. */
-  ifLost?(...args: Args): string;
-  /** If a node does not know the method, the error names the nodes whose release has no services. */
-  needsServices?: true;
-}
-
-type SentBy<Ports, Input> = {
-  [P in keyof Ports]: Ports[P] extends (...args: infer Args) => Promise<infer Result>
-    ? Sent<Args, Input, Result> & { port: P }
-    : never;
-}[keyof Ports];
-
-/** One row for each method of a gRPC service. Without a `timeoutMs`, each caller chooses its own. */
-type Table<Service, Ports, Context> = {
-  [M in keyof Service as string extends M ? never : M]: Service[M] extends MethodDefinition<
-    infer Input,
-    infer _ReplyInput,
-    infer Message,
-    infer _Reply
-  >
-    ? Rules<Message> &
-        Partial<Served<Message, Context>> &
-        (SentBy<Ports, Input> | { port?: undefined; timeoutMs?: number })
-    : never;
-};
-
-const nodes: readonly Role[] = ['node'];
-const operators: readonly Role[] = ['operator'];
-const deployers: readonly Role[] = ['operator', 'deployer'];
-const serviceDeployers: readonly Role[] = [...deployers, 'app-deployer'];
-const everyone: readonly Role[] = [...clusterReaders, 'app-deployer'];
-const allButNodes: readonly Role[] = [...userRoles, 'app-deployer'];
-
-const queryMs = 10_000;
-const changeMs = 30_000;
-/** Preflight hashes a whole release and asks every host. */
-const preflightMs = 120_000;
-const hourMs = 3_600_000;
+import { type ServicePorts, serviceMethods } from './service-methods.ts';
+import { type NodeScope, needControl, needRecord, needService, outOfScope } from './service-rights.ts';
 
 const maxChanges = 200;
-const noFields = (): object => ({});
-const asJson = (request: object): { json: string } => ({ json: JSON.stringify(request) });
-const ignore = (): void => {};
 
 export interface AgentPorts {
   /** Returns at most `count` of the latest changes that users made on the node. */
@@ -200,10 +118,11 @@ export const agentMethods = {
   },
   // It reveals the service's secrets. A timer cannot wait much longer.
   RunCommand: { roles: operators, audit: describe.oneOff, timeoutMs: 20 * 24 * hourMs },
+  // The leader has admitted the build, and the host enforces its timeout.
+  RunBuild: { roles: serviceDeployers, audit: describe.buildRun, timeoutMs: 24 * hourMs },
 } satisfies Table<Proto['agent'], AgentPorts, AgentContext>;
 
 type ControlPorts = Omit<Control, 'watch'> & { survey(): Promise<Survey> };
-type ServicePorts = { [P in keyof ServiceControl as `services.${P}`]: ServiceControl[P] };
 
 interface ClusterContext {
   control: Control;
@@ -390,166 +309,7 @@ export const clusterMethods = {
   },
   // A tunnel lasts long enough to watch a whole update.
   Tunnel: { roles: serviceDeployers, audit: 'read-only', timeoutMs: 24 * hourMs },
-  ListServices: {
-    port: 'services.list',
-    roles: everyone,
-    page: true,
-    audit: 'read-only',
-    timeoutMs: queryMs,
-    needsServices: true,
-    send: noFields,
-    serve: async (_, { services, caller }) => (await services.list()).filter(({ name }) => mayUseService(caller, name)),
-    reply: documents.readServiceViews,
-  },
-  GetService: {
-    port: 'services.show',
-    roles: everyone,
-    page: true,
-    audit: 'read-only',
-    timeoutMs: queryMs,
-    needsServices: true,
-    send: (service) => ({ service }),
-    serve: ({ service }, { services, caller }) => services.show(needService(caller, checkServiceName(service))),
-    reply: documents.readServiceDetail,
-  },
-  CreateService: {
-    port: 'services.create',
-    roles: operators,
-    audit: ({ service }) => ({ what: `service ${service}: create` }),
-    timeoutMs: queryMs,
-    needsServices: true,
-    send: (service, by) => ({ service, by }),
-    serve: ({ service, by }, { services, caller }) =>
-      services.create(checkServiceName(service), requests.recordedBy(caller, by)),
-    reply: ignore,
-  },
-  PlanDeployment: {
-    port: 'services.plan',
-    roles: serviceDeployers,
-    audit: 'read-only',
-    timeoutMs: preflightMs,
-    needsServices: true,
-    send: asJson,
-    serve: ({ json }, { services, caller }) => services.plan(requests.parseDeployment(json, caller)),
-    reply: documents.readDeployPlan,
-  },
-  StartDeployment: {
-    port: 'services.start',
-    roles: serviceDeployers,
-    audit: describe.deployment,
-    timeoutMs: preflightMs,
-    delivery: 'once',
-    ifLost: ({ service }) =>
-      `check with \`claudecluster services show ${service}\` whether the deployment started before you try again`,
-    needsServices: true,
-    send: asJson,
-    serve: ({ json }, { services, caller }) => services.start(requests.parseDeployment(json, caller)),
-    reply: documents.readUpdateRecord,
-  },
-  GetStaging: {
-    port: 'services.staging',
-    roles: allButNodes,
-    audit: 'read-only',
-    timeoutMs: queryMs,
-    send: (service) => ({ service }),
-    serve: ({ service }, { services, caller }) => services.staging(needService(caller, checkServiceName(service))),
-    reply: documents.readStaging,
-  },
-  ListSecrets: {
-    port: 'services.secrets',
-    roles: deployers,
-    audit: 'read-only',
-    timeoutMs: queryMs,
-    needsServices: true,
-    send: (service) => ({ service }),
-    serve: ({ service }, { services }) => services.secrets(checkServiceName(service)),
-    reply: documents.readSecretsView,
-  },
-  ListRecipients: {
-    port: 'services.recipients',
-    roles: operators,
-    audit: 'read-only',
-    timeoutMs: preflightMs,
-    needsServices: true,
-    send: (service, hosts) => asJson({ service, hosts }),
-    serve({ json }, { services }) {
-      const { service, hosts } = parseRequest(json, requests.recipientsSchema, 'recipients', requests.maxLength);
-      return services.recipients(service, hosts);
-    },
-    reply: documents.readRecipients,
-  },
-  ListLabels: {
-    port: 'services.labels',
-    roles: userRoles,
-    audit: 'read-only',
-    timeoutMs: queryMs,
-    needsServices: true,
-    send: noFields,
-    serve: (_, { services }) => services.labels(),
-    // A node or a label may have the name of a redacted field.
-    unredacted: true,
-    reply: documents.readLabelsByNode,
-  },
-  ChangeLabels: {
-    port: 'services.label',
-    roles: operators,
-    audit: describe.labelChange,
-    timeoutMs: queryMs,
-    needsServices: true,
-    send: (nodeId, changes) => asJson({ nodeId, changes }),
-    serve({ json }, { services }) {
-      const { nodeId, changes } = parseRequest(json, requests.labelChangeSchema, 'label');
-      return services.label(nodeId, changes);
-    },
-    reply: documents.readLabels,
-  },
-  ListDomains: {
-    port: 'services.domains',
-    roles: allButNodes,
-    page: true,
-    audit: 'read-only',
-    timeoutMs: queryMs,
-    needsServices: true,
-    send: noFields,
-    serve: async (_, { services, caller }) => domainsFor(caller, await services.domains()),
-    reply: documents.readDomains,
-  },
-  ChangeDomains: {
-    port: 'services.changeDomains',
-    roles: operators,
-    audit: describe.domainsChange,
-    timeoutMs: preflightMs,
-    delivery: 'once',
-    ifLost: () => 'check with `claudecluster domains` whether the change was made before you try again',
-    needsServices: true,
-    send: asJson,
-    serve: ({ json }, { services }) =>
-      services.changeDomains(parseRequest(json, domainsChangeSchema, 'domains', requests.maxLength)),
-    reply: ignore,
-  },
-  ListSchedules: {
-    port: 'services.schedules',
-    roles: everyone,
-    audit: 'read-only',
-    timeoutMs: queryMs,
-    needsServices: true,
-    send: (service) => ({ service }),
-    serve: ({ service }, { services, caller }) => services.schedules(needService(caller, checkServiceName(service))),
-    reply: documents.readScheduleViews,
-  },
-  ChangeSchedule: {
-    port: 'services.changeSchedule',
-    roles: deployers,
-    audit: describe.scheduleChange,
-    timeoutMs: preflightMs,
-    needsServices: true,
-    send: asJson,
-    serve({ json }, { services, caller }) {
-      const request = parseRequest(json, scheduleRequestSchema, 'schedule');
-      return services.changeSchedule({ ...request, by: requests.recordedBy(caller, request.by) });
-    },
-    reply: documents.readScheduleView,
-  },
+  ...serviceMethods,
   ListEndpoints: {
     port: 'endpoints',
     roles: ['app-deployer'],

@@ -6,10 +6,13 @@ import { serviceOfId } from '../base/service-names.ts';
 import type { ControlAction, StartRequest } from '../cluster/control/control-api.ts';
 import { parseUpdateOptions } from '../cluster/control/update-options.ts';
 import type { RequestedOptions } from '../cluster/update/options.ts';
+import type { AdmitRequest } from '../deploy/builds/api.ts';
 import { type DeployRequest, deployRequestSchema } from '../deploy/service-api.ts';
 import { ClusterError } from '../errors.ts';
 import { labelsMax, specPatterns } from '../release/service-spec.ts';
 import {
+  buildIdSchema,
+  buildRequestSchema,
   type InstanceCommand,
   type InstanceCommands,
   instanceCommands,
@@ -90,6 +93,16 @@ export function parseDeployment(json: string, caller: Identity): DeployRequest {
   if (request.options?.canaryMs) request.options.canary = true;
   return { ...request, by: recordedBy(caller, request.by), isOperator: caller.role === 'operator' };
 }
+
+/** A build needs the right to deploy. Also throws ClusterError 'denied'. */
+export function parseBuild(json: string, caller: Identity): AdmitRequest {
+  const request = parseRequest(json, buildRequestSchema, 'build', maxLength);
+  needAction(caller, { service: request.spec.name, action: 'deploy', by: '' });
+  return { ...request, isOperator: caller.role === 'operator' };
+}
+
+/** The first message of RunBuild. */
+export const buildTicketSchema = z.object({ service: serviceNameSchema, id: buildIdSchema });
 
 const labelKey = z.string().regex(specPatterns.labelKey);
 const labelValue = z.string().regex(specPatterns.labelValue);

@@ -1,11 +1,13 @@
 /** Tests the calls about services against real gRPC servers: rights, audit entries, failover and older nodes. */
 import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest';
 import { auditInMemory } from '../../test/support/audit.ts';
+import { shopSpec } from '../../test/support/fake-services.ts';
 import { createFixture, type Fixture, fakeReport, leading, tlsFor } from '../../test/support/grpc-fixture.ts';
 import { fakeStatus } from '../client/testing/documents.ts';
 import { fakeDeployment, fakeServiceDetail, fakeServices } from '../client/testing/services.ts';
 import { ClusterError } from '../errors.ts';
 import type { AuditEvent } from '../host/audit/line.ts';
+import type { BuildOrder } from '../ports/builds.ts';
 import type { InstanceCommand, InstanceCommands, ServiceAgent } from '../services/messages.ts';
 import { createKeyPair, sealSecret } from '../services/secrets/seal.ts';
 import { GrpcClientPool } from './client-pool.ts';
@@ -196,6 +198,21 @@ it("the leader's commands and their results lose no field, and the audit log get
     Required<InstanceCommands[C]['result']>,
   ];
   const chain = '-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n';
+  const order: Required<BuildOrder> = {
+    id: hash.slice(0, 16),
+    spec: shopSpec('1', { v: 2, built: { arch: 'x64', output: 'dist', node: true } }),
+    recipe: {
+      script: 'make PASSWORD=hunter2',
+      output: 'dist',
+      node: '22',
+      secrets: ['TOKEN'],
+      timeoutMs: 1,
+      memoryBytes: 1,
+    },
+    source: hash,
+    hosts: [{ nodeId: 'n1', arch: 'x64', node: '22.1.0', python: '3.13.5' }],
+    bytesMax: 1,
+  };
   const samples: { [C in Exclude<InstanceCommand, 'inspect'>]: Sample<C> } = {
     report: [
       {},
@@ -256,7 +273,13 @@ it("the leader's commands and their results lose no field, and the audit log get
       },
     ],
     stage: [
-      { release: hash, from: { nodeId: 'n2', address: 'n2:1' }, timeoutMs: 1, builtAt: '2026-01-01T00:00:00.000Z' },
+      {
+        release: hash,
+        from: { nodeId: 'n2', address: 'n2:1' },
+        timeoutMs: 1,
+        builtAt: '2026-01-01T00:00:00.000Z',
+        asUpload: true,
+      },
       { bytesTransferred: 1 },
     ],
     hold: [{ ...fence, held: true, drainMs: 5000 }, null],
@@ -302,6 +325,8 @@ it("the leader's commands and their results lose no field, and the audit log get
     startRun: [{ epoch: 3, id: hash.slice(0, 16), schedule: 'cleanup', timeoutMs: 1 }, null],
     stopRun: [{ epoch: 3, id: hash.slice(0, 16) }, null],
     run: [{ id: hash.slice(0, 16) }, { state: 'failed', why: 'not started', durationMs: 0, notStarted: true }],
+    prepareBuild: [{ epoch: 3, order, secrets: revision }, null],
+    buildResult: [{ id: order.id }, { release: hash }],
     remove: [{ epoch: 3, keepData: true }, null],
   };
   const events: AuditEvent[] = [];
@@ -314,7 +339,8 @@ it("the leader's commands and their results lose no field, and the audit log get
   }
   const log = events.map(({ what }) => what).join('\n');
   expect(log).toContain(`storeSecrets {"epoch":3,"revision":"${revision}","names":["TOKEN"]}`);
-  for (const absent of [key, secret.box.slice(0, 20), ': job ', 'BEGIN CERTIFICATE']) expect(log).not.toContain(absent);
+  for (const absent of [key, secret.box.slice(0, 20), ': job ', 'BEGIN CERTIFICATE', 'hunter2'])
+    expect(log).not.toContain(absent);
 });
 
 it("a deployment's call survives when an update closes its connection to the node", async () => {

@@ -279,6 +279,8 @@ function createServiceControl(
         if ((await store.txn([unchanged], [definitionOp(created)])) > 0) return;
       }
     },
+    admitBuild: () => Promise.reject(new ClusterError('refused', 'this leader does not admit builds')),
+    finishBuild: () => Promise.reject(new ClusterError('refused', 'this leader does not admit builds')),
     plan: (request) => withAdoptions(request.service, () => planDeployment(deps, certificates, request)),
     start: (request) =>
       withAdoptions(request.service, () => deployerOf(request.service).start(request)).then(storedForm),

@@ -8,6 +8,7 @@ import { isBuildHash, isHashPrefix } from '../base/build-hash.ts';
 import type { UpdateSummary } from '../cluster/control/control-api.ts';
 import type { UpdateRecord } from '../cluster/update/record.ts';
 import type { Refusal } from '../cluster/update/request.ts';
+import type { BuildAdmission } from '../ports/builds.ts';
 import type { Deployment, RotationTiming } from '../ports/deployment.ts';
 import type { ReleaseRef } from '../ports/release-info.ts';
 import type {
@@ -23,6 +24,7 @@ import type {
 import type { Failure } from '../rollout/record.ts';
 import { partNameSchema, progressSchema, secretNameSchema, serviceNameSchema } from '../services/messages.ts';
 import { isSealedSecret, maxSecrets } from '../services/secrets/format.ts';
+import type { AdmitRequest, FinishedBuild } from './builds/api.ts';
 import type { CertificateView, DomainsChange, DomainsView } from './domains/certificates/api.ts';
 import type { ScheduleRequest } from './schedules/api.ts';
 
@@ -237,6 +239,8 @@ export interface ServiceView {
   urls?: string[];
   /** Absent if it has no domain with HTTPS. */
   certificates?: (CertificateView & { domain: string })[];
+  /** The Debian packages that the committed release needs on its hosts. Absent without any. */
+  packages?: string[];
   /** It was stopped with `claudecluster stop`. */
   stopped: boolean;
   /** The nodes that run it or should. */
@@ -277,8 +281,8 @@ export const stagingViewSchema = z.object({
 export type StagingView = z.infer<typeof stagingViewSchema>;
 
 /**
- * All methods throw ClusterError. Only the leader serves `plan`, `start`, `staging`, `recipients`, `changeSchedule` and
- * `changeDomains`; other voters throw 'not-leader'.
+ * All methods throw ClusterError. Only the leader serves `admitBuild`, `finishBuild`, `plan`, `start`, `staging`,
+ * `recipients`, `changeSchedule` and `changeDomains`; other voters throw 'not-leader'.
  */
 export interface ServiceControl {
   list(): Promise<ServiceView[]>;
@@ -286,6 +290,10 @@ export interface ServiceControl {
   show(name: string): Promise<ServiceDetail>;
   /** Lets deployers deploy a service of this name. Repeating it has no effect. */
   create(name: string, by: string): Promise<void>;
+  /** Throws 'refused' if a deployment of the release would be refused. */
+  admitBuild(request: AdmitRequest): Promise<BuildAdmission>;
+  /** Returns the release to deploy, which the leader then has. It may be that of an equal build that finished first. */
+  finishBuild(build: FinishedBuild): Promise<{ release: string }>;
   plan(request: DeployRequest): Promise<DeployPlan>;
   /** Throws 'refused' or 'update-running'. */
   start(request: DeployRequest): Promise<UpdateRecord>;

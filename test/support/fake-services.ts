@@ -9,6 +9,7 @@ import { createDeployments } from '../../src/deploy/deployments.ts';
 import type { DeployPlan, DeployRequest } from '../../src/deploy/service-api.ts';
 import { ClusterError } from '../../src/errors.ts';
 import type { TrialView } from '../../src/ports/agent.ts';
+import type { BuildOrder } from '../../src/ports/builds.ts';
 import type { Clock } from '../../src/ports/clock.ts';
 import type { Logger } from '../../src/ports/logger.ts';
 import type { NodeInfo } from '../../src/ports/membership.ts';
@@ -107,6 +108,8 @@ class FakeHost {
   readonly jobs = new Map<string, JobStatus & { kind: JobKind; secrets?: string }>();
   /** By id. A run lasts until the test ends it. */
   readonly runs = new Map<string, RunStatus>();
+  /** By id. A build has a release once the test has run it. */
+  readonly builds = new Map<string, { order: BuildOrder; secrets: string; release?: string }>();
   readonly instances = new Map<string, Instance>();
   /** The digests of each stored revision. */
   private readonly digests = new Map<string, [string, string][]>();
@@ -227,6 +230,12 @@ class FakeHost {
         if (this.runs.get(id)?.state === 'running') this.runs.set(id, { state: 'failed', why: 'stopped' });
       },
       run: ({ id }) => this.runs.get(id) ?? { state: 'none', why: '' },
+      prepareBuild: ({ order, secrets }) => this.builds.set(order.id, { order, secrets }),
+      buildResult: ({ id }) => {
+        const release = this.builds.get(id)?.release;
+        if (release === undefined) throw new ClusterError('not-found', `there is no finished build ${id}`);
+        return { release };
+      },
       hostKey: () => ({ publicKey: this.publicKey }),
       storeSecrets: ({ sealed }) => {
         const missing = sealed.secrets.filter((secret) => !(this.publicKey in secret.keys)).map(({ name }) => name);
@@ -464,8 +473,8 @@ export function processSpec(more: Partial<ProcessSpec> = {}): ProcessSpec {
   return { run: ['work'], count: 1, env: {}, health: { kind: 'process' }, limits: {}, stopMs: 1_000, ...more };
 }
 
-function releaseOf(version: string, more: Partial<ServiceSpec>): ServiceRelease {
-  const spec: ServiceSpec = {
+export function shopSpec(version: string, more: Partial<ServiceSpec> = {}): ServiceSpec {
+  return {
     v: 1,
     name: 'shop',
     version,
@@ -482,6 +491,10 @@ function releaseOf(version: string, more: Partial<ServiceSpec>): ServiceRelease 
     limits: {},
     ...more,
   };
+}
+
+function releaseOf(version: string, more: Partial<ServiceSpec>): ServiceRelease {
+  const spec = shopSpec(version, more);
   const buildHash = createHash('sha256').update(JSON.stringify(spec)).digest('hex');
   return {
     spec,

@@ -208,6 +208,8 @@ export async function createFixture(): Promise<Fixture> {
           changeDomains: no,
           schedules: no,
           changeSchedule: no,
+          admitBuild: no,
+          finishBuild: no,
           ...options.services,
         },
         addressOf: options.addressOf ?? (async () => null),

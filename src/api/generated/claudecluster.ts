@@ -3,6 +3,8 @@ import type { MessageTypeDefinition } from '@grpc/proto-loader';
 
 import type { AgentServiceClient as _claudecluster_v1_AgentServiceClient, AgentServiceDefinition as _claudecluster_v1_AgentServiceDefinition } from './claudecluster/v1/AgentService.ts';
 import type { ApproveRequestInput as _claudecluster_v1_ApproveRequestInput, ApproveRequestMessage as _claudecluster_v1_ApproveRequestMessage } from './claudecluster/v1/ApproveRequest.ts';
+import type { BuildEventInput as _claudecluster_v1_BuildEventInput, BuildEventMessage as _claudecluster_v1_BuildEventMessage } from './claudecluster/v1/BuildEvent.ts';
+import type { BuildInputInput as _claudecluster_v1_BuildInputInput, BuildInputMessage as _claudecluster_v1_BuildInputMessage } from './claudecluster/v1/BuildInput.ts';
 import type { ClusterServiceClient as _claudecluster_v1_ClusterServiceClient, ClusterServiceDefinition as _claudecluster_v1_ClusterServiceDefinition } from './claudecluster/v1/ClusterService.ts';
 import type { ControlRequestInput as _claudecluster_v1_ControlRequestInput, ControlRequestMessage as _claudecluster_v1_ControlRequestMessage } from './claudecluster/v1/ControlRequest.ts';
 import type { CreateServiceRequestInput as _claudecluster_v1_CreateServiceRequestInput, CreateServiceRequestMessage as _claudecluster_v1_CreateServiceRequestMessage } from './claudecluster/v1/CreateServiceRequest.ts';
@@ -44,6 +46,8 @@ export interface ProtoGrpcType {
        */
       AgentService: SubtypeConstructor<typeof grpc.Client, _claudecluster_v1_AgentServiceClient> & { service: _claudecluster_v1_AgentServiceDefinition }
       ApproveRequest: MessageTypeDefinition<_claudecluster_v1_ApproveRequestInput, _claudecluster_v1_ApproveRequestMessage>
+      BuildEvent: MessageTypeDefinition<_claudecluster_v1_BuildEventInput, _claudecluster_v1_BuildEventMessage>
+      BuildInput: MessageTypeDefinition<_claudecluster_v1_BuildInputInput, _claudecluster_v1_BuildInputMessage>
       /**
        * Serves the CLI and the MCP server on every voter. If a call needs the leader, the error names the leader.
        */

@@ -2,6 +2,8 @@
 
 import type * as grpc from '@grpc/grpc-js'
 import type { MethodDefinition } from '@grpc/proto-loader'
+import type { BuildEventInput as _claudecluster_v1_BuildEventInput, BuildEventMessage as _claudecluster_v1_BuildEventMessage } from '../../claudecluster/v1/BuildEvent.ts';
+import type { BuildInputInput as _claudecluster_v1_BuildInputInput, BuildInputMessage as _claudecluster_v1_BuildInputMessage } from '../../claudecluster/v1/BuildInput.ts';
 import type { DocumentInput as _claudecluster_v1_DocumentInput, DocumentMessage as _claudecluster_v1_DocumentMessage } from '../../claudecluster/v1/Document.ts';
 import type { DrainReplyInput as _claudecluster_v1_DrainReplyInput, DrainReplyMessage as _claudecluster_v1_DrainReplyMessage } from '../../claudecluster/v1/DrainReply.ts';
 import type { DrainRequestInput as _claudecluster_v1_DrainRequestInput, DrainRequestMessage as _claudecluster_v1_DrainRequestMessage } from '../../claudecluster/v1/DrainRequest.ts';
@@ -127,6 +129,19 @@ export interface AgentServiceClient extends grpc.Client {
   reportInstance(argument: _claudecluster_v1_ServiceRequestInput, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
   
   /**
+   * From protocol 4. Runs a build that the leader has admitted: the client uploads the source, and reads the output and
+   * the result. Roles: operator, deployer, and an app-deployer of that service. The build ends with the call.
+   */
+  RunBuild(metadata: grpc.Metadata, options?: grpc.CallOptions): grpc.ClientDuplexStream<_claudecluster_v1_BuildInputInput, _claudecluster_v1_BuildEventMessage>;
+  RunBuild(options?: grpc.CallOptions): grpc.ClientDuplexStream<_claudecluster_v1_BuildInputInput, _claudecluster_v1_BuildEventMessage>;
+  /**
+   * From protocol 4. Runs a build that the leader has admitted: the client uploads the source, and reads the output and
+   * the result. Roles: operator, deployer, and an app-deployer of that service. The build ends with the call.
+   */
+  runBuild(metadata: grpc.Metadata, options?: grpc.CallOptions): grpc.ClientDuplexStream<_claudecluster_v1_BuildInputInput, _claudecluster_v1_BuildEventMessage>;
+  runBuild(options?: grpc.CallOptions): grpc.ClientDuplexStream<_claudecluster_v1_BuildInputInput, _claudecluster_v1_BuildEventMessage>;
+  
+  /**
    * From protocol 4. Runs a one-off command in a service's committed release. Role: operator. Unless it is detached, the
    * command ends with the call. The client sends input after `started`, and closes its side after `status`.
    */
@@ -208,6 +223,12 @@ export interface AgentServiceHandlers extends grpc.UntypedServiceImplementation 
   ReportInstance: grpc.handleUnaryCall<_claudecluster_v1_ServiceRequestMessage, _claudecluster_v1_DocumentInput>;
   
   /**
+   * From protocol 4. Runs a build that the leader has admitted: the client uploads the source, and reads the output and
+   * the result. Roles: operator, deployer, and an app-deployer of that service. The build ends with the call.
+   */
+  RunBuild: grpc.handleBidiStreamingCall<_claudecluster_v1_BuildInputMessage, _claudecluster_v1_BuildEventInput>;
+  
+  /**
    * From protocol 4. Runs a one-off command in a service's committed release. Role: operator. Unless it is detached, the
    * command ends with the call. The client sends input after `started`, and closes its side after `status`.
    */
@@ -234,6 +255,7 @@ export interface AgentServiceDefinition extends grpc.ServiceDefinition {
   ListChanges: MethodDefinition<_claudecluster_v1_ListRequestInput, _claudecluster_v1_DocumentInput, _claudecluster_v1_ListRequestMessage, _claudecluster_v1_DocumentMessage>
   ReadServiceLog: MethodDefinition<_claudecluster_v1_DocumentInput, _claudecluster_v1_DocumentInput, _claudecluster_v1_DocumentMessage, _claudecluster_v1_DocumentMessage>
   ReportInstance: MethodDefinition<_claudecluster_v1_ServiceRequestInput, _claudecluster_v1_DocumentInput, _claudecluster_v1_ServiceRequestMessage, _claudecluster_v1_DocumentMessage>
+  RunBuild: MethodDefinition<_claudecluster_v1_BuildInputInput, _claudecluster_v1_BuildEventInput, _claudecluster_v1_BuildInputMessage, _claudecluster_v1_BuildEventMessage>
   RunCommand: MethodDefinition<_claudecluster_v1_RunInputInput, _claudecluster_v1_RunEventInput, _claudecluster_v1_RunInputMessage, _claudecluster_v1_RunEventMessage>
   Transfer: MethodDefinition<_claudecluster_v1_TransferChunkInput, _claudecluster_v1_TransferChunkInput, _claudecluster_v1_TransferChunkMessage, _claudecluster_v1_TransferChunkMessage>
   TransferService: MethodDefinition<_claudecluster_v1_TransferChunkInput, _claudecluster_v1_TransferChunkInput, _claudecluster_v1_TransferChunkMessage, _claudecluster_v1_TransferChunkMessage>

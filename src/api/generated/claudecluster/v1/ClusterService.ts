@@ -20,6 +20,23 @@ import type { WatchRequestInput as _claudecluster_v1_WatchRequestInput, WatchReq
  * Serves the CLI and the MCP server on every voter. If a call needs the leader, the error names the leader.
  */
 export interface ClusterServiceClient extends grpc.Client {
+  /**
+   * From protocol 4. Names a release to reuse, or the host that builds (BuildRequest and BuildAdmission in
+   * src/ports/builds.ts). Only the leader answers.
+   */
+  AdmitBuild(argument: _claudecluster_v1_DocumentInput, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  AdmitBuild(argument: _claudecluster_v1_DocumentInput, metadata: grpc.Metadata, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  AdmitBuild(argument: _claudecluster_v1_DocumentInput, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  AdmitBuild(argument: _claudecluster_v1_DocumentInput, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  /**
+   * From protocol 4. Names a release to reuse, or the host that builds (BuildRequest and BuildAdmission in
+   * src/ports/builds.ts). Only the leader answers.
+   */
+  admitBuild(argument: _claudecluster_v1_DocumentInput, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  admitBuild(argument: _claudecluster_v1_DocumentInput, metadata: grpc.Metadata, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  admitBuild(argument: _claudecluster_v1_DocumentInput, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  admitBuild(argument: _claudecluster_v1_DocumentInput, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  
   ApproveNode(argument: _claudecluster_v1_ApproveRequestInput, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
   ApproveNode(argument: _claudecluster_v1_ApproveRequestInput, metadata: grpc.Metadata, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
   ApproveNode(argument: _claudecluster_v1_ApproveRequestInput, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
@@ -144,6 +161,21 @@ export interface ClusterServiceClient extends grpc.Client {
   createService(argument: _claudecluster_v1_CreateServiceRequestInput, metadata: grpc.Metadata, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
   createService(argument: _claudecluster_v1_CreateServiceRequestInput, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
   createService(argument: _claudecluster_v1_CreateServiceRequestInput, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  
+  /**
+   * From protocol 4. The leader fetches and checks the release of a build. The request: {service, id, nodeId}.
+   */
+  FinishBuild(argument: _claudecluster_v1_DocumentInput, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  FinishBuild(argument: _claudecluster_v1_DocumentInput, metadata: grpc.Metadata, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  FinishBuild(argument: _claudecluster_v1_DocumentInput, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  FinishBuild(argument: _claudecluster_v1_DocumentInput, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  /**
+   * From protocol 4. The leader fetches and checks the release of a build. The request: {service, id, nodeId}.
+   */
+  finishBuild(argument: _claudecluster_v1_DocumentInput, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  finishBuild(argument: _claudecluster_v1_DocumentInput, metadata: grpc.Metadata, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  finishBuild(argument: _claudecluster_v1_DocumentInput, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  finishBuild(argument: _claudecluster_v1_DocumentInput, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
   
   GetService(argument: _claudecluster_v1_ServiceRequestInput, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
   GetService(argument: _claudecluster_v1_ServiceRequestInput, metadata: grpc.Metadata, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
@@ -469,6 +501,12 @@ export interface ClusterServiceClient extends grpc.Client {
  * Serves the CLI and the MCP server on every voter. If a call needs the leader, the error names the leader.
  */
 export interface ClusterServiceHandlers extends grpc.UntypedServiceImplementation {
+  /**
+   * From protocol 4. Names a release to reuse, or the host that builds (BuildRequest and BuildAdmission in
+   * src/ports/builds.ts). Only the leader answers.
+   */
+  AdmitBuild: grpc.handleUnaryCall<_claudecluster_v1_DocumentMessage, _claudecluster_v1_DocumentInput>;
+  
   ApproveNode: grpc.handleUnaryCall<_claudecluster_v1_ApproveRequestMessage, _claudecluster_v1_DocumentInput>;
   
   /**
@@ -508,6 +546,11 @@ export interface ClusterServiceHandlers extends grpc.UntypedServiceImplementatio
   ControlUpdate: grpc.handleUnaryCall<_claudecluster_v1_ControlRequestMessage, _claudecluster_v1_DocumentInput>;
   
   CreateService: grpc.handleUnaryCall<_claudecluster_v1_CreateServiceRequestMessage, _claudecluster_v1_DocumentInput>;
+  
+  /**
+   * From protocol 4. The leader fetches and checks the release of a build. The request: {service, id, nodeId}.
+   */
+  FinishBuild: grpc.handleUnaryCall<_claudecluster_v1_DocumentMessage, _claudecluster_v1_DocumentInput>;
   
   GetService: grpc.handleUnaryCall<_claudecluster_v1_ServiceRequestMessage, _claudecluster_v1_DocumentInput>;
   
@@ -615,6 +658,7 @@ export interface ClusterServiceHandlers extends grpc.UntypedServiceImplementatio
 }
 
 export interface ClusterServiceDefinition extends grpc.ServiceDefinition {
+  AdmitBuild: MethodDefinition<_claudecluster_v1_DocumentInput, _claudecluster_v1_DocumentInput, _claudecluster_v1_DocumentMessage, _claudecluster_v1_DocumentMessage>
   ApproveNode: MethodDefinition<_claudecluster_v1_ApproveRequestInput, _claudecluster_v1_DocumentInput, _claudecluster_v1_ApproveRequestMessage, _claudecluster_v1_DocumentMessage>
   ChangeDomains: MethodDefinition<_claudecluster_v1_DocumentInput, _claudecluster_v1_DocumentInput, _claudecluster_v1_DocumentMessage, _claudecluster_v1_DocumentMessage>
   ChangeLabels: MethodDefinition<_claudecluster_v1_DocumentInput, _claudecluster_v1_DocumentInput, _claudecluster_v1_DocumentMessage, _claudecluster_v1_DocumentMessage>
@@ -624,6 +668,7 @@ export interface ClusterServiceDefinition extends grpc.ServiceDefinition {
   CheckCertificate: MethodDefinition<_claudecluster_v1_DocumentInput, _claudecluster_v1_DocumentInput, _claudecluster_v1_DocumentMessage, _claudecluster_v1_DocumentMessage>
   ControlUpdate: MethodDefinition<_claudecluster_v1_ControlRequestInput, _claudecluster_v1_DocumentInput, _claudecluster_v1_ControlRequestMessage, _claudecluster_v1_DocumentMessage>
   CreateService: MethodDefinition<_claudecluster_v1_CreateServiceRequestInput, _claudecluster_v1_DocumentInput, _claudecluster_v1_CreateServiceRequestMessage, _claudecluster_v1_DocumentMessage>
+  FinishBuild: MethodDefinition<_claudecluster_v1_DocumentInput, _claudecluster_v1_DocumentInput, _claudecluster_v1_DocumentMessage, _claudecluster_v1_DocumentMessage>
   GetService: MethodDefinition<_claudecluster_v1_ServiceRequestInput, _claudecluster_v1_DocumentInput, _claudecluster_v1_ServiceRequestMessage, _claudecluster_v1_DocumentMessage>
   GetStaging: MethodDefinition<_claudecluster_v1_ServiceRequestInput, _claudecluster_v1_DocumentInput, _claudecluster_v1_ServiceRequestMessage, _claudecluster_v1_DocumentMessage>
   GetStatus: MethodDefinition<_claudecluster_v1_StatusRequestInput, _claudecluster_v1_DocumentInput, _claudecluster_v1_StatusRequestMessage, _claudecluster_v1_DocumentMessage>

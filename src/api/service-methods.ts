@@ -1,0 +1,218 @@
+import { checkServiceName } from '../base/service-names.ts';
+import { finishedBuildSchema } from '../deploy/builds/api.ts';
+import { domainsChangeSchema } from '../deploy/domains/certificates/api.ts';
+import { scheduleRequestSchema } from '../deploy/schedules/api.ts';
+import type { ServiceControl } from '../deploy/service-api.ts';
+import * as describe from './audit-texts.ts';
+import * as documents from './documents.ts';
+import { userRoles } from './identity.ts';
+import {
+  allButNodes,
+  asJson,
+  deployers,
+  everyone,
+  hourMs,
+  ignore,
+  noFields,
+  operators,
+  preflightMs,
+  queryMs,
+  serviceDeployers,
+  type Table,
+} from './method-row.ts';
+import type { Proto } from './proto.ts';
+import { parseRequest } from './request-checks.ts';
+import * as requests from './requests.ts';
+import { domainsFor, mayUseService, needService } from './service-rights.ts';
+
+export type ServicePorts = { [P in keyof ServiceControl as `services.${P}`]: ServiceControl[P] };
+
+/** The leader may have to fetch a whole release before it answers. */
+const buildCallMs = hourMs / 2;
+
+export const serviceMethods = {
+  ListServices: {
+    port: 'services.list',
+    roles: everyone,
+    page: true,
+    audit: 'read-only',
+    timeoutMs: queryMs,
+    needsServices: true,
+    send: noFields,
+    serve: async (_, { services, caller }) => (await services.list()).filter(({ name }) => mayUseService(caller, name)),
+    reply: documents.readServiceViews,
+  },
+  GetService: {
+    port: 'services.show',
+    roles: everyone,
+    page: true,
+    audit: 'read-only',
+    timeoutMs: queryMs,
+    needsServices: true,
+    send: (service) => ({ service }),
+    serve: ({ service }, { services, caller }) => services.show(needService(caller, checkServiceName(service))),
+    reply: documents.readServiceDetail,
+  },
+  CreateService: {
+    port: 'services.create',
+    roles: operators,
+    audit: ({ service }) => ({ what: `service ${service}: create` }),
+    timeoutMs: queryMs,
+    needsServices: true,
+    send: (service, by) => ({ service, by }),
+    serve: ({ service, by }, { services, caller }) =>
+      services.create(checkServiceName(service), requests.recordedBy(caller, by)),
+    reply: ignore,
+  },
+  AdmitBuild: {
+    port: 'services.admitBuild',
+    roles: serviceDeployers,
+    audit: describe.buildAdmission,
+    timeoutMs: buildCallMs,
+    needsServices: true,
+    send: asJson,
+    serve: ({ json }, { services, caller }) => services.admitBuild(requests.parseBuild(json, caller)),
+    reply: documents.readBuildAdmission,
+  },
+  FinishBuild: {
+    port: 'services.finishBuild',
+    roles: serviceDeployers,
+    audit: describe.buildEnd,
+    timeoutMs: buildCallMs,
+    needsServices: true,
+    send: asJson,
+    serve({ json }, { services, caller }) {
+      const build = parseRequest(json, finishedBuildSchema, 'build');
+      needService(caller, build.service);
+      return services.finishBuild(build);
+    },
+    reply: documents.readBuiltRelease,
+  },
+  PlanDeployment: {
+    port: 'services.plan',
+    roles: serviceDeployers,
+    audit: 'read-only',
+    timeoutMs: preflightMs,
+    needsServices: true,
+    send: asJson,
+    serve: ({ json }, { services, caller }) => services.plan(requests.parseDeployment(json, caller)),
+    reply: documents.readDeployPlan,
+  },
+  StartDeployment: {
+    port: 'services.start',
+    roles: serviceDeployers,
+    audit: describe.deployment,
+    timeoutMs: preflightMs,
+    delivery: 'once',
+    ifLost: ({ service }) =>
+      `check with \`claudecluster services show ${service}\` whether the deployment started before you try again`,
+    needsServices: true,
+    send: asJson,
+    serve: ({ json }, { services, caller }) => services.start(requests.parseDeployment(json, caller)),
+    reply: documents.readUpdateRecord,
+  },
+  GetStaging: {
+    port: 'services.staging',
+    roles: allButNodes,
+    audit: 'read-only',
+    timeoutMs: queryMs,
+    send: (service) => ({ service }),
+    serve: ({ service }, { services, caller }) => services.staging(needService(caller, checkServiceName(service))),
+    reply: documents.readStaging,
+  },
+  ListSecrets: {
+    port: 'services.secrets',
+    roles: deployers,
+    audit: 'read-only',
+    timeoutMs: queryMs,
+    needsServices: true,
+    send: (service) => ({ service }),
+    serve: ({ service }, { services }) => services.secrets(checkServiceName(service)),
+    reply: documents.readSecretsView,
+  },
+  ListRecipients: {
+    port: 'services.recipients',
+    roles: operators,
+    audit: 'read-only',
+    timeoutMs: preflightMs,
+    needsServices: true,
+    send: (service, hosts) => asJson({ service, hosts }),
+    serve({ json }, { services }) {
+      const { service, hosts } = parseRequest(json, requests.recipientsSchema, 'recipients', requests.maxLength);
+      return services.recipients(service, hosts);
+    },
+    reply: documents.readRecipients,
+  },
+  ListLabels: {
+    port: 'services.labels',
+    roles: userRoles,
+    audit: 'read-only',
+    timeoutMs: queryMs,
+    needsServices: true,
+    send: noFields,
+    serve: (_, { services }) => services.labels(),
+    // A node or a label may have the name of a redacted field.
+    unredacted: true,
+    reply: documents.readLabelsByNode,
+  },
+  ChangeLabels: {
+    port: 'services.label',
+    roles: operators,
+    audit: describe.labelChange,
+    timeoutMs: queryMs,
+    needsServices: true,
+    send: (nodeId, changes) => asJson({ nodeId, changes }),
+    serve({ json }, { services }) {
+      const { nodeId, changes } = parseRequest(json, requests.labelChangeSchema, 'label');
+      return services.label(nodeId, changes);
+    },
+    reply: documents.readLabels,
+  },
+  ListDomains: {
+    port: 'services.domains',
+    roles: allButNodes,
+    page: true,
+    audit: 'read-only',
+    timeoutMs: queryMs,
+    needsServices: true,
+    send: noFields,
+    serve: async (_, { services, caller }) => domainsFor(caller, await services.domains()),
+    reply: documents.readDomains,
+  },
+  ChangeDomains: {
+    port: 'services.changeDomains',
+    roles: operators,
+    audit: describe.domainsChange,
+    timeoutMs: preflightMs,
+    delivery: 'once',
+    ifLost: () => 'check with `claudecluster domains` whether the change was made before you try again',
+    needsServices: true,
+    send: asJson,
+    serve: ({ json }, { services }) =>
+      services.changeDomains(parseRequest(json, domainsChangeSchema, 'domains', requests.maxLength)),
+    reply: ignore,
+  },
+  ListSchedules: {
+    port: 'services.schedules',
+    roles: everyone,
+    audit: 'read-only',
+    timeoutMs: queryMs,
+    needsServices: true,
+    send: (service) => ({ service }),
+    serve: ({ service }, { services, caller }) => services.schedules(needService(caller, checkServiceName(service))),
+    reply: documents.readScheduleViews,
+  },
+  ChangeSchedule: {
+    port: 'services.changeSchedule',
+    roles: deployers,
+    audit: describe.scheduleChange,
+    timeoutMs: preflightMs,
+    needsServices: true,
+    send: asJson,
+    serve({ json }, { services, caller }) {
+      const request = parseRequest(json, scheduleRequestSchema, 'schedule');
+      return services.changeSchedule({ ...request, by: requests.recordedBy(caller, request.by) });
+    },
+    reply: documents.readScheduleView,
+  },
+} satisfies Partial<Table<Proto['cluster'], ServicePorts, { services: ServiceControl }>>;

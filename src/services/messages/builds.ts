@@ -1,0 +1,63 @@
+/** The schemas of the types in ports/builds.ts. */
+import { z } from 'zod';
+import { nodeIdPattern } from '../../base/address.ts';
+import type { BuildOrder, BuildRecipe, BuildRequest, BuildResult } from '../../ports/builds.ts';
+import { isDataPath } from '../../release/service-spec.ts';
+import { maxSecrets } from '../secrets/format.ts';
+import { count, hash, secretNameSchema, sentence, specSchema } from './fields.ts';
+
+export const recipeLimits = { scriptLength: 16 * 1024, timeoutMs: 24 * 3_600_000 } as const;
+/** A `BuildOrder` names at most this many hosts. */
+export const platformsMax = 32;
+
+/** It names a unit and a directory on the build host. */
+export const buildIdSchema = z.string().regex(/^[0-9a-f]{16}$/, '16 lower-case hex digits');
+
+/** An unknown setting is refused, because the caller relies on its effect. */
+const recipe: z.ZodType<BuildRecipe> = z.strictObject({
+  script: z
+    .string()
+    .min(1)
+    .max(recipeLimits.scriptLength)
+    .refine((text) => !text.includes('\0'), 'no NUL character'),
+  output: z.string().refine(isDataPath, 'a relative path inside the source').exactOptional(),
+  node: z
+    .string()
+    .regex(/^[ -~]{1,200}$/, 'a version or a range of Node.js')
+    .exactOptional(),
+  secrets: z.array(secretNameSchema).max(maxSecrets),
+  timeoutMs: z.int().min(1).max(recipeLimits.timeoutMs),
+  memoryBytes: z.int().positive().exactOptional(),
+});
+
+export const buildRequestSchema: z.ZodType<BuildRequest> = z.object({
+  spec: specSchema.refine(
+    ({ built, dataDirectories }) => built === undefined && dataDirectories === undefined,
+    'a manifest without `built` and `dataDirectories`',
+  ),
+  recipe,
+  source: hash,
+  rebuild: z.boolean().exactOptional(),
+});
+
+const version = z.string().max(100);
+const buildTarget = z.object({
+  nodeId: z.string().regex(nodeIdPattern),
+  arch: version,
+  node: version.exactOptional(),
+  python: version.exactOptional(),
+});
+
+export const buildOrderSchema: z.ZodType<BuildOrder> = z.object({
+  id: buildIdSchema,
+  spec: specSchema,
+  recipe,
+  source: hash,
+  hosts: z.array(buildTarget).max(platformsMax),
+  bytesMax: count,
+});
+
+export const buildResultSchema: z.ZodType<BuildResult> = z.object({
+  release: hash,
+  notes: z.array(sentence).transform((notes) => notes.slice(0, 100)),
+});

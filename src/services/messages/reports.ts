@@ -1,0 +1,243 @@
+/** What a node tells the leader about an instance, its host, a release and a job. */
+import { z } from 'zod';
+import type { TrialView } from '../../ports/agent.ts';
+import { type Adoption, instanceStates } from '../../ports/services.ts';
+import { maxSecrets } from '../secrets/format.ts';
+
+import {
+  amount,
+  clipped,
+  count,
+  hash,
+  hashOrNone,
+  progressSchema,
+  releaseRef,
+  revision,
+  secretNameSchema,
+  sentence,
+  specSchema,
+  tail,
+  word,
+} from './fields.ts';
+
+/** One `inspect` compares a release with at most this many others. */
+export const maxCompared = 4;
+
+/** A cause of failure that does not count against a release. */
+const externalCause = z.object({
+  code: z.enum(['daemon-away', 'leader-away', 'reboot', 'disk-full', 'port-taken', 'missing-variable', 'by-hand']),
+  /** What the host saw, and what to do about it. */
+  seen: sentence,
+  next: sentence,
+});
+export type ExternalCause = z.infer<typeof externalCause>;
+
+const trial: z.ZodType<TrialView> = z.object({
+  updateId: word,
+  release: hashOrNone,
+  knownGood: hashOrNone,
+  epoch: count,
+  switched: z.boolean(),
+  bootsUsed: count,
+  bootsMax: count,
+  healthyInMs: z.number().nullable(),
+  commitInMs: z.number(),
+  spared: count.exactOptional(),
+  replaced: z
+    .array(word)
+    .transform((all) => all.slice(-100))
+    .exactOptional(),
+});
+
+/** A `RollbackView`, with what the host knows about the cause. */
+const rollback = z.object({
+  updateId: word,
+  release: hashOrNone,
+  knownGood: hashOrNone,
+  cause: word,
+  why: sentence,
+  exitCode: z.int().nullable(),
+  signal: word.nullable(),
+  logTail: tail,
+  at: word,
+  /** null: nothing on the host explains the failure. */
+  excuse: externalCause.nullable(),
+  /** How many times the release was started. */
+  starts: count,
+  /** The last failed health check, or '' if there was none. */
+  lastCheck: sentence,
+  /** The host has not hashed the release since the rollback, so it must not be blamed yet. */
+  verifying: z.literal(true).exactOptional(),
+  /** How the host's copy differed. It is not in `excuse`, because released leaders refuse an unknown code. */
+  damage: sentence.exactOptional(),
+});
+export type ServiceRollback = z.infer<typeof rollback>;
+
+/** What a host answers to load balancers. */
+const rotation = z.object({
+  state: z.enum(['in', 'draining', 'out']),
+  /** How long it has had this state, ms. */
+  forMs: amount,
+  /** Whether the host has `services.listen`, and whether anything asked about this service in the last minute. */
+  listens: z.boolean(),
+  asked: z.boolean(),
+});
+export type Rotation = z.infer<typeof rotation>;
+
+const adoption: z.ZodType<Adoption> = z.object({
+  unit: clipped(256),
+  code: sentence,
+  user: word,
+  asRoot: z.boolean(),
+  original: hashOrNone,
+  bypassed: sentence.exactOptional(),
+});
+
+/** The process of `web` beside the one that serves: the new one before the switch, and the old one after it. */
+const beside = z.object({
+  release: hash,
+  secrets: revision,
+  /** The deployment that started it, or '' if it has served. */
+  updateId: word,
+  incarnation: word,
+  state: z.enum(instanceStates),
+  reason: sentence,
+  /** Since it was first asked to start, ms. */
+  forMs: amount,
+  /** How often it has ended on its own. One that has never served is not started again after `bootsMax`. */
+  crashes: count,
+  /** `stopBeside` has been called, and it finishes its requests or stops. */
+  ending: z.literal(true).exactOptional(),
+});
+export type BesideReport = z.infer<typeof beside>;
+
+/** A node's own, current view of its instance of one service. */
+export const report = z.object({
+  /** This field, `reason`, `incarnation` and `healthyForMs` cover all processes of the instance. */
+  state: z.enum(instanceStates),
+  /** The state of `web` alone, 'absent' if this host has none. Absent if the release has `web` and no other process. */
+  web: z.enum(instanceStates).exactOptional(),
+  /** Why it is not healthy; '' if it is. */
+  reason: sentence,
+  /** Identifies the latest start. It also changes with every stop, and with every switch to the empty release. */
+  incarnation: word,
+  /** The release of that incarnation, and the one that `dist` points to. */
+  release: releaseRef,
+  installed: hashOrNone,
+  /** How long this incarnation has passed every health check, from the first to the latest one, ms. */
+  healthyForMs: amount,
+  port: z.int().min(1).max(65_535).nullable(),
+  trial: trial.nullable(),
+  /** What would explain a failure of the open trial. */
+  excuse: externalCause.nullable(),
+  lastRollback: rollback.nullable(),
+  /** The releases on its disk. It always includes the empty release. */
+  staged: z.array(hash).max(10_000),
+  /** The releases that are not in `staged` because their files have changed, with the first of those files. */
+  changed: z
+    .array(z.object({ release: hash, why: sentence }))
+    .transform((all) => all.slice(-20))
+    .exactOptional(),
+  /** The disruption that holds the host, or null. `service` is 'claudecluster' for the node's own update. */
+  heldBy: z.object({ service: word, updateId: word }).nullable(),
+  rotation: rotation.exactOptional(),
+  /** The revisions of the secrets that the next start gets, that the latest one got, and that a rollback returns to. */
+  secrets: z.object({ installed: revision, running: revision, committed: revision }).exactOptional(),
+  adopted: adoption.exactOptional(),
+  /** Present if it is stopped, but not by claudecluster, so that the next boot would start it. */
+  startsAtBoot: z.literal(true).exactOptional(),
+  /** Identifies the current series of passed checks. A failed check, a gap and a restart each end a series. */
+  passingSince: z.number().exactOptional(),
+  /** As in `InstanceSummary`. */
+  outageIn: word.exactOptional(),
+  /** The release on trial listens only on loopback, and other machines could connect to the one before it. */
+  loopbackOnly: z.literal(true).exactOptional(),
+  /** As in `InstanceSummary`. */
+  localRollback: clipped(64).exactOptional(),
+  /** Present while the node fetches a release of the service. */
+  staging: progressSchema.exactOptional(),
+  /** During a soak: a report after this time can show that it has ended. */
+  soakLeftMs: amount.exactOptional(),
+  /** Absent once that process has ended for good. */
+  beside: beside.exactOptional(),
+  /** The evidence of the latest `stopBeside` with a `cause`. */
+  lastBeside: rollback.exactOptional(),
+  /** As in `InstanceSummary`. */
+  exposed: z.literal(true).exactOptional(),
+});
+export type InstanceReport = z.infer<typeof report>;
+
+/** What preflight needs to know about a host. */
+export const hostFacts = z.object({
+  /** The requested variables that the host does not set, and the file that sets them. */
+  missing: z.array(word).max(1000),
+  envFile: sentence,
+  /** Why that file cannot be used, without its values; '' if it can. */
+  envProblem: sentence,
+  /** True where each instance gets a port of its own, as in `dev up`. */
+  assignsPorts: z.boolean(),
+  /** Free space above the disk reserve. */
+  diskAvailableBytes: z.number(),
+  /** The committed secrets, as pairs of name and digest of the ciphertext. */
+  secrets: z
+    .array(z.tuple([secretNameSchema, word]))
+    .max(maxSecrets)
+    .exactOptional(),
+  /** The paths of the service's `data` directories on this host, of any release. */
+  data: z
+    .array(sentence)
+    .transform((paths) => paths.slice(0, 1000))
+    .exactOptional(),
+  /** With `withProxy`: why the proxy cannot run, such as the program that has port 80, and the remedy. */
+  proxyProblem: z.object({ seen: sentence, next: sentence }).exactOptional(),
+  /** With `withProxy`: the memory that the host has available, and what `web` uses now. */
+  memory: z.object({ availableBytes: amount, webBytes: amount }).exactOptional(),
+});
+export type HostFacts = z.infer<typeof hostFacts>;
+
+/** What a release costs a host that has the release `from`. */
+const releaseChange = z.object({
+  from: hash,
+  /** The contents that it must fetch, before compression. */
+  missingBytes: count,
+  /** The disk space of the directories, and of the files that it cannot link. */
+  addedBytes: count,
+});
+export type ReleaseChange = z.infer<typeof releaseChange>;
+
+/** A verified release on a node's disk. */
+export const serviceRelease = z.object({
+  version: releaseRef.extend({
+    buildHash: hash,
+    builtAt: word,
+    protocol: z.object({ min: count, max: count }),
+    node: word,
+  }),
+  spec: specSchema,
+  sizeBytes: count,
+  inodes: count,
+  /** For those releases in `compareWith` whose list the node has. */
+  changes: z.array(releaseChange).max(maxCompared).exactOptional(),
+  /** With `compareWith`: the disk space of a copy of its `writable` directories. */
+  writableBytes: count.exactOptional(),
+});
+export type ServiceRelease = z.infer<typeof serviceRelease>;
+
+export const jobStatus = z.object({
+  /** 'none': it has not started on this host. 'unknown': it started, and ended without a recorded result. */
+  state: z.enum(['none', 'running', 'succeeded', 'failed', 'unknown']),
+  /** Such as "exit code 1"; '' while it runs and after a success. */
+  why: sentence,
+  /** The last lines of its output, with secrets masked, and the number of all lines so far. */
+  lines: tail,
+  lineCount: count,
+});
+export type JobStatus = z.infer<typeof jobStatus>;
+
+/** A run of a schedule, or a one-off command. Its output is in the log. */
+export const runStatus = jobStatus.pick({ state: true, why: true }).extend({
+  durationMs: amount.exactOptional(),
+  /** With 'failed': its command never began on this host, and never will. */
+  notStarted: z.literal(true).exactOptional(),
+});
+export type RunStatus = z.infer<typeof runStatus>;
