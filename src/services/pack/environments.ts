@@ -25,6 +25,9 @@ export function applyEnvironment(base: Written, section: Written, at: Place): Wr
   const { domain, ...changes } = section;
   if (!domain) delete inherited.overlap;
   const merged: Written = { ...mergeMapping(inherited, changes, at), ...(domain ? { domain } : {}) };
+  // An environment that removes the build does not inherit its settings.
+  for (const field of section.build === null ? Object.keys(inherited) : [])
+    if (/^(build[A-Z]|runtime$)/.test(field) && !(field in section)) delete merged[field];
   if (!isServiceName(base.name)) return merged;
   const name = serviceIn(base.name, String(at.path.at(-1)));
   if (isServiceName(name)) return { ...merged, name };
@@ -55,7 +58,7 @@ function mergeValue(base: unknown, change: unknown, at: Place): unknown {
     .replace(/^processes\/[^/]+/, 'processes/*');
   const own = field.replace('processes/*/', '');
   // A list or mapping whose lines are all commented out changes nothing.
-  const isList = ['hosts', 'requires', 'data', 'writable'].includes(own);
+  const isList = ['hosts', 'requires', 'data', 'writable', 'packages', 'buildSecrets'].includes(own);
   if (change === '' && (isList || (isRecord(base) && !own.startsWith('env/')))) return base ?? '';
   // `hosts` is a list, even if its only entry is written without brackets.
   if (!isRecord(change) || isList) return change;

@@ -3,6 +3,7 @@ import { isRecord } from '../../base/strict-fields.ts';
 import { webProcess } from '../../ports/services.ts';
 import { notWithUnit, processesMax, schedulesMax, specPatterns, specRanges } from '../../release/service-spec.ts';
 import { cronProblem, timeZoneProblem } from '../cron.ts';
+import { buildFields } from './build-fields.ts';
 import { environmentPattern, environmentRule } from './environments.ts';
 import {
   described,
@@ -21,6 +22,7 @@ import {
 import { hosts } from './hosts-field.ts';
 import {
   atOnce,
+  clusterName,
   command,
   data,
   domain,
@@ -29,6 +31,7 @@ import {
   health,
   limits,
   name,
+  packages,
   stopSignal,
   unit,
   variableName,
@@ -199,6 +202,9 @@ const settings = {
     'Commands by name that run once in the cluster at each due time.',
     orEmpty(entriesOf(scheduleName, scheduleSettings, schedulesMax)),
   ),
+  ...buildFields,
+  packages: described('The Debian packages that the hosts need. `setup` installs them.', orEmpty(packages)),
+  cluster: described('The saved cluster that commands in this directory use. Default: the selected one.', clusterName),
 };
 
 /** In an environment no field is required, and `null` removes one. */
@@ -278,11 +284,20 @@ export const manifestFields = mapping(
       stages: 'environments',
       destinations: 'environments',
       staging: 'environments.staging',
+      buildCommand: 'build',
+      install: 'build',
+      output: 'buildOutput',
+      outputDirectory: 'buildOutput',
+      node: 'runtime',
+      nodeVersion: 'runtime',
+      apt: 'packages',
+      context: 'cluster',
     },
     unsupported: {
       replicas: 'each node in `hosts` runs one `web`, and other `processes` have `count`',
       ...Object.fromEntries(['ssl', 'tls', 'https', 'proxy'].map((field) => [field, '`domain` is enough for HTTPS'])),
       canary: 'pass --canary or --canary-for 10m to `deploy`',
+      image: 'a release is a directory; `build` makes it on a host',
       version: 'the version comes from --version, package.json or git',
     },
   },
@@ -290,11 +305,14 @@ export const manifestFields = mapping(
 
 export type ManifestFields = ValueOf<typeof manifestFields>;
 
+/** A unit has its own path and its own Node.js, so the paths that a build writes would not hold. */
+export const fieldsNotWithUnit = { ...notWithUnit, build: 'build it first, and deploy the result' };
+
 /** The content of contrib/claudecluster.schema.json. */
 export const manifestJsonSchema = {
   $schema: 'http://json-schema.org/draft-07/schema#',
   title: 'claudecluster.yaml',
   ...manifestFields.schema,
   anyOf: ['run', 'unit', 'processes', 'schedule'].map((field) => ({ required: [field] })),
-  dependencies: { unit: { propertyNames: { not: { enum: Object.keys(notWithUnit) } } } },
+  dependencies: { unit: { propertyNames: { not: { enum: Object.keys(fieldsNotWithUnit) } } } },
 };

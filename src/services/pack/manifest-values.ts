@@ -12,6 +12,7 @@ import {
   headersMax,
   isDataPath,
   isDomain,
+  packagesMax,
   specPatterns,
   specRanges,
   stopSignals,
@@ -215,12 +216,15 @@ export function duration([min, max]: readonly [number, number]): Field<number> {
   return quantity(timeUnits, [min, max], expected);
 }
 
+export const memorySize = quantity(
+  sizeUnits,
+  specRanges.memoryBytes,
+  'a size with its unit, such as 512M or 2G, at least 32M',
+);
+
 export const limits = mapping(
   {
-    memory: described(
-      'Memory of a process and its children, such as 512M. K, M and G are powers of 1024.',
-      quantity(sizeUnits, specRanges.memoryBytes, 'a size with its unit, such as 512M or 2G, at least 32M'),
-    ),
+    memory: described('Memory of a process and its children, such as 512M. K, M and G are powers of 1024.', memorySize),
     cpu: described(
       'Processor time. 100% is one core.',
       quantity({ '%': 1, 'cores?': 100 }, specRanges.cpuPercent, 'a share with its unit, such as 50% or 2 cores'),
@@ -239,6 +243,24 @@ export const limits = mapping(
       nofile: 'openFiles',
     },
   },
+);
+
+const packageNames = listOf(
+  matching(specPatterns.debianPackage, 'the name of a Debian package without a version, such as libvips42'),
+);
+
+export const packages: Field<string[]> = {
+  schema: packageNames.schema,
+  read(value, at) {
+    // apt takes names with spaces between them.
+    const names = packageNames.read(typeof value === 'string' ? value.trim().replace(/[\s,]+/g, ',') : value, at);
+    return names && names.length > packagesMax ? refuse(value, at, `at most ${packagesMax} packages`) : names?.sort();
+  },
+};
+
+export const clusterName = matching(
+  /^[A-Za-z0-9][A-Za-z0-9._-]{0,62}$/,
+  'the name of a saved cluster, as `claudecluster clusters` lists it',
 );
 
 const domainName: Field<string> = {

@@ -7,11 +7,13 @@ import { isRecord } from '../../base/strict-fields.ts';
 import { decodeText, findPasteArtifact } from '../../base/user-text.ts';
 import { ClusterError } from '../../errors.ts';
 import type { ProcessSpec, ServiceSpec } from '../../ports/services.ts';
-import { findNestedPath, notWithUnit, specBytesMax } from '../../release/service-spec.ts';
+import { findNestedPath, specBytesMax } from '../../release/service-spec.ts';
 import { hasPort } from '../spec.ts';
+import { type BuildSettings, resolveBuild } from './build-fields.ts';
 import { applyEnvironment, checkEnvironment, locateProblem, serviceIn } from './environments.ts';
 import { inside, type Place, type Problem, refuse, visible } from './field-types.ts';
-import { type ManifestFields, manifestFields } from './manifest-fields.ts';
+import { fieldsNotWithUnit, type ManifestFields, manifestFields } from './manifest-fields.ts';
+import { clusterName } from './manifest-values.ts';
 import { refuseOwnPort, resolveProcesses } from './processes.ts';
 import { readStart } from './project.ts';
 
@@ -60,6 +62,10 @@ export const readManifestFile = (file: string): Buffer => readStart(file, 4 * sp
 export interface Variant {
   environment?: string;
   manifest: Manifest;
+  /** Absent if the project is deployed as it is. */
+  build?: BuildSettings;
+  /** The name of a saved cluster. */
+  cluster?: string;
   /** Its fields as typed, after the merge and without `environments`. */
   written: Record<string, unknown>;
 }
@@ -77,18 +83,18 @@ export function parseVariants(content: string | Uint8Array, file = manifestName)
   const at: Place = { path: [], problems: [] };
   const fields = manifestFields.read(value, at) ?? {};
   const { environments: _, ...written } = isRecord(value) ? value : {};
-  const manifest = isRecord(value) ? toManifest(fields, written, at) : null;
+  const plain = isRecord(value) ? toVariant(fields, written, at) : null;
   const common = new Set(at.problems.map((problem) => JSON.stringify(problem)));
   const variants = Object.entries(fields.environments ?? {}).flatMap(([environment, section]): Variant[] => {
     const place = inside(inside(at, 'environments'), environment);
     const merged = applyEnvironment(written, section, place);
     const own: Place = { path: [], problems: [] };
-    const result = toManifest(manifestFields.read(merged, own) ?? {}, merged, own);
+    const result = toVariant(manifestFields.read(merged, own) ?? {}, merged, own);
     for (const problem of own.problems.filter((one) => !common.has(JSON.stringify(one))))
       at.problems.push(locateProblem(problem, written, section, place));
-    return result === null ? [] : [{ environment, manifest: result, written: merged }];
+    return result === null ? [] : [{ environment, ...result }];
   });
-  if (manifest !== null && at.problems.length === 0) return [{ manifest, written }, ...variants];
+  if (plain !== null && at.problems.length === 0) return [plain, ...variants];
   const more = at.problems.length - problemsShownMax;
   const lines = at.problems
     .slice(0, problemsShownMax)
@@ -110,6 +116,23 @@ export function parseServiceName(content: Uint8Array, file: string, environment:
   const { name, environments } = isRecord(value) ? value : {};
   checkEnvironment(environment, Object.keys(isRecord(environments) ? environments : {}), file);
   return serviceIn(isServiceName(name) ? name : parseManifest(content, file).name, environment);
+}
+
+/**
+ * Returns the cluster that the manifest names, or undefined. Other fields may be invalid, as for `parseServiceName`, and
+ * an unknown environment has the manifest's cluster. Throws like `parseVariants`.
+ */
+export function parseClusterName(
+  content: Uint8Array,
+  file: string,
+  environment: string | undefined,
+): string | undefined {
+  const { value } = parseYaml(content, file);
+  const top = isRecord(value) ? value : {};
+  const section = environment !== undefined && isRecord(top.environments) ? top.environments[environment] : undefined;
+  const { cluster } = { ...top, ...(isRecord(section) ? section : {}) };
+  if (cluster === undefined || cluster === null) return undefined;
+  return clusterName.read(cluster, { path: [], problems: [] }) ?? parseVariants(content, file)[0].cluster;
 }
 
 const invalid = (file: string, lines: string[]): ClusterError =>
@@ -170,6 +193,11 @@ function offsetOf(document: Document, path: Problem['path']): number {
   return isNode(node) && node.range ? node.range[0] : offsetOf(document, path.slice(0, -1));
 }
 
+function toVariant(fields: ManifestFields, written: Record<string, unknown>, at: Place): Variant | null {
+  const [manifest, build] = [toManifest(fields, written, at), resolveBuild(fields, written, at)];
+  return manifest && { manifest, ...(build && { build }), ...(fields.cluster && { cluster: fields.cluster }), written };
+}
+
 /** Checks the fields against each other, and adds the defaults. `value` has them as typed. */
 function toManifest(fields: ManifestFields, value: Record<string, unknown>, at: Place): Manifest | null {
   const { name, port = null, env: { env = {}, expand = {} } = {} } = fields;
@@ -209,6 +237,7 @@ function toManifest(fields: ManifestFields, value: Record<string, unknown>, at: 
     ...others,
     ...resolveSchedules(fields, at),
     ...resolveDomain(fields, value, at),
+    ...(fields.packages?.length ? { packages: fields.packages } : {}),
   };
 }
 
@@ -236,7 +265,7 @@ function resolveSchedules({ schedule = {}, processes = {} }: ManifestFields, pla
 }
 
 function checkUnit(written: Record<string, unknown>, health: Manifest['health'], at: Place): void {
-  for (const [field, remedy] of Object.entries(notWithUnit)) {
+  for (const [field, remedy] of Object.entries(fieldsNotWithUnit)) {
     if (!(field in written)) continue;
     const actual = 'a field that does not work with `unit`';
     at.problems.push({ path: [...at.path, field], actual, expected: `a manifest without it; ${remedy}` });
