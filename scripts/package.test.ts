@@ -5,7 +5,7 @@ import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { afterAll, describe, expect, it, onTestFinished } from 'vitest';
 import { removeDir, tempDir } from '../test/support/temp.ts';
-import { layOutDocuments } from './package.js';
+import { layOutDocuments } from './lib/package-files.js';
 
 const files = fileURLToPath(new URL('../packaging/files', import.meta.url));
 const [, depends = ''] = /^Depends: (.*)$/m.exec(readFileSync(join(files, 'debian/control'), 'utf8')) ?? [];

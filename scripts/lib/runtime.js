@@ -5,6 +5,7 @@ import { existsSync, mkdirSync, readFileSync, renameSync, rmSync } from 'node:fs
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
+import { runtimeArchive } from '../../src/release/runtime-archive.js';
 
 const run = promisify(execFile);
 const root = fileURLToPath(new URL('../..', import.meta.url));
@@ -35,27 +36,34 @@ export async function runtimeHash(arch, dir) {
 }
 
 /**
+ * Returns the npm package that has the architecture's Node.js.
+ * @param {string} arch
+ * @returns {import('../../src/release/runtime-archive.js').RuntimePackage}
+ */
+export function runtimePackage(arch) {
+  const name = `node-linux-${npmNames[arch]}`;
+  const lock = JSON.parse(readFileSync(join(root, 'packaging', 'package-lock.json'), 'utf8'));
+  const { version, integrity } = lock.packages[`node_modules/${name}`];
+  return { name, version, integrity };
+}
+
+export const runtimeCache = join(root, 'node_modules', '.cache', 'runtimes');
+
+/**
  * Fetches the `node` binary and caches it in node_modules/.cache. Throws if it does not match the lock file.
  * @param {string} arch
  * @returns {Promise<string>} its path
  */
 export async function nodeFor(arch) {
-  const name = `node-linux-${npmNames[arch]}`;
-  const lock = JSON.parse(readFileSync(join(root, 'packaging', 'package-lock.json'), 'utf8'));
-  const { version, integrity } = lock.packages[`node_modules/${name}`];
-  const home = join(root, 'node_modules', '.cache', 'runtimes', `${name}-${version}`);
+  const runtime = runtimePackage(arch);
+  const home = join(runtimeCache, `${runtime.name}-${runtime.version}`);
   const file = join(home, 'package', 'bin', 'node');
   if (existsSync(file)) return file;
+  const packed = await runtimeArchive(runtime, runtimeCache);
   const fresh = `${home}.${process.pid}`;
   mkdirSync(fresh, { recursive: true });
   try {
-    const { stdout } = await run('npm', ['pack', '--silent', '--pack-destination', fresh, `${name}@${version}`]);
-    const packed = join(fresh, stdout.trim().split('\n').at(-1) ?? '');
-    const seen = `sha512-${createHash('sha512').update(readFileSync(packed)).digest('base64')}`;
-    if (seen !== integrity)
-      throw new Error(`${name}@${version} does not match packaging/package-lock.json: got ${seen}`);
     await run('tar', ['-xzf', packed, '-C', fresh, 'package/bin/node', 'package/LICENSE']);
-    rmSync(packed);
     if (!existsSync(home)) renameSync(fresh, home);
   } finally {
     rmSync(fresh, { recursive: true, force: true });

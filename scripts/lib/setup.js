@@ -44,6 +44,10 @@ const programs = {
   forCertificates: [{ program: 'pebble', package: 'pebble' }],
   forProxyBench: [{ program: 'caddy', package: 'caddy' }],
   forServices: [{ program: 'python3 with venv', package: 'python3-venv', isInstalled: hasPythonWithVenv }],
+  forSsh: [
+    { program: 'ssh', package: 'openssh-client' },
+    { program: 'sshd', package: 'openssh-server' },
+  ],
   forHistory: [{ program: 'git', package: 'git' }],
   forHosts: [
     { program: 'debootstrap', package: 'debootstrap' },
@@ -76,7 +80,8 @@ export async function setup(purpose) {
     [...programs.required, ...(forTests ? programs.forTests : []), ...(forHistory ? programs.forHistory : [])],
     { optional: false },
   );
-  if (['cluster', 'ci'].includes(purpose)) installPrograms(programs.forServices, { optional: false });
+  if (['cluster', 'ci'].includes(purpose))
+    installPrograms([...programs.forServices, ...programs.forSsh], { optional: false });
   if (['cluster', 'hosts', 'ci'].includes(purpose)) installPrograms(programs.forCertificates, { optional: false });
   if (purpose === 'bench') installPrograms(programs.forProxyBench, { optional: true });
   // Only test:hosts needs these, and it reports when they are missing.
@@ -292,9 +297,10 @@ function aptInstall(prefix, packages) {
  * @param {string} program
  */
 function stopPackagedService(prefix, program) {
-  if (!['etcd', 'haproxy', 'caddy'].includes(program) || !existsSync('/run/systemd/system')) return;
-  logStep(`systemctl disable --now ${program} (the service that the package just started; we run our own)`);
-  tryRun([...prefix, 'systemctl', 'disable', '--now', program]);
+  const unit = { etcd: 'etcd', haproxy: 'haproxy', caddy: 'caddy', sshd: 'ssh' }[program];
+  if (unit === undefined || !existsSync('/run/systemd/system')) return;
+  logStep(`systemctl disable --now ${unit} (the service that the package just started; we run our own)`);
+  tryRun([...prefix, 'systemctl', 'disable', '--now', unit, ...(unit === 'ssh' ? ['ssh.socket'] : [])]);
 }
 
 // ------------------------------------------------------------------------------------------------ build

@@ -4,6 +4,7 @@ import { mkdirSync, symlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { afterAll, expect } from 'vitest';
+import { openHostPackage } from '../../src/cli/setup/host-package.ts';
 import { makeBuild } from '../support/builds.ts';
 import { type CliOptions, cliOk, repoRoot } from '../support/cli.ts';
 import { patience } from '../support/patience.ts';
@@ -30,7 +31,11 @@ async function pack(): Promise<string> {
     .trim()
     .split('\n')
     .filter((name) => !name.startsWith('package/dist/'));
-  expect(others.sort()).toEqual(['package/LICENSE', 'package/README.md', 'package/package.json']);
+  expect(others.sort()).toEqual(
+    ['LICENSE', 'README.md', 'dist-host/files.json', 'dist-host/files.tar.gz', 'package.json'].map(
+      (name) => `package/${name}`,
+    ),
+  );
   return archive;
 }
 
@@ -56,10 +61,11 @@ longer(
       pack().then((archive) => install('archive', archive)),
     ]);
     const next = await makeBuild({ from: fromArchive.dist, to: join(dir, 'next'), note: 'next' });
-    for (const { options } of [fromClone, fromArchive]) {
+    for (const { dist, options } of [fromClone, fromArchive]) {
+      expect((await openHostPackage({ bundle: join(dist, 'index.js'), env: {} })).id).toMatch(/^[0-9a-f]{16}$/);
       await cliOk(['dev', 'up', '--dir', cluster, '--nodes', '1', '--heartbeat', '1s', '--detach'], options);
       try {
-        await cliOk(['update', next.dir, '--yes', '--accept-downtime'], options);
+        await cliOk(['update', next.dir, '--yes'], options);
         const { json } = await cliOk(['status', '--json'], options);
         expect(json[0]).toMatchObject({ release: next.version.buildHash });
       } finally {

@@ -15,6 +15,8 @@ export interface Fleet {
   hosts: Host[];
   /** A Node.js wrapper that runs a client in the hosts' network. */
   nodeInLan: string;
+  /** Boots one more machine, `laptop` at 10.77.0.201, which is none of `hosts`. */
+  addLaptop(): Promise<Host>;
   /** Drops packets between two hosts until `heal`. With `out`, drops only those from `one`. */
   cut(one: Host, other: Host, way?: 'both' | 'out'): void;
   /** Blocks incoming and outgoing connections to `port` on `one` until `heal`. */
@@ -62,6 +64,7 @@ export async function startFleet(
   const sweep = fileURLToPath(new URL('sweep.sh', import.meta.url));
   const keeper = spawn(sweep, [id, dir], { detached: true, stdio: ['pipe', 'ignore', 'ignore'] });
   const hosts: Host[] = [];
+  const others: Host[] = [];
   const spaces = [lan];
   const nodeInLan = join(dir, 'node-in-lan');
   const connectTo = (space: string, port: string, number: number): void => {
@@ -75,7 +78,7 @@ export async function startFleet(
     ip('-n', space, 'link', 'set', 'lo', 'up');
   };
   const stop = async (): Promise<void> => {
-    await Promise.all(hosts.map((host) => host.stop().catch(() => undefined)));
+    await Promise.all([...hosts, ...others].map((host) => host.stop().catch(() => undefined)));
     for (const space of spaces) {
       try {
         ip('netns', 'delete', space);
@@ -118,6 +121,22 @@ export async function startFleet(
   return {
     hosts,
     nodeInLan,
+    async addLaptop() {
+      connectTo(`${id}-laptop`, 'v201', 201);
+      const names = hostsFile(count, 0);
+      const laptop = createHost({
+        fleet: id,
+        name: 'laptop',
+        address: addressBy.ipv4(201),
+        dir,
+        tree,
+        packages,
+        names,
+      });
+      others.push(laptop);
+      await laptop.boot();
+      return laptop;
+    },
     shut(one, port) {
       filter(one);
       for (const way of ['in', 'out']) nft(one, `add rule inet cut ${way} tcp dport ${port} drop`);

@@ -10,9 +10,9 @@ for nspawn in $(pgrep -f -- "^systemd-nspawn .*--machine=$id-"); do
   [ "${init:-0}" -gt 1 ] && kill -KILL "$init"
 done
 sleep 1
-for host in "$dir"/host[0-9]*; do
+for host in "$dir"/host[0-9]* "$dir"/laptop; do
   umount --quiet --lazy "$host/root/var/lib/claudecluster" 2> /dev/null
-  umount --quiet --lazy "$host/root"
+  umount --quiet --lazy "$host/root" 2> /dev/null
 done
 ip netns list | while read -r space _; do
   case $space in "$id"-*) ip netns delete "$space" ;; esac
