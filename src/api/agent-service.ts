@@ -11,6 +11,7 @@ import type { NodeHealth } from '../ports/agent.ts';
 import type { Logger } from '../ports/logger.ts';
 import type { Direction } from '../ports/transfer.ts';
 import { listCapability } from '../release/exchange.ts';
+import { serveBuilds } from './build-call.ts';
 import { callerGone, callerOf, fail, handlersOf, send, serverStream, unary } from './calls.ts';
 import type { Identity } from './identity.ts';
 import { type AgentContext, agentMethods } from './methods.ts';
@@ -248,6 +249,7 @@ export function createAgentService(deps: AgentDeps): Record<keyof typeof agentMe
     HealthCheck: healthCheck(deps),
     Drain: drain(deps),
     RunCommand: serveOneOffs(deps.services.run, deps.logger),
+    RunBuild: serveBuilds(deps.services.build, deps.logger),
     Transfer: transfer(deps, ownReleases),
     TransferService: transfer(deps, serviceReleases),
   };

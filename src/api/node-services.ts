@@ -1,6 +1,7 @@
 /** What AgentService needs from the services on this node, and who may transfer their releases. */
 import { ClusterError } from '../errors.ts';
 import type { Direction, ServeRequest } from '../ports/transfer.ts';
+import type { RunBuild } from '../services/build/protocol.ts';
 import type { LogPage, LogQuery, ServiceAgent } from '../services/messages.ts';
 import type { RunOneOff } from '../services/one-off/protocol.ts';
 import type { Identity } from './identity.ts';
@@ -14,6 +15,7 @@ export interface NodeServices {
   agent: ServiceAgent;
   logs(query: LogQuery): Promise<LogPage>;
   run: RunOneOff;
+  build: RunBuild;
   /** Whether an operator has created the service. */
   exists(service: string): Promise<boolean>;
   /** A voter may fetch every service, and a worker only those that are placed on it. */

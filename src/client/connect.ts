@@ -1,5 +1,6 @@
 /** Implements a session over gRPC: control, services, watch, push and exec, with the configured certificate. */
 
+import { buildsOn } from '../api/build-call.ts';
 import { GrpcClientPool } from '../api/client-pool.ts';
 import { oneOffsOn } from '../api/one-off-call.ts';
 import { loadProto } from '../api/proto.ts';
@@ -75,6 +76,8 @@ export async function connectSession(file: string, deps: SessionDeps, via?: stri
         bytesTransferred: await uploadRelease({ source, openPipe, transfer, timeoutMs: pushTimeoutMs, onProgress }),
       };
     },
+    build: async (node, ...build) =>
+      buildsOn({ nodeId: node.nodeId, address: await reach.to(node) }, { tls, proto, channel })(...build),
     exec: async (node, task, sinks, signal) =>
       pool
         .getConnection(await reach.to(node), node.nodeId)

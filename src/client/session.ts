@@ -7,8 +7,10 @@ import type { ServiceControl } from '../deploy/service-api.ts';
 import type { Survey } from '../deploy/survey.ts';
 import type { AuditLine } from '../host/audit/line.ts';
 import type { Task } from '../ports/agent.ts';
+import type { BuildResult } from '../ports/builds.ts';
 import type { Progress } from '../ports/transfer.ts';
 import type { ReleaseSource } from '../release/list.ts';
+import type { BuildWatch } from '../services/build/protocol.ts';
 import type { LogPage, LogQuery } from '../services/messages.ts';
 import type { OneOffIo, OneOffRequest } from '../services/one-off/protocol.ts';
 
@@ -62,6 +64,16 @@ export interface Session {
     source: ReleaseSource,
     onProgress?: (progress: Progress) => void,
   ): Promise<{ bytesTransferred: number }>;
+  /**
+   * Uploads the source for a ticket of `services.admitBuild`, and follows the build until that node has the release.
+   * `onProgress` is about the upload. Throws ClusterError 'release-invalid' if the script fails or exceeds a limit.
+   */
+  build(
+    node: NodeEndpoint,
+    ticket: { service: string; id: string },
+    source: ReleaseSource,
+    watch: BuildWatch,
+  ): Promise<BuildResult & { bytesTransferred: number }>;
   /** Runs a task on that node. Throws ClusterError when it could not be run or its end is not known. */
   exec(node: NodeEndpoint, task: Task, sinks: TaskSinks, signal: AbortSignal): Promise<TaskEnd>;
   /** Runs a one-off command of a service on that node. See `RunOneOff`. */

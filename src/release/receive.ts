@@ -61,6 +61,8 @@ export interface ReceiveOptions {
   reserveBytes?: number | undefined;
   /** For an upload, which gets its times here: the release that the cluster runs ('' if none), and the time in seconds. */
   upload?: { current: string; nowS: number } | undefined;
+  /** The sender cannot try again, so the files of this node are hashed before they are relied on. Default false. */
+  isOnlyAttempt?: boolean | undefined;
 }
 
 /** Ends `output`. Throws ClusterError 'transfer-failed', 'disk', or like `admitList`. */
@@ -74,7 +76,8 @@ export async function receiveRelease(options: ReceiveOptions, io: TransferIo): P
     const earlier = await inSlices(checkEarlierAttempt(paths.wanted, fd, sent.entries));
     const list = options.upload === undefined ? sent : await withTimes(options.store, sent, options.upload);
     // An earlier attempt may have failed because a file of this node is damaged.
-    const missing = await findMissing(options, list, earlier.positions, existsSync(paths.list));
+    const verify = options.isOnlyAttempt === true || existsSync(paths.list);
+    const missing = await findMissing(options, list, earlier.positions, verify);
     const wanted = {
       positions: [...earlier.positions.slice(earlier.complete), ...missing],
       skipBytes: earlier.skipBytes,

@@ -9,7 +9,7 @@ import { blockBytes, callNode, contentOf, type Differs, sendRelease } from './ex
 import { pathIn, type ReleaseSource, shownPath } from './list.ts';
 import { inSlices, serviceStampFile } from './tree-hash.js';
 
-const changed: Differs = ({ path }, why) =>
+export const changedDuringUpload: Differs = ({ path }, why) =>
   new ClusterError('refused', `${shownPath(path)} changed during the upload`, {
     seen: why,
     wanted: 'the file as it was packed',
@@ -31,7 +31,7 @@ export async function uploadRelease(options: UploadOptions): Promise<number> {
   const { source, openPipe, timeoutMs, onProgress } = options;
   const { hash } = source.list;
   const call = { openPipe, direction: 'push', hash, signal: AbortSignal.timeout(timeoutMs), onProgress } as const;
-  const bytes = await retryIfDamaged(() => callNode(call, (io) => sendRelease(source, io, changed)));
+  const bytes = await retryIfDamaged(() => callNode(call, (io) => sendRelease(source, io, changedDuringUpload)));
   return bytes ?? uploadWithRsync(options);
 }
 
@@ -86,7 +86,7 @@ function* writeInSteps(source: ReleaseSource, dir: string): Generator<unknown, v
     else {
       const fd = openSync(path, 'wx');
       try {
-        for (const piece of contentOf(source, entry, buffer, changed)) yield writeFileSync(fd, piece);
+        for (const piece of contentOf(source, entry, buffer, changedDuringUpload)) yield writeFileSync(fd, piece);
       } finally {
         closeSync(fd);
       }

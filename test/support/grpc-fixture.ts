@@ -178,6 +178,7 @@ export async function createFixture(): Promise<Fixture> {
           agent: { call: no },
           logs: no,
           run: no,
+          build: no,
           exists: no,
           mayFetch: no,
           serveTransfer: no,

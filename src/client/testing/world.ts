@@ -45,6 +45,7 @@ export function fakeSession(control: Partial<Control> = {}, change: Partial<Sess
     upload: async () => ({ bytesTransferred: 5000 }),
     exec: async () => ({ exitCode: 0, signal: null, timedOut: false }),
     run: async () => 0,
+    build: async () => ({ release: 'b'.repeat(64), notes: [], bytesTransferred: 0 }),
     survey: async () => ({ nodes: [], services: [] }),
     lastChanges: async () => [],
     serviceLogs: async () => ({ lines: [], cursor: '', more: false }),

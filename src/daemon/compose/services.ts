@@ -10,6 +10,7 @@ import { readHostPackage } from '../../host/managers/systemd/host-package.ts';
 import { hostPaths } from '../../host/managers/systemd/host-paths.ts';
 import { sandboxedListJobs } from '../../host/managers/systemd/sandboxed-lists.ts';
 import { runListJob } from '../../release/list-transfer.ts';
+import { createBuilds } from '../../services/agent/builds.ts';
 import { heldError } from '../../services/agent/hold.ts';
 import { createServiceNode, type ServiceNode } from '../../services/agent/node.ts';
 import { createOneOffs } from '../../services/agent/one-off.ts';
@@ -57,6 +58,7 @@ const rescanMs = 2_000;
 const servicesContract = 2;
 const listsContract = 3;
 const runsContract = 3;
+const buildsContract = 3;
 
 export function composeServices(
   { config, bundle, clock, logger, tls, proto }: NodeContext,
@@ -80,6 +82,15 @@ export function composeServices(
     pushBytesMax,
     transfersWith: (service, from) => transfersWith(from, tls, { service, proto }),
   });
+  const finishPush: NodeServices['finishPush'] = (...pushed) => releases.finishPush(...pushed).finally(node.rescan);
+  const builds = createBuilds({
+    ...shared,
+    nodeId,
+    releases: { ...releases, finishPush },
+    disks: [own],
+    reserveBytes,
+    requireSupport: () => requireContract(config, buildsContract, 'builds'),
+  });
   const { storeEpoch, updateEnded } = queries;
   const cluster = { storeEpoch, updateEnded, draining, touch };
   const node = createServiceNode({
@@ -89,6 +100,7 @@ export function composeServices(
     base,
     own,
     releases,
+    builds,
     probe: probeLoopback,
     reachOf,
     bootId: readBootId(),
@@ -126,10 +138,11 @@ export function composeServices(
         requireContract(config, runsContract, 'one-off commands');
         return runOneOff(request, io);
       },
+      build: builds.run,
       exists: exists ?? (async () => false),
       mayFetch: (caller, service) => queries.mayFetch({ nodeId: caller, service, release: '', revoked: false }),
       serveTransfer: releases.serve,
-      finishPush: (...pushed) => releases.finishPush(...pushed).finally(node.rescan),
+      finishPush,
     },
     withHostHold: (inner) => ({
       ...inner,

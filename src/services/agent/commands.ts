@@ -10,6 +10,7 @@ import { heldSingletons } from '../guard/replicas.ts';
 import type { Fenced, InstanceCommand, InstanceCommands, SecretCommands, SiteCommands } from '../messages.ts';
 import type { HostRequest, ServiceHost } from '../service-host.ts';
 import { instanceStopMs } from '../spec.ts';
+import type { Builds } from './builds.ts';
 import { type HostHold, heldError, openTrialOf } from './hold.ts';
 import type { InstanceStatus } from './instance-status.ts';
 import { filesOf, type Monitor } from './monitor.ts';
@@ -33,6 +34,8 @@ export interface CommandDeps {
   /** Both read linearizably, and throw ClusterError 'unavailable' without a quorum. */
   storeEpoch(): Promise<number>;
   updateEnded(updateId: string): Promise<boolean>;
+  /** Default: this host does not build. */
+  builds?: Omit<Builds, 'run'>;
 }
 
 interface CommandParts {
@@ -66,12 +69,21 @@ function createFences({ nodeId, own, storeEpoch, updateEnded }: CommandDeps) {
   return { admit, fence };
 }
 
-/** Jobs, runs and stored secrets do not affect the running instance, so these commands need no host hold. */
+/** Jobs, runs, builds and stored secrets do not affect the running instance, so these commands need no host hold. */
 export function createUnheldCommands(
   deps: CommandDeps,
   { announced }: Pick<CommandParts, 'announced'>,
 ): Handlers<
-  'startJob' | 'stopJob' | 'job' | 'startRun' | 'stopRun' | 'run' | keyof SecretCommands | keyof SiteCommands
+  | 'startJob'
+  | 'stopJob'
+  | 'job'
+  | 'startRun'
+  | 'stopRun'
+  | 'run'
+  | 'prepareBuild'
+  | 'buildResult'
+  | keyof SecretCommands
+  | keyof SiteCommands
 > {
   const { nodeId, own, host } = deps;
   const { admit, fence } = createFences(deps);
@@ -84,6 +96,10 @@ export function createUnheldCommands(
     await admit(epoch);
     if (host.proxy === undefined) throw new ClusterError('refused', `${nodeId} has no proxy`);
     return announced(service, host.proxy.call(service, command, request));
+  };
+  const builds = (): Omit<Builds, 'run'> => {
+    if (deps.builds === undefined) throw new ClusterError('refused', `${nodeId} cannot build`);
+    return deps.builds;
   };
   return {
     site: (service, { epoch, site }) => askProxy(service, 'site', epoch, { site }),
@@ -112,6 +128,12 @@ export function createUnheldCommands(
       return null;
     },
     run: (service, { id }) => host.run(service, id),
+    async prepareBuild(service, { epoch, order, secrets }) {
+      await admit(epoch);
+      await builds().prepare(service, order, secrets);
+      return null;
+    },
+    buildResult: async (service, { id }) => ({ release: builds().result(service, id) }),
     hostKey: (service) => host.secrets(service, 'hostKey', {}),
     async storeSecrets(service, { epoch, sealed }) {
       await admit(epoch);
@@ -299,6 +321,8 @@ export function createChangeCommands(
       await admit(epoch);
       const holder = hold.deployment();
       if (holder?.service === service) throw heldError(nodeId, holder);
+      // The leader may have decided this before the build was admitted. It tries again later.
+      if (deps.builds?.isActive(service)) throw new ClusterError('unavailable', `${nodeId} is building ${service}`);
       if (monitorOf(service) !== undefined) await request(service, { verb: 'remove', ...(keepData && { keepData }) });
       operations.delete(service);
       usedBy.delete(service);

@@ -10,6 +10,7 @@
  * - rotation.ts: what load balancers hear about it
  * - announce.ts: extra heartbeats
  * - transfers.ts, compare-releases.ts: fetching, receiving and serving releases
+ * - one-off.ts; builds.ts, build-relay.ts, build-messages.ts: a client's one-off command; its build
  *
  * On an installed host, a deployment continues through these files, in this order:
  *   1. transfers.ts                          fetches the release into the inbox

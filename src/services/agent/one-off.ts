@@ -4,6 +4,7 @@ import { connect, type Socket } from 'node:net';
 import { shortPath } from '../../base/line-socket.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
 import type { Clock } from '../../ports/clock.ts';
+import type { RunStatus } from '../messages.ts';
 import { type Command, type OneOffIo, type RunOneOff, readFrames, writeFrame } from '../one-off/protocol.ts';
 import type { ServiceHost } from '../service-host.ts';
 
@@ -34,11 +35,7 @@ export function createOneOffs(deps: OneOffDeps): RunOneOff {
     const exitCode = socket === null ? null : await relay(socket, id, request, io);
     if (exitCode !== null) return exitCode;
     if (io.signal.aborted) throw asClusterError(io.signal.reason);
-    let status = await host.run(service, id);
-    for (let poll = 0; status.state === 'running' && poll < resultWait.polls; poll += 1) {
-      await clock.sleep(resultWait.everyMs);
-      status = await host.run(service, id);
-    }
+    const status = await statusAfterEnd(deps, service, id);
     if (status.why !== 'out of memory') {
       const detail = { nodeId, seen: status.why || status.state, next: `claudecluster logs ${service} --job run` };
       throw new ClusterError('unavailable', `the command ended on ${nodeId} without an exit code`, detail);
@@ -59,7 +56,22 @@ async function stop({ nodeId, host }: OneOffDeps, service: string, id: string): 
   return 0;
 }
 
-async function connectTo(path: string): Promise<Socket | null> {
+/** Waits briefly for the host's record of a run or build whose socket has closed. Throws ClusterError. */
+export async function statusAfterEnd(
+  { host, clock }: { host: Pick<ServiceHost, 'run'>; clock: Clock },
+  service: string,
+  id: string,
+): Promise<RunStatus> {
+  let status = await host.run(service, id);
+  for (let poll = 0; status.state === 'running' && poll < resultWait.polls; poll += 1) {
+    await clock.sleep(resultWait.everyMs);
+    status = await host.run(service, id);
+  }
+  return status;
+}
+
+/** Returns null if nothing listens. */
+export async function connectTo(path: string): Promise<Socket | null> {
   const short = shortPath(path);
   const socket = connect(short.path).on('error', () => {});
   return once(socket, 'connect')

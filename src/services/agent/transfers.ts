@@ -29,7 +29,7 @@ import {
   receiveIntoInbox,
   serveList,
 } from '../../release/list-transfer.ts';
-import { incomingFiles, incomingPath } from '../../release/receive.ts';
+import { incomingFiles, incomingPath, type ReceiveOptions } from '../../release/receive.ts';
 import { readServiceVersion, readSpec } from '../../release/service-tree.ts';
 import { stageRelease } from '../../release/stage.ts';
 import { releasePath, verifyRelease } from '../../release/store.ts';
@@ -77,7 +77,8 @@ export interface ServiceTransfersDeps {
   requireSupport(): void;
 }
 
-type ServeRequest = Pick<ServeOptions, 'direction' | 'hash' | 'capabilities' | 'input' | 'output' | 'signal'>;
+type ServeRequest = Pick<ServeOptions, 'direction' | 'hash' | 'capabilities' | 'input' | 'output' | 'signal'> &
+  Pick<ReceiveOptions, 'isOnlyAttempt'>;
 
 export interface ServiceTransfers extends Handlers<'inspect' | 'stage'> {
   /** Never rejects. */
@@ -86,9 +87,11 @@ export interface ServiceTransfers extends Handlers<'inspect' | 'stage'> {
   progress(service: string): Progress | null;
   /** Throws as `finishPush`. */
   finishPush(service: string, hash: string, capabilities: string): Promise<void>;
+  /** Protects the service's files for a build, until `forMs` has passed or the returned function is called. */
+  reserve(service: string, forMs: number): () => void;
   /**
-   * Leaves out absent instances with a pushed release that waits for its deployment. The leader would take them for the
-   * remains of a removed service.
+   * Leaves out absent instances that are reserved, or have a pushed release that waits for its deployment. The leader
+   * would take them for the remains of a removed service.
    */
   withoutUploads(instances: Record<string, InstanceSummary>): Record<string, InstanceSummary>;
   /**
@@ -111,7 +114,11 @@ export function createServiceTransfers(deps: ServiceTransfersDeps): ServiceTrans
   const uploads = new Set<string>();
   // One import must not delete the inbox copy of another.
   const { run: inTurn } = createKeyedQueue();
-  const isIdle = (service: string): boolean => clock.nowMs() - (usedMs.get(service) ?? startedMs) > keepMs;
+  const reservations = new Set<{ service: string; untilMs: number }>();
+  const isReserved = (service: string): boolean =>
+    [...reservations].some((one) => one.service === service && clock.nowMs() < one.untilMs);
+  const isIdle = (service: string): boolean =>
+    !isReserved(service) && clock.nowMs() - (usedMs.get(service) ?? startedMs) > keepMs;
   /** On an installed host, root imports from the inbox. Without a sandbox, the inbox is the base directory itself. */
   const hasSeparateInbox = (service: string): boolean => join(deps.inboxes, service) !== host.baseOf(service);
   const openInbox = (service: string): { base: string; store: string } => {
@@ -180,16 +187,20 @@ export function createServiceTransfers(deps: ServiceTransfersDeps): ServiceTrans
 
   const stage = (service: string, request: StageRequest, signal?: AbortSignal): Promise<number> =>
     inTurn(`${service}/${request.release}`, async () => {
-      const { release: hash, from, builtAt } = request;
+      const { release: hash, from, builtAt, asUpload } = request;
       const store = host.baseOf(service);
       // Only an import clears the guard's mark on a damaged release.
       const isMarked = readDamage(store).some((one) => one.release === hash);
       // A rollback returns to a release that was hashed when it arrived, and every hour since.
       const isReadOnly = hasSeparateInbox(service) && host.adoption?.(service)?.asRoot !== true;
       const verify = builtAt === undefined && isReadOnly && !isMarked ? compareRelease : verifyRelease;
+      if (asUpload) {
+        uploads.add(service);
+        usedMs.set(service, clock.nowMs());
+      }
       if (from.nodeId === nodeId) {
-        if (isFresh(service, hash) && existsSync(releasePath(store, hash))) imported.delete(service);
-        else await verify(store, hash);
+        if (!isFresh(service, hash) || !existsSync(releasePath(store, hash))) await verify(store, hash);
+        else if (!asUpload) imported.delete(service);
         return 0;
       }
       const isIntact =
@@ -198,7 +209,11 @@ export function createServiceTransfers(deps: ServiceTransfersDeps): ServiceTrans
           () => true,
           () => false,
         ));
-      if (!isIntact) return fetch(service, request, signal);
+      if (!isIntact) {
+        const bytes = await fetch(service, request, signal);
+        if (asUpload) imported.set(service, { hash, atMs: clock.nowMs() });
+        return bytes;
+      }
       const { builtAt: own } = readServiceVersion(releasePath(store, hash));
       if (builtAt === undefined || builtAt === own || deps.listJobs() === null) return 0;
       // Another leader has assigned its times. The copy works with them too.
@@ -225,7 +240,7 @@ export function createServiceTransfers(deps: ServiceTransfersDeps): ServiceTrans
     return located.current;
   };
 
-  const serveAsList = (service: string, { direction, hash, input, output, signal }: ServeRequest) =>
+  const serveAsList = (service: string, { direction, hash, input, output, signal, isOnlyAttempt }: ServeRequest) =>
     withTimeLimit(signal, serveLimitMs, async (limit) => {
       const run = deps.listJobs();
       if (run === null) throw new ClusterError('usage', 'the package of this host transfers releases only with rsync');
@@ -239,7 +254,7 @@ export function createServiceTransfers(deps: ServiceTransfersDeps): ServiceTrans
         nowS: Math.floor(Date.parse(clock.wallIso()) / 1_000),
       };
       const bytesMax = pushBytesMax ?? defaultPushBytesMax;
-      await receiveIntoInbox(run, { inbox, store, hash, bytesMax, reserveBytes, upload }, io);
+      await receiveIntoInbox(run, { inbox, store, hash, bytesMax, reserveBytes, upload, isOnlyAttempt }, io);
     });
 
   const cleanUpOne = async (service: string, exists: (service: string) => Promise<boolean>): Promise<void> => {
@@ -290,11 +305,20 @@ export function createServiceTransfers(deps: ServiceTransfersDeps): ServiceTrans
         await importFromInbox(service, hash);
         imported.set(service, { hash, atMs: clock.nowMs() });
       }),
+    reserve(service, forMs) {
+      const reservation = { service, untilMs: clock.nowMs() + forMs };
+      reservations.add(reservation);
+      usedMs.set(service, clock.nowMs());
+      return () => {
+        if (reservations.delete(reservation) && clock.nowMs() < reservation.untilMs) usedMs.set(service, clock.nowMs());
+      };
+    },
     withoutUploads(instances) {
       for (const service of uploads) if ((instances[service]?.state ?? 'absent') !== 'absent') uploads.delete(service);
       // After a first deployment that failed, the leader must see the site and the process beside to end them.
       const shown = Object.entries(instances).filter(
-        ([name, { site, beside }]) => !uploads.has(name) || site || beside,
+        ([name, { state, site, beside }]) =>
+          state !== 'absent' || site || beside || !(uploads.has(name) || isReserved(name)),
       );
       return Object.fromEntries(shown);
     },

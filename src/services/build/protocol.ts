@@ -3,7 +3,7 @@
  *
  * 1. The daemon sends `command` with the BuildOrder as JSON.
  * 2. `stdin` and `stdout` carry the client's upload of the source (release/exchange.ts). The program is the receiver.
- *    It sends `received` where a receiver would end its output, and the daemon passes on `endOfInput`.
+ *    It sends `received` where a receiver would end its output, and the daemon answers with `endOfInput`.
  * 3. `stderr` carries the build's output, at any time, with secrets masked.
  * 4. The program sends `built` with the BuildResult as JSON.
  * 5. `stdin` and `stdout` carry the upload of the release. The program is the sender, and the daemon passes it to the
@@ -16,9 +16,22 @@ import type { BuildResult } from '../../ports/builds.ts';
 import type { TransferIo } from '../../release/exchange.ts';
 
 /** The client's side of a build, as the build host's daemon sees it. */
-export interface BuildIo extends Pick<TransferIo, 'input' | 'output' | 'signal'> {
-  /** Receives the build's output. A pending promise pauses the build. */
-  log(chunk: Uint8Array): Promise<void>;
+export interface BuildIo {
+  /** The two directions of the source's upload. */
+  input: AsyncIterable<Uint8Array>;
+  output(chunk: Buffer): Promise<void>;
+  /** Receives the build's output. A pending promise pauses the build. Neither function rejects. */
+  log(chunk: Buffer): Promise<void>;
+  /** Ends the build. */
+  signal: AbortSignal;
+}
+
+/** How a client follows a build. */
+export interface BuildWatch extends Pick<TransferIo, 'onProgress'> {
+  /** Receives the build's output in chunks, which may end anywhere and contain any byte. A pending promise pauses it. */
+  log(chunk: Uint8Array): Promise<void> | void;
+  /** Ends the build. */
+  signal?: AbortSignal | undefined;
 }
 
 /** Runs a build that the leader has admitted. Throws ClusterError 'release-invalid' if the script fails. */
