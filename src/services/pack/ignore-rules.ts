@@ -1,6 +1,6 @@
 /** Decides which paths of a project stay out of its release: the defaults, and the patterns of .claudeclusterignore. */
-import { statSync } from 'node:fs';
-import { join } from 'node:path';
+import { existsSync, statSync } from 'node:fs';
+import { basename, join } from 'node:path';
 import ignore from 'ignore';
 import { readUserText } from '../../base/user-text.ts';
 import { ClusterError } from '../../errors.ts';
@@ -30,26 +30,37 @@ function plainPartOf(pattern: string): string {
   return parts.reduce((longest, part) => (part.length > longest.length ? part : longest)).slice(0, 20);
 }
 
-/** Throws ClusterError 'release-invalid' or errno errors. */
-export function readIgnoreRules(project: string): IsIgnored {
+/** Returns null if the path is not a file. Throws ClusterError 'release-invalid' or errno errors. */
+export function readPatterns(file: string): string[] | null {
   const tooLarge = (seen: string): ClusterError =>
-    new ClusterError('release-invalid', `${ignoreFile} is too large`, {
+    new ClusterError('release-invalid', `${basename(file)} is too large`, {
       seen,
       wanted: `at most ${patternsMax} patterns in ${fileBytesMax} bytes`,
       next: 'list directories and wildcards such as *.log instead of single files',
     });
-  const file = join(project, ignoreFile);
-  const stats = statSync(file, { throwIfNoEntry: false });
-  if (stats !== undefined && !stats.isFile())
-    throw new ClusterError('release-invalid', `${ignoreFile} is not a file`, { next: 'replace it with a file' });
-  if (stats !== undefined && stats.size > fileBytesMax) throw tooLarge(`${stats.size} bytes`);
-  const patterns = (stats === undefined ? '' : readUserText(file))
+  const stats = existsSync(file) ? statSync(file) : undefined;
+  if (!stats?.isFile()) return null;
+  if (stats.size > fileBytesMax) throw tooLarge(`${stats.size} bytes`);
+  const patterns = readUserText(file)
     .split(/[\r\n]+/)
     .filter((line) => /^[^#]/.test(line));
   if (patterns.length > patternsMax) throw tooLarge(`${patterns.length} patterns`);
-  const rules = ignore({ ignorecase: false, allowRelativePaths: true }).add(ignoredByDefault).add(patterns);
+  return patterns;
+}
+
+/**
+ * Throws like `readPatterns`.
+ * @param exceptions patterns of the defaults that do not apply
+ */
+export function readIgnoreRules(project: string, exceptions: string[] = []): IsIgnored {
+  const file = join(project, ignoreFile);
+  const patterns = statSync(file, { throwIfNoEntry: false }) === undefined ? [] : readPatterns(file);
+  if (patterns === null)
+    throw new ClusterError('release-invalid', `${ignoreFile} is not a file`, { next: 'replace it with a file' });
+  const defaults = ignoredByDefault.filter((pattern) => !exceptions.includes(pattern));
+  const rules = ignore({ ignorecase: false, allowRelativePaths: true }).add(defaults).add(patterns);
   // The matcher costs as much as `lstat`, and remembers each path. Most paths cannot match any pattern.
-  const excluding = [...ignoredByDefault, ...patterns].filter((pattern) => !pattern.startsWith('!'));
+  const excluding = [...defaults, ...patterns].filter((pattern) => !pattern.startsWith('!'));
   const mayMatch = new RegExp(excluding.map((pattern) => plainPartOf(pattern).replaceAll('.', '\\.')).join('|'));
   return (path) => mayMatch.test(path) && rules.ignores(path);
 }

@@ -55,3 +55,18 @@ export const notesOnManifest = (manifest: Manifest): string[] => [
   ),
   ...commandsOf(manifest).flatMap((command) => notesOnCommand(command, manifest)),
 ];
+
+/** `sh -e` goes on after `a && b` if a fails, unless that is the last line. */
+export function notesOnScript(script: string): string[] {
+  const lines = script
+    .replace(/(\\|&&|\|)[ \t]*\n\s*/g, (_, end: string) => (end === '\\' ? ' ' : `${end} `))
+    .split('\n')
+    .map((line) => line.trim())
+    .filter((line) => /^[^#]/.test(line));
+  const isList = (line: string): boolean =>
+    line.replace(/"[^"]*"|'[^']*'/g, '').includes('&&') && !/^((if|elif|while|until|test) |[[(!])|\|\|/.test(line);
+  const unchecked = lines.slice(0, -1).find(isList);
+  return unchecked === undefined
+    ? []
+    : [`\`build\` continues if the start of "${visible(unchecked)}" fails. Write each command on a line of its own.`];
+}

@@ -1,60 +1,43 @@
 /**
- * Describes a directory or an archive as a service's release, without copying a file. manifest.ts parses the manifest,
- * select-files.ts lists the files in a draft (draft.ts), and hash-files.ts adds their digests, from digest-cache.ts if it
- * can. The other files here complete the draft and look for mistakes. The same files and version give the same hash,
- * whatever their times and umask.
+ * Describes a directory or an archive as a service's release, or as the source of its build, without copying a file.
+ * manifest.ts parses the manifest. draft-release.ts or draft-source.ts lists and hashes the files in a draft (draft.ts), and
+ * stamp.ts finishes it. pack-built.ts does the same for the output of a build. The other files here complete the draft and
+ * look for mistakes. The same files and version give the same hash, whatever their times and umask.
  */
 import { existsSync, lstatSync, readdirSync, realpathSync, statSync } from 'node:fs';
 import { basename, join, resolve } from 'node:path';
 import { stringify } from 'yaml';
 import { ClusterError } from '../../errors.ts';
-import type { VersionInfo } from '../../ports/release-info.ts';
+import type { BuildRecipe } from '../../ports/builds.ts';
 import type { ServiceSpec } from '../../ports/services.ts';
 import type { Progress } from '../../ports/transfer.ts';
 import type { UnpackedArchive } from '../../release/archive.ts';
-import type { ReleaseSource } from '../../release/list.ts';
-import { invalidSpecField, specBytesMax, specPatterns } from '../../release/service-spec.ts';
-import { serviceStamp, specFile } from '../../release/service-tree.ts';
-import { notesOnCheckout } from './checkout.ts';
-import {
-  addDataDirectories,
-  addWritableDirectories,
-  checkDataDirectories,
-  findDataSubdirectories,
-} from './data-directories.ts';
-import { cacheDirectory, openDigestCache } from './digest-cache.ts';
-import {
-  addEntry,
-  type Draft,
-  type DraftEntry,
-  fileInMemory,
-  finishDraft,
-  follow,
-  hashDraft,
-  isFile,
-} from './draft.ts';
+import { specPatterns } from '../../release/service-spec.ts';
+import { addDataDirectories } from './data-directories.ts';
+import { cacheDirectory } from './digest-cache.ts';
+import { type Draft, follow, hashDraft } from './draft.ts';
+import { draftRelease } from './draft-release.ts';
+import { draftSource } from './draft-source.ts';
 import { checkEnvironment } from './environments.ts';
 import { visible } from './field-types.ts';
-import { hashFiles } from './hash-files.ts';
+import { readGitIgnore } from './git-ignore.ts';
 import { ignoreFile, readIgnoreRules } from './ignore-rules.ts';
-import { prepareLinks } from './links.ts';
 import {
   findManifest,
-  type Manifest,
   manifestName,
   manifestNames,
   parseVariants,
   readManifestFile,
+  type Variant,
 } from './manifest.ts';
-import { notesOnManifest } from './manifest-notes.ts';
-import { preparePrograms } from './programs.ts';
-import { askGit, findRepository, pathBelow, readPackageJson } from './project.ts';
+import { notesOnManifest, notesOnScript } from './manifest-notes.ts';
+import { chooseNode } from './node-version.ts';
+import { askGit, findRepository, type Git, pathBelow, readPackageJson } from './project.ts';
+import type { Tree } from './read-tree.ts';
 import { notesOnEngines, notesOnNativeModules } from './runtime-notes.ts';
-import { findPrivateKey, isNamedLikeSecret, refuseHome } from './secrets.ts';
-import { cannotUpload, selectFiles } from './select-files.ts';
+import { refuseHome } from './secrets.ts';
+import { type Stamped, stampDraft } from './stamp.ts';
 import { chooseFormat, hostsOf, pushBytesMaxOf, type TargetNode } from './target-nodes.ts';
-import { checkVirtualenv, relocateVirtualenv, virtualenvsIn } from './virtualenv.ts';
-import { applyGitModes, markExecutables } from './windows-modes.ts';
 import { notesOnDependencies } from './workspace.ts';
 
 export type { TargetNode };
@@ -86,14 +69,11 @@ export interface PackOptions {
   onProgress?: ((progress: Progress) => void) | undefined;
 }
 
-export interface PackedService {
-  /** It refers to the project's files, so the sender must check what it reads against the list. */
-  source: ReleaseSource;
-  version: VersionInfo;
-  spec: ServiceSpec;
+export interface PackedService extends Stamped {
+  /** With it, these files are not the release, but the source that a host builds it from. */
+  recipe?: BuildRecipe;
   /** The names of all environments in the manifest. */
   environments: string[];
-  sizeBytes: number;
   /** Sentences for the user. */
   notes: string[];
   /** Those of them that name a file which may have secrets. */
@@ -150,8 +130,7 @@ function projectIn(unpacked: string): string {
   return project;
 }
 
-interface LoadedManifest {
-  manifest: Manifest;
+interface LoadedManifest extends Pick<Variant, 'manifest' | 'build'> {
   environments: string[];
   /** What the release has as its manifest, unless that is the project's file. */
   content?: string | Buffer;
@@ -162,10 +141,10 @@ function loadManifest(project: string, options: PackOptions): LoadedManifest {
   const [plain, ...others] = parseVariants(content, name);
   const environments = others.flatMap(({ environment }) => environment ?? []);
   checkEnvironment(options.environment, environments, name);
-  const { manifest, written } = others.find(({ environment }) => environment === options.environment) ?? plain;
+  const { written, ...variant } = others.find(({ environment }) => environment === options.environment) ?? plain;
   // A release has only its own settings, so the section of another environment does not change its hash.
-  if (others.length > 0) return { manifest, environments, content: stringify(written, { schema: 'failsafe' }) };
-  return { manifest, environments, ...(isInProject ? {} : { content }) };
+  if (others.length > 0) return { ...variant, environments, content: stringify(written, { schema: 'failsafe' }) };
+  return { ...variant, environments, ...(isInProject ? {} : { content }) };
 }
 
 function readManifest(
@@ -199,100 +178,68 @@ type FullOptions = PackOptions & {
 async function packProject(project: string, options: FullOptions): Promise<Omit<PackedService, 'done'>> {
   const { env, nodes, pushBytesMax: bytesMax, outputFile, archive, onProgress } = options;
   refuseHome(project, env);
-  const { manifest, environments, content } = loadManifest(project, options);
-  const { data = [], writable = [], unit } = manifest;
-  const format = chooseFormat(manifest, nodes, options.format);
-  const hosts = hostsOf(manifest, nodes);
-  const notes = [...format.notes, ...notesOnManifest(manifest), ...checkDataDirectories(project, data)];
-  const isIgnored = readIgnoreRules(project);
+  const { manifest, build, environments, content } = loadManifest(project, options);
+  const format = chooseFormat({ ...manifest, ...(build && { built: { arch: '' } }) }, nodes, options.format);
   const root = realpathSync(project);
 
   // A repository in an archive is never asked, because its configuration can run programs.
-  const hasGit = archive === null && (env.GIT_DIR !== undefined || findRepository(root) !== null);
+  const repository = archive === null ? findRepository(root) : null;
+  const hasGit = repository !== null || (archive === null && env.GIT_DIR !== undefined);
   const git: Git = async (...args) => (hasGit ? askGit(root, args, env) : '');
   // git works while the files are listed.
   const [commit, version] = [git('rev-parse', 'HEAD'), options.version ?? findVersion(project, git)];
 
   const output = outputFile ? pathBelow(project, outputFile) : null;
-  const leftOut = [...data, ...(output ? [output] : []), ...(content ? manifestNames : [])];
-  const { draft, notes: leftOutNotes } = await selectFiles(root, { isIgnored, leftOut, bytesMax, onProgress });
-  const isWindows = process.platform === 'win32';
-  if (isWindows) applyGitModes(draft, await git('ls-files', '--stage', '-z'));
-  const virtualenvs = virtualenvsIn([...draft.entries.values()]);
-  const virtualenvNotes = virtualenvs.flatMap((name) => checkVirtualenv(project, name, hosts));
-  const linkNotes = prepareLinks(draft, project, data);
-  await hashFiles(draft, openDigestCache(root, archive === null ? cacheDirectory(env) : null), onProgress);
-  if (isWindows) markExecutables(draft, archive?.wasExecutable);
-
-  const entries = [...draft.entries.values()];
-  const secretNotes = findSecrets(root, entries);
-  const subdirectories = findDataSubdirectories(project, format.v === 2 && !unit ? data : [], isIgnored);
-  notes.push(...leftOutNotes, ...subdirectories.notes, ...notesOnCheckout(project, entries, archive !== null));
-  notes.push(...virtualenvNotes, ...linkNotes, ...secretNotes);
-
-  for (const name of virtualenvs) relocateVirtualenv(draft, project, name);
-  if (content !== undefined) addEntry(draft, fileInMemory(manifestName, Buffer.from(content)));
-  addWritableDirectories(draft, writable);
-  notes.push(...preparePrograms(draft, manifest, hosts));
-  const { dependencies = {}, engines } = (follow(draft, 'package.json') && readPackageJson(root)) ?? {};
-  notes.push(...notesOnDependencies(archive === null ? project : null, draft, Object.keys(dependencies)));
-  notes.push(...notesOnNativeModules(entries, hosts));
-  // An adopted unit names its own Node.js.
-  if (unit === undefined) notes.push(...notesOnEngines(engines?.node ?? '', hosts));
-
-  const spec: ServiceSpec = {
+  const tree: Tree = {
+    project,
+    root,
+    leftOut: [...(output ? [output] : []), ...(content ? manifestNames : [])],
+    manifest: content,
+    bytesMax,
+    cacheDir: archive === null ? cacheDirectory(env) : null,
+    git,
+    archive,
+    onProgress,
+  };
+  const notes = [...format.notes, ...notesOnManifest(manifest), ...notesOnScript(build?.script ?? '')];
+  const specOf = async (draft: Draft, dataDirectories: string[] = []): Promise<ServiceSpec> => ({
     v: format.v,
     ...manifest,
-    ...(subdirectories.paths.length > 0 ? { dataDirectories: subdirectories.paths } : {}),
+    ...(dataDirectories.length > 0 ? { dataDirectories } : {}),
     version: (await version) ?? `0.0.0+${hashDraft(draft).slice(0, 8)}`,
-  };
-  // These links leave the release, so they come after every step that follows links.
+  });
+
+  if (build !== undefined) {
+    const { node, notes: nodeNotes } = chooseNode(root, repository, build);
+    const { node: _runtime, ...settings } = build;
+    const { draft, ...found } = await draftSource(
+      tree,
+      manifest,
+      build,
+      await readGitIgnore(root, repository, git, env),
+    );
+    return {
+      ...stampDraft(draft, await specOf(draft), await commit),
+      recipe: { ...settings, ...(node !== undefined && { node }) },
+      environments,
+      notes: [...notes, ...nodeNotes, ...found.notes],
+      secretNotes: found.secretNotes,
+    };
+  }
+
+  const hosts = hostsOf(manifest, nodes);
+  const target = { manifest: { v: format.v, ...manifest }, hosts, isIgnored: readIgnoreRules(project) };
+  const { draft, dataDirectories, ...found } = await draftRelease(tree, target);
+  notes.push(...found.notes);
+  const { dependencies = {}, engines } = (follow(draft, 'package.json') && readPackageJson(root)) ?? {};
+  notes.push(...notesOnDependencies(archive === null ? project : null, draft, Object.keys(dependencies)));
+  notes.push(...notesOnNativeModules([...draft.entries.values()], hosts));
+  // An adopted unit names its own Node.js.
+  if (manifest.unit === undefined) notes.push(...notesOnEngines(engines?.node ?? '', hosts));
+  const spec = await specOf(draft, dataDirectories);
   addDataDirectories(draft, spec);
-  return { ...stampDraft(draft, spec, await commit), spec, environments, notes, secretNotes };
+  return { ...stampDraft(draft, spec, await commit), environments, notes, secretNotes: found.secretNotes };
 }
-
-/** Returns a note for each file that may have secrets. Throws ClusterError 'release-invalid' for a key of a cluster. */
-function findSecrets(root: string, entries: DraftEntry[]): string[] {
-  const notes: string[] = [];
-  for (const { path, sizeBytes, traits } of entries.filter(isFile)) {
-    if (isNamedLikeSecret(path))
-      notes.push(`${visible(path)} is uploaded. If it has secrets, list it in ${ignoreFile}.`);
-    // The certificates beside a key tell whose it is, so that is not cached.
-    const owner = traits?.hasKey ? findPrivateKey(root, path, sizeBytes) : null;
-    if (owner === 'cluster') {
-      const remedy = 'move it out of the deployed directory';
-      throw cannotUpload(path, 'a private key of a cluster', 'a release without such keys', remedy);
-    }
-    if (owner === 'other')
-      notes.push(`${visible(path)} has a private key and is uploaded. To leave it out, list it in ${ignoreFile}.`);
-  }
-  return notes;
-}
-
-const jsonFile = (value: unknown): Buffer => Buffer.from(`${JSON.stringify(value)}\n`);
-
-type Stamped = Pick<PackedService, 'source' | 'version' | 'sizeBytes'>;
-
-/** Adds the spec and the stamp. Throws ClusterError 'release-invalid' if a host would refuse the result. */
-function stampDraft(draft: Draft, spec: ServiceSpec, gitCommit: string): Stamped {
-  const content = jsonFile(spec);
-  const field = invalidSpecField(JSON.parse(content.toString()));
-  if (content.length > specBytesMax || field !== null) {
-    throw new ClusterError('release-invalid', `hosts cannot read this ${manifestName}`, {
-      seen: field === null ? `${content.length} bytes as JSON` : `too many or invalid values in \`${field}\``,
-      wanted: `valid fields of at most ${specBytesMax} bytes in all`,
-      next: 'shorten it, for example by moving long values to files or secrets',
-    });
-  }
-  addEntry(draft, fileInMemory(specFile, content));
-  const builtAt = new Date().toISOString();
-  const stampOf = (buildHash: string): VersionInfo =>
-    serviceStamp({ buildHash, version: spec.version, gitCommit }, builtAt);
-  const source = finishDraft(draft, (hash) => jsonFile(stampOf(hash)));
-  return { source, version: stampOf(source.list.hash), sizeBytes: source.list.totalBytes };
-}
-
-type Git = (...args: string[]) => Promise<string>;
 
 /** Returns null if neither package.json nor git names one. Never rejects. */
 async function findVersion(project: string, git: Git): Promise<string | null> {

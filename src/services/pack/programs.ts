@@ -16,7 +16,7 @@ export const programDirectories = ['node_modules/.bin', '.venv/bin', 'venv/bin']
 export function preparePrograms(draft: Draft, manifest: Manifest, hosts: Host[]): string[] {
   return commandsOf(manifest).flatMap(({ field, argv, variables }) => {
     const [program = ''] = argv;
-    prepareProgram(draft, field, program);
+    prepareProgram(draft, field, program, manifest.built !== undefined);
     for (const started of programsIn(argv)) checkTarget(draft, field, started, hosts);
     return variables.includes('PATH') ? [] : notesOnPath(draft, field, program);
   });
@@ -33,14 +33,14 @@ function fileIn(draft: Draft, program: string): DraftEntry | null {
   return found !== null && found !== 'host' && isFile(found) ? found : null;
 }
 
-function prepareProgram(draft: Draft, field: string, program: string): void {
+function prepareProgram(draft: Draft, field: string, program: string, isBuilt: boolean): void {
   if (!isRelative(program)) return;
   const path = posix.normalize(program);
   const parent = follow(draft, posix.dirname(path));
   if (parent === 'host') return;
   const entry = parent === null ? undefined : draft.entries.get(posix.join(parent.path, posix.basename(path)));
   if (entry === undefined || entry.kind === 'directory' || path.endsWith('/')) {
-    const next = `build it first, and check ${ignoreFile} and \`data\``;
+    const next = `${isBuilt ? 'let `build` make it, inside any `buildOutput`' : 'build it first'}, and check ${ignoreFile} and \`data\``;
     throw cannotRun(field, program, { seen: 'the release has no such file', next });
   }
   const file = fileIn(draft, program);

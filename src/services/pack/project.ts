@@ -64,6 +64,9 @@ export function findRepository(dir: string): string | null {
   return dirname(dir) === dir ? null : findRepository(dirname(dir));
 }
 
+/** Runs git in the project, as `askGit` does. */
+export type Git = (...args: string[]) => Promise<string>;
+
 /** Returns the output, or '' if git fails or is missing. It never writes to the repository. */
 export function askGit(dir: string, args: string[], env: NodeJS.ProcessEnv): Promise<string> {
   const argv = ['--no-optional-locks', '-c', 'core.fsmonitor=false', ...args];

@@ -59,10 +59,15 @@ export function chooseFormat(
   const namesOf = (part: TargetNode['outdated']): string =>
     namesText(nodes.filter(({ outdated }) => outdated === part).map(({ nodeId }) => nodeId));
   const [releases, packages, supervisors] = [namesOf('release'), namesOf('package'), namesOf('supervisor')];
+  // Builds need the package too.
+  const update = manifest.built || manifest.packages ? 'setup' : 'update';
   const causes = [
     requested && ['you passed --format 1', 'omit --format'],
-    releases && [`claudecluster is older than 0.5.0 on ${releases}`, 'run `claudecluster update`'],
-    packages && [`the package is older than 0.5.0 on ${packages}`, `install the current package on ${packages}`],
+    releases && [`claudecluster is older than 0.5.0 on ${releases}`, `run \`claudecluster ${update}\``],
+    packages && [
+      `the package is older than 0.5.0 on ${packages}`,
+      `run \`claudecluster setup\` to install the current package on ${packages}`,
+    ],
     supervisors && [
       `the service supervisor is older than 0.5.0 on ${supervisors}`,
       `end \`supervise --services-of\` on ${supervisors}, which restarts the services there`,

@@ -26,7 +26,7 @@ function interpreterOf(dir: string): string | null {
 }
 
 /** Returns notes. Throws ClusterError 'release-invalid' if the hosts lack the Python that the environment needs. */
-export function checkVirtualenv(project: string, name: string, hosts: Host[]): string[] {
+export function checkVirtualenv(project: string, name: string, hosts: Host[], isBuilt: boolean): string[] {
   const dir = join(project, name);
   const config = readProjectFile(dir, 'pyvenv.cfg');
   const cannotRun = (seen: string, wanted: string, remedy: string): ClusterError =>
@@ -55,7 +55,9 @@ export function checkVirtualenv(project: string, name: string, hosts: Host[]): s
   throw cannotRun(
     `it was created with Python ${created}`,
     found,
-    "create it again with the hosts' version, for example in CI or in a container",
+    isBuilt
+      ? 'limit `hosts` to those with one version of Python'
+      : "create it again with the hosts' version, for example in CI or in a container",
   );
 }
 
@@ -93,6 +95,26 @@ export function relocateVirtualenv(draft: Draft, project: string, name: string):
     } else if (/^lib\/[^/]+\/[^/]+\/[^/]*\.pth$/.test(path)) {
       const relocate = (line: string): string => wayInProject([draft.root, project], file.path, line) ?? line;
       rewrite(draft, file, 'utf8', (text) => text.replace(/^\/.*$/gm, relocate));
+    } else if (/^lib\/[^/]+\/[^/]+\/__editable__\w+_finder\.py$/.test(path)) {
+      // setuptools maps each package of an editable install to its directory.
+      const relocate = (literal: string, to: string): string => {
+        const way = wayInProject([draft.root, project], file.path, to);
+        return way === null ? literal : `str(Path(__file__).parent.joinpath('${way}').resolve())`;
+      };
+      rewrite(draft, file, 'utf8', (text) =>
+        text.replace(/^(MAPPING|NAMESPACES)\b.*$/gm, (line) => line.replace(/'(\/[^'\\]*)'/g, relocate)),
+      );
     }
   }
+}
+
+/**
+ * Makes `activate` find its environment in another place. A script that `sh` reads cannot know its own path, so there it
+ * must be read from the release's directory, in which commands start. Throws errno errors.
+ */
+export function relocateActivate(draft: Draft, name: string): void {
+  const file = draft.entries.get(posix.join(name, 'bin/activate'));
+  if (file === undefined || !/^[\w./@+-]+$/.test(name)) return;
+  const found = `"$(dirname "$(dirname "$(realpath "\${BASH_SOURCE:-${file.path}}")")")"`;
+  rewrite(draft, file, 'utf8', (text) => text.replace(/(?<=^\s*(?:export )?VIRTUAL_ENV=)["']?\/.*$/gm, () => found));
 }
