@@ -26,3 +26,15 @@ it.each([{}, { verb: 'data' }, { verb: 'constructor' }, { verb: ['remove'] }, { 
   'the service supervisor refuses the request %j',
   (request) => expect(parseHostRequest(request)).toBeNull(),
 );
+
+const build = { verb: 'start-build', id: 'c'.repeat(16), secrets: '', names: ['NPM_TOKEN'], timeoutMs: 60_000 };
+
+it('root accepts a build with names and numbers', () => {
+  for (const request of [build, { ...build, memoryBytes: 1 << 30 }, { verb: 'stop-build', id: build.id }])
+    expect(parseQueueRequest(JSON.stringify(request))).toEqual(request);
+});
+
+it.each([{ script: 'make' }, { id: '../x' }, { names: ['A B'] }, { names: 'A' }, { memoryBytes: '1G\nUser=root' }])(
+  'root refuses a build with %j',
+  (fields) => expect(parseQueueRequest(JSON.stringify({ ...build, ...fields }))).toBeTypeOf('string'),
+);

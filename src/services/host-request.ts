@@ -8,7 +8,7 @@ import { assignmentFields } from './guard/assignment.ts';
 import { isJobKind, isRunId } from './job.ts';
 import type { SecretCommands, SiteCommands } from './messages.ts';
 import { isPeerCertificate, isSite } from './proxy/site.ts';
-import { isPublicKey, isRevision, isSealedSecrets, maxSealedBytes } from './secrets/format.ts';
+import { isPublicKey, isRevision, isSealedSecrets, isSecretName, maxSealedBytes } from './secrets/format.ts';
 import type { HostRequest } from './service-host.ts';
 
 type Commands = SecretCommands & SiteCommands;
@@ -57,6 +57,8 @@ const fieldsOfChange: { [V in HostRequest['verb']]: readonly FieldOf<V>[] } = {
   'start-run': ['id', 'schedule', 'timeoutMs'],
   'start-one-off': ['id'],
   'stop-run': ['id'],
+  'start-build': ['id', 'secrets', 'names', 'timeoutMs'],
+  'stop-build': ['id'],
 };
 const fieldsOfVerb: Record<Verb, readonly string[]> = {
   ...fieldsOfChange,
@@ -78,6 +80,7 @@ const optionalFields: Partial<typeof fieldsOfVerb> = {
   'start-beside': ['secrets', 'fresh'],
   'stop-beside': ['cause'],
   remove: ['keepData'],
+  'start-build': ['memoryBytes'],
 };
 
 const fields = {
@@ -89,7 +92,9 @@ const fields = {
   id: isRunId,
   schedule: isPartName,
   timeoutMs: isCount,
+  memoryBytes: isCount,
   secrets: isRevision,
+  names: (value: unknown) => Array.isArray(value) && value.every(isSecretName),
   sealed: isSealedSecrets,
   publicKey: isPublicKey,
   site: isSite,

@@ -22,6 +22,28 @@ export type RunRequest =
   | { verb: 'start-run'; id: string; schedule: string; timeoutMs: number }
   | { verb: 'start-one-off' | 'stop-run'; id: string };
 
+export type BuildCommand =
+  | {
+      verb: 'start-build';
+      /** 16 hex digits. */
+      id: string;
+      /** A stored revision or '', and the names of the secrets in it that the build gets. */
+      secrets: string;
+      names: string[];
+      /** It begins with this request, so it includes both uploads. */
+      timeoutMs: number;
+      /** Default: a share of the host's memory. */
+      memoryBytes?: number;
+    }
+  /** Kills the build. An unknown or ended one is no error. */
+  | { verb: 'stop-build'; id: string };
+
+/** Why the sandbox of a build has ended. With 'other', its program has exited, or was stopped or killed. */
+export type BuildEnd =
+  | { cause: 'timeout' | 'disk' }
+  | { cause: 'memory'; limitBytes: number }
+  | { cause: 'other'; why: string };
+
 /**
  * A change of one service's base directory. It has only names, hashes and numbers, because root may read it.
  * host-request.ts validates it.
@@ -39,6 +61,7 @@ export type HostRequest =
   | Forwarded<'start-job', 'startJob'>
   | Forwarded<'stop-job', 'stopJob'>
   | RunRequest
+  | BuildCommand
   | { verb: 'remove'; keepData?: boolean };
 
 /** The daemon's latest health check of a release on trial. The guard reads it as untrusted data. */
@@ -157,6 +180,10 @@ export interface ServiceHost {
   run(name: string, id: string): Promise<RunStatus>;
   /** Where a one-off command that has started waits for its arguments and streams. Default: this host runs none. */
   runSocket?(name: string, id: string): string;
+  /** Where a build that has started waits for one connection (build/protocol.ts). Default: this host builds nothing. */
+  buildSocket?(name: string, id: string): string;
+  /** Returns null until a moment after the build's socket has closed. Reads only a small file, and never throws. */
+  buildEnd?(name: string, id: string): BuildEnd | null;
   secrets<C extends keyof SecretCommands>(
     name: string,
     command: C,

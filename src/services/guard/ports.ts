@@ -5,6 +5,7 @@
  * - secret-commands.ts: those that need the host's private key
  * - jobs.ts: commands that run at most once
  * - runs.ts: the runs of schedules, and one-off commands
+ * - builds.ts: builds, with the secrets that they may see
  * - start.ts, start-plan.ts: before each start, and after each exit
  * - replicas.ts, replica-requests.ts, assignment.ts: the processes other than `web`
  * - slots.ts, slot-requests.ts, slot-start.ts: two processes of `web` side by side
@@ -64,6 +65,21 @@ export interface RunRunner {
   isRunning(id: string): Promise<boolean>;
 }
 
+export interface BuildPlan {
+  id: string;
+  /** Only those that the request names. Plain text, which must not reach a log or a disk. */
+  secrets: Record<string, string>;
+  timeoutMs: number;
+  memoryBytes?: number;
+}
+
+/** Runs many builds at once. The promises reject with ClusterError or errno errors. */
+export interface BuildRunner {
+  /** Returns when `ServiceHost.buildSocket` accepts a connection. The base directory exists. */
+  start(build: BuildPlan): Promise<void>;
+  stop(id: string): Promise<void>;
+}
+
 /** A process that can get requests: `web` in place, or a slot. */
 export type Upstream = 'web' | Slot;
 
@@ -120,6 +136,8 @@ export interface ServiceUnit {
   jobs?: JobRunner;
   /** Default: runs are refused. */
   runs?: RunRunner;
+  /** Default: builds are refused. */
+  builds?: BuildRunner;
 }
 
 /** The slow operations on a service's releases. All throw ClusterError. */

@@ -26,6 +26,7 @@ import { deploymentJob } from '../job.ts';
 import type { Fenced } from '../messages.ts';
 import { openRevision } from '../secrets/revisions.ts';
 import type { HostRequest } from '../service-host.ts';
+import { applyBuildCommand } from './builds.ts';
 import { hasInstalledSecrets, isStopped, readProcess, readRevisions, stopMark } from './files.ts';
 import { requireNoJob, startJob, stopJob, unfinishedJob } from './jobs.ts';
 import type { ServiceGuardDeps } from './ports.ts';
@@ -62,6 +63,7 @@ export async function applyRequest(deps: ServiceGuardDeps, request: HostRequest)
     if (request.verb === 'import') return await importRelease(deps, request.release);
     if (request.verb === 'remove') return await remove(deps, request.keepData === true);
     if (request.verb === 'assign') return await assign(deps, request);
+    if (request.verb === 'start-build' || request.verb === 'stop-build') return await applyBuildCommand(deps, request);
     if ('id' in request) return await applyRunRequest(deps, request);
     requireUpdateId(request.updateId);
     if (request.verb === 'start-job' || request.verb === 'stop-job') {
@@ -84,7 +86,7 @@ export async function applyRequest(deps: ServiceGuardDeps, request: HostRequest)
   } catch (thrown) {
     throw asRequestError(
       thrown,
-      `cannot ${request.verb.replace('-beside', ' a process of').replace(/-.*/, ' a command of')} ${deps.service}`,
+      `cannot ${request.verb.replace('-beside', ' a process of').replace('-build', ' a build of').replace(/-.*/, ' a command of')} ${deps.service}`,
     );
   }
 }

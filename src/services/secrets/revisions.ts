@@ -42,9 +42,13 @@ export function writeRevision(base: string, sealed: SealedSecrets, inUse: string
   pruneNumbered(dirOf(base), keptRevisions, inUse, disk);
 }
 
-/** Decrypts a revision. Throws ClusterError 'not-found' or 'refused'. */
-export function openRevision({ base, service, keyFile }: SecretFiles, revision: string): Record<string, string> {
-  const secrets = readRevision(base, revision);
+/** Decrypts a revision, or only these names of it. Throws ClusterError 'not-found' or 'refused'. */
+export function openRevision(
+  { base, service, keyFile }: SecretFiles,
+  revision: string,
+  names?: string[],
+): Record<string, string> {
+  const secrets = readRevision(base, revision)?.filter(({ name }) => names?.includes(name) ?? true) ?? null;
   const detail = { wanted: `revision ${revision}`, next: `claudecluster start ${service}` };
   if (secrets === null)
     throw new ClusterError('not-found', `the secrets of ${service} are missing or damaged on this host`, detail);
