@@ -1,0 +1,63 @@
+/** Finds the next step for a script that failed, from the end of its output. Pure. */
+
+export interface Failure {
+  /** As a shell reports it. */
+  exitCode: number;
+  output: string;
+  /** Whether the build had its own Node.js. */
+  hasNode: boolean;
+}
+
+const install = (...packages: string[]): string =>
+  `add \`packages: [${packages.join(', ')}]\` to the manifest, and run \`claudecluster setup\` to install ${packages.length === 1 ? 'it' : 'them'}`;
+
+const compiler = ['build-essential', 'python3'];
+const moreMemory = 'the build probably ran out of memory: raise `buildMemory` in the manifest';
+
+/** The first match counts. */
+const symptoms: [RegExp, string][] = [
+  [/JavaScript heap out of memory|Killed signal terminated program|\bsignal:? SIGKILL/, moreMemory],
+  [/ensurepip is not\s+available|No module named '?(ensurepip|venv)/, install('python3-venv')],
+  [/Python\.h: No such file/, install('build-essential', 'python3-dev')],
+  [/pg_config executable not found|libpq-fe\.h: No such file/, install('build-essential', 'python3-dev', 'libpq-dev')],
+  [/gyp ERR! find Python|not found: make|make(\[\d+\])?: (cc|gcc|g\+\+|c\+\+): No such file/, install(...compiler)],
+  [/command '[\w/-]*(gcc|g\+\+)' failed: No such file/, install('build-essential', 'python3-dev')],
+  [
+    /externally-managed-environment/,
+    'install into a virtual environment: `python3 -m venv .venv && .venv/bin/pip install -r requirements.txt`',
+  ],
+  [
+    /\.h: No such file or directory/,
+    'add the Debian package with that header to `packages` in the manifest, and run `claudecluster setup`',
+  ],
+  [
+    /ENOTFOUND|EAI_AGAIN|Temporary failure in name resolution/,
+    'the build host cannot resolve a name: check its network, or set a mirror or a proxy in /etc/claudecluster/build.env',
+  ],
+];
+
+function adviseOnProgram(program: string, hasNode: boolean): string {
+  if (/^(node|npm|npx|corepack|pnpm|yarn)$/.test(program) && !hasNode)
+    return 'add `runtime: node 24`, or your version, to the manifest';
+  if (/^(corepack|pnpm|yarn)$/.test(program)) return `begin \`build\` with \`npm install -g ${program}\``;
+  if (/^(make|cc|gcc|g\+\+|c\+\+)$/.test(program)) return install(...compiler);
+  if (program === 'python3') return install('python3-venv');
+  if (/^(python|pip3?)$/.test(program))
+    return `use \`python3 -m venv .venv\`, then \`.venv/bin/${program}\`. That needs \`packages: [python3-venv]\``;
+  if (program === 'uv') return 'the host has no uv: use `python3 -m venv .venv` and its pip, which can install uv too';
+  if (program === 'git') return install('git');
+  if (program.includes('/')) return `check that ${program} is in the source, and that .gitignore does not list it`;
+  return `add ${program} to the project's dependencies, or its Debian package to \`packages\` in the manifest and run \`claudecluster setup\``;
+}
+
+export function adviseOn({ exitCode, output, hasNode }: Failure): string {
+  if (exitCode === 137) return moreMemory;
+  const missing = [
+    ...output.matchAll(/: ([\w./+-]{1,100}): (?:command )?not found$|spawn ([\w.+-]{1,100}) ENOENT/gm),
+  ].at(-1);
+  const forProgram = missing && adviseOnProgram(missing[1] ?? missing[2] ?? '', hasNode);
+  // Tools also report programs that they only try.
+  if (forProgram !== undefined && exitCode === 127) return forProgram;
+  const known = symptoms.find(([pattern]) => pattern.test(output))?.[1];
+  return known ?? forProgram ?? 'fix the cause that its output names, then deploy again';
+}

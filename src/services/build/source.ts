@@ -1,0 +1,64 @@
+/** Receives a build's source. The last one stays in a store like a service's, so the next upload sends only changes. */
+import { chmodSync, constants, copyFileSync, mkdirSync, symlinkSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { nodePaths } from '../../base/paths.ts';
+import { ClusterError } from '../../errors.ts';
+import type { BuildOrder } from '../../ports/builds.ts';
+import { assembleRelease } from '../../release/assemble.ts';
+import { bytesOfEntries, requireDiskSpace } from '../../release/disk-space.ts';
+import type { TransferIo } from '../../release/exchange.ts';
+import { pathIn, type ReleaseList } from '../../release/list.ts';
+import { incomingPath, receiveRelease } from '../../release/receive.ts';
+import { metadataDir, readServiceVersion, serviceMarker } from '../../release/service-tree.ts';
+import { releaseHashes, releasePath, verifyRelease } from '../../release/store.ts';
+import { loadList } from '../../release/stored-list.ts';
+import { inSlices } from '../../release/tree-hash.js';
+import { emptyDirectory, remove } from './cache.ts';
+
+/** Fills the empty `workDir`, and returns the source's git commit. Throws like `receiveRelease`, or errno errors. */
+export async function receiveSource(order: BuildOrder, dir: string, workDir: string, io: TransferIo): Promise<string> {
+  const { source: hash, bytesMax } = order;
+  // The assembler puts its trash beside the base directory.
+  const base = join(dir, 'store');
+  try {
+    // The client sends its files once, so the receiver must not count on a damaged one.
+    await openStore(base, order)
+      .then(async () => Promise.all((await releaseHashes(base)).map((one) => verifyRelease(base, one))))
+      .catch(() => remove(dir).then(() => openStore(base, order)));
+    await receiveRelease({ inbox: base, store: base, hash, bytesMax }, io);
+    await assembleRelease({ base, inbox: base, hash, bytesMax, share: true });
+    await emptyDirectory(dir, (name) => name === 'store');
+    await emptyDirectory(nodePaths(base).releases, (name) => name === hash);
+    await emptyDirectory(join(nodePaths(base).data, 'manifests'), (name) => name.startsWith(hash));
+    const list = await loadList(base, hash);
+    await requireDiskSpace(workDir, undefined, bytesOfEntries(list.entries), list.entries.length);
+    await inSlices(copyFiles(list, releasePath(base, hash), workDir));
+    return readServiceVersion(releasePath(base, hash)).gitCommit;
+  } catch (thrown) {
+    // Only an interrupted upload is worth keeping.
+    if (!(thrown instanceof ClusterError && thrown.code === 'transfer-failed')) await remove(dir).catch(() => {});
+    throw thrown;
+  }
+}
+
+async function openStore(base: string, { source, spec }: BuildOrder): Promise<void> {
+  const isKept = (name: string): boolean => !name.includes('.') || name === `${source}.incoming`;
+  await emptyDirectory(nodePaths(base).releases, isKept);
+  mkdirSync(incomingPath(base, source), { recursive: true });
+  writeFileSync(join(base, serviceMarker), `${spec.name}\n`);
+}
+
+/** The copies are writable, and have the current time, as after a checkout. */
+function* copyFiles({ entries }: ReleaseList, from: string, to: string): Generator<unknown, void> {
+  for (const { kind, path, mode, content } of entries) {
+    if (path.split('/', 1)[0] === metadataDir) continue;
+    const place = pathIn(to, path);
+    if (kind === 'dir') mkdirSync(place, 0o755);
+    else if (kind === 'link') symlinkSync(Buffer.from(content, 'hex'), place);
+    else {
+      copyFileSync(pathIn(from, path), place, constants.COPYFILE_FICLONE);
+      chmodSync(place, mode | 0o200);
+    }
+    yield;
+  }
+}
