@@ -16,6 +16,7 @@ interface SuperviseOptions extends GlobalOptions {
   takeOver?: boolean;
   servicesOf?: string;
   hash?: string;
+  build?: boolean;
 }
 
 export const register: Register = (program) => {
@@ -26,11 +27,16 @@ export const register: Register = (program) => {
     .addOption(new Option('--take-over', 'take over from the supervisor that started this one').hideHelp())
     .addOption(new Option('--services-of <base>', 'supervise the services of a node instead of its daemon').hideHelp())
     .addOption(new Option('--hash <service>', 'with --services-of: hash the releases of a service').hideHelp())
+    .addOption(new Option('--build', 'with --services-of: run the build that the supervisor passes').hideHelp())
     .examples('claudecluster supervise --config /srv/node/config.yaml')
     .runs(supervise, '\nOn SIGTERM or SIGINT the supervisor stops the daemon and exits. Logs go to stderr.');
 };
 
 async function supervise(ctx: Context, options: SuperviseOptions): Promise<ExitCode> {
+  if (options.build) {
+    const { serveInheritedBuild } = await import('../../services/supervisor/builds.ts');
+    return (await serveInheritedBuild()) === 0 ? exit.done : exit.failed;
+  }
   if (options.servicesOf !== undefined) return superviseServices(ctx, options.servicesOf, options.hash);
   const [{ loadNodeConfig }, { runSupervisor }, { predecessorOf }, { convertDist }, { importerOf }] = await Promise.all(
     [

@@ -17,6 +17,7 @@ import { createOneOffs } from '../../services/agent/one-off.ts';
 import { probeLoopback } from '../../services/agent/probe.ts';
 import { createServiceTransfers, type ServiceTransfersDeps } from '../../services/agent/transfers.ts';
 import { watchDirectories } from '../../services/agent/watch-files.ts';
+import { hasData } from '../../services/data.ts';
 import { parseProxySettings } from '../../services/proxy/settings.ts';
 import {
   createRotationFiles,
@@ -108,6 +109,11 @@ export function composeServices(
     watch: watchDirectories((service) => stateDirsOf(config, host, service)),
   });
   const runOneOff = createOneOffs({ nodeId, host, clock });
+  const mayFetch: NodeServices['mayFetch'] = (caller, service) =>
+    queries.mayFetch({ nodeId: caller, service, release: '', revoked: false });
+  /** A build may leave a service that was never deployed. The leader removes one with data, because it decides about that. */
+  const isNeededOnWorker = async (service: string): Promise<boolean> =>
+    host.process(service) !== null || hasData(host.baseOf(service)) || mayFetch(nodeId, service);
   let scannedMs = clock.nowMs();
   return {
     summaries() {
@@ -124,7 +130,7 @@ export function composeServices(
       for (;;) {
         await clock.sleep(cleanUpMs, signal);
         if (signal.aborted) return;
-        await releases.cleanUp(exists ?? (async () => true));
+        await releases.cleanUp(exists ?? isNeededOnWorker);
         node.rescan();
       }
     },
@@ -140,7 +146,7 @@ export function composeServices(
       },
       build: builds.run,
       exists: exists ?? (async () => false),
-      mayFetch: (caller, service) => queries.mayFetch({ nodeId: caller, service, release: '', revoked: false }),
+      mayFetch,
       serveTransfer: releases.serve,
       finishPush,
     },

@@ -4,7 +4,7 @@
  */
 import { createQueue } from '../../base/queue.ts';
 import { whenAborted } from '../../base/signals.ts';
-import { asClusterError, ClusterError } from '../../errors.ts';
+import { asClusterError, ClusterError, type ErrorDetail } from '../../errors.ts';
 import type { BuildOrder, BuildResult } from '../../ports/builds.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Logger } from '../../ports/logger.ts';
@@ -13,12 +13,12 @@ import { listCapability } from '../../release/exchange.ts';
 import type { BuildIo, RunBuild } from '../build/protocol.ts';
 import type { ServiceHost } from '../service-host.ts';
 import { relayBuild } from './build-relay.ts';
-import { connectTo, statusAfterEnd } from './one-off.ts';
+import { connectTo, resultWait } from './one-off.ts';
 import type { ServiceTransfers } from './transfers.ts';
 
 export interface BuildDeps {
   nodeId: string;
-  host: Pick<ServiceHost, 'request' | 'run' | 'buildSocket'>;
+  host: Pick<ServiceHost, 'request' | 'buildSocket' | 'buildEnd'>;
   releases: Pick<ServiceTransfers, 'serve' | 'finishPush' | 'reserve'>;
   clock: Clock;
   logger: Logger;
@@ -161,7 +161,7 @@ async function build(deps: BuildDeps, entry: Entry, io: BuildIo): Promise<BuildR
     await host.request(service, { verb: 'start-build', id, secrets, names: recipe.secrets, ...limits });
     result = await withPeriodicCheck(io.signal, check, (signal) => relay(deps, entry, { ...io, signal }));
     if (io.signal.aborted) throw cancelled();
-    if (result === null) throw clock.nowMs() >= timeoutAtMs ? timedOut(timeoutMs) : await explainEnd(deps, entry);
+    if (result === null) throw await explainEnd(deps, entry);
   } finally {
     await host.request(service, { verb: 'stop-build', id }).catch((thrown: unknown) => {
       const error = asClusterError(thrown).message;
@@ -187,11 +187,14 @@ async function diskShortage({ disks, reserveBytes, nodeId }: BuildDeps): Promise
   for (const dir of disks) {
     const space = await readDiskSpace(dir, reserveBytes).catch(() => null);
     const short = space && diskSpaceError(space, 0);
-    if (short === null) continue;
-    const next = `free up space on the disk of ${dir}, or make the build write less`;
-    return new ClusterError('disk', `${nodeId} has too little disk space for the build`, { ...short.detail, next });
+    if (short !== null) return diskFull(nodeId, short.detail);
   }
   return null;
+}
+
+function diskFull(nodeId: string, detail: ErrorDetail): ClusterError {
+  const next = `free up disk space on ${nodeId}, or make the build write less`;
+  return new ClusterError('disk', `${nodeId} has too little disk space for the build`, { ...detail, next });
 }
 
 function timedOut(timeoutMs: number): ClusterError {
@@ -201,13 +204,22 @@ function timedOut(timeoutMs: number): ClusterError {
   });
 }
 
-async function explainEnd(deps: BuildDeps, { service, order }: Entry): Promise<ClusterError> {
-  const { state, why } = await statusAfterEnd(deps, service, order.id);
-  if (why === 'timed out') return timedOut(order.recipe.timeoutMs);
-  if (why.startsWith('out of memory')) {
-    const next = `raise \`buildMemory\` in the manifest if ${deps.nodeId} has memory to spare, or make the build use less`;
-    return new ClusterError('release-invalid', `the build was killed: ${why}`, { next });
+/** Says why the socket has closed without a result. */
+async function explainEnd({ host, clock, nodeId }: BuildDeps, { service, order }: Entry): Promise<ClusterError> {
+  let end = host.buildEnd?.(service, order.id);
+  for (let poll = 0; end === null && poll < resultWait.polls; poll += 1) {
+    await clock.sleep(resultWait.everyMs);
+    end = host.buildEnd?.(service, order.id);
   }
-  const detail = { seen: why || state, next: 'deploy again; no service was changed' };
-  return new ClusterError('unavailable', `the build ended on ${deps.nodeId} without a result`, detail);
+  if (end?.cause === 'timeout') return timedOut(order.recipe.timeoutMs);
+  if (end?.cause === 'disk') return diskFull(nodeId, {});
+  if (end?.cause === 'memory') {
+    return new ClusterError('release-invalid', 'the build ran out of memory', {
+      wanted: `at most ${Math.round(end.limitBytes / 2 ** 20)} MiB`,
+      next: `raise \`buildMemory\` in the manifest if ${nodeId} has memory to spare, or make the build use less`,
+    });
+  }
+  const seen = end?.cause === 'other' ? end.why : 'the host has recorded no cause';
+  const next = 'deploy again; no service was changed';
+  return new ClusterError('unavailable', `the build ended on ${nodeId} without a result`, { seen, next });
 }

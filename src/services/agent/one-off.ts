@@ -4,7 +4,6 @@ import { connect, type Socket } from 'node:net';
 import { shortPath } from '../../base/line-socket.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
 import type { Clock } from '../../ports/clock.ts';
-import type { RunStatus } from '../messages.ts';
 import { type Command, type OneOffIo, type RunOneOff, readFrames, writeFrame } from '../one-off/protocol.ts';
 import type { ServiceHost } from '../service-host.ts';
 
@@ -15,7 +14,7 @@ export interface OneOffDeps {
 }
 
 /** How long the host may take to record why a run has ended without an exit code. */
-const resultWait = { polls: 25, everyMs: 200 };
+export const resultWait = { polls: 25, everyMs: 200 };
 
 /** It needs neither a leader nor a quorum. */
 export function createOneOffs(deps: OneOffDeps): RunOneOff {
@@ -35,7 +34,11 @@ export function createOneOffs(deps: OneOffDeps): RunOneOff {
     const exitCode = socket === null ? null : await relay(socket, id, request, io);
     if (exitCode !== null) return exitCode;
     if (io.signal.aborted) throw asClusterError(io.signal.reason);
-    const status = await statusAfterEnd(deps, service, id);
+    let status = await host.run(service, id);
+    for (let poll = 0; status.state === 'running' && poll < resultWait.polls; poll += 1) {
+      await clock.sleep(resultWait.everyMs);
+      status = await host.run(service, id);
+    }
     if (status.why !== 'out of memory') {
       const detail = { nodeId, seen: status.why || status.state, next: `claudecluster logs ${service} --job run` };
       throw new ClusterError('unavailable', `the command ended on ${nodeId} without an exit code`, detail);
@@ -54,20 +57,6 @@ async function stop({ nodeId, host }: OneOffDeps, service: string, id: string): 
   }
   await host.request(service, { verb: 'stop-run', id });
   return 0;
-}
-
-/** Waits briefly for the host's record of a run or build whose socket has closed. Throws ClusterError. */
-export async function statusAfterEnd(
-  { host, clock }: { host: Pick<ServiceHost, 'run'>; clock: Clock },
-  service: string,
-  id: string,
-): Promise<RunStatus> {
-  let status = await host.run(service, id);
-  for (let poll = 0; status.state === 'running' && poll < resultWait.polls; poll += 1) {
-    await clock.sleep(resultWait.everyMs);
-    status = await host.run(service, id);
-  }
-  return status;
 }
 
 /** Returns null if nothing listens. */

@@ -41,4 +41,4 @@ export type RunBuild = (ticket: { service: string; id: string }, io: BuildIo) =>
 export const nodeDirectory = '.claudecluster-node';
 
 /** On installed hosts, a build runs in this directory, and its release appears there again when it runs. */
-export const buildPath = '/var/lib/claudecluster/app';
+export const buildPath = '/var/lib/claudecluster/build/app';

@@ -32,9 +32,11 @@ export const detachedEnd = (id: string, code: number): string =>
 export const shellCodeOf = (code: number | null, signal: string | null): number =>
   code ?? 128 + constants.signals[signal as NodeJS.Signals];
 
-/** Accepts one connection, and closes the server. Returns null if none comes. */
-export async function acceptDaemon(server: Server): Promise<Socket | null> {
-  const accepted = await within(realTimers, connectMs, once(server, 'connection')).finally(() => server.close());
+/** Accepts one connection, and closes the server. Returns null if none comes. Rejects if `signal` aborts. */
+export async function acceptDaemon(server: Server, signal?: AbortSignal): Promise<Socket | null> {
+  const accepted = await within(realTimers, connectMs, once(server, 'connection', { signal })).finally(() =>
+    server.close(),
+  );
   return (accepted?.[0] as Socket | undefined)?.on('error', () => {}) ?? null;
 }
 

@@ -1,9 +1,11 @@
 /** Starts and stops the service supervisor of a node from another process. */
 import { spawn } from 'node:child_process';
-import { closeSync, openSync, rmSync } from 'node:fs';
+import { closeSync, existsSync, openSync, rmSync } from 'node:fs';
+import { join } from 'node:path';
 import { isSameProcess, readBootId } from '../../base/boot.ts';
 import { orElse, quietly } from '../../base/files.ts';
 import { lockHolder } from '../../base/lock.ts';
+import { nodePaths } from '../../base/paths.ts';
 import { supervisorLock } from '../../host/managers/supervisor/ownership.ts';
 import type { Clock } from '../../ports/clock.ts';
 import { slots } from '../../ports/services.ts';
@@ -18,6 +20,12 @@ export const supervisorArgv = (base: string, program: readonly string[]): string
   '--services-of',
   base,
 ];
+/** For a child of the service supervisor, which outlives updates. They remove the release that it was started from. */
+export const childArgv = (base: string, program: readonly string[]): string[] =>
+  supervisorArgv(
+    base,
+    existsSync(program.at(-1) ?? '') ? program : [process.execPath, join(nodePaths(base).dist, 'index.js')],
+  );
 export const hasNodeSupervisor = (base: string): boolean => lockHolder(supervisorLock(base)) !== null;
 export const hasServiceSupervisor = (base: string): boolean => lockHolder(supervisorPaths(base).lock) !== null;
 

@@ -19,6 +19,7 @@ import { readReplicas } from '../guard/replicas.ts';
 import { readBeside } from '../guard/slots.ts';
 import { readSite } from '../proxy/files.ts';
 import type { ServiceHost } from '../service-host.ts';
+import { readBuildEnd } from './builds.ts';
 import { hasNodeSupervisor, hasServiceSupervisor, startServiceSupervisor } from './control.ts';
 import { proxyPaths, serviceNames, servicePaths, supervisorPaths } from './layout.ts';
 import { readLog } from './log-files.ts';
@@ -100,6 +101,8 @@ export function createSupervisedHost(deps: SupervisedHostDeps): ServiceHost {
       JSON.parse(await ask({ cmd: 'job', service, updateId, kind }, requestTimeoutMs)),
     run: async (service, id) => JSON.parse(await ask({ cmd: 'run', service, id }, requestTimeoutMs)),
     runSocket: (name, id) => runSocket(pathsOf(name).base, id),
+    buildSocket: (name, id) => runSocket(pathsOf(name).base, id),
+    buildEnd: (name, id) => readBuildEnd(pathsOf(name).base, id),
     secrets: async (service, cmd, request) => JSON.parse(await ask({ cmd, service, request }, requestTimeoutMs)),
     logs: async (query) => readLog(pathsOf(query.service).log, query, clock.wallIso()),
   };

@@ -1,15 +1,13 @@
 /** Hashes the releases of each service every hour, as `claudecluster-verify@.timer` does on an installed host. */
 import { spawn } from 'node:child_process';
 import { existsSync } from 'node:fs';
-import { join } from 'node:path';
 import { createDisk } from '../../base/files.ts';
-import { nodePaths } from '../../base/paths.ts';
 import { setNice } from '../../base/priority.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Logger } from '../../ports/logger.ts';
 import { verifyRelease } from '../../release/store.ts';
 import { hashNeededReleases } from '../guard/verify.ts';
-import { supervisorArgv } from './control.ts';
+import { childArgv } from './control.ts';
 import { servicePaths } from './layout.ts';
 
 const hourMs = 3_600_000;
@@ -51,16 +49,7 @@ export async function hashInBackground(
   service: string,
 ): Promise<void> {
   if (!existsSync(servicePaths(base, service).base)) return;
-  // This supervisor outlives updates, which remove the release that it was started from.
-  const current = existsSync(program.at(-1) ?? '')
-    ? program
-    : [process.execPath, join(nodePaths(base).dist, 'index.js')];
-  const [file = '', ...args] = [
-    ...(existsSync(idle[0]) ? idle : []),
-    ...supervisorArgv(base, current),
-    '--hash',
-    service,
-  ];
+  const [file = '', ...args] = [...(existsSync(idle[0]) ? idle : []), ...childArgv(base, program), '--hash', service];
   await new Promise((resolve, reject) => {
     const child = spawn(file, args, { detached: true, stdio: ['ignore', 'ignore', 'inherit'], signal });
     child.once('error', reject).once('exit', resolve);

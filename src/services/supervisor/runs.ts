@@ -48,7 +48,7 @@ export function createRuns({ base, prepare, ended }: RunDeps): RunRunner & { clo
         const mark = `${base}/run/${id}`;
         const options = { ...(await prepare(plan)), mark };
         const run: Run = { plan, options, family: { mark, main: null, known: [] }, over: new AbortController() };
-        const { daemon = null } = schedule === null ? await listen(runSocket(base, id)) : {};
+        const { daemon = null } = schedule === null ? await listenForDaemon(runSocket(base, id)) : {};
         const work = daemon === null ? runLogged(run, schedule?.argv ?? []) : runOneOff(run, daemon);
         const recorded = follow(run, work).then((exit) => {
           ended(id, exit);
@@ -68,11 +68,11 @@ export function createRuns({ base, prepare, ended }: RunDeps): RunRunner & { clo
   };
 }
 
-/** Returns when the daemon can connect. Throws errno errors. */
-async function listen(path: string): Promise<{ daemon?: Promise<Socket | null> }> {
+/** Returns when the daemon can connect. Its socket is unread, so a child can inherit it. Throws errno errors. */
+export async function listenForDaemon(path: string, signal?: AbortSignal): Promise<{ daemon: Promise<Socket | null> }> {
   const short = shortPath(path);
-  const server = createServer().listen(short.path);
-  const daemon = acceptDaemon(server)
+  const server = createServer({ pauseOnConnect: true }).listen(short.path);
+  const daemon = acceptDaemon(server, signal)
     .catch(() => null)
     .finally(short.done);
   await once(server, 'listening');

@@ -29,6 +29,8 @@ import { createServiceProxy } from '../proxy/route.ts';
 import { applySiteCommand, removeSite } from '../proxy/store.ts';
 import { hasPort } from '../spec.ts';
 import { ensureCopy, pruneCopies } from '../writable.ts';
+import { createSupervisedBuilds } from './builds.ts';
+import { childArgv } from './control.ts';
 import { createJobs } from './jobs.ts';
 import type { LaunchOptions } from './launch.ts';
 import { servicePaths, supervisorPaths } from './layout.ts';
@@ -54,6 +56,8 @@ export interface SupervisedService {
 export interface ServiceDeps {
   /** The node's base directory. */
   base: string;
+  /** The arguments that start claudecluster. */
+  program: readonly string[];
   clock: Clock;
   logger: Logger;
   env: Record<string, string>;
@@ -91,9 +95,16 @@ export function createSupervisedService(deps: ServiceDeps, service: string): Sup
     prepare: (plan) => prepareJob(plan, { job: plan.name }),
     ended: (id, exit) => afterRun(guard, id, exit),
   });
+  const builds = createSupervisedBuilds({
+    base,
+    clock,
+    env,
+    argv: () => [...childArgv(deps.base, deps.program), '--build'],
+  });
   const unit: ServiceUnit = {
     jobs,
     runs,
+    builds,
     proxy: createServiceProxy(proxy.host, service),
     restart: async () => runner.restart(),
     restartReplicas: async (names) => restartReplicas(names),
@@ -134,7 +145,7 @@ export function createSupervisedService(deps: ServiceDeps, service: string): Sup
       import: verify,
       prune: (protect) => prune(base, keep, protect).then(() => pruneCopies(base)),
       async removeAll(keepData) {
-        await jobs.close();
+        await Promise.all([jobs.close(), builds.close()]);
         await removeSite(proxy.host, service).finally(proxy.follow);
         // The base directory goes last, so that the leader repeats an interrupted removal.
         if (!keepData) await removeData(paths.state);
@@ -176,6 +187,7 @@ export function createSupervisedService(deps: ServiceDeps, service: string): Sup
     runners,
     resume() {
       quietly(claimPort);
+      void builds.close();
       const replicas = [...recordedSlots(guard), ...orElse(() => recordedReplicas(guard), [])];
       for (const name of [undefined, ...replicas])
         afterExit(guard, { how: 'by-hand', exitCode: null, signal: 'SIGKILL' }, name);
@@ -186,7 +198,7 @@ export function createSupervisedService(deps: ServiceDeps, service: string): Sup
     handle: (message) => messages.run(() => carryOut(message)),
     async close() {
       closed.abort();
-      const commands = messages.drained().then(() => Promise.all([jobs.close(), runs.close()]));
+      const commands = messages.drained().then(() => Promise.all([jobs.close(), runs.close(), builds.close()]));
       await Promise.all([...[...runners.values()].map((one) => one.close()), commands, watchers.drained()]);
     },
   };

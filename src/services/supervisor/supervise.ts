@@ -2,7 +2,7 @@
  * The service supervisor: one process for each node without systemd. It is separate from the daemon and from the node's
  * supervisor, so services keep running while those are updated, even to a release that knows no services.
  * - host.ts, control.ts, protocol.ts: how the daemon and `dev` reach it
- * - service.ts, runner.ts, jobs.ts, runs.ts: one service
+ * - service.ts, runner.ts, jobs.ts, runs.ts, builds.ts: one service
  * - hourly-hash.ts: the regular verification of releases
  * - launch.ts, processes.ts, ports.ts, held-socket.ts, log-files.ts, proxy.ts: what systemd provides on an installed host
  */
@@ -68,7 +68,7 @@ async function serve(deps: ServiceSupervisorDeps): Promise<void> {
   let stopping = false;
   const serviceOf = (name: string): SupervisedService => {
     if (stopping) throw new ClusterError('unavailable', 'the service supervisor is stopping');
-    const service = services.get(name) ?? createSupervisedService({ base, clock, logger, env, proxy }, name);
+    const service = services.get(name) ?? createSupervisedService({ ...deps, env, proxy }, name);
     services.set(name, service);
     return service;
   };
