@@ -165,9 +165,10 @@ describe('a CA rotation', () => {
     expect([early.code, early.stderr]).toEqual([3, expect.stringContaining('no host can join during a CA rotation')]);
 
     const ends = at(1).run(['claudecluster', 'ca', 'rotate', '--continue'], { timeoutMs: 200_000 });
-    expect(await killingLeaders(ends)).toEqual(expect.arrayContaining(['reissue', 'drop']));
+    const killedAt = await killingLeaders(ends);
     const rest = await ends;
     expect([rest.code, rest.stdout], rest.stderr + (await logs())).toEqual([0, expect.stringContaining('new CAs')]);
+    expect(killedAt).toEqual(expect.arrayContaining(['reissue', 'drop']));
     const { cluster, nodes } = await statusOf(at(2));
     expect([cluster.healthyVoters, nodes.find(({ nodeId }) => nodeId === 'host4')?.status]).toEqual([3, 'offline']);
 

@@ -21,7 +21,12 @@ afterAll(() => removeDir(root));
 /** A cluster whose nodes complete each step immediately, except those in `late`. */
 function clusterAt(step: CaStep | 'never', late: string[] = []) {
   const asked: string[] = [];
-  const state = { cas: step === 'never' ? undefined : { id: 'c1', step }, late, onLook: (): void => undefined };
+  const state = {
+    cas: step === 'never' ? undefined : { id: 'c1', step },
+    late,
+    onLook: (): void => undefined,
+    lostRenewals: 0,
+  };
   const session = fakeSession({
     status: async () => {
       state.onLook();
@@ -32,6 +37,7 @@ function clusterAt(step: CaStep | 'never', late: string[] = []) {
     },
     changeMembers: async (request) => {
       if (request.do === 'certify') {
+        if (state.lostRenewals-- > 0) throw unavailable;
         const { certPem: certificate } = await issueCert(newCa, request);
         return { certificate, ca: state.cas?.step === 'done' ? newCa.certPem : `${ca.certPem}${newCa.certPem}` };
       }
@@ -107,6 +113,12 @@ describe('an interrupted CA rotation', () => {
     };
     const ended = await ask('rotate');
     expect([ended.code, asked, ended.err()]).toEqual([code, taken, expect.stringContaining('may be restarting')]);
+  });
+
+  it("continues when the voter restarts just as the operator's certificate is renewed", async () => {
+    const { state, asked, ask } = clusterAt('people');
+    state.lostRenewals = 3;
+    expect([(await ask('rotate', '--continue')).code, asked]).toEqual([0, ['reissue', 'drop', 'done']]);
   });
 
   it('tells operators to renew their certificates before --continue', async () => {

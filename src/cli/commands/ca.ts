@@ -82,11 +82,12 @@ async function rotate(ctx: Context, options: RotateOptions): Promise<ExitCode> {
   const file = configFile(ctx, options);
   const signal = ctx.interrupts();
   const report = (text: string): Promise<void> => ctx.stderr.write(`${text}\n`);
-  const now = await statusDuringRotation(ctx, options, signal, report);
+  const patiently = <T>(call: () => Promise<T>): Promise<T> => whileVoterRestarts(ctx, signal, report, call);
+  const now = await patiently(() => withSession(ctx, options, ({ control }) => control.status()));
   const step = now.cas?.step ?? 'done';
   const renewOwn = async (): Promise<void> => {
     const { renewOperator } = await import('../host/renew-operator.ts');
-    const { name } = await renewOperator(ctx, file);
+    const { name } = await patiently(() => renewOperator(ctx, file));
     await report(`${name} has a new certificate`);
   };
   if (options.abort === true) return abortRotation(ctx, options, step);
@@ -197,20 +198,20 @@ export const caStepDescriptions: Record<CaStep, string> = {
 const voterRestartMs = 60_000;
 
 /**
- * Reads the cluster status with retries, because the voter may be restarting for this rotation.
+ * Repeats a call, because the voter may be restarting for this rotation.
  * Throws ClusterError: 'unavailable' when no voter responds for a minute.
  */
-export async function statusDuringRotation(
+async function whileVoterRestarts<T>(
   ctx: Context,
-  options: GlobalOptions,
   signal: AbortSignal,
   report: (text: string) => Promise<void>,
-): Promise<ClusterStatus> {
+  call: () => Promise<T>,
+): Promise<T> {
   const until = ctx.clock.nowMs() + voterRestartMs;
   let reported = false;
   for (;;) {
     try {
-      return await withSession(ctx, options, ({ control }) => control.status());
+      return await call();
     } catch (thrown) {
       const { code, message } = asClusterError(thrown);
       if (code !== 'unavailable' || signal.aborted || ctx.clock.nowMs() >= until) throw thrown;
