@@ -88,7 +88,7 @@ export function composeServices(
     ...shared,
     nodeId,
     releases: { ...releases, finishPush },
-    disks: [own],
+    own,
     reserveBytes,
     requireSupport: () => requireContract(config, buildsContract, 'builds'),
   });

@@ -22,8 +22,8 @@ export interface BuildDeps {
   releases: Pick<ServiceTransfers, 'serve' | 'finishPush' | 'reserve'>;
   clock: Clock;
   logger: Logger;
-  /** A directory on each disk that a build writes to. */
-  disks: string[];
+  /** The daemon's own directory. A build must leave the reserve of its disk free. */
+  own: string;
   reserveBytes: number | undefined;
   /** Throws ClusterError 'refused' if this host cannot build. */
   requireSupport(): void;
@@ -182,14 +182,9 @@ async function relay(deps: BuildDeps, { service, order }: Entry, io: BuildIo): P
   }).finally(() => socket.destroy());
 }
 
-/** A directory that does not exist yet is skipped. */
-async function diskShortage({ disks, reserveBytes, nodeId }: BuildDeps): Promise<ClusterError | null> {
-  for (const dir of disks) {
-    const space = await readDiskSpace(dir, reserveBytes).catch(() => null);
-    const short = space && diskSpaceError(space, 0);
-    if (short !== null) return diskFull(nodeId, short.detail);
-  }
-  return null;
+async function diskShortage({ own, reserveBytes, nodeId }: BuildDeps): Promise<ClusterError | null> {
+  const short = diskSpaceError(await readDiskSpace(own, reserveBytes), 0);
+  return short && diskFull(nodeId, short.detail);
 }
 
 function diskFull(nodeId: string, detail: ErrorDetail): ClusterError {
