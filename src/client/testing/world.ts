@@ -110,6 +110,7 @@ export function fakeWorld(
     program: ['/usr/bin/node', '/opt/claudecluster/index.js'],
     canAsk: false,
     ask: async () => false,
+    askLine: async () => '',
     readInput: async () => Buffer.alloc(0),
     stdin: async function* () {},
     rawTerminal: async () => () => undefined,
