@@ -54,21 +54,22 @@ beforeAll(async () => {
 }, 120_000);
 afterAll(() => fixture.close());
 
-function pack(files: Record<string, string> = {}) {
+function pack(files: Record<string, string> = {}, prepare = (_dir: string): void => {}) {
   const dir = mkdtempSync(join(fixture.base, 'source-'));
+  prepare(dir);
   writeServiceTree(dir, {}, { 'server.js': '', ...files });
   const list = listOfTree({ path: dir, tree: hashServiceTreeSync(dir) });
   const source: ReleaseSource = { list, locate: ({ path }) => ({ file: pathIn(dir, path) }) };
   return { ...source, spec: readSpec(dir) ?? expect.unreachable() };
 }
 
-/** No honest packer lists such a link. */
+/** No honest packer lists such a link, so a harmless one is replaced in the list. */
 function packWithLink(): ReleaseSource {
-  const { list, locate } = pack();
-  const content = Buffer.from('../../../data/secrets').toString('hex');
-  const link = { path: 'zz', kind: 'link', mode: 0o777, size: 0, content, mtimeS: 0 } as const;
-  const stampOf = (hash: string): Buffer => Buffer.from(list.stamp.toString().replace(list.hash, hash));
-  return { list: createList([...list.entries, link], stampOf), locate };
+  const { list, locate } = pack({}, (dir) => symlinkSync('xx/xx/data/secrets', join(dir, 'link')));
+  const records = Buffer.from(list.records.toString('latin1').replace('xx/xx/', '../../'), 'latin1');
+  const hash = hashRecords(records, 'service');
+  const stamp = Buffer.from(list.stamp.toString().replace(list.hash, hash));
+  return { list: { ...list, records, hash, stamp }, locate };
 }
 
 type Program = (socket: Socket) => unknown;
@@ -121,7 +122,7 @@ async function createHost(program?: Program) {
   async function prepare(script = 'true', source = pack(), more: Partial<BuildRecipe> = {}) {
     const id = randomBytes(8).toString('hex');
     const recipe = { script, secrets: ['TOKEN'], timeoutMs: 20 * minuteMs, ...more };
-    const order: BuildOrder = { id, spec: source.spec, recipe, source: source.list.hash, hosts: [], bytesMax: 2 ** 26 };
+    const order: BuildOrder = { id, spec: source.spec, recipe, source: source.list.hash, hosts: [], bytesMax: 2 ** 25 };
     await builds.prepare('shop', order, '');
     const chunks: Uint8Array[] = [];
     const run = (watch: Partial<BuildWatch> = {}, service = 'shop', tls = fixture.operator) =>
@@ -311,11 +312,7 @@ describe('a program in the place of the real one', () => {
     ['a result before it has the source', () => frames(['built', built]), /its protocol/],
     ['two results', () => frames(['received'], ['built', built], ['built', built]), /its protocol/],
     ['an error that is not JSON', () => frames(['failed', 'oops']), /its protocol/],
-    [
-      'too much for the client',
-      () => frames(['stdout', Buffer.alloc(3 << 20)], ['stdout', Buffer.alloc(3 << 20)]),
-      /its protocol/,
-    ],
+    ['too much for the client', () => frames(['stdout', Buffer.alloc(3 << 20)]), /its protocol/],
     [
       'garbage as its release',
       () => frames(['received'], ['built', built], ['stdout', Buffer.alloc(64, 255)]),
