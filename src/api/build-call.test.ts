@@ -7,6 +7,7 @@ import {
   readdirSync,
   readFileSync,
   statSync,
+  symlinkSync,
   utimesSync,
   writeFileSync,
 } from 'node:fs';
@@ -23,12 +24,12 @@ import { ClusterError } from '../errors.ts';
 import type { BuildOrder, BuildRecipe } from '../ports/builds.ts';
 import type { InstanceSummary } from '../ports/services.ts';
 import { sendRelease } from '../release/exchange.ts';
-import { createList, pathIn, type ReleaseSource } from '../release/list.ts';
+import { pathIn, type ReleaseSource } from '../release/list.ts';
 import { runListJob } from '../release/list-transfer.ts';
 import { readSpec } from '../release/service-tree.ts';
 import { releasePath } from '../release/store.ts';
 import { listOfTree } from '../release/stored-list.ts';
-import { hashServiceTreeSync } from '../release/tree-hash.js';
+import { hashRecords, hashServiceTreeSync } from '../release/tree-hash.js';
 import { changedDuringUpload } from '../release/upload.ts';
 import { type BuildDeps, createBuilds } from '../services/agent/builds.ts';
 import { createServiceTransfers } from '../services/agent/transfers.ts';
