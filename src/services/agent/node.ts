@@ -28,6 +28,7 @@ import { checkServiceName } from '../../base/service-names.ts';
 import { whenAborted } from '../../base/signals.ts';
 import { within } from '../../base/within.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
+import { findMissingPackages } from '../../host/debian-packages.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { ReleaseRef } from '../../ports/release-info.ts';
 import type { InstanceSummary } from '../../ports/services.ts';
@@ -137,14 +138,16 @@ export function createServiceNode(deps: ServiceNodeDeps): ServiceNode {
       if (report.trial === null) await announcer.flush();
       return report;
     },
-    async facts(service, { requires, withData = true, withProxy }) {
+    async facts(service, { requires, withData = true, withProxy, packages = [] }) {
       const secrets = digestsOf(host.baseOf(service), readRevisions(host.baseOf(service)).committed);
       const noProxy = { proxyProblem: { seen: `${nodeId} has no proxy`, next: 'install the current package on it' } };
-      const [facts, ofProxy] = await Promise.all([
+      const [facts, ofProxy, missingPackages] = await Promise.all([
         host.facts(service, requires, withData),
         withProxy && (host.proxy?.facts(service) ?? noProxy),
+        findMissingPackages(packages),
       ]);
-      return { ...facts, ...ofProxy, ...(secrets.length > 0 && { secrets }) };
+      const lists = { ...(secrets.length > 0 && { secrets }), ...(missingPackages.length > 0 && { missingPackages }) };
+      return { ...facts, ...ofProxy, ...lists };
     },
     inspect: releases.inspect,
     async stage(service, asked, signal) {
