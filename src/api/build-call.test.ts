@@ -321,7 +321,7 @@ describe('a program in the place of the real one', () => {
     ],
     ['a release with another hash', () => sending(pack(), 'a'.repeat(64)), /hash|match/],
     ['other contents than it lists', () => sending(otherContent()), /transfer|damaged|differ|match/],
-    ['a link that leaves the release', () => sending(packWithLink()), /link that leaves/],
+    ['a link that leaves the release', () => sending(packWithLink()), /link leaves the release/],
   ])('is stopped, and stores nothing, if it sends %s', async (_, program, message) => {
     const host = await createHost(program());
     host.state.end = { cause: 'other', why: 'exit code 0' };
