@@ -14,7 +14,7 @@ import { type Differs, sendRelease, type TransferIo } from '../../release/exchan
 import { diskError } from '../../release/install.ts';
 import { type ReleaseSource, shownPath } from '../../release/list.ts';
 import type { Variables } from '../environment.ts';
-import { readFrames, writeFrame, written } from '../one-off/protocol.ts';
+import { readFrames, writeFrame } from '../one-off/protocol.ts';
 import { findOutput, packBuilt } from '../pack/pack-built.ts';
 import { createMask } from '../secrets/mask.ts';
 import { buildCache, closeCache, emptyDirectory, openCache } from './cache.ts';
@@ -50,11 +50,8 @@ export async function serveBuild(socket: Socket, host: BuildHost): Promise<numbe
   if (first?.kind !== 'command') return 1;
   const gone = new AbortController();
   const [upload, download] = [transferOn(socket, gone.signal), transferOn(socket, gone.signal)];
-  const closed = passInput(frames, [upload.input, download.input]).then(() => gone.abort());
-  upload.output.once('finish', () => {
-    upload.input.resume();
-    void writeFrame(socket, 'received');
-  });
+  const closed = passInput(frames, upload, download).then(() => gone.abort());
+  upload.output.once('finish', () => void writeFrame(socket, 'received'));
   let mask = createMask([]);
   let exitCode = 0;
   try {
@@ -139,23 +136,23 @@ function masked({ code, message, detail }: ClusterError, mask: (text: string) =>
   return new ClusterError(code, mask(message), JSON.parse(texts));
 }
 
-function transferOn(socket: Socket, signal: AbortSignal): TransferIo & { input: PassThrough } {
+type Transfer = TransferIo & { input: PassThrough };
+
+function transferOn(socket: Socket, signal: AbortSignal): Transfer {
   const write = (chunk: Buffer, _: unknown, done: () => void): void =>
     void writeFrame(socket, 'stdout', chunk).then(done);
   return { input: new PassThrough().on('error', () => {}), output: new Writable({ write }), signal };
 }
 
-/** Each `endOfInput` moves on to the next input. Resolves when the socket has closed. */
-async function passInput(frames: ReturnType<typeof readFrames>, inputs: PassThrough[]): Promise<void> {
+/** Resolves when the socket has closed. That also ends the second transfer, which needs no `endOfInput`. */
+async function passInput(frames: ReturnType<typeof readFrames>, upload: Transfer, download: Transfer): Promise<void> {
   for await (const { kind, data } of frames) {
-    const [input] = inputs;
-    if (input === undefined || input.destroyed) continue;
-    // A stream that is destroyed never answers the write that it holds back.
-    if (kind === 'stdin')
-      await new Promise<void>((done) => {
-        input.once('close', done);
-        void written(input, data).then(() => done(void input.off('close', done)));
-      });
-    if (kind === 'endOfInput') inputs.shift()?.end();
+    if (kind === 'endOfInput') upload.input.end();
+    const { input } = upload.output.writableEnded ? download : upload;
+    if (kind !== 'stdin' || !input.writable || input.write(data)) continue;
+    await new Promise<void>((resolve) => {
+      const done = (): void => resolve(void input.off('drain', done).off('close', done));
+      input.on('drain', done).on('close', done);
+    });
   }
 }

@@ -1,0 +1,22 @@
+import { expect, it } from 'vitest';
+import { adviseOn } from './advice.ts';
+
+it.each([
+  [127, 'build: 1: npm: not found', '`runtime: node 24`'],
+  [127, 'build: 1: python3: not found', '`packages: [python3-venv]` to the manifest, and run `claudecluster setup`'],
+  [127, 'build: 2: pip: not found', '`.venv/bin/pip`'],
+  [127, 'build: 1: ./make.sh: not found', '.gitignore'],
+  [127, 'sh: 1: tsc: not found', "add tsc to the project's dependencies"],
+  [1, 'was not created successfully because ensurepip is not\navailable.', '[python3-venv]'],
+  [1, 'npm error gyp ERR! stack Error: not found: make', '[build-essential, python3]'],
+  [1, 'sh: 1: prebuild: not found\nnpm error gyp ERR! find Python', '[build-essential, python3]'],
+  [1, "error: command 'x86_64-linux-gnu-gcc' failed: No such file or directory", '[build-essential, python3-dev]'],
+  [1, 'fatal error: vips/vips8.h: No such file or directory', 'that header'],
+  [1, 'npm error syscall spawn git ENOENT', '[git]'],
+  [1, 'error: externally-managed-environment', 'virtual environment'],
+  [137, 'Killed', '`buildMemory`'],
+  [134, 'FATAL ERROR: Reached heap limit Allocation failed - JavaScript heap out of memory', '`buildMemory`'],
+  [2, 'error TS2322', 'fix the cause'],
+])('a build that exits with %i after %j gets the advice %j', (exitCode, output, advice) => {
+  expect(adviseOn({ exitCode, output: `${output}\n`, hasNode: false })).toContain(advice);
+});
