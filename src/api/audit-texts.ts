@@ -180,7 +180,8 @@ function withoutCiphertext(all: {
   order?: BuildOrder;
 }): object {
   const { sealed, site, peer: _peer, order, ...request } = all;
-  if (order !== undefined) return { ...request, id: order.id, source: order.source, names: order.recipe.secrets };
+  // The id would let a reader of the log run the build.
+  if (order !== undefined) return { ...request, source: order.source, names: order.recipe.secrets };
   if (site !== undefined) {
     const certificates = site.certificates.map(({ id }) => id.slice(0, 12));
     return { ...request, digest: site.digest, domains: site.domains, certificates };

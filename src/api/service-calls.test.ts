@@ -21,6 +21,9 @@ import { openTransferPipe } from './transfer-client.ts';
 const proto = loadProto();
 const hash = 'a'.repeat(64);
 const deploy = { service: 'shop', action: 'deploy', release: hash, by: '' } as const;
+const recipe = { script: 'make PASSWORD=hunter2', secrets: ['TOKEN'], timeoutMs: 1 };
+const build = { spec: shopSpec('1', { v: 2 }), recipe, source: hash };
+const finished = { service: 'shop', id: hash.slice(0, 16), nodeId: 'n1' };
 const fence = { updateId: fakeDeployment().id, epoch: 3 };
 const { publicKey } = createKeyPair();
 const secret = sealSecret('shop', 'TOKEN', 'x'.repeat(30_000), [publicKey]);
@@ -30,6 +33,7 @@ const nodeServices: NodeServices = {
   agent: { call: (async (_, command) => (command === 'report' ? fakeReport : null)) as ServiceAgent['call'] },
   logs: async () => ({ lines: [], cursor: '', more: false }),
   run: async () => 0,
+  build: () => expect.unreachable(),
   exists: async (service) => service === 'shop',
   mayFetch: async (_, service) => service === 'shop',
   serveTransfer: async () => ({ exitCode: 0, stderr: '' }),
@@ -48,7 +52,8 @@ afterAll(async () => {
 
 async function serve(options: Parameters<Fixture['serve']>[0] = {}): Promise<string> {
   const control = { status: async () => fakeStatus() };
-  return (await fixture.serve({ control, services: fakeServices(), nodeServices, ...options })).address;
+  const services = fakeServices({ finishBuild: async () => ({ release: hash }) });
+  return (await fixture.serve({ control, services, nodeServices, ...options })).address;
 }
 
 async function as(role: Role, address: string, ...others: string[]) {
@@ -70,10 +75,10 @@ describe('permissions for services', () => {
   it.each([
     [
       'operator',
-      'list show create plan deploy stop remove logs push pushNew pull pullOther secrets setSecret recipients labels label',
+      'list show create build finish plan deploy stop remove logs push pushNew pull pullOther secrets setSecret recipients labels label',
     ],
-    ['deployer', 'list show plan deploy stop logs push pull pullOther secrets labels'],
-    ['app-deployer', 'list show plan deploy logs push'],
+    ['deployer', 'list show build finish plan deploy stop logs push pull pullOther secrets labels'],
+    ['app-deployer', 'list show build finish plan deploy logs push'],
     ['viewer', 'list show labels'],
     ['node', 'list show pull report command'],
   ] as const)('role %s may only: %s', async (role, expected) => {
@@ -82,6 +87,8 @@ describe('permissions for services', () => {
       list: services.list,
       show: () => services.show('shop'),
       create: () => services.create('shop', ''),
+      build: () => services.admitBuild(build),
+      finish: () => services.finishBuild(finished),
       plan: () => services.plan(deploy),
       deploy: () => services.start(deploy),
       stop: () => services.start({ ...deploy, action: 'stop' }),
@@ -160,6 +167,26 @@ it('every change of a service is audited, and a report costs no entry and no loo
   ]);
 });
 
+it("the certificate decides whether a build is an operator's, and the audit log does not get its script", async () => {
+  const events: AuditEvent[] = [];
+  const admitBuild = vi.fn(async () => ({ ticket: { id: finished.id, node: { nodeId: 'n1', address: 'n1:1' } } }));
+  const address = await serve({ audit: auditInMemory(events), services: fakeServices({ admitBuild }) });
+  const { services } = await as('deployer', address);
+  await services.admitBuild({ ...build, rebuild: true, isOperator: true });
+  expect(admitBuild).toHaveBeenLastCalledWith({ ...build, rebuild: true, isOperator: false });
+  expect(events.at(-1)?.what).toBe(`service shop: rebuild of the source ${hash}, with the secrets TOKEN`);
+  for (const invalid of [
+    { spec: shopSpec('1') },
+    { spec: shopSpec('1', { v: 2, built: { arch: 'x64' } }) },
+    { recipe: { ...recipe, output: '../other' } },
+    { recipe: { ...recipe, script: 'a\0b' } },
+    { recipe: { ...recipe, network: false } },
+    { source: 'HEAD' },
+  ])
+    await expect(services.admitBuild({ ...build, ...invalid })).rejects.toMatchObject({ code: 'usage' });
+  expect(admitBuild).toHaveBeenCalledOnce();
+});
+
 it('secrets, labels and answers arrive unchanged, and the audit log has only the names of secrets', async () => {
   const events: AuditEvent[] = [];
   const start = vi.fn(async () => fakeDeployment());
@@ -210,7 +237,7 @@ it("the leader's commands and their results lose no field, and the audit log get
       memoryBytes: 1,
     },
     source: hash,
-    hosts: [{ nodeId: 'n1', arch: 'x64', node: '22.1.0', python: '3.13.5' }],
+    hosts: [{ nodeId: 'n1', arch: 'x64', node: '22.1.0', python: '3.13.5', libc: '2.41' }],
     bytesMax: 1,
   };
   const samples: { [C in Exclude<InstanceCommand, 'inspect'>]: Sample<C> } = {
@@ -259,7 +286,7 @@ it("the leader's commands and their results lose no field, and the audit log get
       },
     ],
     facts: [
-      { requires: ['A'], withData: false, withProxy: true },
+      { requires: ['A'], withData: false, withProxy: true, packages: ['libvips42'] },
       {
         missing: [],
         envFile: '',
@@ -270,6 +297,7 @@ it("the leader's commands and their results lose no field, and the audit log get
         secrets: [['TOKEN', hash]],
         proxyProblem: { seen: 'nginx has port 80', next: 'stop it' },
         memory: { availableBytes: 2, webBytes: 1 },
+        missingPackages: ['libvips42'],
       },
     ],
     stage: [

@@ -4,6 +4,7 @@ import { once } from 'node:events';
 import type { MethodDefinition } from '@grpc/grpc-js';
 import { afterAll, beforeAll, expect, it, vi } from 'vitest';
 import { auditInMemory } from '../../test/support/audit.ts';
+import { shopSpec } from '../../test/support/fake-services.ts';
 import { createFixture, type Fixture, methodRoles, tlsFor } from '../../test/support/grpc-fixture.ts';
 import { fakeStatus } from '../client/testing/documents.ts';
 import {
@@ -37,6 +38,9 @@ const other = own.replace('shop', 'shop-admin');
 const ofSecrets = `${own}5`;
 const json = (value: object) => ({ json: JSON.stringify(value) });
 const change = (action: string, more = {}) => json({ service: 'shop', action, release: buildHash, by: '', ...more });
+const buildId = buildHash.slice(0, 16);
+const recipe = { script: 'make', secrets: [], timeoutMs: 1 };
+const build = (name: string) => json({ spec: shopSpec('1', { v: 2, name }), recipe, source: buildHash });
 const transfer = (direction: string, service = '') => ({ open: { direction, service, buildHash } });
 
 type Row = [method: string, request: object, allowed: '' | 'ci' | 'worker' | 'ci worker'];
@@ -78,6 +82,11 @@ const table: Row[] = [
     [method, change('secrets', { secrets: { set: [], remove: ['A'] }, isOperator: true }), ''],
     ...['restart', 'stop', 'start', 'remove'].map((action): Row => [method, change(action), '']),
   ]),
+  ['AdmitBuild', build('shop'), 'ci'],
+  ['AdmitBuild', build('blog'), ''],
+  ['FinishBuild', json({ service: 'shop', id: buildId, nodeId: 'n2' }), 'ci'],
+  ['FinishBuild', json({ service: 'blog', id: buildId, nodeId: 'n2' }), ''],
+  ['RunBuild', { request: JSON.stringify({ service: 'blog', id: buildId }) }, ''],
   ['OpenSession', json({ csr: 'x', renews: true }), 'ci'],
   ['OpenSession', json({ csr: 'x' }), ''],
   ['Tunnel', { nodeId: 'n1' }, 'ci'],
@@ -119,6 +128,7 @@ beforeAll(async () => {
       list: async () => [detail, fakeServiceView({ name: 'blog' })],
       show: async () => detail,
       domains: async () => domains,
+      finishBuild: async () => ({ release: buildHash }),
     }),
     nodeServices: {
       logs: async () => ({ lines: [], cursor: '', more: false }),
@@ -243,6 +253,14 @@ it('tunnels share one lookup, and an app-deployer loses the hosts of a removed s
   show.mockRejectedValue(new ClusterError('not-found', 'removed'));
   await expect(scope.needTunnel({ ...ci, services: ['blog'] }, 'n2')).rejects.toMatchObject({ code: 'denied' });
   nowMs = 10_000;
+  await expect(scope.needTunnel(ci, 'n2')).rejects.toMatchObject({ code: 'denied' });
+});
+
+it('an app-deployer reaches a worker that builds its first release', async () => {
+  const ci: Identity = { clusterId: 'c1', role: 'app-deployer', name: 'ci', services: ['shop'] };
+  const show = async () => ({ ...detail, nodes: [], buildHosts: ['n3'] });
+  const scope = createNodeScope({ endpoints: async () => endpointsOf(status) }, { show });
+  await scope.needTunnel(ci, 'n3');
   await expect(scope.needTunnel(ci, 'n2')).rejects.toMatchObject({ code: 'denied' });
 });
 

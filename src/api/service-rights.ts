@@ -97,7 +97,7 @@ export async function needControl(
   throw outOfScope(caller, `${action} ${id}`);
 }
 
-/** The nodes that an app-deployer sees and reaches: the voters, and the hosts of its services. */
+/** The nodes that an app-deployer sees and reaches: the voters, and the hosts that run or build its services. */
 export interface NodeScope {
   endpoints(caller: Identity): Promise<Endpoints>;
   /** Without the store, the hosts of a service are those that report it. */
@@ -116,9 +116,10 @@ export function createNodeScope(
   const recent = new Map<string, { found: Pick<Endpoints, 'nodes'>; atMs: number }>();
   const hostsOf = async (service: string): Promise<string[]> => {
     try {
-      const { nodes, releases } = await services.show(service);
+      const { nodes, releases, buildHosts = [] } = await services.show(service);
       // A host on which the first release failed runs nothing now, but it has the log.
-      return [...nodes, ...releases.flatMap(({ failure }) => failure ?? [])].map(({ nodeId }) => nodeId);
+      const hosts = [...nodes, ...releases.flatMap(({ failure }) => failure ?? [])];
+      return [...hosts.map(({ nodeId }) => nodeId), ...buildHosts];
     } catch (thrown) {
       if (asClusterError(thrown).code === 'not-found') return [];
       throw thrown;

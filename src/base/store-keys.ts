@@ -91,6 +91,8 @@ export const keys = {
   /** The hosts of each service that has singletons or processes with `hosts` (deploy/assignments/). */
   assignments: `${root}/assignments/`,
   assignmentsOf: (name: string): string => `${root}/assignments/${name}`,
+  /** The recent builds of a service (deploy/builds/stored.ts). It is on a lease until the service exists. */
+  builds: (name: string): string => `${root}/builds/${name}`,
   /** The id of each running deployment, and of the one that began last. */
   deployments: `${root}/deploying/`,
   deploying: (name: string): string => `${root}/deploying/${name}`,

@@ -42,3 +42,9 @@ it('a program that is broken or has been removed is not reported', async () => {
   time.ms = 60_000;
   await expect.poll(platform, patiently).toEqual({ arch: process.arch });
 });
+
+it('the platform has the version of the C library', async () => {
+  const { install, watch } = host();
+  install('ldd', 'echo "ldd (Debian GLIBC 2.36-9+deb12u10) 2.36"');
+  await expect.poll(watch(), patiently).toEqual({ arch: process.arch, libc: '2.36' });
+});

@@ -5,6 +5,8 @@ import { askVersion, fileStamp, lookUp } from './etcd/find.ts';
 
 /** The files are compared this often, so that an upgrade of the host shows without a restart. */
 const recheckMs = 60_000;
+const programVersion = /\d{1,4}\.\d{1,4}\.\d{1,4}/;
+const libcVersion = /\d{1,4}\.\d{1,4}/;
 
 /**
  * Returns a reader that never waits and never throws. It needs no timer, and runs a program only when its file has
@@ -16,13 +18,13 @@ export function watchPlatform(
   path: string,
   python = '/usr/bin/python3',
 ): () => Platform | undefined {
-  const programs = [watchVersion('node', path), watchVersion(python, path)];
+  const programs = [watchVersion('node', path), watchVersion(python, path), watchVersion('ldd', path, libcVersion)];
   let platform: Platform | undefined;
   let checkedMs = Number.NEGATIVE_INFINITY;
   const check = async (): Promise<void> => {
     checkedMs = clock.nowMs();
-    const [node, python] = await Promise.all(programs.map((versionOf) => versionOf().catch(() => undefined)));
-    platform = { arch: process.arch, ...(node && { node }), ...(python && { python }) };
+    const [node, python, libc] = await Promise.all(programs.map((versionOf) => versionOf().catch(() => undefined)));
+    platform = { arch: process.arch, ...(node && { node }), ...(python && { python }), ...(libc && { libc }) };
   };
   void check();
   return () => {
@@ -31,7 +33,7 @@ export function watchPlatform(
   };
 }
 
-function watchVersion(program: string, path: string): () => Promise<string | undefined> {
+function watchVersion(program: string, path: string, pattern = programVersion): () => Promise<string | undefined> {
   let known: { stamp: string; version: string } | undefined;
   return async () => {
     const file = lookUp(program, path, '/');
@@ -39,7 +41,7 @@ function watchVersion(program: string, path: string): () => Promise<string | und
     const stamp = fileStamp(file);
     if (known?.stamp === stamp) return known.version;
     const answer = await askVersion(file);
-    const [version] = ('text' in answer && /\d{1,4}\.\d{1,4}\.\d{1,4}/.exec(answer.text)) || [];
+    const [version] = ('text' in answer && pattern.exec(answer.text)) || [];
     // A program may fail in the middle of an upgrade, so a failure is not remembered.
     if (version !== undefined) known = { stamp, version };
     return version;

@@ -109,6 +109,7 @@ const settings = z.looseObject({
   sizeBytes: z.number(),
   port: z.number().nullable(),
   requires: z.array(z.string()),
+  packages: z.array(z.string()).optional(),
 });
 const schema = z.looseObject({
   v: z.literal(1),
@@ -181,7 +182,8 @@ export function asKnownRelease({ version, spec, sizeBytes }: ServiceRelease): Kn
   const parts = partsOf(spec);
   const checksProcessOnly = (spec.health.kind === 'process' && hasWeb(parts)) || undefined;
   const behindProxy = { domain: spec.domain, atOnceGiven, overlaps: overlaps(spec) || undefined };
-  const traits = { format, socket: spec.socket, checksProcessOnly, ...behindProxy };
+  const ofHosts = { arch: spec.built?.arch, packages: spec.packages?.length ? spec.packages : undefined };
+  const traits = { format, socket: spec.socket, checksProcessOnly, ...behindProxy, ...ofHosts };
   const optional = { atOncePercent, drainMs, settleMs, unit, ...traits, jobs: jobs.length > 0 ? jobs : undefined };
   const present = Object.fromEntries(Object.entries(optional).filter(([, value]) => value !== undefined));
   return { version, settings: { ...present, ...parts, port, readyMs, soakMs, atOnce, requires, sizeBytes } };

@@ -19,6 +19,8 @@
  *
  * The data that they pass to each other is defined in record.ts, input.ts, definition.ts and task-rules.ts.
  *
+ * A release that a host builds comes from builds/builds.ts, before step 1. host-system.ts extends step 4 for it.
+ *
  * A service with a domain starts `web` beside the old process: overlap.ts extends step 3, report-cache.ts step 8, and
  * plan-overlap.ts steps 10 and 12. Between deployments, leftover-processes.ts stops what still runs beside.
  *
@@ -42,6 +44,7 @@ import { createStallLogger } from '../rollout/stalls.ts';
 import { matchesPlacement } from '../services/spec.ts';
 import { manageable, scopeOf } from './adopted.ts';
 import { createAssignmentReader, usesAssignments } from './assignments/stored.ts';
+import { admitBuild, finishBuild } from './builds/builds.ts';
 import {
   createDefinitionReader,
   type Definition,
@@ -279,8 +282,8 @@ function createServiceControl(
         if ((await store.txn([unchanged], [definitionOp(created)])) > 0) return;
       }
     },
-    admitBuild: () => Promise.reject(new ClusterError('refused', 'this leader does not admit builds')),
-    finishBuild: () => Promise.reject(new ClusterError('refused', 'this leader does not admit builds')),
+    admitBuild: (request) => withAdoptions(request.spec.name, () => admitBuild(deps, request)),
+    finishBuild: (build) => asLeader(() => finishBuild(deps, build)),
     plan: (request) => withAdoptions(request.service, () => planDeployment(deps, certificates, request)),
     start: (request) =>
       withAdoptions(request.service, () => deployerOf(request.service).start(request)).then(storedForm),

@@ -10,11 +10,14 @@ import type { NodeInfo } from '../ports/membership.ts';
 import { format2Needs } from '../release/service-spec.ts';
 import type { TargetNode } from '../services/pack/pack.ts';
 import { matchesPlacement } from '../services/spec.ts';
-import { type Definition, findRelease } from './definition.ts';
+import { type Definition, findRelease, type KnownRelease } from './definition.ts';
 import { hasInstance } from './hosts.ts';
 import { type DeployInput, isUsersDeploy } from './input.ts';
 import type { PlannedHost } from './service-api.ts';
 import { nameSome } from './task-rules.ts';
+
+export const packageAdvice = (nodes: string): string =>
+  `run \`claudecluster setup\` to install the current package on ${nodes}`;
 
 /** Returns the protocol that a running update of claudecluster must have, because its nodes may roll back. */
 export function protocolNeededBy(action: Deployment['action'], settings: ReleaseSettings | undefined): number {
@@ -35,7 +38,7 @@ export function refuseFormat(input: DeployInput, order: PlannedHost[]): Refusal[
     const { nodeId } = node;
     const part = isUsersDeploy(input) || changed.has(nodeId) ? outdatedPart(node) : undefined;
     if (part === undefined) return [];
-    const { seen, next } = describe(part, nodeId, request.service, target.version.version, hasDomain);
+    const { seen, next } = describe(part, nodeId, request.service, target, hasDomain);
     return refusal(part === 'release' ? 'protocol' : 'package', nodeId, seen, '0.5.0 or newer', next);
   });
 }
@@ -48,7 +51,7 @@ export function formatNotes(definition: Definition, members: NodeInfo[]): string
   const own = members.filter((node) => hasInstance(node, name) || matchesPlacement(hosts, node));
   return (['release', 'package', 'supervisor'] as const).flatMap((part) => {
     const nodes = nameSome(own.filter((node) => outdatedPart(node) === part).map(({ nodeId }) => nodeId));
-    const { seen, next } = describe(part, nodes, name, release.version.version, definition.domains !== undefined);
+    const { seen, next } = describe(part, nodes, name, release, definition.domains !== undefined);
     return nodes === '' ? [] : `${seen}; ${next}`;
   });
 }
@@ -57,12 +60,12 @@ function describe(
   part: NonNullable<TargetNode['outdated']>,
   nodes: string,
   service: string,
-  version: string,
+  { version: { version }, settings }: KnownRelease,
   hasDomain: boolean,
 ): Pick<Refusal, 'seen' | 'next'> {
   const [what, remedy = ''] = {
     release: ['claudecluster', 'run `claudecluster update`'],
-    package: ['the package', `install the current package on ${nodes}`],
+    package: ['the package', packageAdvice(nodes)],
     supervisor: [
       'the service supervisor',
       `end \`supervise --services-of\` on ${nodes}, which restarts the services there`,
@@ -70,6 +73,11 @@ function describe(
   }[part];
   const isTooOld = `${what} on ${nodes} is too old for ${service} ${version}`;
   if (hasDomain) return { seen: `${isTooOld}, which has a domain`, next: remedy };
+  if (settings.arch !== undefined || settings.packages !== undefined) {
+    // The setup also updates the release, and these fields need both.
+    const next = part === 'release' ? 'run `claudecluster setup`' : remedy;
+    return { seen: `${isTooOld}, which has \`${settings.arch === undefined ? 'packages' : 'build'}\``, next };
+  }
   return {
     seen: `${isTooOld}, which has format 2`,
     next: `${remedy}, or run ${deployCommand(service, '--format 1')}`,

@@ -57,10 +57,12 @@ export const inspectTimeoutMs = 120_000;
 const factsTimeoutMs = 15_000;
 const maxSources = 3;
 
+/** @param unbuilt stands in for the upload of a release that a host has yet to build */
 export async function gather(
   deps: GatherDeps,
   request: DeployRequest,
   stragglers: DeployInput['stragglers'],
+  unbuilt?: Pick<DeployInput, 'target' | 'hosts' | 'sources'>,
 ): Promise<DeployInput> {
   const { service } = request;
   const journal = deps.journalOf(service);
@@ -98,7 +100,7 @@ export async function gather(
   };
   if (input.obstacles.length > 0) return input;
   const repeats = request.options?.answer !== undefined && !request.release;
-  const found = isUsersDeploy(input) && !repeats ? await inspectUpload(deps, input) : chooseRelease(input);
+  const found = unbuilt ?? (isUsersDeploy(input) && !repeats ? await inspectUpload(deps, input) : chooseRelease(input));
   if ('code' in found) return { ...input, obstacles: [found] };
   if (found.target.settings.format !== undefined) {
     const { refusals } = await checkOwnUpdate(deps.store, protocolNeededBy(request.action, found.target.settings));
@@ -275,7 +277,9 @@ async function askHosts(deps: GatherDeps, input: DeployInput): Promise<DeployInp
   const asked = online.filter((node) => isHost(node) || holders.includes(node) || node.nodeId === input.self);
   const { reports } = await pollReports(deps, service, asked);
   const requires = target.settings.requires.filter((name) => !input.secrets?.secrets.some((one) => one.name === name));
-  const request = { requires, withData: action === 'remove', ...(input.domains && { withProxy: true }) };
+  const { packages } = target.settings;
+  const optional = { ...(input.domains && { withProxy: true }), ...(packages && { packages }) };
+  const request = { requires, withData: action === 'remove', ...optional };
   const facts = new Map<string, HostFacts>();
   const readFacts = async (node: NodeInfo): Promise<void> => {
     try {

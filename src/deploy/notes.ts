@@ -1,5 +1,6 @@
 /** The warnings in the plan of a deployment. Pure. */
 import { adoptionNotes } from './adopted.ts';
+import { systemPlanNotes } from './host-system.ts';
 import { type DeployInput, lacksSecrets, migratedByOf, scopeOfInput } from './input.ts';
 import { overlapNotes } from './overlap.ts';
 import { plannedWeb, processPlanNotes, sparesWeb } from './plan-processes.ts';
@@ -42,6 +43,7 @@ export function notesOf(input: DeployInput, plan: DeployPlan): string[] {
     notes.push(`any \`data\` directories on ${nameSome(unlisted)} are deleted too, but cannot be listed now`);
   return [
     ...notes,
+    ...systemPlanNotes(input, plan),
     ...processPlanNotes(input, plan),
     ...overlapNotes(input, plan),
     ...(sparesWeb(input) || plan.overlap ? [] : readinessNotes(input, plan)),

@@ -16,6 +16,7 @@ import { usesAssignments } from './assignments/stored.ts';
 import { findRelease, refOf } from './definition.ts';
 import { urlsOf } from './domains/addresses.ts';
 import { bytesToSend, expectedMsOf } from './estimate.ts';
+import { isForeign } from './host-system.ts';
 import { hasInstance, isOnline, summaryOf } from './hosts.ts';
 import { type DeployInput, jobsOf, lacksSecrets, migratedByOf, releaseFor, scopeOfInput } from './input.ts';
 import { plannedRollbacks } from './local-rollbacks.ts';
@@ -216,7 +217,9 @@ function plannedHost(input: DeployInput, node: NodeInfo): PlannedHost | null {
   }
   const { state, web = state } = report;
   const committed = report.trial?.knownGood ?? report.installed;
-  const installs = isPlaced && ['deploy', 'rollback', 'start'].includes(action);
+  // Only a deployment can change `hosts`, so a new host of another architecture must not block anything else.
+  const restores = (action === 'rollback' || action === 'start') && !isForeign(input.target, node);
+  const installs = isPlaced && (action === 'deploy' || restores);
   if (committed === emptyRelease && !installs) return null;
   const known = findRelease(input.definition, committed)?.version ?? { ...report.release, buildHash: committed };
   return {

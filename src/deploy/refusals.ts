@@ -11,7 +11,8 @@ import { emptyRelease } from '../services/base-directory.ts';
 import { matchesPlacement } from '../services/spec.ts';
 import { type Definition, findRelease, type KnownRelease } from './definition.ts';
 import { changesDomains, refuseDomains, refuseProxy } from './domains/rules.ts';
-import { refuseFormat } from './format.ts';
+import { packageAdvice, refuseFormat } from './format.ts';
+import { refuseSystem } from './host-system.ts';
 import { hasInstance, summaryOf } from './hosts.ts';
 import { changeOn, type DeployInput, isUsersDeploy, jobsOf, releaseFor, scopeOfInput } from './input.ts';
 import { refuseProcessHosts, refuseRestart } from './plan-processes.ts';
@@ -46,7 +47,7 @@ export function refuseOlderNodes(members: NodeInfo[], leader: string): Refusal[]
 
 function refusePackage({ nodeId, host }: NodeInfo): Refusal[] {
   if (host === undefined || host.contract >= servicesContract) return [];
-  const next = `install the current package on ${nodeId}: \`sudo apt install ./claudecluster_*.deb\``;
+  const next = packageAdvice(nodeId);
   return [
     refusal(
       'package',
@@ -79,7 +80,7 @@ export function refuseDeployment(input: DeployInput, order: PlannedHost[]): Refu
   const does = new Map(order.map((one) => [one.nodeId, one.does]));
   const ofHosts = members
     .filter(({ nodeId }) => does.get(nodeId) === 'change')
-    .flatMap((node) => refuseHost(input, node));
+    .flatMap((node) => [...refuseSystem(input, node), ...refuseHost(input, node)]);
   // New secrets need at least one trial, unless nothing runs.
   if (request.action === 'secrets') return order.length === 0 ? [] : [...refusePlacement(input, order), ...ofHosts];
   const ofPlacement = refusePlacement(input, order);

@@ -269,6 +269,8 @@ export interface ServiceDetail extends ServiceView {
   /** Both lists have the newest entry first. */
   releases: ServiceReleaseRow[];
   deployments: DeploymentSummary[];
+  /** The hosts of its recent builds, the latest first. Absent without any. */
+  buildHosts?: string[];
 }
 
 export const stagingViewSchema = z.object({

@@ -1,4 +1,4 @@
-/** The journal of one service. Its transactions also maintain the definition, the secrets and the blocked releases. */
+/** The journal of one service. Its transactions also maintain the definition, the secrets, builds and blocks. */
 
 import { keys } from '../base/store-keys.ts';
 import { assertSupported, servicesProtocol } from '../cluster/update/features.ts';
@@ -10,6 +10,7 @@ import type { Compare, Op, Store } from '../ports/store.ts';
 import { createRolloutJournal, type RolloutJournal } from '../rollout/journal/journal.ts';
 import { parseRunningRecord } from '../rollout/journal/stored-record.ts';
 import type { Companion } from '../rollout/journal/write-queue.ts';
+import { keepBuilds } from './builds/stored.ts';
 import { definitionAtBegin, definitionAtEnd, definitionOp, readDefinition } from './definition.ts';
 import { claimDomains } from './domains/claims.ts';
 import { protocolNeededBy } from './format.ts';
@@ -55,9 +56,10 @@ export function createServiceJournal(
     if (refused !== undefined) throw new ClusterError('update-running', refused.seen, { next: refused.next });
     const marks = [keys.deploying(name), keys.lastDeployment].map((put) => ({ put, value: JSON.stringify(record.id) }));
     const claim = await claimDomains(store, name, definition, record.deployment.domains);
+    const builds = settings?.arch === undefined ? { compares: [], ops: [] } : await keepBuilds(store, name);
     return {
-      compares: [unchanged, update.unchanged, ...claim.compares],
-      ops: [definitionOp(definitionAtBegin(definition, record)), ...marks, ...claim.ops],
+      compares: [unchanged, update.unchanged, ...claim.compares, ...builds.compares],
+      ops: [definitionOp(definitionAtBegin(definition, record)), ...marks, ...claim.ops, ...builds.ops],
     };
   };
 
@@ -67,6 +69,7 @@ export function createServiceJournal(
     const ops: Op[] = [definitionOp(next), { remove: keys.deploying(name) }];
     if (record.deployment.action === 'secrets' || next.removedAt !== null)
       ops.push(...(await pruneSecretsOps(store, name, [next.secrets?.revision ?? ''])));
+    if (next.removedAt !== null && record.kind === 'update') ops.push({ remove: keys.builds(name) });
     // Every blocked release has failed without the new secrets, which may be all that it lacked.
     const hasNewSecrets = record.deployment.action === 'secrets' && record.outcome === 'committed';
     if (next.removedAt !== null || hasNewSecrets) ops.push({ removeAll: own.quarantine });

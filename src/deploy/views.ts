@@ -8,12 +8,14 @@ import { matchesPlacement } from '../services/spec.ts';
 import { adoptionNotes, manageable, scopeOf } from './adopted.ts';
 import type { Assignments } from './assignments/stored.ts';
 import { processNotes, singletonViews } from './assignments/views.ts';
+import { readBuilds } from './builds/stored.ts';
 import { type Definition, findRelease, refOf, summariseDeployment } from './definition.ts';
 import { urlsOf } from './domains/addresses.ts';
 import { hostsOf } from './domains/plan-sites.ts';
 import { proxyNotes } from './domains/views.ts';
 import { formatNotes } from './format.ts';
 import type { GatherDeps } from './gather.ts';
+import { systemNotes } from './host-system.ts';
 import { hasInstance, isOnline, readMembers, summaryOf } from './hosts.ts';
 import { isRolledBackLocally, localRollbackNotes } from './local-rollbacks.ts';
 import { singletonsOf, summarisedWeb } from './processes.ts';
@@ -68,7 +70,13 @@ export async function showService(deps: GatherDeps, definition: Definition): Pro
     ...viewOf(definition, members, running, assignments),
     ...(await viewSchedules(deps, [definition]))[0],
   };
-  return { ...view, releases, deployments: records.map(summariseDeployment) };
+  const buildHosts = [...new Set((await readBuilds(deps.store, name)).builds.tickets.map(({ nodeId }) => nodeId))];
+  return {
+    ...view,
+    releases,
+    deployments: records.map(summariseDeployment),
+    ...(buildHosts.length > 0 && { buildHosts }),
+  };
 }
 
 export function viewOf(
@@ -85,6 +93,7 @@ export function viewOf(
     ...processNotes(definition, members, singletons),
     ...adoptionNotes(scopeOf(definition), members),
     ...formatNotes(definition, members),
+    ...systemNotes(definition, [...included]),
     ...localRollbackNotes(definition, members),
     ...damageNotes(definition, members),
     ...proxyNotes(definition, members),
@@ -97,6 +106,7 @@ export function viewOf(
     release: current === undefined ? null : refOf(current.version),
     hosts,
     urls: definition.domains === undefined ? [] : urlsOf(definition.domains, hostsOf(definition, members)),
+    ...(current?.settings.packages && { packages: current.settings.packages }),
     stopped,
     nodes: members
       .filter((node) => hasInstance(node, name) || isPlaced(node))

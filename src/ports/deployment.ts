@@ -98,6 +98,9 @@ export type ReleaseSettings = ReleaseTiming &
     /** It has neither `port` nor `health`. */
     checksProcessOnly?: true;
     socket?: true;
+    /** The architecture of the host that built it. Absent if a client brought it. */
+    arch?: string;
+    packages?: string[];
     /** All processes by name, with `web` if it has one. Absent if it has only `web`, on all of its hosts. */
     processes?: Record<string, Pick<ProcessSpec, 'count' | 'hosts' | 'singleton'>>;
     schedule?: Record<string, Omit<ScheduleSpec, 'run'>>;

@@ -5,11 +5,12 @@ import { keys } from '../../src/base/store-keys.ts';
 import type { Control } from '../../src/cluster/control/control-api.ts';
 import { memoryStore } from '../../src/cluster/testing/memory-store.ts';
 import type { UpdateRecord } from '../../src/cluster/update/record.ts';
+import type { FinishedBuild } from '../../src/deploy/builds/api.ts';
 import { createDeployments } from '../../src/deploy/deployments.ts';
 import type { DeployPlan, DeployRequest } from '../../src/deploy/service-api.ts';
 import { ClusterError } from '../../src/errors.ts';
 import type { TrialView } from '../../src/ports/agent.ts';
-import type { BuildOrder } from '../../src/ports/builds.ts';
+import type { BuildOrder, BuildTicket } from '../../src/ports/builds.ts';
 import type { Clock } from '../../src/ports/clock.ts';
 import type { Logger } from '../../src/ports/logger.ts';
 import type { NodeInfo } from '../../src/ports/membership.ts';
@@ -95,6 +96,8 @@ class FakeHost {
   facts: HostFacts = { missing: [], envFile: 'shop.env', envProblem: '', assignsPorts: false, diskAvailableBytes: 1e9 };
   /** Variables that are missing only if they are required. */
   unset = new Set<string>();
+  /** The Debian packages that it lacks. */
+  uninstalled = new Set<string>();
   readiness = { listens: false, asked: false };
   adopted: Adoption | undefined;
   findings: Pick<InstanceReport, 'passingSince' | 'outageIn' | 'loopbackOnly' | 'exposed'> = {};
@@ -204,12 +207,17 @@ class FakeHost {
         if (this.clock.nowMs() >= one.beside.endsMs) one.beside = undefined;
       },
       report: () => this.report(service),
-      facts: ({ requires }) => ({
+      facts: ({ requires, packages = [] }) => ({
         ...this.facts,
+        missingPackages: packages.filter((name) => this.uninstalled.has(name)),
         secrets: this.digests.get(one.secrets.committed) ?? [],
         missing: [...this.facts.missing, ...requires.filter((name) => this.unset.has(name))],
       }),
-      inspect: ({ release }) => this.releases.get(release),
+      inspect: ({ release }) => {
+        if (!one.staged.has(release) && this.releases.get(release)?.spec.built)
+          throw new ClusterError('not-found', `${service} has no such release`);
+        return this.releases.get(release);
+      },
       stage: ({ release }) => ({ bytesTransferred: one.staged.add(release).size }),
       hold: ({ updateId, held, drainMs }) => {
         if (held) this.heldBy ??= { service, updateId };
@@ -337,6 +345,7 @@ class FakeHost {
       release: null,
       trial: null,
       protocol: { min: 1, max: 4 },
+      ...(this.online && { platform: { arch: 'x64' } }),
       services: Object.fromEntries(this.online ? services : []),
       ...this.info,
     };
@@ -560,6 +569,17 @@ export function fakeServices() {
       releases.set(buildHash, release);
       host(leadership.leader).instance(release.spec.name).staged.add(buildHash);
       return { service: release.spec.name, action: 'deploy', release: buildHash, by: 'ann', isOperator: true };
+    },
+    /** Runs an admitted build on its host. No two builds have the same hash. */
+    build({ id, node: { nodeId } }: BuildTicket, changes: Partial<ServiceSpec> = {}): FinishedBuild {
+      const build = host(nodeId).builds.get(id);
+      if (build === undefined) throw new Error(`${nodeId} has no order ${id}`);
+      const { spec } = build.order;
+      const release = releaseOf(spec.version, { ...spec, ...changes });
+      build.release = createHash('sha256').update(`${id} ${releases.size}`).digest('hex');
+      releases.set(build.release, { ...release, version: { ...release.version, buildHash: build.release } });
+      host(nodeId).instance(spec.name).staged.add(build.release);
+      return { service: spec.name, id, nodeId };
     },
     async until({ id }: UpdateRecord, holds: (record: UpdateRecord) => boolean = isEnded): Promise<UpdateRecord> {
       for (let step = 0; ; step += 1) {

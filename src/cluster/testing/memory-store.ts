@@ -16,11 +16,14 @@ export function memoryStore(
 ): MemoryStore {
   const held: Record<string, string> = { ...start };
   const revisions = new Map(Object.keys(held).map((key) => [key, 1]));
+  const leases = new Map<string, string | undefined>();
   let revision = 1;
   const get = async (key: string): Promise<KeyValue | null> => {
     before('get', key);
     const value = held[key];
-    return value === undefined ? null : { key, value, modRevision: revisions.get(key) ?? 0, leaseId: '' };
+    return value === undefined
+      ? null
+      : { key, value, modRevision: revisions.get(key) ?? 0, leaseId: leases.get(key) ?? '' };
   };
   const txn = async (compares: Compare[], ops: Op[]): Promise<number> => {
     const [first] = ops;
@@ -31,6 +34,7 @@ export function memoryStore(
       if ('put' in op) {
         held[op.put] = op.value;
         revisions.set(op.put, revision);
+        leases.set(op.put, op.leaseId);
         continue;
       }
       const gone = 'remove' in op ? [op.remove] : Object.keys(held).filter((key) => key.startsWith(op.removeAll));

@@ -147,7 +147,7 @@ describe('the plan of a service with a domain', () => {
     const world = fakeServices();
     world.host('h3').info = { host: { package: '0.4.0', helper: '', guard: '', contract: 2 } };
     expect((await world.plan(world.upload('1', at('a.test')))).refusals).toMatchObject([
-      { code: 'package', nodeId: 'h3', next: 'install the current package on h3' },
+      { code: 'package', nodeId: 'h3', next: 'run `claudecluster setup` to install the current package on h3' },
     ]);
   });
 

@@ -32,8 +32,8 @@ const recipe: z.ZodType<BuildRecipe> = z.strictObject({
 
 export const buildRequestSchema: z.ZodType<BuildRequest> = z.object({
   spec: specSchema.refine(
-    ({ built, dataDirectories }) => built === undefined && dataDirectories === undefined,
-    'a manifest without `built` and `dataDirectories`',
+    ({ v, built, dataDirectories }) => v === 2 && built === undefined && dataDirectories === undefined,
+    'a manifest of format 2 without `built` and `dataDirectories`',
   ),
   recipe,
   source: hash,
@@ -46,6 +46,7 @@ const buildTarget = z.object({
   arch: version,
   node: version.exactOptional(),
   python: version.exactOptional(),
+  libc: version.exactOptional(),
 });
 
 export const buildOrderSchema: z.ZodType<BuildOrder> = z.object({

@@ -3,7 +3,7 @@ import { z } from 'zod';
 import { isBuildHash } from '../../base/build-hash.ts';
 import { isPartName, isServiceName, partNameRule, serviceNameRule } from '../../base/service-names.ts';
 import type { ServiceSpec } from '../../ports/services.ts';
-import { invalidSpecField, specBytesMax } from '../../release/service-spec.ts';
+import { invalidSpecField, packagesMax, specBytesMax, specPatterns } from '../../release/service-spec.ts';
 import { isRunId } from '../job.ts';
 import { isRevision, isSecretName } from '../secrets/format.ts';
 
@@ -32,6 +32,7 @@ export const runIdSchema = z.string().refine(isRunId, '16 lower-case hex digits'
 export const secretNameSchema = z.string().refine(isSecretName, 'the name of a variable');
 export const progressSchema = z.object({ files: count, filesTotal: count, bytes: count, bytesTotal: count });
 
+export const packageNames = z.array(z.string().regex(specPatterns.debianPackage)).max(packagesMax);
 export const specSchema = z.custom<ServiceSpec>(
   (value) => invalidSpecField(value) === null && JSON.stringify(value).length <= specBytesMax,
   'a valid manifest',

@@ -10,6 +10,7 @@ import {
   count,
   hash,
   hashOrNone,
+  packageNames,
   progressSchema,
   releaseRef,
   revision,
@@ -192,6 +193,8 @@ export const hostFacts = z.object({
   proxyProblem: z.object({ seen: sentence, next: sentence }).exactOptional(),
   /** With `withProxy`: the memory that the host has available, and what `web` uses now. */
   memory: z.object({ availableBytes: amount, webBytes: amount }).exactOptional(),
+  /** Those of the requested Debian packages that the host lacks. */
+  missingPackages: packageNames.exactOptional(),
 });
 export type HostFacts = z.infer<typeof hostFacts>;
 
