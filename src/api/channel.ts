@@ -18,7 +18,7 @@ import { ClusterError } from '../errors.ts';
 import { fromStatus } from './errors.ts';
 import { channelCredentials, type Tls } from './tls.ts';
 
-interface CallLimits {
+export interface CallLimits {
   /** Milliseconds for the whole call. */
   timeoutMs: number;
   signal?: AbortSignal | undefined;
@@ -43,17 +43,35 @@ export interface Channel {
   close(): void;
 }
 
+/** A channel that tells the state of its connection. */
+export interface OwnChannel extends Channel {
+  isConnected(): boolean;
+  /** Unlike `connect`, it throws the reason if the attempt fails. */
+  establish(): Promise<void>;
+}
+
+/** A call that never leaves the client, because it is made only to get the error of a failed connection. */
+const emptyCall: MethodDefinition<null, null> = {
+  path: '/grpc.health.v1.Health/Check',
+  requestStream: false,
+  responseStream: false,
+  requestSerialize: () => Buffer.alloc(0),
+  requestDeserialize: () => null,
+  responseSerialize: () => Buffer.alloc(0),
+  responseDeserialize: () => null,
+};
+
 /**
  * Connects on the first call, and rejects a server with an unexpected identity. Throws ClusterError 'usage' for an
  * invalid address.
  */
-export function createChannel(address: string, tls: Tls, settings: ChannelSettings = {}): Channel {
+export function createChannel(address: string, tls: Tls, settings: ChannelSettings = {}): OwnChannel {
   if (!isAddress(address)) {
     throw new ClusterError('usage', 'invalid node address', { seen: JSON.stringify(address), wanted: 'host:port' });
   }
   silenceGrpcLogs();
   const proxy = settings.proxies?.get(address);
-  const peer = proxy === undefined ? address : `${address} (through the proxy ${proxy.address})`;
+  const peer = proxy?.way === undefined ? address : `${address} (${proxy.way})`;
   const credentials = channelCredentials(tls, settings.nodes, proxy?.connect);
   // The explicit scheme prevents any part of the address from being parsed as one.
   const client = new Client(`dns:${proxy?.address ?? address}`, credentials, channelOptions(settings));
@@ -73,9 +91,14 @@ export function createChannel(address: string, tls: Tls, settings: ChannelSettin
 
   const options = ({ timeoutMs }: CallLimits): CallOptions => ({ deadline: deadlineIn(timeoutMs) });
 
-  return {
+  const channel: OwnChannel = {
     address,
     connect: () => ready({ timeoutMs: connectTimeoutMs }),
+    isConnected: () => !closed && client.getChannel().getConnectivityState(false) === connectivityState.READY,
+    establish: async () => {
+      await channel.connect();
+      if (!channel.isConnected()) await channel.unary(emptyCall, null, { timeoutMs: connectTimeoutMs });
+    },
     unary: async (method, request, limits) => {
       await ready(limits);
       return new Promise((resolve, reject) => {
@@ -121,6 +144,7 @@ export function createChannel(address: string, tls: Tls, settings: ChannelSettin
       client.close();
     },
   };
+  return channel;
 }
 
 export interface ChannelSettings {
@@ -144,7 +168,9 @@ export interface ChannelSettings {
 export interface ChannelProxy {
   /** host:port of the proxy. */
   address: string;
-  connect: BeforeHandshake;
+  /** For errors, such as "through the proxy HOST:PORT". Default: errors name only the node's address. */
+  way?: string;
+  connect?: BeforeHandshake;
 }
 
 export const defaultConnectTimeoutMs = 3000;

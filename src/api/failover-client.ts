@@ -17,6 +17,8 @@ export interface FailoverOptions {
   tls: Tls;
   logger?: Logger;
   channel?: ChannelSettings;
+  /** Opens the channel to one of `addresses`. Default, and for undefined: a channel with the settings in `channel`. */
+  open?: (address: string) => Channel | undefined;
   /** Returns the address at which this client can reach a node. Default: the node's own address. */
   reach?: (node: { nodeId: string; address: string }) => Promise<string>;
 }
@@ -95,7 +97,9 @@ function createDialer(channels: readonly Channel[]) {
 
 /** Connects on the first request. Throws ClusterError 'usage' for invalid addresses. */
 export function createFailoverClient(options: FailoverOptions): FailoverClient {
-  const channels = [...new Set(options.addresses)].map((one) => createChannel(one, options.tls, options.channel));
+  const channels = [...new Set(options.addresses)].map(
+    (one) => options.open?.(one) ?? createChannel(one, options.tls, options.channel),
+  );
   if (channels.length === 0) throw new ClusterError('usage', 'no node address is configured');
   const leaders = new Map<string, Channel>();
   let at = 0;

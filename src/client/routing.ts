@@ -8,7 +8,9 @@ import { createTunnels } from '../api/tunnel-client.ts';
 import { connectThrough, proxyAddress, proxyFor } from '../base/proxy.ts';
 import type { ClientConfig } from '../daemon/config.ts';
 import { asClusterError, ClusterError, isStoreOutage } from '../errors.ts';
+import { firstVoter } from './first-voter.ts';
 import type { NodeEndpoint } from './session.ts';
+import type { SshRoutes } from './ssh-routes.ts';
 
 export interface Routing {
   control: ControlClient;
@@ -26,6 +28,8 @@ export interface RoutingDeps {
   proto: Proto;
   env: NodeJS.ProcessEnv;
   warn: (text: string) => void;
+  /** Default: the configuration's ssh destinations are not used. */
+  ssh?: SshRoutes | undefined;
 }
 
 /** A proxy and a tunnel each add round trips to a connection. */
@@ -33,7 +37,8 @@ const relayedConnectMs = 6000;
 
 /** Throws ClusterError 'config' for an invalid proxy, and 'not-found' if `via` is unknown. */
 export async function createRouting(deps: RoutingDeps, via?: string): Promise<Routing> {
-  if (deps.config.relay ?? deps.tls.identity.role === 'app-deployer') return routeByRelay(deps, via);
+  const { ssh, relay = deps.tls.identity.role === 'app-deployer' } = deps.config;
+  if (relay || ssh !== undefined) return routeByRelay(deps, via);
   return via === undefined ? routeDirectly(deps) : routeVia(deps, via);
 }
 
@@ -75,8 +80,9 @@ async function routeVia(deps: RoutingDeps, via: string): Promise<Routing> {
  * The addresses that nodes advertise mean nothing outside their network. So the configured voter that responded last
  * relays every other connection. Uploads use the tunnels too, so only this process needs the proxy.
  */
-function routeByRelay({ config, tls, proto, env, warn }: RoutingDeps, via: string | undefined): Routing {
-  const { addresses } = config;
+function routeByRelay({ config, tls, proto, env, warn, ssh }: RoutingDeps, via: string | undefined): Routing {
+  const first = firstVoter(config.ssh === undefined ? {} : env, tls.identity.clusterId, config.addresses);
+  const { addresses } = first;
   // gRPC reconnects up to 20 times a second.
   const reported = new Set<string>();
   const warnOnce = (text: string): void => {
@@ -86,9 +92,24 @@ function routeByRelay({ config, tls, proto, env, warn }: RoutingDeps, via: strin
   const tunnels = createTunnels(() => control.entry(), proto, warnOnce);
   const to: Routing['to'] = ({ nodeId }) => tunnels.to(nodeId);
   const channel = { connectTimeoutMs: relayedConnectMs };
+  const settings = { ...channel, nodes: via === undefined ? config.nodes : [via], proxies: proxiesFor(addresses, env) };
+  // If no voter answers, the error names all failures.
+  const failures = new Map<string, string>();
+  const onAttempt = (address: string, error: ClusterError | null): void => {
+    if (via !== undefined) return;
+    if (error !== null) return void failures.set(address, error.message);
+    failures.delete(address);
+    for (const message of failures.values()) warn(`Using ${address} instead of ${message}`);
+    failures.clear();
+    first.remember(address);
+  };
   const control: ControlClient = createControlClient({
     addresses,
-    channel: { ...channel, nodes: via === undefined ? config.nodes : [via], proxies: proxiesFor(addresses, env) },
+    channel: settings,
+    open(address) {
+      const destination = config.ssh?.[address];
+      return destination === undefined ? undefined : ssh?.open({ address, destination, tls, settings }, onAttempt);
+    },
     tls,
     proto,
     reach: to,
@@ -108,6 +129,7 @@ function proxiesFor(addresses: string[], env: NodeJS.ProcessEnv): Map<string, Ch
       if (proxy === null) continue;
       proxies.set(address, {
         address: proxyAddress(proxy),
+        way: `through the proxy ${proxyAddress(proxy)}`,
         connect: (socket) => connectThrough(proxy, socket, address, relayedConnectMs),
       });
     } catch (cause) {

@@ -73,3 +73,15 @@ it('run restores the terminal when the connection is lost', async () => {
     expect.stringContaining('lost the connection to n1'),
   ]);
 });
+
+it.each([
+  [true, 'a\r\nb\vc\r\n'],
+  [false, 'a\r\nb\nc\r\n'],
+])('run keeps the column after a bare line feed only on a terminal (%s)', async (canAsk, shown) => {
+  const { remote, world } = worldOf([], { canAsk });
+  remote.mockImplementation(async (_node, _request, { stdout }) => {
+    for (const chunk of ['a\r\nb\nc\r', '\n']) await stdout(Buffer.from(chunk));
+    return 0;
+  });
+  expect((await run(['run', 'shop', '--', 'vi'], world)).out()).toBe(shown);
+});

@@ -112,6 +112,19 @@ async function chooseHost(session: Session, service: string, wanted: string | un
   throw new ClusterError('not-found', 'unknown node', { seen: wanted, wanted: `one of ${hosts}`, next });
 }
 
+/**
+ * The raw mode of Node.js still adds a carriage return to each line feed, which misplaces the cursor of an editor.
+ * Terminals treat a vertical tab as a line feed, and nothing is added to that.
+ */
+function keepingColumns(write: OneOffIo['stdout']): OneOffIo['stdout'] {
+  let last: number | undefined;
+  return (chunk) => {
+    const changed = chunk.map((byte, at) => (byte === 0x0a && (chunk[at - 1] ?? last) !== 0x0d ? 0x0b : byte));
+    last = chunk.at(-1) ?? last;
+    return write(changed);
+  };
+}
+
 async function attach(
   ctx: Context,
   session: Session,
@@ -141,8 +154,10 @@ async function attach(
       input.destroy(new ClusterError('usage', 'standard input cannot be read', { seen: cause.message }, cause)),
     );
   };
+  const stdout = terminal ? keepingColumns(outputs.stdout) : outputs.stdout;
   try {
-    return await session.run(node, { ...command, ...(terminal && { terminal }) }, { ...outputs, input, started });
+    const io = { ...outputs, stdout, input, started };
+    return await session.run(node, { ...command, ...(terminal && { terminal }) }, io);
   } catch (thrown) {
     // The reason is the name of a signal, unless standard output has failed.
     const signals: Record<string, number | undefined> = constants.signals;

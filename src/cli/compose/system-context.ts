@@ -8,6 +8,7 @@ import { errno } from '../../base/files.ts';
 import { nodeCommandNice } from '../../base/priority.ts';
 import type { Context, Output, OutputFailure } from '../../client/context.ts';
 import { cleanOutput } from '../../client/render/text.ts';
+import type { SshRoutes } from '../../client/ssh-routes.ts';
 
 /** `exitProcess` exits the process on a second signal, for a user who does not want to wait for a graceful stop. */
 export function systemContext(process: NodeJS.Process, exitProcess: (code: number) => void): Context {
@@ -17,6 +18,7 @@ export function systemContext(process: NodeJS.Process, exitProcess: (code: numbe
   let ignoreSecond = false;
   const stdout = outputOf(process.stdout, () => controller.abort('stdout cannot be written'));
   const stderr = outputOf(process.stderr, () => undefined);
+  let ssh: SshRoutes | undefined;
   let waitedMs = 0;
   const waitFor = <T>(answer: Promise<T>): Promise<T> => {
     const sinceMs = systemClock.nowMs();
@@ -63,13 +65,18 @@ export function systemContext(process: NodeJS.Process, exitProcess: (code: numbe
       return controller.signal;
     },
     async connect(file, via) {
-      const [{ connectSession }, { rsync }] = await Promise.all([
+      const [{ connectSession }, { createSshRoutes }, { rsync }] = await Promise.all([
         import('../../client/connect.ts'),
+        import('../../client/ssh-routes.ts'),
         import('../../adapters/rsync/index.ts'),
       ]);
       const warn = (text: string): void => void this.stderr.write(`${text}\n`);
       const { env } = this;
-      return connectSession(file, { env, clock: systemClock, transfer: rsync, warn }, via);
+      // ssh prompts on the terminal itself, also if the output goes to a pipe.
+      const hasTerminal = Boolean(process.stdin.isTTY || process.stderr.isTTY);
+      ssh ??= createSshRoutes({ env, clock: systemClock, hasTerminal, warn });
+      const deps = { env, clock: systemClock, transfer: rsync, warn, ssh };
+      return connectSession(file, deps, via);
     },
     async serveMcp(file, http) {
       if (http !== undefined) return (await import('./serve-mcp.ts')).serveMcpHere(this, file, http);
@@ -164,11 +171,8 @@ function syncFile(fd: number): void {
 
 /** Node.js also restores the terminal when the process exits. */
 async function rawTerminal({ stdin, stdout }: NodeJS.Process, onResize: () => void): Promise<() => void> {
-  const { spawnSync } = await import('node:child_process');
   // A terminal that has hung up refuses these changes.
   stdin.on('error', () => {}).setRawMode(true);
-  // The raw mode of Node.js still adds a carriage return to each line feed, which misplaces the cursor of an editor.
-  spawnSync('stty', ['-opost'], { stdio: ['inherit', 'ignore', 'ignore'] });
   stdout.on('resize', onResize);
   return () => {
     stdout.off('resize', onResize);
