@@ -26,7 +26,8 @@ export function checkConsent(
 ): void {
   if (options.plan !== undefined) checkHashPrefix(options.plan, '--plan');
   if (options.dryRun || isConfirmed(options) || (ctx.canAsk && !options.json)) return;
-  const command = words.flatMap((word) => (word === undefined ? [] : shellWord(word))).join(' ');
+  const cluster = options.cluster === undefined ? [] : ['--cluster', options.cluster];
+  const command = [...words, ...cluster].flatMap((word) => (word === undefined ? [] : shellWord(word))).join(' ');
   throw new ClusterError('usage', `cannot ask for confirmation of the ${change}`, {
     seen: options.json ? '--json disables the prompt' : 'no terminal on standard input and output',
     wanted: '--yes to accept any plan, or --plan HASH to accept only that plan',

@@ -3,8 +3,9 @@
  * large parts of the implementation on demand.
  */
 import { Command } from 'commander';
-import type { Context } from '../client/context.ts';
+import type { Context, GlobalOptions } from '../client/context.ts';
 import { type ExitCode, exitCodesHelp } from '../client/exit-codes.ts';
+import type { Project } from '../client/project-cluster.ts';
 import { ClusterError } from '../errors.ts';
 
 /** One run of the command line. */
@@ -12,6 +13,15 @@ export interface Invocation {
   ctx: Context;
   exitCode: ExitCode;
 }
+
+/** The commands that get `--cluster`. For `init` and `bootstrap`, that flag has another meaning. */
+const connectingCommands = new RegExp(
+  `^(${[
+    'deploy|rollback|logs|run|deployments|jobs|secrets|domains|restart|stop|start|services (?!check|adopt|release-to-host)\\S+',
+    'status|ui|update|updates|releases (list|quarantine|unquarantine)|nodes|token|exec',
+    'operator|certs|ca|audit tail|notify|mcp',
+  ].join('|')})( |$)`,
+);
 
 export class CliCommand extends Command {
   readonly #invocation: Invocation;
@@ -34,10 +44,39 @@ export class CliCommand extends Command {
    * @param helpFooter ends the help; '' for none
    */
   runs(handler: (ctx: Context, ...values: never[]) => Promise<ExitCode>, helpFooter = exitCodesHelp): this {
+    if (connectingCommands.test(this.#words())) {
+      this.option('--cluster <name>', "a saved cluster (default: the manifest's, or the selected one)");
+    }
     return this.addHelpText('after', helpFooter).action(async () => {
-      const values = [...this.processedArgs, this.optsWithGlobals()] as never[];
-      this.#invocation.exitCode = await handler(this.#invocation.ctx, ...values);
+      const { ctx } = this.#invocation;
+      const options = this.optsWithGlobals<GlobalOptions & Record<string, unknown>>();
+      let chosen: Promise<string> | undefined;
+      options.chooseConfig = () => {
+        chosen ??= import('../client/choose-cluster.ts').then(({ chooseConfig }) =>
+          chooseConfig(ctx, options, this.#project(options)),
+        );
+        return chosen;
+      };
+      this.#invocation.exitCode = await handler(ctx, ...([...this.processedArgs, options] as never[]));
     });
+  }
+
+  /** Such as "secrets set". */
+  #words(): string {
+    const words: string[] = [];
+    for (let command: Command = this; command.parent !== null; command = command.parent) words.unshift(command.name());
+    return words.join(' ');
+  }
+
+  /** Only `deploy` takes the path of a project. `exec --env` is a list of variables. */
+  #project({ manifest, env }: Record<string, unknown>): Project {
+    const text = (value: unknown): string | undefined => (typeof value === 'string' ? value : undefined);
+    const first = text(this.args[0]);
+    return {
+      manifest: text(manifest),
+      env: text(env),
+      ...(this.#words() === 'deploy' ? { path: first } : { service: first }),
+    };
   }
 }
 

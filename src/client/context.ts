@@ -60,7 +60,7 @@ export interface Context {
   readInput(prompt: string, verbatim?: boolean): Promise<Buffer>;
   /** Standard input, as it arrives. */
   stdin(): AsyncIterable<Uint8Array>;
-  /** Makes the terminal pass every byte unchanged, and reports changes of its size. Returns the function that undoes it. */
+  /** Makes the terminal pass all input unchanged, and reports changes of its size. Returns the function that undoes it. */
   rawTerminal(onResize: () => void): Promise<() => void>;
   /**
    * Returns a signal that aborts at the next SIGINT, SIGTERM or SIGHUP, or when stdout fails. A second signal ends the
@@ -95,6 +95,10 @@ export interface GlobalOptions {
   json?: boolean;
   /** The voter to tunnel through. Only for commands that contact the leader or another node. */
   via?: string;
+  /** The name of a saved cluster. Only for commands that connect to one. */
+  cluster?: string;
+  /** The command line sets it, to consider saved clusters too. Every call gives the same result. */
+  chooseConfig?: () => Promise<string>;
 }
 
 /**
@@ -107,6 +111,10 @@ export function configFile(
   whose: 'operator' | 'node' = 'operator',
   paths: HostPaths = hostPaths(),
 ): string {
+  if (whose === 'node' && options.cluster !== undefined) {
+    const next = 'run it on a host of that cluster, without --cluster';
+    throw new ClusterError('usage', 'this command works on the node of this host, not on a saved cluster', { next });
+  }
   const file = options.config ?? ctx.env.CLAUDECLUSTER_CONFIG;
   if (file) {
     if (inlineConfigText(file) === null) return file;
@@ -135,10 +143,18 @@ export function configFile(
     });
   }
   throw new ClusterError('usage', 'no configuration file was specified', {
-    wanted: '--config FILE, or CLAUDECLUSTER_CONFIG in the environment',
-    next: 'for a local cluster: claudecluster dev up --detach, then --config .claudecluster-dev/config.yaml',
+    wanted: `${whose === 'node' ? '' : 'a saved cluster, '}--config FILE, or CLAUDECLUSTER_CONFIG in the environment`,
+    next: [
+      'to create a cluster on your server: claudecluster setup USER@HOST',
+      "to use an operator's file: claudecluster clusters add NAME FILE",
+      'for a local cluster: claudecluster dev up --detach, then --config .claudecluster-dev/config.yaml',
+    ].join('\n'),
   });
 }
+
+/** Like `configFile`, for a command that connects to a cluster, which may be a saved one. */
+export const clientConfigFile = async (ctx: Context, options: GlobalOptions): Promise<string> =>
+  options.chooseConfig?.() ?? configFile(ctx, options);
 
 /** Runs `body` with a session that is closed afterwards, whatever happens. */
 export async function withSession<T>(
@@ -146,7 +162,7 @@ export async function withSession<T>(
   options: GlobalOptions,
   body: (session: Session) => Promise<T>,
 ): Promise<T> {
-  const session = await ctx.connect(configFile(ctx, options), options.via);
+  const session = await ctx.connect(await clientConfigFile(ctx, options), options.via);
   try {
     return await body(session);
   } finally {

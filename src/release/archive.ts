@@ -3,10 +3,10 @@
  * nothing. archive-readers.ts and archive-writer.ts do the work, and archive-tar-program.ts covers rare kinds of tar.
  */
 import { createHash } from 'node:crypto';
-import { existsSync, realpathSync } from 'node:fs';
+import { existsSync, lstatSync, readdirSync, readFileSync, realpathSync } from 'node:fs';
 import { mkdtemp, open, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
-import { join } from 'node:path';
+import { join, posix } from 'node:path';
 import { errno } from '../base/files.ts';
 import { removeOnTermination } from '../base/termination.ts';
 import { ClusterError } from '../errors.ts';
@@ -73,6 +73,51 @@ export async function unpackArchive(
     const seen = printable(Buffer.from(message.slice(0, 300)));
     throw new ClusterError('release-invalid', `${file} cannot be unpacked`, { seen, ...advice }, cause);
   }
+}
+
+/**
+ * Returns the first of `names` at the top of the archive, or else in a directory there; null if there is none. It
+ * unpacks only an archive that needs the program tar. Throws like `unpackArchive`.
+ * @param bytesMax the content is cut off after about this size
+ */
+export async function readTopFile(
+  file: string,
+  names: string[],
+  bytesMax: number,
+  unpackAll: () => Promise<UnpackedArchive>,
+): Promise<{ name: string; content: Buffer } | null> {
+  const found = new Map<string, Buffer>();
+  const rank = (path: string): number => path.split('/').length * names.length + names.indexOf(posix.basename(path));
+  const isWanted = (parts: string[]): boolean => parts.length <= 2 && names.includes(parts.at(-1) ?? '');
+  try {
+    const read = await chooseReader(file);
+    await read(({ path, kind }) => {
+      const name = partsOf(path).join('/');
+      if (!isWanted(partsOf(path)) || (found.size > 8 && name.includes('/'))) return;
+      if (kind === 'hardlink') throw new NeedsTarProgram();
+      found.set(name, Buffer.alloc(0));
+      return (chunk) => {
+        const start = found.get(name) as Buffer;
+        if (chunk !== null && start.length < bytesMax) found.set(name, Buffer.concat([start, chunk]));
+      };
+    });
+  } catch {
+    // Unpacking either succeeds with the program tar, or explains what is wrong with the archive.
+    const { dir, remove } = await unpackAll();
+    try {
+      const directories = readdirSync(dir, { withFileTypes: true }).filter((entry) => entry.isDirectory());
+      for (const name of ['', ...directories.slice(0, 8).map((entry) => entry.name)].flatMap((top) =>
+        names.map((one) => posix.join(top, one)),
+      )) {
+        const stat = lstatSync(join(dir, name), { throwIfNoEntry: false });
+        if (stat?.isFile() && stat.size <= bytesMax) found.set(name, readFileSync(join(dir, name)));
+      }
+    } finally {
+      await remove();
+    }
+  }
+  const [best] = [...found].sort(([one], [other]) => rank(one) - rank(other));
+  return best === undefined ? null : { name: best[0], content: best[1] };
 }
 
 /** Returns the executable files, as far as our own readers have seen them. */

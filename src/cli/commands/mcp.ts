@@ -1,6 +1,6 @@
 /** `claudecluster mcp` */
 
-import { type Context, configFile, type GlobalOptions, jsonLine } from '../../client/context.ts';
+import { type Context, clientConfigFile, type GlobalOptions, jsonLine } from '../../client/context.ts';
 import { type ExitCode, exit } from '../../client/exit-codes.ts';
 import { ClusterError } from '../../errors.ts';
 import { type Register, withGlobals } from '../register.ts';
@@ -40,6 +40,6 @@ async function mcp(ctx: Context, options: McpOptions): Promise<ExitCode> {
     else await ctx.stdout.write(`${url}\nPress Ctrl-C to stop the server. Running updates continue.\n`);
   };
   const http = listen === undefined ? undefined : { listen, show, ...(cert && { cert }), ...(key && { key }) };
-  await ctx.serveMcp(configFile(ctx, options), http);
+  await ctx.serveMcp(await clientConfigFile(ctx, options), http);
   return exit.done;
 }

@@ -3,7 +3,7 @@ import { stringify } from 'yaml';
 import { isAddress } from '../../base/address.ts';
 import {
   type Context,
-  configFile,
+  clientConfigFile,
   deliver,
   type GlobalOptions,
   printResult,
@@ -60,7 +60,7 @@ export const register: Register = (program) => {
 
 async function renew(ctx: Context, options: GlobalOptions): Promise<ExitCode> {
   const { renewOperator } = await import('../host/renew-operator.ts');
-  const renewed = await renewOperator(ctx, configFile(ctx, options));
+  const renewed = await renewOperator(ctx, await clientConfigFile(ctx, options));
   return printResult(ctx, options, renewed, `${renewed.name} has a new certificate, valid until ${renewed.until}\n`);
 }
 

@@ -1,6 +1,6 @@
 /** `claudecluster ui` */
 
-import { type Context, configFile, type GlobalOptions, jsonLine } from '../../client/context.ts';
+import { type Context, clientConfigFile, type GlobalOptions, jsonLine } from '../../client/context.ts';
 import { parseCount } from '../../client/duration.ts';
 import { type ExitCode, exit } from '../../client/exit-codes.ts';
 import { ClusterError } from '../../errors.ts';
@@ -32,7 +32,7 @@ async function ui(ctx: Context, options: UiOptions): Promise<ExitCode> {
     if (options.json) await jsonLine(ctx, { url });
     else await ctx.stdout.write(`Open this single-use link within a minute:\n  ${url}\n${then}`);
   };
-  const file = configFile(ctx, options);
+  const file = await clientConfigFile(ctx, options);
   if (options.at === undefined) {
     await ctx.serveUi(file, port, (url) => show(url, 'Press Enter for a new link, or Ctrl-C to stop.\n'));
   } else {
