@@ -56,6 +56,8 @@ export interface Context {
   yieldToServices(): void;
   /** Asks a yes-or-no question; anything but yes is no. */
   ask(question: string): Promise<boolean>;
+  /** Asks for one line, with echo. Returns null after Ctrl-C or Ctrl-D. */
+  askLine(question: string): Promise<string | null>;
   /** Reads all of standard input. On a terminal it prompts and reads without echo: one line, or with `verbatim` a whole paste. */
   readInput(prompt: string, verbatim?: boolean): Promise<Buffer>;
   /** Standard input, as it arrives. */

@@ -37,7 +37,8 @@ export function systemContext(process: NodeJS.Process, exitProcess: (code: numbe
     bundle,
     program: [process.execPath, ...process.execArgv, bundle],
     canAsk: Boolean(process.stdout.isTTY && process.stdin.isTTY),
-    ask: (question) => waitFor(ask(process, question)),
+    ask: async (question) => /^y(es)?$/i.test((await waitFor(askLine(process, question))) ?? ''),
+    askLine: (question) => waitFor(askLine(process, question)),
     async readInput(prompt, verbatim = false) {
       const read =
         verbatim && process.stdin.isTTY
@@ -180,16 +181,15 @@ async function rawTerminal({ stdin, stdout }: NodeJS.Process, onResize: () => vo
   };
 }
 
-async function ask(process: NodeJS.Process, question: string): Promise<boolean> {
+async function askLine(process: NodeJS.Process, question: string): Promise<string | null> {
   const lines = createInterface({ input: process.stdin, output: process.stdout });
   try {
-    const answer = await new Promise<string>((done) => {
-      // Ctrl-C or Ctrl-D at the prompt means no.
-      lines.once('close', () => done(''));
+    const answer = await new Promise<string | null>((done) => {
+      lines.once('close', () => done(null));
       lines.once('SIGINT', () => lines.close());
-      lines.question(question).then(done, () => done(''));
+      lines.question(question).then(done, () => done(null));
     });
-    return /^y(es)?$/i.test(answer.trim());
+    return answer?.trim() ?? null;
   } finally {
     lines.close();
   }
