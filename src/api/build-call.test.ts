@@ -15,6 +15,7 @@ import { createServer, type Socket } from 'node:net';
 import { join } from 'node:path';
 import { PassThrough, Writable } from 'node:stream';
 import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest';
+import { forwardPort } from '../../test/support/gateways.ts';
 import { createFixture, type Fixture, tlsFor } from '../../test/support/grpc-fixture.ts';
 import { alive } from '../../test/support/processes.ts';
 import { waitFor as waitAtMost } from '../../test/support/wait.ts';
@@ -137,7 +138,7 @@ async function createHost(program?: Program) {
   }
   const count = (verb: string): number => state.requests.filter((one) => one.verb === verb).length;
   const stored = (): string[] => readdirSync(join(base, 'releases')).filter((name) => name !== emptyRelease);
-  return { root, base, state, deps, releases, builds, prepare, count, stored };
+  return { address, root, base, state, deps, releases, builds, prepare, count, stored };
 }
 
 describe('a build with the real program', () => {
@@ -224,6 +225,23 @@ describe('a build with the real program', () => {
     await expect((await host.prepare('true', source)).run()).rejects.toThrow('a.js changed during the upload');
     await waitFor('the end of the build', () => !host.builds.isActive('shop'));
   });
+});
+
+it('a silent build keeps its connection in use, so that NAT does not drop it', async () => {
+  const host = await createHost((socket) => writeFrame(socket.resume(), 'stderr', 'begun'));
+  const [{ id }, nat, leaves] = [await host.prepare(), await forwardPort(host.address), new AbortController()];
+  const log = vi.fn();
+  const watch = { signal: leaves.signal, log };
+  const run = buildsOn(
+    { nodeId: 'n1', address: nat.address },
+    { tls: fixture.operator, proto, channel: { keepaliveMs: 1_000 } },
+  );
+  const cancelled = expect(run({ service: 'shop', id }, pack(), watch)).rejects.toThrow('cancelled');
+  await waitFor('the output', () => log.mock.calls.length > 0);
+  for (let pings = 0, bytes = nat.received(); pings < 3; pings += 1, bytes = nat.received())
+    await waitFor('a ping', () => nat.received() > bytes);
+  leaves.abort();
+  await cancelled;
 });
 
 describe('a ticket', () => {

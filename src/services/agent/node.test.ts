@@ -7,6 +7,7 @@ import { readBootId } from '../../base/boot.ts';
 import { createDisk } from '../../base/files.ts';
 import { takeCommandLock } from '../../base/lock.ts';
 import { nodePaths } from '../../base/paths.ts';
+import type { BuildOrder } from '../../ports/builds.ts';
 import type { Logger } from '../../ports/logger.ts';
 import { partialPath } from '../../release/store.ts';
 import { removeTree } from '../../release/tree.ts';
@@ -428,6 +429,17 @@ describe('the rotation', () => {
     await node.call('shop', 'operate', { ...fenced('shop'), action: 'stop' });
     expect([await ask(), node.summaries().shop?.lastResort]).toEqual(['out', undefined]);
   });
+});
+
+it('a build is prepared only for the current leader, and keeps its service from being removed', async () => {
+  const { deps } = await deployed();
+  const builds = { prepare: vi.fn(nothing), result: vi.fn(), isActive: () => true };
+  const node = createServiceNode({ ...deps, builds });
+  const request = { epoch: 2, order: { id: 'a'.repeat(16) } as BuildOrder, secrets: '' };
+  await fails(node.call('shop', 'prepareBuild', { ...request, epoch: 1 }), 'stale-epoch');
+  await node.call('shop', 'prepareBuild', request);
+  expect(builds.prepare.mock.calls).toEqual([['shop', request.order, '']]);
+  await expect(node.call('shop', 'remove', { epoch: 2 })).rejects.toThrow('is building shop');
 });
 
 describe('jobs and secrets', () => {

@@ -24,6 +24,7 @@ import { systemClock } from '../../adapters/system-clock.ts';
 import { switchLink } from '../../base/files.ts';
 import { importHostRelease } from '../../host/managers/systemd/import-release.ts';
 import { markDamaged, readDamage } from '../../host/trial/release-integrity.ts';
+import type { InstanceSummary } from '../../ports/services.ts';
 import type { OpenPipe, Progress } from '../../ports/transfer.ts';
 import { callNode, receiveMessage, sendMessage, type TransferIo } from '../../release/exchange.ts';
 import { removeManifest } from '../../release/hash.ts';
@@ -162,6 +163,16 @@ function createCluster() {
   }
   return { world, addNode, pack, pipeTo, leader: addNode('n1') };
 }
+
+it('the leader hides a built release that it has fetched, as it hides an upload', async () => {
+  const { leader, addNode } = createCluster();
+  const { hash } = await addNode('n2').deploy();
+  const instances = { shop: { state: 'absent' } as InstanceSummary };
+  await leader.stage(hash, 'n2');
+  expect(leader.transfers.withoutUploads(instances)).toEqual(instances);
+  await leader.stage(hash, 'n2', { asUpload: true });
+  expect(leader.transfers.withoutUploads(instances)).toEqual({});
+});
 
 describe('a deployment of a changed file', () => {
   it('uploads, fetches and stores only that file', async () => {
