@@ -14,6 +14,7 @@ import { pushRelease } from '../release/transfer.ts';
 import { uploadRelease } from '../release/upload.ts';
 import { createRouting } from './routing.ts';
 import type { Session } from './session.ts';
+import type { SshRoutes } from './ssh-routes.ts';
 
 /** Long enough for a complete release over a slow connection. */
 const pushTimeoutMs = 3_600_000;
@@ -29,6 +30,8 @@ export interface SessionDeps {
   transfer: Transfer;
   /** Receives warnings, such as unknown configuration keys. */
   warn: (text: string) => void;
+  /** The connections that sessions share. Default: the configuration's ssh destinations are not used. */
+  ssh?: SshRoutes;
 }
 
 /**
@@ -41,7 +44,7 @@ export async function connectSession(file: string, deps: SessionDeps, via?: stri
   const { clock, transfer, env, warn } = deps;
   const tls = loadTls(config.tls);
   const proto = loadProto();
-  const reach = await createRouting({ config, tls, proto, env, warn }, via);
+  const reach = await createRouting({ config, tls, proto, env, warn, ssh: deps.ssh }, via);
   const { control, channel } = reach;
   const pool = new GrpcClientPool({ tls, proto, channel });
   const keptOpen = new Set<string>();
