@@ -197,6 +197,6 @@ function requireContract(config: NodeConfig, contract: number, what: string): vo
     nodeId,
     seen: `package ${installed.package}, contract ${installed.contract}`,
     wanted: `contract ${contract}`,
-    next: `apt install the current claudecluster package on ${nodeId}; this does not affect the running daemon`,
+    next: `run \`claudecluster setup\` to install the current package on ${nodeId}`,
   });
 }

@@ -140,7 +140,7 @@ export function createServiceNode(deps: ServiceNodeDeps): ServiceNode {
     },
     async facts(service, { requires, withData = true, withProxy, packages = [] }) {
       const secrets = digestsOf(host.baseOf(service), readRevisions(host.baseOf(service)).committed);
-      const noProxy = { proxyProblem: { seen: `${nodeId} has no proxy`, next: 'install the current package on it' } };
+      const noProxy = { proxyProblem: { seen: `${nodeId} has no proxy`, next: 'run `claudecluster setup`' } };
       const [facts, ofProxy, missingPackages] = await Promise.all([
         host.facts(service, requires, withData),
         withProxy && (host.proxy?.facts(service) ?? noProxy),
