@@ -8,7 +8,7 @@ import { resolve } from 'node:path';
 import { errno } from '../../base/files.ts';
 import {
   type Context,
-  configFile,
+  clientConfigFile,
   deliver,
   type GlobalOptions,
   printResult,
@@ -79,7 +79,7 @@ async function rotate(ctx: Context, options: RotateOptions): Promise<ExitCode> {
       '--root-key cannot be used with --continue: `ca rotate` has already created the root CA',
     );
   }
-  const file = configFile(ctx, options);
+  const file = await clientConfigFile(ctx, options);
   const signal = ctx.interrupts();
   const report = (text: string): Promise<void> => ctx.stderr.write(`${text}\n`);
   const patiently = <T>(call: () => Promise<T>): Promise<T> => whileVoterRestarts(ctx, signal, report, call);
