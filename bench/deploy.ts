@@ -10,7 +10,8 @@ import { openSession, type ShopOptions, waitForShop, writeShop } from '../script
 import { ask, startWebClient } from '../scripts/lib/web-client.ts';
 import { systemClock } from '../src/adapters/system-clock.ts';
 import { statFields } from '../src/base/boot.ts';
-import { uploadService } from '../src/client/services/upload.ts';
+import { noMeter } from '../src/client/meter.ts';
+import { packApplication, pushApplication } from '../src/client/services/upload.ts';
 import type { Session } from '../src/client/session.ts';
 import type { DevCluster, DevNode } from '../test/support/dev-cluster.ts';
 import { cpuMs, daemonOf, processesUsing, residentBytes } from '../test/support/processes.ts';
@@ -148,7 +149,9 @@ async function mustDeploy({ dir, cluster, session, signal }: Run, options: ShopO
   const path = join(dir, options.name ?? 'shop');
   writeShop(path, options);
   const beganMs = nowMs();
-  const upload = await uploadService({ cwd: dir, clock: systemClock }, session, { path }, async () => {});
+  const packed = await packApplication({ cwd: dir }, { path, nodes: await session.control.targets() });
+  const bytesTransferred = await pushApplication({ clock: systemClock }, session, packed, async () => {}, noMeter);
+  const upload = { service: packed.spec.name, buildHash: packed.version.buildHash, bytesTransferred };
   const { id } = await session.services.start({
     service: upload.service,
     action: 'deploy',
