@@ -2,7 +2,8 @@ import { mkdirSync, readdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, expect, it } from 'vitest';
 import { removeDir, tempDir } from '../../test/support/temp.ts';
-import { nodeVariables, pruneBytecode } from './environment.ts';
+import type { ServiceSpec } from '../ports/services.ts';
+import { nodeVariables, pruneBytecode, serviceEnvironment } from './environment.ts';
 
 const root = tempDir('environment');
 afterAll(() => removeDir(root));
@@ -30,4 +31,14 @@ it("Python's bytecode is deleted with its release", () => {
     mkdirSync(dir, { recursive: true });
   pruneBytecode(root, releases);
   expect(readdirSync(cached)).toEqual(['kept']);
+});
+
+it.each([
+  [{ built: { arch: 'x64', node: true } }, '/release/.claudecluster-node/bin:/usr/bin'],
+  [{ built: { arch: 'x64', node: true }, env: { PATH: '/opt/bin' } }, '/release/.claudecluster-node/bin:/opt/bin'],
+  [{ built: { arch: 'x64' } }, '/usr/bin'],
+])('a release with %j has the PATH %s', (fields, path) => {
+  const input = { release: '', dir: '/release', state: root, envFile: join(root, 'none'), port: null, secrets: {} };
+  const spec = { v: 2, ...fields } as ServiceSpec;
+  expect(serviceEnvironment({ ...input, spec, host: { PATH: '/usr/bin' } }).PATH).toBe(path);
 });

@@ -5,6 +5,7 @@ import { hostAndPort } from '../base/address.ts';
 import { orElse, quietly } from '../base/files.ts';
 import { readUserTextOrNull } from '../base/user-text.ts';
 import type { ServiceSpec } from '../ports/services.ts';
+import { nodeDirectory } from './build/protocol.ts';
 import { readEnvFile } from './env-file.ts';
 import { expandValues } from './expand.ts';
 
@@ -14,6 +15,8 @@ export interface EnvironmentInput {
   spec: ServiceSpec;
   /** buildHash. */
   release: string;
+  /** The release's directory. With it, PATH begins with the release's own Node.js, if it has one. */
+  dir?: string;
   /** The state directory. */
   state: string;
   envFile: string;
@@ -27,6 +30,7 @@ export interface EnvironmentInput {
 export function serviceEnvironment({
   spec,
   release,
+  dir,
   state,
   envFile,
   port,
@@ -52,7 +56,10 @@ export function serviceEnvironment({
     STATE_DIRECTORY: state,
     ...(port === null ? {} : { PORT: String(port) }),
   };
-  return { ...defaults, ...expandValues(spec.expand ?? {}, defaults, overrides), ...overrides };
+  const all: Variables = { ...defaults, ...expandValues(spec.expand ?? {}, defaults, overrides), ...overrides };
+  if (dir === undefined || !spec.built?.node) return all;
+  // Native modules were compiled for this Node.js, so it also precedes a PATH that the service sets.
+  return { ...all, PATH: [join(dir, nodeDirectory, 'bin'), all.PATH].filter(Boolean).join(':') };
 }
 
 /** This process's own PATH comes first, because in `dev up` it locates the user's interpreters. */

@@ -73,7 +73,7 @@ export interface BuildPlan {
   memoryBytes?: number;
 }
 
-/** Runs many builds at once. The promises reject with ClusterError or errno errors. */
+/** Runs the builds of a service. The daemon starts one at a time on its host. The promises reject with ClusterError or errno errors. */
 export interface BuildRunner {
   /** Returns when `ServiceHost.buildSocket` accepts a connection. The base directory exists. */
   start(build: BuildPlan): Promise<void>;

@@ -1,6 +1,7 @@
 /**
  * Writes the units of replicas and runs. A template has only one instance name, so root derives each of them from
  * claudecluster-service@NAME.service: the user, the sandbox, the environment file and an operator's drop-ins are the same.
+ * Builds have a template of their own.
  */
 import { basename, dirname, join } from 'node:path';
 import { type Disk, readTextOrNull, writeTextAtomic } from '../../base/files.ts';
@@ -22,7 +23,7 @@ const identity = 'Description|Type|ExecStart|Restart|Sockets|SyslogIdentifier';
 const ofWeb = /^(?:#.*|LoadCredential=secrets:.*|SetCredential=secrets:.*)\n| ?claudecluster-start@%i\.service/gm;
 
 /** That of `web`. By default, systemd would create a slice for each unit's name and keep it. */
-const slice = '[Service]\nSlice=system-claudecluster\\x2dservice.slice';
+const slice = 'Slice=system-claudecluster\\x2dservice.slice';
 
 export const unitFile = ({ dropIns }: ServicePaths, unit: string): string => join(dirname(dropIns), unit);
 
@@ -32,19 +33,41 @@ export const unitFile = ({ dropIns }: ServicePaths, unit: string): string => joi
  * commands, the credential `secrets`, the guard's unit, and the limits and mounts of the release. Throws ClusterError
  * 'service-manager'.
  */
-export async function readUnitTemplate({ paths, systemctl }: UnitHost): Promise<(own: string) => string> {
-  const unit = serviceUnit(paths.name);
+export async function readUnitTemplate(host: UnitHost): Promise<(own: string) => string> {
+  const { template, dropIns } = await readUnitFiles(host, serviceUnit(host.paths.name));
+  const shared = template.replace(settings(`${identity}|ExecCondition|ExecStop|ExecStopPost`), '').replace(ofWeb, '');
+  return (own) => ['[Service]', slice, shared, own, ...dropIns].join('\n');
+}
+
+/** Reads the template of an instance, and an operator's drop-ins for it. Throws ClusterError 'service-manager'. */
+export async function readUnitFiles(
+  { paths, systemctl }: UnitHost,
+  unit: string,
+): Promise<{ template: string; dropIns: string[] }> {
   const { FragmentPath, DropInPaths } = await showUnit(systemctl, unit, ['FragmentPath', 'DropInPaths']);
   const template = readTextOrNull(FragmentPath) ?? '';
   if (template === '')
     throw new ClusterError('service-manager', `${unit} is masked or missing`, { next: `systemctl unmask ${unit}` });
-  const shared = template.replace(settings(`${identity}|ExecCondition|ExecStop|ExecStopPost`), '').replace(ofWeb, '');
   // systemd applies the drop-ins for all services by itself, and the guard's own has the settings of `web`.
-  const operators = DropInPaths.split(' ')
-    .filter((path) => basename(dirname(path)).startsWith('claudecluster-service@'))
+  const dropIns = DropInPaths.split(' ')
+    .filter((path) => basename(dirname(path)).startsWith(unit.replace(/@.*/, '@')))
     .filter((path) => path !== join(paths.dropIns, '10-release.conf'))
     .map((path) => (readTextOrNull(path) ?? '').replace(settings(identity), ''));
-  return (own) => [slice, shared, own, ...operators].join('\n');
+  return { template, dropIns };
+}
+
+/** A socket that only the daemon's user can reach. It ends with its service, or else starts it for each connection. */
+export function formatSocket(purpose: string, path: string, { untilUnneeded }: { untilUnneeded: boolean }): string {
+  return `[Unit]
+Description=%i: ${purpose} (claudecluster)
+${untilUnneeded ? 'CollectMode=inactive-or-failed\nStopWhenUnneeded=yes\n' : ''}[Socket]
+${slice}
+ListenStream=${path}
+SocketUser=claudecluster
+SocketGroup=claudecluster
+SocketMode=0600
+RemoveOnStop=yes
+${untilUnneeded ? '' : 'TriggerLimitIntervalSec=0\n'}`;
 }
 
 /** Returns true if it has replaced another text, which systemd reads only at a reload. Throws errno errors. */

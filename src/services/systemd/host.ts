@@ -7,6 +7,7 @@
  * - proxy*.ts: the proxy's units; host-proxy.ts: the daemon's access to them
  * - launch.ts: the environment and the program of a service
  * - credentials.ts, jobs.ts, runs.ts: its decrypted secrets, its jobs and its runs
+ * - builds.ts: the sandboxes of its builds
  * - logs.ts, journal.ts: its log
  * - listeners.ts: its ports
  * - programs/, on-demand.ts: the package's programs
@@ -42,6 +43,7 @@ import { deploymentJob } from '../job.ts';
 import type { JobStatus, LogPage, RunStatus } from '../messages.ts';
 import type { ServiceHost, ServiceProcess } from '../service-host.ts';
 import { isSlot } from '../spec.ts';
+import { readBuildEnd } from './builds.ts';
 import { eventFile, readEvent, readHeldPort, readUnitStart, type UnitStart } from './events.ts';
 import { createHostProxy } from './host-proxy.ts';
 import { findListener } from './listeners.ts';
@@ -57,8 +59,9 @@ import {
   servicePaths,
   servicesOf,
   serviceUnit,
+  streamSocket,
 } from './paths.ts';
-import { isRunActive, runSocket } from './runs.ts';
+import { isRunActive } from './runs.ts';
 
 export interface SystemdHostDeps {
   paths: HostPaths;
@@ -177,7 +180,9 @@ export function createSystemdHost(deps: SystemdHostDeps): ServiceHost {
       if (known !== null) return known;
       return isRunActive(of(name), id) ? { state: 'running', why: '' } : send<RunStatus>(of(name), { verb: 'run', id });
     },
-    runSocket: (name, id) => runSocket(of(name), id),
+    runSocket: (name, id) => streamSocket(of(name), id),
+    buildSocket: (name, id) => streamSocket(of(name), id),
+    buildEnd: (name, id) => readBuildEnd(of(name), id),
     secrets(name, verb, request) {
       // Root refuses other fields, such as the caller's epoch.
       const { sealed, publicKey } = request as Record<string, unknown>;

@@ -17,7 +17,7 @@ import type { ServiceExit } from '../guard/start.ts';
 import type { JobStatus } from '../messages.ts';
 import { credentialFile, writeCredential } from './credentials.ts';
 import { eventFile, readEvent } from './events.ts';
-import { formatWritable } from './mounts.ts';
+import { prepareMounts } from './mounts.ts';
 import { jobUnit, runJobUnit, type ServicePaths } from './paths.ts';
 
 type JobHost = ServiceGuardDeps & { paths: ServicePaths; systemctl: Systemctl };
@@ -34,7 +34,7 @@ export async function startJobUnit(guard: JobHost, { id, release, argv, spec, se
   if (spec.unit === undefined) {
     if (spec.data !== undefined) linkData(paths.base, paths.state);
     const reload = (): Promise<string> => guard.systemctl(['daemon-reload']);
-    const mounts = formatWritable(paths, release, spec, { handOver: true });
+    const mounts = prepareMounts(paths, release, spec, { handOver: true });
     await writeDropIn({ dropIns: paths.jobDropIns, disk: guard.disk, reload }, mounts);
   }
   writeCredential(guard, 'job', { secrets, job: { id, release, argv } });

@@ -53,6 +53,7 @@ export function prepareLaunch(
   const env = serviceEnvironment({
     spec,
     release: release ?? readInstalled(base) ?? '',
+    dir: cwd,
     state,
     envFile,
     port: spec.port ?? port ?? null,

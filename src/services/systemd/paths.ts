@@ -64,6 +64,11 @@ export const proxyUnits = {
 export const eventsOf = ({ events }: ServicePaths, replica = ''): string => join(events, replica);
 export const checkSocketOf = ({ checkSocket }: ServicePaths, slot?: Slot): string =>
   slot === undefined ? checkSocket : checkSocket.replace(/sock$/, `${slot}.sock`);
+/** Where a one-off command or a build waits for the daemon. */
+export const streamSocket = ({ checkSocket }: ServicePaths, id: string): string =>
+  join(dirname(dirname(checkSocket)), 'runs', `${id}.sock`);
+/** Where a build sees the cache of its service. */
+export const buildCachePath = '/var/cache/claudecluster';
 /** The assigned ports of all services (../port-claims.ts). */
 export const portClaims = ({ base }: HostPaths): string => join(servicesOf(base), '.ports');
 export const hostKeyFile = ({ base }: HostPaths): string => join(base, 'secrets', 'host.key');

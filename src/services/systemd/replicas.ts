@@ -17,7 +17,7 @@ import { credentialFile, writeCredential } from './credentials.ts';
 import { readUnitTemplate, unitFile, writeUnit } from './derived-unit.ts';
 import { eventFile, readUnitStart } from './events.ts';
 import { logIdentifier } from './journal.ts';
-import { formatWritable } from './mounts.ts';
+import { prepareMounts } from './mounts.ts';
 import { checkUnit, eventsOf, replicaUnit, type ServicePaths, startUnit } from './paths.ts';
 import { writeCheckUnits } from './slot-checks.ts';
 import {
@@ -53,7 +53,7 @@ export function withReplicas(guard: SystemdGuard): SystemdGuard {
 /** @param run the release and the spec of the replica's next process, if it has one */
 function formatUnit(paths: ServicePaths, replica: string, run: { release: string; spec: ServiceSpec } | null): string {
   const guard = startUnit(paths.name, replica);
-  const settings = run && formatLimits(run.spec) + formatWritable(paths, run.release, run.spec, { handOver: true });
+  const settings = run && formatLimits(run.spec) + prepareMounts(paths, run.release, run.spec, { handOver: true });
   return `[Unit]
 Description=%i: ${replica} (claudecluster process)
 Wants=${guard}

@@ -14,21 +14,17 @@ import { afterRun, runStopMs, timedOut } from '../guard/runs.ts';
 import type { ServiceExit } from '../guard/start.ts';
 import { ensureCopy } from '../writable.ts';
 import { credentialFile, writeCredential } from './credentials.ts';
-import { readUnitTemplate, unitFile, writeUnit } from './derived-unit.ts';
+import { formatSocket, readUnitTemplate, unitFile, writeUnit } from './derived-unit.ts';
 import { exitOfCode } from './jobs.ts';
 import { logIdentifier } from './journal.ts';
-import { formatWritable } from './mounts.ts';
-import type { ServicePaths } from './paths.ts';
+import { prepareMounts } from './mounts.ts';
+import { type ServicePaths, streamSocket } from './paths.ts';
 import { formatLimits, type SystemdGuard } from './unit.ts';
 
 const unitOf = ({ name }: ServicePaths, id: string, type = 'service'): string =>
   `claudecluster-run-${id}@${name}.${type}`;
 const eventOf = ({ events }: ServicePaths, id: string, event: 'ended' | 'stopped'): string =>
   join(events, `run-${id}.${event}`);
-
-/** Only the daemon's user can connect to it. */
-export const runSocket = ({ checkSocket }: ServicePaths, id: string): string =>
-  join(dirname(dirname(checkSocket)), 'runs', `${id}.sock`);
 
 /** systemd keeps this link while a unit runs. It spares the daemon a request to root, so false proves nothing. */
 export function isRunActive(paths: ServicePaths, id: string): boolean {
@@ -57,7 +53,8 @@ async function start(guard: SystemdGuard, plan: RunPlan): Promise<void> {
     if (spec.data !== undefined) linkData(paths.base, paths.state);
     await ensureCopy(paths.base, release, 'writable');
     writeCredential(guard, `run-${id}`, { secrets, job: { id, release, argv: schedule?.argv ?? [] } });
-    if (schedule === null) writeUnit(guard, unitOf(paths, id, 'socket'), formatSocket(paths, id));
+    const socket = formatSocket('streams of a one-off command', streamSocket(paths, id), { untilUnneeded: true });
+    if (schedule === null) writeUnit(guard, unitOf(paths, id, 'socket'), socket);
     writeUnit(guard, unitOf(paths, id), complete(formatUnit(paths, plan)));
   } catch (thrown) {
     const why = `not started: ${asClusterError(thrown).message}`;
@@ -90,23 +87,7 @@ function formatUnit(paths: ServicePaths, { id, name, release, spec, schedule }: 
     ...(schedule === null ? [] : [`RuntimeMaxSec=${Math.max(1, schedule.timeoutMs)}ms`]),
   ];
   const limits = formatLimits({ stopMs: runStopMs, limits: spec.limits });
-  return `${lines.join('\n')}\n${limits}${formatWritable(paths, release, spec, { handOver: true })}`;
-}
-
-/** Without `Slice=`, systemd would keep a slice for each run until the next boot. */
-function formatSocket(paths: ServicePaths, id: string): string {
-  return `[Unit]
-Description=%i: streams of a one-off command (claudecluster run)
-CollectMode=inactive-or-failed
-StopWhenUnneeded=yes
-[Socket]
-Slice=system-claudecluster\\x2dservice.slice
-ListenStream=${runSocket(paths, id)}
-SocketUser=claudecluster
-SocketGroup=claudecluster
-SocketMode=0600
-RemoveOnStop=yes
-`;
+  return `${lines.join('\n')}\n${limits}${prepareMounts(paths, release, spec, { handOver: true })}`;
 }
 
 /** Records the result of a run that has ended, and removes its files. */

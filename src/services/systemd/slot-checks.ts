@@ -4,9 +4,9 @@
  */
 import type { ServiceSpec, Slot } from '../../ports/services.ts';
 import { credentialFile } from './credentials.ts';
-import { writeUnit } from './derived-unit.ts';
+import { formatSocket, writeUnit } from './derived-unit.ts';
 import { logIdentifier } from './journal.ts';
-import { formatWritable } from './mounts.ts';
+import { prepareMounts } from './mounts.ts';
 import { checkSocketOf, checkUnit, replicaUnit } from './paths.ts';
 import type { SystemdGuard } from './unit.ts';
 
@@ -22,17 +22,7 @@ export function writeCheckUnits(
 ): boolean {
   const { paths, service } = guard;
   const checked = replicaUnit(service, slot);
-  const socket = `[Unit]
-Description=%i: health check socket of ${slot} (claudecluster)
-[Socket]
-Slice=system-claudecluster\\x2dservice.slice
-ListenStream=${checkSocketOf(paths, slot)}
-SocketUser=claudecluster
-SocketGroup=claudecluster
-SocketMode=0600
-RemoveOnStop=yes
-TriggerLimitIntervalSec=0
-`;
+  const socket = formatSocket(`health check socket of ${slot}`, checkSocketOf(paths, slot), { untilUnneeded: false });
   const program = `[Unit]
 Description=%i: health check commands of ${slot} (claudecluster)
 PartOf=${checked}
@@ -47,7 +37,7 @@ MemoryMax=512M
 Restart=on-failure
 RestartSec=1s
 LoadCredential=secrets:${credentialFile(paths, slot)}
-${formatWritable(paths, release, spec, { handOver: false })}`;
+${prepareMounts(paths, release, spec, { handOver: false })}`;
   writeUnit(guard, checkUnit(service, slot, 'socket'), socket);
   return writeUnit(guard, checkUnit(service, slot), complete(program));
 }

@@ -30,7 +30,7 @@ import { readJobOutput, recordEndedJob, startJobUnit, stopJobUnit } from './jobs
 import { createJournalReader } from './journal.ts';
 import { findListener, hostNet } from './listeners.ts';
 import { readServiceLog } from './logs.ts';
-import { formatWritable } from './mounts.ts';
+import { prepareMounts } from './mounts.ts';
 import {
   eventsOf,
   hostKeyFile,
@@ -274,7 +274,7 @@ async function applySettings(guard: SystemdGuard, plan: StartPlan): Promise<void
     writeDropIn({ dropIns, disk, reload: () => run(['daemon-reload']) }, text);
   if (port !== null) await write(paths.portDropIns, `[Socket]\nListenStream=${port}\nEnvironment=PORT=${port}\n`);
   const sockets = port === null ? '' : `[Service]\nSockets=${portUnit(service)}\n`;
-  const mounts = (handOver: boolean): string => formatWritable(paths, release, spec ?? {}, { handOver });
+  const mounts = (handOver: boolean): string => prepareMounts(paths, release, spec ?? {}, { handOver });
   // The mounts of both units change together, so one reload serves both.
   await writeDropIn({ dropIns: paths.checkDropIns, disk, reload: async () => {} }, mounts(false));
   await write(paths.dropIns, spec === null ? '' : formatLimits(spec) + sockets + mounts(true));

@@ -43,6 +43,7 @@ import {
 import { importList } from '../../import.ts';
 import { deploymentJob } from '../../job.ts';
 import { ensureCopy, pruneCopies } from '../../writable.ts';
+import { withBuilds } from '../builds.ts';
 import { recordEndedJob } from '../jobs.ts';
 import { serveAndLinger } from '../linger.ts';
 import { type ServicePaths, servicePaths, servicesOf, sweepUnit } from '../paths.ts';
@@ -143,7 +144,9 @@ async function main([command, name]: string[]): Promise<number> {
   const paths = servicePaths(host, name);
   // Root may adopt the service while this process waits, so each request gets its own guard.
   const createGuard = (): SystemdGuard =>
-    withRuns(withAdoption(withReplicas(createSystemdGuard(host, paths, createReleases(paths)))));
+    withBuilds(withRuns(withAdoption(withReplicas(createSystemdGuard(host, paths, createReleases(paths))))), {
+      reserveBytes: () => readReleaseRules(host.nodeConfig).diskReserveBytes,
+    });
   if (command === 'watch') return watchTrial(createGuard(), { log }).then(() => 0);
   let awaited: 'activate' | 'commit' | null = null;
   const queue: QueueDeps<QueueRequest> = {
