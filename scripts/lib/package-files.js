@@ -20,7 +20,7 @@ const programs = [
   { entry: 'src/host/managers/systemd/programs/guard-main.ts', outfile: 'host-guard.js', shebang: false },
   { entry: 'src/host/managers/systemd/programs/helper-main.ts', outfile: 'helper.js', shebang: false },
   { entry: 'src/host/managers/systemd/programs/task-main.ts', outfile: 'task.js', shebang: false },
-  ...['guard', 'helper', 'launch', 'check', 'logs', 'job', 'ready', 'proxy'].map((name) => ({
+  ...['guard', 'helper', 'launch', 'check', 'logs', 'job', 'build', 'ready', 'proxy'].map((name) => ({
     entry: `src/services/systemd/programs/${name}-main.ts`,
     outfile: `service-${name}.js`,
     shebang: false,
