@@ -3,7 +3,7 @@ import { type Context, jsonLine, printLines, printResult, withSession } from '..
 import { type ExitCode, exit, exitOfError, exitOfPlan } from '../client/exit-codes.ts';
 import { line } from '../client/render/text.ts';
 import { type Planned, type RolloutPlan, runRollout } from '../client/rollout-flow.ts';
-import { deployReportOf } from '../client/services/result.ts';
+import { type BuildReport, deployReportOf } from '../client/services/result.ts';
 import type { Session } from '../client/session.ts';
 import { showProgress, watchCommand } from '../client/show-progress.ts';
 import type { UpdateRecord } from '../cluster/update/record.ts';
@@ -25,6 +25,7 @@ export interface Attempt<Plan> {
   error: ClusterError | null;
   /** The time of the whole command, once its report has named it. */
   commandMs?: number | undefined;
+  build?: BuildReport;
 }
 
 export function startAttempt<Plan>({ clock }: Context): Attempt<Plan> {
@@ -109,11 +110,11 @@ function follow(
 ): Promise<ExitCode> {
   attempt.record = record;
   const { json, verbose, detach } = options;
-  const { startedMs, pushedBytes } = attempt;
+  const { startedMs, pushedBytes, build } = attempt;
   if (detach) {
     const next = watchCommand(record);
     const report = deployReportOf(record, pushedBytes, ctx.clock.nowMs() - startedMs);
-    const document = { ...report, commandMs: ctx.commandMs(), next };
+    const document = { ...report, commandMs: ctx.commandMs(), build, next };
     return printResult(ctx, options, document, [line(`Started. Watch it: ${next}`)]);
   }
   return showProgress(ctx, session, {
@@ -124,6 +125,7 @@ function follow(
     json,
     verbose,
     commandMs: ctx.commandMs,
+    build,
     onEnded: (ended, commandMs) => Object.assign(attempt, { record: ended, commandMs }),
   });
 }

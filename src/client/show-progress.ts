@@ -25,7 +25,7 @@ import { line, paintAll } from './render/text.ts';
 import { reportOf } from './report.ts';
 import { outputLines } from './services/job-text.ts';
 import { createHostsView, type HostsView } from './services/progress.ts';
-import { deployReportOf, withDroppedTasks } from './services/result.ts';
+import { type BuildReport, deployReportOf, withDroppedTasks } from './services/result.ts';
 import { withStaging } from './services/staging.ts';
 import type { Session } from './session.ts';
 
@@ -41,6 +41,8 @@ interface FollowRequest {
   verbose?: boolean | undefined;
   /** Returns the time of the whole command, if that command began the deployment. */
   commandMs?(): number;
+  /** The build that preceded the deployment. */
+  build?: BuildReport | undefined;
   /** Receives the final record of a deployment, and the time that its report names. */
   onEnded?(record: UpdateRecord, commandMs: number | undefined): void;
 }
@@ -51,7 +53,7 @@ const statusEveryMs = 1000;
 
 /** Shows the progress and then the result. Returns the exit code. An interrupt ends only the view. */
 export async function showProgress(ctx: Context, session: Session, request: FollowRequest): Promise<ExitCode> {
-  const { record, after, pushedBytes, startedMs, json } = request;
+  const { record, after, pushedBytes, startedMs, json, build } = request;
   const signal = ctx.interrupts();
   const hosts = record.deployment ? createHostsView(ctx, session, request) : null;
   // After the last event, waiting for another one would never end.
@@ -71,8 +73,8 @@ export async function showProgress(ctx: Context, session: Session, request: Foll
   const now = !json && record.outcome === null ? await session.services.show(ended.service).catch(() => null) : null;
   const commandMs = request.commandMs?.();
   request.onEnded?.(ended, commandMs);
-  if (json) await jsonLine(ctx, { ...deployReportOf(ended, pushedBytes, elapsedMs), commandMs });
-  else await printLines(ctx, hosts.remainingLines(ended, { now, commandMs }));
+  if (json) await jsonLine(ctx, { ...deployReportOf(ended, pushedBytes, elapsedMs), commandMs, build });
+  else await printLines(ctx, hosts.remainingLines(ended, { now, commandMs, buildMs: build?.durationMs }));
   return exitOfRecord(ended);
 }
 

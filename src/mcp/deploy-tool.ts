@@ -4,9 +4,11 @@
  */
 import type { CallToolResult } from '@modelcontextprotocol/server';
 import type { z } from 'zod';
+import { noMeter } from '../client/meter.ts';
+import { clean } from '../client/render/text.ts';
 import { planDeployment } from '../client/rollout-flow.ts';
-import { unstartedDeployReport } from '../client/services/result.ts';
-import { uploadService } from '../client/services/upload.ts';
+import { type BuildReport, unstartedDeployReport } from '../client/services/result.ts';
+import { deliverApplication, packApplication } from '../client/services/upload.ts';
 import type { DeployOptions, DeployRequest } from '../deploy/service-api.ts';
 import { ClusterError } from '../errors.ts';
 import type { Progress } from './progress.ts';
@@ -22,13 +24,14 @@ interface Target {
   release: string | undefined;
   bytesTransferred: number;
   notes: readonly string[];
+  build?: BuildReport | undefined;
 }
 
 export function runDeployment(call: ToolCall, action: Action, input: Input): Promise<CallToolResult> {
   return runRolloutTool(call, input, async (progress) => {
     // Packing and uploading a large release can outlast a client's timeout.
     progress.whenQuiet(() => 'preparing the deployment');
-    const { service, release, bytesTransferred, notes } = await resolveTarget(call, action, input, progress);
+    const { service, release, bytesTransferred, notes, build } = await resolveTarget(call, action, input, progress);
     const request: DeployRequest = { service, action, options: optionsOf(input), by: `mcp:${call.ctx.user}` };
     if (release !== undefined) request.release = release;
     if (input.plan !== undefined) request.planHash = input.plan;
@@ -47,6 +50,7 @@ export function runDeployment(call: ToolCall, action: Action, input: Input): Pro
       planned,
       noun: action === 'restart' ? 'a restart' : 'a deployment',
       pushedBytes: bytesTransferred,
+      build,
       unstartedReport: (elapsedMs) => unstartedDeployReport(request, planned.plan, bytesTransferred, elapsedMs),
       next: `${action} ${JSON.stringify(confirmed)}`,
     };
@@ -65,24 +69,52 @@ function optionsOf({ canary, canarySeconds, onFailure, again, answer, process }:
 }
 
 /** Uploads the release if the input has a path. There is no default path: clients start this server in any directory. */
-async function resolveTarget(
-  { ctx, session }: ToolCall,
-  action: Action,
-  input: Input,
-  progress: Progress,
-): Promise<Target> {
-  const { path, version, manifest, env, service, release } = input;
-  if (path !== undefined && service === undefined && release === undefined) {
-    const source = { path, version, manifest, environment: env };
-    const uploaded = await uploadService(ctx, session, source, progress.send, progress.meter);
-    return { ...uploaded, release: uploaded.buildHash };
-  }
+async function resolveTarget(call: ToolCall, action: Action, input: Input, progress: Progress): Promise<Target> {
+  const { path, version, manifest, env, rebuild, service, release } = input;
+  if (path !== undefined && service === undefined && release === undefined) return upload(call, path, input, progress);
   const isNamed = service !== undefined && (release !== undefined || action !== 'deploy' || input.answer !== undefined);
-  if (isNamed && [path, version, manifest, env].every((given) => given === undefined))
+  if (isNamed && [path, version, manifest, env].every((given) => given === undefined) && !rebuild)
     return { service, release, bytesTransferred: 0, notes: [] };
   throw new ClusterError('usage', 'cannot tell what to deploy', {
     seen: Object.keys(input).join(', ') || 'no arguments',
-    wanted: 'either `path` with an optional `version`, `manifest` and `env`, or `service` with `release` or `answer`',
+    wanted:
+      'either `path` with an optional `version`, `manifest`, `env` and `rebuild`, or `service` with `release` or `answer`',
     next: 'call deploy {"path":"DIRECTORY"}; the manifest there names the service',
   });
+}
+
+async function upload(
+  { ctx, session, request }: ToolCall,
+  path: string,
+  input: Input,
+  progress: Progress,
+): Promise<Target> {
+  const { version, manifest, env: environment } = input;
+  const { send, meter = noMeter } = progress;
+  await send(`packing ${clean(path)}`);
+  const nodes = await session.control.targets();
+  const packed = await packApplication(ctx, { path, version, manifest, environment, nodes }, meter);
+  try {
+    for (const note of packed.secretNotes) await send(note);
+    let build: BuildReport | undefined;
+    let shownMs = Number.NEGATIVE_INFINITY;
+    const { notes, ...delivered } = await deliverApplication(ctx, session, packed, input, {
+      meter,
+      report: send,
+      say: send,
+      // A build may write thousands of lines, and a client shows only the last message.
+      async output(lines) {
+        if (ctx.clock.nowMs() - shownMs < 1_000) return;
+        shownMs = ctx.clock.nowMs();
+        await send(`building | ${lines.findLast(Boolean) ?? ''}`);
+      },
+      record(report) {
+        build = report;
+      },
+      signal: request.mcpReq.signal,
+    });
+    return { service: packed.spec.name, ...delivered, notes: [...packed.notes, ...notes], build };
+  } finally {
+    await packed.done();
+  }
 }

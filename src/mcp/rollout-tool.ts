@@ -9,7 +9,7 @@ import { reportLines } from '../client/render/report.ts';
 import { line } from '../client/render/text.ts';
 import { durationMs, reportOf, type UpdateReport } from '../client/report.ts';
 import { type Planned, type RolloutPlan, runRollout } from '../client/rollout-flow.ts';
-import { type DeployReport, deployReportOf } from '../client/services/result.ts';
+import { type BuildReport, type DeployReport, deployReportOf } from '../client/services/result.ts';
 import { deployResultLines } from '../client/services/result-text.ts';
 import type { Session } from '../client/session.ts';
 import type { UpdateRecord } from '../cluster/update/record.ts';
@@ -30,6 +30,7 @@ interface PlannedCall {
   /** With its article. */
   noun: string;
   pushedBytes: number;
+  build?: BuildReport | undefined;
   unstartedReport(elapsedMs: number): UpdateReport;
   /** The call that runs the plan, or null to offer none. */
   next: string | null;
@@ -45,7 +46,7 @@ export async function runRolloutTool(
   const elapsedMs = (): number => ctx.clock.nowMs() - startedMs;
   const progress = createProgress(ctx.clock, request);
   try {
-    const { planned, noun, pushedBytes, unstartedReport, next } = await pushAndPlan(progress);
+    const { planned, noun, pushedBytes, build, unstartedReport, next } = await pushAndPlan(progress);
     const { plan } = planned;
     return await runRollout(planned, input.dryRun === true, {
       async confirm() {
@@ -56,7 +57,7 @@ export async function runRolloutTool(
       },
       async unstarted(why) {
         const rows = planned.lines(true);
-        const output = outputOf(unstartedReport(elapsedMs()), plan);
+        const output = outputOf(unstartedReport(elapsedMs()), plan, build);
         if (why === 'refused' || why === 'unchanged') return toolResult(rows, output, why === 'refused');
         const planOnly = { ...output, outcome: null, dryRun: true };
         if (next === null || plan.refusals.length > 0 || plan.unchanged) return toolResult(rows, planOnly);
@@ -69,9 +70,9 @@ export async function runRolloutTool(
             const report = record.deployment
               ? deployReportOf(record, pushedBytes, elapsedMs())
               : reportOf(record, 0, elapsedMs());
-            return { ...outputOf(report, plan), outcome: null, running: true };
+            return { ...outputOf(report, plan, build), outcome: null, running: true };
           },
-          ended: (ended) => endedResult(ended, plan, pushedBytes, elapsedMs()),
+          ended: (ended) => endedResult(ended, plan, pushedBytes, elapsedMs(), build),
         }),
     });
   } finally {
@@ -109,16 +110,20 @@ export function endedResult(
   plan: RolloutPlan | null = null,
   pushedBytes = 0,
   elapsedMs = durationMs(record),
+  build?: BuildReport,
 ): CallToolResult {
   const report = (record.deployment ? deployReportOf : reportOf)(record, pushedBytes, elapsedMs);
-  const rows = record.deployment ? deployResultLines(record, { commandMs: elapsedMs }) : reportLines(report);
-  return toolResult(rows, outputOf(report, plan), exitOfRecord(record) !== exit.done);
+  const rows = record.deployment
+    ? deployResultLines(record, { commandMs: elapsedMs, buildMs: build?.durationMs })
+    : reportLines(report);
+  return toolResult(rows, outputOf(report, plan, build), exitOfRecord(record) !== exit.done);
 }
 
 /** The SDK validates it against `updateOutput` or `deployOutput`. */
-function outputOf(report: UpdateReport | DeployReport, plan: RolloutPlan | null): object {
+function outputOf(report: UpdateReport | DeployReport, plan: RolloutPlan | null, build?: BuildReport): object {
   const state = { dryRun: false, plan, running: false };
-  if ('service' in report) return { ...report, ...(plan && { commandMs: report.elapsedMs }), ...state };
+  if ('service' in report)
+    return { ...report, ...(plan && { commandMs: report.elapsedMs }), ...(build && { build }), ...state };
   const { outcome, updateId, nodes, raftLeaderChanges, bytesTransferred, elapsedMs, failure, operatorMust } = report;
   return { ...state, outcome, updateId, nodes, raftLeaderChanges, bytesTransferred, elapsedMs, failure, operatorMust };
 }

@@ -36,8 +36,8 @@ export function registerServiceTools(server: McpServer, ctx: Context, config: st
     {
       title: 'Deploy an application',
       description:
-        'Uploads an application and rolls it out host by host. Each host passes its health checks or rolls back ' +
-        `automatically. ${planFirstAsApp} Only an operator can create a service.`,
+        'Uploads an application, builds it on a host if its manifest has `build`, and rolls it out host by host. ' +
+        `Each host passes its health checks or rolls back automatically. ${planFirstAsApp} Only an operator can create a service.`,
       inputSchema: deployInput,
       outputSchema: deployOutput,
       annotations: changing,

@@ -1,9 +1,9 @@
 /** `claudecluster deploy` */
 import { Option } from 'commander';
-import { type Context, printLines } from '../../client/context.ts';
-import { clean, paintAll } from '../../client/render/text.ts';
+import { type Context, printLines, printRemark, wantsColor } from '../../client/context.ts';
+import { clean, paintAll, span } from '../../client/render/text.ts';
 import { noteLine } from '../../client/services/plan-text.ts';
-import { packApplication, pushApplication } from '../../client/services/upload.ts';
+import { deliverApplication, packApplication } from '../../client/services/upload.ts';
 import type { Session } from '../../client/session.ts';
 import type { PackedService } from '../../services/pack/pack.ts';
 import { isConfirmed } from '../consent.ts';
@@ -23,9 +23,13 @@ interface DeployCommandOptions extends ChangeOptions, EnvOption {
   version?: string;
   manifest?: string;
   format?: '1';
+  rebuild?: boolean;
+  domain?: string;
 }
 
 const formatHelp = 'pack the older format, which claudecluster 0.4.0 reads (default: the newest that all nodes read)';
+
+const rebuildHelp = 'run `build` again (default: reuse the release of the same source, manifest and build secrets)';
 
 export const register: Register = (program) => {
   const command = program
@@ -39,11 +43,14 @@ export const register: Register = (program) => {
     .option('--version <version>', versionHelp)
     .option('--manifest <file>', manifestHelp)
     .addOption(new Option('--format <number>', formatHelp).choices(['1']))
+    .addOption(new Option('--rebuild', rebuildHelp).conflicts('plan'))
+    .option('--domain <names>', 'the domain for a proposed manifest (default: ask on a terminal, or none)')
     .option('--answer <done|again>', `after a releaseCommand with an unknown result: ${answerHelp} (default: refuse)`);
   withChangeFlags(
     withRolloutFlags(command),
     'claudecluster deploy                    show the plan, ask, and deploy; proposes a missing manifest',
     'claudecluster deploy --dry-run          show the order of the hosts and any refusals',
+    'claudecluster deploy --rebuild          build again, for example with a newer Node.js',
     'claudecluster deploy --env staging      deploy shop-staging, with its own secrets and data',
     'claudecluster deploy --canary-for 10m   wait after the first host',
     'claudecluster deploy .next/standalone --manifest claudecluster.yaml   a build directory',
@@ -65,10 +72,11 @@ async function upload(
   options: DeployCommandOptions,
   attempt: DeployAttempt,
 ): Promise<DeployTarget | null> {
-  const { offerManifest } = await import('../services/offer-manifest.ts');
-  const proposed = await offerManifest(ctx, path, options);
-  if (proposed === null) return null;
+  const { checkDomainFlag, offerManifest } = await import('../services/offer-manifest.ts');
   const nodes = await session.control.targets();
+  const canBuild = options.format === undefined && nodes.every(({ outdated }) => outdated === undefined);
+  const proposed = await offerManifest(ctx, path, { ...options, canBuild });
+  if (proposed === null) return null;
   const report = async (text: string): Promise<void> => (options.verbose ? ctx.stderr.write(`${text}\n`) : undefined);
   await report(`packing ${clean(path)}`);
   const { version, manifest, env: environment } = options;
@@ -86,9 +94,27 @@ async function upload(
   try {
     attempt.service = packed.spec.name;
     attempt.notes = packed.notes;
+    checkDomainFlag(options.domain, packed.spec);
     if (!(await confirmUpload(ctx, packed, options))) return null;
-    attempt.pushedBytes = await pushApplication(ctx, session, packed, report, attempt.meter);
-    return { service: packed.spec.name, release: packed.version.buildHash };
+    const color = wantsColor(ctx, ctx.stderr);
+    const { release, bytesTransferred, notes } = await deliverApplication(ctx, session, packed, options, {
+      meter: attempt.meter,
+      report,
+      say: (text) => printRemark(ctx, text),
+      // The bar also keeps a pipeline's runner from reading a line as its own command.
+      output: (lines) =>
+        ctx.stderr.write(
+          paintAll(
+            lines.map((text) => [span('  | ', 'dim'), span(text)]),
+            color,
+          ),
+        ),
+      record: (build) => Object.assign(attempt, { build }),
+    });
+    attempt.pushedBytes = bytesTransferred;
+    attempt.notes = [...packed.notes, ...notes];
+    if (!options.json) await printLines(ctx, notes.map(noteLine));
+    return { service: packed.spec.name, release };
   } finally {
     await packed.done();
   }

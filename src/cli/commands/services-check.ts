@@ -9,6 +9,7 @@ import { noteLine } from '../../client/services/plan-text.ts';
 import { placementText } from '../../client/services/service-text.ts';
 import { packApplication } from '../../client/services/upload.ts';
 import { ClusterError } from '../../errors.ts';
+import type { BuildRecipe } from '../../ports/builds.ts';
 import { type ProcessSpec, type ServiceSpec, webProcess } from '../../ports/services.ts';
 import type { PackedService } from '../../services/pack/pack.ts';
 import type { CliCommand } from '../register.ts';
@@ -72,15 +73,24 @@ async function check(ctx: Context, given: string | undefined, options: CheckOpti
 
 interface Report extends Pick<PackedService, 'sizeBytes' | 'spec' | 'notes'> {
   service: string;
+  /** With it, `sizeBytes` and `target.buildHash` describe the source. The release exists only after a build. */
+  build?: BuildRecipe;
   target: Pick<PackedService['version'], 'version' | 'buildHash' | 'gitCommit'>;
   /** The next due times of each schedule, in ISO 8601. */
   nextTimes?: Record<string, string[]>;
 }
 
 async function reportOf({ clock }: Context, packed: PackedService): Promise<Report> {
-  const { spec, sizeBytes, notes } = packed;
+  const { spec, sizeBytes, notes, recipe } = packed;
   const { version, buildHash, gitCommit } = packed.version;
-  const report = { service: spec.name, target: { version, buildHash, gitCommit }, sizeBytes, spec, notes };
+  const report = {
+    service: spec.name,
+    target: { version, buildHash, gitCommit },
+    sizeBytes,
+    spec,
+    notes,
+    ...(recipe && { build: recipe }),
+  };
   if (spec.schedule === undefined) return report;
   const { dueTimes } = await import('../../services/cron.ts');
   const entries = Object.entries(spec.schedule).map(([name, schedule]) => {
@@ -92,18 +102,24 @@ async function reportOf({ clock }: Context, packed: PackedService): Promise<Repo
   return { ...report, nextTimes: Object.fromEntries(entries) };
 }
 
-function reportLines({ spec, target, sizeBytes, notes, nextTimes = {} }: Report, shownNotes: string[]): Line[] {
-  const facts = `  ${formatBytes(sizeBytes)}, release ${short(target.buildHash)}, for ${placementText(spec.hosts)}`;
+function reportLines({ spec, target, sizeBytes, notes, build, nextTimes = {} }: Report, shownNotes: string[]): Line[] {
+  const facts = `  ${formatBytes(sizeBytes)}, ${build ? 'source' : 'release'} ${short(target.buildHash)}, for ${placementText(spec.hosts)}`;
   const schedules = Object.entries(spec.schedule ?? {}).map(([name, { at, timeZone = 'UTC', timeoutMs }]) => {
     const next = nextTimes[name]?.map((time) => time.slice(0, 16).replace('T', ' ')) ?? [];
     return [name, at, timeZone, formatDuration(timeoutMs), next.join(', ')].map((text) => line(text));
   });
   return [
     [span(`${spec.name} ${target.version} is valid.`, 'good'), span(facts, 'dim')],
+    ...(build ? [buildLine(build)] : []),
     ...processLines(spec),
     ...(schedules.length > 0 ? table(['SCHEDULE', 'AT', 'TIME ZONE', 'TIMEOUT', 'NEXT (UTC)'], schedules, '  ') : []),
     ...notes.filter((note) => !shownNotes.includes(note)).map(noteLine),
   ];
+}
+
+function buildLine({ node, timeoutMs }: BuildRecipe): Line {
+  const runtime = node === undefined ? '' : ` with Node.js ${node}`;
+  return line(`  A host builds it${runtime}, within ${formatDuration(timeoutMs)}. \`deploy --dry-run\` tries that.`);
 }
 
 function processLines({ run, web, processes, hosts: all }: ServiceSpec): Line[] {

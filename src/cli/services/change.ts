@@ -96,6 +96,7 @@ export async function changeService(ctx: Context, change: ServiceChange, options
       unstartedReport: (elapsedMs) => ({
         ...unstartedDeployReport(attempt, attempt.plan, attempt.pushedBytes, elapsedMs),
         commandMs: ctx.commandMs(),
+        build: attempt.build,
       }),
       outcomeOf(error) {
         const code = exitOfError(error.code);

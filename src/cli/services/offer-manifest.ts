@@ -2,28 +2,83 @@
 import { existsSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { errno } from '../../base/files.ts';
-import { type Context, jsonLine, printLines } from '../../client/context.ts';
+import { type Context, jsonLine, printLines, printRemark } from '../../client/context.ts';
 import { clean, line } from '../../client/render/text.ts';
 import { noteLine } from '../../client/services/plan-text.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
+import type { ServiceSpec } from '../../ports/services.ts';
+import type { Problem } from '../../services/pack/field-types.ts';
 import { findManifest, manifestName } from '../../services/pack/manifest.ts';
-import { proposeManifest } from '../../services/pack/propose.ts';
+import { domain as domainField } from '../../services/pack/manifest-values.ts';
+import { type Proposal, proposeManifest } from '../../services/pack/propose.ts';
 import { refuseHome } from '../../services/pack/secrets.ts';
 import type { ConsentOptions } from '../consent.ts';
 
-/** Prints a proposal and returns it. Returns null if none is needed or possible; then packing reports any problem. */
-export async function showProposal(
-  ctx: Context,
-  path: string,
-  options: { json?: boolean; manifest?: string; env?: string },
-): Promise<{ file: string; text: string } | null> {
+interface ProposalFlags {
+  json?: boolean;
+  manifest?: string;
+  env?: string;
+  domain?: string;
+  /** Whether the cluster builds. Default true. */
+  canBuild?: boolean;
+}
+
+/** Names may have commas or spaces between them. Throws ClusterError 'usage'. */
+function parseDomains(text: string): string[] {
+  const problems: Problem[] = [];
+  const names = domainField.read(text.split(/[\s,]+/).filter(Boolean), { path: [], problems });
+  const [problem] = problems;
+  if (problem === undefined) return names ?? [];
+  throw new ClusterError('usage', `${problem.actual} is not a domain`, { wanted: problem.expected });
+}
+
+/** A script may repeat `--domain` after the manifest is saved. Throws ClusterError 'usage' if they disagree. */
+export function checkDomainFlag(flag: string | undefined, { domain = [] }: ServiceSpec): void {
+  const missing = parseDomains(flag ?? '').find((name) => !domain.includes(name));
+  if (missing === undefined) return;
+  throw new ClusterError('usage', `--domain only fills in a proposal, and the manifest lacks ${missing}`, {
+    next: `add it to \`domain\` in ${manifestName}, or omit --domain`,
+  });
+}
+
+/** Returns null if the user cancels. */
+async function askForDomains(ctx: Context): Promise<string[] | null> {
+  for (;;) {
+    const answer = await ctx.askLine('Domain for HTTPS, such as shop.example.com (Enter for none): ');
+    if (answer === null) return null;
+    try {
+      return /^(no?|none)$/i.test(answer) ? [] : parseDomains(answer);
+    } catch (thrown) {
+      const { message, detail } = asClusterError(thrown);
+      await printRemark(ctx, `${message}. Enter ${detail.wanted}.`);
+    }
+  }
+}
+
+/** Returns the directory if it needs a proposal. */
+function directoryWithoutManifest(ctx: Context, path: string, options: ProposalFlags): string | null {
   const dir = resolve(ctx.cwd, path);
   // A proposal has no environments.
   if (options.manifest !== undefined || options.env !== undefined) return null;
   if (!existsSync(dir) || !statSync(dir).isDirectory() || findManifest(dir) !== null) return null;
   refuseHome(dir, ctx.env);
-  const proposal = proposeManifest(dir);
-  if (proposal === null) return null;
+  return dir;
+}
+
+function propose(ctx: Context, dir: string, { domain, canBuild = true }: ProposalFlags): Proposal | null {
+  const build = canBuild ? { isUnattended: !ctx.canAsk && domain === undefined } : undefined;
+  return proposeManifest(dir, { build, domain: parseDomains(domain ?? '') });
+}
+
+/** Prints a proposal and returns it. Returns null if none is needed or possible; then packing reports any problem. */
+export async function showProposal(
+  ctx: Context,
+  path: string,
+  options: ProposalFlags,
+): Promise<{ file: string; text: string } | null> {
+  const dir = directoryWithoutManifest(ctx, path, options);
+  const proposal = dir === null ? null : propose(ctx, dir, options);
+  if (dir === null || proposal === null) return null;
   const file = join(dir, manifestName);
   const { text, source, notes } = proposal;
   if (options.json) await jsonLine(ctx, { proposal: { file, source, text, notes } });
@@ -42,9 +97,13 @@ export async function showProposal(
 export async function offerManifest(
   ctx: Context,
   path: string,
-  options: ConsentOptions & { manifest?: string; env?: string },
+  options: ConsentOptions & ProposalFlags,
 ): Promise<{ manifestText?: string } | null> {
-  const proposal = await showProposal(ctx, path, options);
+  const asks = ctx.canAsk && !options.json && !options.yes && !options.dryRun && options.domain === undefined;
+  const dir = asks ? directoryWithoutManifest(ctx, path, options) : null;
+  const domains = dir !== null && propose(ctx, dir, options)?.hasWeb ? await askForDomains(ctx) : undefined;
+  if (domains === null) return null;
+  const proposal = await showProposal(ctx, path, { ...options, ...(domains && { domain: domains.join() }) });
   if (proposal === null) return {};
   const { file, text } = proposal;
   if (options.dryRun) return { manifestText: text };

@@ -36,7 +36,7 @@ interface ViewRequest {
 export interface HostsView {
   show(signal: AbortSignal): Promise<Followed>;
   /** The result, without the hosts and the jobs that were printed on the way. */
-  remainingLines(ended: UpdateRecord, options: Pick<ResultOptions, 'now' | 'commandMs'>): Line[];
+  remainingLines(ended: UpdateRecord, options: Pick<ResultOptions, 'now' | 'commandMs' | 'buildMs'>): Line[];
 }
 
 export function createHostsView(ctx: Context, session: Session, request: ViewRequest): HostsView {

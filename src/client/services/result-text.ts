@@ -25,6 +25,8 @@ export interface ResultOptions {
   withStart?: boolean;
   /** The time of the whole command. Default: that of the record. */
   commandMs?: number | undefined;
+  /** The part of that time in which a host built the release. Default: none. */
+  buildMs?: number | undefined;
 }
 
 export function deployResultLines(record: UpdateRecord, options: ResultOptions = {}): Line[] {
@@ -38,7 +40,7 @@ export function deployResultLines(record: UpdateRecord, options: ResultOptions =
     ...taskLines(record, tasks, width),
     ...linesOf('afterCommand'),
     ...(record.outcome === null ? [] : untouchedLines(record, width)),
-    ...summaryLines(record, now, commandMs),
+    ...summaryLines(record, now, commandMs, options.buildMs),
   ];
 }
 
@@ -211,10 +213,11 @@ function untouchedLines(record: UpdateRecord, width: number): Line[] {
   ];
 }
 
-function summaryLines(record: UpdateRecord, now: ServiceView | null, commandMs: number): Line[] {
+function summaryLines(record: UpdateRecord, now: ServiceView | null, commandMs: number, buildMs = 0): Line[] {
   const { service, outcome, operatorMust } = record;
   if (outcome === null) return [line(`The deployment of ${service} is still in progress.`, 'warn')];
-  const took = span(`  Took ${secondsText(commandMs)}`, 'dim');
+  const share = buildMs > 0 ? `, of which ${secondsText(buildMs)} for the build` : '';
+  const took = span(`  Took ${secondsText(commandMs)}${share}`, 'dim');
   const rows = outcome === 'committed' ? [[span(successText(record, now), 'good'), took]] : [];
   if (record.failure?.kind === 'job') rows.push(...jobFailureLines(record, record.failure));
   else if (outcome !== 'committed') rows.push(...setbackLines(record));

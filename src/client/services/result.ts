@@ -6,6 +6,14 @@ import { refusedReport, reportOf, type UpdateReport } from '../report.ts';
 import type { ShownPlan } from './plan-text.ts';
 import { realRelease } from './words.ts';
 
+export interface BuildReport {
+  state: 'built' | 'reused' | 'failed';
+  /** The build host. Null if nothing was built. */
+  nodeId: string | null;
+  /** From the end of the source's upload until the build host has the release. */
+  durationMs: number;
+}
+
 /** A node's `before` and `after` are also null where the service does not run. */
 export interface DeployReport
   extends UpdateReport,
@@ -18,6 +26,8 @@ export interface DeployReport
   blocked: boolean;
   /** The time of the whole command that began it, without the waits for the user's answers. */
   commandMs?: number;
+  /** Only from a command that deploys a manifest with `build`. Its time is part of `commandMs`. */
+  build?: BuildReport;
 }
 
 export function deployReportOf(record: UpdateRecord, pushedBytes: number, elapsedMs: number): DeployReport {

@@ -11,6 +11,7 @@ import { fit, type Line, line, paint } from '../render/text.ts';
 import { jobsOf, outputLines } from './job-text.ts';
 import type { ShownPlan } from './plan-text.ts';
 import { deployPlanLines, noteLine } from './plan-text.ts';
+import type { BuildReport } from './result.ts';
 import { deployResultLines, failureLine } from './result-text.ts';
 import { realRelease, versionText } from './words.ts';
 
@@ -23,6 +24,7 @@ export interface SummaryInput {
   error: ClusterError | null;
   /** The time of the whole command. Default: that of the record. */
   commandMs?: number | undefined;
+  build?: BuildReport | undefined;
 }
 
 /** GitHub takes comments of 65,536 characters, and a summary has at most five blocks. */
@@ -31,19 +33,20 @@ const maxLineLength = 600;
 const maxListedHosts = 20;
 
 export function summaryMarkdown(input: SummaryInput): string {
-  const { service, plan, record, error, commandMs } = input;
+  const { service, plan, record, error } = input;
   const target = realRelease(record?.target ?? plan?.target ?? null);
   const subject = service === null ? '' : `: ${code(`${service} ${target ? versionText(target) : ''}`)}`;
   const parts = [`### ${headline(input)}${subject}`];
   if (error !== null) parts.push(block(errorLines(error)));
-  if (record !== null) parts.push(...recordParts(record, plan?.notes ?? [], commandMs));
+  if (record !== null) parts.push(...recordParts(record, plan?.notes ?? [], input));
   else if (plan !== null && error === null)
     parts.push(block(deployPlanLines(plan, { detailed: plan.refusals.length === 0 })));
   return `${parts.join('\n\n')}\n`;
 }
 
-function headline({ action, plan, record, error }: SummaryInput): string {
+function headline({ action, plan, record, error, build }: SummaryInput): string {
   const [noun, done] = action === 'rollback' ? ['Rollback', 'Rolled back'] : ['Deployment', 'Deployed'];
+  if (build?.state === 'failed') return '❌ Build failed';
   if (record === null) {
     // The response to the start may have been lost, so this does not say that nothing has changed.
     if (error !== null) return `❌ ${noun} stopped with an error`;
@@ -58,7 +61,7 @@ function headline({ action, plan, record, error }: SummaryInput): string {
   return record.tasks.some(({ failure }) => failure !== null) ? `⚠️ ${done}, but not on all hosts` : `✅ ${done}`;
 }
 
-function recordParts(record: UpdateRecord, notes: string[], commandMs: number | undefined): string[] {
+function recordParts(record: UpdateRecord, notes: string[], { commandMs, build }: SummaryInput): string[] {
   const { id, failure, tasks, operatorMust } = record;
   if (record.outcome === null) return [`Watch it: ${code(`claudecluster deployments watch ${id}`)}`];
   const listed = tasks.length > maxListedHosts ? tasks.filter((task) => task.failure !== null) : tasks;
@@ -68,7 +71,7 @@ function recordParts(record: UpdateRecord, notes: string[], commandMs: number | 
     // A code span wraps, so the cause and the remedy are readable without scrolling.
     ...(failure === null ? [] : [`**Cause:** ${code(`${failure.nodeId} ${paint(failureLine(failure), false)}`)}`]),
     ...(operatorMust === null ? [] : [`**Next:** ${code(operatorMust)}`]),
-    block(deployResultLines(record, { tasks: listed, jobs: withoutOutput, commandMs })),
+    block(deployResultLines(record, { tasks: listed, jobs: withoutOutput, commandMs, buildMs: build?.durationMs })),
     ...(failure === null || failure.kind === 'job' ? [] : details('Last output', outputLines(failure.evidence), true)),
     ...jobs.flatMap(({ kind, lines, lineCount, state }) =>
       details(`Output of ${kind}`, outputLines(lines, lineCount - lines.length), state !== 'succeeded'),

@@ -1,4 +1,4 @@
-/** Packs an application and pushes it to the leader, for the CLI and MCP. */
+/** Packs an application and brings its release to the leader, for the CLI and MCP. */
 import { ClusterError } from '../../errors.ts';
 import type { PackedService, PackOptions } from '../../services/pack/pack.ts';
 import type { Context } from '../context.ts';
@@ -6,6 +6,7 @@ import { type Meter, noMeter } from '../meter.ts';
 import { pushToLeader } from '../push.ts';
 import { clean } from '../render/text.ts';
 import type { Session } from '../session.ts';
+import type { BuildView, Built } from './build.ts';
 
 /** Throws ClusterError 'release-invalid' also for a missing or invalid manifest, which makes it a refusal. */
 export async function packApplication(
@@ -23,7 +24,34 @@ export async function packApplication(
   }
 }
 
-/** Returns the bytes transferred. Throws ClusterError 'denied', 'transfer-failed', … No service is changed. */
+export interface DeliveryView extends BuildView {
+  /** Receives the steps of a push. */
+  report(text: string): Promise<void>;
+}
+
+/**
+ * Pushes a release to the leader, or has a host build it from a source. Throws ClusterError 'usage', 'denied',
+ * 'transfer-failed', 'release-invalid', … No service is changed.
+ */
+export async function deliverApplication(
+  ctx: Pick<Context, 'clock'>,
+  session: Session,
+  packed: PackedService,
+  { rebuild }: { rebuild?: boolean | undefined },
+  view: DeliveryView,
+): Promise<Built> {
+  const { recipe } = packed;
+  if (recipe !== undefined)
+    return (await import('./build.ts')).buildApplication(ctx, session, packed, { recipe, rebuild }, view);
+  if (rebuild) {
+    const next = 'omit --rebuild, or add a line such as `build: npm ci && npm run build`';
+    throw new ClusterError('usage', 'there is nothing to rebuild: the manifest has no `build`', { next });
+  }
+  const bytesTransferred = await pushApplication(ctx, session, packed, view.report, view.meter);
+  return { release: packed.version.buildHash, bytesTransferred, notes: [] };
+}
+
+/** Returns the bytes transferred. */
 export function pushApplication(
   ctx: Pick<Context, 'clock'>,
   session: Session,
@@ -39,23 +67,4 @@ export function pushApplication(
         async (onProgress) => (await session.upload(leader, spec.name, source, onProgress)).bytesTransferred,
       ),
   });
-}
-
-/** Packs and pushes without a question in between. Throws like both steps. */
-export async function uploadService(
-  ctx: Pick<Context, 'cwd' | 'clock'>,
-  session: Session,
-  request: Pick<PackOptions, 'path' | 'version' | 'manifest' | 'environment'>,
-  report: (text: string) => Promise<void>,
-  meter = noMeter,
-): Promise<{ service: string; buildHash: string; bytesTransferred: number; notes: string[] }> {
-  await report(`packing ${clean(request.path)}`);
-  const packed = await packApplication(ctx, { ...request, nodes: await session.control.targets() }, meter);
-  try {
-    for (const note of packed.secretNotes) await report(note);
-    const bytesTransferred = await pushApplication(ctx, session, packed, report, meter);
-    return { service: packed.spec.name, buildHash: packed.version.buildHash, bytesTransferred, notes: packed.notes };
-  } finally {
-    await packed.done();
-  }
 }

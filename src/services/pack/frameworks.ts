@@ -2,6 +2,7 @@
 import { existsSync, readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { readPackageJson, readProjectFile } from './project.ts';
+import { requiresPython } from './propose-build.ts';
 
 export interface Framework {
   name: string;
@@ -11,19 +12,28 @@ export interface Framework {
   start?: string;
   /** It replaces the start script of package.json too. */
   isBuildOutput?: boolean;
+  /** The commands that `build` needs after the installation. */
+  afterInstall?: string[];
+  /** The subdirectory in which they leave the server. `start` then replaces the start script too. */
+  buildOutput?: string;
   /** Further fields of the manifest. */
   fields?: Record<string, unknown>;
   notes?: string[];
 }
 
-/** `line` is the project's own command, or ''. */
-type Detect = (dir: string, line: string) => Framework | null;
+/** `line` is the project's own command, or ''. With `isSource`, a host builds the project, so its outputs may be missing. */
+type Detect = (dir: string, line: string, isSource: boolean) => Framework | null;
 
 const has = (dir: string, path: string): boolean => existsSync(join(dir, path));
 const uses = (dir: string, name: string): boolean => readPackageJson(dir)?.dependencies?.[name] !== undefined;
-const pythonIn = (dir: string): string => (has(dir, 'venv/bin') ? 'venv/bin/python' : '.venv/bin/python');
+const pythonIn = (dir: string, isSource: boolean): string =>
+  !isSource && has(dir, 'venv/bin') ? 'venv/bin/python' : '.venv/bin/python';
 
-const nextJs: Detect = (dir, line) => {
+/** Projects often list only the framework, and run its server for development. */
+const installServer = (dir: string, line: string, server: string): string[] =>
+  line !== '' || requiresPython(dir, server) || has(dir, 'uv.lock') ? [] : [`.venv/bin/pip install ${server}`];
+
+const nextJs: Detect = (dir, line, isSource) => {
   const framework = { name: 'Next.js', port: 3000, fields: { health: '/', writable: ['.next'] } };
   // The standalone build copies package.json with its start script, but not the program that the script starts.
   if (has(dir, '.next') && readProjectFile(dir, 'server.js').includes('__NEXT_PRIVATE_STANDALONE_CONFIG')) {
@@ -32,41 +42,59 @@ const nextJs: Detect = (dir, line) => {
     return { ...framework, start: 'node server.js', isBuildOutput: true, notes };
   }
   if (!/\bnext start\b/.test(line) && !uses(dir, 'next')) return null;
+  if (isSource) {
+    const config = ['js', 'mjs', 'ts'].map((ending) => readProjectFile(dir, `next.config.${ending}`)).join('\n');
+    if (!/^(?!\s*\/\/).*\boutput:\s*["']standalone["']/m.test(config))
+      return { ...framework, start: 'next start', afterInstall: ['rm -rf .next/cache'] };
+    const buildOutput = '.next/standalone';
+    const afterInstall = [
+      `cp -r .next/static ${buildOutput}/.next/`,
+      `if [ -d public ]; then cp -r public ${buildOutput}/; fi`,
+    ];
+    return { ...framework, start: 'node server.js', afterInstall, buildOutput };
+  }
   const smaller =
     'The standalone build is smaller. To deploy it, add `.next/standalone --manifest FILE` to the command.';
   const notes = !has(dir, '.next') ? ['Run `next build` first.'] : has(dir, '.next/standalone') ? [smaller] : [];
   return { ...framework, start: 'next start', notes };
 };
 
-const django: Detect = (dir) => {
+const django: Detect = (dir, line, isSource) => {
   const settings = /DJANGO_SETTINGS_MODULE["'],\s*["']([\w.]+)/.exec(readProjectFile(dir, 'manage.py'))?.[1];
   if (settings === undefined) return null;
   const [project] = settings.split('.');
   const allowed = /^ALLOWED_HOSTS\s*=\s*[[(]\s*["']\.?([\w.-]+)["']/m;
-  const host = allowed.exec(readProjectFile(dir, `${settings.replaceAll('.', '/')}.py`))?.[1];
+  const settingsText = readProjectFile(dir, `${settings.replaceAll('.', '/')}.py`);
+  const host = allowed.exec(settingsText)?.[1];
+  const python = pythonIn(dir, isSource);
+  const collect = /^STATIC_ROOT\b/m.test(settingsText)
+    ? [`SECRET_KEY=unused ${python} manage.py collectstatic --noinput`]
+    : [];
   const admin = /^\s*path\(\s*["']([\w/-]*)["'],\s*admin\.site\.urls/m.exec(readProjectFile(dir, `${project}/urls.py`));
   const path = admin === null ? '/' : `/${admin[1]}login/`;
   const hostNote = `Django answers 400 to a host outside ALLOWED_HOSTS. Name one: health: {path: ${path}, host: shop.example.com}`;
   return {
     name: 'Django',
     port: 8000,
-    start: `${pythonIn(dir)} -m gunicorn ${project}.wsgi`,
+    start: `${python} -m gunicorn ${project}.wsgi`,
+    afterInstall: [...installServer(dir, line, 'gunicorn'), ...collect],
     fields: { health: host === undefined ? path : { path, host } },
     notes: [
       ...(host === undefined ? [hostNote] : []),
-      `To migrate the database with each release, set releaseCommand: ${pythonIn(dir)} manage.py migrate`,
+      `To migrate the database with each release, set releaseCommand: ${python} manage.py migrate`,
     ],
   };
 };
 
-const flaskOrFastApi: Detect = (dir) => {
+const flaskOrFastApi: Detect = (dir, line, isSource) => {
   for (const module of ['app', 'main', 'wsgi', 'server', 'app.main']) {
     const source = readProjectFile(dir, `${module.replace('.', '/')}.py`);
     const [, variable, name] = /^(\w+)\s*=\s*(Flask|FastAPI)\(/m.exec(source) ?? [];
     if (name === undefined) continue;
     const application = `${module}:${variable}`;
     const server = name === 'Flask' ? `gunicorn ${application}` : `uvicorn ${application} --host 0.0.0.0 --port $PORT`;
-    return { name, port: 8000, start: `${pythonIn(dir)} -m ${server}` };
+    const afterInstall = installServer(dir, line, name === 'Flask' ? 'gunicorn' : 'uvicorn');
+    return { name, port: 8000, start: `${pythonIn(dir, isSource)} -m ${server}`, afterInstall };
   }
   return null;
 };
@@ -95,13 +123,23 @@ const nodeRed: Detect = (dir, line) => {
 
 /** Their builds are Node.js servers that read PORT. */
 const builtServers = [
-  { name: 'Nuxt', file: '.output/server/index.mjs', port: 3000 },
-  { name: 'SvelteKit', file: 'build/index.js', beside: 'build/handler.js', port: 3000 },
-  { name: 'Astro', file: 'dist/server/entry.mjs', port: 4321, env: { HOST: '0.0.0.0' } },
+  { name: 'Nuxt', builder: 'nuxt', file: '.output/server/index.mjs', port: 3000 },
+  {
+    name: 'SvelteKit',
+    builder: '@sveltejs/adapter-node',
+    file: 'build/index.js',
+    beside: 'build/handler.js',
+    port: 3000,
+  },
+  { name: 'Astro', builder: '@astrojs/node', file: 'dist/server/entry.mjs', port: 4321, env: { HOST: '0.0.0.0' } },
 ];
 
-const builtServer: Detect = (dir) => {
-  const found = builtServers.find(({ file, beside = file }) => has(dir, file) && has(dir, beside));
+const builtServer: Detect = (dir, _, isSource) => {
+  const { dependencies, devDependencies } = readPackageJson(dir) ?? {};
+  const found = builtServers.find(
+    ({ builder, file, beside = file }) =>
+      (has(dir, file) && has(dir, beside)) || (isSource && builder in { ...dependencies, ...devDependencies }),
+  );
   if (found === undefined) return null;
   const { name, port, file, env } = found;
   return { name, port, start: `node ${file}`, fields: { health: '/', ...(env && { env }) } };
@@ -131,9 +169,9 @@ const library: Detect = (dir, line) => {
   return name === undefined ? null : { name, port: 3000 };
 };
 
-export function detectFramework(dir: string, line: string): Framework | null {
+export function detectFramework(dir: string, line: string, isSource: boolean): Framework | null {
   for (const detect of [django, railsOrRack, nextJs, nodeRed, builtServer, springBoot, flaskOrFastApi, library]) {
-    const framework = detect(dir, line);
+    const framework = detect(dir, line, isSource);
     if (framework !== null) return framework;
   }
   return null;

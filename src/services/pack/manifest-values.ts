@@ -259,7 +259,7 @@ export const packages: Field<string[]> = {
 };
 
 export const clusterName = matching(
-  /^[A-Za-z0-9][A-Za-z0-9._-]{0,62}$/,
+  /^[a-z0-9]([a-z0-9._-]{0,61}[a-z0-9])?$/,
   'the name of a saved cluster, as `claudecluster clusters` lists it',
 );
 

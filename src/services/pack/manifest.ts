@@ -1,7 +1,7 @@
 /** Parses claudecluster.yaml as people save it, and reports all of its problems at once. */
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
-import { type Document, isMap, isNode, isSeq, LineCounter, parseDocument, visit } from 'yaml';
+import { type Document, isMap, isNode, isScalar, isSeq, LineCounter, parseDocument, visit } from 'yaml';
 import { isServiceName } from '../../base/service-names.ts';
 import { isRecord } from '../../base/strict-fields.ts';
 import { decodeText, findPasteArtifact } from '../../base/user-text.ts';
@@ -165,6 +165,9 @@ function parseYaml(content: string | Uint8Array, file: string): ParsedYaml {
     return `line ${line}: got "${visible(written)}", expected valid YAML (${visible(why, 120)})`;
   });
   if (syntax.length > 0) throw invalid(file, [...artifact, ...new Set(syntax)]);
+  refuseJoinedScript(document, text, (offset, why) =>
+    invalid(file, [`line ${lineCounter.linePos(offset).line}: ${why}`]),
+  );
   const environments = document.get('environments', true);
   visit(isNode(environments) ? environments : null, {
     Scalar(place, node) {
@@ -179,6 +182,23 @@ function parseYaml(content: string | Uint8Array, file: string): ParsedYaml {
     throw invalid(file, [
       `an alias cannot be resolved; quote a value that starts with * (${visible((thrown as Error).message, 120)})`,
     ]);
+  }
+}
+
+/** Without `|`, YAML joins the lines of a value, so the second command of a script would be arguments of the first. */
+function refuseJoinedScript(document: Document, text: string, errorAt: (offset: number, why: string) => Error): void {
+  const environments = document.get('environments');
+  for (const section of [
+    document.contents,
+    ...(isMap(environments) ? environments.items.map(({ value }) => value) : []),
+  ]) {
+    const node = isMap(section) ? section.get('build', true) : undefined;
+    if (!isScalar(node) || node.type !== 'PLAIN' || !node.range) continue;
+    if (/[^\s&|;] *\n\s*[^\s&|;-]/.test(text.slice(node.range[0], node.range[1])))
+      throw errorAt(
+        node.range[0],
+        'build: got several lines that YAML joins into one, expected `build: |` before them',
+      );
   }
 }
 

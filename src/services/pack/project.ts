@@ -49,6 +49,8 @@ const packageSchema = z.object({
   main: text,
   scripts: z.record(z.string(), text).optional().catch(undefined),
   engines: z.object({ node: text }).optional().catch(undefined),
+  packageManager: text,
+  devDependencies: z.record(z.string(), z.unknown()).optional().catch(undefined),
   workspaces: z.unknown().optional(),
   dependencies: z.record(z.string(), z.unknown()).optional().catch(undefined),
 });

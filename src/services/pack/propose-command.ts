@@ -4,12 +4,17 @@ import { join } from 'node:path';
 import { splitCommand } from './command-line.ts';
 import { programDirectories } from './programs.ts';
 import { readPackageJson } from './project.ts';
+import type { ProposedBuild } from './propose-build.ts';
 
 const scriptCall =
   /(?<=^|&& |; )((?:\w+=\S* )*)(?:npm|pnpm|yarn) (?:run(?:-script)? )?([\w:.-]+)(?: --(?= ))?(?= |;|$)/g;
 
 /** Replaces `npm start` and `npm run NAME` with their scripts, because a host may have no npm. */
-export function resolveScripts(dir: string, line: string): { line: string; notes: string[] } {
+export function resolveScripts(
+  dir: string,
+  line: string,
+  build: ProposedBuild | null = null,
+): { line: string; notes: string[] } {
   const scripts = new Map(Object.entries(readPackageJson(dir)?.scripts ?? {}));
   if (!scripts.has('start') && existsSync(join(dir, 'server.js'))) scripts.set('start', 'node server.js');
   const notes: string[] = [];
@@ -20,7 +25,8 @@ export function resolveScripts(dir: string, line: string): { line: string; notes
       // Each script is resolved once, so scripts that call each other end.
       scripts.delete(name);
       const hooks = [`pre${name}`, `post${name}`].filter((hook) => scripts.has(hook));
-      notes.push(...hooks.map((hook) => `The script ${hook} of package.json is left out. Run it before you deploy.`));
+      const remedy = build === null ? 'Run it before you deploy.' : 'If it is needed, add it to `build`.';
+      notes.push(...hooks.map((hook) => `The script ${hook} of package.json is left out. ${remedy}`));
       return variables + resolve(script);
     });
   return { line: resolve(line), notes };
@@ -30,10 +36,19 @@ export function resolveScripts(dir: string, line: string): { line: string; notes
 const splitsVariable = (line: string): boolean =>
   /(^|\s)\$\{?(?!(PORT|STATE_DIRECTORY)\b)\w+\}?(\s|$)/.test(line.replace(/"[^"]*"|'[^']*'/g, '_'));
 
-export function commandOf(dir: string, line: string): string | string[] {
-  const bins = programDirectories.filter((bin) => existsSync(join(dir, bin)));
+/** Guesses where a build will install a program. Returns undefined for one of the host. */
+function plannedBin(dir: string, program: string, { bins }: ProposedBuild): string | undefined {
+  if (!/^[\w.-]+$/.test(program) || /^(node|np[mx]|(ba)?sh|env|exec|cd|nice)$/.test(program)) return undefined;
+  const { dependencies, devDependencies } = readPackageJson(dir) ?? {};
+  if (/^python[\d.]*$/.test(program)) return bins.find((bin) => bin.startsWith('.venv'));
+  return program in { ...dependencies, ...devDependencies } ? bins[0] : bins.at(-1);
+}
+
+export function commandOf(dir: string, line: string, build: ProposedBuild | null): string | string[] {
+  const bins = build?.bins ?? programDirectories.filter((bin) => existsSync(join(dir, bin)));
   const [program = ''] = line.split(/\s+/);
-  const bin = program.includes('/') ? undefined : bins.find((one) => existsSync(join(dir, one, program)));
+  const installed = program.includes('/') ? undefined : bins.find((one) => existsSync(join(dir, one, program)));
+  const bin = installed ?? (build === null ? undefined : plannedBin(dir, program, build));
   const direct = bin === undefined ? line : `${bin}/${line}`;
   if ('argv' in splitCommand(line) && !splitsVariable(line) && program !== 'exec') return direct;
   // With `exec`, the application is the main process and gets the stop signal.

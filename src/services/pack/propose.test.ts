@@ -3,7 +3,7 @@ import { afterAll, expect, it } from 'vitest';
 import { writeProject } from '../../../test/support/project.ts';
 import { removeDir, tempDir } from '../../../test/support/temp.ts';
 import { expandArgv } from '../expand.ts';
-import { parseManifest } from './manifest.ts';
+import { parseManifest, parseVariants } from './manifest.ts';
 import { proposeManifest } from './propose.ts';
 
 const root = tempDir('propose');
@@ -145,4 +145,104 @@ it('a proposal names the lines and scripts that it leaves out', () => {
     expect.stringMatching(/line 7 .*is not "run"/),
     expect.stringContaining('prestart'),
   ]);
+});
+
+const app = (scripts: Files = {}, more: object = {}): Files => ({
+  'package.json': JSON.stringify({ scripts: { start: 'node a.js', ...scripts }, dependencies: { a: '1' }, ...more }),
+});
+const npm = { 'package-lock.json': '{}' };
+const pip = 'python3 -m venv .venv\n.venv/bin/pip install -r requirements.txt';
+
+function proposeSource(files: Files, isUnattended = false, domain: string[] = []) {
+  const text = proposeManifest(writeProject(root, files), { build: { isUnattended }, domain })?.text ?? '';
+  const [{ manifest, build }] = parseVariants(text);
+  return { ...manifest, ...build };
+}
+
+it.each<[string, Files, object]>([
+  ['npm', { ...app({ build: 'tsc' }), ...npm }, { script: 'npm ci && npm run build', run: ['node', 'a.js'] }],
+  ['npm without a lock file', app(), { script: 'npm install' }],
+  ['a program of a package', { ...app({ start: 'tsx a.ts' }), ...npm }, { run: ['node_modules/.bin/tsx', 'a.ts'] }],
+  [
+    'a main file that the build makes',
+    { ...app({ start: '', build: 'tsc' }, { main: 'dist/a.js' }), ...npm },
+    { run: ['node', 'dist/a.js'] },
+  ],
+  ['a native module', { ...app(), ...npm, 'binding.gyp': '' }, { packages: ['g++', 'make'] }],
+  [
+    'pnpm, with a large lock file',
+    { ...app(), 'pnpm-lock.yaml': `lockfileVersion: '6.0'\n${'#'.repeat(2 ** 21)}` },
+    { script: 'npx --yes pnpm@8 install --frozen-lockfile' },
+  ],
+  [
+    'the package manager that package.json names',
+    { ...app({}, { packageManager: 'yarn@1.22.22+sha512.a' }), 'yarn.lock': '', 'pnpm-lock.yaml': '' },
+    { script: 'npx --yes yarn@1.22.22 install --frozen-lockfile' },
+  ],
+  [
+    'Yarn 4',
+    { ...app(), 'yarn.lock': '__metadata:' },
+    { script: expect.stringMatching(/node-modules\n.*--immutable/) },
+  ],
+  [
+    'Next.js',
+    { ...packageJson({ start: 'next start', build: 'next build' }, { next: '16' }), ...npm },
+    { script: 'npm ci\nnpm run build\nrm -rf .next/cache', run: ['node_modules/.bin/next', 'start'] },
+  ],
+  [
+    'the standalone output of Next.js',
+    { ...next, ...npm, 'next.config.ts': "export default { output: 'standalone' };" },
+    { script: expect.stringContaining('cp -r .next/static'), output: '.next/standalone', run: ['node', 'server.js'] },
+  ],
+  [
+    'Nuxt',
+    { ...packageJson({ build: 'nuxt build' }, { nuxt: '4' }), ...npm },
+    { run: ['node', '.output/server/index.mjs'] },
+  ],
+  [
+    'Django',
+    { ...django, 'shop/settings.py': 'STATIC_ROOT = "s"', 'requirements.txt': 'Django\n# gunicorn', 'venv/bin/a': '' },
+    {
+      script: `${pip}\n.venv/bin/pip install gunicorn\nSECRET_KEY=unused .venv/bin/python manage.py collectstatic --noinput`,
+      packages: ['python3-venv'],
+      run: ['.venv/bin/python', '-m', 'gunicorn', 'shop.wsgi'],
+    },
+  ],
+  [
+    'a Procfile for Python',
+    { Procfile: 'web: gunicorn a\nrelease: python manage.py migrate', 'requirements.txt': '' },
+    { script: pip, run: ['.venv/bin/gunicorn', 'a'], releaseCommand: ['.venv/bin/python', 'manage.py', 'migrate'] },
+  ],
+  [
+    'uv',
+    { 'uv.lock': '', 'pyproject.toml': '', 'main.py': '' },
+    { script: expect.stringContaining('uv sync --frozen'), run: ['.venv/bin/python3', 'main.py'] },
+  ],
+])('a build is proposed for %s', (_, files, expected) => {
+  expect(proposeSource(files)).toMatchObject(expected);
+});
+
+it.each<[string, Files, boolean]>([
+  ['installed packages without a lock file', { ...app(), 'node_modules/a/a.js': '' }, false],
+  ['a bundle that a script deploys', app(), true],
+  ['a virtual environment that a script deploys', { ...django, 'requirements.txt': '', '.venv/pyvenv.cfg': '' }, true],
+  ["a script's project for the hosts' Python", { Procfile: 'web: python3 a.py', 'requirements.txt': '' }, true],
+  ['the standalone build of Next.js', { ...next, 'server.js': '__NEXT_PRIVATE_STANDALONE_CONFIG' }, false],
+  ['Rails with a lock file for its assets', { ...app(), ...npm, Gemfile: '' }, false],
+])('no build is proposed for %s', (_, files, isUnattended) => {
+  expect(proposeSource(files, isUnattended)).not.toHaveProperty('script');
+});
+
+it('a script gets a build for a lock file, and for a project that lacks its virtual environment', () => {
+  expect(proposeSource({ ...app(), ...npm, 'node_modules/a/a.js': '' }, true).script).toBe('npm ci');
+  expect(proposeSource({ ...django, 'requirements.txt': 'gunicorn' }, true).script).toBe(pip);
+});
+
+it.each([
+  ['listen(process.env.PORT || 8081)', null],
+  ['const port = 3000\nconst app = express()\napp.listen(port, () => {})', 3000],
+  ['server.listen(8080)', 8080],
+])('a proposal with a domain names a port only if the code fixes it: %j', (code, port) => {
+  const domain = ['shop.example.com'];
+  expect(proposeSource({ ...app(), 'a.js': code }, false, domain)).toMatchObject({ domain, port });
 });

@@ -8,6 +8,7 @@ import { findPasteArtifact } from '../../base/user-text.ts';
 import { processesMax } from '../../release/service-spec.ts';
 import { detectFramework, type Framework } from './frameworks.ts';
 import { readPackageJson, readProjectFile, readStart } from './project.ts';
+import { type BuildChoice, type ProposedBuild, proposeBuild } from './propose-build.ts';
 import { commandOf, resolveScripts } from './propose-command.ts';
 import { findTraits } from './traits.ts';
 import { looksExecutable } from './windows-modes.ts';
@@ -17,6 +18,8 @@ export interface Proposal {
   text: string;
   /** The file or the framework that the command comes from. */
   source: string;
+  /** Whether it has a process `web`, which could have a domain. */
+  hasWeb: boolean;
   /** Sentences for the user. */
   notes: string[];
 }
@@ -31,43 +34,62 @@ interface Guess {
 
 type Fields = Record<string, unknown>;
 
+export interface ProposalOptions {
+  /** Default: the directory is deployed as it is. */
+  build?: BuildChoice | undefined;
+  /** Valid names. Default: none. */
+  domain?: string[] | undefined;
+}
+
 /** Returns null if nothing in `dir` says how the application starts. Throws errno errors. */
-export function proposeManifest(dir: string): Proposal | null {
+export function proposeManifest(dir: string, options: ProposalOptions = {}): Proposal | null {
   if (!statSync(dir).isDirectory()) return null;
+  const isBuilt = detectFramework(dir, '', false)?.isBuildOutput === true;
+  const build = options.build && !isBuilt ? proposeBuild(dir, options.build) : null;
   const procfile = readProcfile(dir);
   const { web: webLine, release: releaseLine = '', ...otherLines } = Object.fromEntries(procfile.lines);
-  const others = Object.entries(otherLines).map(([name, line]) => proposeProcess(dir, name, line));
+  const others = Object.entries(otherLines).map(([name, line]) => proposeProcess(dir, name, line, build));
   const declared: Guess | null =
     webLine !== undefined || others.length > 0
       ? { source: 'Procfile', line: webLine, listens: true }
       : fromStartScript(dir);
   // A worker shares its project with a server, but none of the server's settings.
   const hasNoWeb = declared !== null && declared.line === undefined;
-  const framework = hasNoWeb ? null : detectFramework(dir, resolveScripts(dir, declared?.line ?? '').line);
+  const framework = hasNoWeb
+    ? null
+    : detectFramework(dir, resolveScripts(dir, declared?.line ?? '').line, build !== null);
   const guess =
-    (framework?.isBuildOutput ? null : declared) ??
+    (isBuilt || framework?.buildOutput ? null : declared) ??
     fromFramework(framework) ??
-    fromMainFile(dir) ??
-    fromPyproject(dir) ??
+    fromMainFile(dir, build) ??
+    fromPyproject(dir, build) ??
     fromExecutable(dir);
   if (guess === null) return null;
-  const web = hasNoWeb ? null : splitLine(dir, guess.line ?? '');
+  // Without its virtual environment, this directory cannot have been built.
+  if (options.build?.isUnattended && guess.line?.startsWith('.venv/') && !existsSync(join(dir, '.venv')))
+    return proposeManifest(dir, { ...options, build: { isUnattended: false } });
+  const web = hasNoWeb ? null : splitLine(dir, guess.line ?? '', build);
   const { PORT, ...variables } = web?.variables ?? {};
-  const release = resolveScripts(dir, releaseLine);
-  const port = web === null ? undefined : findPort(dir, web.line, framework?.port ?? (guess.listens && 3000));
+  const release = resolveScripts(dir, releaseLine, build);
+  const domain = web !== null && options.domain?.length ? options.domain : undefined;
+  const found = web === null ? null : findPort(dir, web.line, framework?.port ?? (guess.listens && 3000));
+  // Behind the proxy the host chooses the port, so that two releases can run side by side.
+  const port = domain === undefined || found?.isFixed ? found?.port : undefined;
   const { health, env: defaults, stopSignal, ...settings } = framework?.fields ?? {};
   // Other processes would inherit these from the top level.
   const own = present({ env: others.length > 0 ? variables : undefined, stopSignal });
   const isApart = others.length > 0 && Object.keys(own).length > 0;
   const fields = present({
     name: proposeName(dir),
+    ...(build && buildFieldsOf(build, framework)),
     run: web?.run,
+    domain: domain?.length === 1 ? domain[0] : domain,
     port,
     health,
     env: { ...(defaults ?? {}), ...(isApart ? {} : variables) },
     stopSignal: isApart ? undefined : stopSignal,
     ...settings,
-    releaseCommand: release.line === '' ? undefined : commandOf(dir, release.line),
+    releaseCommand: release.line === '' ? undefined : commandOf(dir, release.line, build),
     processes: Object.fromEntries([...(isApart ? [['web', own]] : []), ...others.map(({ entry }) => entry)]),
   });
   const document = new Document(fields);
@@ -77,12 +99,24 @@ export function proposeManifest(dir: string): Proposal | null {
       node.flow = isSeq(node) || (key !== undefined && key !== 'env' && key !== 'processes');
     },
   });
-  const hints = web === null ? [] : [port ? '' : '# port: 3000\n', health ? '' : '# health: /healthz\n'];
+  const hints = web === null ? [] : [port || domain ? '' : '# port: 3000\n', health ? '' : '# health: /healthz\n'];
   const notes = [procfile, web, ...others, release, framework].flatMap((part) => part?.notes ?? []);
+  if (build?.packages.length) notes.push('`claudecluster setup` installs `packages` on hosts that lack them.');
   return {
     source: guess.source,
+    hasWeb: web !== null,
     text: document.toString({ lineWidth: 0, flowCollectionPadding: false }) + hints.join(''),
     notes: [...new Set(notes)].filter((note) => release.line === '' || !note.includes('releaseCommand')),
+  };
+}
+
+function buildFieldsOf({ lines, packages }: ProposedBuild, framework: Framework | null): Fields {
+  const all = [...lines, ...(framework?.afterInstall ?? [])];
+  const isShort = all.length <= 2 && all.join().length < 60;
+  return {
+    build: isShort ? all.join(' && ') : `${all.join('\n')}\n`,
+    buildOutput: framework?.buildOutput,
+    packages: packages.length > 0 ? packages : undefined,
   };
 }
 
@@ -103,15 +137,20 @@ interface SplitLine {
 }
 
 /** Variables before a single command belong in `env`. */
-function splitLine(dir: string, written: string): SplitLine {
-  const { line, notes } = resolveScripts(dir, written);
+function splitLine(dir: string, written: string, build: ProposedBuild | null): SplitLine {
+  const { line, notes } = resolveScripts(dir, written, build);
   const [, assignments = '', command = line] = /^((?:\w+=[\w./:@,=-]* +)+)([^;&|=\s][^;&|]*)$/.exec(line) ?? [];
   const pairs = [...assignments.matchAll(/(\w+)=(\S*)/g)].map(([, name = '', value = '']) => [name, value]);
-  return { line, run: commandOf(dir, command), variables: Object.fromEntries(pairs), notes };
+  return { line, run: commandOf(dir, command, build), variables: Object.fromEntries(pairs), notes };
 }
 
-function proposeProcess(dir: string, name: string, written: string): { entry: [string, unknown]; notes: string[] } {
-  const { line, run, variables, notes } = splitLine(dir, written);
+function proposeProcess(
+  dir: string,
+  name: string,
+  written: string,
+  build: ProposedBuild | null,
+): { entry: [string, unknown]; notes: string[] } {
+  const { line, run, variables, notes } = splitLine(dir, written, build);
   // On several hosts, a scheduler would start each of its jobs several times.
   const isScheduler =
     /(^|[-_])(clock|scheduler|cron)$|^(celery[-_]?)?beat$/.test(name) ||
@@ -128,8 +167,15 @@ function proposeProcess(dir: string, name: string, written: string): { entry: [s
 const portInCode =
   /\bPORT(?:["'\]]*(?:, ?10)?\)?\s*(?:\|\||\?\?|:-)|["'],(?! ?10\)))\s*["']?(\d{2,5})\b|\.listen\(\s*(\d{2,5})\b/;
 
-/** Prefers a port that the command or its script names. Returns undefined if nothing suggests that it listens. */
-function findPort(dir: string, line: string, usual: number | undefined): number | undefined {
+/** `const port = 3000`, as in the first example of Express. */
+const portConstant = /\b(?:const|let|var) port = ([1-9]\d{1,4})\b.*\.listen\(\s*port\b/is;
+
+/** Prefers a port that the command or its script names. It is undefined if nothing suggests that it listens. */
+function findPort(
+  dir: string,
+  line: string,
+  usual: number | undefined,
+): { port: number | undefined; isFixed: boolean } {
   const texts = [
     line,
     ...line.split(/\s+/).flatMap((word) => [word, `${word}.js`].map((file) => readProjectFile(dir, file))),
@@ -137,8 +183,13 @@ function findPort(dir: string, line: string, usual: number | undefined): number 
   const inLine = /(?:\bPORT=|(?:--port|\s-p)[= ]|(?:--bind|\s-b)[= ]\S*:)(\d{2,5})\b/.exec(line)?.[1];
   const inCode = portInCode.exec(texts.join('\n'));
   const named = Number(inLine ?? inCode?.[1] ?? inCode?.[2]);
-  if (named > 0 && named < 65_536) return named;
-  return usual ?? (texts.some((text) => /\bPORT\b/.test(text)) ? 3000 : undefined);
+  const readsPort = texts.some((text) => /\bPORT\b/.test(text));
+  const isFixed = (inLine !== undefined && !line.includes(`PORT=${inLine}`)) || inCode?.[2] !== undefined;
+  if (named > 0 && named < 65_536) return { port: named, isFixed };
+  const constant = Number(portConstant.exec(texts.join('\n'))?.[1]);
+  if (constant < 65_536 && !texts.some((text) => /\benv(iron)?\b.*\bPORT\b|\bPORT\b.*\benv\b/.test(text)))
+    return { port: constant, isFixed: true };
+  return { port: usual ?? (readsPort ? 3000 : undefined), isFixed: false };
 }
 
 function proposeName(dir: string): string {
@@ -189,9 +240,10 @@ const fromStartScript = (dir: string): Guess | null =>
 const fromFramework = (framework: Framework | null): Guess | null =>
   framework?.start === undefined ? null : { source: `the files of ${framework.name}`, line: framework.start };
 
-function fromMainFile(dir: string): Guess | null {
+function fromMainFile(dir: string, build: ProposedBuild | null): Guess | null {
   const project = readPackageJson(dir);
-  const main = project && firstPresent(dir, ['server.js', project.main ?? '', 'index.js', 'app.js']);
+  const built = build !== null && project?.scripts?.build ? project.main : undefined;
+  const main = project && (firstPresent(dir, ['server.js', project.main ?? '', 'index.js', 'app.js']) ?? built);
   return main ? { source: 'package.json', line: `node ${main}` } : null;
 }
 
@@ -201,11 +253,11 @@ function pyprojectTable(dir: string, suffix: string): string {
   return tables.find((table) => ['project', 'tool.poetry'].some((name) => table.startsWith(`${name}${suffix}]`))) ?? '';
 }
 
-function fromPyproject(dir: string): Guess | null {
-  const source = 'pyproject.toml';
-  if (!existsSync(join(dir, source))) return null;
+function fromPyproject(dir: string, build: ProposedBuild | null): Guess | null {
+  const source = firstPresent(dir, ['pyproject.toml', build === null ? '' : 'requirements.txt']);
+  if (source === undefined) return null;
   const script = /^\s*["']?([\w.-]+)["']?\s*=/m.exec(pyprojectTable(dir, '.scripts'))?.[1];
-  const installed = script && firstPresent(dir, [`.venv/bin/${script}`, `venv/bin/${script}`]);
+  const installed = script && firstPresent(dir, [`.venv/bin/${script}`, build === null ? `venv/bin/${script}` : '']);
   const main = firstPresent(dir, ['server.py', 'app.py', 'main.py']);
   const line = installed ?? (main && `python3 ${main}`) ?? (script && `.venv/bin/${script}`);
   return line === undefined ? null : { source, line };

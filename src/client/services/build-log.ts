@@ -1,0 +1,43 @@
+/** Turns the raw output of a build into lines that are safe to show. The output comes from untrusted code. */
+import { stripVTControlCharacters } from 'node:util';
+import { clean } from '../render/text.ts';
+
+const lineLengthMax = 2_000;
+const lastLinesMax = 20;
+const lastLineLengthMax = 400;
+
+export interface BuildLog {
+  /** Returns the lines that the chunk completes. It may end inside a line or a character. */
+  add(chunk: Uint8Array): string[];
+  /** Returns the last line, if it lacks its end. */
+  end(): string[];
+  /** The last lines that are not empty, for an error. */
+  last(): string[];
+}
+
+/** A progress bar redraws its line after a carriage return, so only its last state counts. */
+const lastState = (raw: string): string => raw.slice(raw.trimEnd().lastIndexOf('\r') + 1);
+
+const shorten = (text: string, max: number): string => (text.length > max ? `${text.slice(0, max)}…` : text);
+
+export function createBuildLog(): BuildLog {
+  const decoder = new TextDecoder();
+  let pending = '';
+  let last: string[] = [];
+  const finish = (raw: string[]): string[] => {
+    const lines = raw.map((one) =>
+      clean(stripVTControlCharacters(shorten(lastState(one), lineLengthMax)).replaceAll('\t', '    ')).trimEnd(),
+    );
+    last = [...last, ...lines.filter(Boolean)].slice(-lastLinesMax);
+    return lines;
+  };
+  return {
+    add(chunk) {
+      const raw = (pending + decoder.decode(chunk, { stream: true })).split('\n');
+      pending = lastState(raw.pop() ?? '').slice(0, lineLengthMax + 1);
+      return finish(raw);
+    },
+    end: () => finish([pending + decoder.decode()].filter(Boolean)),
+    last: () => last.map((text) => shorten(text, lastLineLengthMax)),
+  };
+}

@@ -1,0 +1,121 @@
+/** Has a host build a packed source, unless the leader has its release already (ADR 65). For the CLI and MCP. */
+import { isUnknownCall } from '../../api/errors.ts';
+import { asClusterError, ClusterError } from '../../errors.ts';
+import type { BuildRecipe, BuildTicket } from '../../ports/builds.ts';
+import type { Progress } from '../../ports/transfer.ts';
+import type { PackedService } from '../../services/pack/pack.ts';
+import type { Context } from '../context.ts';
+import type { Meter } from '../meter.ts';
+import { clean, short } from '../render/text.ts';
+import type { Session } from '../session.ts';
+import { createBuildLog } from './build-log.ts';
+import type { BuildReport } from './result.ts';
+import { secondsText } from './words.ts';
+
+export interface BuildView {
+  meter: Meter;
+  /** Shows a sentence about the progress. */
+  say(text: string): Promise<void>;
+  /** Shows lines of the build's output, which have no control characters. A pending promise pauses the build. */
+  output(lines: string[]): Promise<void>;
+  /** Receives the facts for the report, also if the build fails. */
+  record(build: BuildReport): void;
+  /** Ends the build. It also ends when this process does, because its host then loses the stream. */
+  signal?: AbortSignal;
+}
+
+export interface Built {
+  release: string;
+  bytesTransferred: number;
+  /** Those that `packed` does not have already. */
+  notes: string[];
+}
+
+/**
+ * Returns a release that the leader has. Throws ClusterError, such as 'release-invalid' with the last output if the script
+ * fails. No service is changed.
+ */
+export async function buildApplication(
+  ctx: Pick<Context, 'clock'>,
+  session: Session,
+  packed: PackedService,
+  request: { recipe: BuildRecipe; rebuild?: boolean | undefined },
+  view: BuildView,
+): Promise<Built> {
+  const { spec, version } = packed;
+  const { recipe, rebuild = false } = request;
+  const admit = () => session.services.admitBuild({ spec, recipe, source: version.buildHash, rebuild });
+  const admission = await view.meter
+    .during({ verb: 'preparing', subject: 'the build' }, admit)
+    .catch(explainOlderLeader);
+  if ('reuse' in admission) {
+    const { release, builtAt } = admission.reuse;
+    view.record({ state: 'reused', nodeId: null, durationMs: 0 });
+    const reused = `release ${short(release)}, built on ${builtAt.slice(0, 10)} from the same source`;
+    await view.say(clean(`Reusing ${reused}. To build again, add --rebuild.`));
+    return { release, bytesTransferred: 0, notes: [] };
+  }
+  const { id, node } = admission.ticket;
+  await view.say(clean(`Building ${spec.name} ${spec.version} on ${node.nodeId}.`));
+  const { bytesTransferred, notes, durationMs } = await runBuild(ctx, session, packed, admission.ticket, view);
+  const finish = () => session.services.finishBuild({ service: spec.name, id, nodeId: node.nodeId });
+  const { release } = await view.meter.during({ verb: 'fetching', subject: `the release from ${node.nodeId}` }, finish);
+  await view.say(clean(`Built release ${short(release)} in ${secondsText(durationMs)}.`));
+  return { release, bytesTransferred, notes: notes.filter((note) => !packed.notes.includes(note)) };
+}
+
+async function runBuild(
+  { clock }: Pick<Context, 'clock'>,
+  session: Session,
+  { spec, source }: PackedService,
+  { id, node }: BuildTicket,
+  { meter, output, record, signal }: BuildView,
+): Promise<Built & { durationMs: number }> {
+  const { nodeId } = node;
+  const log = createBuildLog();
+  // The meter shows the upload, and is gone before the first line of output.
+  let [endMeter, showProgress] = [(): void => {}, (_: Progress): void => {}];
+  const uploaded = new Promise<void>((done) => {
+    endMeter = done;
+  });
+  const metered = meter.during({ verb: 'uploading', subject: `to ${nodeId}`, afterwards: 'building' }, (show) => {
+    showProgress = show;
+    return uploaded;
+  });
+  const print = async (lines: string[]): Promise<void> => {
+    if (lines.length === 0) return;
+    endMeter();
+    await metered;
+    await output(lines);
+  };
+  let startedMs = clock.nowMs();
+  const onProgress = (progress: Progress): void => {
+    // The build's own time begins after the last byte of the source.
+    startedMs = clock.nowMs();
+    showProgress(progress);
+  };
+  const end = async (state: BuildReport['state']): Promise<number> => {
+    const durationMs = Math.round(clock.nowMs() - startedMs);
+    record({ state, nodeId, durationMs });
+    endMeter();
+    await metered;
+    await print(log.end());
+    return durationMs;
+  };
+  try {
+    const io = { onProgress, log: (chunk: Uint8Array) => print(log.add(chunk)), ...(signal && { signal }) };
+    const result = await session.build(node, { service: spec.name, id }, source, io);
+    return { ...result, durationMs: await end('built') };
+  } catch (thrown) {
+    await end('failed');
+    const { code, message, detail } = asClusterError(thrown);
+    const evidence = log.last();
+    throw new ClusterError(code, message, { nodeId, ...detail, ...(evidence.length > 0 && { evidence }) }, thrown);
+  }
+}
+
+function explainOlderLeader(thrown: unknown): never {
+  if (!isUnknownCall(asClusterError(thrown))) throw thrown;
+  const next = 'upgrade the cluster with `claudecluster setup`, or remove `build` and deploy a built directory';
+  throw new ClusterError('refused', "the leader's release cannot build", { wanted: '0.5.0 or newer', next }, thrown);
+}
