@@ -1,6 +1,7 @@
 /** The tools for services. The cluster checks the role of the server's certificate at every call. */
 import type { CallToolResult, McpServer } from '@modelcontextprotocol/server';
 import type { z } from 'zod';
+import { refuseOtherCluster } from '../client/choose-cluster.ts';
 import type { Context } from '../client/context.ts';
 import { domainsLines } from '../client/domain-text.ts';
 import { line, span } from '../client/render/text.ts';
@@ -42,7 +43,12 @@ export function registerServiceTools(server: McpServer, ctx: Context, config: st
       outputSchema: deployOutput,
       annotations: changing,
     },
-    (input, request) => inSession(ctx, config, (session) => runDeployment({ ctx, session, request }, 'deploy', input)),
+    (input, request) =>
+      inSession(ctx, config, async (session) => {
+        const { path, manifest, env } = input;
+        if (path !== undefined) await refuseOtherCluster(ctx, config, { path, manifest, env });
+        return runDeployment({ ctx, session, request }, 'deploy', input);
+      }),
   );
   server.registerTool(
     'rollback',
