@@ -119,6 +119,16 @@ it('a failed build plans nothing, exits with 3, and has its last lines in the re
   expect([world.finishBuild.mock.calls, world.plan.mock.calls]).toEqual([[], []]);
 });
 
+it('a finished build waits for the next leader, but not for ever', async () => {
+  const [patient, lost] = [cluster(), cluster()];
+  const noLeader = new ClusterError('no-leader', 'there is no leader');
+  patient.finishBuild.mockRejectedValueOnce(noLeader);
+  lost.finishBuild.mockRejectedValue(noLeader);
+  expect((await run(['deploy', '--yes'], patient)).code).toBe(0);
+  expect((await run(['deploy', '--yes'], lost)).code).toBe(1);
+  expect(patient.build).toHaveBeenCalledOnce();
+});
+
 it('a leader that knows no builds gets a refusal that names `claudecluster setup`', async () => {
   const world = cluster();
   world.admitBuild.mockRejectedValue(fromStatus({ code: status.UNIMPLEMENTED, details: '' }, 'n1'));

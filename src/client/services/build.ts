@@ -1,6 +1,7 @@
 /** Has a host build a packed source, unless the leader has its release already (ADR 65). For the CLI and MCP. */
 import { isUnknownCall } from '../../api/errors.ts';
-import { asClusterError, ClusterError } from '../../errors.ts';
+import type { FinishedBuild } from '../../deploy/builds/api.ts';
+import { asClusterError, ClusterError, isTransient } from '../../errors.ts';
 import type { BuildRecipe, BuildTicket } from '../../ports/builds.ts';
 import type { Progress } from '../../ports/transfer.ts';
 import type { PackedService } from '../../services/pack/pack.ts';
@@ -11,6 +12,8 @@ import type { Session } from '../session.ts';
 import { createBuildLog } from './build-log.ts';
 import type { BuildReport } from './result.ts';
 import { secondsText } from './words.ts';
+
+const finishPatienceMs = 60_000;
 
 export interface BuildView {
   meter: Meter;
@@ -58,7 +61,7 @@ export async function buildApplication(
   const { id, node } = admission.ticket;
   await view.say(clean(`Building ${spec.name} ${spec.version} on ${node.nodeId}.`));
   const { bytesTransferred, notes, durationMs } = await runBuild(ctx, session, packed, admission.ticket, view);
-  const finish = () => session.services.finishBuild({ service: spec.name, id, nodeId: node.nodeId });
+  const finish = () => finishBuild(ctx, session, { service: spec.name, id, nodeId: node.nodeId }, view.signal);
   const { release } = await view.meter.during({ verb: 'fetching', subject: `the release from ${node.nodeId}` }, finish);
   await view.say(clean(`Built release ${short(release)} in ${secondsText(durationMs)}.`));
   return { release, bytesTransferred, notes: notes.filter((note) => !packed.notes.includes(note)) };
@@ -111,6 +114,27 @@ async function runBuild(
     const { code, message, detail } = asClusterError(thrown);
     const evidence = log.last();
     throw new ClusterError(code, message, { nodeId, ...detail, ...(evidence.length > 0 && { evidence }) }, thrown);
+  }
+}
+
+/** Any leader can finish a build, so an election must not cost the user a long one. */
+async function finishBuild(
+  { clock }: Pick<Context, 'clock'>,
+  { services }: Session,
+  build: FinishedBuild,
+  signal: AbortSignal | undefined,
+): Promise<{ release: string }> {
+  let deadlineMs: number | undefined;
+  for (;;) {
+    try {
+      return await services.finishBuild(build);
+    } catch (thrown) {
+      const { code } = asClusterError(thrown);
+      deadlineMs ??= clock.nowMs() + finishPatienceMs;
+      const mayPass = isTransient(code) || code === 'stale-epoch' || code === 'transfer-failed';
+      if (!mayPass || signal?.aborted || clock.nowMs() >= deadlineMs) throw thrown;
+    }
+    await clock.sleep(2_000, signal);
   }
 }
 

@@ -22,7 +22,7 @@ export interface Framework {
 }
 
 /** `line` is the project's own command, or ''. With `isSource`, a host builds the project, so its outputs may be missing. */
-type Detect = (dir: string, line: string, isSource: boolean) => Framework | null;
+type Detect = (dir: string, line: string, isSource: boolean, domain?: string) => Framework | null;
 
 const has = (dir: string, path: string): boolean => existsSync(join(dir, path));
 const uses = (dir: string, name: string): boolean => readPackageJson(dir)?.dependencies?.[name] !== undefined;
@@ -59,20 +59,22 @@ const nextJs: Detect = (dir, line, isSource) => {
   return { ...framework, start: 'next start', notes };
 };
 
-const django: Detect = (dir, line, isSource) => {
+const django: Detect = (dir, line, isSource, domain) => {
   const settings = /DJANGO_SETTINGS_MODULE["'],\s*["']([\w.]+)/.exec(readProjectFile(dir, 'manage.py'))?.[1];
   if (settings === undefined) return null;
   const [project] = settings.split('.');
   const allowed = /^ALLOWED_HOSTS\s*=\s*[[(]\s*["']\.?([\w.-]+)["']/m;
   const settingsText = readProjectFile(dir, `${settings.replaceAll('.', '/')}.py`);
-  const host = allowed.exec(settingsText)?.[1];
+  // The health check sends the domain, which then must be allowed too.
+  const host = domain === undefined ? allowed.exec(settingsText)?.[1] : undefined;
   const python = pythonIn(dir, isSource);
   const collect = /^STATIC_ROOT\b/m.test(settingsText)
     ? [`SECRET_KEY=unused ${python} manage.py collectstatic --noinput`]
     : [];
   const admin = /^\s*path\(\s*["']([\w/-]*)["'],\s*admin\.site\.urls/m.exec(readProjectFile(dir, `${project}/urls.py`));
   const path = admin === null ? '/' : `/${admin[1]}login/`;
-  const hostNote = `Django answers 400 to a host outside ALLOWED_HOSTS. Name one: health: {path: ${path}, host: shop.example.com}`;
+  const remedy = domain ? `Add ${domain} to it.` : `Name one: health: {path: ${path}, host: shop.example.com}`;
+  const isAllowed = domain === undefined ? host !== undefined : settingsText.includes(domain);
   return {
     name: 'Django',
     port: 8000,
@@ -80,7 +82,7 @@ const django: Detect = (dir, line, isSource) => {
     afterInstall: [...installServer(dir, line, 'gunicorn'), ...collect],
     fields: { health: host === undefined ? path : { path, host } },
     notes: [
-      ...(host === undefined ? [hostNote] : []),
+      ...(isAllowed ? [] : [`Django answers 400 to a host outside ALLOWED_HOSTS. ${remedy}`]),
       `To migrate the database with each release, set releaseCommand: ${python} manage.py migrate`,
     ],
   };
@@ -169,9 +171,9 @@ const library: Detect = (dir, line) => {
   return name === undefined ? null : { name, port: 3000 };
 };
 
-export function detectFramework(dir: string, line: string, isSource: boolean): Framework | null {
+export function detectFramework(dir: string, line: string, isSource: boolean, domain?: string): Framework | null {
   for (const detect of [django, railsOrRack, nextJs, nodeRed, builtServer, springBoot, flaskOrFastApi, library]) {
-    const framework = detect(dir, line, isSource);
+    const framework = detect(dir, line, isSource, domain);
     if (framework !== null) return framework;
   }
   return null;

@@ -246,3 +246,9 @@ it.each([
   const domain = ['shop.example.com'];
   expect(proposeSource({ ...app(), 'a.js': code }, false, domain)).toMatchObject({ domain, port });
 });
+
+it('Django with a domain is checked with that name, and a note asks to allow it', () => {
+  const { text = '', notes } = proposeManifest(writeProject(root, django), { domain: ['new.example.com'] }) ?? {};
+  expect(parseManifest(text).health).not.toHaveProperty('headers');
+  expect(notes).toContainEqual(expect.stringContaining('Add new.example.com'));
+});

@@ -57,7 +57,7 @@ export function proposeManifest(dir: string, options: ProposalOptions = {}): Pro
   const hasNoWeb = declared !== null && declared.line === undefined;
   const framework = hasNoWeb
     ? null
-    : detectFramework(dir, resolveScripts(dir, declared?.line ?? '').line, build !== null);
+    : detectFramework(dir, resolveScripts(dir, declared?.line ?? '').line, build !== null, options.domain?.[0]);
   const guess =
     (isBuilt || framework?.buildOutput ? null : declared) ??
     fromFramework(framework) ??
