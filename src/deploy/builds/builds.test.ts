@@ -295,6 +295,16 @@ describe('the end of a build', () => {
     expect((await world.run(result)).outcome).toBe('committed');
   });
 
+  it('names a build host that does not respond, and succeeds when that has returned', async () => {
+    const world = await runningShop();
+    const built = world.build(await ticketFor(world, { spec: on('h2') }));
+    world.host('h2').online = false;
+    const failure = { code: 'transfer-failed', detail: { nodeId: 'h2' } };
+    await expect(world.control.finishBuild(built)).rejects.toMatchObject(failure);
+    world.host('h2').online = true;
+    expect(await world.control.finishBuild(built)).toEqual({ release: await reused(world, { spec: on('h2') }) });
+  });
+
   it('is not recorded by a leader that was replaced meanwhile', async () => {
     const world = await runningShop();
     const ticket = await ticketFor(world);

@@ -50,7 +50,7 @@ export async function admitBuild(deps: GatherDeps, request: AdmitRequest): Promi
   return { ticket };
 }
 
-/** It can be repeated, also on another leader. Throws ClusterError 'not-found', 'release-invalid' or 'unavailable'. */
+/** It can be repeated, also on another leader. Throws ClusterError 'not-found', 'release-invalid' or 'transfer-failed'. */
 export async function finishBuild(deps: GatherDeps, build: FinishedBuild): Promise<{ release: string }> {
   const { service, id, nodeId } = build;
   const epoch = await ownEpoch(deps);
@@ -147,13 +147,23 @@ async function fetchResult(deps: GatherDeps, build: FinishedBuild, ticket: Store
   const nodes = await readNodes(deps);
   const host = nodes.find((node) => node.nodeId === nodeId);
   if (host === undefined) throw unknownBuild(build);
-  const { release } = await deps.agents(host).call(service, 'buildResult', { id });
-  const found = await fetchFrom(deps, service, release, host, leaderOf(deps, nodes));
+  const leader = leaderOf(deps, nodes);
+  const found = await deps
+    .agents(host)
+    .call(service, 'buildResult', { id })
+    .then(({ release }) => fetchFrom(deps, service, release, host, leader))
+    .catch((thrown: unknown) => {
+      const error = asClusterError(thrown);
+      if (error.code !== 'unavailable') throw error;
+      // The client would take 'unavailable' for an outage of the leader.
+      const detail = { nodeId, seen: error.message, next: `run ${deployCommand(service)} again` };
+      throw new ClusterError('transfer-failed', `the leader cannot fetch the release from ${nodeId}`, detail, error);
+    });
   if (specDigest(found.spec) === ticket.spec) return found;
   // With its own `hosts` or `domain`, the build host would act with the rights of the user who deploys (P9).
   throw new ClusterError('release-invalid', `the build on ${nodeId} has changed the manifest of ${service}`, {
     nodeId,
-    seen: `release ${release.slice(0, 12)} with another manifest`,
+    seen: `release ${found.version.buildHash.slice(0, 12)} with another manifest`,
     wanted: 'the manifest that was sent with the source',
     next: `check the build script, its dependencies and ${nodeId}; nothing was deployed`,
   });
