@@ -178,7 +178,7 @@ export function olderNodesError(nodes: string[], unknownCall: ClusterError): Clu
   const detail = {
     seen: nodes.length === 0 ? unknownCall.message : 'protocol 2 or older',
     wanted: 'protocol 3 on all nodes',
-    next: 'update the cluster to a newer release with `claudecluster update`, then try again',
+    next: 'upgrade the hosts with `claudecluster setup`, or their release with `claudecluster update`, then try again',
   };
   return new ClusterError('refused', message, detail, unknownCall.cause);
 }

@@ -86,7 +86,7 @@ export async function requireRuntime(base: string, dir: string): Promise<void> {
   throw new ClusterError('not-found', 'the release needs a Node.js runtime that this host does not have', {
     seen: `${join(runtimePath(base, hash), runtimeProgram)} is missing or damaged`,
     wanted: hash,
-    next: 'update from the full release archive (claudecluster-VERSION-release.tar.gz), which includes the runtime, or install the package of that version on this host (this does not affect the running release)',
+    next: 'update from the full release archive (claudecluster-VERSION-release.tar.gz), which includes the runtime, or run `claudecluster setup` from a client of that version, which installs its package',
   });
 }
 

@@ -27,7 +27,7 @@ export function requireHostContract(dir: string, ours = hostContract): void {
     throw new ClusterError('refused', `release ${version} needs a newer package on this host`, {
       seen: `contract ${ours}`,
       wanted: `contract ${needs}`,
-      next: `apt install the claudecluster package of ${version} on every host (this does not affect the running daemon), then update`,
+      next: `run \`claudecluster setup\` from a client of ${version}; or apt install the claudecluster package of ${version} on every host, then update`,
     });
   }
   throw new ClusterError('refused', `release ${version} cannot run on an installed host`, {
