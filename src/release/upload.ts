@@ -55,7 +55,7 @@ async function uploadWithRsync({ source, openPipe, transfer, timeoutMs }: Upload
     return (await transfer.push({ dir, hash: source.list.hash, openPipe, timeoutMs })).bytesTransferred;
   } catch (thrown) {
     if (!(thrown instanceof Error && 'syscall' in thrown)) throw thrown;
-    const next = 'set TMPDIR to a directory with free space, or update claudecluster and its package on the leader';
+    const next = 'set TMPDIR to a directory with free space, or upgrade the hosts with `claudecluster setup`';
     throw new ClusterError(
       'disk',
       'cannot copy the release for an older leader',
