@@ -118,7 +118,7 @@ export class Runner {
     const cwd = spec.writable === undefined ? dir : copyOf(paths.base, release);
     for (const used of [dir, copyOf(paths.base, release)]) pruneBytecode(paths.state, dirname(used));
     const host = { PATH: defaultPath(), ...nodeVariables(paths.nodeConfig) };
-    const own = serviceEnvironment({ ...paths, spec, release, port, secrets, host });
+    const own = serviceEnvironment({ ...paths, spec, release, dir: cwd, port, secrets, host });
     const env = { ...own, ...this.deps.env };
     return { argv: spec.run, format: spec.v, cwd, env, limits: spec.limits, mark: this.files.mark, clock, onLines };
   }
