@@ -3,8 +3,14 @@ import { Metadata, type ServerDuplexStream, type UntypedServiceImplementation } 
 import { parseAs } from '../base/parse-as.ts';
 import type { Attached, Attachment } from '../cluster/members/attached.ts';
 import {
+  type CancelPromotionAnswer,
+  cancelPromotionRequestSchema,
+  type JoinAnswer,
+  type JoinPending,
   type LeaveAnswer,
   leaveRequestSchema,
+  type PromoteRequest,
+  promoteRequestSchema,
   type ReadvertiseAnswer,
   type ReadvertiseRequest,
   type RenewAnswer,
@@ -28,6 +34,10 @@ export interface WorkerServiceDeps {
   /** @param nodeId the caller */
   answers(nodeId: string): ClusterQueries;
   rights: NodeRights;
+  /** Admits a worker that has a token for voters as a learner. Throws ClusterError. */
+  promote(nodeId: string, request: PromoteRequest): Promise<JoinAnswer | JoinPending>;
+  /** Removes that learner again. Throws ClusterError. */
+  cancelPromotion(nodeId: string): Promise<CancelPromotionAnswer>;
   /** Changes a node's address. Throws ClusterError. */
   readvertise(nodeId: string, request: ReadvertiseRequest): Promise<ReadvertiseAnswer>;
   /** Removes a node at its own request. Throws ClusterError. */
@@ -102,6 +112,10 @@ export function createWorkerService(deps: WorkerServiceDeps): UntypedServiceImpl
       const moves = parseAs(json, readvertiseRequestSchema);
       if ('value' in moves) return { json: JSON.stringify(await deps.readvertise(name, moves.value)) };
       if ('value' in parseAs(json, leaveRequestSchema)) return { json: JSON.stringify(await deps.leave(name)) };
+      const promotes = parseAs(json, promoteRequestSchema);
+      if ('value' in promotes) return { json: JSON.stringify(await deps.promote(name, promotes.value)) };
+      if ('value' in parseAs(json, cancelPromotionRequestSchema))
+        return { json: JSON.stringify(await deps.cancelPromotion(name)) };
       const renews = parseAs(json, renewRequestSchema);
       if ('value' in renews) return { json: JSON.stringify(await deps.renew(name, renews.value)) };
       return { json: await answerQuery(json, answers(name)) };

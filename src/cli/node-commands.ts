@@ -26,6 +26,8 @@ export interface NodeCommandOptions extends GlobalOptions {
   incarnation?: string;
   why?: string;
   via?: string;
+  tokenFile?: string;
+  clear?: boolean;
 }
 
 /** @param given the command's argument (a hash, a hash prefix, a node name or an address), or '' if it takes none */
@@ -139,6 +141,15 @@ export async function renew(ctx: Context, options: NodeCommandOptions): Promise<
 export async function readvertise(ctx: Context, { via }: NodeCommandOptions, advertise: string): Promise<object> {
   const work = await import('./host/readvertise.ts');
   return work.readvertise(ctx, { paths: hostPaths(), advertise, via });
+}
+
+export async function promote(ctx: Context, { tokenFile = '-', timeout = '2m' }: NodeCommandOptions): Promise<object> {
+  const timeoutMs = parseDuration(timeout, '--timeout');
+  return (await import('./host/promote.ts')).promote(ctx, { paths: hostPaths(), tokenFile, timeoutMs });
+}
+
+export async function publicAddress(addresses: string[], { clear = false }: NodeCommandOptions): Promise<object> {
+  return (await import('./host/public-address.ts')).setPublicAddresses(hostPaths(), addresses, clear);
 }
 
 function updateAndEpoch(options: NodeCommandOptions): { updateId: string; epoch: number } {

@@ -98,7 +98,7 @@ export function addUpdateFlags<T extends Command>(command: T): T {
     )
     .option(
       '--accept-downtime',
-      'allow a cluster of one or two voters to lose quorum during a restart (default: refuse)',
+      'allow a cluster of two voters to lose quorum during a restart; one voter does not need it (default: refuse)',
     );
 }
 

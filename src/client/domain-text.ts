@@ -24,7 +24,7 @@ export function certificateLines(domain: string, { state, dns, problem }: Certif
     return [[headline, span(state === 'pending' ? '. Follow it with `claudecluster domains`.' : '.')]];
   const records =
     dns.records.length === 0
-      ? [line('  Set `publicAddress` in the config.yaml of its hosts to see the records here.', 'dim')]
+      ? [line('  Run `claudecluster node public-address ADDRESS` on its hosts to see the records here.', 'dim')]
       : [line('  Create these DNS records:'), ...dns.records.map((record) => line(`    ${record}`, 'bold'))];
   const retry =
     problem.retryAt === null ? [] : [line(`  The leader tries again at ${secondOf(problem.retryAt)}.`, 'dim')];

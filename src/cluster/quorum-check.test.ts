@@ -86,12 +86,14 @@ describe('the quorum check before a stop (P1)', () => {
     });
   });
 
-  it('refuses with one or two voters, unless an operator accepts the downtime', async () => {
-    for (const many of [1, 2]) {
-      const { ask } = world(three.slice(0, many));
-      await expect(ask('n1')).rejects.toMatchObject({ code: 'quorum-unsafe' });
-      await expect(ask('n1', { acceptDowntime: true })).resolves.toBeUndefined();
-    }
+  it('refuses with two voters, unless an operator accepts the downtime', async () => {
+    const { ask } = world(three.slice(0, 2));
+    await expect(ask('n1')).rejects.toMatchObject({ code: 'quorum-unsafe' });
+    await expect(ask('n1', { acceptDowntime: true })).resolves.toBeUndefined();
+  });
+
+  it('lets the only voter stop', async () => {
+    await expect(world(three.slice(0, 1)).ask('n1')).resolves.toBeUndefined();
   });
 
   it('ignores accepted downtime with three or more voters', async () => {

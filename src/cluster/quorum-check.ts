@@ -72,7 +72,7 @@ export interface QuorumCheckRequest {
   /** The origin of the command. A former leader or a finished update is refused. Default: not checked. */
   updateId?: string;
   epoch?: number;
-  /** Skips counting the quorum with one or two voters. The epoch and the reservation are always checked. */
+  /** Skips counting the quorum with two voters; one has none to keep. The epoch and the reservation are always checked. */
   acceptDowntime?: boolean;
 }
 
@@ -137,7 +137,7 @@ async function checkOnce(
     }
     const tookMs = clock.nowMs() - beganMs;
     // With three or more voters, both the planner and the node count the quorum even if downtime was accepted (P1).
-    const uncounted = acceptDowntime && voters.length < 3;
+    const uncounted = voters.length === 1 || (acceptDowntime && voters.length < 3);
     if (isVoter && !uncounted) {
       const noResponse = refuseWithoutQuorum(voters, nodeId);
       if (noResponse !== null) return { unanswered: noResponse };

@@ -45,7 +45,7 @@ function registerUpdate(server: McpServer, ctx: Context, config: string): void {
     {
       title: 'Rolling update of the cluster',
       description:
-        'Rolls out a release to the cluster, one voter at a time, while keeping the Raft quorum. Each node passes its ' +
+        'Rolls out a release to the cluster, one voter at a time, while keeping the Raft quorum. Services keep running, also on a single server. Each node passes its ' +
         'health checks on the new release or rolls back automatically. With dryRun: true, or without `plan`, the call only ' +
         'runs preflight (quorum, versions, health, disk, timing) and returns the plan. Pass the returned planHash as `plan` ' +
         'to run exactly that plan. That call lasts until the update ends (minutes) and reports each step of each node. ' +

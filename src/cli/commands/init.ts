@@ -2,6 +2,7 @@
 
 import { writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
+import { hostAndPort, isLoopback } from '../../base/address.ts';
 import { type Context, deliver, type GlobalOptions, withSession } from '../../client/context.ts';
 import { type ExitCode, exit } from '../../client/exit-codes.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
@@ -10,6 +11,7 @@ import { type Register, withGlobals } from '../register.ts';
 interface InitOptions extends GlobalOptions {
   advertise: string;
   node?: string;
+  publicAddress?: string[];
   cluster?: string;
 }
 
@@ -20,6 +22,11 @@ export const register: Register = (program) => {
   withGlobals(program.command('init'))
     .description('create a cluster with this host as its first voter (requires root)')
     .requiredOption('--advertise <address>', 'IP address or DNS name at which other hosts reach this host (required)')
+    .option(
+      '--public-address <address>',
+      'IP address at which clients reach this host, for the DNS records of domains; may be repeated (default: none)',
+      (address: string, before: string[] = []) => [...before, address],
+    )
     .option('--node <name>', 'node name (default: the hostname)')
     .option('--cluster <id>', 'cluster ID, used in its certificates (default: generated)')
     .examples('claudecluster init --advertise 10.0.0.1')
@@ -50,6 +57,7 @@ async function init(ctx: Context, options: InitOptions): Promise<ExitCode> {
   ]);
   const paths = hostPaths();
   const addresses = addressesOf(options);
+  const publicAddresses = (await import('../host/public-address.ts')).parsePublicAddresses(options.publicAddress);
   const report = (text: string): Promise<void> => ctx.stderr.write(`${text}\n`);
   await checkOwnAddress(options.advertise, report);
   await undoInterruptedInit(ctx, { paths, systemctl, undoInit });
@@ -67,7 +75,7 @@ async function init(ctx: Context, options: InitOptions): Promise<ExitCode> {
   ctx.interrupts('ignore');
   const markComplete = markInitRunning(paths);
   try {
-    writeNodeFiles(paths, lookUpUser(daemonUser), files);
+    writeNodeFiles(paths, lookUpUser(daemonUser), { ...files, publicAddresses });
     writeFileSync(rootKey, sealedRoot, { mode: 0o600 });
     await startNode(ctx, 'restart', { config: paths.operatorConfig, nodeId, withinMs: startMs });
     const request = { do: 'create-token', role: 'voter', uses: 2, ttlMs: 3_600_000 } as const;
@@ -88,13 +96,17 @@ async function init(ctx: Context, options: InitOptions): Promise<ExitCode> {
   }
   // Mark the cluster as complete before the keys are shown, so that no later cleanup removes a cluster in use.
   markComplete();
-  const command = `claudecluster join ${options.advertise} --token-file -`;
+  const growth = isLoopback(hostAndPort(addresses.node).host)
+    ? ['Before you add hosts, give it an address that they reach:', '  claudecluster node readvertise ADDRESS']
+    : [
+        'To survive the loss of a host, run this on two more hosts within an hour, and enter the token:',
+        `  claudecluster join ${options.advertise} --token-file -`,
+        `  ${token}`,
+      ];
   const text = [
-    `${nodeId} is the first voter of ${clusterId}.`,
+    `${nodeId} is the first voter of ${clusterId}. One server is a complete cluster: you can deploy now.`,
     '',
-    'Within an hour, run this on two more hosts and enter the token:',
-    `  ${command}`,
-    `  ${token}`,
+    ...growth,
     '',
     'The recovery key decrypts the root key. Store both outside the cluster; daily operation does not need them:',
     `  ${recoveryKey}`,

@@ -13,6 +13,7 @@ interface JoinOptions extends GlobalOptions {
   tokenFile: string;
   advertise?: string;
   node?: string;
+  publicAddress?: string[];
   rejoin?: boolean;
 }
 
@@ -34,6 +35,11 @@ export const register: Register = (program) => {
       '--advertise <address>',
       'address at which other hosts reach this host (default: the local address that routes to HOST)',
     )
+    .option(
+      '--public-address <address>',
+      'IP address at which clients reach this host, for the DNS records of domains; may be repeated (default: none)',
+      (address: string, before: string[] = []) => [...before, address],
+    )
     .option('--node <name>', 'node name (default: the hostname)')
     .option(
       '--rejoin',
@@ -48,7 +54,7 @@ export const register: Register = (program) => {
 async function join(ctx: Context, host: string, options: JoinOptions): Promise<ExitCode> {
   const [
     { addressesOf, checkEtcd, checkHost, joinAddress },
-    { requestJoin },
+    { requestJoin, waitForApproval },
     { writeNodeFiles },
     { startNode },
     { checkOwnAddress, ownAddress },
@@ -72,6 +78,7 @@ async function join(ctx: Context, host: string, options: JoinOptions): Promise<E
   ]);
   const paths = hostPaths();
   const at = joinAddress(host);
+  const publicAddresses = (await import('../host/public-address.ts')).parsePublicAddresses(options.publicAddress);
   const report = (text: string): Promise<void> => ctx.stderr.write(`${text}\n`);
   const isNode = options.rejoin === true && existsSync(paths.nodeConfig);
   requireRoot();
@@ -90,10 +97,10 @@ async function join(ctx: Context, host: string, options: JoinOptions): Promise<E
   const advertise = options.advertise ?? former?.advertise ?? (await ownAddress(at));
   const addresses = addressesOf(lockedOut ?? { advertise, node });
   const { nodeId } = addresses;
-  const untilNextTry = waitForApproval(ctx, nodeId, report);
+  const untilNextTry = waitForApproval(ctx, nodeId, `run \`claudecluster nodes remove ${nodeId}\`, then join again`);
   const files = await requestJoin({ at, token, addresses, version, isWorker: isReadmission, etcd, untilNextTry });
   await report(`${nodeId} was admitted as a ${files.role}`);
-  writeNodeFiles(paths, lookUpUser(daemonUser), files, isReadmission);
+  writeNodeFiles(paths, lookUpUser(daemonUser), { ...files, publicAddresses }, isReadmission);
   // Restart, because a running daemon still uses the expired certificate.
   await startNode(ctx, 'restart', { config: paths.operatorConfig, nodeId, withinMs: startMs });
   const { clusterId } = files.trust;
@@ -103,23 +110,4 @@ async function join(ctx: Context, host: string, options: JoinOptions): Promise<E
     { clusterId, nodeId, role: files.role, address: addresses.node },
     `${nodeId} is a healthy ${files.role} of ${clusterId}.\n`,
   );
-}
-
-/** Poll interval while this host waits for approval, in ms. */
-const approvalPollMs = 2_000;
-
-function waitForApproval(ctx: Context, nodeId: string, report: (text: string) => Promise<void>): () => Promise<void> {
-  const signal = ctx.interrupts();
-  let reported = false;
-  return async () => {
-    if (!reported)
-      await report(
-        `waiting for an operator to run this before the token expires: claudecluster nodes approve ${nodeId}`,
-      );
-    reported = true;
-    await ctx.clock.sleep(approvalPollMs, signal);
-    if (!signal.aborted) return;
-    const next = `run \`claudecluster nodes remove ${nodeId}\`, then join again`;
-    throw new ClusterError('refused', `interrupted before ${nodeId} was approved`, { nodeId, next });
-  };
 }

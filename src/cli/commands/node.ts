@@ -12,6 +12,8 @@ import {
   commit,
   type NodeCommandHandler,
   type NodeCommandOptions,
+  promote,
+  publicAddress,
   readvertise,
   rehearse,
   renew,
@@ -37,6 +39,7 @@ export const register: Register = (program) => {
   };
   registerTrialStart(add);
   registerTrialEndAndMaintenance(add);
+  registerHostChanges(node, add);
 };
 
 /** These commands are written to the audit log, regardless of the caller. */
@@ -107,7 +110,7 @@ function registerTrialStart(add: (spec: NodeCommandSpec) => CliCommand): void {
     .option('--trial <duration>', 'roll back automatically if not committed within this time (default: 120s)')
     .option('--health-timeout <duration>', 'roll back automatically if not healthy within this time (default: 60s)')
     .option('--boots <count>', 'number of start attempts before the node rolls back (default: 3)')
-    .option('--accept-downtime', 'skip the quorum check, for clusters of one or two voters (default: refuse)');
+    .option('--accept-downtime', 'skip the quorum check, for a cluster of two voters (default: refuse)');
 }
 
 /** Registers the commands that end a trial, report the node's state or maintain it. */
@@ -150,6 +153,28 @@ function registerTrialEndAndMaintenance(add: (spec: NodeCommandSpec) => CliComma
     example: 'claudecluster node renew',
     work: renew,
   });
+}
+
+/** Registers the commands with which root changes the node's configuration. */
+function registerHostChanges(node: CliCommand, add: (spec: NodeCommandSpec) => CliCommand): void {
+  add({
+    name: 'promote',
+    description: "make this host's worker a voter; its services keep running (requires root)",
+    example: 'claudecluster node promote --token-file -',
+    work: promote,
+  })
+    .requiredOption('--token-file <file>', 'file with a token for voters, or - for standard input (required)')
+    .option('--timeout <duration>', 'stay a worker unless the node is a healthy voter within this time (default: 2m)');
+  withGlobals(node.command('public-address'))
+    .description('set the addresses at which clients reach this host, for the DNS records of domains (requires root)')
+    .argument('[ADDRESS...]', 'IP addresses; they replace the present ones')
+    .option('--clear', 'remove all addresses (default: set the given ones)')
+    .examples('claudecluster node public-address 192.0.2.10 2001:db8::10')
+    .runs(
+      (ctx: Context, addresses: string[], options: NodeCommandOptions) =>
+        runAndPrintResult(ctx, options, () => publicAddress(addresses, options)),
+      exitHelp,
+    );
   add({
     name: 'readvertise',
     description: "update certificates, configuration and membership after this host's address changed (requires root)",

@@ -17,7 +17,7 @@ import { addUpdateFlags, updateOptionsOf } from '../update-flags.ts';
 
 export const register: Register = (program) => {
   const command = withVia(withGlobals(program.command('update')))
-    .description('roll out a release to the cluster, one voter at a time, without losing quorum')
+    .description('roll out a release of claudecluster, one voter at a time; services keep running')
     .argument(
       '[DIST]',
       "a build directory, a tar archive of one, or the buildHash (8 digits or more) of a release on the leader (default: the leader's installed release)",

@@ -8,7 +8,7 @@ import { dirname, join } from 'node:path';
 import { stringify } from 'yaml';
 import { type IssuingKeys, type Trust, writeIssuingKeys, writeTrust } from '../../api/trust.ts';
 import { hostAndPort } from '../../base/address.ts';
-import { writeJsonAtomic } from '../../base/files.ts';
+import { writeJsonAtomic, writeTextAtomic } from '../../base/files.ts';
 import { nodePaths } from '../../base/paths.ts';
 import { readUserTextOrNull } from '../../base/user-text.ts';
 import { parseSettings } from '../../base/yaml-file.ts';
@@ -35,6 +35,8 @@ export interface NodeFiles {
   voters: string[];
   /** The voters' nodeIds. Undefined if the admitting voter did not send them. */
   voterIds: string[] | undefined;
+  /** The addresses at which clients reach the host. Default: none. */
+  publicAddresses?: string[];
   /** Set if the cluster accepts only signed releases. */
   trustedKeys?: Signed;
   /** Set only for a voter. */
@@ -81,9 +83,9 @@ export function writeVoterFiles(data: string, trust: Trust, voter: NonNullable<N
 
 function writePair(dir: string, ca: string, name: string, { certPem, keyPem }: KeyPair): void {
   mkdirSync(dir, { recursive: true, mode: 0o700 });
-  writeFileSync(join(dir, 'ca.pem'), ca, { mode: 0o644 });
-  writeFileSync(join(dir, `${name}.pem`), certPem, { mode: 0o644 });
-  writeFileSync(join(dir, `${name}.key`), keyPem, { mode: 0o600 });
+  writeTextAtomic(join(dir, 'ca.pem'), ca, undefined, 0o644);
+  writeTextAtomic(join(dir, `${name}.pem`), certPem, undefined, 0o644);
+  writeTextAtomic(join(dir, `${name}.key`), keyPem, undefined, 0o600);
 }
 
 /** For a hostname, listens on all addresses (IPv4 and IPv6 where available), because its address may change. */
@@ -104,32 +106,31 @@ export function certificateLifeSet(paths: HostPaths): number | undefined {
   return typeof certificates?.lifeMs === 'number' ? certificates.lifeMs : undefined;
 }
 
+function tlsIn({ own }: HostPaths, dir: string, name: string): object {
+  const at = (file: string): string => join(nodePaths(own).data, 'tls', dir, file);
+  return { ca: at('ca.pem'), cert: at(`${name}.pem`), key: at(`${name}.key`) };
+}
+
+/** The settings that a voter has beyond a worker's. @param others the client addresses of the other etcd members */
+export function voterSettings(paths: HostPaths, addresses: NodeAddresses, others: string[]): object {
+  const { etcdClient: client, etcdPeer: peer } = addresses;
+  const etcd = { client, peer, others, tls: tlsIn(paths, 'etcd', 'etcd'), peerTls: tlsIn(paths, 'peer', 'peer') };
+  return { join: listenAt(addresses.join), etcd };
+}
+
 function nodeConfigText(paths: HostPaths, files: NodeFiles): string {
-  const { role, addresses, voters, voterIds, voter } = files;
-  const { nodeId, node, join: admission, etcdClient, etcdPeer } = addresses;
-  const tlsIn = (dir: string, name: string): object => {
-    const at = (file: string): string => join(nodePaths(paths.own).data, 'tls', dir, file);
-    return { ca: at('ca.pem'), cert: at(`${name}.pem`), key: at(`${name}.key`) };
-  };
-  const common = {
+  const { role, addresses, voters, voterIds, voter, publicAddresses = [] } = files;
+  return stringify({
     ...defaultsOf(paths),
-    nodeId,
+    nodeId: addresses.nodeId,
     role,
     base: paths.base,
     own: paths.own,
-    listen: listenAt(node),
-    advertise: node,
-    tls: tlsIn('', 'node'),
+    listen: listenAt(addresses.node),
+    advertise: addresses.node,
+    ...(publicAddresses.length > 0 && { publicAddress: publicAddresses }),
+    tls: tlsIn(paths, '', 'node'),
     ...(files.trustedKeys !== undefined && { releases: { require: 'signed' } }),
-  };
-  const etcd = {
-    client: etcdClient,
-    peer: etcdPeer,
-    others: voter?.others ?? [],
-    tls: tlsIn('etcd', 'etcd'),
-    peerTls: tlsIn('peer', 'peer'),
-  };
-  return stringify(
-    voter === undefined ? { ...common, voters, voterIds } : { ...common, join: listenAt(admission), etcd },
-  );
+    ...(voter === undefined ? { voters, voterIds } : voterSettings(paths, addresses, voter.others)),
+  });
 }

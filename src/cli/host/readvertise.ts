@@ -1,37 +1,43 @@
 /**
  * Changes this node's address: gets certificates for it from a voter, writes the configuration, and restarts the
  * daemon. Each file is replaced atomically and the keys do not change, so the command can be repeated after a crash.
+ * The only voter issues its own certificates, so it also moves when its former address is gone and its etcd is down.
  */
 
-import { parse, parseDocument, stringify } from 'yaml';
+import { parse } from 'yaml';
 import { hostAndPort } from '../../base/address.ts';
-import { writeTextAtomic } from '../../base/files.ts';
-import { tryLock } from '../../base/lock.ts';
 import { nodePaths } from '../../base/paths.ts';
+import { shellWord } from '../../base/shell.ts';
 import { readUserText } from '../../base/user-text.ts';
-import type { Context } from '../../client/context.ts';
+import { type Context, withSession } from '../../client/context.ts';
 import {
   type ReadvertiseAnswer,
   type ReadvertiseRequest,
   readvertiseAnswerSchema,
 } from '../../cluster/members/node-requests.ts';
+import { issueNodeCertificates } from '../../daemon/certificates/issue.ts';
 import { readKeys, requestsFor, writeCertificates } from '../../daemon/certificates/own-files.ts';
-import { isInstalled, loadNodeConfig, type NodeConfig } from '../../daemon/config.ts';
+import { certificateLifeMs, type NodeConfig } from '../../daemon/config.ts';
 import { findNextEtcd } from '../../daemon/etcd/find.ts';
-import { ClusterError } from '../../errors.ts';
-import { asOwner, lookUpUser, type Owner } from '../../host/managers/systemd/as-owner.ts';
-import { daemonUnit, daemonUser, type HostPaths } from '../../host/managers/systemd/host-paths.ts';
+import { isOnlyMember } from '../../daemon/etcd/other-members.ts';
+import { ClusterError, type ErrorCode } from '../../errors.ts';
+import { asOwner, asOwnerAsync } from '../../host/managers/systemd/as-owner.ts';
+import { daemonUnit, type HostPaths } from '../../host/managers/systemd/host-paths.ts';
 import { systemctl } from '../../host/managers/systemd/systemctl.ts';
 import { readHolders } from '../../host/trial/holders-file.ts';
+import { readVersion } from '../../release/version.ts';
 import { askAsNode, type VoterRequest } from './ask-as-node.ts';
+import { changeNode, editNodeConfig, type HostNode, writeRootAddresses } from './change-node.ts';
 import { hostOf } from './host-check.ts';
 import { listenAt } from './node-files.ts';
 import { checkOwnAddress } from './own-address.ts';
-import { refuseOnTrial, requireRoot } from './preconditions.ts';
 import { waitUntilReady } from './wait-until-ready.ts';
 
 /** Allows time for the node to stop, start and catch up. */
 const startMs = 120_000;
+
+/** From this protocol on, the only voter corrects the address of its etcd member when it starts. */
+const onlyVoterProtocol = 4;
 
 export interface ReadvertiseOptions {
   paths: HostPaths;
@@ -45,43 +51,31 @@ export interface ReadvertiseOptions {
 export async function readvertise(ctx: Context, { paths, advertise, via }: ReadvertiseOptions): Promise<object> {
   const host = hostOf(advertise);
   await checkOwnAddress(advertise, (text) => ctx.stderr.write(`${text}\n`));
-  requireRoot("change the node's configuration", 'sudo claudecluster node readvertise ADDRESS');
-  // The daemon must be able to read its configuration, regardless of root's umask.
-  process.umask(0o022);
-  const config = loadNodeConfig(paths.nodeConfig);
-  if (!isInstalled(config))
-    throw new ClusterError('refused', `${paths.nodeConfig} does not belong to an installed host`);
-  const { nodeId, own } = config;
-  refuseOnTrial(config);
-  const owner = lookUpUser(daemonUser);
-  // While this lock is held, the daemon does not release this node's voter hold (cluster/self-maintenance.ts).
-  const lock = asOwner(owner, () => tryLock(nodePaths(own).commandLock, 'readvertise'));
-  if (!lock.held) {
-    const seen = lock.by === null ? 'the lock holder is unknown' : `${lock.by.what} (pid ${lock.by.pid})`;
-    throw new ClusterError('refused', `another command is changing ${nodeId}`, {
-      nodeId,
-      seen,
-      next: 'wait for it to finish',
-    });
-  }
-  try {
-    const address = withHost(config.advertise, host);
-    const answer = await askVoters(config, await requestFor(config, host, owner), votersToAsk(config, paths, via));
+  return changeNode(paths, 'readvertise', async (node) => {
+    const { config, owner } = node;
+    const { nodeId } = config;
+    const ask = await requestFor(node, host);
+    const { address } = ask;
+    const isAlone = via === undefined && ask.etcd && asOwner(owner, () => isOnlyMember(nodePaths(config.own).data));
+    const answer = isAlone ? await answerAlone(node, ask) : await askOtherVoters(node, ask, via);
     asOwner(owner, () => writeCertificates(config, answer.certificates));
-    writeConfigurations(paths, config, host, answer);
+    writeConfigurations(node, host, answer);
     await ctx.stderr.write(`${nodeId} has certificates for ${address}; restarting ${daemonUnit}\n`);
     await systemctl(['restart', '--no-block', daemonUnit]);
     await waitUntilReady(ctx, { config: paths.operatorConfig, nodeId, withinMs: startMs, address });
-    return { verb: 'readvertise', nodeId, address };
-  } finally {
-    asOwner(owner, () => lock.release());
-  }
+    return {
+      verb: 'readvertise',
+      nodeId,
+      address,
+      ...(isAlone && { workers: await redirectWorkers(ctx, paths, address) }),
+    };
+  });
 }
 
 /** The same port at another host. */
 const withHost = (address: string, host: string): string => `${host}:${hostAndPort(address).port}`;
 
-async function requestFor(config: NodeConfig, host: string, owner: Owner): Promise<ReadvertiseRequest> {
+async function requestFor({ config, owner }: HostNode, host: string): Promise<ReadvertiseRequest> {
   const { etcd, advertise } = config;
   const requests = await requestsFor(asOwner(owner, () => readKeys(config)));
   const request = { ask: 'readvertise', address: withHost(advertise, host), requests } as const;
@@ -109,43 +103,84 @@ function votersToAsk(
   return { addresses: [...new Set(addresses)].filter((one) => one !== advertise), nodes };
 }
 
-async function askVoters(
-  config: NodeConfig,
+function send(config: NodeConfig, ask: ReadvertiseRequest, targets: VoterTargets, ...alsoFinal: ErrorCode[]) {
+  const isFinal: ErrorCode[] = ['update-running', 'quorum-unsafe', 'not-found', ...alsoFinal];
+  return askAsNode(config, { ...targets, ask, read: (answer) => readvertiseAnswerSchema.parse(answer), isFinal });
+}
+
+async function askOtherVoters(
+  { config, paths }: HostNode,
   ask: ReadvertiseRequest,
-  targets: VoterTargets,
+  via: string | undefined,
 ): Promise<ReadvertiseAnswer> {
-  const { nodeId } = config;
-  const isFinal = ['update-running', 'quorum-unsafe', 'not-found'] as const;
-  const result = await askAsNode(config, {
-    ...targets,
-    ask,
-    read: (answer) => readvertiseAnswerSchema.parse(answer),
-    isFinal,
-  });
+  const result = await send(config, ask, votersToAsk(config, paths, via));
   if ('answer' in result) return result.answer;
   throw new ClusterError('unavailable', 'no other voter issued certificates for the new address', {
-    nodeId,
+    nodeId: config.nodeId,
     seen: result.silent.join('; ') || 'this host knows no other node',
     next: 'specify a voter that is reachable from this host: --via HOST:7420',
   });
 }
 
-/** Preserves the operator's settings and comments. The node's configuration is written last. */
-function writeConfigurations(paths: HostPaths, config: NodeConfig, host: string, answer: ReadvertiseAnswer): void {
-  const operator = parse(readUserText(paths.operatorConfig)) as object;
-  const addresses = [...new Set([withHost(config.advertise, host), ...answer.voters])];
-  const nodes = answer.voterIds && [config.nodeId, ...answer.voterIds];
-  writeTextAtomic(paths.operatorConfig, stringify({ ...operator, addresses, nodes }), undefined, 0o600);
-  const document = parseDocument(readUserText(paths.nodeConfig));
-  const change = (path: string[], as: (address: string) => string = (address) => address): void => {
-    const before = document.getIn(path);
-    if (typeof before === 'string') document.setIn(path, as(withHost(before, host)));
-  };
-  change(['listen'], listenAt);
-  change(['join'], listenAt);
-  change(['advertise']);
-  change(['etcd', 'client']);
-  change(['etcd', 'peer']);
-  if (document.hasIn(['etcd', 'others'])) document.setIn(['etcd', 'others'], answer.clients);
-  writeTextAtomic(paths.nodeConfig, document.toString(), undefined, 0o644);
+/**
+ * The only voter asks its own daemon, which refuses during an update and takes the voter hold. A daemon that does not
+ * respond leads nothing, so the command goes on without it. The certificates name both addresses, so that the node
+ * starts with either configuration after a power cut.
+ */
+async function answerAlone({ config, owner }: HostNode, ask: ReadvertiseRequest): Promise<ReadvertiseAnswer> {
+  const { nodeId, advertise, base, own } = config;
+  const { version, protocol } = await readVersion(nodePaths(base).dist);
+  if (protocol.max < onlyVoterProtocol) {
+    throw new ClusterError('refused', `the release of ${nodeId} cannot change the address of the only voter`, {
+      nodeId,
+      seen: version,
+      next: 'update it first: claudecluster update --installed --accept-downtime',
+    });
+  }
+  const result = await send(config, ask, { addresses: [advertise], nodes: [nodeId] }, 'refused');
+  const others = 'answer' in result ? result.answer : { voters: [], voterIds: [], clients: [] };
+  const wanted = { nodeId, addresses: [ask.address, advertise], requests: ask.requests };
+  const certificates = await asOwnerAsync(owner, () =>
+    issueNodeCertificates(nodePaths(own).data, { ...wanted, lifeMs: certificateLifeMs(config) }),
+  );
+  return { ...others, certificates };
+}
+
+/** Root's configuration has both addresses until the node's is written, so that root reaches it after a power cut. */
+function writeConfigurations({ paths, config }: HostNode, host: string, answer: ReadvertiseAnswer): void {
+  const own = { nodeId: config.nodeId, address: withHost(config.advertise, host) };
+  writeRootAddresses(paths, own, { ...answer, voters: [config.advertise, ...answer.voters] });
+  editNodeConfig(paths, (document) => {
+    const change = (path: string[], as: (address: string) => string = (address) => address): void => {
+      const before = document.getIn(path);
+      if (typeof before === 'string') document.setIn(path, as(withHost(before, host)));
+    };
+    change(['listen'], listenAt);
+    change(['join'], listenAt);
+    change(['advertise']);
+    change(['etcd', 'client']);
+    change(['etcd', 'peer']);
+    if (document.hasIn(['etcd', 'others'])) document.setIn(['etcd', 'others'], answer.clients);
+    if (document.has('voters') && answer.voters.length > 0) document.set('voters', answer.voters);
+  });
+  writeRootAddresses(paths, own, answer);
+}
+
+/** Workers know only the former address of their only voter. Prints and returns the command for each of them. */
+async function redirectWorkers(
+  ctx: Context,
+  paths: HostPaths,
+  via: string,
+): Promise<{ nodeId: string; command: string }[]> {
+  const { nodes } = await withSession(ctx, { config: paths.operatorConfig }, ({ control }) => control.status());
+  const workers = nodes
+    .filter(({ role, status }) => role === 'worker' && status !== 'pending_approval')
+    .map(({ nodeId, address }) => ({
+      nodeId,
+      command: `claudecluster node readvertise ${shellWord(hostAndPort(address).host)} --via ${shellWord(via)}`,
+    }));
+  const lines = workers.map(({ nodeId, command }) => `  on ${nodeId}: ${command}\n`);
+  const headline = 'The workers keep running their services, but they need the new address. Run this as root:\n';
+  if (lines.length > 0) await ctx.stderr.write(headline + lines.join(''));
+  return workers;
 }

@@ -8,6 +8,7 @@ import { checkNodeIdentity } from '../../api/tls.ts';
 import { checkTrust, type IssuingKeys, type Trust, trustSchema } from '../../api/trust.ts';
 import { hostAndPort } from '../../base/address.ts';
 import { unseal } from '../../base/sealed.ts';
+import type { Context } from '../../client/context.ts';
 import { type JoinAnswer, joinAnswerSchema, joinPendingSchema } from '../../cluster/members/node-requests.ts';
 import { parseToken } from '../../cluster/members/tokens.ts';
 import { asClusterError, ClusterError, type ErrorCode, errorCodes } from '../../errors.ts';
@@ -96,9 +97,29 @@ export async function fetchTrust(at: string, token: string): Promise<Trust> {
   return trust;
 }
 
+/** Poll interval while this host waits for approval, in ms. */
+const approvalPollMs = 2_000;
+
+/** Returns the pause between requests that await approval. @param next what to do after an interrupt */
+export function waitForApproval(ctx: Context, nodeId: string, next: string): () => Promise<void> {
+  const signal = ctx.interrupts();
+  let reported = false;
+  return async () => {
+    if (!reported)
+      await ctx.stderr.write(
+        `waiting for an operator to run this before the token expires: claudecluster nodes approve ${nodeId}\n`,
+      );
+    reported = true;
+    await ctx.clock.sleep(approvalPollMs, signal);
+    if (signal.aborted)
+      throw new ClusterError('refused', `interrupted before ${nodeId} was approved`, { nodeId, next });
+  };
+}
+
 type Keys = Record<'node' | 'etcd' | 'peer', { keyPem: string }>;
 
-function voterPart(answer: JoinAnswer, { clusterId }: Trust, keys: Keys): NonNullable<NodeFiles['voter']> {
+/** Returns the files of a voter from the response. Throws ClusterError 'internal' if it lacks one. */
+export function voterPart(answer: JoinAnswer, { clusterId }: Trust, keys: Keys): NonNullable<NodeFiles['voter']> {
   const { certificates, group, issuing } = answer;
   if (!certificates.etcd || !certificates.peer || !group || !issuing) {
     throw new ClusterError('internal', 'the join response lacks data that a voter needs');

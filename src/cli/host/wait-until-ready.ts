@@ -7,6 +7,7 @@ import type { NodeStatusView } from '../../cluster/control/status.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
 import { daemonUnit } from '../../host/managers/systemd/host-paths.ts';
 import { systemctl } from '../../host/managers/systemd/systemctl.ts';
+import type { NodeRole } from '../../ports/membership.ts';
 
 const pollMs = 500;
 /** A node that was registered counts as removed after it is missing from this many consecutive polls. */
@@ -19,6 +20,8 @@ export interface ReadyWait {
   withinMs: number;
   /** The host:port that the node must be registered with. Default: any. */
   address?: string;
+  /** The role that the node must be registered with. Default: any. */
+  role?: NodeRole;
 }
 
 /** Enables the daemon's unit, starts or restarts it, and waits for the node. Throws like `waitUntilReady`. */
@@ -31,7 +34,8 @@ export async function startNode(ctx: Context, verb: 'start' | 'restart', wait: R
 }
 
 /** Throws ClusterError 'unavailable' with the last reason for waiting. The node keeps trying in the background. */
-export async function waitUntilReady(ctx: Context, { config, nodeId, withinMs, address }: ReadyWait): Promise<void> {
+export async function waitUntilReady(ctx: Context, wait: ReadyWait): Promise<void> {
+  const { config, nodeId, withinMs } = wait;
   const until = ctx.clock.nowMs() + withinMs;
   const signal = ctx.interrupts();
   let printed = '';
@@ -39,7 +43,7 @@ export async function waitUntilReady(ctx: Context, { config, nodeId, withinMs, a
   let missedPolls = 0;
   return withSession(ctx, { config }, async (session) => {
     for (;;) {
-      const { missing, isKnown } = await pollNode(session, nodeId, address);
+      const { missing, isKnown } = await pollNode(session, wait);
       if (missing === '') return;
       wasKnown ||= isKnown === true;
       missedPolls = isKnown === false ? missedPolls + 1 : 0;
@@ -70,24 +74,21 @@ function removedError(nodeId: string): ClusterError {
 }
 
 /** `missing` is '' if the node is ready. `isKnown` says whether it is registered, and is null if no node responds. */
-async function pollNode(
-  session: Session,
-  nodeId: string,
-  address: string | undefined,
-): Promise<{ missing: string; isKnown: boolean | null }> {
+async function pollNode(session: Session, wait: ReadyWait): Promise<{ missing: string; isKnown: boolean | null }> {
   try {
     const status = await session.control.status();
-    const node = status.nodes.find((one) => one.nodeId === nodeId);
+    const node = status.nodes.find((one) => one.nodeId === wait.nodeId);
     if (node === undefined) return { missing: 'not registered yet', isKnown: false };
-    return { missing: whatIsMissing(node, status.cluster.leader, address), isKnown: true };
+    return { missing: whatIsMissing(node, status.cluster.leader, wait), isKnown: true };
   } catch (thrown) {
     return { missing: asClusterError(thrown).message, isKnown: null };
   }
 }
 
-function whatIsMissing(node: NodeStatusView, leader: string | null, address: string | undefined): string {
+function whatIsMissing(node: NodeStatusView, leader: string | null, { address, role }: ReadyWait): string {
   if (node.status === 'offline') return 'starting';
   if (address !== undefined && node.address !== address) return `still registered at ${node.address}`;
+  if (role !== undefined && node.role !== role) return `still registered as a ${node.role}`;
   if (!node.healthy) return node.reasons[0] ?? 'not healthy yet';
   if (leader === null) return 'the cluster has no leader yet';
   return node.status === 'active' ? '' : `status is ${node.status}`;

@@ -41,15 +41,30 @@ function fitting(nodes: NodeStatusView[], maxLines: number): NodeStatusView[] {
   return byNeed.slice(0, Math.max(1, past));
 }
 
+/** "2 of 3 voters healthy, 2 needed". A single voter has no quorum to count. */
+export function votersText(group: { voters: number; healthyVoters: number; quorum: number }): string {
+  const { voters, healthyVoters, quorum } = group;
+  if (voters === 1) return `single voter, ${healthyVoters === 1 ? 'healthy' : 'not healthy'}`;
+  return `${healthyVoters} of ${voters} voters healthy, ${quorum} needed`;
+}
+
 /** Quorum, leader and Raft leader in one line. The live view shows it too. */
 export function clusterLine({ cluster }: ClusterStatus): Line {
   const enough = cluster.healthyVoters >= cluster.quorum;
   const all = cluster.healthyVoters === cluster.voters;
+  const leader = cluster.leader ? span(cluster.leader, 'bold') : span('none', 'bad');
+  if (cluster.voters === 1)
+    return [
+      span(votersText(cluster), all ? 'good' : 'bad'),
+      span('   leader '),
+      leader,
+      span(` (epoch ${cluster.epoch})`),
+    ];
   return [
     span('quorum '),
     span(`${cluster.healthyVoters} of ${cluster.voters} voters healthy`, all ? 'good' : enough ? 'warn' : 'bad'),
     span(`, ${cluster.quorum} needed   leader `),
-    cluster.leader ? span(cluster.leader, 'bold') : span('none', 'bad'),
+    leader,
     span(` (epoch ${cluster.epoch})   raft leader `),
     cluster.raftLeader ? span(cluster.raftLeader, 'bold') : span('none', 'bad'),
     span(` (term ${cluster.term})`),

@@ -1,6 +1,7 @@
 /** Renders an update plan: the order of the nodes, and every refusal. */
 import type { Refusal, UpdatePlan } from '../../cluster/update/request.ts';
 import { formatBytes, formatDuration } from '../duration.ts';
+import { votersText } from './status.ts';
 import { type Line, line, releaseText, short, span, table } from './text.ts';
 
 export function planLines(plan: UpdatePlan, { showHash = true } = {}): Line[] {
@@ -12,7 +13,7 @@ export function planLines(plan: UpdatePlan, { showHash = true } = {}): Line[] {
       span(target.gitCommit ? ` (commit ${target.gitCommit}, built ${target.builtAt})` : ''),
     ],
     line(
-      `${plan.healthyVoters} of ${plan.voters} voters healthy, ${plan.quorum} needed · ` +
+      `${votersText(plan)} · ` +
         `estimated ${formatDuration(plan.bestMs)} to ${formatDuration(plan.worstMs)} · ` +
         `at most ${formatBytes(plan.bytesAtMost)} to each node`,
     ),

@@ -115,6 +115,7 @@ function viewOf(info: NodeInfo, nowMs: number): NodeStatusView {
     incarnation,
     lastSeenMsAgo,
     ...(via === undefined ? {} : { via }),
+    ...(info.publicAddresses && { publicAddresses: info.publicAddresses }),
     ...(host === undefined ? {} : { host }),
     ...expiryOf(info, nowMs),
     ...(clockAheadMs === undefined ? {} : { clockAheadMs }),

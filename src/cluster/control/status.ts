@@ -12,6 +12,8 @@ export interface NodeStatusView {
   role: NodeRole;
   status: NodeStatus;
   address: string;
+  /** The addresses at which clients reach its host. Absent without any. */
+  publicAddresses?: string[];
   release: ReleaseRef | null;
   trial: TrialView | null;
   incarnation: string;

@@ -1,6 +1,7 @@
 /**
- * The requests that a host sends to a voter about its own node, and their responses: join, change address, renew the
- * certificate, and leave. A token authenticates the first; the node's certificate authenticates the others.
+ * The requests that a host sends to a voter about its own node, and their responses: join, become a voter, change
+ * address, renew the certificate, and leave. A token authenticates the first, and the node's certificate the others. A
+ * promotion needs both.
  */
 import { z } from 'zod';
 import { addressPattern, nodeIdPattern } from '../../base/address.ts';
@@ -48,6 +49,18 @@ export const joinAnswerSchema = z.looseObject({
   trustedKeys: z.unknown().optional(),
 });
 export type JoinAnswer = z.infer<typeof joinAnswerSchema>;
+
+/** The response is that of a join, with the cluster's CAs in `trust`. */
+export const promoteRequestSchema = joinRequestSchema
+  .pick({ id: true, secret: true, etcd: true, requests: true })
+  .extend({ ask: z.literal('promote') });
+export type PromoteRequest = z.infer<typeof promoteRequestSchema>;
+
+export const cancelPromotionRequestSchema = z.looseObject({ ask: z.literal('cancel-promotion') });
+
+/** `role` is 'voter' if the node has its vote already. */
+export const cancelPromotionAnswerSchema = z.looseObject({ role: z.enum(['voter', 'worker']) });
+export type CancelPromotionAnswer = z.infer<typeof cancelPromotionAnswerSchema>;
 
 export const readvertiseRequestSchema = z.looseObject({
   ask: z.literal('readvertise'),

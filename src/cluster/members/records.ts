@@ -24,7 +24,12 @@ const status = z
 
 /** Clients print these words, so they are short and plain. */
 const word = z.string().regex(/^[\w.]{1,20}$/);
-export const platformSchema = z.object({ arch: word, node: word.exactOptional(), python: word.exactOptional() });
+export const platformSchema = z.object({
+  arch: word,
+  node: word.exactOptional(),
+  python: word.exactOptional(),
+  libc: word.exactOptional(),
+});
 
 const listenAddress = z.string().regex(/^[\w.:[\]-]{0,255}:\d{1,5}$/);
 export const publicAddressSchema = z
@@ -107,6 +112,8 @@ export const memberRecordSchema = z.looseObject({
   contract: z.int().optional(),
   /** Copied too, because the sites of other hosts must not change when this node goes offline. */
   ingress: ingressSchema.optional().catch(undefined),
+  /** As a worker, it asked to become a voter with the token of this ID. `approved` is an operator's consent to that. */
+  promotion: z.object({ token: z.string(), approved: z.boolean() }).optional().catch(undefined),
 });
 export type MemberRecord = z.infer<typeof memberRecordSchema>;
 

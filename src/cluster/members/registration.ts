@@ -32,7 +32,7 @@ export async function registerMember(store: Store, member: MemberRecord): Promis
 export async function changeMember(
   store: Store,
   nodeId: string,
-  to: { address: string; peer?: string | undefined } | Pick<MemberRecord, 'contract' | 'ingress'>,
+  to: Partial<MemberRecord> & { peer?: string | undefined },
 ): Promise<boolean> {
   const key = keys.member(nodeId);
   for (;;) {
@@ -44,16 +44,21 @@ export async function changeMember(
   }
 }
 
-/** Records an operator's approval. Returns false if the node is unknown. Throws ClusterError. */
+/**
+ * Records an operator's approval of the node, or of the promotion that it has asked for. Returns false if the node is
+ * unknown. Throws ClusterError.
+ */
 export async function approveMember(store: Store, nodeId: string): Promise<boolean> {
   const key = keys.member(nodeId);
   for (;;) {
     const kv = await store.get(key);
     const known = parseOrNull(kv?.value, memberRecordSchema);
     if (kv === null || known === null) return false;
-    if (known.approved) return true;
+    const { approved, promotion } = known;
+    if (approved && promotion?.approved !== false) return true;
+    const approval = { approved: true, ...(promotion && { promotion: { ...promotion, approved: true } }) };
     // Use the raw record, to preserve values that only the node's own build understands (P11).
-    const value = JSON.stringify({ ...(JSON.parse(kv.value) as MemberRecord), approved: true });
+    const value = JSON.stringify({ ...(JSON.parse(kv.value) as MemberRecord), ...approval });
     if (await store.txn([{ key, modRevision: kv.modRevision }], [{ put: key, value }])) return true;
   }
 }

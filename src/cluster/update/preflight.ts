@@ -5,7 +5,7 @@ import { ClusterError } from '../../errors.ts';
 import type { VersionInfo } from '../../ports/release-info.ts';
 import { newRollout, newTask } from '../../rollout/record.ts';
 import { updateProtocol } from './features.ts';
-import { type NodeObservation, quorumWithout } from './observation.ts';
+import { type NodeObservation, type Observation, quorumWithout } from './observation.ts';
 import type { UpdateOptions } from './options.ts';
 import type { NodeTask, UpdateRecord } from './record.ts';
 import {
@@ -76,6 +76,7 @@ export function preflight(input: PreflightInput): UpdatePlan {
     refusals: [],
     notes: [
       ...(input.notes ?? []),
+      ...noteStoreGap(observation, toDo),
       ...noteCertificates(observation.nodes),
       ...noteClocks(observation.nodes),
       ...noteEtcdVersions(observation),
@@ -117,6 +118,15 @@ export function preflight(input: PreflightInput): UpdatePlan {
     );
   }
   return plan;
+}
+
+/** Says what the restart of a voter costs in a cluster that has no quorum without it. */
+function noteStoreGap(observation: Observation, toDo: UpdatePlan['order']): string[] {
+  const { voters } = quorumWithout(observation, null);
+  const restarts = toDo.some(({ nodeId }) => observation.peers.some((peer) => peer.nodeId === nodeId));
+  if (!restarts || voters > 2) return [];
+  const who = voters === 1 ? observation.self : 'a voter';
+  return [`Services keep running and serving. Commands and schedules wait for a few seconds while ${who} restarts`];
 }
 
 /**
@@ -179,7 +189,7 @@ export interface UpdateStart {
 
 /** Creates the initial record from a plan. Its id sorts by time. */
 export function newRecord(
-  plan: Pick<UpdatePlan, 'order' | 'target' | 'protocol' | 'planHash'>,
+  plan: Pick<UpdatePlan, 'order' | 'target' | 'protocol' | 'planHash'> & { voters?: number },
   options: UpdateOptions,
   beginning: UpdateStart,
 ): UpdateRecord {
@@ -192,7 +202,8 @@ export function newRecord(
   });
   return {
     ...newRollout({ ...start, id, startedBy, target, planHash, ...(protocol !== undefined && { protocol }) }),
-    options,
+    // The gates, and a former release that continues a revert, let the only voter stop only with this option.
+    options: plan.voters === 1 ? { ...options, acceptDowntime: true } : options,
     tasks: order.filter((one) => one.left === '').map(taskOf),
     partial: order.some((one) => one.left !== '' && one.left !== leftOffline),
     reservation: null,

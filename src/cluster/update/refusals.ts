@@ -99,11 +99,12 @@ export function refuseQuorum(input: PreflightInput, toDo: UpdatePlan['order']): 
   const unsafe = votersToUpdate
     .map((one) => ({ nodeId: one.nodeId, view: quorumWithout(observation, one.nodeId) }))
     .find((one) => !one.view.safe);
-  if (unsafe !== undefined && !(options.acceptDowntime && unsafe.view.voters < 3)) {
+  // The only voter has no quorum to keep, and services do not need it.
+  if (unsafe !== undefined && unsafe.view.voters > 1 && !(options.acceptDowntime && unsafe.view.voters < 3)) {
     const { voters, quorum } = unsafe.view;
     const next =
       voters < 3
-        ? 'a cluster of one or two voters loses its quorum when a voter restarts: add voters, or use --accept-downtime'
+        ? 'a cluster of two voters loses its quorum when one restarts: add a third, or use --accept-downtime. Services keep running'
         : 'bring the missing voters back first: `claudecluster status`';
     // Stopping a voter must leave a quorum (P1).
     found.push(
@@ -381,7 +382,7 @@ export function refusePackages(nodes: Pick<NodeObservation, 'nodeId' | 'host'>[]
     }
     const guard = host.guard === host.package ? '' : ` (still using the guard of ${host.guard})`;
     const seen = `package ${host.package}${guard}: contract ${host.contract}`;
-    const next = `apt install the claudecluster package of ${version} on ${nodeId} (this restarts nothing), then update`;
+    const next = `run \`claudecluster setup\` from a client of ${version}; or apt install the claudecluster package of ${version} on ${nodeId}, then update`;
     return [refusal('package', nodeId, seen, `contract ${needed}, which ${version} needs`, next)];
   });
 }

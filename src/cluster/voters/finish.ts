@@ -1,16 +1,20 @@
 /**
  * The leader finishes a voter change that was interrupted by a crash. It completes a removal, or cancels it if the
- * other voters would have no quorum. It also removes a learner that belongs to no node, even when no change is in
+ * other voters would have no quorum. It also removes a learner that belongs to no voter, even when no change is in
  * progress, because such a learner blocks every update and every join.
  */
+import { parseOrNull } from '../../base/parse-as.ts';
 import { keys } from '../../base/store-keys.ts';
 import { asClusterError } from '../../errors.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Logger } from '../../ports/logger.ts';
 import type { Raft, RaftMember } from '../../ports/raft.ts';
 import { hasNeverStarted, peerAddressOf, peerOfRecord } from '../members/peer-address.ts';
+import { memberRecordSchema } from '../members/records.ts';
 import { readVoterHold, releaseVoterHold, type VoterHold, voterChangeOf } from '../voter-hold.ts';
 import { changeVoters, type RemovalDeps, removeUnderHold, retryMemberChange } from './change.ts';
+import { stallTimeoutMs } from './learners.ts';
+import { returnToWorker } from './promotion.ts';
 
 export interface FinishDeps extends RemovalDeps {
   raft: Pick<Raft, 'isLeader' | 'getPeers' | 'moveRaftLeader'>;
@@ -84,14 +88,14 @@ async function checkOrphan(deps: FinishDeps, seen: Orphan | null): Promise<Orpha
   const { clock, logger } = deps;
   const found = await findOrphan(deps);
   if (found === undefined) return null;
-  const { memberId } = found;
+  const { memberId } = found.learner;
   const since = seen?.memberId === memberId ? seen : { memberId, sinceMs: clock.nowMs() };
-  if (clock.nowMs() - since.sinceMs < orphanMs) return since;
+  if (clock.nowMs() - since.sinceMs < (found.worker === undefined ? orphanMs : stallTimeoutMs)) return since;
   // A joining host has the voter hold until its record exists, so the second check, under the hold, decides.
   const outcome = await changeVoters(deps, memberId, 'voter-remove', () => removeOrphan(deps));
   logger.warn(
-    { memberId, peer: peerAddressOf(found), outcome },
-    'found a learner that never started and belongs to no node',
+    { memberId, peer: peerAddressOf(found.learner), worker: found.worker, outcome },
+    'found a learner that belongs to no voter',
   );
   return null;
 }
@@ -111,18 +115,25 @@ async function finishChange(deps: FinishDeps, { nodeId, kind }: VoterHold): Prom
   return kind === 'voter-join' ? removeOrphan(deps) : 'promotion will be checked again';
 }
 
-/** Removes a learner that belongs to no node. Its host got no response, and starts over when it retries. */
+/** Removes a learner that belongs to no voter. Its host got no response, and starts over when it retries. */
 async function removeOrphan(deps: FinishDeps): Promise<string> {
   const orphan = await findOrphan(deps);
   if (orphan === undefined) return 'admitted';
-  await retryMemberChange(deps.clock, () => deps.admin.removeMember(orphan.memberId));
+  const { learner, worker } = orphan;
+  if (worker !== undefined) await returnToWorker(deps, worker, learner);
+  else await retryMemberChange(deps.clock, () => deps.admin.removeMember(learner.memberId));
   return 'learner removed';
 }
 
-/** A learner that never started, and that no node's record names. */
-async function findOrphan({ store, admin }: FinishDeps): Promise<RaftMember | undefined> {
-  const learner = (await admin.members()).find((one) => one.kind === 'learner' && hasNeverStarted(one));
+/** A learner that never started and that no node's record names, or that of a worker that did not start as a voter. */
+async function findOrphan({ store, admin }: FinishDeps): Promise<{ learner: RaftMember; worker?: string } | undefined> {
+  const learner = (await admin.members()).find((one) => one.kind === 'learner');
   if (learner === undefined) return undefined;
-  const known = (await store.list(keys.members)).map(({ value }) => peerOfRecord(value));
-  return known.includes(peerAddressOf(learner)) ? undefined : learner;
+  const owners = (await store.list(keys.members))
+    .filter(({ value }) => peerOfRecord(value) === peerAddressOf(learner))
+    .map(({ value }) => parseOrNull(value, memberRecordSchema));
+  if (owners.some((one) => one?.role !== 'worker')) return undefined;
+  const worker = owners[0]?.nodeId;
+  if (worker !== undefined) return { learner, worker };
+  return hasNeverStarted(learner) ? { learner } : undefined;
 }

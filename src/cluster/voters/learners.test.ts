@@ -11,6 +11,7 @@ import { watchLearners } from './learners.ts';
 async function learn(
   behind: (poll: number) => number | null,
   learner = 'n2',
+  record: object = {},
 ): Promise<{ done: string[]; seconds: number; known: boolean }> {
   const clock = jumpingClock();
   const stop = new AbortController();
@@ -39,7 +40,9 @@ async function learn(
     promote: end('promoted'),
     removeMember: end('removed'),
   } as unknown as RaftAdmin;
-  const { store, held } = memoryStore({ [keys.member('n2')]: JSON.stringify({ nodeId: 'n2', peer: 'n2:2' }) });
+  const { store, held } = memoryStore({
+    [keys.member('n2')]: JSON.stringify({ nodeId: 'n2', peer: 'n2:2', ...record }),
+  });
   const logger = { info: () => undefined, error: () => undefined, debug: () => undefined } as unknown as Logger;
   const beganMs = clock.nowMs();
   const nodes = [{ role: 'voter', status: 'offline' }] as NodeInfo[];
@@ -69,6 +72,13 @@ describe('a learner', () => {
     expect({ done, known }).toEqual({ done: ['removed'], known: false });
     expect(seconds).toBeGreaterThanOrEqual(300);
     expect(seconds).toBeLessThan(330);
+  });
+
+  it('of a former worker is removed without its node', async () => {
+    const promotion = { token: 't', approved: true };
+    const record = { address: 'n2:7420', role: 'voter', approved: true, protocol: { min: 1, max: 4 }, promotion };
+    const { done, known } = await learn(() => null, 'n2', record);
+    expect({ done, known }).toEqual({ done: ['removed'], known: true });
   });
 
   it('that never started is removed with the node that has its address', async () => {

@@ -11,6 +11,7 @@ import type { Store } from '../../ports/store.ts';
 import type { LiveMembership } from '../members/membership.ts';
 import { peerAddressOf, peerOfRecord } from '../members/peer-address.ts';
 import { changeVoters, removeUnderHold } from './change.ts';
+import { readMember, returnToWorker } from './promotion.ts';
 
 export interface LearnerWatchDeps {
   admin: RaftAdmin;
@@ -31,7 +32,7 @@ const pollMs = 5_000;
 /** The largest lag that allows a promotion, in Raft entries. */
 const maxLagEntries = 1_000;
 /** How long a learner may make no progress, ms. */
-const stallTimeoutMs = 300_000;
+export const stallTimeoutMs = 300_000;
 
 interface Progress {
   memberId: string;
@@ -94,10 +95,12 @@ async function removeLearner(deps: LearnerWatchDeps, { memberId, name, peerUrls 
   const { admin, store, logger } = deps;
   const nodeId = name || (await nodeAt(store, peerAddressOf({ peerUrls })));
   if (nodeId === undefined) return;
-  await changeVoters(deps, nodeId, 'voter-remove', async () => {
+  // A worker loses only its learner. An interrupted removal would be completed for the whole node.
+  const wasWorker = (await readMember(store, nodeId))?.promotion !== undefined;
+  await changeVoters(deps, nodeId, wasWorker ? 'voter-join' : 'voter-remove', async () => {
     const now = (await admin.members()).find((one) => one.memberId === memberId);
     if (now?.kind === 'voter') return; // It was promoted meanwhile.
-    await removeUnderHold(deps, nodeId);
+    await (wasWorker ? returnToWorker(deps, nodeId, now) : removeUnderHold(deps, nodeId));
     logger.error({ member: nodeId }, 'learner did not catch up and was removed; it can join again');
   });
 }

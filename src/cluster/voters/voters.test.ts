@@ -8,6 +8,7 @@ import { memoryStore } from '../testing/memory-store.ts';
 import { acquireVoterHold, type HoldPurpose } from '../voter-hold.ts';
 import { changeVoters, joinAsLearner, removeVoter } from './change.ts';
 import { finishVoterChanges } from './finish.ts';
+import { cancelPromotion } from './promotion.ts';
 
 const member = (name: string, kind: RaftMember['kind'] = 'voter'): RaftMember => ({
   memberId: `id-${name}`,
@@ -195,6 +196,56 @@ describe('a voter that never started', () => {
     for (const one of await deps.admin.members()) if (one.kind === 'learner') one.name = 'n4';
     await finishFor(300_000);
     expect(done).toEqual([]);
+  });
+});
+
+describe("a worker's promotion", () => {
+  const protocol = { min: 1, max: 4 };
+  /** The worker n4 has a learner. With the role 'voter', it has started as one. */
+  function promoting(role = 'worker') {
+    const one = group({ learner: true });
+    const promotion = { token: 't', approved: true };
+    const record = { nodeId: 'n4', address: 'n4:7420', role, approved: true, protocol, peer: 'n4:2', promotion };
+    Object.assign(one.held, { [keys.member('n4')]: JSON.stringify(record), [keys.hostKey('n4')]: '{}' });
+    const expectWorker = (): void => {
+      const worker = { nodeId: 'n4', address: 'n4:7420', role: 'worker', approved: true, protocol };
+      expect(JSON.parse(one.held[keys.member('n4')] ?? '')).toEqual(worker);
+      expect([one.done, one.held[keys.hostKey('n4')], one.held[keys.voterHold]]).toEqual([
+        ['removed id-n4'],
+        '{}',
+        undefined,
+      ]);
+    };
+    return { ...one, expectWorker };
+  }
+
+  it.each(['worker', 'voter'])('that is cancelled while the node runs as a %s leaves a worker', async (role) => {
+    const { deps, expectWorker } = promoting(role);
+    expect([await cancelPromotion(deps, 'n4'), await cancelPromotion(deps, 'n4')]).toEqual(['worker', 'worker']);
+    expectWorker();
+  });
+
+  it('cannot be cancelled if the learner gets its vote meanwhile (P1)', async () => {
+    const { deps, done } = promoting('voter');
+    const lists = [await deps.admin.members(), [member('n1'), member('n4')]];
+    deps.admin.members = async () => lists.shift() ?? [];
+    expect([await cancelPromotion(deps, 'n4'), done]).toEqual(['voter', []]);
+  });
+
+  it('is not cancelled while the leader promotes the learner', async () => {
+    const { deps, done, hold } = promoting('voter');
+    await hold('n4', 'voter-promote');
+    await expect(cancelPromotion(deps, 'n4')).rejects.toMatchObject({ code: 'quorum-unsafe' });
+    expect(done).toEqual([]);
+  });
+
+  it.each(['', 'n4'])('whose node stays a worker loses its learner %j after five minutes', async (name) => {
+    const { deps, done, finishFor, expectWorker } = promoting();
+    Object.assign((await deps.admin.members())[3] ?? {}, { name });
+    await finishFor(280_000);
+    expect(done).toEqual([]);
+    await finishFor(330_000);
+    expectWorker();
   });
 });
 

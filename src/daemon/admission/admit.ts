@@ -64,12 +64,11 @@ export async function admit(deps: AdmitDeps, request: JoinRequest, peer: string)
   const joins = { ...joining(peer), what: `${nodeId} at ${address}, ${role}, token ${request.id}` };
   await audit.write({ ...joins, outcome: 'begun' });
   const nodeCertificates = await issueJoinCertificates(deps, request, role);
-  const activeVoters = nodes.filter((one) => one.role === 'voter' && one.status === 'active');
-  const voters = { voters: activeVoters.map((one) => one.address), voterIds: activeVoters.map((one) => one.nodeId) };
+  const voters = activeVotersOf(nodes);
   const register = async (): Promise<void> => {
     await redeemToken(deps, request, nodeId);
     // The peer address tells the leader which node a learner belongs to if it never starts.
-    const more = etcd === null ? { needsVoter: true } : { peer: etcd.peer };
+    const more = etcd === null ? { needsVoter: true } : { peer: etcd.peer, promotion: undefined };
     // The host may have a new disk, on which its audit log starts again.
     await store.txn([], [{ remove: keys.audit(nodeId) }]);
     await registerMember(store, { nodeId, address, role, approved: true, protocol, release: null, ...more });
@@ -81,6 +80,11 @@ export async function admit(deps: AdmitDeps, request: JoinRequest, peer: string)
   audit.note({ ...joins, outcome: 'done' });
   logger.info({ joins: nodeId, role, address }, 'node admitted');
   return answer;
+}
+
+export function activeVotersOf(nodes: NodeInfo[]): Pick<JoinAnswer, 'voters' | 'voterIds'> {
+  const active = nodes.filter((one) => one.role === 'voter' && one.status === 'active');
+  return { voters: active.map((one) => one.address), voterIds: active.map((one) => one.nodeId) };
 }
 
 /** A host that joins has no certificate yet. */
@@ -105,8 +109,8 @@ const nameTaken = (nodeId: string, address: string): ClusterError =>
     next: 'join under another name: --node NAME',
   });
 
-async function issueJoinCertificates(
-  { data, store, clock, certificateLifeMs: lifeMs }: AdmitDeps,
+export async function issueJoinCertificates(
+  { data, store, clock, certificateLifeMs: lifeMs }: MembersDeps,
   { nodeId, address, etcd, requests }: JoinRequest,
   role: JoinAnswer['role'],
 ): Promise<Pick<JoinAnswer, 'role' | 'certificates' | 'issuing'>> {
@@ -137,7 +141,10 @@ async function issueJoinCertificates(
  * Checks the etcd of a new voter, and refuses one that could not start in this Raft group. Its learner would never
  * catch up, and would block updates meanwhile.
  */
-async function etcdOf({ admin }: AdmitDeps, { nodeId, etcd }: JoinRequest): Promise<NonNullable<JoinRequest['etcd']>> {
+export async function etcdOf(
+  { admin }: MembersDeps,
+  { nodeId, etcd }: JoinRequest,
+): Promise<NonNullable<JoinRequest['etcd']>> {
   if (etcd === undefined) {
     throw new ClusterError('usage', 'a voter must provide its etcd addresses', {
       next: 'join with the same package as this cluster; a worker needs a token for workers',
@@ -158,8 +165,8 @@ async function etcdOf({ admin }: AdmitDeps, { nodeId, etcd }: JoinRequest): Prom
   });
 }
 
-async function admitVoter(
-  deps: AdmitDeps,
+export async function admitVoter(
+  deps: MembersDeps,
   { nodeId, peer }: { nodeId: string; peer: string },
   register: () => Promise<void>,
 ): Promise<JoinAnswer['group']> {

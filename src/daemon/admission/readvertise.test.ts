@@ -8,7 +8,7 @@ import { memoryStore } from '../../cluster/testing/memory-store.ts';
 import type { NodeInfo, NodeRole } from '../../ports/membership.ts';
 import type { RaftMember, RaftPeer } from '../../ports/raft.ts';
 import type { ChangeMembersDeps } from './change-members.ts';
-import { readvertise } from './readvertise.ts';
+import { moveOnlyMember, readvertise } from './readvertise.ts';
 
 const data = tempDir('readvertise');
 let csr = '';
@@ -25,8 +25,14 @@ const node = (nodeId: string, role: NodeRole) => ({ nodeId, role, address: `${no
 /**
  * n1 to n3 are voters, and w1 is a worker. Nodes in `ill` do not respond. `done` lists the changes to the Raft group.
  */
-function cluster({ ill = [] as string[], learner = '', update = false, worker = 'w1' } = {}) {
-  const members = ['n1', 'n2', 'n3'].map(
+function cluster({
+  ill = [] as string[],
+  learner = '',
+  update = false,
+  worker = 'w1',
+  voters = ['n1', 'n2', 'n3'],
+} = {}) {
+  const members = voters.map(
     (name): RaftMember => ({
       memberId: `id-${name}`,
       name,
@@ -60,7 +66,7 @@ function cluster({ ill = [] as string[], learner = '', update = false, worker = 
     clock: { wallIso: () => 'now' },
     logger: { info: () => undefined },
     membership: {
-      getAllNodes: async () => ['n1', 'n2', 'n3', 'w1'].map((one) => node(one, one === worker ? 'worker' : 'voter')),
+      getAllNodes: async () => [...voters, 'w1'].map((one) => node(one, one === worker ? 'worker' : 'voter')),
     },
     raft: { getPeers: async () => peers, moveRaftLeader: async (to: string) => void done.push(`leader to ${to}`) },
     admin: {
@@ -76,7 +82,7 @@ function cluster({ ill = [] as string[], learner = '', update = false, worker = 
       requests: { node: csr, etcd: csr, peer: csr },
       ...more,
     });
-  return { move, done, held };
+  return { move, done, held, deps };
 }
 
 describe('a node that changes its address', () => {
@@ -109,6 +115,29 @@ describe('a node that changes its address', () => {
     await move('n2', { nextEtcd: { version: '3.5.26' } });
   });
 
+  it('as the only voter needs no quorum without it, and takes the voter hold', async () => {
+    const { move, done, held } = cluster({ voters: ['n2'] });
+    await move('n2');
+    expect(done).toEqual(['id-n2 at https://10.0.0.9:2380']);
+    expect(JSON.parse(held[keys.voterHold] ?? '')).toMatchObject({ nodeId: 'n2', kind: 'readvertise' });
+  });
+
+  it('cannot take a loopback address while other hosts need it', async () => {
+    const { move, done, held } = cluster({ voters: ['n2'] });
+    await expect(move('n2', { address: '127.0.0.1:7420' })).rejects.toThrow('w1 could not reach n2 at 127.0.0.1:7420');
+    expect([done, held[keys.voterHold]]).toEqual([[], undefined]);
+  });
+
+  it.each([
+    [['n2'], '10.0.0.9:2380', ['id-n2 at https://10.0.0.9:2380']],
+    [['n2'], 'n2:2380', []],
+    [['n1', 'n2'], '10.0.0.9:2380', []],
+  ])('in the group %j, a start at %s changes %j', async (voters, peer, changes) => {
+    const { deps, done } = cluster({ voters });
+    await moveOnlyMember(deps.admin, peer);
+    expect(done).toEqual(changes);
+  });
+
   it('as a worker gets no certificate for etcd, even on request (P9)', async () => {
     const { move, done, held } = cluster();
     expect(Object.keys((await move('w1')).certificates)).toEqual(['node']);
@@ -120,6 +149,7 @@ describe('a node that changes its address', () => {
 
   it.each([
     ['while an update runs', { update: true }, 'update-running'],
+    ['as one of two voters', { voters: ['n1', 'n2'] }, 'quorum-unsafe'],
     ['while it is a learner', { learner: 'n2' }, 'refused'],
     ['when the others have no quorum (P1)', { ill: ['n3'] }, 'quorum-unsafe'],
   ])('is refused %s, and nothing has changed', async (_, how, code) => {

@@ -3,13 +3,15 @@
  * Repeating the request completes an interrupted change. The node restarts afterwards, so a voter takes the voter hold
  * (P1) and releases it when it is healthy again (cluster/self-maintenance.ts).
  */
+import { hostAndPort, isLoopback } from '../../base/address.ts';
 import { keys } from '../../base/store-keys.ts';
 import type { ReadvertiseAnswer, ReadvertiseRequest } from '../../cluster/members/node-requests.ts';
 import { peerAddressOf } from '../../cluster/members/peer-address.ts';
 import { changeMember } from '../../cluster/members/registration.ts';
 import { acquireRestartHold, readvertiseHold } from '../../cluster/voter-hold.ts';
 import { ClusterError } from '../../errors.ts';
-import type { RaftMember } from '../../ports/raft.ts';
+import type { NodeInfo } from '../../ports/membership.ts';
+import type { RaftAdmin, RaftMember } from '../../ports/raft.ts';
 import { issueNodeCertificates } from '../certificates/issue.ts';
 import type { ChangeMembersDeps } from './change-members.ts';
 
@@ -25,10 +27,11 @@ export async function readvertise(
   const { store, admin, membership, logger, data, certificateLifeMs: lifeMs } = deps;
   if ((await store.get(keys.update)) !== null) throw updateRunningError(nodeId);
   const [members, nodes] = await Promise.all([admin.members(), membership.getAllNodes()]);
+  refuseLoopback(nodeId, address, nodes);
   // The record and the Raft group must agree: a name alone grants nothing.
   const votes = nodes.some((one) => one.nodeId === nodeId && one.role === 'voter');
   const member = votes ? members.find((one) => one.name === nodeId) : undefined;
-  if (member !== undefined) await moveRaftMember(deps, nodeId, member, etcd?.peer, nextEtcd);
+  if (member !== undefined) await moveRaftMember(deps, nodeId, member, { peer: etcd?.peer, nextEtcd, members });
   // A worker never gets a certificate for etcd, even if it requests one (P9).
   const { node, ...forEtcd } = requests;
   const addresses = [address, ...(etcd === undefined ? [] : [etcd.client, etcd.peer])];
@@ -49,6 +52,28 @@ export async function readvertise(
   };
 }
 
+const isLoopbackAddress = (address: string): boolean => isLoopback(hostAndPort(address).host);
+
+function refuseLoopback(nodeId: string, address: string, nodes: NodeInfo[]): void {
+  const other = nodes.find((one) => one.nodeId !== nodeId && !isLoopbackAddress(one.address));
+  if (other === undefined || !isLoopbackAddress(address)) return;
+  throw new ClusterError('refused', `${other.nodeId} could not reach ${nodeId} at ${address}`, {
+    nodeId,
+    seen: 'a loopback address',
+    wanted: 'an address at which the other hosts reach this host',
+  });
+}
+
+/**
+ * Gives the only member of a Raft group the configured peer address. No other voter can do that for it when it moves,
+ * and a new voter would dial the former address. Throws ClusterError 'unavailable'.
+ */
+export async function moveOnlyMember(admin: Pick<RaftAdmin, 'members' | 'updateMember'>, peer: string): Promise<void> {
+  const [member, ...others] = await admin.members();
+  if (member === undefined || others.length > 0 || peerAddressOf(member) === peer) return;
+  await admin.updateMember(member.memberId, `https://${peer}`);
+}
+
 const updateRunningError = (nodeId: string): ClusterError =>
   new ClusterError('update-running', 'cannot change the address of a node while an update is running', {
     nodeId,
@@ -59,8 +84,11 @@ async function moveRaftMember(
   deps: ChangeMembersDeps,
   nodeId: string,
   member: RaftMember,
-  peer: string | undefined,
-  nextEtcd: ReadvertiseRequest['nextEtcd'],
+  {
+    peer,
+    nextEtcd,
+    members,
+  }: { peer: string | undefined; nextEtcd: ReadvertiseRequest['nextEtcd']; members: RaftMember[] },
 ): Promise<void> {
   const { store, admin, raft, membership, clock } = deps;
   if (peer === undefined) throw new ClusterError('usage', 'a voter must provide its etcd addresses', { nodeId });
@@ -74,7 +102,9 @@ async function moveRaftMember(
       next,
     });
   }
-  const peers = await acquireRestartHold({ store, raft, membership, clock }, nodeId, readvertiseHold, { nextEtcd });
+  // The only voter has no quorum to keep. One of two would leave the other without one if it did not return.
+  const restart = { nextEtcd, acceptGap: members.length === 1 };
+  const peers = await acquireRestartHold({ store, raft, membership, clock }, nodeId, readvertiseHold, restart);
   if (peerAddressOf(member) === peer) return;
   const nextLeader = peers.find((one) => one.nodeId !== nodeId && one.kind === 'voter' && one.healthy);
   const leads = peers.some((one) => one.nodeId === nodeId && one.isRaftLeader);

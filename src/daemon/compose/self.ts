@@ -8,8 +8,9 @@ import { hostPaths } from '../../host/managers/systemd/host-paths.ts';
 import { readTrial } from '../../host/trial/trial-view.ts';
 import type { CertificateLife } from '../../ports/membership.ts';
 import { hasOlderSupervisor } from '../../services/supervisor/control.ts';
-import { ingressOf, isInstalled } from '../config.ts';
+import { isInstalled } from '../config.ts';
 import type { EtcdMember } from '../etcd/member.ts';
+import { followIngress } from '../ingress.ts';
 import { watchPlatform } from '../platform.ts';
 import type { ReleaseVerifier } from '../release-verifier.ts';
 import { type SelfFacts, unhealthyReasons } from '../self-health.ts';
@@ -77,7 +78,7 @@ export function composeSelfStatus(
   // Services get the same PATH from systemd as the daemon. Our own Node.js comes last.
   const ownNode = isInstalled(config) ? join(hostPaths().package, 'bin') : dirname(process.execPath);
   const platform = watchPlatform(context.clock, `${process.env.PATH}:${ownNode}`);
-  const ingress = ingressOf(config);
+  const ingress = followIngress(config);
   const isHealthy = (): boolean => unhealthyReasons(facts()).length === 0;
   return {
     facts,
@@ -94,7 +95,7 @@ export function composeSelfStatus(
       ...hostPart(),
       platform: platform(),
       pushBytesMax: config.pushBytesMax,
-      ...(ingress && { ingress }),
+      ...ingress(),
       ...instances(),
       certificate: { ...certificate(), ...(state.cas === '' ? {} : { cas: state.cas }) },
       protocol: version.protocol,

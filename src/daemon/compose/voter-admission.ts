@@ -3,9 +3,11 @@
 import type { JoinRequest } from '../../cluster/members/node-requests.ts';
 import { finishVoterChanges } from '../../cluster/voters/finish.ts';
 import { watchLearners } from '../../cluster/voters/learners.ts';
+import { asClusterError } from '../../errors.ts';
 import { trustedKeys } from '../../release/signed/admit.ts';
 import { admit } from '../admission/admit.ts';
 import { runJoinListener } from '../admission/listener.ts';
+import { moveOnlyMember } from '../admission/readvertise.ts';
 import { certificateLifeMs, idleCheckMs } from '../config.ts';
 import { followOtherMembers } from '../etcd/other-members.ts';
 import type { VoterCore } from './cluster.ts';
@@ -34,6 +36,16 @@ export async function runAdmission(
     needsApproval: config.approval === 'required',
     trustedKeys: () => (config.releases.require === 'signed' ? trustedKeys(base) : null),
   };
+  // No host joins before the Raft group has this member's address.
+  while (managed !== null && !signal.aborted) {
+    try {
+      await moveOnlyMember(admin, managed.peer);
+      break;
+    } catch (thrown) {
+      logger.warn({ err: asClusterError(thrown).toJSON() }, "cannot check the etcd member's address, retrying");
+      await clock.sleep(config.heartbeatMs, signal);
+    }
+  }
   const admitHost = (request: JoinRequest, peer: string): ReturnType<typeof admit> => admit(deps, request, peer);
   const listening =
     join === undefined
@@ -42,7 +54,7 @@ export async function runAdmission(
   await Promise.all([
     watchLearners({ admin, raft, membership, store, clock, logger, idleMs: idleCheckMs(config) }, signal),
     finishVoterChanges({ admin, raft, store, clock, logger }, signal),
-    ...(managed === null ? [] : [followOtherMembers({ admin, nodeId, data, clock, logger }, signal)]),
+    ...(managed === null ? [] : [followOtherMembers({ admin, store, nodeId, data, clock, logger }, signal)]),
     ...listening,
   ]);
 }

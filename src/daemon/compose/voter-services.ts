@@ -6,7 +6,9 @@ import type { Attached } from '../../cluster/members/attached.ts';
 import { callersFromStore } from '../../cluster/members/callers.ts';
 import { recoveredGeneration } from '../../cluster/members/generation.ts';
 import { readClusterEpoch } from '../../cluster/quorum-check.ts';
+import { cancelPromotion } from '../../cluster/voters/promotion.ts';
 import { changeMembers } from '../admission/change-members.ts';
+import { promote } from '../admission/promote.ts';
 import { readvertise } from '../admission/readvertise.ts';
 import { type Renewal, renewWorkerCertificate } from '../certificates/renew.ts';
 import { certificateLifeMs, isInstalled } from '../config.ts';
@@ -82,6 +84,8 @@ export function composeVoterServices(
     attached,
     answers,
     rights,
+    promote: (name, request) => promote({ ...members, needsApproval: config.approval === 'required' }, name, request),
+    cancelPromotion: async (name) => ({ role: await cancelPromotion(members, name) }),
     readvertise: (name, request) => readvertise(members, name, request),
     leave: async (name) => {
       await changeMembers(members, { do: 'remove', node: name, dead: true }, `node/${name}`);

@@ -190,7 +190,8 @@ async function registerSelf({ config, boot, store, version, release }: VoterPart
   const approved = isNamed(boot, nodeId);
   const { protocol } = version;
   const member = { nodeId, address, role, approved, protocol, release: { ...release } };
-  await registerMember(store, { ...member, ingress: ingressOf(config) });
+  // A promoted worker no longer needs a voter.
+  await registerMember(store, { ...member, needsVoter: undefined, ingress: ingressOf(config) });
 }
 
 /**

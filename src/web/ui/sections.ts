@@ -5,6 +5,7 @@ import { isNearlyFull } from '../../base/store-limits.ts';
 import { formatBytes, formatDuration } from '../../client/duration.ts';
 import type { LastChanges } from '../../client/last-changes.ts';
 import { html } from '../../client/render/html.ts';
+import { votersText } from '../../client/render/status.ts';
 import { releaseText, short } from '../../client/render/text.ts';
 import type { Tree } from '../../client/render/tree.ts';
 import { durationMs } from '../../client/report.ts';
@@ -39,7 +40,8 @@ function problemsOf(status: ClusterStatus): string[] {
   const { cluster, nodes, byHand, backup, update, updateProblem } = status;
   const found: string[] = [];
   const margin = cluster.healthyVoters - cluster.quorum;
-  if (margin < 0)
+  if (margin < 0 && cluster.voters === 1) found.push('The only voter is not healthy. Services keep running.');
+  else if (margin < 0)
     found.push(
       `The quorum is lost: ${cluster.healthyVoters} of ${cluster.voters} voters are healthy, ${cluster.quorum} are needed.`,
     );
@@ -84,7 +86,7 @@ export function statusSection(
       ? html`<p class="well">✓ All healthy. No action required.</p>`
       : html`<ul class="needs">${found.map((text) => html`<li>${text}</li>`)}</ul>`;
   return html`${list}
-<dl><dt>Quorum</dt><dd>${cluster.healthyVoters} of ${cluster.voters} voters healthy, ${cluster.quorum} needed</dd><dt>Leader</dt><dd>${cluster.leader ?? 'none'}</dd><dt>Raft leader</dt><dd>${cluster.raftLeader ?? 'none'}, term ${cluster.term}</dd><dt>Release</dt><dd>${release === null ? 'as installed (no update yet)' : short(release)}</dd></dl>
+<dl><dt>${cluster.voters === 1 ? 'Voters' : 'Quorum'}</dt><dd>${votersText(cluster)}</dd><dt>Leader</dt><dd>${cluster.leader ?? 'none'}</dd><dt>Raft leader</dt><dd>${cluster.raftLeader ?? 'none'}, term ${cluster.term}</dd><dt>Release</dt><dd>${release === null ? 'as installed (no update yet)' : short(release)}</dd></dl>
 ${table(
   ['Node', 'Role', 'Status', 'Health', 'Release', 'Trial', 'Raft lag', 'Certificate', 'Last seen'],
   nodes.map((node) => nodeRow(node, cluster.leader)),
@@ -305,7 +307,7 @@ export function planSection(plan: UpdatePlan, token: string | null): Tree {
     token === null
       ? html`<p>To start this plan, run this on a machine with your certificate: <code>${command}</code></p>`
       : html`<form method="post" action="/start"><input type="hidden" name="token" value="${token}" /><input type="hidden" name="release" value="${target.buildHash}" /><input type="hidden" name="plan" value="${plan.planHash}" /><button data-ask="Update ${order.length} nodes to ${releaseText(target)}?">Start this update</button></form>`;
-  return html`<p>To <strong>${releaseText(target)}</strong>: ${plan.healthyVoters} of ${plan.voters} voters healthy, ${plan.quorum} needed. It takes ${formatDuration(plan.bestMs)} at best and ${formatDuration(plan.worstMs)} at worst, and transfers at most ${formatBytes(plan.bytesAtMost)} to each node.</p>
+  return html`<p>To <strong>${releaseText(target)}</strong>: ${votersText(plan)}. It takes ${formatDuration(plan.bestMs)} at best and ${formatDuration(plan.worstMs)} at worst, and transfers at most ${formatBytes(plan.bytesAtMost)} to each node.</p>
 ${table(['#', 'Node', 'Role', 'Current', 'Target'], order.map(row))}
 ${list('Leader changes', leaderMoves)}${list('Notes', notes)}${list('Refused', refused)}${refused.length === 0 ? begin : null}`;
 }

@@ -87,8 +87,7 @@ export function testSituations({ fleet, nodes, site, other }: Setting): void {
 
   situation('an update of claudecluster', async () => {
     // The default timeouts apply, because the traffic slows a daemon's start down.
-    const flags = ['--yes', ...(nodes().length === 1 ? ['--accept-downtime'] : [])];
-    await first().ok(['claudecluster', 'update', '/packages/good-1.tar.gz', ...flags], { timeoutMs: 300_000 });
+    await first().ok(['claudecluster', 'update', '/packages/good-1.tar.gz', '--yes'], { timeoutMs: 300_000 });
     await waitUntilHealthy(first(), nodes().length);
   });
 

@@ -1,0 +1,270 @@
+/**
+ * `claudecluster node promote`: makes this host's worker a voter. A voter admits it as a learner, this command writes
+ * a voter's files and restarts the daemon, and the leader gives it its vote. Services do not depend on the daemon, and
+ * keep running.
+ *
+ * promotion.json, beside root's configuration, is written before any other file and removed last. With it, a repeated
+ * command continues, and a failed one restores the worker.
+ */
+import { rmSync } from 'node:fs';
+import { dirname, join } from 'node:path';
+import { z } from 'zod';
+import { createRequest } from '../../api/ca.ts';
+import { loadTls } from '../../api/tls.ts';
+import { checkTrust, trustSchema, writeTrust } from '../../api/trust.ts';
+import { hostAndPort } from '../../base/address.ts';
+import { readTextOrNull, writeJsonAtomic, writeTextAtomic } from '../../base/files.ts';
+import { parseOrNull } from '../../base/parse-as.ts';
+import { nodePaths } from '../../base/paths.ts';
+import { readPemText, readUserText } from '../../base/user-text.ts';
+import { type Context, withSession } from '../../client/context.ts';
+import { createVoterList } from '../../cluster/members/ask-voters.ts';
+import {
+  cancelPromotionAnswerSchema,
+  joinAnswerSchema,
+  joinPendingSchema,
+  type PromoteRequest,
+} from '../../cluster/members/node-requests.ts';
+import { parseToken } from '../../cluster/members/tokens.ts';
+import { readKeys } from '../../daemon/certificates/own-files.ts';
+import { loadClientConfig } from '../../daemon/config.ts';
+import type { ServiceView } from '../../deploy/service-api.ts';
+import { asClusterError, ClusterError, errorCodes } from '../../errors.ts';
+import { asOwner, removeAsOwner } from '../../host/managers/systemd/as-owner.ts';
+import type { HostPaths } from '../../host/managers/systemd/host-paths.ts';
+import { systemctl } from '../../host/managers/systemd/systemctl.ts';
+import type { Logger } from '../../ports/logger.ts';
+import type { Labels } from '../../ports/services.ts';
+import { matchesPlacement } from '../../services/spec.ts';
+import { readSecretInput } from '../secret-input.ts';
+import { startDaemon, stopDaemon } from './archive-node.ts';
+import { askAsNode } from './ask-as-node.ts';
+import { changeNode, editNodeConfig, type HostNode, writeRootAddresses } from './change-node.ts';
+import { addressesOf, checkEtcd, checkHost } from './host-check.ts';
+import { voterSettings, writeVoterFiles } from './node-files.ts';
+import { voterPart, waitForApproval } from './request-join.ts';
+import { startNode, waitUntilReady } from './wait-until-ready.ts';
+
+export interface PromoteOptions {
+  paths: HostPaths;
+  /** The file with a token for voters, or - for standard input. */
+  tokenFile: string;
+  /** The promotion is undone if the node is not a healthy voter this long after its restart. */
+  timeoutMs: number;
+}
+
+const progressSchema = z.object({
+  /** The text of the worker's configuration. */
+  workerConfig: z.string(),
+  /** Root's certificate in each role. Both are for the same key. */
+  rootCertificates: z.object({ worker: z.string(), voter: z.string() }),
+});
+type Progress = z.infer<typeof progressSchema>;
+
+const progressFile = ({ operatorConfig }: HostPaths): string => join(dirname(operatorConfig), 'promotion.json');
+
+/** What only a voter has in its data directory. */
+const voterFiles = [
+  'issuing.json',
+  'tls/etcd',
+  'tls/peer',
+  'etcd',
+  'etcd-others.json',
+  'cluster.json',
+  'bootstrap.json',
+];
+
+/** Allows time for a worker to start and reach a voter. */
+const workerStartMs = 60_000;
+
+/** Requires root. Throws ClusterError; its `next` says whether the node is a worker again. */
+export function promote(ctx: Context, { paths, tokenFile, timeoutMs }: PromoteOptions): Promise<object> {
+  return changeNode(paths, 'promote', async (node) => {
+    const { nodeId, role } = node.config;
+    const result = (changed: boolean): object => ({ verb: 'promote', nodeId, role: 'voter', changed });
+    const interrupted = parseOrNull(readTextOrNull(progressFile(paths)), progressSchema);
+    if (role === 'voter' && interrupted === null) return result(false);
+    const token = parseToken(await readSecretInput(ctx, { what: 'token', flag: '--token-file', file: tokenFile }));
+    if (interrupted !== null) {
+      await ctx.stderr.write(`continuing the interrupted promotion of ${nodeId}\n`);
+      if (role === 'worker') await startAsWorker(ctx, node);
+      else if ((await startAsVoter(ctx, node, interrupted, timeoutMs)) === null) return result(true);
+    }
+    await refuseWorkerServices(ctx, node);
+    const failure = await startAsVoter(ctx, node, await prepareVoter(ctx, node, token), timeoutMs);
+    if (failure === null) return result(true);
+    throw new ClusterError('refused', `${nodeId} did not become a voter, and is a worker again`, {
+      ...failure.detail,
+      next: 'check `journalctl -u claudecluster`, and that ports 2379 and 2380 are open in both directions between this host and the voters; then repeat the command with a new token',
+    });
+  });
+}
+
+/** Returns the services that would leave the node, because their `hosts` select it only as a worker. */
+export function servicesOnlyForWorkers(
+  services: Pick<ServiceView, 'name' | 'hosts'>[],
+  node: { nodeId: string; labels: Labels | undefined },
+): string[] {
+  return services
+    .filter(({ hosts }) => matchesPlacement(hosts, { ...node, role: 'worker' }))
+    .filter(({ hosts }) => !matchesPlacement(hosts, { ...node, role: 'voter' }))
+    .map(({ name }) => name);
+}
+
+async function refuseWorkerServices(ctx: Context, { paths, config: { nodeId } }: HostNode): Promise<void> {
+  const names = await withSession(ctx, { config: paths.operatorConfig }, async ({ services }) =>
+    servicesOnlyForWorkers(await services.list(), { nodeId, labels: (await services.labels())[nodeId] }),
+  );
+  if (names.length === 0) return;
+  throw new ClusterError('refused', `as a voter, ${nodeId} would stop running ${names.join(', ')}`, {
+    nodeId,
+    seen: '`hosts` selects it by `role: worker`',
+    next: `add ${nodeId} or one of its labels to \`hosts\` and deploy, or promote another worker`,
+  });
+}
+
+/** Sends a request to the voters only: a worker must not see a token. Throws ClusterError. */
+async function askVoters<T>(
+  ctx: Context,
+  { config, owner }: HostNode,
+  ask: object,
+  read: (answer: unknown) => T,
+): Promise<T> {
+  const { nodeId, own: base, advertise } = config;
+  const quiet: Logger = { debug() {}, info() {}, warn() {}, error() {}, child: () => quiet };
+  const known = asOwner(owner, () => createVoterList({ base, configured: config, clock: ctx.clock, logger: quiet }));
+  const result = await askAsNode(config, {
+    addresses: known.dialOrder().filter((address) => address !== advertise),
+    nodes: known.voterIds()?.slice(),
+    ask,
+    read: (answer) => {
+      if (typeof answer === 'object' && answer !== null && !('ok' in answer)) return read(answer);
+      throw new ClusterError('unavailable', 'its release cannot promote workers');
+    },
+    isFinal: errorCodes.filter((code) => code !== 'unavailable'),
+  });
+  if ('answer' in result) return result.answer;
+  throw new ClusterError('unavailable', `no voter answered the request of ${nodeId}`, {
+    nodeId,
+    seen: result.silent.join('; '),
+    next: 'check `claudecluster status`; if the voters run an older release, update them first',
+  });
+}
+
+/** Gets the node admitted as a learner, and writes a voter's files. The node's configuration comes last. */
+async function prepareVoter(ctx: Context, node: HostNode, token: ReturnType<typeof parseToken>): Promise<Progress> {
+  const { paths, config, owner } = node;
+  const { nodeId, advertise } = config;
+  await checkHost(paths, systemctl, true);
+  const { version } = await checkEtcd();
+  const addresses = addressesOf({ advertise: hostAndPort(advertise).host, node: nodeId });
+  const root = loadClientConfig(paths.operatorConfig).tls;
+  // The node and root keep their keys, so that each certificate changes with one rename.
+  const [own, operator, etcd, peer] = await Promise.all([
+    createRequest(asOwner(owner, () => readKeys({ tls: config.tls })).node),
+    createRequest(String(loadTls(root).key)),
+    createRequest(),
+    createRequest(),
+  ]);
+  const ask: PromoteRequest = {
+    ask: 'promote',
+    etcd: { client: addresses.etcdClient, peer: addresses.etcdPeer, version: version ?? undefined },
+    requests: { node: own.csr, operator: operator.csr, etcd: etcd.csr, peer: peer.csr },
+    // The token comes last, because an older voter quotes the beginning of a request that it does not know.
+    id: token.id,
+    secret: token.secret,
+  };
+  const read = (answer: unknown) =>
+    joinPendingSchema.safeParse(answer).success ? null : joinAnswerSchema.extend({ trust: trustSchema }).parse(answer);
+  const untilNextTry = waitForApproval(ctx, nodeId, 'repeat the command');
+  let answer = await askVoters(ctx, node, ask, read);
+  while (answer === null) {
+    await untilNextTry();
+    answer = await askVoters(ctx, node, ask, read);
+  }
+  const { trust, certificates } = answer;
+  checkTrust(trust, token.root);
+  const voter = voterPart(answer, trust, { node: own, etcd, peer });
+  await ctx.stderr.write(`${nodeId} was admitted as a voter\n`);
+  const progress: Progress = {
+    workerConfig: readUserText(paths.nodeConfig),
+    rootCertificates: { worker: readPemText(root.cert), voter: certificates.operator },
+  };
+  writeJsonAtomic(progressFile(paths), progress);
+  removeVoterFiles(node);
+  asOwner(owner, () => {
+    writeTrust(nodePaths(config.own).data, trust);
+    writeVoterFiles(nodePaths(config.own).data, trust, voter);
+  });
+  writeRootAddresses(paths, { nodeId, address: advertise }, answer);
+  editNodeConfig(paths, (document) => {
+    // `voters` stays: if the promotion fails, the command needs them to cancel it.
+    const settings = { role: 'voter', ...voterSettings(paths, addresses, voter.others) };
+    for (const [key, value] of Object.entries(settings)) document.set(key, value);
+  });
+  return progress;
+}
+
+/**
+ * Starts the daemon with a voter's configuration. Returns null when the node is a healthy voter. Otherwise it restores
+ * the worker, and returns what went wrong. Throws ClusterError if the cluster does not confirm that the node has no vote.
+ */
+async function startAsVoter(
+  ctx: Context,
+  node: HostNode,
+  { workerConfig, rootCertificates }: Progress,
+  withinMs: number,
+): Promise<ClusterError | null> {
+  const { paths, config } = node;
+  const { nodeId } = config;
+  writeRootCertificate(paths, rootCertificates.voter);
+  try {
+    // A node that runs as a voter may have its vote, and then it must not restart without the voter hold (P1).
+    const verb = (await registeredRole(ctx, node)) === 'worker' ? 'restart' : 'start';
+    await startNode(ctx, verb, { config: paths.operatorConfig, nodeId, withinMs, role: 'voter' });
+    rmSync(progressFile(paths));
+    return null;
+  } catch (thrown) {
+    const failure = asClusterError(thrown);
+    await ctx.stderr.write(`${failure.message}; cancelling the promotion\n`);
+    const role = await askVoters(ctx, node, { ask: 'cancel-promotion' }, cancelPromotionAnswerSchema.parse).then(
+      (answer) => answer.role,
+      (error: unknown) => asClusterError(error),
+    );
+    if (role !== 'worker') {
+      const why = role === 'voter' ? 'it has its vote already' : `it cannot be cancelled: ${role.message}`;
+      const next = 'the node keeps trying; check `journalctl -u claudecluster`, then repeat the command';
+      const message = `the promotion of ${nodeId} is not complete, and ${why}`;
+      throw new ClusterError('unavailable', message, { ...failure.detail, next }, thrown);
+    }
+    writeRootCertificate(paths, rootCertificates.worker);
+    writeTextAtomic(paths.nodeConfig, workerConfig, undefined, 0o644);
+    await startAsWorker(ctx, node);
+    return failure;
+  }
+}
+
+/** Throws ClusterError if no node responds. */
+async function registeredRole(ctx: Context, { paths, config }: HostNode): Promise<string | undefined> {
+  const { nodes } = await withSession(ctx, { config: paths.operatorConfig }, ({ control }) => control.status());
+  return nodes.find(({ nodeId }) => nodeId === config.nodeId)?.role;
+}
+
+/** Completes the return to a worker, whose configuration is in place. */
+async function startAsWorker(ctx: Context, node: HostNode): Promise<void> {
+  const { paths, config } = node;
+  await stopDaemon(ctx.clock);
+  removeVoterFiles(node);
+  await startDaemon();
+  rmSync(progressFile(paths));
+  if (ctx.interrupts().aborted) return;
+  await waitUntilReady(ctx, { config: paths.operatorConfig, nodeId: config.nodeId, withinMs: workerStartMs });
+}
+
+function removeVoterFiles({ config, owner }: HostNode): void {
+  for (const name of voterFiles) removeAsOwner(nodePaths(config.own).data, name, owner);
+}
+
+function writeRootCertificate({ operatorConfig }: HostPaths, pem: string): void {
+  writeTextAtomic(loadClientConfig(operatorConfig).tls.cert, pem, undefined, 0o644);
+}
