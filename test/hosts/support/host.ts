@@ -48,6 +48,8 @@ export interface Host {
   reboot(): Promise<void>;
   /** Limits the host's total memory until its next boot; null removes the limit. */
   limitMemory(mebibytes: number | null): void;
+  /** Limits the number of the host's processes and threads. */
+  limitTasks(count: number): void;
   stop(): Promise<void>;
 }
 
@@ -61,7 +63,7 @@ export function createHost({ fleet, name, address, dir, tree, packages, names, d
   const machine = `${fleet}-${name}`;
   // Each host has its own cgroups. Otherwise hosts would stop each other's services and share a memory limit.
   const cgroup = `/sys/fs/cgroup/unified/${machine}`;
-  const groups = [cgroup, `/sys/fs/cgroup/memory/${machine}`];
+  const groups = [cgroup, `/sys/fs/cgroup/memory/${machine}`, `/sys/fs/cgroup/pids/${machine}`];
   let nspawn: ChildProcess | null = null;
   let init = 0;
 
@@ -96,7 +98,7 @@ export function createHost({ fleet, name, address, dir, tree, packages, names, d
         '--keep-unit',
         '--boot',
       ];
-      const script = `for group in "$1" "$2"; do mkdir -p "$group" && echo $$ > "$group/cgroup.procs"; done; shift 2; exec systemd-nspawn "$@"`;
+      const script = `for group in "$1" "$2" "$3"; do mkdir -p "$group" && echo $$ > "$group/cgroup.procs"; done; shift 3; exec systemd-nspawn "$@"`;
       nspawn = spawn('sh', ['-c', script, 'sh', ...groups, ...argv], { detached: true, stdio: ['ignore', log, log] });
       const { pid } = nspawn;
       await waitFor(
@@ -147,6 +149,7 @@ export function createHost({ fleet, name, address, dir, tree, packages, names, d
     limitMemory(mebibytes) {
       writeFileSync(`${groups[1]}/memory.limit_in_bytes`, mebibytes === null ? '-1' : String(mebibytes * 2 ** 20));
     },
+    limitTasks: (count) => writeFileSync(`${groups[2]}/pids.max`, String(count)),
     async reboot() {
       const ended = new Promise((resolve) => nspawn?.once('exit', resolve));
       await host.run(['systemctl', 'reboot']);

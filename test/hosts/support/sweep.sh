@@ -17,5 +17,5 @@ done
 ip netns list | while read -r space _; do
   case $space in "$id"-*) ip netns delete "$space" ;; esac
 done
-find /sys/fs/cgroup/unified/"$id"-* /sys/fs/cgroup/memory/"$id"-* -depth -type d -delete 2> /dev/null
+find /sys/fs/cgroup/unified/"$id"-* /sys/fs/cgroup/memory/"$id"-* /sys/fs/cgroup/pids/"$id"-* -depth -type d -delete 2> /dev/null
 rm -rf --one-file-system "$dir"
