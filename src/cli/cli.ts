@@ -12,6 +12,7 @@ type Loader = () => Promise<{ register: Register }>;
 /** The commands under their headings, in the order of `--help`. A call loads only its own, so node commands start fast. */
 const groups: Record<string, Record<string, Loader>> = {
   'Deploy and run applications:': {
+    setup: () => import('./commands/setup.ts'),
     deploy: () => import('./commands/deploy.ts'),
     rollback: () => import('./commands/rollback.ts'),
     logs: () => import('./commands/logs.ts'),
@@ -159,11 +160,12 @@ function createProgram(invocation: Invocation): CliCommand {
     })
     .showSuggestionAfterError(true)
     .examples(
+      'claudecluster setup root@my-server            prepare one server, or several, over ssh',
       'claudecluster deploy                          deploy the application in this directory',
       'claudecluster logs shop -f                    follow its log on all hosts',
       'claudecluster deployments list shop           see what was deployed, when and by whom',
       'claudecluster rollback shop                   return to the previous release',
-      'claudecluster init --advertise 10.0.0.1       create a cluster on this host',
+      'claudecluster init --advertise 10.0.0.1       or create a cluster by hand, on a host',
       'claudecluster join 10.0.0.1 --token-file -    join it from another host',
       'claudecluster dev up --nodes 3 --detach       or start a local development cluster',
       'export CLAUDECLUSTER_CONFIG=$PWD/.claudecluster-dev/config.yaml',

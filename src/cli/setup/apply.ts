@@ -1,0 +1,284 @@
+/** Runs the steps of a plan, with the same commands that an operator would run on the hosts. */
+import { readFileSync } from 'node:fs';
+import pMap from 'p-map';
+import { z } from 'zod';
+import { parseOrNull } from '../../base/parse-as.ts';
+import { type Context, jsonLine, printLines, printRemark } from '../../client/context.ts';
+import { line } from '../../client/render/text.ts';
+import { listSavedClusters, saveCluster, selectCluster } from '../../client/saved-clusters.ts';
+import { secondsText } from '../../client/services/words.ts';
+import { parseToken } from '../../cluster/members/tokens.ts';
+import { asClusterError, ClusterError, isTransient } from '../../errors.ts';
+import { hostOf } from '../host/host-check.ts';
+import { keyFile, lockFile } from './host-facts.ts';
+import type { HostPackage } from './host-package.ts';
+import { interrupted } from './logins.ts';
+import { type PlannedHost, routesOf, type SetupPlan, type Step } from './plan-setup.ts';
+import { concurrency } from './probe.ts';
+import { askHost, lastLines, outputOf, type RootShell } from './root-shell.ts';
+import { type StatusView, statusSchema } from './survey.ts';
+
+export interface ApplyDeps {
+  ctx: Context;
+  shellOf(destination: string): RootShell;
+  hostPackage: Pick<HostPackage, 'install'>;
+  signal: AbortSignal;
+  json: boolean;
+  /** Whether the user confirms that the recovery key is stored. Otherwise printing it is enough. */
+  asks: boolean;
+}
+
+interface Run extends ApplyDeps {
+  plan: SetupPlan;
+  startedMs: number;
+  /** The voter that runs the commands for the cluster. */
+  voter: PlannedHost;
+  /** The host with a recovery key that was shown, and that the user has not confirmed yet. */
+  keyHost: PlannedHost | null;
+}
+
+const anything = z.unknown();
+const startMs = 180_000;
+const joinAttempts = 3;
+
+/** $1 is the file, and the rest is `init`. The key survives a lost connection, and never reaches a log. */
+const initScript = `file=$1; shift; (umask 077; : > "$file"); "$@" >> "$file" && exit; code=$?; cat "$file"; rm -f "$file"; exit $code`;
+
+/** Names are no patterns. apt writes to a file, so a lost connection does not interrupt dpkg. */
+const aptScript = `export DEBIAN_FRONTEND=noninteractive NEEDRESTART_MODE=l; log=/var/log/claudecluster-setup.log
+apt_get() { apt-get -y -q -o DPkg::Lock::Timeout=600 -o Dpkg::Options::=--force-confold -o APT::Cmd::Pattern-Only=true "$@"; }
+set -- install --no-install-recommends --no-remove -- "$@"
+{ apt_get "$@" || { dpkg --force-confold --configure --pending; apt_get update; apt_get "$@"; }; } > $log 2>&1 ||
+  { tail -n 5 $log >&2; exit 1; }`;
+
+/** Throws ClusterError, which names the host. A later run continues from what the hosts then report. */
+export async function applyPlan(deps: ApplyDeps, plan: SetupPlan): Promise<void> {
+  const [voter] = plan.hosts;
+  if (voter === undefined) return;
+  const run: Run = { ...deps, plan, voter, startedMs: deps.ctx.clock.nowMs(), keyHost: null };
+  for (const batch of batchesOf(plan)) {
+    const failures: unknown[] = [];
+    // After a failure, the steps that have begun end before the connections close.
+    const attempt = async (step: Step): Promise<unknown> =>
+      failures.length === 0 && runStep(run, step).catch((thrown: unknown) => failures.push(thrown));
+    await pMap(batch, attempt, { concurrency });
+    if (failures.length > 0) throw failures[0];
+  }
+  await confirmKey(run);
+}
+
+const hostOfStep = ({ hosts }: SetupPlan, step: Step): PlannedHost =>
+  hosts.find(({ nodeId }) => nodeId === step.nodeId) as PlannedHost;
+
+/** Groups the steps that may run at once: those that touch neither a running node nor the Raft group. */
+function batchesOf(plan: SetupPlan): Step[][] {
+  const kindOf = (step: Step | undefined): string | null => {
+    if (step === undefined) return null;
+    const { isNode, role } = hostOfStep(plan, step);
+    const isHarmless = step.do === 'join' ? role === 'worker' : ['install', 'packages'].includes(step.do) && !isNode;
+    return isHarmless ? step.do : null;
+  };
+  const batches: Step[][] = [];
+  for (const step of plan.steps) {
+    const last = batches.at(-1);
+    if (kindOf(step) !== null && kindOf(step) === kindOf(last?.[0])) last?.push(step);
+    else batches.push([step]);
+  }
+  return batches;
+}
+
+/** Commands hold a lock, so that the survey of a later run waits for one that has outlived its connection. */
+function shellOn({ shellOf, signal }: Run, { destination }: PlannedHost): RootShell {
+  return async (argv, options) => {
+    if (signal.aborted) throw interrupted();
+    return shellOf(destination)(['flock', '--shared', '--close', lockFile, ...argv], options);
+  };
+}
+
+const report = ({ ctx, startedMs }: Run, text: string): Promise<void> =>
+  printRemark(ctx, `${secondsText(ctx.clock.nowMs() - startedMs).padStart(7)}  ${text}`);
+
+async function runStep(run: Run, step: Step): Promise<void> {
+  const host = hostOfStep(run.plan, step);
+  try {
+    await execute(run, step, host, shellOn(run, host));
+  } catch (thrown) {
+    const { code, message, detail } = run.signal.aborted ? interrupted() : asClusterError(thrown);
+    const next = [detail.next, 'setup continues where it stopped when you run the same command again'];
+    const where = { ...detail, nodeId: host.nodeId, next: next.filter(Boolean).join('\n') };
+    throw new ClusterError(code, message, where, thrown);
+  }
+}
+
+async function execute(run: Run, step: Step, host: PlannedHost, shell: RootShell): Promise<unknown> {
+  const { nodeId, address, publicAddresses, role } = host;
+  const say = (text: string): Promise<void> => report(run, `${nodeId}: ${text}`);
+  const identity = [
+    '--node',
+    nodeId,
+    '--advertise',
+    address,
+    ...publicAddresses.flatMap((one) => ['--public-address', one]),
+  ];
+  switch (step.do) {
+    case 'install':
+      await say('installing the package');
+      return run.hostPackage.install(shell, step.arch);
+    case 'packages':
+      await say(`installing ${step.packages.join(', ')}`);
+      return outputOf(await shell(['sh', '-c', aptScript, 'sh', ...step.packages]), 'apt-get install');
+    case 'init':
+      await say('creating the cluster');
+      return outputOf(
+        await shell(['sh', '-c', initScript, 'sh', keyFile, 'claudecluster', 'init', ...identity, '--json']),
+        'claudecluster init',
+      );
+    case 'show-key':
+      return showKey(run, host, shell);
+    case 'start':
+      await say('starting the node');
+      outputOf(await shell(['systemctl', 'enable', '--now', '--no-block', 'claudecluster.service']), 'systemctl');
+      return untilHealthy(run, nodeId);
+    case 'update':
+      return update(run, shell, step.acceptsDowntime);
+    case 'readvertise':
+      await say(`moving to ${address}`);
+      await askHost(shell, ['node', 'readvertise', address], anything);
+      // The saved address has just stopped working, and a later step may fail.
+      return run.plan.steps.some((one) => one.do === 'save' && one.newCertificate) || save(run, false);
+    case 'public-address':
+      await say(`recording ${publicAddresses.join(' and ')}`);
+      return askHost(shell, ['node', 'public-address', ...publicAddresses], anything);
+    case 'leave':
+      await say('archiving the data of its former node');
+      return askHost(shell, ['leave', '--yes'], anything);
+    case 'join':
+      await say(`joining as a ${role}`);
+      return withToken(run, host, ['join', hostOf(run.voter.address), ...identity]);
+    case 'promote':
+      await say('becoming a voter');
+      return withToken(run, host, ['node', 'promote']);
+    case 'save':
+      return save(run, step.newCertificate);
+  }
+}
+
+const readStatus = (run: Run): Promise<StatusView> => askHost(shellOn(run, run.voter), ['status'], statusSchema);
+
+async function untilHealthy(run: Run, nodeId: string): Promise<void> {
+  const { clock } = run.ctx;
+  for (const untilMs = clock.nowMs() + startMs; ; await clock.sleep(1_000, run.signal)) {
+    const node = (await readStatus(run)).nodes.find((one) => one.nodeId === nodeId);
+    if (node?.healthy && node.status === 'active') return;
+    if (node !== undefined && clock.nowMs() < untilMs) continue;
+    const seen = node === undefined ? 'the cluster has removed it' : (node.reasons[0] ?? node.status);
+    throw new ClusterError('unavailable', `${nodeId} did not become healthy`, {
+      seen,
+      next: 'on its host: journalctl -u claudecluster',
+    });
+  }
+}
+
+/** The leader runs the update, so that of an interrupted run may still be going on, or may have ended meanwhile. */
+async function update(run: Run, shell: RootShell, acceptsDowntime: boolean): Promise<void> {
+  const follow = async (words: string[]): Promise<void> => {
+    const onLine = (text: string): void => void (text.trim() !== '' && printRemark(run.ctx, `         | ${text}`));
+    const { code, stdout, stderr } = await shell(['claudecluster', ...words], { onLine });
+    if (code === 0) return;
+    throw new ClusterError(code === 3 ? 'refused' : 'operator-needed', 'the update did not complete', {
+      seen: lastLines(stdout, 6) || lastLines(stderr, 6),
+    });
+  };
+  await report(run, `updating the nodes to ${run.plan.target.version}`);
+  if ((await readStatus(run)).update !== null) await follow(['updates', 'watch']);
+  if ((await readStatus(run)).nodes.every(({ release }) => release?.buildHash === run.plan.target.buildHash)) return;
+  await follow(['update', '--installed', '--yes', ...(acceptsDowntime ? ['--accept-downtime'] : [])]);
+}
+
+/** It also runs after an interruption. A token that is left expires soon, and only admits one name. */
+async function revoke({ shellOf, voter }: Run, token: string): Promise<void> {
+  await shellOf(voter.destination)(['claudecluster', 'token', 'revoke', parseToken(token).id]).catch(() => undefined);
+}
+
+/** Runs a command on `host` with a token for that node alone, on standard input. */
+async function withToken(run: Run, host: PlannedHost, words: string[]): Promise<void> {
+  const create = ['token', 'create', '--role', host.role, '--node', host.nodeId, '--ttl', '15m'];
+  const { token } = await askHost(shellOn(run, run.voter), create, z.object({ token: z.string() }));
+  const onLine = (text: string): void => void (text.startsWith('waiting for an operator') && report(run, text));
+  for (let attempt = 1; ; attempt++) {
+    try {
+      await askHost(shellOn(run, host), [...words, '--token-file', '-'], anything, { input: `${token}\n`, onLine });
+      return;
+    } catch (thrown) {
+      const { code, detail } = asClusterError(thrown);
+      // The voter opens its port a moment after it has the token. With `nodeId`, the host was admitted already.
+      if (isTransient(code) && detail.nodeId === undefined && detail.next !== undefined && attempt < joinAttempts) {
+        await run.ctx.clock.sleep(2_000, run.signal);
+        continue;
+      }
+      await revoke(run, token);
+      throw thrown;
+    }
+  }
+}
+
+async function showKey(run: Run, host: PlannedHost, shell: RootShell): Promise<void> {
+  const { ctx, json, plan } = run;
+  const schema = z.object({ token: z.string(), recoveryKey: z.string(), rootKey: z.string() });
+  const created = parseOrNull(outputOf(await shell(['cat', keyFile]), `cat ${keyFile}`), schema);
+  if (created === null) return removeKey(run, host);
+  const { token, recoveryKey, rootKey } = created;
+  // `init` makes a token for any two voters.
+  await revoke(run, token);
+  const text = [
+    line(''),
+    line(`The recovery key of ${plan.name}:`),
+    line(''),
+    line(`  ${recoveryKey}`, 'bold'),
+    line(''),
+    line('Store it now, such as in a password manager. It is not shown again, and daily operation does not need it.'),
+    line(`It decrypts ${rootKey} on ${host.nodeId}. Move that file to a safe place too.`),
+    line(''),
+  ];
+  await (json ? jsonLine(ctx, { recoveryKey, rootKey, nodeId: host.nodeId }) : printLines(ctx, text));
+  const failure = ctx.stdout.failure();
+  if (failure !== null) throw new ClusterError('disk', 'the recovery key could not be shown', { seen: failure.seen });
+  if (run.asks) run.keyHost = host;
+  else await removeKey(run, host);
+}
+
+async function removeKey(run: Run, host: PlannedHost): Promise<void> {
+  outputOf(await shellOn(run, host)(['rm', '-f', keyFile]), `rm ${keyFile}`);
+}
+
+/** The question comes last, so that the hosts do not wait for the answer. */
+async function confirmKey(run: Run): Promise<void> {
+  const { ctx, keyHost } = run;
+  if (keyHost === null) return;
+  if (await ctx.ask('Have you stored the recovery key above? [y/N] ')) return removeKey(run, keyHost);
+  await printRemark(ctx, `Until ${keyHost.nodeId} reboots, the next setup shows the key again.`);
+}
+
+async function save(run: Run, newCertificate: boolean): Promise<void> {
+  const { ctx, plan } = run;
+  const { name } = plan;
+  const saved = plan.isNew ? undefined : listSavedClusters(ctx.env).find((one) => one.name === name);
+  const holder =
+    ctx.user
+      .replace(/[^\w.@-]+/g, '-')
+      .slice(0, 100)
+      .replace(/^[\W_]+|[\W_]+$/g, '') || 'operator';
+  const create = async (): Promise<string> =>
+    outputOf(
+      await shellOn(run, run.voter)(['claudecluster', 'operator', 'create', holder, '--role', 'operator', '--json']),
+      'claudecluster operator create',
+    );
+  await report(run, `saving ${name} on this computer`);
+  const [{ nodes }, operatorFile] = await Promise.all([
+    readStatus(run),
+    newCertificate || saved === undefined ? create() : readFileSync(saved.file, 'utf8'),
+  ]);
+  saveCluster(ctx.env, { name, operatorFile, replace: true, ...routesOf(nodes, plan.hosts, saved?.hosts) });
+  // The next `deploy` is meant for the cluster that was just created.
+  if (plan.isNew) selectCluster(ctx.env, name);
+}

@@ -1,0 +1,264 @@
+/** Computes the steps that take the surveyed hosts to a complete cluster, or every reason to refuse. Pure. */
+import { createHash } from 'node:crypto';
+import { isDeepStrictEqual } from 'node:util';
+import semver from 'semver';
+import { hostAndPort } from '../../base/address.ts';
+import { releaseText } from '../../client/render/text.ts';
+import { listText } from '../../client/services/words.ts';
+import type { NodeRole } from '../../ports/membership.ts';
+import { matchesPlacement } from '../../services/spec.ts';
+import { chooseAddresses, publicAddressesOf, type Reached } from './addresses.ts';
+import { clockProblems, gapProblems, hostNotes, hostProblems, type Problem } from './host-checks.ts';
+import type { Build } from './host-facts.ts';
+import { assignRoles, type Member, peersOf } from './roles.ts';
+import type { Survey } from './survey.ts';
+
+/** Each step can be repeated. `nodeId` names the host that runs it. */
+export type Step = { nodeId: string } & (
+  | { do: 'install'; arch: string; replaces: string | null }
+  | { do: 'packages'; packages: string[] }
+  | { do: 'init' | 'show-key' | 'start' | 'leave' | 'promote' | 'readvertise' | 'public-address' | 'join' }
+  | { do: 'update'; acceptsDowntime: boolean }
+  | { do: 'save'; newCertificate: boolean }
+);
+
+export interface PlannedHost {
+  nodeId: string;
+  destination: string;
+  system: string;
+  role: NodeRole;
+  /** Where the other hosts reach it. */
+  address: string;
+  publicAddresses: string[];
+  /** It is a node already, so its services may be running. */
+  isNode: boolean;
+}
+
+export interface SetupPlan {
+  name: string;
+  isNew: boolean;
+  /** See `Survey`. */
+  isAssumed: boolean;
+  /** What this client installs. */
+  target: Pick<Build, 'version' | 'buildHash'>;
+  /** The first one is a voter. */
+  hosts: PlannedHost[];
+  steps: Step[];
+  problems: Problem[];
+  notes: string[];
+  planHash: string;
+}
+
+export interface PlanInput {
+  survey: Survey;
+  /** The results of `probesOf`. */
+  reached: Reached[];
+  /** The package that this client carries. */
+  own: Build & { id: string };
+  /** Wall clock. */
+  nowMs: number;
+}
+
+/** The operator's certificate lasts a year, and setup may not run often. */
+const renewWithinMs = 120 * 86_400_000;
+
+export function planSetup(input: PlanInput): SetupPlan {
+  const { survey, reached, own } = input;
+  const { members, ...roles } = assignRoles(survey);
+  const peers = peersOf(members);
+  const unconnected = members.filter((_, at) => peers[at]?.candidates.length === 0);
+  const { addresses, gaps } = chooseAddresses(
+    peers.filter(({ candidates }) => candidates.length > 0),
+    reached,
+  );
+  const hosts = members.map(
+    ({ nodeId, role, host }): PlannedHost => ({
+      nodeId,
+      destination: host.destination,
+      system: `${host.system.name}, ${host.arch}`,
+      role,
+      address: addresses.get(nodeId) ?? '',
+      publicAddresses: publicAddressesOf(host),
+      isNode: host.node !== null,
+    }),
+  );
+  const newer = findNewer(input, members);
+  const installs = ({ host }: Member): boolean => newer === null && host.package?.id !== own.id;
+  const problems = [
+    ...survey.problems,
+    ...roles.problems,
+    ...members.flatMap((one) => hostProblems(one, installs(one))),
+    ...clockProblems(members.map(({ host }) => host)),
+    ...unconnected.map(({ host }) => ({
+      host: host.destination,
+      seen: 'it has no network address',
+      next: 'give it one',
+    })),
+    ...gapProblems(gaps, (nodeId) => hosts.find((one) => one.nodeId === nodeId)?.destination ?? nodeId),
+    ...versionProblems(input, members, newer),
+  ];
+  const steps = problems.length > 0 ? [] : stepsOf(input, members, hosts, { installs, mayUpdate: newer === null });
+  const unknown = (survey.cluster?.nodes ?? []).flatMap(({ nodeId }) =>
+    hosts.some((one) => one.nodeId === nodeId) ? [] : nodeId,
+  );
+  const notes = [
+    ...survey.notes,
+    ...roles.notes,
+    ...hostNotes(members),
+    ...(survey.replacesSaved
+      ? [`The hosts of the saved cluster ${survey.name} are no longer nodes. The new cluster takes its name.`]
+      : []),
+    ...(unknown.length > 0
+      ? [`No packages are installed on ${listText(unknown)}. To include a node, name its host.`]
+      : []),
+    ...(newer === null ? [] : [`${newer}. setup never downgrades.`]),
+  ];
+  const decided = {
+    name: survey.name,
+    isNew: survey.cluster === null && survey.saved === null,
+    target: { version: own.version, buildHash: own.buildHash },
+    hosts,
+    steps,
+  };
+  const planHash = createHash('sha256').update(JSON.stringify(decided)).digest('hex');
+  return { ...decided, isAssumed: survey.isAssumed, problems, notes, planHash };
+}
+
+/** Says which host has a later build than this client. Within one version, the time of the build decides. */
+function findNewer({ survey, own }: PlanInput, members: Member[]): string | null {
+  const isNewer = ({ version, builtAt = '' }: { version: string; builtAt?: string }): boolean =>
+    version === own.version ? builtAt > own.builtAt : semver.valid(version) !== null && semver.gt(version, own.version);
+  const builds = [
+    ...members.map(({ nodeId, host }) => ({ nodeId, build: host.package?.id === own.id ? null : host.package })),
+    ...[
+      ...members.map(({ nodeId, host }) => ({ nodeId, build: host.node?.release })),
+      ...(survey.cluster?.nodes ?? []).map(({ nodeId, release }) => ({ nodeId, build: release })),
+    ].filter(({ build }) => build?.buildHash !== own.buildHash),
+  ];
+  const { nodeId, build } = builds.find((one) => one.build && isNewer(one.build)) ?? {};
+  return build
+    ? `${nodeId} has claudecluster ${releaseText(build)}, which is newer than this client's ${releaseText(own)}`
+    : null;
+}
+
+function versionProblems({ survey, own }: PlanInput, members: Member[], newer: string | null): Problem[] {
+  const update = survey.cluster?.update ?? null;
+  const problems: Problem[] = [];
+  if (newer !== null && members.some(({ change }) => change === 'init' || change === 'join'))
+    problems.push({ host: null, seen: newer, next: 'install the newer client on this computer' });
+  // Any other one is not that of an interrupted setup.
+  if (update !== null && (update.target.buildHash !== own.buildHash || update.state !== 'running')) {
+    const seen = `the update ${update.id} to ${releaseText(update.target)} is ${update.state}`;
+    problems.push({ host: null, seen, next: 'wait for it, or resume or abort it: claudecluster updates --help' });
+  }
+  return problems;
+}
+
+/**
+ * Packages come first, because a host gets its services as soon as it joins. Interrupted changes of members come before
+ * the update, which they would block, and new ones after it, because they need this release on the leader.
+ */
+function stepsOf(
+  input: PlanInput,
+  members: Member[],
+  hosts: PlannedHost[],
+  { installs, mayUpdate }: { installs(member: Member): boolean; mayUpdate: boolean },
+): Step[] {
+  const { survey, own } = input;
+  const { cluster } = survey;
+  const [first] = members;
+  if (first === undefined) return [];
+  const each = (
+    verb: 'init' | 'show-key' | 'start' | 'readvertise' | 'public-address',
+    applies: (member: Member, planned?: PlannedHost) => unknown,
+  ): Step[] => members.flatMap((member, at) => (applies(member, hosts[at]) ? { do: verb, nodeId: member.nodeId } : []));
+  const stays = ({ change }: Member): boolean => change === 'none' || change === 'promote';
+  const wasBegun = ({ change, record, host }: Member): boolean =>
+    change === 'join' ? record !== undefined : record?.role !== host.node?.role;
+  const memberChanges = (begun: boolean): Step[] =>
+    [...members.filter(({ role }) => role === 'voter'), ...members.filter(({ role }) => role === 'worker')]
+      .filter((one) => (one.change === 'join' || one.change === 'promote') && wasBegun(one) === begun)
+      .flatMap(({ nodeId, change, host }): Step[] => {
+        if (change === 'promote') return [{ do: 'promote', nodeId }];
+        return [...(host.node === null ? [] : [{ do: 'leave', nodeId } as const]), { do: 'join', nodeId }];
+      });
+  const records = cluster?.nodes ?? [];
+  const isOutdated = records.some(
+    ({ release, status }) => status !== 'offline' && release !== null && release.buildHash !== own.buildHash,
+  );
+  const acceptsDowntime = records.filter(({ role }) => role === 'voter').length < 3;
+  const update: Step[] =
+    mayUpdate && (isOutdated || cluster?.update) ? [{ do: 'update', nodeId: first.nodeId, acceptsDowntime }] : [];
+  const steps: Step[] = [
+    ...members
+      .filter(installs)
+      .map(
+        ({ nodeId, host }): Step => ({
+          do: 'install',
+          nodeId,
+          arch: host.arch,
+          replaces: host.package && releaseText(host.package),
+        }),
+      ),
+    ...members.flatMap((member) => packagesStep(survey, member)),
+    ...each('init', ({ change }) => change === 'init'),
+    ...each('show-key', ({ change, host }) => change === 'init' || host.hasKey),
+    // During an update, a node is down because it restarts.
+    ...each(
+      'start',
+      (one) =>
+        stays(one) &&
+        !wasBegun(one) &&
+        !cluster?.update &&
+        !(one.host.node?.isRunning && one.record?.status === 'active'),
+    ),
+    ...memberChanges(true),
+    ...update,
+    ...each(
+      'readvertise',
+      (one, planned) => stays(one) && hostAndPort(one.record?.address ?? '').host !== planned?.address,
+    ),
+    ...each(
+      'public-address',
+      (one, planned) => stays(one) && !one.host.node?.hasPublicAddress && planned?.publicAddresses.length,
+    ),
+    ...memberChanges(false),
+  ];
+  return [...steps, ...saveStep(input, hosts, steps)];
+}
+
+function packagesStep({ needs, cluster }: Survey, { nodeId, role, host }: Member): Step[] {
+  const labels = cluster?.labels[nodeId];
+  const wanted = needs
+    .filter((need) => matchesPlacement(need.hosts, { nodeId, role, labels }))
+    .flatMap((need) => need.packages);
+  const packages = [...new Set(wanted)].filter((name) => !host.debianPackages.includes(name)).sort();
+  return packages.length === 0 ? [] : [{ do: 'packages', nodeId, packages }];
+}
+
+/** What the operator's file says about the cluster's nodes. It keeps the destinations of hosts that were left out. */
+export function routesOf(
+  nodes: { nodeId: string; role: NodeRole; address: string }[],
+  planned: PlannedHost[],
+  savedHosts: Record<string, string> = {},
+): { voters: { nodeId: string; address: string }[]; ssh: Record<string, string>; hosts: Record<string, string> } {
+  const known = nodes.flatMap((node) => {
+    const destination = planned.find(({ nodeId }) => nodeId === node.nodeId)?.destination ?? savedHosts[node.nodeId];
+    return destination === undefined ? [] : { ...node, destination };
+  });
+  return {
+    voters: nodes.filter(({ role }) => role === 'voter').map(({ nodeId, address }) => ({ nodeId, address })),
+    ssh: Object.fromEntries(known.filter(({ role }) => role === 'voter').map((one) => [one.address, one.destination])),
+    hosts: Object.fromEntries(known.map((one) => [one.nodeId, one.destination])),
+  };
+}
+
+function saveStep({ survey: { saved, cluster }, nowMs }: PlanInput, planned: PlannedHost[], steps: Step[]): Step[] {
+  const newCertificate = saved === null || saved.isRejected || Date.parse(saved.until) - nowMs < renewWithinMs;
+  const { voters, ssh, hosts } = routesOf(cluster?.nodes ?? [], planned, saved?.hosts);
+  const isCurrent =
+    isDeepStrictEqual([ssh, hosts], [saved?.ssh, saved?.hosts]) &&
+    isDeepStrictEqual(new Set(voters.map(({ address }) => address)), new Set(saved?.addresses)) &&
+    !steps.some((step) => ['join', 'promote', 'readvertise'].includes(step.do));
+  return isCurrent && !newCertificate ? [] : [{ do: 'save', nodeId: planned[0]?.nodeId ?? '', newCertificate }];
+}

@@ -1,0 +1,152 @@
+/**
+ * `claudecluster setup`, from top to bottom (docs/internals/adr/0064). Its files, in the order of a run:
+ * - logins.ts, ssh-process.ts: a RootShell for each host, over the user's ssh
+ * - survey.ts, host-facts.ts: what the hosts and the cluster report
+ * - roles.ts, addresses.ts, probe.ts: names, roles, and the addresses that really work
+ * - plan-setup.ts, host-checks.ts, plan-text.ts: the steps, or the problems
+ * - apply.ts, host-package.ts: the changes
+ */
+import { clusterFile } from '../../client/cluster-directory.ts';
+import { type Context, jsonLine, printLines, printRemark, printResult, withSession } from '../../client/context.ts';
+import { type ExitCode, exit } from '../../client/exit-codes.ts';
+import { ownVersion } from '../../client/own-version.ts';
+import { line } from '../../client/render/text.ts';
+import { findSavedCluster } from '../../client/saved-clusters.ts';
+import { hostsText, listText } from '../../client/services/words.ts';
+import { asClusterError, ClusterError } from '../../errors.ts';
+import { type ConsentOptions, isConfirmed } from '../consent.ts';
+import { readSecretInput } from '../secret-input.ts';
+import { probesOf } from './addresses.ts';
+import { applyPlan } from './apply.ts';
+import { readHostFacts } from './host-facts.ts';
+import { type HostPackage, openHostPackage } from './host-package.ts';
+import { createLogins, interrupted } from './logins.ts';
+import { planSetup, type SetupPlan } from './plan-setup.ts';
+import { planLines } from './plan-text.ts';
+import { runProbes } from './probe.ts';
+import { assignRoles, peersOf } from './roles.ts';
+import type { RootShell } from './root-shell.ts';
+import { type Hosts, survey } from './survey.ts';
+
+export interface SetupOptions extends ConsentOptions {
+  name?: string;
+  sudoPasswordFile?: string;
+}
+
+export interface SetupDeps {
+  hosts: Hosts;
+  hostPackage: HostPackage & { builtAt: string };
+  signal: AbortSignal;
+}
+
+/** Runs the command against real hosts. Throws ClusterError. */
+export async function setupOverSsh(ctx: Context, named: string[], options: SetupOptions): Promise<ExitCode> {
+  const file = options.sudoPasswordFile;
+  const sudoPassword = file && (await readSecretInput(ctx, { what: 'password', flag: '--sudo-password-file', file }));
+  if (sudoPassword?.includes('\n')) throw new ClusterError('usage', 'the password for sudo has several lines');
+  const hostPackage = { ...(await openHostPackage(ctx)), builtAt: (await ownVersion(ctx.bundle))?.builtAt ?? '' };
+  const signal = ctx.interrupts();
+  const logins = createLogins(ctx, { signal, sudoPassword });
+  const shells = new Map<string, RootShell>();
+  const hosts: Hosts = {
+    async facts(destination) {
+      if (signal.aborted) throw interrupted();
+      const login = await logins.open(destination);
+      shells.set(destination, login.shell);
+      return readHostFacts(destination, login, ctx.clock);
+    },
+    shell: (destination) => shells.get(destination) as RootShell,
+  };
+  try {
+    return await runSetup(ctx, { hosts, hostPackage, signal }, named, options);
+  } finally {
+    logins.close();
+  }
+}
+
+/** Throws ClusterError. */
+export async function runSetup(
+  ctx: Context,
+  deps: SetupDeps,
+  named: string[],
+  options: SetupOptions,
+): Promise<ExitCode> {
+  const { json = false, dryRun = false } = options;
+  await printRemark(ctx, `checking ${named.length > 0 ? listText(named) : 'the saved hosts'}`);
+  const plan = await gatherAndPlan(ctx, deps, named, options.name).finally(() => {
+    if (deps.signal.aborted) throw interrupted();
+  });
+  const { name, problems, steps } = plan;
+  await (json ? jsonLine(ctx, dryRun ? plan : { plan }) : printLines(ctx, planLines(plan, dryRun)));
+  if (problems.length > 0) {
+    const count = problems.length === 1 ? '1 problem' : `${problems.length} problems`;
+    if (dryRun) return exit.refused;
+    await printResult(ctx, options, { outcome: 'refused', name, problems }, `${count}. Nothing was changed.\n`);
+    return exit.refused;
+  }
+  if (steps.length === 0 && !(json && dryRun))
+    return printResult(ctx, options, { outcome: 'unchanged', name }, `${name} is up to date. Nothing was changed.\n`);
+  if (dryRun) return exit.done;
+  if (!(await confirm(ctx, plan, options))) {
+    await printRemark(ctx, 'Nothing was changed.');
+    return exit.done;
+  }
+  const { hostPackage, signal } = deps;
+  for (const arch of new Set(steps.flatMap((step) => (step.do === 'install' ? step.arch : [])))) {
+    await printRemark(ctx, `preparing the package for ${arch}`);
+    await hostPackage.prepare(arch);
+  }
+  await applyPlan({ ctx, hostPackage, signal, json, shellOf: deps.hosts.shell, asks: !isConfirmed(options) }, plan);
+  return conclude(ctx, plan, options);
+}
+
+async function gatherAndPlan(ctx: Context, deps: SetupDeps, named: string[], name?: string): Promise<SetupPlan> {
+  const { hosts, hostPackage } = deps;
+  const found = await survey(ctx, hosts, named, name);
+  const { members } = assignRoles(found);
+  // A host of another system may lack the programs, and the plan refuses it anyway.
+  const shellOf = (nodeId: string): RootShell => {
+    const { destination = '', arch } = members.find((one) => one.nodeId === nodeId)?.host ?? {};
+    return arch === '' ? async () => ({ code: 0, stdout: '', stderr: '' }) : hosts.shell(destination);
+  };
+  const reached = await runProbes(probesOf(peersOf(members)), shellOf, ctx.clock);
+  return planSetup({ survey: found, reached, own: hostPackage, nowMs: Date.parse(ctx.clock.wallIso()) });
+}
+
+async function confirm(ctx: Context, plan: SetupPlan, options: SetupOptions): Promise<boolean> {
+  if (options.plan !== undefined && !plan.planHash.startsWith(options.plan)) {
+    const [seen, wanted] = [plan.planHash.slice(0, 12), options.plan].map((hash) => `plan ${hash}`) as [string, string];
+    throw new ClusterError('refused', 'the plan has changed', { seen, wanted, next: 'review it with --dry-run' });
+  }
+  if (plan.isAssumed && options.yes && options.plan === undefined) {
+    throw new ClusterError('usage', 'with --yes, name the cluster that these hosts belong to', {
+      next: `--name ${plan.name} adds them to that cluster\n--name NEW creates a separate cluster`,
+    });
+  }
+  return (
+    isConfirmed(options) || ctx.ask(plan.isAssumed ? `Add to the cluster ${plan.name}? [y/N] ` : 'Continue? [y/N] ')
+  );
+}
+
+/** Connects as `deploy` will, so that a closed way shows now. */
+async function conclude(ctx: Context, { name, hosts }: SetupPlan, options: SetupOptions): Promise<ExitCode> {
+  const file = clusterFile(ctx.env, name);
+  const status = await withSession(ctx, { config: file }, ({ control }) => control.status()).catch(
+    (thrown: unknown) => {
+      const { code, message, detail } = asClusterError(thrown);
+      throw new ClusterError(code, `${name} is set up, but this computer cannot reach it: ${message}`, detail, thrown);
+    },
+  );
+  const remarks = [
+    ...(findSavedCluster(ctx.env, name)?.selected
+      ? []
+      : [`Another cluster is selected. To change that: claudecluster clusters use ${name}`]),
+    ...(ctx.env.CLAUDECLUSTER_CONFIG ? ['CLAUDECLUSTER_CONFIG is set, and takes precedence over saved clusters.'] : []),
+  ];
+  return printResult(ctx, options, { outcome: 'done', name, clusterId: status.cluster.id, file, hosts }, [
+    line(''),
+    line(`${name} is ready, with ${hostsText(status.nodes.length)}. Your operator's file is ${file}`, 'good'),
+    ...remarks.map((text) => line(text, 'warn')),
+    line("Next, in your application's directory: claudecluster deploy"),
+  ]);
+}

@@ -1,0 +1,242 @@
+/** Gathers all that the plan needs: the hosts, the cluster that they belong to, and what this computer has saved. */
+import { basename } from 'node:path';
+import pMap from 'p-map';
+import { z } from 'zod';
+import { savedClusterNames } from '../../client/cluster-directory.ts';
+import { type Context, withSession } from '../../client/context.ts';
+import { listSavedClusters, type SavedCluster } from '../../client/saved-clusters.ts';
+import { asClusterError, ClusterError } from '../../errors.ts';
+import type { Labels, Placement } from '../../ports/services.ts';
+import { specPatterns } from '../../release/service-spec.ts';
+import { findManifest, parseVariants, readManifestFile, type Variant } from '../../services/pack/manifest.ts';
+import { nodeIdOf } from '../host/host-check.ts';
+import type { Problem } from './host-checks.ts';
+import type { HostFacts } from './host-facts.ts';
+import { concurrency } from './probe.ts';
+import { askHost, type RootShell } from './root-shell.ts';
+
+const role = z.enum(['voter', 'worker']);
+const labels = z.record(z.string(), z.string());
+const release = z.object({ version: z.string(), buildHash: z.string() });
+
+/** The part of `status --json` that setup uses. */
+export const statusSchema = z.object({
+  nodes: z.array(
+    z.object({
+      nodeId: z.string(),
+      role,
+      status: z.string(),
+      address: z.string(),
+      release: release.nullable(),
+      healthy: z.boolean(),
+      reasons: z.array(z.string()),
+    }),
+  ),
+  update: z.object({ id: z.string(), state: z.string(), target: release }).nullable(),
+});
+export type StatusView = z.infer<typeof statusSchema>;
+export type NodeView = StatusView['nodes'][number];
+
+const servicesSchema = z.object({
+  services: z.array(
+    z.object({
+      hosts: z.object({ names: z.array(z.string()), roles: z.array(role), labels: z.array(labels).default([]) }),
+      packages: z.array(z.string().regex(specPatterns.debianPackage)).default([]),
+    }),
+  ),
+});
+const labelsSchema = z.object({ nodes: z.array(z.object({ nodeId: z.string(), labels: labels.nullable() })) });
+
+/** Debian packages, and the hosts that need them. */
+export interface Need {
+  hosts: Placement;
+  packages: string[];
+}
+
+export interface Survey {
+  /** The name under which the cluster is or will be saved. */
+  name: string;
+  /** Only the selection or the manifest says that the hosts belong to this cluster. */
+  isAssumed: boolean;
+  /** A saved cluster of this name has no node left on its hosts. */
+  replacesSaved: boolean;
+  saved: (Pick<SavedCluster, 'addresses' | 'ssh' | 'hosts' | 'until'> & { isRejected: boolean }) | null;
+  /** Null if there is none yet. */
+  cluster: (StatusView & { labels: Record<string, Labels> }) | null;
+  hosts: HostFacts[];
+  needs: Need[];
+  problems: Problem[];
+  notes: string[];
+}
+
+export interface Hosts {
+  /** Throws ClusterError. */
+  facts(destination: string): Promise<HostFacts>;
+  /** For a host whose facts were read. */
+  shell(destination: string): RootShell;
+}
+
+/** Throws ClusterError 'usage' without any host, and 'config' for an invalid manifest. The rest are `problems`. */
+export async function survey(ctx: Context, access: Hosts, named: string[], givenName?: string): Promise<Survey> {
+  const variants = readVariants(ctx.cwd);
+  const all = listSavedClusters(ctx.env);
+  const wantedName = givenName ?? variants[0]?.cluster;
+  const meant = all.find((one) => (wantedName === undefined ? one.selected : one.name === wantedName));
+  if (named.length === 0 && Object.keys(meant?.hosts ?? {}).length === 0) throw noHosts(meant?.name ?? wantedName);
+
+  const { hosts, problems } = await readNamed(access, named);
+  const namedId = hosts.find(({ node }) => node !== null)?.node?.clusterId;
+  const byId = all.find(({ clusterId }) => clusterId === namedId);
+  const saved = namedId === undefined || meant?.clusterId === namedId || givenName !== undefined ? meant : byId;
+  const clusterId = saved?.clusterId ?? namedId;
+  const { more, notes } = await readSaved(access, saved, named, hosts);
+  for (const { destination: host, node } of hosts.filter(({ node }) => node !== null && node.clusterId !== clusterId)) {
+    const seen = `it is a node of another cluster, ${node?.clusterId}`;
+    problems.push({ host, seen, next: 'omit it or change --name; to move it, first run there: claudecluster leave' });
+  }
+  const own = [...more, ...hosts].filter(({ node }) => node === null || node.clusterId === clusterId);
+  const nodes = own.filter(({ node }) => node !== null);
+  // Its servers were installed again. Any doubt keeps the file, which may be the only access to a cluster.
+  const wereWiped = (one: SavedCluster): boolean =>
+    Object.values(one.hosts).length > 0 &&
+    Object.values(one.hosts).every((place) => hosts.some(({ destination, node }) => destination === place && !node));
+  const replacesSaved = saved !== undefined && nodes.length === 0 && wereWiped(saved);
+  const current = replacesSaved ? undefined : saved;
+  const name = saved?.name ?? givenName ?? freeName(ctx, wantedName, hosts[0]);
+  const isRejected = current !== undefined && nodes.length > 0 && rejectsCertificate(ctx, current);
+  const found = nodes.length > 0 || current !== undefined ? await readCluster(access, nodes, name) : null;
+  if (found !== null && 'problem' in found) problems.push(found.problem);
+  const cluster = found !== null && 'cluster' in found ? found : null;
+  // A saved host that the cluster has removed joins again only if it is named.
+  const isMember = ({ node }: HostFacts): boolean =>
+    cluster?.cluster.nodes.some((one) => one.nodeId === node?.nodeId) === true;
+  const needs = variants
+    .filter((one) => (one.cluster ?? name) === name)
+    .map(({ manifest }) => ({ hosts: manifest.hosts, packages: manifest.packages ?? [] }));
+  return {
+    name,
+    isAssumed: current !== undefined && namedId === undefined && named.length > 0 && givenName === undefined,
+    replacesSaved,
+    saved: current === undefined ? null : { ...current, isRejected: await isRejected },
+    cluster: cluster?.cluster ?? null,
+    hosts: found !== null && cluster === null ? [] : own.filter((host) => !more.includes(host) || isMember(host)),
+    needs: [...needs, ...(cluster?.needs ?? [])],
+    problems,
+    notes: [...notes, ...(cluster?.notes ?? [])],
+  };
+}
+
+function readVariants(dir: string): Variant[] {
+  const file = findManifest(dir);
+  return file === null ? [] : parseVariants(readManifestFile(file), basename(file));
+}
+
+const noHosts = (name: string | undefined): ClusterError =>
+  new ClusterError(
+    'usage',
+    name === undefined ? 'name at least one host' : `no hosts are saved for the cluster ${name}`,
+    {
+      next: 'claudecluster setup root@203.0.113.7',
+    },
+  );
+
+/** The manifest's name for the cluster, or else that of the first host. */
+function freeName({ env }: Context, wanted: string | undefined, host: HostFacts | undefined): string {
+  const taken = savedClusterNames(env);
+  const base =
+    wanted ??
+    (nodeIdOf(host?.hostname ?? '')
+      .slice(0, 50)
+      .replace(/^-+|-+$/g, '') ||
+      'cluster');
+  let name = base;
+  for (let number = 2; taken.includes(name); number++) name = `${base}-${number}`;
+  return name;
+}
+
+const readAll = (access: Hosts, destinations: string[]): Promise<(HostFacts | ClusterError)[]> =>
+  pMap(destinations, (one) => access.facts(one).catch((thrown: unknown) => asClusterError(thrown)), { concurrency });
+
+const errorText = ({ message, detail }: ClusterError): string => [message, detail.seen].filter(Boolean).join('\n');
+
+async function readNamed(access: Hosts, named: string[]): Promise<{ hosts: HostFacts[]; problems: Problem[] }> {
+  const [hosts, problems]: [HostFacts[], Problem[]] = [[], []];
+  for (const [at, found] of (await readAll(access, named)).entries()) {
+    const host = named[at] ?? '';
+    if (found instanceof ClusterError) {
+      problems.push({ host, seen: errorText(found), next: found.detail.next ?? 'run setup again' });
+      continue;
+    }
+    const same = hosts.find(({ machine }) => machine === found.machine);
+    if (same === undefined) hosts.push(found);
+    else problems.push({ host, seen: `it is the same machine as ${same.destination}`, next: 'name each host once' });
+  }
+  return { hosts, problems };
+}
+
+/** Reads the saved hosts that were not named. One that is down must not prevent its replacement. */
+async function readSaved(
+  access: Hosts,
+  saved: SavedCluster | undefined,
+  named: string[],
+  known: HostFacts[],
+): Promise<{ more: HostFacts[]; notes: string[] }> {
+  const destinations = Object.entries(saved?.hosts ?? {}).flatMap(([nodeId, destination]) =>
+    named.includes(destination) || known.some(({ node }) => node?.nodeId === nodeId) ? [] : destination,
+  );
+  const found = await readAll(access, destinations);
+  return {
+    more: found.flatMap((one) => (one instanceof ClusterError || one.node?.clusterId !== saved?.clusterId ? [] : one)),
+    notes: found.flatMap((one) => (one instanceof ClusterError ? `A saved host is left out: ${errorText(one)}` : [])),
+  };
+}
+
+/** The certificate may be revoked, or from before a rotation of the CAs. */
+function rejectsCertificate(ctx: Context, { file }: SavedCluster): Promise<boolean> {
+  return withSession(ctx, { config: file }, ({ control }) => control.status()).then(
+    () => false,
+    (thrown: unknown) => asClusterError(thrown).code === 'denied',
+  );
+}
+
+async function readCluster(
+  access: Hosts,
+  nodes: HostFacts[],
+  name: string,
+): Promise<{ cluster: NonNullable<Survey['cluster']>; needs: Need[]; notes: string[] } | { problem: Problem }> {
+  const voters = nodes.filter(({ node }) => node?.role === 'voter');
+  let problem: Problem = {
+    host: null,
+    seen: `no host that setup reaches is a voter of the cluster ${name}`,
+    next: 'name one of its voters too; or create a separate cluster with --name NEW',
+  };
+  for (const { destination: host } of voters) {
+    const shell = access.shell(host);
+    const [status, listed, labelled] = await Promise.allSettled([
+      askHost(shell, ['status'], statusSchema),
+      askHost(shell, ['services', 'list'], servicesSchema),
+      askHost(shell, ['nodes', 'list'], labelsSchema),
+    ]);
+    if (status.status === 'rejected') {
+      const seen = `its cluster does not respond: ${errorText(asClusterError(status.reason))}`;
+      problem = {
+        host,
+        seen,
+        next: 'on its voters: systemctl enable --now claudecluster; journalctl -u claudecluster',
+      };
+      continue;
+    }
+    const byNode = labelled.status === 'fulfilled' ? labelled.value.nodes : [];
+    const failure = listed.status === 'rejected' ? asClusterError(listed.reason) : null;
+    return {
+      cluster: { ...status.value, labels: Object.fromEntries(byNode.map((one) => [one.nodeId, one.labels ?? {}])) },
+      needs: listed.status === 'fulfilled' ? listed.value.services : [],
+      // An older release has no such command, and no services.
+      notes:
+        failure === null || failure.code === 'usage'
+          ? []
+          : [`The packages of running services are unknown: ${failure.message}`],
+    };
+  }
+  return { problem };
+}
