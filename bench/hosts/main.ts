@@ -1,22 +1,24 @@
 /**
  * `npm run bench:hosts` compares claudecluster with other methods on the same hosts: its own updates, or with `--deploy`
- * deployments of applications. Like the host tests, it requires root and Debian.
+ * deployments of applications. `--setup` measures the way from bare hosts to HTTPS. Like the host tests, it requires root
+ * and Debian.
  */
 import { untilInterrupted } from '../../scripts/lib/interrupts.ts';
 import { removeDir, tempDir } from '../../test/support/temp.ts';
 import type { Comparison } from './comparison.ts';
 import { deployments } from './deploy/main.ts';
+import { setup } from './setup.ts';
 import { updates } from './updates.ts';
 
 async function main(args: string[]): Promise<number> {
-  const { help, parse } = args.includes('--deploy') ? deployments : updates;
+  const { help, parse } = args.includes('--deploy') ? deployments : args.includes('--setup') ? setup : updates;
   if (args.includes('--help')) {
     console.log(help);
     return 0;
   }
   let measure: ReturnType<Comparison['parse']>;
   try {
-    measure = parse(args.filter((arg) => arg !== '--deploy'));
+    measure = parse(args.filter((arg) => arg !== '--deploy' && arg !== '--setup'));
   } catch (wrong) {
     console.error(`${(wrong as Error).message}\n\n${help}`);
     return 2;

@@ -1,19 +1,11 @@
 /**
  * Checks the documentation's commands against the command line, and its links and paths against the repository.
- * test/hosts/first-steps.test.ts runs the commands of install.md.
+ * test/hosts/first-steps.test.ts runs the commands of install.md, and two-commands.test.ts those of the README.
  */
 import { basename } from 'node:path';
 import { describe, expect, it } from 'vitest';
 import { run } from '../../src/cli/testing/fakes.ts';
-import {
-  allPages,
-  brokenLinks,
-  installGuide,
-  missingLines,
-  missingPaths,
-  readDocument,
-  repositoryPaths,
-} from './manual.ts';
+import { allPages, brokenLinks, missingLines, missingPaths, readDocument, repositoryPaths } from './manual.ts';
 
 /** The words of a command line that its help does not know. */
 async function unknownWords(line: string): Promise<string[]> {
@@ -74,15 +66,13 @@ describe('the documentation', () => {
     expect(names.filter((name, at) => names.indexOf(name) !== at)).toEqual([]);
   });
 
-  it('has a README of at most 120 lines whose steps on real hosts are those of install.md', () => {
-    const readme = readDocument('README.md');
-    expect(readme.split('\n').length).toBeLessThanOrEqual(120);
-    const steps =
-      /## On real hosts[\s\S]*?```sh\n([^`]*)\n```/.exec(readme)?.[1]?.replace(/ +#.*/g, '').split('\n') ?? [];
-    const guide = installGuide().map(({ argv }) => argv.filter((word) => word !== '--yes').join(' '));
-    expect(steps).toHaveLength(6);
-    expect(missingLines(steps, guide.join('\n'))).toEqual([]);
-    expect(steps[0]).toContain(`_${JSON.parse(readDocument('package.json')).version}_`);
+  it('has a README of at most 120 lines whose first screen has the demo, the tests and the two commands', () => {
+    const lines = readDocument('README.md').split('\n');
+    expect(lines.length).toBeLessThanOrEqual(120);
+    const commands = lines
+      .slice(0, 20)
+      .flatMap((line) => /^(npm (run )?|claudecluster )\w+(?= )/.exec(line)?.[0] ?? []);
+    expect(commands).toEqual(['npm run demo', 'npm test', 'claudecluster setup', 'claudecluster deploy']);
   });
 
   it('fails its check for a wrong link, heading or path', () => {

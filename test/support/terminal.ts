@@ -9,7 +9,7 @@ export interface Terminal {
   /** All output so far, without escape sequences and carriage returns. */
   text(): string;
   /** Waits for the text, after the previous match. */
-  waitFor(wanted: string | RegExp): Promise<void>;
+  waitFor(wanted: string | RegExp, timeoutMs?: number): Promise<void>;
   /** Enter is '\r', and Ctrl-C is '\x03'. */
   type(keys: string): void;
   resize(rows: number, columns: number): void;
@@ -34,7 +34,7 @@ export function openTerminal(argv: string[], options: { cwd?: string; env?: Reco
   const text = (): string => stripVTControlCharacters(output).replaceAll('\r', '');
   return {
     text,
-    async waitFor(wanted) {
+    async waitFor(wanted, timeoutMs = 60_000) {
       const find = (): boolean => {
         const rest = text().slice(seen);
         const match = typeof wanted === 'string' ? wanted : wanted.exec(rest)?.[0];
@@ -42,7 +42,7 @@ export function openTerminal(argv: string[], options: { cwd?: string; env?: Reco
         seen += rest.indexOf(match) + match.length;
         return true;
       };
-      await waitFor(`${wanted} on the terminal`, find, { timeoutMs: 60_000 });
+      await waitFor(`${wanted} on the terminal`, find, { timeoutMs });
     },
     type: (keys) => void stdin.write(keys),
     resize: (rows, columns) => resize({ rows, columns }),

@@ -1,0 +1,147 @@
+/** `npm run bench:hosts -- --setup` measures the two commands from bare hosts to Node-RED over HTTPS. */
+import { readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { basename, join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { parseArgs } from 'node:util';
+import { orElse } from '../../src/base/files.ts';
+import type { Host } from '../../test/hosts/support/host.ts';
+import { type Laptop, startWithLaptop } from '../../test/hosts/support/laptop.ts';
+import { startMirror } from '../../test/hosts/support/mirror.ts';
+import { repoRoot } from '../../test/support/cli.ts';
+import { type Comparison, measuredOn } from './comparison.ts';
+import { nodeRed } from './deploy/apps.ts';
+import { writeInto } from './table.ts';
+
+const help = `Usage: npm run bench:hosts -- --setup [--verbose] [--write]
+
+  --verbose   print the output of the commands, and the memory of each unit
+  --write     put the table into docs/internals/figures.md
+
+The hosts run Debian 13, unless HOSTS_DEBIAN=12. It takes about six minutes.
+Exit codes: 0 measured · 1 measurement failed · 2 usage
+`;
+
+/** Node-RED hashes passwords with a native module. The soak is the default. */
+const manifest = `name: flows
+build: npm ci && node -e "require('@node-rs/bcrypt')"
+runtime: node 24
+run: ${nodeRed.run}
+health: /healthz
+domain: flows.test
+`;
+
+interface Measured {
+  setupS: number;
+  /** Until every host answers over HTTPS, without the build. */
+  deployS: number;
+  buildS: number;
+  memoryMb: number;
+  secondBuildS: number;
+  downloads: [first: number, second: number];
+}
+
+export const setup: Comparison = {
+  help,
+  parse(args) {
+    const flag = { type: 'boolean' } as const;
+    const { verbose = false, write } = parseArgs({ args, options: { verbose: flag, write: flag } }).values;
+    return async (packages, defer) => {
+      process.env.HOSTS_DEBIAN ??= '13';
+      const [one, three] = [await measure(1, packages, defer, verbose), await measure(3, packages, defer, verbose)];
+      const table = `${asTable(one, three)}\n\n${measuredOn()}`;
+      console.log(table);
+      if (write) writeInto(join(repoRoot, 'docs/internals/figures.md'), '--setup --write', table);
+    };
+  },
+};
+
+async function measure(
+  count: number,
+  packages: string,
+  defer: (stop: () => Promise<void>) => void,
+  verbose: boolean,
+): Promise<Measured> {
+  const { fleet, laptop } = await startWithLaptop(count, { packages, fetchesRuntime: true });
+  let stopped: Promise<void> | undefined;
+  const stop = (): Promise<void> => (stopped ??= fleet.stop());
+  defer(stop);
+  const project = join(laptop.home, 'flows');
+  await laptop.run(['mkdir', 'flows']);
+  await nodeRed.create(project);
+  await nodeRed.change(project, 1);
+  rmSync(join(project, 'node_modules'), { recursive: true });
+  writeFileSync(join(project, 'claudecluster.yaml'), manifest);
+  await laptop.own();
+  const mirror = await startMirror({ fleet, projects: [project, join(repoRoot, 'packaging')] });
+  try {
+    for (const host of fleet.hosts) await mirror.configure(host);
+    const type = async (...words: string[]): Promise<string> => {
+      const options = { cwd: 'flows', env: mirror.env, timeoutMs: 600_000 };
+      const { code, stdout, stderr } = await laptop.run(['claudecluster', ...words], options);
+      if (verbose || code !== 0) console.log(`$ claudecluster ${words.join(' ')}\n${stderr}${stdout}`);
+      if (code !== 0) throw new Error(`${words[0]} ended with exit code ${code}`);
+      return stdout;
+    };
+    const deploy = async (): Promise<number> =>
+      JSON.parse((await type('deploy', '--yes', '--json')).trim().split('\n').at(-1) ?? '').build.durationMs / 1000;
+
+    const beganMs = performance.now();
+    await type('setup', ...fleet.hosts.map(({ name }) => `root@${name}`), '--yes');
+    const setupS = (performance.now() - beganMs) / 1000;
+    mirror.takeDownloads();
+    const buildS = await deploy();
+    for (const host of fleet.hosts) await waitForHttps(laptop, host);
+    const deployS = (performance.now() - beganMs) / 1000 - setupS - buildS;
+    const first = mirror.takeDownloads().length;
+
+    await nodeRed.change(project, 2);
+    const secondBuildS = await deploy();
+    // Root's helper stays for up to a minute after a deployment.
+    await sleep(65_000);
+    const memoryMb = Math.max(...fleet.hosts.map((host) => ownMemoryMb(host, verbose)));
+    return { setupS, deployS, buildS, memoryMb, secondBuildS, downloads: [first, mirror.takeDownloads().length] };
+  } finally {
+    await mirror.stop();
+    await stop();
+  }
+}
+
+/** The certificate is from the cluster's local CA, which the tests verify. */
+async function waitForHttps(laptop: Laptop, { name, address }: Host): Promise<void> {
+  const retries = ['--retry', '60', '--retry-delay', '1', '--retry-all-errors'];
+  const target = ['--insecure', '--resolve', `flows.test:443:${address}`, 'https://flows.test/'];
+  const { stdout } = await laptop.run(['curl', '-fsS', ...retries, ...target]);
+  if (stdout !== 'node-red 1') throw new Error(`${name} answers "${stdout}"`);
+}
+
+/** The proportional set size of all processes in claudecluster's units, which include etcd and the proxy. */
+function ownMemoryMb({ name, cgroup }: Host, verbose: boolean): number {
+  const units = readdirSync(cgroup, { recursive: true, encoding: 'utf8' }).filter((path) =>
+    /^claudecluster(?!-(service|process)\b).*\.service$/.test(basename(path)),
+  );
+  const megabytesOf = (pid: string): number =>
+    orElse(() => Number(/^Pss: +(\d+)/m.exec(readFileSync(`/proc/${pid}/smaps_rollup`, 'utf8'))?.[1] ?? 0), 0) / 1000;
+  return units.reduce((sum, unit) => {
+    const pids = readFileSync(join(cgroup, unit, 'cgroup.procs'), 'utf8').match(/\d+/g) ?? [];
+    if (verbose) console.log(`${name} ${basename(unit)}: ${pids.map((pid) => megabytesOf(pid).toFixed(0))} MB`);
+    return pids.reduce((total, pid) => total + megabytesOf(pid), sum);
+  }, 0);
+}
+
+function asTable(one: Measured, three: Measured): string {
+  const row = (what: string, cell: (measured: Measured) => string): string =>
+    `| ${what} | ${cell(one)} | ${cell(three)} |`;
+  const seconds = (value: number): string => `${value.toFixed(0)} s`;
+  const against = (value: number, goal: number, unit: string): string =>
+    `${value.toFixed(0)} ${unit} (${(value / goal).toFixed(2)} x the goal of ${goal} ${unit}${value > goal ? ': **missed**' : ''})`;
+  return [
+    '| | one host | three hosts |',
+    '|---|---|---|',
+    row('`setup`', ({ setupS }) => seconds(setupS)),
+    row('`deploy` until HTTPS answers, without the build', ({ deployS }) => seconds(deployS)),
+    row('both commands', (it) => against(it.setupS + it.deployS, it === one ? 60 : 120, 's')),
+    row('the first build', ({ buildS, downloads }) => `${seconds(buildS)}, ${downloads[0]} downloads`),
+    row('the next build', ({ secondBuildS, downloads }) => `${seconds(secondBuildS)}, ${downloads[1]} downloads`),
+    row('memory of claudecluster, etcd and the proxy on a host (PSS)', ({ memoryMb }) => against(memoryMb, 250, 'MB')),
+  ].join('\n');
+}
