@@ -42,10 +42,11 @@ async function setTimes(dir, seconds) {
  * @param {string} out
  * @param {string} dir
  * @param {string[]} names
+ * @param {number} level
  */
-async function archive(out, dir, names) {
+async function archive(out, dir, names, level) {
   const argv = ['--sort=name', '--owner=0', '--group=0', '--numeric-owner', '--format=gnu', '-C', dir];
-  const gzip = ['--use-compress-program=gzip -n -6'];
+  const gzip = [`--use-compress-program=gzip -n -${level}`];
   await run('tar', [...gzip, ...argv, '-cf', out, ...names]);
   return out;
 }
@@ -83,13 +84,13 @@ async function layOutTarball(work, { root, arch, version, seconds }) {
 
 /**
  * @param {string} root
- * @param {{ out: string, version: string, arch: string, seconds: number }} parts
+ * @param {{ out: string, version: string, arch: string, seconds: number, level: number }} parts
  */
-async function debianPackage(root, { out, version, arch, seconds }) {
+async function debianPackage(root, { out, version, arch, seconds, level }) {
   const deb = join(out, `claudecluster_${version}_${arch}.deb`);
   await setTimes(root, seconds);
   const env = { ...process.env, SOURCE_DATE_EPOCH: String(seconds) };
-  await run('sh', [join(files, 'setup/make-deb'), root, arch, deb, '-Zgzip', '-z6'], { env });
+  await run('sh', [join(files, 'setup/make-deb'), root, arch, deb, '-Zgzip', `-z${level}`], { env });
   await rm(join(root, 'DEBIAN'), { recursive: true });
   return deb;
 }
@@ -112,10 +113,10 @@ async function withWork(body) {
 
 /**
  * Builds all packages for `archs` in `out` and returns their paths. Builds this tree unless `release` names a stamped
- * build. `debOnly` leaves out the archives, which take most of the time.
- * @param {{ out: string, archs?: string[], release?: string | undefined, debOnly?: boolean }} options
+ * build. `debOnly` leaves out the archives, which take most of the time. `level` is that of gzip.
+ * @param {{ out: string, archs?: string[], release?: string | undefined, debOnly?: boolean, level?: number }} options
  */
-export function makePackages({ out, archs = architectures, release, debOnly = false }) {
+export function makePackages({ out, archs = architectures, release, debOnly = false, level = 6 }) {
   return withWork(async (work) => {
     const made = [];
     const { root: shared, version, seconds } = await layOutPackage(work, release);
@@ -126,15 +127,15 @@ export function makePackages({ out, archs = architectures, release, debOnly = fa
     for (const arch of archs) await layOutRuntime(join(archiveDir, 'runtimes', await runtimeHash(arch, dist)), arch);
     await setTimes(archiveDir, seconds);
     const releaseArchive = join(out, `claudecluster-${version}-release.tar.gz`);
-    if (!debOnly) made.push(await archive(releaseArchive, archiveDir, ['release', 'runtimes']));
+    if (!debOnly) made.push(await archive(releaseArchive, archiveDir, ['release', 'runtimes'], level));
     for (const arch of archs) {
       const root = join(work, arch);
       await cp(shared, root, { recursive: true, verbatimSymlinks: true });
       await layOutRuntime(join(root, packageHome), arch);
-      made.push(await debianPackage(root, { out, version, arch, seconds }));
+      made.push(await debianPackage(root, { out, version, arch, seconds, level }));
       if (debOnly) continue;
       const tarball = join(out, `claudecluster-${version}-${arch}-install.tar.gz`);
-      made.push(await archive(tarball, await layOutTarball(work, { root, arch, version, seconds }), ['.']));
+      made.push(await archive(tarball, await layOutTarball(work, { root, arch, version, seconds }), ['.'], level));
     }
     return made;
   });

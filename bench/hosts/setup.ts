@@ -1,13 +1,14 @@
 /** `npm run bench:hosts -- --setup` measures the two commands from bare hosts to Node-RED over HTTPS. */
-import { readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { basename, join } from 'node:path';
+import { rmSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { parseArgs } from 'node:util';
-import { orElse } from '../../src/base/files.ts';
 import type { Host } from '../../test/hosts/support/host.ts';
 import { type Laptop, startWithLaptop } from '../../test/hosts/support/laptop.ts';
+import { memoryOf } from '../../test/hosts/support/memory.ts';
 import { startMirror } from '../../test/hosts/support/mirror.ts';
 import { repoRoot } from '../../test/support/cli.ts';
+import { waitFor } from '../../test/support/wait.ts';
 import { type Comparison, measuredOn } from './comparison.ts';
 import { nodeRed } from './deploy/apps.ts';
 import { writeInto } from './table.ts';
@@ -98,7 +99,9 @@ async function measure(
     const secondBuildS = await deploy();
     // Root's helper stays for up to a minute after a deployment.
     await sleep(65_000);
-    const memoryMb = Math.max(...fleet.hosts.map((host) => ownMemoryMb(host, verbose)));
+    const memory = await waitFor('the memory of the hosts', () => fleet.hosts.map(memoryOf));
+    if (verbose) console.log(memory.map(({ table }) => table).join('\n\n'));
+    const memoryMb = Math.max(...memory.map(({ pssMb }) => pssMb));
     return { setupS, deployS, buildS, memoryMb, secondBuildS, downloads: [first, mirror.takeDownloads().length] };
   } finally {
     await mirror.stop();
@@ -112,20 +115,6 @@ async function waitForHttps(laptop: Laptop, { name, address }: Host): Promise<vo
   const target = ['--insecure', '--resolve', `flows.test:443:${address}`, 'https://flows.test/'];
   const { stdout } = await laptop.run(['curl', '-fsS', ...retries, ...target]);
   if (stdout !== 'node-red 1') throw new Error(`${name} answers "${stdout}"`);
-}
-
-/** The proportional set size of all processes in claudecluster's units, which include etcd and the proxy. */
-function ownMemoryMb({ name, cgroup }: Host, verbose: boolean): number {
-  const units = readdirSync(cgroup, { recursive: true, encoding: 'utf8' }).filter((path) =>
-    /^claudecluster(?!-(service|process)\b).*\.service$/.test(basename(path)),
-  );
-  const megabytesOf = (pid: string): number =>
-    orElse(() => Number(/^Pss: +(\d+)/m.exec(readFileSync(`/proc/${pid}/smaps_rollup`, 'utf8'))?.[1] ?? 0), 0) / 1000;
-  return units.reduce((sum, unit) => {
-    const pids = readFileSync(join(cgroup, unit, 'cgroup.procs'), 'utf8').match(/\d+/g) ?? [];
-    if (verbose) console.log(`${name} ${basename(unit)}: ${pids.map((pid) => megabytesOf(pid).toFixed(0))} MB`);
-    return pids.reduce((total, pid) => total + megabytesOf(pid), sum);
-  }, 0);
 }
 
 function asTable(one: Measured, three: Measured): string {

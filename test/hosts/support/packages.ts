@@ -58,7 +58,7 @@ export async function setup({ provide }: TestProject): Promise<() => void> {
   const arch = execFileSync('dpkg', ['--print-architecture'], { encoding: 'utf8' }).trim();
   const scratch = join(out, 'scratch');
   mkdirSync(scratch);
-  const [archive = '', deb = '', tarball = ''] = await makePackages({ out, archs: [arch] });
+  const [archive = '', deb = '', tarball = ''] = await makePackages({ out, archs: [arch], level: 1 });
   renameSync(deb, join(out, 'this.deb'));
   renameSync(tarball, join(out, 'this-install.tar.gz'));
   execFileSync('tar', ['-xpzf', archive, '-C', scratch]);
@@ -112,10 +112,11 @@ export async function setup({ provide }: TestProject): Promise<() => void> {
   });
   pack('knows-no-hosts', await variant('knows-no-hosts', needing(undefined)));
   pack('needs-newer-package', await variant('needs-newer-package', needing(hostContract + 1)));
-  // The newer packages compress Node.js four more times, and only tests that CI skips need them.
+  // Only tests that CI skips need the newer packages.
   if (process.env.HOSTS_SHORT !== '1') {
     const next = await variant('next', (manifest) => ({ ...manifest, version: nextVersion }));
-    const [, nextDeb = ''] = await makePackages({ out: join(scratch, 'out'), archs: [arch], release: next });
+    const options = { out: join(scratch, 'out'), archs: [arch], release: next, debOnly: true, level: 1 };
+    const [nextDeb = ''] = await makePackages(options);
     renameSync(nextDeb, join(out, 'next.deb'));
     packBrokenGuard(out, scratch);
   }
@@ -134,5 +135,5 @@ function packBrokenGuard(out: string, scratch: string): void {
   const guard = join(broken, 'usr/lib/claudecluster/host-guard.js');
   chmodSync(guard, 0o644);
   writeFileSync(guard, "process.stderr.write('this guard is broken\\n'); process.exit(7);\n");
-  execFileSync('dpkg-deb', ['--root-owner-group', '-Zgzip', '--build', broken, join(out, 'broken-guard.deb')]);
+  execFileSync('dpkg-deb', ['--root-owner-group', '-Znone', '--build', broken, join(out, 'broken-guard.deb')]);
 }
