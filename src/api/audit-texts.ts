@@ -4,7 +4,13 @@
  */
 import { parseAs } from '../base/parse-as.ts';
 import { memberRequestSchema, sessionRequestSchema } from '../cluster/members/client-requests.ts';
-import { leaveRequestSchema, readvertiseRequestSchema, renewRequestSchema } from '../cluster/members/node-requests.ts';
+import {
+  cancelPromotionRequestSchema,
+  leaveRequestSchema,
+  promoteRequestSchema,
+  readvertiseRequestSchema,
+  renewRequestSchema,
+} from '../cluster/members/node-requests.ts';
 import { notificationRequestSchema } from '../cluster/notifications/request.ts';
 import { finishedBuildSchema } from '../deploy/builds/api.ts';
 import { describeDomainsChange, domainsChangeSchema } from '../deploy/domains/certificates/api.ts';
@@ -111,6 +117,9 @@ export function notificationChange({ json }: DocumentMessage): AuditText | null 
 export function nodeRequest({ json }: DocumentMessage): AuditText | null {
   const moves = parseAs(json, readvertiseRequestSchema);
   if ('value' in moves) return { what: `change address to ${moves.value.address}` };
+  const promotes = parseAs(json, promoteRequestSchema);
+  if ('value' in promotes) return { what: `become a voter, token ${promotes.value.id}` };
+  if ('value' in parseAs(json, cancelPromotionRequestSchema)) return { what: 'cancel the promotion to voter' };
   if ('value' in parseAs(json, leaveRequestSchema)) return { what: 'leave the cluster' };
   return 'value' in parseAs(json, renewRequestSchema) ? { what: 'renew node certificate' } : null;
 }
