@@ -29,6 +29,8 @@ export interface NodeFacts {
   hasPublicAddress: boolean;
   /** Its daemon runs, and starts at boot. */
   isRunning: boolean;
+  /** `node promote` was interrupted. */
+  isPromoting: boolean;
   release: Build | null;
 }
 
@@ -89,6 +91,7 @@ show package cat /usr/lib/claudecluster/release/version.json
 has tarball /usr/lib/claudecluster/tarball/files
 [ ! -s ${keyFile} ] || show key true
 has founding /etc/claudecluster/operator/founding
+[ ! -e /etc/claudecluster/operator/promotion.json ] || show promoting echo yes
 [ ! -e /etc/claudecluster/config.yaml ] || show config cat /etc/claudecluster/config.yaml
 show certificate cat /etc/claudecluster/operator/operator.pem
 show daemon echo "$(systemctl is-active claudecluster.service) $(systemctl is-enabled claudecluster.service)"
@@ -175,7 +178,8 @@ function nodeOf(destination: string, text: (name: string) => string): NodeFacts 
       address: hostAndPort(advertise ?? listen).host,
       hasPublicAddress: publicAddress !== undefined,
       isRunning: /^activ(e|ating) enabled$/.test(text('daemon')),
-      release: parseOrNull(text('release'), buildSchema),
+      isPromoting: text('promoting') !== '',
+ release: parseOrNull(text('release'), buildSchema),
     };
   } catch (cause) {
     const detail = {

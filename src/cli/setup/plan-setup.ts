@@ -174,7 +174,7 @@ function stepsOf(
   ): Step[] => members.flatMap((member, at) => (applies(member, hosts[at]) ? { do: verb, nodeId: member.nodeId } : []));
   const stays = ({ change }: Member): boolean => change === 'none' || change === 'promote';
   const wasBegun = ({ change, record, host }: Member): boolean =>
-    change === 'join' ? record !== undefined : record?.role !== host.node?.role;
+    change === 'join' ? record !== undefined : record?.role !== host.node?.role || host.node?.isPromoting === true;
   const memberChanges = (begun: boolean): Step[] =>
     [...members.filter(({ role }) => role === 'voter'), ...members.filter(({ role }) => role === 'worker')]
       .filter((one) => (one.change === 'join' || one.change === 'promote') && wasBegun(one) === begun)

@@ -6,7 +6,8 @@ import { nodeIdOf } from '../host/host-check.ts';
 import { candidatesOf, type Peer } from './addresses.ts';
 import type { Problem } from './host-checks.ts';
 import type { HostFacts } from './host-facts.ts';
-import type { NodeView, Survey } from './survey.ts';
+import { matchesPlacement } from '../../services/spec.ts';
+import type { Need, NodeView, Survey } from './survey.ts';
 
 export interface Member {
   host: HostFacts;
@@ -31,7 +32,7 @@ const votersFor = (nodes: number): number => (nodes >= 3 ? 3 : 1);
 const etcdOf = ({ etcdVersion, system }: HostFacts): string =>
   etcdVersion ?? (['12', '24.04'].includes(system.version) ? '3.4.0' : '3.5.16');
 
-export function assignRoles({ hosts, cluster }: Pick<Survey, 'hosts' | 'cluster'>): Roles {
+export function assignRoles({ hosts, cluster, needs }: Survey): Roles {
   const records = cluster?.nodes ?? [];
   const problems: Problem[] = [];
   const members: Member[] = [];
@@ -43,7 +44,7 @@ export function assignRoles({ hosts, cluster }: Pick<Survey, 'hosts' | 'cluster'
     if (problem !== null) problems.push({ host: host.destination, ...problem });
     else if (host.node === null || record === undefined)
       members.push({ host, nodeId, record, role: record?.role ?? 'worker', change: 'join' });
-    else if (host.node.role === record.role) members.push({ host, nodeId, record, role: record.role, change: 'none' });
+    else if (host.node.role === record.role && !host.node.isPromoting) members.push({ host, nodeId, record, role: record.role, change: 'none' });
     else members.push({ host, nodeId, record, role: 'voter', change: 'promote' });
   }
   const others = records.filter((record) => !members.some((one) => one.record === record));
@@ -51,7 +52,11 @@ export function assignRoles({ hosts, cluster }: Pick<Survey, 'hosts' | 'cluster'
   const missing =
     votersFor(members.length + others.length) - voters.length - others.filter(({ role }) => role === 'voter').length;
   const running = voters.map(({ nodeId, host }) => ({ nodeId, version: etcdOf(host) }));
-  const able = members.filter(
+  const losesService = ({ nodeId, change }: Member): boolean => {
+    const runs = (need: Need, role: NodeRole): boolean => matchesPlacement(need.hosts, { nodeId, role, labels: cluster?.labels[nodeId] });
+    return change === 'none' && needs.some((need) => runs(need, 'worker') && !runs(need, 'voter'));
+  };
+  const able = members.filter((one) => !losesService(one)).filter(
     ({ role, nodeId, host }) => role === 'worker' && refuseEtcd({ nodeId, version: etcdOf(host) }, running) === null,
   );
   // Two voters tolerate no more failures than one.
@@ -70,7 +75,7 @@ export function assignRoles({ hosts, cluster }: Pick<Survey, 'hosts' | 'cluster'
     const seen = 'none of these hosts is an active voter of the cluster';
     problems.push({ host: null, seen, next: 'name one of its voters too' });
   }
-  const note = `The cluster gets no more voters: it needs ${missing} more hosts that setup knows, whose etcd is not older than that of its voters.`;
+  const note = `The cluster has fewer than three voters. A new one needs a host that setup reaches, with an etcd at least as new as theirs, and without a service for workers only.`;
   return {
     members: [...members.filter((one) => one === first), ...members.filter((one) => one !== first)],
     problems,

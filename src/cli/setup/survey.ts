@@ -9,6 +9,7 @@ import { asClusterError, ClusterError } from '../../errors.ts';
 import type { Labels, Placement } from '../../ports/services.ts';
 import { specPatterns } from '../../release/service-spec.ts';
 import { findManifest, parseVariants, readManifestFile, type Variant } from '../../services/pack/manifest.ts';
+import { proposeBuild } from '../../services/pack/propose-build.ts';
 import { nodeIdOf } from '../host/host-check.ts';
 import type { Problem } from './host-checks.ts';
 import type { HostFacts } from './host-facts.ts';
@@ -47,7 +48,7 @@ const servicesSchema = z.object({
 });
 const labelsSchema = z.object({ nodes: z.array(z.object({ nodeId: z.string(), labels: labels.nullable() })) });
 
-/** Debian packages, and the hosts that need them. */
+/** The hosts of a service, and the Debian packages that it needs there. */
 export interface Need {
   hosts: Placement;
   packages: string[];
@@ -120,7 +121,7 @@ export async function survey(ctx: Context, access: Hosts, named: string[], given
     saved: current === undefined ? null : { ...current, isRejected: await isRejected },
     cluster: cluster?.cluster ?? null,
     hosts: found !== null && cluster === null ? [] : own.filter((host) => !more.includes(host) || isMember(host)),
-    needs: [...needs, ...(cluster?.needs ?? [])],
+    needs: [...needs, ...(variants.length === 0 ? proposedNeeds(ctx.cwd) : []), ...(cluster?.needs ?? [])],
     problems,
     notes: [...notes, ...(cluster?.notes ?? [])],
   };
@@ -129,6 +130,12 @@ export async function survey(ctx: Context, access: Hosts, named: string[], given
 function readVariants(dir: string): Variant[] {
   const file = findManifest(dir);
   return file === null ? [] : parseVariants(readManifestFile(file), basename(file));
+}
+
+/** Without a manifest, the first `deploy` proposes one. */
+function proposedNeeds(dir: string): Need[] {
+  const packages = proposeBuild(dir, { isUnattended: false })?.packages ?? [];
+  return packages.length === 0 ? [] : [{ hosts: { names: [], roles: [] }, packages }];
 }
 
 const noHosts = (name: string | undefined): ClusterError =>
