@@ -174,7 +174,9 @@ describe.skipIf(isShortRun)('setup of one server that grows', { timeout: timeout
     expect(await nodes()).toEqual(threeVoters);
     // The manifest is not in the working directory, so the running service has asked for it.
     expect(await Promise.all([host2, host3].map((host) => hasPackage(host, 'libshop1')))).toEqual([true, true]);
-    expect(JSON.parse(await ok(['token', 'list', '--json'])).filter(({ ended }: { ended?: string }) => !ended)).toEqual([]);
+    expect(JSON.parse(await ok(['token', 'list', '--json'])).filter(({ ended }: { ended?: string }) => !ended)).toEqual(
+      [],
+    );
   });
 
   it('gives a second laptop a file of its own', async () => {
@@ -221,7 +223,8 @@ describe.skipIf(isShortRun)('setup of three servers', { timeout: timeoutMs * pat
     process.stdout.write(await ok(['setup', '--yes']));
     const status: ClusterStatus = JSON.parse(await ok(['status', '--json']));
     expect(status.nodes.map(({ release }) => release?.version)).toEqual(['99.0.0', '99.0.0', '99.0.0']);
-    for (const host of fleet.hosts) expect(await host.ok(['dpkg-query', '--show', 'claudecluster'])).toContain('99.0.0');
+    for (const host of fleet.hosts)
+      expect(await host.ok(['dpkg-query', '--show', 'claudecluster'])).toContain('99.0.0');
     await laptop.installClient();
     const { steps, notes } = await plan([]);
     expect([steps, notes.join()]).toEqual([[], expect.stringContaining('setup never downgrades')]);

@@ -3,7 +3,7 @@ import { isIP } from 'node:net';
 import { parse } from 'yaml';
 import { z } from 'zod';
 import { identityOfPem } from '../../api/identity.ts';
-import { hostAndPort } from '../../base/address.ts';
+
 import { parseOrNull } from '../../base/parse-as.ts';
 import { ClusterError } from '../../errors.ts';
 import type { Clock } from '../../ports/clock.ts';
@@ -24,8 +24,7 @@ export interface NodeFacts {
   clusterId: string;
   nodeId: string;
   role: NodeRole;
-  /** Advertised, without the port. */
-  address: string;
+
   hasPublicAddress: boolean;
   /** Its daemon runs, and starts at boot. */
   isRunning: boolean;
@@ -71,7 +70,7 @@ export interface HostFacts {
 }
 
 /** Prints sections that begin with "@@NAME". The clock is last, so that only the way back delays it. */
-export const factsScript = `exec 2> /dev/null
+const factsScript = `exec 2> /dev/null
 show() { printf '\\n@@%s\\n' "$1"; shift; "$@"; }
 has() { [ ! -e "$2" ] || show "$1" true; }
 [ ! -e ${lockFile} ] || flock -w 90 ${lockFile} true || show busy true
@@ -163,23 +162,22 @@ function interfacesOf(listed: string, plain: string): HostFacts['interfaces'] {
 const configSchema = z.object({
   nodeId: z.string(),
   role: z.enum(['voter', 'worker']).default('voter'),
-  listen: z.string(),
-  advertise: z.string().optional(),
+
   publicAddress: z.unknown().optional(),
 });
 
 function nodeOf(destination: string, text: (name: string) => string): NodeFacts {
   try {
-    const { nodeId, role, listen, advertise, publicAddress } = configSchema.parse(parse(text('config')));
+    const { nodeId, role, publicAddress } = configSchema.parse(parse(text('config')));
     return {
       clusterId: identityOfPem(text('certificate'), 'operator.pem').clusterId,
       nodeId,
       role,
-      address: hostAndPort(advertise ?? listen).host,
+
       hasPublicAddress: publicAddress !== undefined,
       isRunning: /^activ(e|ating) enabled$/.test(text('daemon')),
       isPromoting: text('promoting') !== '',
- release: parseOrNull(text('release'), buildSchema),
+      release: parseOrNull(text('release'), buildSchema),
     };
   } catch (cause) {
     const detail = {

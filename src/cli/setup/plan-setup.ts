@@ -190,16 +190,14 @@ function stepsOf(
   const update: Step[] =
     mayUpdate && (isOutdated || cluster?.update) ? [{ do: 'update', nodeId: first.nodeId, acceptsDowntime }] : [];
   const steps: Step[] = [
-    ...members
-      .filter(installs)
-      .map(
-        ({ nodeId, host }): Step => ({
-          do: 'install',
-          nodeId,
-          arch: host.arch,
-          replaces: host.package && releaseText(host.package),
-        }),
-      ),
+    ...members.filter(installs).map(
+      ({ nodeId, host }): Step => ({
+        do: 'install',
+        nodeId,
+        arch: host.arch,
+        replaces: host.package && releaseText(host.package),
+      }),
+    ),
     ...members.flatMap((member) => packagesStep(survey, member)),
     ...each('init', ({ change }) => change === 'init'),
     ...each('show-key', ({ change, host }) => change === 'init' || host.hasKey),

@@ -16,7 +16,7 @@ sub place { (getaddrinfo($_[0], $_[1], { socktype => SOCK_STREAM }))[1] }
 sub numeric { (getnameinfo($_[0], NI_NUMERICHOST))[1] }`;
 
 /** Arguments: WORD, then ADDRESS PORT pairs. Prints the pairs that it serves. Ends with its standard input. */
-export const listenProgram = `${prelude}
+const listenProgram = `${prelude}
 alarm 180; my $word = shift; my $all = IO::Select->new(\\*STDIN); my @served;
 while (my ($address, $port) = splice @ARGV, 0, 2) {
   my $at = place($address, $port) or next; socket(my $server, $at->{family}, SOCK_STREAM, 0) or next;
@@ -30,7 +30,7 @@ while (1) { for my $server ($all->can_read) {
 } }`;
 
 /** Reads lines "ADDRESS PORT WORD". Prints "LINE SOURCE" for each success. With the word "-", connecting is enough. */
-export const connectProgram = `${prelude}
+const connectProgram = `${prelude}
 alarm 150; my @targets; push @targets, [$. - 1, split] while <STDIN>;
 while (my @batch = splice @targets, 0, 500) {
   my ($connecting, $reading, %of) = (IO::Select->new, IO::Select->new);

@@ -2,11 +2,11 @@
 import { hostAndPort, isLoopback, nodeIdPattern } from '../../base/address.ts';
 import { refuseEtcd } from '../../cluster/voters/etcd-versions.ts';
 import type { NodeRole } from '../../ports/membership.ts';
+import { matchesPlacement } from '../../services/spec.ts';
 import { nodeIdOf } from '../host/host-check.ts';
 import { candidatesOf, type Peer } from './addresses.ts';
 import type { Problem } from './host-checks.ts';
 import type { HostFacts } from './host-facts.ts';
-import { matchesPlacement } from '../../services/spec.ts';
 import type { Need, NodeView, Survey } from './survey.ts';
 
 export interface Member {
@@ -44,7 +44,8 @@ export function assignRoles({ hosts, cluster, needs }: Survey): Roles {
     if (problem !== null) problems.push({ host: host.destination, ...problem });
     else if (host.node === null || record === undefined)
       members.push({ host, nodeId, record, role: record?.role ?? 'worker', change: 'join' });
-    else if (host.node.role === record.role && !host.node.isPromoting) members.push({ host, nodeId, record, role: record.role, change: 'none' });
+    else if (host.node.role === record.role && !host.node.isPromoting)
+      members.push({ host, nodeId, record, role: record.role, change: 'none' });
     else members.push({ host, nodeId, record, role: 'voter', change: 'promote' });
   }
   const others = records.filter((record) => !members.some((one) => one.record === record));
@@ -53,12 +54,15 @@ export function assignRoles({ hosts, cluster, needs }: Survey): Roles {
     votersFor(members.length + others.length) - voters.length - others.filter(({ role }) => role === 'voter').length;
   const running = voters.map(({ nodeId, host }) => ({ nodeId, version: etcdOf(host) }));
   const losesService = ({ nodeId, change }: Member): boolean => {
-    const runs = (need: Need, role: NodeRole): boolean => matchesPlacement(need.hosts, { nodeId, role, labels: cluster?.labels[nodeId] });
+    const runs = (need: Need, role: NodeRole): boolean =>
+      matchesPlacement(need.hosts, { nodeId, role, labels: cluster?.labels[nodeId] });
     return change === 'none' && needs.some((need) => runs(need, 'worker') && !runs(need, 'voter'));
   };
-  const able = members.filter((one) => !losesService(one)).filter(
-    ({ role, nodeId, host }) => role === 'worker' && refuseEtcd({ nodeId, version: etcdOf(host) }, running) === null,
-  );
+  const able = members
+    .filter((one) => !losesService(one))
+    .filter(
+      ({ role, nodeId, host }) => role === 'worker' && refuseEtcd({ nodeId, version: etcdOf(host) }, running) === null,
+    );
   // Two voters tolerate no more failures than one.
   const chosen = missing > 0 && able.length >= missing ? able.slice(0, missing) : [];
   for (const member of chosen)

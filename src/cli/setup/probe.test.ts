@@ -1,0 +1,44 @@
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { type AddressInfo, createServer, type Server } from 'node:net';
+import { createInterface } from 'node:readline';
+import { Readable } from 'node:stream';
+import { expect, it } from 'vitest';
+import { fakeClock } from '../testing/fakes.ts';
+import { runProbes } from './probe.ts';
+import type { RootShell } from './root-shell.ts';
+
+const localShell: RootShell = async ([file = '', ...args], { input = '', onLine } = {}) => {
+  const child = spawn(file, args, { stdio: ['pipe', 'pipe', 'inherit'] });
+  let stdout = '';
+  Readable.from(input).pipe(child.stdin);
+  createInterface({ input: child.stdout }).on('line', (text) => {
+    stdout += `${text}\n`;
+    onLine?.(text);
+  });
+  const [code] = await once(child, 'close');
+  return { code, stdout, stderr: '' };
+};
+
+async function listening(): Promise<Server & { port: number }> {
+  const server = createServer((socket) => socket.on('error', () => undefined).end('hello\n')).listen(0, '127.0.0.1');
+  await once(server, 'listening');
+  return Object.assign(server, { port: (server.address() as AddressInfo).port });
+}
+
+const probeOf = (to: string, port: number) => ({ from: 'a', to, address: '127.0.0.1', port });
+
+it("a probe reaches the host's listener and its running node, but neither a stranger nor a closed port", async () => {
+  const [node, stranger, free, closed] = await Promise.all([listening(), listening(), listening(), listening()]);
+  await Promise.all([free, closed].map((server) => once(server.close(), 'close')));
+  // This host is in another network, where it has the same address as the stranger.
+  const elsewhere: RootShell = async (_, options) => {
+    options?.onLine?.(`listening 127.0.0.1/${stranger.port}`);
+    return { code: 0, stdout: '', stderr: '' };
+  };
+  const good = [probeOf('b', free.port), probeOf('b', node.port)];
+  const probes = [...good, probeOf('far', stranger.port), probeOf('far', closed.port)];
+  const reached = await runProbes(probes, (nodeId) => (nodeId === 'far' ? elsewhere : localShell), fakeClock());
+  for (const server of [node, stranger]) server.close();
+  expect(new Set(reached)).toEqual(new Set(good.map((probe) => ({ ...probe, source: '127.0.0.1' }))));
+});

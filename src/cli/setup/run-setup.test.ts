@@ -1,0 +1,190 @@
+import { writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { afterEach, beforeEach, expect, it } from 'vitest';
+import { removeDir, tempDir } from '../../../test/support/temp.ts';
+import type { Context } from '../../client/context.ts';
+import { listSavedClusters } from '../../client/saved-clusters.ts';
+import { asClusterError, ClusterError } from '../../errors.ts';
+import { fakeWorld, run } from '../testing/fakes.ts';
+import { runSetup, type SetupOptions } from './run-setup.ts';
+import { older } from './testing/facts.ts';
+import { type FakeHosts, fakeHosts, recoveryKey } from './testing/hosts.ts';
+
+let home: string;
+let hosts: FakeHosts;
+beforeEach(() => {
+  home = tempDir('home');
+  hosts = fakeHosts();
+});
+afterEach(() => removeDir(home));
+
+async function setup(
+  numbers: number[],
+  options: SetupOptions = { yes: true },
+  change: Parameters<typeof fakeWorld>[1] = {},
+) {
+  const world = fakeWorld(undefined, { env: { HOME: home }, cwd: home, ...change });
+  const named = numbers.map((number) => `root@host${number}`);
+  const result = await runSetup(world.ctx, { ...hosts.deps, signal: world.interrupt.signal }, named, options).catch(
+    asClusterError,
+  );
+  return { ...world, result };
+}
+
+const saved = () => listSavedClusters({ HOME: home });
+const answering = (...answers: boolean[]): Partial<Context> => ({
+  canAsk: true,
+  ask: async () => answers.shift() ?? false,
+});
+const threeVoters = ['host1 voter 10.0.0.1', 'host2 voter 10.0.0.2', 'host3 voter 10.0.0.3'];
+
+it('setup creates a cluster, saves it, shows the key once, and leaves no token', async () => {
+  const { result, out, err } = await setup([1, 2, 3, 4]);
+  expect([result, hosts.nodes()]).toEqual([0, [...threeVoters, 'host4 worker 10.0.0.4']]);
+  expect(saved()).toMatchObject([
+    { name: 'host1', selected: true, ssh: { '10.0.0.3:7420': 'root@host3' }, hosts: { host4: 'root@host4' } },
+  ]);
+  expect(out().split(recoveryKey)).toHaveLength(2);
+  expect([...hosts.tokens]).toEqual([]);
+  expect(`${hosts.commands.join('\n')}${out()}${err()}`).not.toContain('CC1.');
+  hosts.commands.length = 0;
+  expect((await setup([])).out()).toContain('Nothing was changed');
+  expect(hosts.commands.filter((one) => !/ (status|list) /.test(one))).toEqual([]);
+});
+
+it('a repeated setup completes one that lost its connection after any command', async () => {
+  let cuts = 0;
+  for (let isCut = true; isCut; cuts++) {
+    removeDir(join(home, '.config'));
+    hosts = fakeHosts();
+    hosts.cutAt = cuts;
+    let shown = '';
+    for (const numbers of [[1], [1, 2], [1, 2, 3]]) {
+      const first = await setup(numbers);
+      const second = first.result === 0 ? first : await setup(numbers);
+      expect(second.result).toBe(0);
+      shown += first.out() + second.out();
+    }
+    expect([hosts.nodes(), saved().map(({ addresses }) => addresses.length)]).toEqual([threeVoters, [3]]);
+    expect(shown).toContain(recoveryKey);
+    isCut = hosts.commands.length > cuts;
+  }
+  expect(cuts).toBeGreaterThan(20);
+}, 120_000);
+
+it('the host keeps the recovery key until the user has it', async () => {
+  const stdoutFailure = { seen: 'ENOSPC', readerGone: false };
+  expect((await setup([1], { yes: true }, { stdoutFailure })).result).toMatchObject({ code: 'disk' });
+  expect((await setup([1], {}, answering(true, false))).out()).toContain(recoveryKey);
+  expect((await setup([1], {}, answering(true, true))).out()).toContain(recoveryKey);
+  expect((await setup([1])).out()).not.toContain(recoveryKey);
+});
+
+it('a join that fails names its host, and its token is revoked', async () => {
+  await setup([1]);
+  hosts.refusesJoin = true;
+  const { result } = await setup([2], { yes: true, name: 'host1' });
+  expect(result).toMatchObject({ message: 'no room', detail: { nodeId: 'host2' } });
+  expect([...hosts.tokens]).toEqual([]);
+  expect(saved()[0]?.addresses).toEqual(['10.0.0.1:7420']);
+});
+
+it.each<[string, SetupOptions, number | object]>([
+  ['--dry-run', { dryRun: true }, 0],
+  ['a "no"', {}, 0],
+  ['the hash of another plan', { plan: '00000000' }, { code: 'refused' }],
+])('setup changes nothing with %s', async (_, options, result) => {
+  expect(await setup([1], options, answering(false))).toMatchObject({ result });
+  expect([hosts.commands, saved()]).toEqual([[], []]);
+});
+
+it('setup --json prints the plan, the key and the outcome, and accepts the hash of its dry run', async () => {
+  const [{ planHash }] = (await setup([1], { dryRun: true, json: true })).json() as [{ planHash: string }];
+  const documents = (await setup([1], { plan: planHash, json: true })).json();
+  expect(documents).toMatchObject([{ plan: { isNew: true } }, { recoveryKey }, { outcome: 'done', name: 'host1' }]);
+});
+
+it('a new host joins the selected cluster only after a question or with its name', async () => {
+  await setup([1]);
+  expect((await setup([2])).result).toMatchObject({ code: 'usage' });
+  expect(hosts.nodes()).toEqual(['host1 voter 127.0.0.1']);
+  const { out } = await setup([2], {}, answering(true));
+  expect(out()).toMatch(/Add host2 to the existing cluster host1\nTo create a separate cluster.*--name NEW/);
+  expect(hosts.nodes()).toHaveLength(2);
+});
+
+it('an unused name creates a second cluster, and the hosts of two clusters do not mix', async () => {
+  await setup([1]);
+  await setup([2], { yes: true, name: 'staging' });
+  expect(saved().map(({ name, selected }) => [name, selected])).toEqual([
+    ['host1', false],
+    ['staging', true],
+  ]);
+  expect((await setup([1, 2])).out()).toContain('root@host2: it is a node of another cluster');
+  expect((await setup([1], { yes: true, name: 'staging' })).result).toBe(3);
+});
+
+it('a saved cluster is replaced if its server was installed again, but not if that server is down', async () => {
+  await setup([1]);
+  hosts.down.add('root@host1');
+  expect((await setup([2], { yes: true, name: 'host1' })).result).toBe(3);
+  hosts = fakeHosts();
+  expect((await setup([1])).out()).toContain('The new cluster takes its name');
+  expect(saved()).toHaveLength(1);
+});
+
+it('a saved host that is down neither blocks a new one nor loses its entry', async () => {
+  await setup([1, 2, 3]);
+  hosts.down.add('root@host3');
+  const { result, out } = await setup([4], { yes: true, name: 'host1' });
+  expect([result, out()]).toEqual([0, expect.stringContaining('A saved host is left out')]);
+  expect(Object.keys(saved()[0]?.hosts ?? {})).toEqual(['host1', 'host2', 'host3', 'host4']);
+});
+
+it('a saved host that the cluster has removed joins again only if it is named', async () => {
+  await setup([1, 2]);
+  hosts.remove('host2');
+  await setup([]);
+  expect(hosts.nodes()).toHaveLength(1);
+  await setup([2]);
+  expect(hosts.nodes()).toHaveLength(2);
+});
+
+it('an upgrade installs on one node at a time, and stops at the first failure', async () => {
+  await setup([1, 2, 3]);
+  for (const facts of hosts.facts.values()) facts.package = older;
+  let installs = 0;
+  hosts.deps.hostPackage.install = async () => {
+    installs += 1;
+    await Promise.resolve();
+    throw new ClusterError('disk', 'full');
+  };
+  expect([(await setup([])).result, installs]).toMatchObject([{ code: 'disk' }, 1]);
+});
+
+it("setup takes the cluster's name and the packages of its environments from the manifest", async () => {
+  const environments = '{ beta: { packages: [ffmpeg] }, test: { cluster: other, packages: [gdb] } }';
+  const manifest = `name: shop\nrun: ./shop\nport: 8000\ncluster: prod\npackages: [make]\nenvironments: ${environments}\n`;
+  writeFileSync(join(home, 'claudecluster.yaml'), manifest);
+  expect((await setup([1])).result).toBe(0);
+  expect([saved()[0]?.name, hosts.facts.get('root@host1')?.debianPackages]).toEqual(['prod', ['ffmpeg', 'make']]);
+});
+
+it('without a manifest, setup installs the packages of the build that deploy will propose', async () => {
+  writeFileSync(join(home, 'requirements.txt'), 'django\n');
+  expect((await setup([1], { dryRun: true })).out()).toContain('Install python3-venv on host1');
+});
+
+it.each([
+  [['--yes', '--', '-oProxyCommand=x'], 'not a destination'],
+  [['server', '--yes', '--name', 'Two Words'], 'invalid name'],
+  [['server', '--yes', '--config', 'a.yaml'], 'not with --config'],
+  [['server'], 'cannot ask for confirmation'],
+])('setup %j is a usage error before any connection', async (words, text) => {
+  const { code, err } = await run(['setup', ...words], fakeWorld(undefined, { env: { HOME: home } }));
+  expect([code, err()]).toEqual([2, expect.stringContaining(text)]);
+});
+
+it('setup without hosts and without a saved cluster asks for a host', async () => {
+  expect((await setup([])).result).toMatchObject({ code: 'usage', message: 'name at least one host' });
+});
