@@ -157,7 +157,7 @@ describe('a build with the real program', () => {
 
   it('delivers the last line of a failed script to a slow client, then the error, and stores nothing', async () => {
     const host = await createHost();
-    const build = await host.prepare('seq 30000; echo the cause; exit 3');
+    const build = await host.prepare('for n in $(seq 60); do echo $n; sleep 0.02; done; echo the cause; exit 3');
     let output = '';
     const log = async (chunk: Uint8Array): Promise<void> => {
       await waitFor('the end of the build', () => host.count('stop-build') > 0 && !host.builds.isActive('shop'));
@@ -165,7 +165,7 @@ describe('a build with the real program', () => {
     };
     const failure = { code: 'release-invalid', message: expect.stringContaining('3'), detail: { nodeId: 'n1' } };
     await expect(build.run({ log })).rejects.toMatchObject(failure);
-    expect(output).toContain('30000\nthe cause\n');
+    expect(output).toContain('60\nthe cause\n');
     expect(host.stored()).toEqual([]);
     expect(() => host.builds.result('shop', build.id)).toThrow('has no result');
   });

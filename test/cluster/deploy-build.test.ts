@@ -65,7 +65,7 @@ longer(
     const app = shop('1.0.0', script, { buildSecrets: ['LISTED'] });
     const { stdout, stderr } = await clientOf(cluster, file).run(deployArgs(app));
     expect(stdout + stderr).toContain('[***] []');
-    expect(await answer('1.0.0')).toMatch(/^nice 19\n/);
+    expect(await answer('1.0.0')).toMatch(/^nice 10\n/);
     expect(readdirSync(buildDir())).toEqual(['cache']);
   },
 );

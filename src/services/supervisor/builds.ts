@@ -1,13 +1,12 @@
 /** Runs the builds of one service, as their units do on an installed host, but without a sandbox. */
 import { spawn } from 'node:child_process';
 import { Socket } from 'node:net';
-import { totalmem } from 'node:os';
+import { setPriority, totalmem } from 'node:os';
 import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { readBootId, readStat } from '../../base/boot.ts';
 import { quietly, writeJsonAtomic } from '../../base/files.ts';
 import { nodePaths } from '../../base/paths.ts';
-import { setNice } from '../../base/priority.ts';
 import { readFields } from '../../host/trial/trial-file.ts';
 import type { Clock } from '../../ports/clock.ts';
 import { discard, emptyTrash } from '../../release/trash.ts';
@@ -30,6 +29,8 @@ export interface BuildDeps {
 
 const pollMs = 500;
 const socketFd = 3;
+/** With the lowest priority, a build on a busy machine would not even start. */
+const nice = 10;
 
 const workDirOf = (base: string): string => join(base, 'build', 'work');
 const endFileOf = (base: string): string => join(nodePaths(base).run, 'build-end.json');
@@ -101,7 +102,7 @@ function startProgram({ base, argv, env: own }: BuildDeps, { secrets }: BuildPla
     const { pid } = child;
     if (pid === undefined) return;
     family.main = { pid, startTime: readStat(pid)?.startTime ?? '', bootId: readBootId() };
-    setNice(pid, 19);
+    quietly(() => setPriority(pid, nice));
     child.stdin?.on('error', () => {}).end(JSON.stringify(host));
   }).catch((thrown: unknown) => `not started: ${(thrown as Error).message}`);
 }
