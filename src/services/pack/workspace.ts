@@ -36,6 +36,6 @@ export function notesOnDependencies(project: string | null, draft: Draft, depend
   return follow(draft, 'node_modules') !== null
     ? []
     : [
-        'package.json has dependencies, but the release has no node_modules. Hosts install nothing: run `npm ci` first.',
+        'package.json has dependencies, but the release has no node_modules. Add `build: npm ci` to the manifest, or run `npm ci` first.',
       ];
 }
