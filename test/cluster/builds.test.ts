@@ -147,7 +147,7 @@ longer('a built release that fails on trial stays blocked for the same source', 
 });
 
 longer('a new host and a rollback never build', async () => {
-  await client.run(['nodes', 'label', worker, 'tier=web', '--yes']);
+  await client.run(['nodes', 'label', worker, 'tier=web']);
   expect(await pages('2', [voter, worker])).toEqual(Array(2).fill('4 second-token none'));
   await client.run(['rollback', 'shop', '--yes']);
   expect([await pages('1', [voter, worker]), takeBuilds()]).toEqual([Array(2).fill('3 second-token none'), 0]);
