@@ -148,7 +148,7 @@ export function makePackages({ out, archs = architectures, release, debOnly = fa
  */
 export function makeSetupFiles({ out, release }) {
   return withWork(async (work) => {
-    const { version, buildHash, id, seconds } = await layOutPackage(work, release);
+    const { version, buildHash, builtAt, id, seconds } = await layOutPackage(work, release);
     await cp(join(files, 'setup'), join(work, 'setup'), { recursive: true });
     await mkdir(out, { recursive: true });
     const [file, about] = [join(out, 'files.tar.gz'), join(out, 'files.json')];
@@ -157,7 +157,7 @@ export function makeSetupFiles({ out, release }) {
     const onWriteEntry = (entry) => void Object.assign(entry.stat ?? {}, { uid: 0, gid: 0 });
     await createTar({ file, cwd: work, gzip: true, mtime: new Date(seconds * 1000), onWriteEntry }, ['root', 'setup']);
     const runtimes = Object.fromEntries(architectures.map((arch) => [arch, runtimePackage(arch)]));
-    await writeFile(about, `${JSON.stringify({ version, buildHash, id, runtimes }, null, 2)}\n`);
+    await writeFile(about, `${JSON.stringify({ version, buildHash, builtAt, id, runtimes }, null, 2)}\n`);
     return [file, about];
   });
 }

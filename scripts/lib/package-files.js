@@ -141,8 +141,8 @@ export async function layOutPackage(work, release) {
   else await cp(resolve(release), dist, { recursive: true });
   // Do not stamp a signed build again, because that would drop its signature.
   const given = JSON.parse(await readFile(join(dist, 'version.json'), 'utf8').catch(() => '{}'));
-  /** @type {{ version: string, buildHash: string }} */
-  const { version, buildHash } =
+  /** @type {{ version: string, buildHash: string, builtAt: string }} */
+  const { version, buildHash, builtAt } =
     given.signature === undefined ? await writeVersion(dist, new Date(seconds * 1000)) : given;
   await layOutPrograms(root, built);
   await layOutDocuments(root, seconds);
@@ -159,5 +159,5 @@ export async function layOutPackage(work, release) {
   // The host reports this to the cluster. The contract comes from this source tree, even with another release.
   const { hostContract: contract } = JSON.parse(await readFile(join(repo, 'packaging/package.json'), 'utf8'));
   await writeFile(join(root, packageHome, 'host.json'), `${JSON.stringify({ version, contract, id })}\n`);
-  return { root, version, buildHash, id, seconds };
+  return { root, version, buildHash, builtAt, id, seconds };
 }

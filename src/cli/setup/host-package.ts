@@ -19,6 +19,8 @@ export interface HostPackage {
   version: string;
   /** Of the release in it. */
   buildHash: string;
+  /** The time of its commit, ISO 8601. The client's own stamp has the time at which npm built it. */
+  builtAt: string;
   /** Differs between two packages of one version if their programs do. */
   id: string;
   /** Fetches Node.js for this Debian architecture once. Call it before any host is changed. Throws ClusterError. */
@@ -30,6 +32,7 @@ export interface HostPackage {
 const aboutSchema = z.object({
   version: z.string(),
   buildHash: z.string(),
+  builtAt: z.string(),
   id: z.string(),
   runtimes: z.record(z.string(), z.object({ name: z.string(), version: z.string(), integrity: z.string() })),
 });
