@@ -12,6 +12,7 @@ const longerFiles = [
   'damaged-release',
   'deploy-failures',
   'notifications',
+  'ssh',
   'supervised-cluster',
   'supervisor-handover',
   'update-failures',

@@ -43,6 +43,8 @@ export function spawnCli(args: string[], options: CliOptions = {}): ChildProcess
       // Test clusters trust only their own CAs, and loading further ones triples the start time of Node.js 20.
       NODE_EXTRA_CA_CERTS: undefined,
       XDG_CACHE_HOME: join(repoRoot, '.cache/xdg'),
+      // No test may find the user's saved clusters.
+      XDG_CONFIG_HOME: join(repoRoot, '.cache/xdg/no-clusters'),
       ...(options.config ? { CLAUDECLUSTER_CONFIG: options.config } : {}),
       ...options.env,
     },

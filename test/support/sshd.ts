@@ -1,0 +1,102 @@
+/** A real sshd on loopback with its own keys, which only forwards. It never runs as root. */
+import { execFileSync, spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { chownSync, mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
+import { createServer } from 'node:net';
+import { userInfo } from 'node:os';
+import { join } from 'node:path';
+import { listenAt } from '../../src/base/address.ts';
+import { processesUsing } from './processes.ts';
+import { waitFor } from './wait.ts';
+
+export const passphrase = 'open sesame';
+
+export interface Sshd {
+  /** A PATH that has only git, and an ssh that reads the test's configuration instead of the user's. */
+  path: string;
+  /** The number of connections so far. */
+  connections(): number;
+  /** The ssh processes that run now. */
+  clients(): number[];
+  stop(): Promise<void>;
+}
+
+async function freePort(): Promise<number> {
+  const server = createServer();
+  return listenAt(server, '127.0.0.1:0', '').finally(() => server.close());
+}
+
+/**
+ * The destinations are `server`; `behind-jump`; `changed-key`; `unknown-key`; `denied`; `no-forwarding`; `locked`, whose
+ * key has a passphrase; and `down`.
+ * @param targets the only addresses that it forwards to
+ */
+export async function startSshd(targets: string[]): Promise<Sshd> {
+  // As root, sshd would need a directory of the system. The user nobody cannot enter the tests' own directory.
+  const nobody = process.getuid?.() === 0 ? { uid: 65_534, gid: 65_534 } : null;
+  const dir = mkdtempSync('/tmp/claudecluster-sshd-');
+  const at = (name: string): string => join(dir, name);
+  const newKey = (name: string, secret = ''): string => {
+    execFileSync('ssh-keygen', ['-q', '-t', 'ed25519', '-a', '1', '-N', secret, '-f', at(name)]);
+    return readFileSync(at(`${name}.pub`), 'utf8');
+  };
+  const [hostKey, otherKey, port] = [newKey('host'), newKey('other'), await freePort()];
+  writeFileSync(at('authorized'), `${newKey('user')}${newKey('locked', passphrase)}restrict ${newKey('restricted')}`);
+  writeFileSync(at('known'), `known ${hostKey}changed ${otherKey}`);
+  writeFileSync(
+    at('sshd_config'),
+    `ListenAddress 127.0.0.1:${port}
+    HostKey ${at('host')}
+    AuthorizedKeysFile ${at('authorized')}
+    PermitOpen ${[...targets, `127.0.0.1:${port}`].join(' ')}
+    AuthenticationMethods publickey
+    MaxSessions 0
+    StrictModes no
+    PidFile none
+    LogLevel VERBOSE\n`,
+  );
+  writeFileSync(
+    at('ssh_config'),
+    `Host behind-jump\n ProxyJump server
+    Host changed-key\n HostKeyAlias changed
+    Host unknown-key\n HostKeyAlias unknown
+    Host down\n Port ${await freePort()}
+    Host denied\n IdentityFile ${at('other')}
+    Host no-forwarding\n IdentityFile ${at('restricted')}
+    Host locked\n IdentityFile ${at('locked')}
+    Host * !denied !no-forwarding !locked\n IdentityFile ${at('user')}
+    Host *
+      HostName 127.0.0.1
+      Port ${port}
+      User ${nobody ? 'nobody' : userInfo().username}
+      HostKeyAlias known
+      UserKnownHostsFile ${at('known')}
+      GlobalKnownHostsFile /dev/null
+      IdentityAgent none\n`,
+  );
+  mkdirSync(at('bin'));
+  writeFileSync(at('bin/ssh'), `#!/bin/sh\nexec /usr/bin/ssh -F ${at('ssh_config')} "$@"\n`, { mode: 0o755 });
+  symlinkSync('/usr/bin/git', at('bin/git'));
+  if (nobody) for (const path of [dir, at('host')]) chownSync(path, nobody.uid, nobody.gid);
+  const sshd = spawn('/usr/sbin/sshd', ['-D', '-e', '-f', at('sshd_config')], { ...nobody, cwd: '/' });
+  const ended = once(sshd, 'exit');
+  let log = '';
+  sshd.stderr.on('data', (chunk) => {
+    log += chunk;
+  });
+  const stop = async (): Promise<void> => {
+    sshd.kill();
+    await ended;
+    rmSync(dir, { recursive: true });
+  };
+  await waitFor('sshd to listen', () => log.includes('Server listening'), { timeoutMs: 30_000 }).catch(async () => {
+    await stop();
+    throw new Error(`sshd did not start: ${log}`);
+  });
+  return {
+    path: at('bin'),
+    connections: () => log.match(/^Connection from /gm)?.length ?? 0,
+    clients: () => processesUsing(at('ssh_config')).map(({ pid }) => pid),
+    stop,
+  };
+}
