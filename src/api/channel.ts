@@ -43,6 +43,9 @@ export interface Channel {
   close(): void;
 }
 
+/** The way to a node has failed, not the node. Its `next` is the remedy even if other nodes fail too. */
+export class RouteError extends ClusterError {}
+
 /** A channel that tells the state of its connection. */
 export interface OwnChannel extends Channel {
   isConnected(): boolean;

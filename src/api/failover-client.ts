@@ -6,7 +6,7 @@ import type { MethodDefinition } from '@grpc/grpc-js';
 import { isAddress } from '../base/address.ts';
 import { asClusterError, ClusterError, isStoreOutage } from '../errors.ts';
 import type { Logger } from '../ports/logger.ts';
-import { type Channel, type ChannelSettings, createChannel } from './channel.ts';
+import { type Channel, type ChannelSettings, createChannel, RouteError } from './channel.ts';
 import { fromStatus, isUnknownCall } from './errors.ts';
 import type { DocumentMessage } from './proto.ts';
 import type { Tls } from './tls.ts';
@@ -57,10 +57,13 @@ function allFailedError(errors: { address: string; error: ClusterError }[]): Clu
   const knowsLeader = errors.some(({ error }) => namesLeader(error));
   return new ClusterError('unavailable', `cannot reach ${knowsLeader ? 'the leader' : 'any node'} of the cluster`, {
     seen: errors
+      .filter(({ error }, index) => errors.findIndex((one) => one.error === error) === index)
       .map(({ address, error }) => (error.message.includes(address) ? error.message : `${address}: ${error.message}`))
       .join('; '),
     wanted: knowsLeader ? 'a response from the leader' : 'a response from any node',
-    next: 'check that the daemons are running and that the configured addresses are correct',
+    next:
+      errors.find(({ error }) => error instanceof RouteError)?.error.detail.next ??
+      'check that the daemons are running and that the configured addresses are correct',
   });
 }
 

@@ -3,12 +3,11 @@
  * CLAUDECLUSTER_CONFIG, `--cluster`, CLAUDECLUSTER_CLUSTER, the manifest's `cluster`, the installed host's own file, and
  * the selected or only saved cluster.
  */
-import { existsSync } from 'node:fs';
 import { basename } from 'node:path';
 import { ClusterError } from '../errors.ts';
 import { type HostPaths, hostPaths } from '../host/managers/systemd/host-paths.ts';
 import { clusterFile, defaultClusterName, requireClusterFile, savedClusterNames } from './cluster-directory.ts';
-import { type Context, configFile, type GlobalOptions, printRemark } from './context.ts';
+import { type Context, configFile, existsOnHost, type GlobalOptions, printRemark } from './context.ts';
 import type { NamedCluster, Project, Surroundings } from './project-cluster.ts';
 
 /** Returns the cluster that the flag, the variable or the manifest names; it may not be saved. Throws ClusterError. */
@@ -43,7 +42,7 @@ export async function chooseConfig(
   }
   const named = await chooseCluster(ctx, options, project);
   const saved = savedClusterNames(ctx.env);
-  const isOnHost = existsSync(paths.operatorConfig);
+  const isOnHost = existsOnHost(paths.operatorConfig);
   if (named === null && (isOnHost || saved.length === 0)) {
     if (saved.length > 0) await printRemark(ctx, "Using this host's own cluster.");
     return configFile(ctx, options, 'operator', paths);

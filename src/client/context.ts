@@ -103,6 +103,9 @@ export interface GlobalOptions {
   chooseConfig?: () => Promise<string>;
 }
 
+/** On Windows, any user could create a host's paths. */
+export const existsOnHost = (path: string): boolean => process.platform === 'linux' && existsSync(path);
+
 /**
  * Returns the configuration file from the flag, then the environment, then the installed host's operator or node
  * configuration. Throws ClusterError 'usage' if there is none.
@@ -127,7 +130,7 @@ export function configFile(
   }
   const { operatorConfig, nodeConfig } = paths;
   const installed = whose === 'node' ? nodeConfig : operatorConfig;
-  if (existsSync(installed)) return installed;
+  if (existsOnHost(installed)) return installed;
   if (existsSync(nodeConfig) && process.getuid?.() !== 0) {
     throw new ClusterError('usage', "only root can read this host's operator configuration", {
       seen: operatorConfig,

@@ -99,7 +99,7 @@ function routeByRelay({ config, tls, proto, env, warn, ssh }: RoutingDeps, via: 
     if (via !== undefined) return;
     if (error !== null) return void failures.set(address, error.message);
     failures.delete(address);
-    for (const message of failures.values()) warn(`Using ${address} instead of ${message}`);
+    for (const message of new Set(failures.values())) warn(`Using ${address} instead of ${message}`);
     failures.clear();
     first.remember(address);
   };

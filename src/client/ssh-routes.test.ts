@@ -85,15 +85,18 @@ it('a client with an open port starts no ssh, also when the daemon then stops', 
   expect(logins()).toEqual([]);
 });
 
-it.each(['refused', 'filtered', "another cluster's", 'loopback'])('a %s port is reached through ssh', async (kind) => {
-  const { fixture, control, voter, time, ask, logins } = await world();
-  const stranger = await fixture.serve({ control, tls: await tlsFor(await createCa('other'), 'node', 'n1') });
-  const port = await forwardPort(kind === "another cluster's" ? stranger.address : voter.address);
-  if (kind === 'refused') port.close();
-  time.isFiltered = kind === 'filtered';
-  await ask({ [kind === 'loopback' ? port.address : remote(port.address)]: 'one' });
-  expect(logins()).toEqual(['one']);
-});
+it.each(['refused', 'filtered', "another cluster's", 'loopback'])(
+  'a port that is %s is reached through ssh',
+  async (kind) => {
+    const { fixture, control, voter, time, ask, logins } = await world();
+    const stranger = await fixture.serve({ control, tls: await tlsFor(await createCa('other'), 'node', 'n1') });
+    const port = await forwardPort(kind === "another cluster's" ? stranger.address : voter.address);
+    if (kind === 'refused') port.close();
+    time.isFiltered = kind === 'filtered';
+    await ask({ [kind === 'loopback' ? port.address : remote(port.address)]: 'one' });
+    expect(logins()).toEqual(['one']);
+  },
+);
 
 it('a port that is open but far away works for a user without a login', async () => {
   const { voter, time, ask, logins } = await world();
@@ -125,6 +128,17 @@ it('a refused login shows the reason of ssh, and is not repeated for a minute', 
   time.nowMs = 60_000;
   await attempt();
   expect(logins()).toHaveLength(2);
+});
+
+it('a destination that leads to several voters is tried once, and the error has the remedy', async () => {
+  const { ask, logins } = await world();
+  await expect(ask({ '127.0.0.1:1': 'denied', '127.0.0.1:2': 'denied' })).rejects.toMatchObject({
+    detail: {
+      seen: expect.stringMatching(/^[^;]*Permission denied[^;]*$/),
+      next: expect.stringContaining('ssh denied'),
+    },
+  });
+  expect(logins()).toEqual(['denied']);
 });
 
 it('after a failed voter the client takes only the next one, says why, and later begins there', async () => {

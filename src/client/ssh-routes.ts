@@ -12,6 +12,7 @@ import {
   type ChannelSettings,
   createChannel,
   type OwnChannel,
+  RouteError,
 } from '../api/channel.ts';
 import type { Tls } from '../api/tls.ts';
 import { windowBytes } from '../api/transfer-client.ts';
@@ -65,12 +66,13 @@ export function pauseAfterFailureMs(failures: number, message: string): number {
 
 export function createSshRoutes(deps: SshRoutesDeps): SshRoutes {
   const routes = new Map<string, { route: Route; sessions: number; idle?: NodeJS.Timeout }>();
+  const pauses = new Map<string, Pause>();
   return {
     open(voter, onAttempt) {
       const { address, destination, tls, settings } = voter;
       const certificates = createHash('sha256').update(tls.ca).update(tls.cert).digest('hex');
       const key = JSON.stringify([address, destination, settings.nodes, certificates]);
-      const shared = routes.get(key) ?? { route: createRoute(voter, deps), sessions: 0 };
+      const shared = routes.get(key) ?? { route: createRoute(voter, deps, pauses), sessions: 0 };
       routes.set(key, shared);
       shared.sessions += 1;
       clearTimeout(shared.idle);
@@ -135,14 +137,25 @@ interface Route {
   disconnect(): Promise<void>;
 }
 
-function createRoute({ address, destination, tls, settings }: SshVoter, deps: SshRoutesDeps): Route {
+interface Pause {
+  untilMs: number;
+  /** The answer to calls until then. */
+  error: ClusterError;
+}
+
+/** @param pauses after a failed login, by destination: one destination may lead to several voters */
+function createRoute(
+  { address, destination, tls, settings }: SshVoter,
+  deps: SshRoutesDeps,
+  pauses: Map<string, Pause>,
+): Route {
   const { clock } = deps;
   const way = `through ssh ${destination}`;
   let current: { channel?: OwnChannel; forward?: SshForward; sinceMs?: number } = {};
   let attempt: Promise<Channel> | null = null;
   let wasDirect = false;
   let failures = 0;
-  let pause: { untilMs: number; error: ClusterError } | null = null;
+  let pause: Pause | undefined;
 
   const disconnect = async (): Promise<void> => {
     const { channel, forward } = current;
@@ -213,13 +226,14 @@ function createRoute({ address, destination, tls, settings }: SshVoter, deps: Ss
       // The port is open, so the daemon is down, and ssh would find the same.
       if (wasDirect && direct.message.includes('refuses connections')) throw direct;
     } else if (direct !== null && direct !== 'silent') return direct;
-    if (pause !== null && clock.nowMs() < pause.untilMs) throw pause.error;
+    for (const one of [pause, pauses.get(destination)]) if (one && clock.nowMs() < one.untilMs) throw one.error;
     try {
       return await logIn();
     } catch (thrown) {
       const error = asClusterError(thrown);
       failures += 1;
       pause = { untilMs: clock.nowMs() + pauseAfterFailureMs(failures, error.message), error };
+      if (error instanceof RouteError && !error.message.includes('open failed')) pauses.set(destination, pause);
       // The port may be open but far away, and this user may have no login.
       const late = direct === 'silent' && !wasDirect ? await tryDirectly(2000) : 'silent';
       if (late === 'silent' || late instanceof ClusterError) throw error;
@@ -230,8 +244,8 @@ function createRoute({ address, destination, tls, settings }: SshVoter, deps: Ss
   return {
     disconnect,
     async connection(onAttempt) {
-      if (attempt === null && current.channel?.isConnected()) return current.channel;
       if (attempt !== null) return attempt;
+      if (current.channel?.isConnected()) return current.channel;
       attempt = connect().finally(() => {
         attempt = null;
       });
@@ -264,7 +278,7 @@ const sshCommand = (destination: string): string =>
 /** The reason is in the message, because the error for several voters repeats only their messages. */
 function sshError(address: string, destination: string, reason: string): ClusterError {
   const remedy = remedies.find(([pattern]) => pattern.test(reason))?.[1];
-  return new ClusterError('unavailable', `${address} (through ssh ${destination}): ${reason}`, {
+  return new RouteError('unavailable', `${address} (through ssh ${destination}): ${reason}`, {
     next: remedy?.(destination) ?? `check that this logs in: ${sshCommand(destination)}`,
   });
 }

@@ -5,7 +5,7 @@
 import { execFileSync } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
-import { writeFileSync } from 'node:fs';
+import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { Client } from '@modelcontextprotocol/client';
 import { StdioClientTransport } from '@modelcontextprotocol/client/stdio';
@@ -23,6 +23,25 @@ const program = [process.execPath, join(dist, 'index.js')] as const;
 const before = "console.log('hello from shop');";
 const shop = (version: string) =>
   application('node', version, { manifest: { hosts: ['n3'], cluster: 'prod' }, before });
+/** Records each program that the client starts, also a missing one, and each path that only Linux has. */
+const spy = `
+const fs = require('fs'), processes = require('child_process'), log = fs.openSync(__dirname + '/used', 'a');
+const watch = (module, name, read) => {
+  const real = module[name];
+  module[name] = Object.assign(function (first) {
+    const used = read(first);
+    if (used) fs.writeSync(log, used + '\\n');
+    return real.apply(this, arguments);
+  }, real);
+};
+watch(processes.ChildProcess.prototype, 'spawn', ({ file }) => file);
+for (const name of ['spawnSync', 'execSync', 'execFileSync']) watch(processes, name, String);
+const linuxPath = (path) => typeof path === 'string' && /^\\/(proc|sys|dev|run)\\/.*/.exec(path)?.[0];
+for (const module of [fs, fs.promises])
+  for (const name of Object.keys(module).filter((one) => /^(open|read|l?stat|exists|access|write|createRead)/.test(one)))
+    watch(module, name, linuxPath);
+require('module').syncBuiltinESMExports();
+`;
 let cluster: DevCluster;
 let sshd: Sshd;
 let env: Record<string, string>;
@@ -44,6 +63,8 @@ beforeAll(async () => {
   cluster = await startDevCluster({ startMs: 180_000 });
   sshd = await startSshd(cluster.nodes.map(({ address }) => address));
   env = { PATH: sshd.path, HOME: home, XDG_CONFIG_HOME: join(home, 'config'), XDG_CACHE_HOME: join(home, 'cache') };
+  writeFileSync(join(home, 'spy.cjs'), spy);
+  env.NODE_OPTIONS = `--require ${join(home, 'spy.cjs')}`;
   const { stdout } = await clientOf(cluster).run(['operator', 'create', 'ann', '--role', 'operator']);
   writeFileSync(join(home, 'ann.yaml'), stdout);
   await laptop('clusters add prod ann.yaml --ssh server');
@@ -129,6 +150,10 @@ describe('with only ssh and git', () => {
     expect(await terminal.exited).toBe(7);
     await noSshLeft();
   });
+
+  it('none of these commands has started another program, or opened a path that only Linux has', () => {
+    expect(new Set(readFileSync(join(home, 'used'), 'utf8').trim().split('\n'))).toEqual(new Set(['ssh', 'git']));
+  });
 });
 
 it.each([
@@ -138,13 +163,14 @@ it.each([
   ['locked', /Permission denied.*without a terminal, ssh needs an agent/s],
   ['no-forwarding', /administratively prohibited.*AllowTcpForwarding/s],
   ['down', /Connection refused/],
-])('the destination %s gives the error of ssh, after at most one login', async (destination, error) => {
+])('the destination %s gives the error of ssh, and is not tried again', async (destination, error) => {
   await saveAs(destination);
   const connections = await countConnections(async () => {
     const { code, stderr } = await cli(['status', '--cluster', destination], { cwd: home, env });
     expect([code, stderr]).toEqual([1, expect.stringMatching(error)]);
   });
-  expect(connections).toBeLessThanOrEqual(1);
+  // A server may forward to one voter and not to another.
+  expect(connections).toBeLessThanOrEqual(destination === 'no-forwarding' ? 3 : 1);
 });
 
 it('a user approves a new host key on the terminal, and Ctrl-C at that prompt leaves no ssh behind', async () => {

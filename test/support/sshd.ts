@@ -1,12 +1,12 @@
-/** A real sshd on loopback with its own keys, which only forwards. It never runs as root. */
+/** A real sshd on loopback with its own keys, which only forwards and opens no session. */
 import { execFileSync, spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { chownSync, mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
+import { mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:net';
-import { userInfo } from 'node:os';
 import { join } from 'node:path';
 import { listenAt } from '../../src/base/address.ts';
 import { processesUsing } from './processes.ts';
+import { removeDir, tempDir } from './temp.ts';
 import { waitFor } from './wait.ts';
 
 export const passphrase = 'open sesame';
@@ -32,9 +32,9 @@ async function freePort(): Promise<number> {
  * @param targets the only addresses that it forwards to
  */
 export async function startSshd(targets: string[]): Promise<Sshd> {
-  // As root, sshd would need a directory of the system. The user nobody cannot enter the tests' own directory.
-  const nobody = process.getuid?.() === 0 ? { uid: 65_534, gid: 65_534 } : null;
-  const dir = mkdtempSync('/tmp/claudecluster-sshd-');
+  // As root, sshd needs the empty directory that its unit would create.
+  if (process.getuid?.() === 0) mkdirSync('/run/sshd', { recursive: true, mode: 0o755 });
+  const dir = tempDir('sshd');
   const at = (name: string): string => join(dir, name);
   const newKey = (name: string, secret = ''): string => {
     execFileSync('ssh-keygen', ['-q', '-t', 'ed25519', '-a', '1', '-N', secret, '-f', at(name)]);
@@ -50,6 +50,8 @@ export async function startSshd(targets: string[]): Promise<Sshd> {
     AuthorizedKeysFile ${at('authorized')}
     PermitOpen ${[...targets, `127.0.0.1:${port}`].join(' ')}
     AuthenticationMethods publickey
+    AllowTcpForwarding local
+    AllowStreamLocalForwarding no
     MaxSessions 0
     StrictModes no
     PidFile none
@@ -68,7 +70,6 @@ export async function startSshd(targets: string[]): Promise<Sshd> {
     Host *
       HostName 127.0.0.1
       Port ${port}
-      User ${nobody ? 'nobody' : userInfo().username}
       HostKeyAlias known
       UserKnownHostsFile ${at('known')}
       GlobalKnownHostsFile /dev/null
@@ -77,8 +78,7 @@ export async function startSshd(targets: string[]): Promise<Sshd> {
   mkdirSync(at('bin'));
   writeFileSync(at('bin/ssh'), `#!/bin/sh\nexec /usr/bin/ssh -F ${at('ssh_config')} "$@"\n`, { mode: 0o755 });
   symlinkSync('/usr/bin/git', at('bin/git'));
-  if (nobody) for (const path of [dir, at('host')]) chownSync(path, nobody.uid, nobody.gid);
-  const sshd = spawn('/usr/sbin/sshd', ['-D', '-e', '-f', at('sshd_config')], { ...nobody, cwd: '/' });
+  const sshd = spawn('/usr/sbin/sshd', ['-D', '-e', '-f', at('sshd_config')]);
   const ended = once(sshd, 'exit');
   let log = '';
   sshd.stderr.on('data', (chunk) => {
@@ -87,7 +87,7 @@ export async function startSshd(targets: string[]): Promise<Sshd> {
   const stop = async (): Promise<void> => {
     sshd.kill();
     await ended;
-    rmSync(dir, { recursive: true });
+    removeDir(dir);
   };
   await waitFor('sshd to listen', () => log.includes('Server listening'), { timeoutMs: 30_000 }).catch(async () => {
     await stop();
