@@ -3,7 +3,7 @@ import { once } from 'node:events';
 import { existsSync, readdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect } from 'vitest';
-import { nodeVersions, startMirror } from '../hosts/support/mirror.ts';
+import { type Mirror, nodeVersions, startMirror } from '../hosts/support/mirror.ts';
 import { application, type Client, clientOf, deployArgs, eventually, get } from '../support/applications.ts';
 import { spawnCli } from '../support/cli.ts';
 import { type DevCluster, type DevNode, startDevCluster } from '../support/dev-cluster.ts';
@@ -14,19 +14,22 @@ import { isShortRun, longer } from './support/longer.ts';
 let cluster: DevCluster;
 let client: Client;
 let worker: DevNode;
+/** Every manifest names it, so that no build can reach the internet for Node.js. */
+let mirror: Mirror;
 
 beforeAll(async () => {
   if (isShortRun) return;
+  mirror = await startMirror({ node: [22] });
   cluster = await startDevCluster({ nodes: 1, workers: 1 });
   client = clientOf(cluster);
   worker = cluster.nodes[1] as DevNode;
 });
-afterAll(() => cluster?.stop());
+afterAll(() => Promise.all([cluster?.stop(), mirror?.stop()]));
 
 /** The application answers with the file `made`, and with its version of Node.js. */
 const shop = (version: string, build: string, more = {}) =>
   application('node', version, {
-    manifest: { hosts: [worker.nodeId], build, ...more },
+    manifest: { hosts: [worker.nodeId], build, runtime: 'none', env: mirror.env, ...more },
     after: `server.removeAllListeners('request').on('request', (_, response) =>
       response.end(readFileSync('made', 'utf8') + process.version));`,
   });
@@ -71,18 +74,13 @@ longer(
 );
 
 longer('a built release runs with its own Node.js, which the next build takes from the cache', async () => {
-  const mirror = await startMirror({ node: [22] });
-  try {
-    const settings = { runtime: 'node 22', env: mirror.env };
-    const version = `v${nodeVersions[22].version}`;
-    await client.deploy(shop('1.1.0', 'node --version > made', settings));
-    expect(await answer('1.1.0')).toBe(`${version}\n${version}`);
-    expect(mirror.takeDownloads()).not.toEqual([]);
-    await client.deploy(shop('1.2.0', 'npm --version > made', settings), 0, ['--dry-run']);
-    expect(mirror.takeDownloads()).toEqual([]);
-  } finally {
-    await mirror.stop();
-  }
+  const settings = { runtime: 'node 22' };
+  const version = `v${nodeVersions[22].version}`;
+  await client.deploy(shop('1.1.0', 'node --version > made', settings));
+  expect(await answer('1.1.0')).toBe(`${version}\n${version}`);
+  expect(mirror.takeDownloads()).not.toEqual([]);
+  await client.deploy(shop('1.2.0', 'npm --version > made', settings), 0, ['--dry-run']);
+  expect(mirror.takeDownloads()).toEqual([]);
 });
 
 longer.each([
