@@ -9,12 +9,11 @@ import { stringify } from 'yaml';
 import type { DeployReport } from '../../src/client/services/result.ts';
 import type { DeployPlan } from '../../src/deploy/service-api.ts';
 import { nodeVersions, startMirror } from '../hosts/support/mirror.ts';
-import { type Application, type Client, clientOf, get } from '../support/applications.ts';
+import { type Application, type Client, clientOf, eventually, get } from '../support/applications.ts';
 import { dist, spawnCli } from '../support/cli.ts';
 import { type DevCluster, startDevCluster } from '../support/dev-cluster.ts';
 import { writeProject } from '../support/project.ts';
 import { removeDir, tempDir } from '../support/temp.ts';
-import { waitFor } from '../support/wait.ts';
 import { longer } from './support/longer.ts';
 
 const work = tempDir('builds');
@@ -131,12 +130,12 @@ longer('Ctrl-C ends the build', async () => {
   child.stderr?.on('data', (chunk) => {
     output += chunk;
   });
-  await waitFor('the output of the build', () => output.includes('| started'));
+  await eventually('the output of the build', () => output.includes('| started'));
   const proc = `/proc/${Number(readFileSync(pidFile, 'utf8'))}/cwd`;
   expect(existsSync(proc)).toBe(true);
   child.kill('SIGINT');
   await once(child, 'exit');
-  await waitFor("the build's process to end", () => !existsSync(proc));
+  await eventually("the build's process to end", () => !existsSync(proc));
 });
 
 longer('a built release that fails on trial stays blocked for the same source', async () => {
