@@ -40,6 +40,7 @@ const commands: string[][] = [
   ...['stage', 'rehearse', 'activate', 'commit', 'rollback', 'status', 'clear-hold', 'release-hold'].map(
     (subcommand) => ['node', subcommand],
   ),
+  ...['promote', 'public-address', 'readvertise'].map((subcommand) => ['node', subcommand]),
   ['daemon'],
   ['supervise'],
   ['mcp'],
