@@ -4,6 +4,7 @@ import { commandNames } from './cli.ts';
 import { type FakeWorld, fakeSession, fakeStatus, fakeWorld, run, unavailable } from './testing/fakes.ts';
 
 const commands: string[][] = [
+  ['setup'],
   ['status'],
   ['update'],
   ...['deploy', 'rollback', 'logs', 'restart', 'stop', 'start'].map((command) => [command]),
@@ -93,10 +94,10 @@ describe('--help', () => {
     expect(help).not.toContain(`\n  ${former} `);
   });
 
-  it('begins with the commands for applications, and its first example is deploy', async () => {
+  it('begins with the commands for applications, and its first examples are setup and deploy', async () => {
     const [commandList, examples] = (await run(['--help'])).out().split('Examples:');
-    expect(commandList).toMatch(/--help .*\n\nDeploy and run applications:\n {2}deploy /);
-    expect(examples).toMatch(/^\s*claudecluster deploy /);
+    expect(commandList).toMatch(/--help .*\n\nDeploy and run applications:\n {2}setup .*\n(?: {3}.*\n)* {2}deploy /);
+    expect(examples).toMatch(/^\s*claudecluster setup .*\n\s*claudecluster deploy /);
     expect(examples).toMatch(/claudecluster init .*\n\s*claudecluster join /);
   });
 
