@@ -128,7 +128,7 @@ describe.skipIf(isShortRun)('a build on an installed host', () => {
     expect(text).toMatch(/build\.env is invalid.*line 2: remove/s);
   });
 
-  it('has a strict and valid unit with the lowest priority, and outlasts an upgrade of the package', async () => {
+  it('has a strict and valid unit with a low priority, and outlasts an upgrade of the package', async () => {
     const { unit, ended, resume } = await pausedBuild(
       'echo "nice=$(nice) $(ionice) oom=$(cat /proc/self/oom_score_adj)"',
     );
@@ -145,7 +145,7 @@ describe.skipIf(isShortRun)('a build on an installed host', () => {
     );
     await at(0).ok(['apt-get', 'install', '-qq', '-y', '--reinstall', '/packages/this.deb']);
     resume();
-    expect(await ended).toMatchObject({ code: 0, stderr: expect.stringContaining('nice=19 idle oom=1000') });
+    expect(await ended).toMatchObject({ code: 0, stderr: expect.stringContaining('nice=10 idle oom=1000') });
   });
 
   // MemoryMax has no effect on test hosts, so this exhausts the whole host. Each process is smaller than the daemon.

@@ -2,7 +2,7 @@
  * Gives each build a sandbox of its own (ADR 65). The package's script `service-build` watches the disk meanwhile, and
  * cleans up after the end. Except for `readBuildEnd`, these functions run as root in the service's request queue.
  */
-import { existsSync, mkdirSync, readdirSync, renameSync, rmSync, statfsSync } from 'node:fs';
+import { chmodSync, existsSync, mkdirSync, readdirSync, renameSync, rmSync, statfsSync } from 'node:fs';
 import { isIP } from 'node:net';
 import { freemem } from 'node:os';
 import { dirname, join } from 'node:path';
@@ -72,7 +72,10 @@ async function start(guard: SystemdGuard, host: BuildHost, plan: BuildPlan): Pro
     const socket = formatSocket('streams of a build', streamSocket(paths, id), { untilUnneeded: true });
     writeUnit(guard, unitOf(paths, id, 'socket'), socket);
     writeUnit(guard, unitOf(paths, id), [template, settings, ...dropIns].join('\n'));
-    await systemctl(['start', unitOf(paths, id)]);
+    await systemctl(['start', unitOf(paths, id)]).catch((cause: ClusterError) => {
+      const detail = { ...cause.detail, next: `on that host, see journalctl -u ${unitOf(paths, id)}` };
+      throw new ClusterError('service-manager', 'the sandbox of the build did not start', detail, cause);
+    });
   } catch (thrown) {
     await endAllBuilds(guard);
     throw thrown;
@@ -129,6 +132,7 @@ function createDirectories(paths: ServicePaths, id: string): void {
   mkdirSync(dir, { recursive: true, mode: 0o700 });
   quietly(() => renameSync(join(buildsOf(paths), 'cache'), join(dir, 'cache')));
   for (const name of ['work', 'cache', 'tmp']) mkdirSync(join(dir, name), { recursive: true });
+  chmodSync(join(dir, 'tmp'), 0o1777);
 }
 
 function formatSettings(
@@ -143,7 +147,7 @@ Requires=${socket}
 BindsTo=${watcher}
 After=${socket} ${watcher}
 [Service]
-ExecStartPre=+/usr/lib/claudecluster/service-build own %i:${id}
+ExecStartPre=+/usr/lib/claudecluster/service-build own %i ${dirname(buildPath)} ${buildCachePath}
 LoadCredential=secrets:${credentialFile(paths, `build-${id}`)}
 BindPaths=${dir}/work:${dirname(buildPath)} ${dir}/cache:${buildCachePath} ${dir}/tmp:/tmp ${dir}/tmp:/var/tmp
 RuntimeMaxSec=${Math.max(1, timeoutMs)}ms
