@@ -17,11 +17,13 @@ export type Correction =
   | { kind: 'follow'; release: string; nodes: NodeInfo[] }
   /** The definition records these local rollbacks. */
   | { kind: 'record'; localRollbacks: LocalRollback[] }
-  /** These nodes delete the releases of a removed service. */
+  /** These nodes delete the releases of a service that was removed or never created. */
   | { kind: 'clean'; nodes: NodeInfo[] };
 
 export interface DriftInput {
   definition: Definition;
+  /** The store has no such service, and `definition` is an empty one. Default false. */
+  isUnknown?: boolean;
   members: NodeInfo[];
   /** The cluster's generation. */
   generation: number;
@@ -66,7 +68,7 @@ function countReleases({ name, current }: Definition, members: NodeInfo[]): { re
   );
 }
 
-function correctHosts({ definition, members, generation, mayTry }: DriftInput): Correction | null {
+function correctHosts({ definition, isUnknown = false, members, generation, mayTry }: DriftInput): Correction | null {
   const { name, current, hosts, missed } = definition;
   const free = members.filter(
     (node) => node.status === 'active' && summaryOf(node, name)?.onTrial !== true && mayTry(node),
@@ -90,7 +92,10 @@ function correctHosts({ definition, members, generation, mayTry }: DriftInput): 
   const lacksSecrets = (node: NodeInfo): boolean =>
     revision !== null && (summaryOf(node, name)?.secrets ?? '') !== revision;
   if (current === null) {
-    const nodes = definition.removedAt === null ? [] : free.filter((node) => summaryOf(node, name)?.state === 'absent');
+    // A worker may have built a service that was never deployed. Unlike a voter, it cannot look that up itself.
+    const isUnwanted = ({ role }: NodeInfo): boolean =>
+      definition.removedAt !== null || (isUnknown && role === 'worker');
+    const nodes = free.filter((node) => isUnwanted(node) && summaryOf(node, name)?.state === 'absent');
     return catchUp('remove', has) ?? (nodes.length === 0 ? null : { kind: 'clean', nodes });
   }
   const localRollbacks = unrecordedRollbacks(definition, free);

@@ -66,7 +66,13 @@ export function createReconciler(deps: GatherDeps, name: string): Reconciler {
   const correctionOf = (definition: Definition, { members, epoch }: Snapshot): Correction | null => {
     const attempts = new Map(definition.attempts);
     const mayTry = ({ nodeId }: NodeInfo): boolean => hasRested(nodeId, attempts.get(nodeId) ?? 0);
-    const correction = findCorrection({ definition, members, generation: generationOfEpoch(epoch), mayTry });
+    const correction = findCorrection({
+      definition,
+      isUnknown: definition === unknown,
+      members,
+      generation: generationOfEpoch(epoch),
+      mayTry,
+    });
     return correction?.kind === 'follow' && !hasRested('', 0) ? null : correction;
   };
 

@@ -325,6 +325,17 @@ describe('the end of a build', () => {
   });
 });
 
+it('a worker deletes what it has built for a service that was never created, but not its data', async () => {
+  const world = fakeServices();
+  const worker = world.host('h2');
+  worker.info = { role: 'worker' };
+  worker.facts.data = ['/uploads'];
+  await world.control.create('blog', 'ann');
+  for (const name of ['shop', 'blog']) await build(world, { spec: { name, ...on('h2') } });
+  await world.clock.pass(30_000);
+  expect([[...worker.instances.keys()], worker.facts.data]).toEqual([['blog'], ['/uploads']]);
+});
+
 describe('the stored builds', () => {
   const stored = ({ memory }: World) => JSON.parse(memory.held[keys.builds('shop')] ?? 'null');
 
