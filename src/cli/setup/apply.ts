@@ -41,6 +41,9 @@ const anything = z.unknown();
 const startMs = 180_000;
 const joinAttempts = 3;
 
+/** Only root can open the file, so no other user can hold the lock. */
+const lockScript = '(umask 077; : >> "$0"); exec flock --shared --close "$0" "$@"';
+
 /** $1 is the file, and the rest is `init`. The key survives a lost connection, and never reaches a log. */
 const initScript = `file=$1; shift; (umask 077; : > "$file"); "$@" >> "$file" && exit; code=$?; cat "$file"; rm -f "$file"; exit $code`;
 
@@ -91,7 +94,7 @@ function batchesOf(plan: SetupPlan): Step[][] {
 function shellOn({ shellOf, signal }: Run, { destination }: PlannedHost): RootShell {
   return async (argv, options) => {
     if (signal.aborted) throw interrupted();
-    return shellOf(destination)(['flock', '--shared', '--close', lockFile, ...argv], options);
+    return shellOf(destination)(['sh', '-c', lockScript, lockFile, ...argv], options);
   };
 }
 
