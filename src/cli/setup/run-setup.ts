@@ -9,7 +9,7 @@
 import { clusterFile } from '../../client/cluster-directory.ts';
 import { type Context, jsonLine, printLines, printRemark, printResult, withSession } from '../../client/context.ts';
 import { type ExitCode, exit } from '../../client/exit-codes.ts';
-import { ownVersion } from '../../client/own-version.ts';
+
 import { line } from '../../client/render/text.ts';
 import { findSavedCluster } from '../../client/saved-clusters.ts';
 import { hostsText, listText } from '../../client/services/words.ts';
@@ -35,7 +35,7 @@ export interface SetupOptions extends ConsentOptions {
 
 export interface SetupDeps {
   hosts: Hosts;
-  hostPackage: HostPackage & { builtAt: string };
+  hostPackage: HostPackage;
   signal: AbortSignal;
 }
 
@@ -44,7 +44,7 @@ export async function setupOverSsh(ctx: Context, named: string[], options: Setup
   const file = options.sudoPasswordFile;
   const sudoPassword = file && (await readSecretInput(ctx, { what: 'password', flag: '--sudo-password-file', file }));
   if (sudoPassword?.includes('\n')) throw new ClusterError('usage', 'the password for sudo has several lines');
-  const hostPackage = { ...(await openHostPackage(ctx)), builtAt: (await ownVersion(ctx.bundle))?.builtAt ?? '' };
+  const hostPackage = await openHostPackage(ctx);
   const signal = ctx.interrupts();
   const logins = createLogins(ctx, { signal, sudoPassword });
   const shells = new Map<string, RootShell>();
