@@ -1,8 +1,9 @@
 /** Builds on `dev up`, with one voter and one worker, which builds and runs. Each test continues from the one before. */
 import { once } from 'node:events';
 import { existsSync, readdirSync, writeFileSync } from 'node:fs';
-import { join } from 'node:path';
+import { dirname, join } from 'node:path';
 import { afterAll, beforeAll, expect } from 'vitest';
+import { hasTrash } from '../../src/release/trash.ts';
 import { type Mirror, nodeVersions, startMirror } from '../hosts/support/mirror.ts';
 import { application, type Client, clientOf, deployArgs, eventually, get } from '../support/applications.ts';
 import { spawnCli } from '../support/cli.ts';
@@ -14,7 +15,6 @@ import { isShortRun, longer } from './support/longer.ts';
 let cluster: DevCluster;
 let client: Client;
 let worker: DevNode;
-/** Every manifest names it, so that no build can reach the internet for Node.js. */
 let mirror: Mirror;
 
 beforeAll(async () => {
@@ -83,6 +83,17 @@ longer('a built release runs with its own Node.js, which the next build takes fr
   expect(mirror.takeDownloads()).toEqual([]);
 });
 
+longer('a build has the mirror of the user who ran dev up, and an application does not', async () => {
+  // The tests' CLI has a mirror that fails without any connection.
+  const app = shop('1.3.0', 'echo "$NODEJS_ORG_MIRROR" > made', {
+    env: {},
+    run: ['sh', '-c', 'echo "[$NODEJS_ORG_MIRROR]"; exec node server.js'],
+  });
+  await client.deploy(app);
+  expect(await answer('1.3.0')).toMatch(/^file:/);
+  expect((await client.run(['logs', 'shop'])).stdout).toContain('[]');
+});
+
 longer.each([
   ['fails', 'echo the cause; exit 3', {}, /the cause/],
   ['hangs', 'sleep 600', { buildTimeout: '2s' }, /within 2s.*buildTimeout/s],
@@ -128,5 +139,5 @@ longer('a build ends with all its processes if the daemon is killed, and the nex
 longer('removing the service deletes its cache', async () => {
   expect(existsSync(join(buildDir(), 'cache'))).toBe(true);
   await client.run(['services', 'remove', 'shop', '--yes']);
-  await eventually('the removal', () => !existsSync(buildDir()));
+  await eventually('the removal', () => !existsSync(buildDir()) && !hasTrash(dirname(buildDir())));
 });

@@ -32,6 +32,15 @@ const socketFd = 3;
 /** With the lowest priority, a build on a busy machine would not even start. */
 const nice = 10;
 
+const inherited = [
+  ...['NODEJS_ORG_MIRROR', 'npm_config_registry', 'NPM_CONFIG_REGISTRY', 'PIP_INDEX_URL', 'UV_DEFAULT_INDEX'],
+  ...['HTTPS_PROXY', 'HTTP_PROXY', 'NO_PROXY', 'https_proxy', 'http_proxy', 'no_proxy', 'NODE_EXTRA_CA_CERTS'],
+];
+
+/** The mirrors and proxies of the user who ran `dev up`. They reach builds, and no application. */
+export const networkVariables = (): Record<string, string> =>
+  Object.fromEntries(inherited.flatMap((name) => (process.env[name] ? [[name, process.env[name]]] : [])));
+
 const workDirOf = (base: string): string => join(base, 'build', 'work');
 const endFileOf = (base: string): string => join(nodePaths(base).run, 'build-end.json');
 
@@ -93,7 +102,7 @@ async function follow(deps: BuildDeps, plan: BuildPlan, daemon: Promise<Socket |
 
 /** Resolves with how the program has ended. The secrets travel on its input, which no other process can read. */
 function startProgram({ base, argv, env: own }: BuildDeps, { secrets }: BuildPlan, socket: Socket, family: Family) {
-  const env = { PATH: defaultPath(), ...own, [markVariable]: family.mark };
+  const env = { PATH: defaultPath(), ...networkVariables(), ...own, [markVariable]: family.mark };
   const host: BuildHost = { workDir: workDirOf(base), cacheDir: join(base, 'build', 'cache'), secrets, env };
   return new Promise<string>((resolve, reject) => {
     const [file = '', ...args] = argv();

@@ -10,6 +10,7 @@ import { supervisorLock } from '../../host/managers/supervisor/ownership.ts';
 import type { Clock } from '../../ports/clock.ts';
 import { slots } from '../../ports/services.ts';
 import { recordedReplicas } from '../guard/replicas.ts';
+import { networkVariables } from './builds.ts';
 import { serviceNames, servicePaths, supervisorPaths } from './layout.ts';
 import { endFamily, familyFiles, membersOf, recordedFamily, scanProcesses } from './processes.ts';
 import { shutdownGraceMs } from './runner.ts';
@@ -42,7 +43,7 @@ export function startServiceSupervisor(base: string, program: readonly string[])
   quietly(() => {
     const child = spawn(file, args, {
       cwd: '/',
-      env: { PATH: process.env.PATH },
+      env: { PATH: process.env.PATH, ...networkVariables() },
       detached: true,
       stdio: ['ignore', log, log],
     });
