@@ -24,6 +24,7 @@ const commands: string[][] = [
   ...['init', 'add', 'rotate', 'revoke', 'sign', 'trust'].map((subcommand) => ['keys', subcommand]),
   ...['sign', 'verify'].map((subcommand) => ['release', subcommand]),
   ...['set', 'list', 'remove'].map((subcommand) => ['secrets', subcommand]),
+  ...['list', 'use', 'add', 'remove'].map((subcommand) => ['clusters', subcommand]),
   ['exec'],
   ['bootstrap'],
   ...['list', 'label', 'approve', 'remove', 'replace'].map((subcommand) => ['nodes', subcommand]),
