@@ -42,6 +42,8 @@ export function spawnCli(args: string[], options: CliOptions = {}): ChildProcess
       ...process.env,
       // Test clusters trust only their own CAs, and loading further ones triples the start time of Node.js 20.
       NODE_EXTRA_CA_CERTS: undefined,
+      // Builds of `dev up` inherit it, so a test without a mirror of its own fails instead of reaching the internet.
+      NODEJS_ORG_MIRROR: 'file:///no-mirror',
       XDG_CACHE_HOME: join(repoRoot, '.cache/xdg'),
       // No test may find the user's saved clusters.
       XDG_CONFIG_HOME: join(repoRoot, '.cache/xdg/no-clusters'),
