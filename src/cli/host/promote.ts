@@ -70,6 +70,7 @@ const voterFiles = [
   'tls/peer',
   'etcd',
   'etcd-others.json',
+  'etcd-revoked.crl',
   'cluster.json',
   'bootstrap.json',
 ];
