@@ -49,5 +49,6 @@ export async function returnToWorker(
   learner: Pick<RaftMember, 'memberId'> | undefined,
 ): Promise<void> {
   if (learner !== undefined) await retryMemberChange(clock, () => admin.removeMember(learner.memberId));
-  await changeMember(store, nodeId, { role: 'worker', peer: undefined, promotion: undefined });
+  // `promotion` stays: a daemon that still runs as a voter may register again, and must be able to cancel again.
+  await changeMember(store, nodeId, { role: 'worker', peer: undefined });
 }

@@ -208,7 +208,7 @@ describe("a worker's promotion", () => {
     const record = { nodeId: 'n4', address: 'n4:7420', role, approved: true, protocol, peer: 'n4:2', promotion };
     Object.assign(one.held, { [keys.member('n4')]: JSON.stringify(record), [keys.hostKey('n4')]: '{}' });
     const expectWorker = (): void => {
-      const worker = { nodeId: 'n4', address: 'n4:7420', role: 'worker', approved: true, protocol };
+      const worker = { nodeId: 'n4', address: 'n4:7420', role: 'worker', approved: true, protocol, promotion };
       expect(JSON.parse(one.held[keys.member('n4')] ?? '')).toEqual(worker);
       expect([one.done, one.held[keys.hostKey('n4')], one.held[keys.voterHold]]).toEqual([
         ['removed id-n4'],
@@ -222,6 +222,14 @@ describe("a worker's promotion", () => {
   it.each(['worker', 'voter'])('that is cancelled while the node runs as a %s leaves a worker', async (role) => {
     const { deps, expectWorker } = promoting(role);
     expect([await cancelPromotion(deps, 'n4'), await cancelPromotion(deps, 'n4')]).toEqual(['worker', 'worker']);
+    expectWorker();
+  });
+
+  it('is cancelled again if the daemon has registered as a voter since', async () => {
+    const { deps, held, expectWorker } = promoting('voter');
+    await cancelPromotion(deps, 'n4');
+    held[keys.member('n4')] = held[keys.member('n4')]?.replace('"worker"', '"voter"') ?? '';
+    expect(await cancelPromotion(deps, 'n4')).toBe('worker');
     expectWorker();
   });
 
