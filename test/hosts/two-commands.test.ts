@@ -38,6 +38,7 @@ function writeProject(dir: string): void {
   writeFileSync(join(dir, '.nvmrc'), '24\n');
 }
 
+// The first run on a machine also installs the hosts' Debian and fills the mirror.
 it("the README's two commands take a bare server to an application with a native module over HTTPS", async () => {
   const { fleet, laptop } = await startWithLaptop(1, { fetchesRuntime: true });
   onTestFinished(fleet.stop);
@@ -77,7 +78,7 @@ it("the README's two commands take a bare server to an application with a native
     curl -fsS --cacert ca.pem --resolve shop.test:443:${host.address} https://shop.test/`;
   const { stdout, stderr } = await laptop.run(['sh', '-c', fetchPage]);
   expect(stdout, stderr).toMatch(/^\{"native":true,"node":".*\/releases\/\w+\/.claudecluster-node\/bin\/node"\}$/);
-});
+}, 600_000);
 
 const dependencies = ['etcd-server', 'etcd-client', 'haproxy', 'rsync'];
 
