@@ -13,6 +13,7 @@ import { listCapability } from '../../release/exchange.ts';
 import type { BuildIo, RunBuild } from '../build/protocol.ts';
 import type { ServiceHost } from '../service-host.ts';
 import { relayBuild } from './build-relay.ts';
+import type { BuildOrders } from './commands.ts';
 import { connectTo, resultWait } from './one-off.ts';
 import type { ServiceTransfers } from './transfers.ts';
 
@@ -27,16 +28,6 @@ export interface BuildDeps {
   reserveBytes: number | undefined;
   /** Throws ClusterError 'refused' if this host cannot build. */
   requireSupport(): void;
-}
-
-export interface Builds {
-  /** Throws ClusterError 'refused', or 'unavailable' if another host should be tried. The caller has checked the epoch. */
-  prepare(service: string, order: BuildOrder, secrets: string): Promise<void>;
-  run: RunBuild;
-  /** Returns the release of a build that has succeeded. Throws ClusterError 'not-found'. */
-  result(service: string, id: string): string;
-  /** Whether a build of the service is about to start, waits or runs. */
-  isActive(service: string): boolean;
 }
 
 interface Entry {
@@ -60,7 +51,7 @@ const transfersMs = 900_000;
 /** The daemon ends a build this much later, if the host has not. */
 const timeoutMarginMs = 30_000;
 
-export function createBuilds(deps: BuildDeps): Builds {
+export function createBuilds(deps: BuildDeps): BuildOrders & { run: RunBuild } {
   const { nodeId, releases, clock } = deps;
   const entries = new Map<string, Entry>();
   const turns = createQueue();

@@ -2,6 +2,7 @@
 
 import { ClusterError } from '../../errors.ts';
 import { admitEpoch, refuseStaleEpoch } from '../../host/epoch.ts';
+import type { BuildOrder } from '../../ports/builds.ts';
 import type { Clock } from '../../ports/clock.ts';
 import { emptyRelease } from '../base-directory.ts';
 import { readAssignment } from '../guard/assignment.ts';
@@ -10,7 +11,6 @@ import { heldSingletons } from '../guard/replicas.ts';
 import type { Fenced, InstanceCommand, InstanceCommands, SecretCommands, SiteCommands } from '../messages.ts';
 import type { HostRequest, ServiceHost } from '../service-host.ts';
 import { instanceStopMs } from '../spec.ts';
-import type { Builds } from './builds.ts';
 import { type HostHold, heldError, openTrialOf } from './hold.ts';
 import type { InstanceStatus } from './instance-status.ts';
 import { filesOf, type Monitor } from './monitor.ts';
@@ -24,6 +24,16 @@ export type Handlers<C extends InstanceCommand = InstanceCommand> = {
   ) => Promise<InstanceCommands[K]['result']>;
 };
 
+/** What these commands need of builds.ts. */
+export interface BuildOrders {
+  /** Throws ClusterError 'refused', or 'unavailable' if another host should be tried. The caller has checked the epoch. */
+  prepare(service: string, order: BuildOrder, secrets: string): Promise<void>;
+  /** Returns the release of a build that has succeeded. Throws ClusterError 'not-found'. */
+  result(service: string, id: string): string;
+  /** Whether a build of the service is about to start, waits or runs. */
+  isActive(service: string): boolean;
+}
+
 export interface CommandDeps {
   nodeId: string;
   /** The daemon's own directory, which has the epoch. */
@@ -35,7 +45,7 @@ export interface CommandDeps {
   storeEpoch(): Promise<number>;
   updateEnded(updateId: string): Promise<boolean>;
   /** Default: this host does not build. */
-  builds?: Omit<Builds, 'run'>;
+  builds?: BuildOrders;
 }
 
 interface CommandParts {
@@ -97,7 +107,7 @@ export function createUnheldCommands(
     if (host.proxy === undefined) throw new ClusterError('refused', `${nodeId} has no proxy`);
     return announced(service, host.proxy.call(service, command, request));
   };
-  const builds = (): Omit<Builds, 'run'> => {
+  const builds = (): BuildOrders => {
     if (deps.builds === undefined) throw new ClusterError('refused', `${nodeId} cannot build`);
     return deps.builds;
   };
