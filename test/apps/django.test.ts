@@ -1,7 +1,8 @@
-/** Django's generated project with its admin site, on three hosts. PostgreSQL runs on the first. */
+/** Django's generated project with its admin site, built on one of three hosts. PostgreSQL runs on the first. */
 import { expect } from 'vitest';
+import { djangoWheels } from '../hosts/support/mirror.ts';
 import { waitFor } from '../support/wait.ts';
-import { djangoPackages, djangoProject, logIn, password, secretsFor, startDatabases } from './support/django.ts';
+import { djangoProject, logIn, password, secretsFor, startDatabases } from './support/django.ts';
 import { describeLifecycle } from './support/lifecycle.ts';
 
 const firstRows = `
@@ -25,10 +26,16 @@ let session: string | undefined;
 describeLifecycle({
   section: 'Django',
   hostCount: 3,
-  debianPackages: djangoPackages,
+  debianPackages: ['postgresql'],
+  mirror: { node: [], wheels: djangoWheels },
   async create(host, all) {
     await startDatabases(all, ['shop']);
-    const project = await djangoProject(host);
+    const project = await djangoProject(
+      host,
+      `printf '%s\\n' Django gunicorn whitenoise dj-database-url psycopg2 > requirements.txt
+      python3 -m venv .venv
+      env $(cat /etc/claudecluster/build.env) .venv/bin/pip install -r requirements.txt`,
+    );
     project.write('.env', `${secretsFor(host, 'shop')}ADMIN_PASSWORD=${password}`);
     return project;
   },

@@ -1,9 +1,11 @@
-/** Next.js from its empty template, as a standalone build with a revalidated page and an optimised image. */
+/** Next.js from its empty template, built on a host as a standalone server, with a revalidated page and an optimised image. */
 import { expect } from 'vitest';
 import { waitFor } from '../support/wait.ts';
 import type { Client } from './support/client.ts';
 import { describeLifecycle, type Version } from './support/lifecycle.ts';
 import { npmProject } from './support/project.ts';
+
+const redPixel = 'iVBORw0KGgoAAAANSUhEUgAAAAEAAAABCAIAAACQd1PeAAAADElEQVR4nGP4z8AAAAMBAQDJ/pLvAAAAAElFTkSuQmCC';
 
 const newsPage = `
 import { cacheLife } from 'next/cache';
@@ -36,13 +38,14 @@ let revalidatedAtMs = 0;
 
 describeLifecycle({
   section: 'Next.js',
+  mirror: { node: [24] },
   async create() {
-    const project = await npmProject(
-      'npx --yes create-next-app@16.4.3 . --empty --js --app --no-tailwind --no-eslint --use-npm --disable-git --yes',
-    );
+    const project = await npmProject(`
+      npx --yes create-next-app@16.4.3 . --empty --js --app --no-tailwind --no-eslint --use-npm --disable-git --skip-install --yes
+      npm install --package-lock-only
+      mkdir -p public
+      echo ${redPixel} | base64 -d > public/logo.png`);
     project.replace('next.config.mjs', '/* config options here */', "output: 'standalone',");
-    await project.sh(`mkdir -p public
-      node -e "require('sharp')({ create: { width: 200, height: 200, channels: 3, background: 'red' } }).toFile('public/logo.png')"`);
     return project;
   },
   versions: {

@@ -46,11 +46,17 @@ export async function startDatabases(hosts: Host[], names: string[]): Promise<vo
   await host.ok(['systemctl', 'restart', 'postgresql@*']);
 }
 
-/** Generates version 1.0.0, which lists its version and its notes at /notes/. */
-export async function djangoProject(host: Host): Promise<Project> {
+/**
+ * Generates version 1.0.0, which lists its version and its notes at /notes/.
+ * @param createVirtualenv a script that creates .venv with Django. Default: with the host's `djangoPackages`
+ */
+export async function djangoProject(
+  host: Host,
+  createVirtualenv = '/usr/bin/python3 -m venv --without-pip --system-site-packages .venv',
+): Promise<Project> {
   const project = await debianProject(
     host,
-    `/usr/bin/python3 -m venv --without-pip --system-site-packages .venv
+    `${createVirtualenv}
     .venv/bin/python -m django startproject shop .
     .venv/bin/python manage.py startapp notes`,
   );

@@ -1,8 +1,11 @@
 /** The steps that every application goes through, with the commands that docs/guides/frameworks.md prints. */
+import { existsSync } from 'node:fs';
 import { rm } from 'node:fs/promises';
-import { beforeAll, describe, expect, it } from 'vitest';
+import { join } from 'node:path';
+import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { useHosts } from '../../hosts/support/cluster.ts';
 import type { Host } from '../../hosts/support/host.ts';
+import { type Mirror, type MirrorOptions, startMirror } from '../../hosts/support/mirror.ts';
 import { waitForState } from '../../hosts/support/services.ts';
 import { waitFor } from '../../support/wait.ts';
 import { type Client, clientOf } from './client.ts';
@@ -16,7 +19,12 @@ export interface Application {
   section: string;
   /** Default 1. */
   hostCount?: number;
+  /** What the hosts need besides the manifest's `packages`. */
   debianPackages?: string[];
+  /** For a recipe with `build`: what the mirror has besides the project's npm packages. */
+  mirror?: Pick<MirrorOptions, 'node' | 'wheels'>;
+  /** The archives that the build of 2.0.0 downloads. Default: none, because the host has cached them. */
+  laterDownloads?: string[];
   /** Generates the project, and prepares what else the hosts need. The first host deploys. */
   create(first: Host, all: Host[]): Promise<Project>;
   /** Turns the project into each version. Version 3.0.0 builds, but does not work. */
@@ -32,20 +40,27 @@ export interface Application {
 export type Step = 'first' | 'change' | 'broken' | 'rollback' | 'reboot';
 
 export function describeLifecycle(application: Application): void {
-  const { section, hostCount = 1, debianPackages } = application;
+  const { section, hostCount = 1, debianPackages = [], laterDownloads = [] } = application;
   const recipe = readRecipe(section);
 
   describe(section, () => {
-    const { hosts, at, logs } = useHosts(hostCount, { also: debianPackages });
+    const { hosts, at, logs, fleet } = useHosts(hostCount, { also: [...debianPackages, ...recipe.packages] });
+    let mirror: Mirror | undefined;
     let project: Project;
     let failedStep: Step | undefined;
 
     beforeAll(async () => {
+      mirror = application.mirror && (await startMirror({ fleet: fleet(), ...application.mirror }));
+      for (const host of hosts) await mirror?.configure(host);
       project = await application.create(at(0), hosts);
       writeFiles(project, recipe);
+      if (existsSync(join(project.dir, 'package-lock.json'))) await mirror?.addProject(project.dir);
+      mirror?.takeRequests();
       // This takes seconds, which would count against vitest's limit for the global teardown.
       return () => rm(project.dir, { recursive: true, force: true });
     });
+
+    afterAll(() => mirror?.stop());
 
     const type = (argv: string[], exitCode?: number): Promise<string> => typeIn(at(0), project, argv, exitCode);
 
@@ -78,9 +93,13 @@ export function describeLifecycle(application: Application): void {
     step('first', 'serves after its first deployment', '1.0.0', async () => {
       for (const command of recipe.setUp) await type(command);
       await deploy('1.0.0');
+      if (mirror !== undefined) expect(mirror.takeDownloads()).not.toEqual([]);
     });
 
-    step('change', 'serves a change', '2.0.0', () => deploy('2.0.0'));
+    step('change', 'serves a change', '2.0.0', async () => {
+      await deploy('2.0.0');
+      expect(mirror?.takeDownloads() ?? []).toEqual(laterDownloads);
+    });
 
     step('broken', 'rolls back a broken version automatically, and the report names the cause', '2.0.0', async () => {
       const report = await deploy('3.0.0', 4);
@@ -88,9 +107,11 @@ export function describeLifecycle(application: Application): void {
       expect(report).toMatch(application.cause);
     });
 
-    step('rollback', 'serves the first version after `rollback`', '1.0.0', () =>
-      type(['claudecluster', 'rollback', recipe.name, '--yes']),
-    );
+    step('rollback', 'serves the first version after `rollback`', '1.0.0', async () => {
+      mirror?.takeRequests();
+      await type(['claudecluster', 'rollback', recipe.name, '--yes']);
+      expect(mirror?.takeRequests() ?? []).toEqual([]);
+    });
 
     step('reboot', 'serves again after a reboot of all hosts', '1.0.0', async () => {
       await Promise.all(hosts.map((host) => host.reboot()));

@@ -14,6 +14,8 @@ export interface Recipe {
   files: { path: string; text: string; isAppended: boolean }[];
   name: string;
   port: number;
+  /** The Debian packages that the manifest names. */
+  packages: string[];
   /** The commands of the `sh` block: all but claudecluster's as one script, and those as argument lists. */
   build: string;
   /** What precedes the first deployment. None of them asks a question. */
@@ -42,7 +44,9 @@ export function readRecipe(heading: string): Recipe {
     throw new Error(`docs/guides/frameworks.md has no section "${heading}" with a manifest and a deploy command`);
   return {
     files,
-    ...z.object({ name: z.string(), port: z.number() }).parse(parse(manifest.text)),
+    ...z
+      .object({ name: z.string(), port: z.number(), packages: z.array(z.string()).default([]) })
+      .parse(parse(manifest.text)),
     build: lines.filter((line) => !isOurs(line)).join('\n'),
     setUp: commands
       .filter((command) => command !== deploy)
