@@ -13,6 +13,8 @@ export function buildCache(root: string) {
     root,
     sources: join(root, 'sources'),
     nodeArchives: join(root, 'node'),
+    /** XDG_CACHE_HOME. */
+    other: join(root, 'other'),
     /** It lasts for one build, with the three directories below. /tmp may be in memory. */
     scratch,
     home: join(scratch, 'home'),

@@ -102,7 +102,7 @@ describe('the version of Node.js', () => {
 describe('a build with Node.js', () => {
   it('has it with the headers, says why, and releases it without headers and documentation', async () => {
     const { build } = await setUp();
-    const { log, dir } = await build('>=18', {}, 'node; ls "$npm_config_nodedir/include/node"');
+    const { log, dir } = await build('>=18', {}, 'node; ls "$XDG_CACHE_HOME/node-gyp/24.11.1/include/node"');
     expect(log).toMatch(
       /Node\.js 24\.11\.1: the newest LTS version for ">=18", from 127.0.0.1:\d+\nv24.11.1\nnode.h\n$/,
     );

@@ -11,7 +11,9 @@ import {
   readdirSync,
   renameSync,
   statSync,
+  symlinkSync,
   utimesSync,
+  writeFileSync,
 } from 'node:fs';
 import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -21,16 +23,13 @@ import { ClusterError } from '../../errors.ts';
 import { readTar } from '../../release/archive-readers.ts';
 import { createArchiveWriter, partsOf } from '../../release/archive-writer.ts';
 import type { Variables } from '../environment.ts';
-import { emptyDirectory, remove } from './cache.ts';
+import { type BuildCache, emptyDirectory, remove } from './cache.ts';
 import { download } from './download.ts';
 import { chooseVersion, isExact, type NodeVersion, parseIndex } from './node-versions.ts';
 import { nodeDirectory } from './protocol.ts';
 
 export interface NodeOptions {
-  /** The directory to create, with bin, lib and include. */
-  to: string;
-  /** The cache of archives. */
-  archives: string;
+  cache: BuildCache;
   /** It names the mirror and the proxy. */
   env: Variables;
   signal: AbortSignal;
@@ -50,14 +49,16 @@ const mirrorAdvice =
   "check the build host's network, or set NODEJS_ORG_MIRROR or HTTPS_PROXY in the manifest's `env` or in /etc/claudecluster/build.env";
 
 /**
- * Throws ClusterError 'transfer-failed' if it needs a mirror that fails, 'config' if that is no URL, 'release-invalid'
- * for an unknown version or a bad archive, or errno errors.
+ * Creates `cache.node`. Throws ClusterError 'transfer-failed' if it needs a mirror that fails, 'config' if that is no
+ * URL, 'release-invalid' for an unknown version or a bad archive, or errno errors.
  */
 export async function installNode(wanted: string, options: NodeOptions): Promise<void> {
-  const { archives, to, say } = options;
+  const { cache, say } = options;
+  const archives = cache.nodeArchives;
   const archive = await obtain(wanted, options);
   await say(`Node.js ${archive.version.slice(1)}: ${archive.why}`);
-  await unpack(archive, to);
+  await unpack(archive, cache.node);
+  await offerHeaders(archive, cache);
   utimesSync(archive.file, new Date(), new Date());
   const usedMs = ({ file }: Archive): number => statSync(file).mtimeMs;
   const others = listArchives(archives).filter(({ file }) => file !== archive.file);
@@ -66,10 +67,10 @@ export async function installNode(wanted: string, options: NodeOptions): Promise
 }
 
 async function obtain(wanted: string, options: NodeOptions): Promise<Archive & { why: string }> {
-  const { archives, signal } = options;
+  const { cache, signal } = options;
   /** Removes damaged archives on its way. */
   const findCached = async (request: string): Promise<(Archive & { why: string }) | null> => {
-    const found = chooseVersion(request, listArchives(archives));
+    const found = chooseVersion(request, listArchives(cache.nodeArchives));
     if (found === null || (await hashOf(found.file).catch(() => '')) === found.sha256) return found;
     await remove(found.file);
     return findCached(request);
@@ -132,7 +133,8 @@ async function chooseFromIndex(wanted: string, mirror: Mirror): Promise<NodeVers
   });
 }
 
-async function fetchArchive(chosen: NodeVersion, mirror: Mirror, { archives, say }: NodeOptions): Promise<Archive> {
+async function fetchArchive(chosen: NodeVersion, mirror: Mirror, { cache, say }: NodeOptions): Promise<Archive> {
+  const archives = cache.nodeArchives;
   const { version, lts } = chosen;
   const [name, sumsPath] = [`node-${version}-${platform}.tar.gz`, `${version}/SHASUMS256.txt`];
   const sums = (await text(mirror.get(sumsPath, textBytesMax))).split('\n').map((line) => line.trim().split(/ [ *]?/));
@@ -172,6 +174,19 @@ async function hashOf(file: string): Promise<string> {
   return hash.digest('hex');
 }
 
+/** node-gyp takes the headers for its own download. npm_config_nodedir would do, but npm 11 warns about it every time. */
+async function offerHeaders({ version }: Archive, cache: BuildCache): Promise<void> {
+  const headers = join(cache.other, 'node-gyp');
+  const dir = join(headers, version.slice(1));
+  await emptyDirectory(headers);
+  mkdirSync(dir);
+  symlinkSync(join(cache.node, 'include'), join(dir, 'include'));
+  // node-gyp replaces a download with a lower number than its own.
+  writeFileSync(join(dir, 'installVersion'), '999\n');
+}
+
+/** Half of the files in an archive are OpenSSL's headers for other systems. */
+const otherSystems = /^include\/node\/openssl\/archs\/(?!linux-(x86_64|aarch64)(\/|$))./;
 const documentation = /^(share|(CHANGELOG|README)\.md|lib\/node_modules\/npm\/(docs|man))(\/|$)/;
 
 async function unpack({ file, version }: Archive, to: string): Promise<void> {
@@ -184,7 +199,7 @@ async function unpack({ file, version }: Archive, to: string): Promise<void> {
       const path = withoutTop(entry.path);
       bytes += entry.sizeBytes + 4096;
       if (bytes > unpackedBytesMax) throw new Error(`it has more than ${unpackedBytesMax} bytes`);
-      if (path === '' || documentation.test(path)) return;
+      if (path === '' || documentation.test(path) || otherSystems.test(path)) return;
       const target = entry.kind === 'hardlink' ? withoutTop(entry.target) : entry.target;
       return writer.onEntry({ ...entry, path, target });
     });

@@ -96,8 +96,7 @@ async function build(
     const gitCommit = await receiveSource(order, cache.sources, workDir, upload);
     const env = buildVariables(order, host, cache);
     await withinLimits(order, workDir, upload.signal, async (signal) => {
-      if (recipe.node !== undefined)
-        await installNode(recipe.node, { to: cache.node, archives: cache.nodeArchives, env, signal, say });
+      if (recipe.node !== undefined) await installNode(recipe.node, { cache, env, signal, say });
       await runScript(recipe, { cwd: workDir, env, hidden, signal, log, onSpawn });
     });
     const output = findOutput(workDir, recipe.output);

@@ -28,6 +28,8 @@ export function buildVariables(
   // With NODE_ENV=production, npm would skip the tools that build.
   const { NODE_ENV: _, ...manifest } = spec.env;
   const chosen: Variables = { PATH: defaultPath(), ...defaults, ...host.env, ...manifest, ...host.secrets };
+  // It names the headers of another Node.js.
+  if (recipe.node !== undefined) delete chosen.npm_config_nodedir;
   const kept = (name: string): string => join(cache.root, name);
   const config = join(cache.home, '.config');
   // Before version 11, pnpm shares its variables with npm, which warns about those that it does not know.
@@ -41,17 +43,13 @@ export function buildVariables(
     HOME: cache.home,
     TMPDIR: cache.temporary,
     XDG_CONFIG_HOME: config,
-    XDG_CACHE_HOME: kept('other'),
+    XDG_CACHE_HOME: cache.other,
     npm_config_cache: kept('npm'),
     pnpm_config_store_dir: kept('pnpm'),
     YARN_GLOBAL_FOLDER: kept('yarn'),
     COREPACK_HOME: kept('corepack'),
     PIP_CACHE_DIR: kept('pip'),
     UV_CACHE_DIR: kept('uv'),
-    ...(recipe.node !== undefined && {
-      PATH: `${join(cache.node, 'bin')}:${chosen.PATH}`,
-      // node-gyp finds the headers there, and downloads nothing.
-      npm_config_nodedir: cache.node,
-    }),
+    ...(recipe.node !== undefined && { PATH: `${join(cache.node, 'bin')}:${chosen.PATH}` }),
   };
 }
