@@ -14,6 +14,7 @@ it.each([
   [1, 'fatal error: vips/vips8.h: No such file or directory', 'that header'],
   [1, 'npm error syscall spawn git ENOENT', '[git]'],
   [1, 'error: externally-managed-environment', 'virtual environment'],
+  [127, 'node: error while loading shared libraries: libatomic.so.1: cannot open shared object file', 'that library'],
   [137, 'Killed', '`buildMemory`'],
   [134, 'FATAL ERROR: Reached heap limit Allocation failed - JavaScript heap out of memory', '`buildMemory`'],
   [2, 'error TS2322', 'fix the cause'],

@@ -31,6 +31,10 @@ const symptoms: [RegExp, string][] = [
     'add the Debian package with that header to `packages` in the manifest, and run `claudecluster setup`',
   ],
   [
+    /cannot open shared object file/,
+    'add the Debian package with that library to `packages` in the manifest, and run `claudecluster setup`',
+  ],
+  [
     /ENOTFOUND|EAI_AGAIN|Temporary failure in name resolution/,
     'the build host cannot resolve a name: check its network, or set a mirror or a proxy in /etc/claudecluster/build.env',
   ],

@@ -56,7 +56,7 @@ export async function serveBuild(socket: Socket, host: BuildHost): Promise<numbe
   let exitCode = 0;
   try {
     const order = JSON.parse(first.data.toString()) as BuildOrder;
-    const hidden = [...Object.values(host.secrets), ...passwordsIn(host.env), ...passwordsIn(order.spec.env)];
+    const hidden = [...Object.values(host.secrets), ...[host.env, order.spec.env, host.secrets].flatMap(passwordsIn)];
     mask = createMask(hidden);
     const log = (text: string): Promise<void> => writeFrame(socket, 'stderr', text);
     const { source, notes } = await build(order, host, { upload, hidden, log });
