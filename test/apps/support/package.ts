@@ -12,7 +12,7 @@ export const architecture = (): string => execFileSync('dpkg', ['--print-archite
 export async function setup({ provide }: TestProject): Promise<() => void> {
   if (process.getuid?.() !== 0) throw new Error('test:apps boots hosts, which takes root');
   const out = tempDir('packages');
-  const making = makePackages({ out, archs: [architecture()], debOnly: true });
+  const making = makePackages({ out, archs: [architecture()], debOnly: true, level: 1 });
   const [[deb = '']] = await Promise.all([making, hostTree()]);
   renameSync(deb, join(out, 'this.deb'));
   provide('packages', out);
