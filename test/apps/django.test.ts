@@ -34,7 +34,7 @@ describeLifecycle({
       host,
       `printf '%s\\n' Django gunicorn whitenoise dj-database-url psycopg2 > requirements.txt
       python3 -m venv .venv
-      env $(cat /etc/claudecluster/build.env) .venv/bin/pip install -r requirements.txt`,
+      env $(cat /etc/claudecluster/build.env) .venv/bin/pip install --no-compile -r requirements.txt`,
     );
     project.write('.env', `${secretsFor(host, 'shop')}ADMIN_PASSWORD=${password}`);
     return project;
