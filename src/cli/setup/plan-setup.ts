@@ -109,7 +109,7 @@ export function planSetup(input: PlanInput): SetupPlan {
       ? [`The hosts of the saved cluster ${survey.name} are no longer nodes. The new cluster takes its name.`]
       : []),
     ...(unknown.length > 0
-      ? [`No packages are installed on ${listText(unknown)}. To include a node, name its host.`]
+      ? [`This run cannot install packages on ${listText(unknown)}. To include a node, name its host.`]
       : []),
     ...(newer === null ? [] : [`${newer}. setup never downgrades.`]),
   ];
