@@ -129,6 +129,7 @@ export async function startMirror(options: MirrorOptions = {}): Promise<Mirror> 
     npm_config_replace_registry_host: 'always',
     PIP_INDEX_URL: `${url}/simple`,
     PIP_TRUSTED_HOST: address,
+    NEXT_TELEMETRY_DISABLED: '1',
   };
   let taken = 0;
   const takeRequests = (): string[] => {
