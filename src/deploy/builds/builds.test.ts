@@ -118,7 +118,7 @@ describe('a build is refused before it begins', () => {
   });
 
   it.each<[string, Partial<NodeInfo>, RegExp]>([
-    ['another architecture', { platform: { arch: 'arm64' } }, /architectures: x64 on h1 and h2; arm64 on h3 => limit/],
+    ['another architecture', { platform: { arch: 'arm64' } }, /architectures: x64 on h1, h2; arm64 on h3 => limit/],
     ['an old release', { protocol: { min: 1, max: 3 } }, /h3: protocol.*`build` => run `claudecluster setup`$/],
     [
       'an old package',

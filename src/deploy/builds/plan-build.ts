@@ -8,7 +8,6 @@ import type { NodeInfo } from '../../ports/membership.ts';
 import type { ServiceSpec } from '../../ports/services.ts';
 import { defaultPushBytesMax } from '../../release/disk-space.ts';
 import { platformsMax } from '../../services/messages/builds.ts';
-import { describeHosts } from '../../services/pack/target-nodes.ts';
 import { secretDigest } from '../../services/secrets/revisions.ts';
 import { matchesPlacement } from '../../services/spec.ts';
 import { manageable } from '../adopted.ts';
@@ -81,8 +80,12 @@ function refuseDeployment(input: DeployInput): Refusal[] {
 }
 
 function refuseMixed(service: string, hosts: BuildOrder['hosts']): Refusal[] {
-  if (new Set(hosts.map(({ arch }) => arch)).size === 1) return [];
-  const seen = `the hosts of ${service} have different architectures: ${describeHosts(hosts, ({ arch }) => arch)}`;
+  const all = [...new Set(hosts.map(({ arch }) => arch))];
+  if (all.length === 1) return [];
+  const namesWith = (arch: string): string =>
+    nameSome(hosts.flatMap((host) => (host.arch === arch ? host.nodeId : [])));
+  const groups = all.slice(0, 4).map((arch) => `${arch} on ${namesWith(arch)}`);
+  const seen = `the hosts of ${service} have different architectures: ${groups.join('; ')}`;
   const wanted = 'one architecture, because one host builds for all';
   return [refusal('architecture', null, seen, wanted, oneArchitectureAdvice)];
 }
