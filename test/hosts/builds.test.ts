@@ -1,5 +1,5 @@
 /** Builds on installed hosts: their sandbox, and the releases that they make. Each test continues from the one before. */
-import { existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { existsSync, mkdtempSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { beforeAll, describe, expect, it, onTestFinished } from 'vitest';
 import { stringify } from 'yaml';
@@ -38,11 +38,19 @@ describe.skipIf(isShortRun)('a build on an installed host', () => {
 
   /** Returns the command that deploys a new version with this script. */
   function deployment(build: string, fields: object = {}, ...flags: string[]): string[] {
-    const dir = `/root/site-${++count}`;
+    const dir = mkdtempSync(join(at(0).root, 'root/site-'));
     const manifest = { name, run: 'sleep infinity', health: { exec: ['true'] }, soak: '1s', data: ['uploads'], build };
-    mkdirSync(join(at(0).root, dir));
-    writeFileSync(join(at(0).root, dir, 'claudecluster.yaml'), stringify({ ...manifest, ...fields }));
-    return ['claudecluster', 'deploy', dir, '--version', `1.${count}.0`, '--yes', '--json', ...flags];
+    writeFileSync(join(dir, 'claudecluster.yaml'), stringify({ ...manifest, ...fields }));
+    return [
+      'claudecluster',
+      'deploy',
+      dir.slice(at(0).root.length),
+      '--version',
+      `1.${++count}.0`,
+      '--yes',
+      '--json',
+      ...flags,
+    ];
   }
   /** Builds without deploying, and returns the exit code and all output. */
   async function build(script: string, fields?: object): Promise<{ code: number; text: string }> {
