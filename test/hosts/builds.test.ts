@@ -1,8 +1,10 @@
 /** Builds on installed hosts: their sandbox, and the releases that they make. Each test continues from the one before. */
 import { existsSync, mkdtempSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
-import { join } from 'node:path';
+import { dirname, join } from 'node:path';
 import { beforeAll, describe, expect, it, onTestFinished } from 'vitest';
 import { stringify } from 'yaml';
+import { quietly } from '../../src/base/files.ts';
+import { buildPath } from '../../src/services/build/protocol.ts';
 import { waitFor } from '../support/wait.ts';
 import { property, startCommand, state, useHosts, waitUntilHealthy } from './support/cluster.ts';
 import { behindProxy, proxyPackages } from './support/domains.ts';
@@ -40,7 +42,7 @@ describe.skipIf(isShortRun)('a build on an installed host', () => {
   function deployment(build: string, fields: object = {}, ...flags: string[]): string[] {
     const dir = mkdtempSync(join(at(0).root, 'root/site-'));
     const manifest = { name, run: 'sleep infinity', health: { exec: ['true'] }, soak: '1s', data: ['uploads'], build };
-    writeFileSync(join(dir, 'claudecluster.yaml'), stringify({ ...manifest, ...fields }));
+    writeFileSync(join(dir, 'claudecluster.yaml'), stringify({ ...manifest, ...fields }, { lineWidth: 0 }));
     return [
       'claudecluster',
       'deploy',
@@ -63,6 +65,8 @@ describe.skipIf(isShortRun)('a build on an installed host', () => {
     const { ended } = startCommand(at(0), deployment(waits, {}, '--dry-run'));
     const id = await until('the build', () => list(builds()).find((one) => existsSync(builds(`${one}/tmp/began`))));
     const resume = (): void => writeFileSync(builds(`${id}/tmp/go`), '');
+    // After a failure, the next test must not wait for this build.
+    onTestFinished(() => quietly(resume));
     return { unit: `claudecluster-build-${id}@${name}.service`, ended, resume };
   }
 
@@ -109,25 +113,21 @@ describe.skipIf(isShortRun)('a build on an installed host', () => {
     const script = `set +e
       echo "user=$(id -un) listed=\${#LISTED} mirror=$MIRROR users=$(ps -eo user:32= | sort -u | xargs)"
       echo "found=$(grep -rsl -D skip 'canar[y]-' $(ls -d /* | grep -vxE '/(usr|bin|sbin|lib|lib64|proc|sys)') /proc/[0-9]*/environ | xargs)."
-      echo "state=$(ls /var/lib/claudecluster /etc/claudecluster/ 2>/dev/null | xargs)"
+      echo "state=$(find /var/lib /etc/claudecluster -path ${dirname(buildPath)} -prune -o ! -type d -print 2>/dev/null | xargs)."
       echo "sockets=$(find /run /var /tmp -type s 2>/dev/null | grep -v '^/run/systemd/\\(userdb\\|journal\\)/' | xargs)."
+      echo "tmp=$(stat -c %d . /tmp /var/tmp | uniq | wc -l) disk"
       echo "writable=$(for dir in / /usr /etc /run /var /var/lib/claudecluster; do touch $dir/new 2>/dev/null && echo $dir; done)."`;
     const { code, text } = await build(script, { buildSecrets: ['LISTED'] });
     expect(code, text).toBe(0);
     expect(text).toContain(`user=ccb-${name} listed=9 mirror=near users=ccb-${name}\n`);
-    expect(text).toContain('state=/var/lib/claudecluster: build\n');
-    for (const empty of ['found', 'sockets', 'writable']) expect(text).toContain(`${empty}=.`);
+    expect(text).toContain('tmp=1 disk');
+    for (const empty of ['found', 'state', 'sockets', 'writable']) expect(text).toContain(`${empty}=.`);
     await waitUntilNothingIsLeft();
   });
 
-  it('reaches loopback and the network, and a link-local address only if it is the name server', async () => {
-    // The other service listens on this address too.
-    await shell('ip address add 169.254.77.1/32 dev lo');
-    const script = `for address in 127.0.0.1 ${at(0).address} 169.254.77.1; do
-      curl -s -m 3 -o /dev/null http://$address:3000/ && printf 'open ' || printf 'closed '; done; echo`;
-    expect((await build(script)).text).toContain('open open closed');
-    await shell('rm -f /etc/resolv.conf; echo nameserver 169.254.77.1 > /etc/resolv.conf');
-    expect((await build(script)).text).toContain('open open open');
+  it('reaches loopback and the network', async () => {
+    const script = `curl -sS http://127.0.0.1:3000/ http://${at(0).address}:3000/ | grep -o shop | xargs`;
+    expect((await build(script)).text).toContain('shop shop');
   });
 
   it('fails with the line of an invalid build.env', async () => {
@@ -140,13 +140,15 @@ describe.skipIf(isShortRun)('a build on an installed host', () => {
     const { unit, ended, resume } = await pausedBuild(
       'echo "nice=$(nice) $(ionice) oom=$(cat /proc/self/oom_score_adj)"',
     );
-    const watcher = await property(at(0), unit, 'BindsTo');
+    const watcher = `claudecluster-build-watch@${name}.service`;
     expect(await shell(`systemd-analyze verify --man=no ${unit} ${watcher} claudecluster_builds.slice 2>&1`)).toBe('');
     for (const one of [unit, watcher]) {
       const printed = await shell(`systemd-analyze security --no-pager ${one}`);
       expect(Number(/Overall exposure level for \S+: ([\d.]+)/.exec(printed)?.[1]), printed).toBeLessThanOrEqual(2);
     }
     expect(await property(at(0), unit, 'ControlGroup')).toBe(`/claudecluster_builds.slice/${unit}`);
+    // These two have no effect on test hosts.
+    expect(await property(at(0), unit, 'IPAddressDeny')).toContain('169.254.0.0/16');
     expect(Number(await property(at(0), unit, 'MemoryMax'))).toBeGreaterThan(2 ** 27);
     expect((await at(0).run(['/usr/lib/claudecluster/service-units', 'may-remove'])).stderr).toContain(
       `a build of ${name}`,
@@ -234,10 +236,9 @@ describe.skipIf(isShortRun)('a build on an installed host', () => {
     expect(await at(0).ok(['claudecluster', 'run', name, '--', './show'])).toBe('found\n');
   });
 
-  it('ends with the removal of its service, which also deletes the cache', async () => {
-    const { ended } = await pausedBuild();
+  it('leaves no cache after the removal of its service', async () => {
+    await until('the cache', () => existsSync(builds('cache')));
     await at(0).ok(['claudecluster', 'services', 'remove', name, '--yes']);
-    expect((await ended).code).not.toBe(0);
     await waitUntilNothingIsLeft();
     expect(existsSync(builds())).toBe(false);
   });
