@@ -105,7 +105,7 @@ longer('--dry-run builds, and --plan deploys that release', async () => {
   const plan = (await client.run([...args, '--dry-run'])).json.at(-1) as DeployPlan;
   expect([await pages('1'), takeBuilds()]).toEqual([['3 second-token none'], 1]);
   const report = (await client.run([...args, '--plan', plan.planHash])).json.at(-1) as DeployReport;
-  expect(report.target.buildHash).toBe(plan.target.buildHash);
+  expect(report.target?.buildHash).toBe(plan.target.buildHash);
   expect([await pages('2'), takeBuilds()]).toEqual([['4 second-token none'], 0]);
 });
 
