@@ -99,7 +99,7 @@ async function measure(
     const secondBuildS = await deploy();
     // Root's helper stays for up to a minute after a deployment.
     await sleep(65_000);
-    const memory = await waitFor('the memory of the hosts', () => fleet.hosts.map(memoryOf));
+    const memory = await waitFor('the memory of the hosts', () => fleet.hosts.map(memoryOf), { timeoutMs: 5_000 });
     if (verbose) console.log(memory.map(({ table }) => table).join('\n\n'));
     const memoryMb = Math.max(...memory.map(({ pssMb }) => pssMb));
     return { setupS, deployS, buildS, memoryMb, secondBuildS, downloads: [first, mirror.takeDownloads().length] };

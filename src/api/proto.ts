@@ -15,7 +15,7 @@ import type { WorkerServiceDefinition } from './generated/claudecluster/v1/Worke
 /** Defined by scripts/build.js in the bundle only. */
 declare const CLAUDECLUSTER_BUNDLED: boolean | undefined;
 
-export type { BuildEventInput, BuildEventMessage } from './generated/claudecluster/v1/BuildEvent.ts';
+export type { BuildEventMessage } from './generated/claudecluster/v1/BuildEvent.ts';
 export type { BuildInputMessage } from './generated/claudecluster/v1/BuildInput.ts';
 export type { ControlRequestMessage } from './generated/claudecluster/v1/ControlRequest.ts';
 export type { DocumentMessage } from './generated/claudecluster/v1/Document.ts';

@@ -27,7 +27,7 @@ import { hostFacts, jobStatus, maxCompared, report, runStatus, serviceRelease } 
 import { isPeerCertificate, isSite } from './proxy/site.ts';
 import { isPublicKey, isSealedSecrets, isWrappedKey, maxSecrets } from './secrets/format.ts';
 
-export { buildIdSchema, buildOrderSchema, buildRequestSchema, buildResultSchema } from './messages/builds.ts';
+export { buildIdSchema, buildOrderSchema, buildRequestSchema } from './messages/builds.ts';
 export { partNameSchema, progressSchema, runIdSchema, secretNameSchema, serviceNameSchema } from './messages/fields.ts';
 export { type LogLine, type LogPage, type LogQuery, logPageSchema, logQuerySchema } from './messages/logs.ts';
 export {

@@ -1,7 +1,7 @@
 /** The schemas of the types in ports/builds.ts. */
 import { z } from 'zod';
 import { nodeIdPattern } from '../../base/address.ts';
-import type { BuildOrder, BuildRecipe, BuildRequest, BuildResult } from '../../ports/builds.ts';
+import type { BuildOrder, BuildRecipe, BuildRequest } from '../../ports/builds.ts';
 import { isDataPath } from '../../release/service-spec.ts';
 import { maxSecrets } from '../secrets/format.ts';
 import { count, hash, secretNameSchema, sentence, specSchema } from './fields.ts';
@@ -56,9 +56,4 @@ export const buildOrderSchema: z.ZodType<BuildOrder> = z.object({
   source: hash,
   hosts: z.array(buildTarget).max(platformsMax),
   bytesMax: count,
-});
-
-export const buildResultSchema: z.ZodType<BuildResult> = z.object({
-  release: hash,
-  notes: z.array(sentence).transform((notes) => notes.slice(0, 100)),
 });
