@@ -5,7 +5,7 @@
 import { execFileSync } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
-import { readFileSync, writeFileSync } from 'node:fs';
+import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { Client } from '@modelcontextprotocol/client';
 import { StdioClientTransport } from '@modelcontextprotocol/client/stdio';
@@ -102,6 +102,15 @@ describe('with only ssh and git', () => {
     for (const words of ['status', 'deployments list', 'jobs', 'domains', 'secrets list shop', 'operator renew'])
       await laptop(words);
     expect((await laptop('clusters')).stdout).toMatch(/prod .* server/);
+  });
+
+  it('another voter builds the source, with live output', async () => {
+    const path = join(home, 'built');
+    mkdirSync(path);
+    const manifest = 'name: built\nhosts: [n2]\nbuild: echo built $((6 * 7)) | tee out\nrun: tail -f out\n';
+    writeFileSync(join(path, 'claudecluster.yaml'), manifest);
+    const { stdout, stderr } = await laptop('deploy built --dry-run');
+    expect(stdout + stderr).toContain('built 42');
   });
 
   it('an MCP server logs in once for all of its calls', async () => {
