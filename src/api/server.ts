@@ -25,6 +25,7 @@ import {
 } from './listener.ts';
 import type { NodeRights } from './node-rights.ts';
 import { agentServiceName, clusterServiceName, loadProto, type Proto, workerServiceName } from './proto.ts';
+import { growReceiveWindows } from './receive-window.ts';
 import type { Revoked } from './revoked.ts';
 import { addReflection, createHealthService, loadStandardProtos } from './standard-services.ts';
 import type { Tls } from './tls.ts';
@@ -122,6 +123,7 @@ export async function createGrpcServer(deps: GrpcServerDeps): Promise<GrpcServer
   addReflection(server, standard.reflection, all);
   // The listener has already completed mutual TLS, so gRPC needs no credentials of its own.
   const { injectConnection } = server.createConnectionInjector(ServerCredentials.createInsecure());
+  growReceiveWindows(server);
   const port = await listener.open(deps.listen, injectConnection);
   let stopped: Promise<void> | null = null;
   return {
