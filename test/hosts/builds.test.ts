@@ -194,7 +194,8 @@ describe.skipIf(isShortRun)('a build on an installed host', () => {
         touch /var/lib/claudecluster/services/${name}/builds/${id}/tmp/fill
         timeout 60 sh -c 'while pgrep -u ccb-${name} >&2; do stat -f -c %a /var/lib/claudecluster; done' 2>/dev/null | sort -n | head -n 1`);
       expect(Number(lowest)).toBeGreaterThan(0);
-      expect((await ended).stdout).toContain('too little disk space');
+      expect(await shell(`cat /run/claudecluster-services/${name}/build-${id}.ended`)).toBe('disk\n');
+      expect((await ended).code).not.toBe(0);
     });
     expect(list(builds())).toEqual([]);
   });
@@ -239,8 +240,8 @@ describe.skipIf(isShortRun)('a build on an installed host', () => {
   it('leaves no cache after the removal of its service', async () => {
     await until('the cache', () => existsSync(builds('cache')));
     await at(0).ok(['claudecluster', 'services', 'remove', name, '--yes']);
+    await until('the cache to be gone', () => !existsSync(builds()));
     await waitUntilNothingIsLeft();
-    expect(existsSync(builds())).toBe(false);
   });
 });
 
