@@ -4,7 +4,7 @@ import { nodeIdPattern } from '../../base/address.ts';
 import type { BuildOrder, BuildRecipe, BuildRequest } from '../../ports/builds.ts';
 import { isDataPath } from '../../release/service-spec.ts';
 import { maxSecrets } from '../secrets/format.ts';
-import { count, hash, secretNameSchema, sentence, specSchema } from './fields.ts';
+import { count, hash, secretNameSchema, specSchema } from './fields.ts';
 
 export const recipeLimits = { scriptLength: 16 * 1024, timeoutMs: 24 * 3_600_000 } as const;
 /** A `BuildOrder` names at most this many hosts. */
