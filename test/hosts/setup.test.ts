@@ -166,7 +166,10 @@ describe.skipIf(isShortRun)('setup of one server that grows', { timeout: timeout
 
   it('grows to two hosts through a jump host, and to three, without a failed request, while port 7420 is closed to the laptop', async () => {
     fleet.shut(laptop.machine, 7420);
-    writeFileSync(join(laptop.home, '.ssh/config'), 'Host second\nHostName host2\nUser admin\nProxyJump root@host1\n');
+    writeFileSync(
+      join(laptop.home, '.ssh/config'),
+      'Host second\nHostName 10.77.0.2\nUser admin\nProxyJump root@host1\n',
+    );
     await expectNoFailure(fleet, { hosts: [host1], tls: site, perSecond: 10 }, async () => {
       await ok(['setup', 'second', '--name', 'host1', '--yes', ...withPassword]);
       expect(await nodes()).toEqual([threeVoters[0], 'host2 worker active 10.77.0.2:7420']);

@@ -5,13 +5,7 @@ import { canLoseData } from '../../cluster/voters/etcd-versions.ts';
 import { type Gap, portsOf } from './addresses.ts';
 import type { HostFacts } from './host-facts.ts';
 import type { Member } from './roles.ts';
-
-export interface Problem {
-  /** A destination for ssh. Null if it concerns no single host. */
-  host: string | null;
-  seen: string;
-  next: string;
-}
+import type { Problem } from './survey.ts';
 
 const mebibyte = 2 ** 20;
 /** The package with its dependencies, a second copy during the installation, and etcd's first files. */

@@ -8,10 +8,10 @@ import { listText } from '../../client/services/words.ts';
 import type { NodeRole } from '../../ports/membership.ts';
 import { matchesPlacement } from '../../services/spec.ts';
 import { chooseAddresses, publicAddressesOf, type Reached } from './addresses.ts';
-import { clockProblems, gapProblems, hostNotes, hostProblems, type Problem } from './host-checks.ts';
+import { clockProblems, gapProblems, hostNotes, hostProblems } from './host-checks.ts';
 import type { Build } from './host-facts.ts';
 import { assignRoles, type Member, peersOf } from './roles.ts';
-import type { Survey } from './survey.ts';
+import type { Problem, Survey } from './survey.ts';
 
 /** Each step can be repeated. `nodeId` names the host that runs it. */
 export type Step = { nodeId: string } & (

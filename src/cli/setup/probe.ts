@@ -29,7 +29,10 @@ while (1) { for my $server ($all->can_read) {
   my $from = accept(my $client, $server) or next; syswrite $client, "$word " . numeric($from) . "\\n";
 } }`;
 
-/** Reads lines "ADDRESS PORT WORD". Prints "LINE SOURCE" for each success. With the word "-", connecting is enough. */
+/**
+ * Reads lines "ADDRESS PORT WORD". Prints "LINE SOURCE" for each success. With the word "-", connecting is enough, even
+ * if a reset follows: a running proxy rejects hosts that are not its peers yet.
+ */
 const connectProgram = `${prelude}
 alarm 150; my @targets; push @targets, [$. - 1, split] while <STDIN>;
 while (my @batch = splice @targets, 0, 500) {
@@ -37,14 +40,15 @@ while (my @batch = splice @targets, 0, 500) {
   for my $target (@batch) {
     my $at = place(@$target[1, 2]) or next; socket(my $socket, $at->{family}, SOCK_STREAM, 0) or next;
     $socket->blocking(0); connect($socket, $at->{addr}) or $!{EINPROGRESS} or next;
-    $connecting->add($socket); $of{$socket} = $target;
+    $connecting->add($socket); $of{$socket} = [@$target, numeric(getsockname $socket)];
   }
   my $end = time + 4;
   while ($connecting->count + $reading->count and time < $end) {
     my ($readable, $writable) = IO::Select->select($reading, $connecting, undef, 0.2);
     for my $socket (@{$writable || []}) {
-      $connecting->remove($socket); getpeername($socket) or next;
-      if ($of{$socket}[3] ne '-') { $reading->add($socket) } else { print "$of{$socket}[0] ", numeric(getsockname $socket), "\\n" }
+      $connecting->remove($socket); $! = unpack 'i', getsockopt $socket, SOL_SOCKET, SO_ERROR;
+      next if $! and not $!{ECONNRESET} and not $!{EPIPE};
+      if ($of{$socket}[3] ne '-') { $reading->add($socket) } else { print "@{$of{$socket}}[0, 4]\\n" }
     }
     for my $socket (@{$readable || []}) {
       $reading->remove($socket); sysread $socket, my $answer, 200;

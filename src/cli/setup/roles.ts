@@ -5,9 +5,9 @@ import type { NodeRole } from '../../ports/membership.ts';
 import { matchesPlacement } from '../../services/spec.ts';
 import { nodeIdOf } from '../host/host-check.ts';
 import { candidatesOf, type Peer } from './addresses.ts';
-import type { Problem } from './host-checks.ts';
+
 import type { HostFacts } from './host-facts.ts';
-import type { Need, NodeView, Survey } from './survey.ts';
+import type { Need, NodeView, Problem, Survey } from './survey.ts';
 
 export interface Member {
   host: HostFacts;

@@ -11,7 +11,7 @@ import { specPatterns } from '../../release/service-spec.ts';
 import { findManifest, parseVariants, readManifestFile, type Variant } from '../../services/pack/manifest.ts';
 import { proposeBuild } from '../../services/pack/propose-build.ts';
 import { nodeIdOf } from '../host/host-check.ts';
-import type { Problem } from './host-checks.ts';
+
 import type { HostFacts } from './host-facts.ts';
 import { concurrency } from './probe.ts';
 import { askHost, type RootShell } from './root-shell.ts';
@@ -52,6 +52,13 @@ const labelsSchema = z.object({ nodes: z.array(z.object({ nodeId: z.string(), la
 export interface Need {
   hosts: Placement;
   packages: string[];
+}
+
+export interface Problem {
+  /** A destination for ssh. Null if it concerns no single host. */
+  host: string | null;
+  seen: string;
+  next: string;
 }
 
 export interface Survey {
