@@ -47,7 +47,7 @@ it('a probe counts a port as open if its server resets the connection at once', 
   const program = `use Socket; $| = 1; socket(S, AF_INET, SOCK_STREAM, 0); bind(S, pack_sockaddr_in(0, INADDR_LOOPBACK));
     listen(S, 500); print((unpack_sockaddr_in(getsockname S))[0], "\\n");
     while (accept(C, S)) { setsockopt(C, SOL_SOCKET, SO_LINGER, pack('ii', 1, 0)); close C }`;
-  const server = spawn('perl', ['-e', program]);
+  const server = spawn('/usr/bin/perl', ['-e', program]);
   const port = Number(await once(server.stdout, 'data'));
   const probes = Array.from({ length: 400 }, () => probeOf('b', port));
   const reached = await runProbes(probes, () => localShell, fakeClock()).finally(() => server.kill());
