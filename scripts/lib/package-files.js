@@ -32,10 +32,12 @@ const programs = [
   })),
 ];
 
-/** Returns SOURCE_DATE_EPOCH or else the commit time, in Unix seconds. Sources without git get the present time. */
+/** Returns SOURCE_DATE_EPOCH or else the commit time, in Unix seconds. `git archive` writes it into the sources. */
 async function sourceTime() {
   const given = process.env.SOURCE_DATE_EPOCH;
   if (given !== undefined) return Number(given);
+  const archived = Number(await readFile(join(repo, 'packaging', 'commit-time'), 'utf8'));
+  if (archived > 0) return archived;
   return run('git', ['-C', repo, 'log', '-1', '--format=%ct']).then(
     ({ stdout }) => Number(stdout),
     () => Math.floor(Date.now() / 1000),

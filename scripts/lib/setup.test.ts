@@ -42,6 +42,8 @@ const everything = {
   rsync: '',
   haproxy: '',
   pebble: '',
+  ssh: '',
+  sshd: '',
   nft: '',
   ip: '',
   etcdctl: '',

@@ -75,8 +75,9 @@ describe('a page session', () => {
       });
     expect(refusedTo(own)).toEqual([]);
     expect(refusedTo(session)).toEqual([
-      ...['Transfer', 'TransferService', 'ReadServiceLog', 'StartUpdate', 'SetQuarantine', 'OpenSession'],
-      ...['CheckCertificate', 'Tunnel', 'PlanDeployment', 'StartDeployment', 'GetStaging', 'ListSecrets'],
+      ...['Transfer', 'TransferService', 'ReadServiceLog', 'RunBuild', 'StartUpdate', 'SetQuarantine', 'OpenSession'],
+      ...['CheckCertificate', 'Tunnel', 'AdmitBuild', 'FinishBuild'],
+      ...['PlanDeployment', 'StartDeployment', 'GetStaging', 'ListSecrets'],
       ...['ListLabels', 'ListSchedules', 'ChangeSchedule', 'ListTargets', 'SurveyHosts'],
       // These methods are for monitoring tools, not for the page.
       ...['Check', 'Watch', 'List', 'ServerReflectionInfo', 'ServerReflectionInfo'],
@@ -212,6 +213,7 @@ describe('authorise', () => {
       `${agent}/ListChanges`,
       `${agent}/ReadServiceLog`,
       `${agent}/RunCommand`,
+      `${agent}/RunBuild`,
       ...[
         'ControlUpdate',
         'SetQuarantine',
@@ -223,6 +225,8 @@ describe('authorise', () => {
         'CheckCertificate',
         'Tunnel',
         'CreateService',
+        'AdmitBuild',
+        'FinishBuild',
         'PlanDeployment',
         'StartDeployment',
         'GetStaging',

@@ -57,7 +57,10 @@ function environmentOf(service: string | undefined, content: Buffer, file: strin
 }
 
 /** It ignores what is missing or unreadable, because a command that needs the manifest reports that itself. */
-async function readManifestOf({ cwd, env }: Surroundings, project: Project): Promise<{ content: Buffer; file: string } | null> {
+async function readManifestOf(
+  { cwd, env }: Surroundings,
+  project: Project,
+): Promise<{ content: Buffer; file: string } | null> {
   const path = resolve(cwd, project.path ?? '.');
   if (project.manifest === undefined && orElse(() => statSync(path).isFile(), false)) {
     const { readTopFile, unpackArchive } = await import('../release/archive.ts');

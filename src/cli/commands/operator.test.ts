@@ -1,9 +1,10 @@
 import { afterEach, expect, it, vi } from 'vitest';
+import { stringify } from 'yaml';
 import { inlineConfig } from '../../base/inline-config.ts';
 import { configFile } from '../../client/context.ts';
 import { fakeServices, fakeServiceView } from '../../client/testing/services.ts';
 import { loadClientConfig } from '../../daemon/config.ts';
-import { fakeSession, fakeWorld, run } from '../testing/fakes.ts';
+import { fakeSession, fakeStatus, fakeWorld, run } from '../testing/fakes.ts';
 
 afterEach(() => void vi.unstubAllEnvs());
 
@@ -38,6 +39,20 @@ it.each([
   const { code, err, changeMembers, created } = await create(flags);
   expect([code, changeMembers.mock.calls, created]).toEqual([2, [], []]);
   expect(err()).toContain(reason);
+});
+
+it.each([
+  [{ ssh: { '127.0.0.1:7420': 'root@one' } }, 'ssh:\n  127.0.0.1:7420: root@one', 'through `ssh root@one`'],
+  [{}, 'addresses:\n  - 127.0.0.1:7420\nnodes', 'add this line to the file'],
+])('`operator create` on a single server passes on the way through ssh, or asks for one', async (own, text, remark) => {
+  const tls = { ca: '-----BEGIN A', cert: '-----BEGIN C', key: '-----BEGIN K' };
+  vi.stubEnv('CLAUDECLUSTER_CONFIG', stringify({ addresses: ['127.0.0.1:7420'], ...own, tls }));
+  const nodes = fakeStatus()
+    .nodes.slice(0, 1)
+    .map((node) => ({ ...node, address: '127.0.0.1:7420' }));
+  const session = fakeSession({ status: async () => fakeStatus({ nodes }), changeMembers: async () => ({}) });
+  const { out, err } = await run(['operator', 'create', 'ci'], fakeWorld(session, { env: process.env }));
+  expect([out(), err()]).toEqual([expect.stringContaining(text), expect.stringContaining(remark)]);
 });
 
 function loadFromVariable(value: string) {

@@ -6,6 +6,7 @@ import {
   clientConfigFile,
   deliver,
   type GlobalOptions,
+  printRemark,
   printResult,
   withSession,
 } from '../../client/context.ts';
@@ -80,7 +81,8 @@ async function create(ctx: Context, name: string, options: OperatorOptions): Pro
   const rights = { role, ...(services && { services }) };
   serviceUris(rights); // Refuses a wrong combination before anything is created.
   const { csr, keyPem } = await createRequest();
-  return withSession(ctx, options, async (session) => {
+  const config = await clientConfigFile(ctx, options);
+  return withSession(ctx, { ...options, chooseConfig: async () => config }, async (session) => {
     const { control } = session;
     if (services !== undefined) await createMissing(ctx, session.services, services);
     const { nodes } = await control.status();
@@ -89,7 +91,7 @@ async function create(ctx: Context, name: string, options: OperatorOptions): Pro
       ctx.user,
     );
     const voters = nodes.filter((node) => node.role === 'voter');
-    const route = outside ? { addresses: outside, relay: true } : { addresses: voters.map((node) => node.address) };
+    const route = outside ? { addresses: outside, relay: true } : await routeTo(ctx, config, voters);
     const names = voters.map((node) => node.nodeId);
     const text = stringify({ ...route, nodes: names, tls: { ca, cert: certificate, key: keyPem } });
     await deliver(ctx.stdout, text, {
@@ -101,6 +103,20 @@ async function create(ctx: Context, name: string, options: OperatorOptions): Pro
     });
     return exit.done;
   });
+}
+
+/** A single server listens on loopback, so its file needs the way through ssh that this client takes. */
+async function routeTo(ctx: Context, config: string, voters: { address: string }[]): Promise<object> {
+  const addresses = voters.map(({ address }) => address);
+  const local = addresses.find((address) => address === '127.0.0.1:7420');
+  if (local === undefined) return { addresses };
+  const destination = (await import('../../daemon/config.ts')).loadClientConfig(config).ssh?.[local];
+  const remark =
+    destination === undefined
+      ? `On another computer, add this line to the file: ssh: {"${local}": USER@HOST}`
+      : `The file connects through \`ssh ${destination}\`. Edit its \`ssh\` if its owner logs in otherwise.`;
+  await printRemark(ctx, `This cluster listens only on its server's loopback address. ${remark}`);
+  return { addresses, ...(destination && { ssh: { [local]: destination } }) };
 }
 
 /** An app-deployer cannot create its services. */

@@ -176,3 +176,8 @@ it.each<[Partial<PackOptions>, string]>([
   const path = writeProject(root, { 'claudecluster.yaml': 'name: shop\nrun: a\ncluster: prod' });
   expect((await pack(path, options)).spec.v).toBe(1);
 });
+
+it('a lock file that git ignores gets a note', async () => {
+  const { notes } = await pack(project({ '.gitignore': 'yarn.lock', ...empty('yarn.lock', 'uv.lock') }));
+  expect(notes).toEqual([expect.stringContaining('yarn.lock is ignored')]);
+});

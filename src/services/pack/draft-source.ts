@@ -12,6 +12,8 @@ import { type Manifest, manifestNames } from './manifest.ts';
 import { isNamed, readProjectFile } from './project.ts';
 import { listTree, readTree, type Tree } from './read-tree.ts';
 
+const lockFiles = ['package-lock.json', 'pnpm-lock.yaml', 'yarn.lock', 'uv.lock', 'poetry.lock'];
+
 /** Throws ClusterError 'release-invalid' or 'refused', or errno errors. */
 export async function draftSource(
   tree: Tree,
@@ -34,6 +36,8 @@ export async function draftSource(
   const checkedOut = data.filter((path) => ![...parentsOf(path), path].some((dir) => isIgnored(`${dir}/`)));
   const notes = checkDataDirectories(project, checkedOut);
   const { draft, notes: leftOutNotes } = await listTree(tree, isIgnored, data);
+  for (const name of lockFiles.filter((one) => existsSync(join(root, one)) && !draft.entries.has(one)))
+    notes.push(`${name} is ignored, so the build does not get it. If \`build\` needs it, commit it.`);
   notes.push(...leftOutNotes, ...leaveOutLogins(draft, readIgnoreRules(project)));
   removeEmptiedDirectories(draft);
   const { secretNotes } = await readTree(tree, draft, data);

@@ -31,7 +31,11 @@ const pythonIn = (dir: string, isSource: boolean): string =>
 
 /** Projects often list only the framework, and run its server for development. */
 const installServer = (dir: string, line: string, server: string): string[] =>
-  line !== '' || requiresPython(dir, server) || has(dir, 'uv.lock') ? [] : [`.venv/bin/pip install ${server}`];
+  line !== '' || requiresPython(dir, server) ? [] : [`${pipIn(dir)} install ${server}`];
+
+/** uv removes everything that its lock file does not list, and the pip of the environment may be among it. */
+const pipIn = (dir: string): string =>
+  has(dir, 'uv.lock') ? '.venv/bin/python -m ensurepip\n.venv/bin/python -m pip' : '.venv/bin/pip';
 
 const nextJs: Detect = (dir, line, isSource) => {
   const framework = { name: 'Next.js', port: 3000, fields: { health: '/', writable: ['.next'] } };

@@ -16,7 +16,7 @@ export interface ProposedBuild {
 export interface BuildChoice {
   /**
    * Whether nobody reads the proposal. Scripts deploy directories that they have built, so then the directory must show
-   * that it is a source, as by a lock file.
+   * that it is a source: by a lock file, and by having nothing installed.
    */
   isUnattended: boolean;
 }
@@ -37,6 +37,7 @@ const otherLanguages = [
 /** Returns null for a directory that is deployed as it is. */
 export function proposeBuild(dir: string, choice: BuildChoice): ProposedBuild | null {
   if (otherLanguages.some((file) => has(dir, file))) return null;
+  if (choice.isUnattended && (has(dir, 'node_modules') || hasVirtualenv(dir))) return null;
   const [node, python] = [nodeLines(dir, choice), pythonLines(dir, choice)];
   // A source has no virtual environment, so a build that does not make one would lose it.
   if (python.length === 0 && (node.length === 0 || hasVirtualenv(dir) || has(dir, 'manage.py'))) return null;
@@ -102,7 +103,9 @@ function pythonLines(dir: string, { isUnattended }: BuildChoice): string[] {
     'rm -r .tools',
   ];
   if (has(dir, 'uv.lock')) return withTool('uv', 'sync --frozen --no-dev');
-  if (has(dir, 'poetry.lock')) return withTool('poetry', 'install --only main --no-root');
+  // The project's own scripts exist only if it is installed too.
+  const hasScripts = /^\[(project|tool\.poetry)\.scripts]/m.test(readProjectFile(dir, 'pyproject.toml'));
+  if (has(dir, 'poetry.lock')) return withTool('poetry', `install --only main${hasScripts ? '' : ' --no-root'}`);
   // It is no lock file, and a directory that a script has built has one too.
   if (isUnattended || !has(dir, 'requirements.txt')) return [];
   return [create, '.venv/bin/pip install -r requirements.txt'];

@@ -218,12 +218,24 @@ it.each<[string, Files, object]>([
     { 'uv.lock': '', 'pyproject.toml': '', 'main.py': '' },
     { script: expect.stringContaining('uv sync --frozen'), run: ['.venv/bin/python3', 'main.py'] },
   ],
+  [
+    'uv, with a server that the project does not list',
+    { ...django, 'uv.lock': '', 'pyproject.toml': '' },
+    { script: expect.stringContaining('.venv/bin/python -m pip install gunicorn') },
+  ],
+  [
+    'Poetry, with a script of the project',
+    { 'poetry.lock': '', 'pyproject.toml': '[tool.poetry.scripts]\nserve = "a:main"' },
+    { script: expect.stringContaining('install --only main\n'), run: ['.venv/bin/serve'] },
+  ],
 ])('a build is proposed for %s', (_, files, expected) => {
   expect(proposeSource(files)).toMatchObject(expected);
 });
 
 it.each<[string, Files, boolean]>([
   ['installed packages without a lock file', { ...app(), 'node_modules/a/a.js': '' }, false],
+  ['a project that a script has installed and built', { ...app(), ...npm, 'node_modules/a/a.js': '' }, true],
+  ["a script's environment from a lock file", { ...django, 'uv.lock': '', '.venv/pyvenv.cfg': '' }, true],
   ['a bundle that a script deploys', app(), true],
   ['a virtual environment that a script deploys', { ...django, 'requirements.txt': '', '.venv/pyvenv.cfg': '' }, true],
   ["a script's project for the hosts' Python", { Procfile: 'web: python3 a.py', 'requirements.txt': '' }, true],
@@ -234,7 +246,7 @@ it.each<[string, Files, boolean]>([
 });
 
 it('a script gets a build for a lock file, and for a project that lacks its virtual environment', () => {
-  expect(proposeSource({ ...app(), ...npm, 'node_modules/a/a.js': '' }, true).script).toBe('npm ci');
+  expect(proposeSource({ ...app(), ...npm }, true).script).toBe('npm ci');
   expect(proposeSource({ ...django, 'requirements.txt': 'gunicorn' }, true).script).toBe(pip);
 });
 
