@@ -1,4 +1,5 @@
 /** `claudecluster setup`: takes servers from bare to a cluster, over ssh. */
+import { nodeIdPattern } from '../../base/address.ts';
 import { sshDestination } from '../../base/ssh.ts';
 import { checkClusterName, selectionFile } from '../../client/cluster-directory.ts';
 import type { Context } from '../../client/context.ts';
@@ -16,6 +17,7 @@ export const register: Register = (program) => {
       '--name <cluster>',
       "name of the cluster on this computer; an unused name creates one (default: the hosts' cluster, the selected one, or the first hostname)",
     )
+    .option('--cluster-id <id>', 'ID of a lost cluster, to restore its backup on this host (default: generated)')
     .option('--dry-run', 'check the hosts, and print the plan and its hash (default: apply the plan)')
     .option('--yes', 'apply the plan without confirmation (default: ask on a terminal, refuse without one)')
     .option('--plan <hash>', 'like --yes, but only if the plan still has this hash from --dry-run (default: any plan)')
@@ -34,8 +36,20 @@ async function setup(ctx: Context, named: string[], given: SetupOptions & { clus
     throw new ClusterError('usage', 'setup works with saved clusters, not with --config', { next: 'use --name NAME' });
   const name = given.name ?? given.cluster ?? (ctx.env.CLAUDECLUSTER_CLUSTER || undefined);
   const options = { ...given, ...(name !== undefined && { name: checkClusterName(name) }) };
+  if (given.clusterId !== undefined) checkClusterId(given.clusterId, named);
   for (const destination of named) sshDestination(destination);
   selectionFile(ctx.env); // Throws now if the result could not be saved.
   checkConsent(ctx, options, 'setup', ['setup', ...named]);
   return (await import('../setup/run-setup.ts')).setupOverSsh(ctx, named, options);
+}
+
+function checkClusterId(id: string, named: string[]): void {
+  // Both kinds of ID are labels of a host name.
+  if (!nodeIdPattern.test(id))
+    throw new ClusterError('usage', 'invalid --cluster-id', {
+      seen: id,
+      wanted: "the clusterId from the backup's .json",
+    });
+  if (named.length !== 1)
+    throw new ClusterError('usage', '--cluster-id takes one host', { next: 'add the others after `recover`' });
 }

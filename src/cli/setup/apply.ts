@@ -47,12 +47,18 @@ const lockScript = '(umask 077; : >> "$0"); exec flock --shared --close "$0" "$@
 /** $1 is the file, and the rest is `init`. The key survives a lost connection, and never reaches a log. */
 const initScript = `file=$1; shift; (umask 077; : > "$file"); "$@" >> "$file" && exit; code=$?; cat "$file"; rm -f "$file"; exit $code`;
 
-/** Names are no patterns. apt writes to a file, so a lost connection does not interrupt dpkg. */
-const aptScript = `export DEBIAN_FRONTEND=noninteractive NEEDRESTART_MODE=l; log=/var/log/claudecluster-setup.log
+const aptLog = '/var/log/claudecluster-setup.log';
+
+/**
+ * $0 is the log, so that a lost connection does not interrupt dpkg. The rest are names, not patterns. `update` does not
+ * wait for the lock of the lists, which cloud-init often holds on a new server.
+ */
+export const aptScript = `export DEBIAN_FRONTEND=noninteractive NEEDRESTART_MODE=l
 apt_get() { apt-get -y -q -o DPkg::Lock::Timeout=600 -o Dpkg::Options::=--force-confold -o APT::Cmd::Pattern-Only=true "$@"; }
+update() { for _ in $(seq 60); do text=$(apt_get update 2>&1); case $text in *'not get lock'*) sleep 5 ;; *) break ;; esac; done; echo "$text"; }
 set -- install --no-install-recommends --no-remove -- "$@"
-{ apt_get "$@" || { dpkg --force-confold --configure --pending; apt_get update; apt_get "$@"; }; } > $log 2>&1 ||
-  { tail -n 5 $log >&2; exit 1; }`;
+{ apt_get "$@" || { dpkg --force-confold --configure --pending; update; apt_get "$@"; }; } > "$0" 2>&1 ||
+  { tail -n 5 "$0" >&2; exit 1; }`;
 
 /** Throws ClusterError, which names the host. A later run continues from what the hosts then report. */
 export async function applyPlan(deps: ApplyDeps, plan: SetupPlan): Promise<void> {
@@ -123,17 +129,18 @@ async function execute(run: Run, step: Step, host: PlannedHost, shell: RootShell
     address,
     ...publicAddresses.flatMap((one) => ['--public-address', one]),
   ];
+  const id = run.plan.clusterId === undefined ? [] : ['--cluster', run.plan.clusterId];
   switch (step.do) {
     case 'install':
       await say('installing the package');
       return run.hostPackage.install(shell, step.arch);
     case 'packages':
       await say(`installing ${step.packages.join(', ')}`);
-      return outputOf(await shell(['sh', '-c', aptScript, 'sh', ...step.packages]), 'apt-get install');
+      return outputOf(await shell(['sh', '-c', aptScript, aptLog, ...step.packages]), 'apt-get install');
     case 'init':
       await say('creating the cluster');
       return outputOf(
-        await shell(['sh', '-c', initScript, 'sh', keyFile, 'claudecluster', 'init', ...identity, '--json']),
+        await shell(['sh', '-c', initScript, 'sh', keyFile, 'claudecluster', 'init', ...identity, ...id, '--json']),
         'claudecluster init',
       );
     case 'show-key':
@@ -282,6 +289,7 @@ async function save(run: Run, newCertificate: boolean): Promise<void> {
     newCertificate || saved === undefined ? create() : readFileSync(saved.file, 'utf8'),
   ]);
   saveCluster(ctx.env, { name, operatorFile, replace: true, ...routesOf(nodes, plan.hosts, saved?.hosts) });
-  // The next `deploy` is meant for the cluster that was just created.
-  if (plan.isNew) selectCluster(ctx.env, name);
+  // The next `deploy` is meant for the cluster that was just created, also by a run that was interrupted.
+  if (saved === undefined && plan.steps.some((step) => ['show-key', 'join', 'promote'].includes(step.do)))
+    selectCluster(ctx.env, name);
 }

@@ -30,6 +30,8 @@ export interface NodeFacts {
   isRunning: boolean;
   /** `node promote` was interrupted. */
   isPromoting: boolean;
+  /** Root's client certificate, PEM. */
+  certificate: string;
   release: Build | null;
 }
 
@@ -176,6 +178,7 @@ function nodeOf(destination: string, text: (name: string) => string): NodeFacts 
 
       hasPublicAddress: publicAddress !== undefined,
       isRunning: /^activ(e|ating) enabled$/.test(text('daemon')),
+      certificate: text('certificate'),
       isPromoting: text('promoting') !== '',
       release: parseOrNull(text('release'), buildSchema),
     };

@@ -123,6 +123,8 @@ describe('the plan of setup for bare hosts', () => {
     const system = { id: 'debian', version: '13', name: 'Debian 13' };
     const plan = planOf({ hosts: [bareHost(1, { system }), bareHost(2), bareHost(3, { system })] });
     expect(stepsOf(plan)).toContain('init host2');
+    expect(rolesOf(planOf({ hosts: [bareHost(1, { system }), bareHost(2)] }))).toEqual(['host2 voter', 'host1 worker']);
+    expect(stepsOf(planOf({ hosts: [bareHost(1, { etcdVersion: '3.4.23' }), bareHost(2)] }))).toContain('init host1');
   });
 
   it.each<[Partial<HostFacts>, string]>([
@@ -165,6 +167,22 @@ describe('the plan of setup for a running cluster', () => {
     const plan = planOf(adding(running('voter'), bareHost(2)));
     expect(stepsOf(plan)).toEqual(['install host2', 'readvertise host1', 'join host2', 'save host1']);
     expect(addressesOf(plan)).toEqual(['10.0.0.1', '10.0.0.2']);
+    expect(plan.notes).toEqual([expect.stringContaining('replace 127.0.0.1:7420 with 10.0.0.1:7420')]);
+  });
+
+  it('notes a public address that is not the recorded one, and leaves the choice to the operator', () => {
+    const survey = running('voter');
+    Object.assign(survey.hosts[0] ?? {}, {
+      sshAddresses: ['203.0.113.9'],
+      node: { ...nodeFacts(1, 'voter'), hasPublicAddress: true },
+    });
+    Object.assign(survey.cluster.nodes[0] ?? {}, { publicAddresses: ['203.0.113.1'] });
+    expect(planOf(survey)).toMatchObject({
+      steps: [],
+      notes: [expect.stringContaining('node public-address 203.0.113.9')],
+    });
+    Object.assign(survey.cluster.nodes[0] ?? {}, { publicAddresses: ['203.0.113.9', '2001:db8::9'] });
+    expect(planOf(survey).notes).toEqual([]);
   });
 
   it('promotes the worker when the third host joins', () => {

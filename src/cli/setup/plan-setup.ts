@@ -7,11 +7,12 @@ import { releaseText } from '../../client/render/text.ts';
 import { listText } from '../../client/services/words.ts';
 import type { NodeRole } from '../../ports/membership.ts';
 import { matchesPlacement } from '../../services/spec.ts';
+import { hostOf } from '../host/host-check.ts';
 import { chooseAddresses, publicAddressesOf, type Reached } from './addresses.ts';
 import { clockProblems, gapProblems, hostNotes, hostProblems } from './host-checks.ts';
 import type { Build } from './host-facts.ts';
 import { assignRoles, type Member, peersOf } from './roles.ts';
-import type { Problem, Survey } from './survey.ts';
+import type { NodeView, Problem, Survey } from './survey.ts';
 
 /** Each step can be repeated. `nodeId` names the host that runs it. */
 export type Step = { nodeId: string } & (
@@ -37,6 +38,8 @@ export interface PlannedHost {
 export interface SetupPlan {
   name: string;
   isNew: boolean;
+  /** For a new cluster. Default: a generated one. */
+  clusterId?: string | undefined;
   /** See `Survey`. */
   isAssumed: boolean;
   /** What this client installs. */
@@ -105,8 +108,9 @@ export function planSetup(input: PlanInput): SetupPlan {
     ...survey.notes,
     ...roles.notes,
     ...hostNotes(members),
+    ...hosts.flatMap((host, at) => addressNotes(host, members[at]?.record, steps)),
     ...(survey.replacesSaved
-      ? [`The hosts of the saved cluster ${survey.name} are no longer nodes. The new cluster takes its name.`]
+      ? [`setup finds no node of the saved cluster ${survey.name}. The new cluster takes its name.`]
       : []),
     ...(unknown.length > 0
       ? [`This run cannot install packages on ${listText(unknown)}. To include a node, name its host.`]
@@ -116,12 +120,34 @@ export function planSetup(input: PlanInput): SetupPlan {
   const decided = {
     name: survey.name,
     isNew: survey.cluster === null && survey.saved === null,
+    clusterId: survey.clusterId,
     target: { version: own.version, buildHash: own.buildHash },
     hosts,
     steps,
   };
   const planHash = createHash('sha256').update(JSON.stringify(decided)).digest('hex');
   return { ...decided, isAssumed: survey.isAssumed, problems, notes, planHash };
+}
+
+function addressNotes(
+  { nodeId, address, publicAddresses }: PlannedHost,
+  record: NodeView | undefined,
+  steps: Step[],
+): string[] {
+  const notes: string[] = [];
+  if (record !== undefined && steps.some((step) => step.do === 'readvertise' && step.nodeId === nodeId)) {
+    const next = `${hostOf(address)}:${hostAndPort(record.address).port}`;
+    notes.push(`Other operator's files, as in CI, stop working. In each, replace ${record.address} with ${next}.`);
+  }
+  // The recorded ones may be the operator's choice, such as that of a load balancer.
+  const recorded = record?.publicAddresses ?? [];
+  if (recorded.length > 0 && publicAddresses.some((one) => !recorded.includes(one))) {
+    const command = `claudecluster node public-address ${publicAddresses.join(' ')}`;
+    notes.push(
+      `${nodeId} has recorded the public address ${listText(recorded)}. If that is outdated, run there: ${command}`,
+    );
+  }
+  return notes;
 }
 
 /** Says which host has a later build than this client. Within one version, the time of the build decides. */

@@ -53,3 +53,15 @@ it('a probe counts a port as open if its server resets the connection at once', 
   const reached = await runProbes(probes, () => localShell, fakeClock()).finally(() => server.kill());
   expect(reached).toHaveLength(400);
 });
+
+it('the listener for a name takes all addresses, because the name may mean loopback on its own host', async () => {
+  const seen: unknown[] = [];
+  const shell: RootShell = async (argv, options) => {
+    seen.push(typeof options?.input === 'string' ? options.input : argv.slice(4));
+    options?.onLine?.('listening */7421');
+    return { code: 0, stdout: '0 ::ffff:10.0.0.2\n', stderr: '' };
+  };
+  const probe = { from: 'a', to: 'b', address: 'b.example', port: 7421 };
+  expect(await runProbes([probe], () => shell, { randomId: () => 'word' })).toEqual([{ ...probe, source: '10.0.0.2' }]);
+  expect(seen).toEqual([['*', '7421'], 'b.example 7421 word\n']);
+});

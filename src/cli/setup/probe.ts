@@ -3,6 +3,7 @@
  * takes each free port and answers with a word of its own, because a private address may also belong to a stranger.
  * Both programs need only perl-base.
  */
+import { isIP } from 'node:net';
 import pMap from 'p-map';
 import type { Clock } from '../../ports/clock.ts';
 import type { Probe, Reached } from './addresses.ts';
@@ -15,11 +16,12 @@ const prelude = `use Socket qw(:DEFAULT :addrinfo); use IO::Select; use IO::Hand
 sub place { (getaddrinfo($_[0], $_[1], { socktype => SOCK_STREAM }))[1] }
 sub numeric { (getnameinfo($_[0], NI_NUMERICHOST))[1] }`;
 
-/** Arguments: WORD, then ADDRESS PORT pairs. Prints the pairs that it serves. Ends with its standard input. */
+/** Arguments: WORD, then ADDRESS PORT pairs, with * for all. Prints the pairs that it serves. Ends with its standard input. */
 const listenProgram = `${prelude}
 alarm 180; my $word = shift; my $all = IO::Select->new(\\*STDIN); my @served;
 while (my ($address, $port) = splice @ARGV, 0, 2) {
-  my $at = place($address, $port) or next; socket(my $server, $at->{family}, SOCK_STREAM, 0) or next;
+  my $at = place($address ne '*' ? $address : -e '/proc/net/if_inet6' ? '::' : '0.0.0.0', $port) or next;
+  socket(my $server, $at->{family}, SOCK_STREAM, 0) or next;
   setsockopt($server, SOL_SOCKET, SO_REUSEADDR, 1); bind($server, $at->{addr}) && listen($server, 128) or next;
   $server->blocking(0); $all->add($server); push @served, "$address/$port";
 }
@@ -57,6 +59,9 @@ while (my @batch = splice @targets, 0, 500) {
   }
 }`;
 
+/** On its own host, a name may mean 127.0.1.1 or the address of a NAT. The node too listens on all addresses then. */
+const placeOf = ({ address, port }: Probe): string => `${isIP(address) === 0 ? '*' : address}/${port}`;
+
 /** Returns the probes that succeeded. Throws ClusterError if a host cannot run the programs. */
 export async function runProbes(
   probes: Probe[],
@@ -78,7 +83,7 @@ export async function runProbes(
   const listen = (nodeId: string): Promise<unknown> =>
     new Promise((resolve, reject) => {
       const word = clock.randomId(8);
-      const places = unique(probes.flatMap(({ to, address, port }) => (to === nodeId ? `${address}/${port}` : [])));
+      const places = unique(probes.flatMap((one) => (one.to === nodeId ? placeOf(one) : [])));
       const onLine = (text: string): void => {
         const [first, ...served] = text.trim().split(' ');
         if (first !== 'listening') return;
@@ -92,11 +97,9 @@ export async function runProbes(
 
   async function connect(nodeId: string): Promise<Reached[]> {
     const own = probes.filter(({ from }) => from === nodeId);
-    const lines = own.map(
-      ({ to, address, port }) => `${address} ${port} ${words.get(`${to} ${address}/${port}`) ?? '-'}\n`,
-    );
+    const lines = own.map((one) => `${one.address} ${one.port} ${words.get(`${one.to} ${placeOf(one)}`) ?? '-'}\n`);
     const result = await shellOf(nodeId)(['perl', '-e', connectProgram], { input: lines.join('') });
-    return [...outputOf(result, `the probe from ${nodeId}`).matchAll(/^(\d+) (\S+)$/gm)].flatMap(
+    return [...outputOf(result, `the probe from ${nodeId}`).matchAll(/^(\d+) (?:::ffff:)?(\S+)$/gm)].flatMap(
       ([, at, source = '']) => {
         const probe = own[Number(at)];
         return probe === undefined ? [] : { ...probe, source };

@@ -5,7 +5,6 @@ import type { NodeRole } from '../../ports/membership.ts';
 import { matchesPlacement } from '../../services/spec.ts';
 import { nodeIdOf } from '../host/host-check.ts';
 import { candidatesOf, type Peer } from './addresses.ts';
-
 import type { HostFacts } from './host-facts.ts';
 import type { Need, NodeView, Problem, Survey } from './survey.ts';
 
@@ -63,16 +62,17 @@ export function assignRoles({ hosts, cluster, needs }: Survey): Roles {
     .filter(
       ({ role, nodeId, host }) => role === 'worker' && refuseEtcd({ nodeId, version: etcdOf(host) }, running) === null,
     );
+  // etcd admits no member with an older minor version than the cluster's, now or later.
+  const minorOf = ({ host }: Member): number => Number(etcdOf(host).split('.')[1]);
+  if (cluster === null) able.sort((one, other) => minorOf(one) - minorOf(other));
   // Two voters tolerate no more failures than one.
   const chosen = missing > 0 && able.length >= missing ? able.slice(0, missing) : [];
   for (const member of chosen)
     Object.assign(member, { role: 'voter', change: member.change === 'none' ? 'promote' : 'join' });
-  // etcd admits no member with an older minor version than the cluster's.
-  const byEtcd = (one: Member, other: Member): number =>
-    etcdOf(one.host).localeCompare(etcdOf(other.host), 'en', { numeric: true });
+
   const first =
     cluster === null
-      ? chosen.sort(byEtcd)[0]
+      ? chosen[0]
       : voters.find(({ change, record }) => change === 'none' && record?.status === 'active');
   if (cluster === null && first !== undefined) first.change = 'init';
   if (cluster !== null && first === undefined) {

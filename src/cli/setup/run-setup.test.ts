@@ -1,11 +1,13 @@
-import { writeFileSync } from 'node:fs';
+import { spawnSync } from 'node:child_process';
+import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterEach, beforeEach, expect, it } from 'vitest';
 import { removeDir, tempDir } from '../../../test/support/temp.ts';
 import type { Context } from '../../client/context.ts';
 import { listSavedClusters } from '../../client/saved-clusters.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
-import { fakeWorld, run } from '../testing/fakes.ts';
+import { fakeWorld, run, unavailable } from '../testing/fakes.ts';
+import { aptScript } from './apply.ts';
 import { runSetup, type SetupOptions } from './run-setup.ts';
 import { older } from './testing/facts.ts';
 import { type FakeHosts, fakeHosts, recoveryKey } from './testing/hosts.ts';
@@ -179,6 +181,8 @@ it.each([
   [['--yes', '--', '-oProxyCommand=x'], 'not a destination'],
   [['server', '--yes', '--name', 'Two Words'], 'invalid name'],
   [['server', '--yes', '--config', 'a.yaml'], 'not with --config'],
+  [['a', 'b', '--yes', '--cluster-id', 'one'], 'one host'],
+  [['a', '--yes', '--cluster-id', 'No!'], 'invalid --cluster-id'],
   [['server'], 'cannot ask for confirmation'],
 ])('setup %j is a usage error before any connection', async (words, text) => {
   const { code, err } = await run(['setup', ...words], fakeWorld(undefined, { env: { HOME: home } }));
@@ -187,4 +191,66 @@ it.each([
 
 it('setup without hosts and without a saved cluster asks for a host', async () => {
   expect((await setup([])).result).toMatchObject({ code: 'usage', message: 'name at least one host' });
+});
+
+it("setup replaces an operator's file once if the cluster has other CAs", async () => {
+  await setup([1]);
+  hosts.isRecovered = true;
+  expect((await setup([])).out()).toContain("Save a new operator's file");
+  expect((await setup([])).out()).toContain('Nothing was changed');
+});
+
+it('setup with nothing to do fails if this computer cannot reach the cluster', async () => {
+  await setup([1]);
+  const { result } = await setup([], { yes: true }, { connect: () => Promise.reject(unavailable) });
+  expect(result).toMatchObject({ message: expect.stringContaining('cannot reach it') });
+});
+
+it('setup without hosts needs a name if deploy may mean another cluster than the selected one', async () => {
+  await setup([1]);
+  const env = { HOME: home, CLAUDECLUSTER_CONFIG: '/other.yaml' };
+  expect((await setup([], { yes: true }, { env })).result).toMatchObject({ code: 'usage' });
+  const manifest = 'name: shop\nrun: ./shop\nport: 8000\nenvironments: { test: { cluster: other } }\n';
+  writeFileSync(join(home, 'claudecluster.yaml'), manifest);
+  expect((await setup([])).result).toMatchObject({ code: 'usage' });
+  expect((await setup([], { yes: true, name: 'host1' }, { env })).result).toBe(0);
+});
+
+it('--cluster-id creates a lost cluster again under its saved name, but not while one of its hosts answers', async () => {
+  await setup([1]);
+  const options = { yes: true, clusterId: 'of-host1' };
+  expect((await setup([2], options)).result).toBe(3);
+  expect((await setup([1], { ...options, clusterId: 'another' })).result).toBe(3);
+  hosts = fakeHosts();
+  hosts.down.add('root@host1');
+  expect((await setup([2], options)).result).toBe(0);
+  expect(saved().map((one) => [one.name, one.clusterId, one.hosts])).toEqual([
+    ['host1', 'of-host1', { host2: 'root@host2' }],
+  ]);
+});
+
+it.each([
+  [2, true, /directory: claudecluster deploy\n/],
+  [6, false, /claudecluster deploy --cluster staging\n/],
+])('after a first run that was cut at command %i, deploy goes to the new cluster', async (at, selected, text) => {
+  await setup([1]);
+  hosts.cutAt = hosts.commands.length + at;
+  expect((await setup([2], { yes: true, name: 'staging' })).result).not.toBe(0);
+  expect((await setup([2], { yes: true, name: 'staging' })).out()).toMatch(text);
+  expect(saved()[1]?.selected).toBe(selected);
+});
+
+it.each([
+  [3, 0],
+  [1_000, 1],
+])("the installation of packages waits for apt's lists, which are locked %i times, within a bound", (times, status) => {
+  const apt = `case "$*" in
+    *update) echo >> tries; [ "$(wc -l < tries)" -gt ${times} ] && : > lists || { echo 'E: Could not get lock' >&2; exit 100; } ;;
+    *) [ -e lists ] ;;
+  esac`;
+  for (const [name, text] of Object.entries({ 'apt-get': apt, dpkg: '', sleep: '' }))
+    writeFileSync(join(home, name), `#!/bin/sh\n${text}\n`, { mode: 0o755 });
+  const options = { cwd: home, env: { PATH: `${home}:/usr/bin:/bin` } };
+  expect(spawnSync('sh', ['-c', aptScript, 'log', 'make'], options).status).toBe(status);
+  expect(readFileSync(join(home, 'tries')).length).toBe(Math.min(times + 1, 60));
 });

@@ -9,10 +9,10 @@
 import { clusterFile } from '../../client/cluster-directory.ts';
 import { type Context, jsonLine, printLines, printRemark, printResult, withSession } from '../../client/context.ts';
 import { type ExitCode, exit } from '../../client/exit-codes.ts';
-
 import { line } from '../../client/render/text.ts';
 import { findSavedCluster } from '../../client/saved-clusters.ts';
 import { hostsText, listText } from '../../client/services/words.ts';
+import type { ClusterStatus } from '../../cluster/control/status.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
 import { type ConsentOptions, isConfirmed } from '../consent.ts';
 import { readSecretInput } from '../secret-input.ts';
@@ -30,6 +30,7 @@ import { type Hosts, survey } from './survey.ts';
 
 export interface SetupOptions extends ConsentOptions {
   name?: string;
+  clusterId?: string;
   sudoPasswordFile?: string;
 }
 
@@ -73,7 +74,7 @@ export async function runSetup(
 ): Promise<ExitCode> {
   const { json = false, dryRun = false } = options;
   await printRemark(ctx, `checking ${named.length > 0 ? listText(named) : 'the saved hosts'}`);
-  const plan = await gatherAndPlan(ctx, deps, named, options.name).finally(() => {
+  const plan = await gatherAndPlan(ctx, deps, named, options).finally(() => {
     if (deps.signal.aborted) throw interrupted();
   });
   const { name, problems, steps } = plan;
@@ -84,6 +85,7 @@ export async function runSetup(
     await printResult(ctx, options, { outcome: 'refused', name, problems }, `${count}. Nothing was changed.\n`);
     return exit.refused;
   }
+  if (steps.length === 0 && !dryRun) await statusThroughFile(ctx, name);
   if (steps.length === 0 && !(json && dryRun))
     return printResult(ctx, options, { outcome: 'unchanged', name }, `${name} is up to date. Nothing was changed.\n`);
   if (dryRun) return exit.done;
@@ -100,9 +102,14 @@ export async function runSetup(
   return conclude(ctx, plan, options);
 }
 
-async function gatherAndPlan(ctx: Context, deps: SetupDeps, named: string[], name?: string): Promise<SetupPlan> {
+async function gatherAndPlan(
+  ctx: Context,
+  deps: SetupDeps,
+  named: string[],
+  options: SetupOptions,
+): Promise<SetupPlan> {
   const { hosts, hostPackage } = deps;
-  const found = await survey(ctx, hosts, named, name);
+  const found = await survey(ctx, hosts, named, options);
   const { members } = assignRoles(found);
   // A host of another system may lack the programs, and the plan refuses it anyway.
   const shellOf = (nodeId: string): RootShell => {
@@ -129,24 +136,24 @@ async function confirm(ctx: Context, plan: SetupPlan, options: SetupOptions): Pr
 }
 
 /** Connects as `deploy` will, so that a closed way shows now. */
-async function conclude(ctx: Context, { name, hosts }: SetupPlan, options: SetupOptions): Promise<ExitCode> {
-  const file = clusterFile(ctx.env, name);
-  const status = await withSession(ctx, { config: file }, ({ control }) => control.status()).catch(
+function statusThroughFile(ctx: Context, name: string): Promise<ClusterStatus> {
+  return withSession(ctx, { config: clusterFile(ctx.env, name) }, ({ control }) => control.status()).catch(
     (thrown: unknown) => {
       const { code, message, detail } = asClusterError(thrown);
       throw new ClusterError(code, `${name} is set up, but this computer cannot reach it: ${message}`, detail, thrown);
     },
   );
-  const remarks = [
-    ...(findSavedCluster(ctx.env, name)?.selected
-      ? []
-      : [`Another cluster is selected. To change that: claudecluster clusters use ${name}`]),
-    ...(ctx.env.CLAUDECLUSTER_CONFIG ? ['CLAUDECLUSTER_CONFIG is set, and takes precedence over saved clusters.'] : []),
-  ];
+}
+
+async function conclude(ctx: Context, { name, hosts }: SetupPlan, options: SetupOptions): Promise<ExitCode> {
+  const status = await statusThroughFile(ctx, name);
+  const file = clusterFile(ctx.env, name);
+  const flag = findSavedCluster(ctx.env, name)?.selected ? '' : ` --cluster ${name}`;
+  const warning = line('CLAUDECLUSTER_CONFIG is set, and takes precedence over saved clusters.', 'warn');
   return printResult(ctx, options, { outcome: 'done', name, clusterId: status.cluster.id, file, hosts }, [
     line(''),
     line(`${name} is ready, with ${hostsText(status.nodes.length)}. Your operator's file is ${file}`, 'good'),
-    ...remarks.map((text) => line(text, 'warn')),
-    line("Next, in your application's directory: claudecluster deploy"),
+    ...(ctx.env.CLAUDECLUSTER_CONFIG ? [warning] : []),
+    line(`Next, in your application's directory: claudecluster deploy${flag}`),
   ]);
 }

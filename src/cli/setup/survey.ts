@@ -1,17 +1,19 @@
 /** Gathers all that the plan needs: the hosts, the cluster that they belong to, and what this computer has saved. */
+import { X509Certificate } from 'node:crypto';
 import { basename } from 'node:path';
 import pMap from 'p-map';
 import { z } from 'zod';
+import { loadTls } from '../../api/tls.ts';
 import { savedClusterNames } from '../../client/cluster-directory.ts';
 import { type Context, withSession } from '../../client/context.ts';
 import { listSavedClusters, type SavedCluster } from '../../client/saved-clusters.ts';
+import { loadClientConfig } from '../../daemon/config.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
 import type { Labels, Placement } from '../../ports/services.ts';
 import { specPatterns } from '../../release/service-spec.ts';
 import { findManifest, parseVariants, readManifestFile, type Variant } from '../../services/pack/manifest.ts';
 import { proposeBuild } from '../../services/pack/propose-build.ts';
 import { nodeIdOf } from '../host/host-check.ts';
-
 import type { HostFacts } from './host-facts.ts';
 import { concurrency } from './probe.ts';
 import { askHost, type RootShell } from './root-shell.ts';
@@ -28,6 +30,7 @@ export const statusSchema = z.object({
       role,
       status: z.string(),
       address: z.string(),
+      publicAddresses: z.array(z.string()).optional(),
       release: release.nullable(),
       healthy: z.boolean(),
       reasons: z.array(z.string()),
@@ -66,6 +69,8 @@ export interface Survey {
   name: string;
   /** Only the selection or the manifest says that the hosts belong to this cluster. */
   isAssumed: boolean;
+  /** The ID that a new cluster must have. Default: a generated one. */
+  clusterId?: string | undefined;
   /** A saved cluster of this name has no node left on its hosts. */
   replacesSaved: boolean;
   saved: (Pick<SavedCluster, 'addresses' | 'ssh' | 'hosts' | 'until'> & { isRejected: boolean }) | null;
@@ -85,11 +90,21 @@ export interface Hosts {
 }
 
 /** Throws ClusterError 'usage' without any host, and 'config' for an invalid manifest. The rest are `problems`. */
-export async function survey(ctx: Context, access: Hosts, named: string[], givenName?: string): Promise<Survey> {
+export async function survey(
+  ctx: Context,
+  access: Hosts,
+  named: string[],
+  given: { name?: string; clusterId?: string },
+): Promise<Survey> {
+  const { name: givenName, clusterId: lostId } = given;
   const variants = readVariants(ctx.cwd);
+  if (named.length === 0 && givenName === undefined) refuseAmbiguity(ctx, variants);
   const all = listSavedClusters(ctx.env);
   const wantedName = givenName ?? variants[0]?.cluster;
-  const meant = all.find((one) => (wantedName === undefined ? one.selected : one.name === wantedName));
+  const meant = all.find((one) => {
+    if (lostId !== undefined && givenName === undefined) return one.clusterId === lostId;
+    return wantedName === undefined ? one.selected : one.name === wantedName;
+  });
   if (named.length === 0 && Object.keys(meant?.hosts ?? {}).length === 0) throw noHosts(meant?.name ?? wantedName);
 
   const { hosts, problems } = await readNamed(access, named);
@@ -108,10 +123,15 @@ export async function survey(ctx: Context, access: Hosts, named: string[], given
   const wereWiped = (one: SavedCluster): boolean =>
     Object.values(one.hosts).length > 0 &&
     Object.values(one.hosts).every((place) => hosts.some(({ destination, node }) => destination === place && !node));
-  const replacesSaved = saved !== undefined && nodes.length === 0 && wereWiped(saved);
+  const replacesSaved = saved !== undefined && nodes.length === 0 && (wereWiped(saved) || saved.clusterId === lostId);
   const current = replacesSaved ? undefined : saved;
   const name = saved?.name ?? givenName ?? freeName(ctx, wantedName, hosts[0]);
-  const isRejected = current !== undefined && nodes.length > 0 && rejectsCertificate(ctx, current);
+  const isRejected = current !== undefined && nodes.length > 0 && rejectsCertificate(ctx, current, nodes);
+  // Only the rest of an interrupted run may find a cluster.
+  if (lostId !== undefined && (current !== undefined || nodes.length > 0) && namedId !== lostId) {
+    const seen = `--cluster-id creates a cluster, but ${name} exists`;
+    problems.push({ host: null, seen, next: 'omit --cluster-id, or use a bare host and an unused --name' });
+  }
   const found = nodes.length > 0 || current !== undefined ? await readCluster(access, nodes, name) : null;
   if (found !== null && 'problem' in found) problems.push(found.problem);
   const cluster = found !== null && 'cluster' in found ? found : null;
@@ -124,6 +144,7 @@ export async function survey(ctx: Context, access: Hosts, named: string[], given
   return {
     name,
     isAssumed: current !== undefined && namedId === undefined && named.length > 0 && givenName === undefined,
+    clusterId: lostId,
     replacesSaved,
     saved: current === undefined ? null : { ...current, isRejected: await isRejected },
     cluster: cluster?.cluster ?? null,
@@ -132,6 +153,18 @@ export async function survey(ctx: Context, access: Hosts, named: string[], given
     problems,
     notes: [...notes, ...(cluster?.notes ?? [])],
   };
+}
+
+/** A refusal of `deploy` names `setup` as its remedy, and that must not go to another cluster. */
+function refuseAmbiguity({ env }: Context, variants: Variant[]): void {
+  const differ = new Set(variants.map(({ cluster }) => cluster)).size > 1;
+  if (!differ && !env.CLAUDECLUSTER_CONFIG) return;
+  throw new ClusterError('usage', 'name the cluster or one of its hosts', {
+    seen: differ
+      ? "the manifest's environments use different clusters"
+      : 'CLAUDECLUSTER_CONFIG is set, which setup does not use',
+    next: 'claudecluster setup --name NAME; claudecluster clusters lists the names',
+  });
 }
 
 function readVariants(dir: string): Variant[] {
@@ -205,8 +238,12 @@ async function readSaved(
   };
 }
 
-/** The certificate may be revoked, or from before a rotation of the CAs. */
-function rejectsCertificate(ctx: Context, { file }: SavedCluster): Promise<boolean> {
+/** The file may be revoked, or from before a recovery or a rotation. With another CA, no node even answers it. */
+async function rejectsCertificate(ctx: Context, { file }: SavedCluster, nodes: HostFacts[]): Promise<boolean> {
+  const trusted =
+    String(loadTls(loadClientConfig(file).tls).ca).match(/-----BEGIN[\s\S]+?-----END CERTIFICATE-----/g) ?? [];
+  const current = nodes.flatMap(({ node }) => (node?.role === 'voter' ? new X509Certificate(node.certificate) : []));
+  if (!current.some((one) => trusted.some((ca) => one.verify(new X509Certificate(ca).publicKey)))) return true;
   return withSession(ctx, { config: file }, ({ control }) => control.status()).then(
     () => false,
     (thrown: unknown) => asClusterError(thrown).code === 'denied',

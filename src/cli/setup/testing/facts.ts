@@ -37,5 +37,6 @@ export const nodeFacts = (number: number, role: NodeRole): NonNullable<HostFacts
   hasPublicAddress: false,
   isRunning: true,
   isPromoting: false,
+  certificate: '',
   release: own,
 });

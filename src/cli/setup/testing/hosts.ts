@@ -1,4 +1,5 @@
 /** Hosts that answer the commands of setup from memory, and refuse what real ones would. */
+import { parse } from 'yaml';
 import { operatorFileOf } from '../../../client/testing/operator-file.ts';
 import { ClusterError } from '../../../errors.ts';
 import type { NodeRole } from '../../../ports/membership.ts';
@@ -22,12 +23,18 @@ export interface FakeHosts {
   /** The connection is lost after the command with this index has had its effect. */
   cutAt?: number;
   refusesJoin?: boolean;
+  /** The cluster of host1 has other CAs than before. */
+  isRecovered?: boolean;
   nodes(): string[];
   remove(nodeId: string): void;
 }
 
 const operatorFiles = new Map(
-  await Promise.all(['of-host1', 'of-host2'].map(async (id) => [id, await operatorFileOf(id)] as const)),
+  await Promise.all(
+    ['of-host1', 'of-host2', 'recovered'].map(
+      async (id) => [id, await operatorFileOf(id === 'recovered' ? 'of-host1' : id)] as const,
+    ),
+  ),
 );
 
 export function fakeHosts(): FakeHosts {
@@ -41,6 +48,8 @@ export function fakeHosts(): FakeHosts {
     fake.facts.set(destination, facts);
     return facts;
   }
+
+  const fileOf = (clusterId: string): string => operatorFiles.get(fake.isRecovered ? 'recovered' : clusterId) ?? '';
 
   function createToken(clusterId: string, role: NodeRole): string {
     const id = String(grants.size).padStart(12, '0');
@@ -72,7 +81,7 @@ export function fakeHosts(): FakeHosts {
   function answer(host: HostFacts, argv: string[], options: RemoteOptions): unknown {
     const command = argv.map((word) => (word.includes('\n') || word.includes(';') ? 'SCRIPT' : word)).join(' ');
     const after = (flag: string): string => argv[argv.indexOf(flag) + 1] ?? '';
-    const clusterId = host.node?.clusterId ?? `of-${host.hostname}`;
+    const clusterId = host.node?.clusterId ?? (argv.includes('--cluster') ? after('--cluster') : `of-${host.hostname}`);
     const record = records.find(({ nodeId }) => nodeId === host.hostname) ?? {};
     const handlers: Record<string, () => unknown> = {
       'claudecluster status': () => ({ nodes: records.filter((one) => one.clusterId === clusterId), update: null }),
@@ -80,7 +89,7 @@ export function fakeHosts(): FakeHosts {
       'nodes list': () => ({ nodes: [] }),
       'token create': () => ({ token: createToken(clusterId, after('--role') as NodeRole) }),
       'token revoke': () => fake.tokens.delete(after('revoke')),
-      'operator create': () => operatorFiles.get(clusterId),
+      'operator create': () => fileOf(clusterId),
       'claudecluster init': () => {
         keyFiles.set(host, { token: createToken(clusterId, 'voter'), recoveryKey, rootKey: '/root.key' });
         return becomeNode(host, { clusterId, role: 'voter' }, after('--advertise'));
@@ -94,7 +103,8 @@ export function fakeHosts(): FakeHosts {
       'node promote': () => Object.assign(host.node ?? {}, { role: Object.assign(record, redeem(options)).role }),
       'cat /run': () => keyFiles.get(host),
       'rm -f /run': () => keyFiles.delete(host),
-      'sh -c SCRIPT sh': () => host.debianPackages.push(...argv.slice(argv.lastIndexOf('sh') + 1)),
+      'SCRIPT /var/log': () =>
+        host.debianPackages.push(...argv.slice(argv.findIndex((one) => one.endsWith('.log')) + 1)),
       'install it': () => Object.assign(host, { package: own }),
     };
     const [, handle] = Object.entries(handlers).find(([words]) => command.includes(words)) ?? [];
@@ -142,7 +152,8 @@ export function fakeHosts(): FakeHosts {
         async facts(destination) {
           if (fake.down.has(destination)) throw new ClusterError('unavailable', `ssh cannot log in to ${destination}`);
           const facts = factsOf(destination);
-          return { ...structuredClone(facts), hasKey: keyFiles.has(facts) };
+          const node = facts.node && { ...facts.node, certificate: parse(fileOf(facts.node.clusterId)).tls.cert };
+          return { ...structuredClone(facts), node, hasKey: keyFiles.has(facts) };
         },
       },
     },
