@@ -121,7 +121,10 @@ describe.skipIf(isShortRun)('a build on an installed host', () => {
     expect(code, text).toBe(0);
     expect(text).toContain(`user=ccb-${name} listed=9 mirror=near users=ccb-${name}\n`);
     expect(text).toContain('tmp=1 disk');
-    for (const empty of ['found', 'state', 'sockets', 'writable']) expect(text).toContain(`${empty}=.`);
+    for (const empty of ['found', 'state', 'sockets']) expect(text).toContain(`${empty}=.`);
+    // systemd 252 gives it a writable /run of its own.
+    expect(text).toMatch(/writable=(\/run)?\./);
+    expect(await shell('find /run -name new')).toBe('');
     await waitUntilNothingIsLeft();
   });
 

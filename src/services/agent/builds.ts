@@ -200,9 +200,10 @@ async function explainEnd({ host, clock, nodeId }: BuildDeps, { service, order }
   if (end?.cause === 'timeout') return timedOut(order.recipe.timeoutMs);
   if (end?.cause === 'disk') return diskFull(nodeId, {});
   if (end?.cause === 'memory') {
+    const isCut = (order.recipe.memoryBytes ?? 0) > end.limitBytes;
     return new ClusterError('release-invalid', 'the build ran out of memory', {
-      wanted: `at most ${Math.round(end.limitBytes / 2 ** 20)} MiB`,
-      next: `raise \`buildMemory\` in the manifest if ${nodeId} has memory to spare, or make the build use less`,
+      wanted: `at most ${Math.round(end.limitBytes / 2 ** 20)} MiB${isCut ? ', and the rest of `buildMemory` as swap' : ''}`,
+      next: `raise \`buildMemory\`, and add swap or memory if ${nodeId} has too little; or build elsewhere and deploy without \`build\``,
     });
   }
   const seen = end?.cause === 'other' ? end.why : 'the host has recorded no cause';

@@ -65,16 +65,25 @@ it("the unit of a build has its own user and the timeout, and an operator's drop
 });
 
 it.each([
-  { availableMib: 480, wantedMib: undefined, ownMib: 360 },
-  { availableMib: 100, wantedMib: undefined, ownMib: 256 },
-  { availableMib: 4_000, wantedMib: 500, ownMib: 500 },
-  { availableMib: 4_000, wantedMib: 3_200, ownMib: 3_200 },
-  { availableMib: 4_000, wantedMib: 64_000, ownMib: 3_600 },
-])('with $availableMib MiB available, a build that asks for $wantedMib gets $ownMib', async (row) => {
-  const { start } = createHost(row);
-  expect(await start(row.wantedMib ? { memoryBytes: row.wantedMib * mib } : {})).toContain(
-    `MemoryMax=${row.ownMib * mib}`,
-  );
+  { availableMib: 480, wantedMib: undefined, ownMib: 360, swapMib: 0 },
+  { availableMib: 4_000, wantedMib: 500, ownMib: 500, swapMib: 0 },
+  { availableMib: 4_000, wantedMib: 3_200, ownMib: 3_200, swapMib: 0 },
+  { availableMib: 200, wantedMib: 1_000, ownMib: 180, swapMib: 820 },
+])(
+  'with $availableMib MiB available, a build that asks for $wantedMib gets $ownMib and $swapMib of swap',
+  async (row) => {
+    const unit = await createHost(row).start(row.wantedMib ? { memoryBytes: row.wantedMib * mib } : {});
+    expect(unit).toEqual(
+      expect.arrayContaining([`MemoryMax=${row.ownMib * mib}`, `MemorySwapMax=${row.swapMib * mib}`]),
+    );
+  },
+);
+
+it('a host with little available memory refuses a build without `buildMemory`', async () => {
+  const { start, files } = createHost({ availableMib: 200 });
+  const detail = { seen: '150 MiB to spare', wanted: 'at least 256 MiB' };
+  await expect(start()).rejects.toMatchObject({ code: 'refused', detail });
+  expect(files()).toEqual([]);
 });
 
 it('a build takes the cache with it, and a repeated request changes nothing', async () => {

@@ -59,8 +59,8 @@ async function start(guard: SystemdGuard, host: BuildHost, plan: BuildPlan): Pro
   await endAllBuilds(guard);
   const { reserveBytes, spareBytes, cacheBytes } = await readDiskLimits(paths, host);
   const { template, dropIns } = await readUnitFiles(guard, `claudecluster-build@${paths.name}.service`);
-  const memoryBytes = memoryLimit((host.availableBytes ?? freemem)(), plan.memoryBytes);
-  const settings = formatSettings(paths, { ...plan, memoryBytes, spareBytes }, linkLocalResolvers(host));
+  const { memoryBytes, swapBytes } = memoryLimits((host.availableBytes ?? freemem)(), plan.memoryBytes);
+  const settings = formatSettings(paths, { ...plan, memoryBytes, swapBytes, spareBytes }, linkLocalResolvers(host));
   try {
     createDirectories(paths, id);
     writeTextAtomic(
@@ -114,10 +114,19 @@ async function readDiskLimits(
   return { reserveBytes, spareBytes: freeBytes - reserveBytes, cacheBytes };
 }
 
-/** A build never gets memory that the host's services use when it starts. */
-function memoryLimit(availableBytes: number, wantedBytes?: number): number {
-  const share = (part: number): number => Math.max(memoryBytesMin, Math.floor(availableBytes * part));
-  return wantedBytes ? Math.min(wantedBytes, share(memoryShare.max)) : share(memoryShare.default);
+/**
+ * A build never gets memory that the host's services use when it starts. If it asks for more, it may have the rest as
+ * swap. Throws ClusterError 'refused' if the default would be too little.
+ */
+function memoryLimits(availableBytes: number, wantedBytes?: number): { memoryBytes: number; swapBytes: number } {
+  const share = Math.floor(availableBytes * (wantedBytes ? memoryShare.max : memoryShare.default));
+  if (wantedBytes) return { memoryBytes: Math.min(wantedBytes, share), swapBytes: Math.max(0, wantedBytes - share) };
+  if (share >= memoryBytesMin) return { memoryBytes: share, swapBytes: 0 };
+  throw new ClusterError('refused', 'not enough available memory for a build', {
+    seen: `${Math.floor(share / 2 ** 20)} MiB to spare`,
+    wanted: `at least ${memoryBytesMin / 2 ** 20} MiB`,
+    next: 'add memory, or add swap and set `buildMemory`; or build elsewhere and deploy without `build`',
+  });
 }
 
 /** Some clouds have their name server at such an address. */
@@ -137,7 +146,13 @@ function createDirectories(paths: ServicePaths, id: string): void {
 
 function formatSettings(
   paths: ServicePaths,
-  { id, timeoutMs, memoryBytes, spareBytes }: Required<BuildPlan> & { spareBytes: number },
+  {
+    id,
+    timeoutMs,
+    memoryBytes,
+    swapBytes,
+    spareBytes,
+  }: Required<BuildPlan> & Record<'swapBytes' | 'spareBytes', number>,
   resolvers: string[],
 ): string {
   const [socket, watcher, dir] = [unitOf(paths, id, 'socket'), watcherOf(paths, id), join(buildsOf(paths), id)];
@@ -152,6 +167,7 @@ LoadCredential=secrets:${credentialFile(paths, `build-${id}`)}
 BindPaths=${dir}/work:${dirname(buildPath)} ${dir}/cache:${buildCachePath} ${dir}/tmp:/tmp ${dir}/tmp:/var/tmp
 RuntimeMaxSec=${Math.max(1, timeoutMs)}ms
 MemoryMax=${memoryBytes}
+MemorySwapMax=${swapBytes}
 LimitFSIZE=${spareBytes}
 ${resolvers.map((address) => `IPAddressAllow=${address}\n`).join('')}`;
 }
