@@ -54,16 +54,16 @@ describe('the program of a build', () => {
     expect(error?.detail.next).toMatch(/no-such-tool.*`packages`.*claudecluster setup/);
   });
 
-  it("gives the script the manifest's variables over the host's, without NODE_ENV and with its own directories", async () => {
+  it("gives the script the manifest's variables over the host's, without those of Node.js, and with its own directories", async () => {
     const { build, cacheDir } = createBuildProgram();
     const { log } = await build({
       env: { A: 'host', B: 'host' },
-      manifestEnv: { B: 'manifest', NODE_ENV: 'production', HOME: '/srv' },
+      manifestEnv: { B: 'manifest', NODE_ENV: 'production', NODE_OPTIONS: '--require dd-trace/init', HOME: '/srv' },
       script: 'touch "$HOME/a" "$TMPDIR/a"; env',
     });
     const expected = ['A=host', 'B=manifest', 'CI=true', 'CLAUDECLUSTER_SERVICE=shop', `HOME=${cacheDir}/scratch/home`];
     expect(log.split('\n')).toEqual(expect.arrayContaining(expected));
-    expect(log).not.toMatch(/^(NODE_ENV|VITEST)/m);
+    expect(log).not.toMatch(/^(NODE_ENV|NODE_OPTIONS|VITEST)/m);
   });
 
   it('keeps the caches for the next build, but neither its home nor its work tree', async () => {

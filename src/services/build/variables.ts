@@ -25,8 +25,8 @@ export function buildVariables(
   host: { env: Variables; secrets: Variables },
   cache: BuildCache,
 ): Variables {
-  // With NODE_ENV=production, npm would skip the tools that build.
-  const { NODE_ENV: _, ...manifest } = spec.env;
+  // With NODE_ENV, npm would skip the tools that build. NODE_OPTIONS may load a package that is not there yet.
+  const { NODE_ENV: _mode, NODE_OPTIONS: _options, ...manifest } = spec.env;
   const chosen: Variables = { PATH: defaultPath(), ...defaults, ...host.env, ...manifest, ...host.secrets };
   // It names the headers of another Node.js.
   if (recipe.node !== undefined) delete chosen.npm_config_nodedir;

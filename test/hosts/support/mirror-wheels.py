@@ -9,8 +9,17 @@ def dpkg(*args):
     return subprocess.run(["dpkg", *args], check=True, capture_output=True, text=True).stdout
 
 
-def files_of(distribution):
-    package = dpkg("-S", str(distribution._path)).split(":")[0].split(",")[0]
+# By the name of their Debian package.
+DISTRIBUTIONS = {re.split("[:,]", dpkg("-S", str(one._path)))[0]: one for one in distributions(path=[TOP])}
+
+
+def requirements_of(package):
+    """Debian removes some requirements from the metadata, and keeps them in the package's dependencies."""
+    names = re.findall(r"python3-[\w.+-]+", dpkg("-s", package).partition("\nDepends:")[2].partition("\n")[0])
+    return [DISTRIBUTIONS[name].metadata["Name"] for name in names if name in DISTRIBUTIONS]
+
+
+def files_of(package):
     for listed in dpkg("-L", package).splitlines():
         if not listed.startswith(TOP) or re.search(r"\.(egg|dist)-info(/|$)", listed):
             continue
@@ -23,14 +32,15 @@ def files_of(distribution):
                     yield path[len(TOP):], file.read()
 
 
-def wheel_of(distribution):
+def wheel_of(package):
+    distribution = DISTRIBUTIONS[package]
     name = re.sub(r"[-_.]+", "_", distribution.metadata["Name"]).lower()
-    files = dict(files_of(distribution))
+    files = dict(files_of(package))
     python = "cp%d%d" % sys.version_info[:2]
     is_pure = not any(path.endswith(".so") for path in files)
     tag = "py3-none-any" if is_pure else f"{python}-{python}-{sysconfig.get_platform().replace('-', '_')}"
     info = f"{name}-{distribution.version}.dist-info"
-    requires = "".join(f"Requires-Dist: {one}\n" for one in distribution.requires or [] if "extra ==" not in one)
+    requires = "".join(f"Requires-Dist: {one}\n" for one in requirements_of(package))
     texts = {
         "METADATA": f"Metadata-Version: 2.1\nName: {name}\nVersion: {distribution.version}\n{requires}",
         "WHEEL": f"Wheel-Version: 1.0\nRoot-Is-Purelib: {str(is_pure).lower()}\nTag: {tag}\n",
@@ -47,4 +57,4 @@ def wheel_of(distribution):
     return f"{name}-{distribution.version}-{tag}.whl", base64.b64encode(packed.getvalue()).decode()
 
 
-json.dump(dict(map(wheel_of, distributions(path=[TOP]))), sys.stdout)
+json.dump(dict(map(wheel_of, DISTRIBUTIONS)), sys.stdout)
