@@ -1,20 +1,10 @@
-import { chmodSync, existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { chmodSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { describe, expect, it, vi } from 'vitest';
+import { describe, expect, it } from 'vitest';
 import { createBuildProgram } from '../../../test/support/build-program.ts';
 import { removeDir, tempDir } from '../../../test/support/temp.ts';
 import { orElse } from '../../base/files.ts';
 import { buildCache, cacheBytesMax, closeCache } from './cache.ts';
-
-const disk = vi.hoisted(() => ({ fullAfter: '' }));
-vi.mock('node:fs/promises', async (original) => {
-  const real = await original<typeof import('node:fs/promises')>();
-  const statfs = async (path: string) => ({
-    ...(await real.statfs(path)),
-    ...(existsSync(disk.fullAfter) && { bavail: 1 }),
-  });
-  return { ...real, statfs };
-});
 
 const read = (...path: string[]): string => readFileSync(join(...path), 'utf8');
 /** A container without an init process keeps zombies. */
@@ -111,13 +101,6 @@ describe('the program of a build', () => {
     });
     expect([dir, pidsIn(log).length]).toEqual(['', 1]);
     await expect.poll(() => pidsIn(log).filter(isRunning)).toEqual([]);
-  });
-
-  it("stops a script that reaches the disk's reserve", async () => {
-    disk.fullAfter = join(tempDir('disk'), 'full');
-    const { error } = await createBuildProgram().build({ script: `touch ${disk.fullAfter}; sleep 600` });
-    rmSync(disk.fullAfter);
-    expect(error).toMatchObject({ code: 'disk', message: 'the build was stopped before it filled the disk' });
   });
 });
 

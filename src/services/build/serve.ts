@@ -9,7 +9,7 @@ import { PassThrough, Writable } from 'node:stream';
 import { errorLine } from '../../base/process-output.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
 import type { BuildOrder, BuildResult } from '../../ports/builds.ts';
-import { diskSpaceError, readDiskSpace, withPeriodicCheck } from '../../release/disk-space.ts';
+import { withPeriodicCheck } from '../../release/disk-space.ts';
 import { type Differs, sendRelease, type TransferIo } from '../../release/exchange.ts';
 import { diskError } from '../../release/install.ts';
 import { type ReleaseSource, shownPath } from '../../release/list.ts';
@@ -95,7 +95,7 @@ async function build(
   try {
     const gitCommit = await receiveSource(order, cache.sources, workDir, upload);
     const env = buildVariables(order, host, cache);
-    await withinLimits(order, workDir, upload.signal, async (signal) => {
+    await withinTimeout(order, upload.signal, async (signal) => {
       if (recipe.node !== undefined) await installNode(recipe.node, { cache, env, signal, say });
       await runScript(recipe, { cwd: workDir, env, hidden, signal, log, onSpawn });
     });
@@ -108,24 +108,17 @@ async function build(
   }
 }
 
-/** Aborts `work` at the timeout, and before it takes the disk space that etcd and the applications need. */
-async function withinLimits(
+/** Aborts `work` at the timeout. The daemon and root watch the disk, because only they know its reserve. */
+async function withinTimeout(
   { recipe: { timeoutMs } }: BuildOrder,
-  workDir: string,
   signal: AbortSignal,
   work: (signal: AbortSignal) => Promise<void>,
 ): Promise<void> {
   const endMs = performance.now() + timeoutMs;
   const check = async (): Promise<ClusterError | null> => {
-    if (performance.now() >= endMs) {
-      const next = 'raise `buildTimeout` in the manifest. A script must not start a server or watch for changes';
-      return new ClusterError('release-invalid', `the build did not finish within ${timeoutMs / 1_000}s`, { next });
-    }
-    const short = diskSpaceError(await readDiskSpace(workDir), 0);
-    const next = 'free disk space on the build host, or make the build write less';
-    return (
-      short && new ClusterError('disk', 'the build was stopped before it filled the disk', { ...short.detail, next })
-    );
+    if (performance.now() < endMs) return null;
+    const next = 'raise `buildTimeout` in the manifest. A script must not start a server or watch for changes';
+    return new ClusterError('release-invalid', `the build did not finish within ${timeoutMs / 1_000}s`, { next });
   };
   await withPeriodicCheck(signal, check, work);
 }

@@ -31,7 +31,7 @@ export async function receiveSource(order: BuildOrder, dir: string, workDir: str
     await emptyDirectory(nodePaths(base).releases, (name) => name === hash);
     await emptyDirectory(join(nodePaths(base).data, 'manifests'), (name) => name.startsWith(hash));
     const list = await loadList(base, hash);
-    await requireDiskSpace(workDir, undefined, bytesOfEntries(list.entries), list.entries.length);
+    await requireDiskSpace(workDir, 0, bytesOfEntries(list.entries), list.entries.length);
     await inSlices(copyFiles(list, releasePath(base, hash), workDir));
     return readServiceVersion(releasePath(base, hash)).gitCommit;
   } catch (thrown) {
