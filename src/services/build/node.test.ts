@@ -29,7 +29,7 @@ function archiveOf(version: string, more: Entry[]): Buffer {
   const entries: Entry[] = [
     { path: 'bin/node', text: `#!/bin/sh\necho ${version}\n` },
     { path: 'bin/npm', type: 'SymbolicLink', linkpath: '../lib/node_modules/npm/cli.js' },
-    ...['lib/node_modules/npm/cli.js', 'lib/node_modules/npm/docs/a', 'include/node/node.h', 'share/a'].map((path) => ({
+    ...['lib/node_modules/npm/cli.js', 'lib/node_modules/npm/docs', 'include/node/node.h', 'share/a'].map((path) => ({
       path,
     })),
     ...more,

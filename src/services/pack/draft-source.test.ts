@@ -90,7 +90,7 @@ it('installed packages, a Node.js, data and what .claudeclusterignore lists neve
   const dir = project({
     'claudecluster.yaml': `${manifest}data: [storage]`,
     '.claudeclusterignore': 'docs\n.*ignore',
-    ...empty('a.js', '.env', 'docs/a', 'node_modules/a/a.js', 'ui/node_modules/a', 'py/pyvenv.cfg', 'py/lib/a'),
+    ...empty('a.js', '.env', 'manual/a', 'node_modules/a/a.js', 'ui/node_modules/a', 'py/pyvenv.cfg', 'py/lib/a'),
     ...empty('.claudecluster-node/bin/node', 'storage/photo', 'storage/logs/.keep', 'storage/logs/today'),
   });
   symlinkSync('/home/me/python', join(dir, 'py/python'));
