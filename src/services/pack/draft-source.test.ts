@@ -89,7 +89,7 @@ it('a project that only lies in an ignored directory of another repository keeps
 it('installed packages, a Node.js, data and what .claudeclusterignore lists never travel, even if git tracks them', async () => {
   const dir = project({
     'claudecluster.yaml': `${manifest}data: [storage]`,
-    '.claudeclusterignore': 'docs\n.*ignore',
+    '.claudeclusterignore': 'manual\n.*ignore',
     ...empty('a.js', '.env', 'manual/a', 'node_modules/a/a.js', 'ui/node_modules/a', 'py/pyvenv.cfg', 'py/lib/a'),
     ...empty('.claudecluster-node/bin/node', 'storage/photo', 'storage/logs/.keep', 'storage/logs/today'),
   });
