@@ -18,7 +18,7 @@ const help = `Usage: npm run bench:hosts -- --setup [--verbose] [--write]
   --verbose   print the output of the commands, and the memory of each unit
   --write     put the table into docs/internals/figures.md
 
-The hosts run Debian 13, unless HOSTS_DEBIAN=12. It takes about six minutes.
+The hosts run Debian 13, unless HOSTS_DEBIAN=12. It takes about eight minutes.
 Exit codes: 0 measured · 1 measurement failed · 2 usage
 `;
 
@@ -131,6 +131,8 @@ function asTable(one: Measured, three: Measured): string {
     row('both commands', (it) => against(it.setupS + it.deployS, it === one ? 60 : 120, 's')),
     row('the first build', ({ buildS, downloads }) => `${seconds(buildS)}, ${downloads[0]} downloads`),
     row('the next build', ({ secondBuildS, downloads }) => `${seconds(secondBuildS)}, ${downloads[1]} downloads`),
-    row('memory of claudecluster, etcd and the proxy on a host (PSS)', ({ memoryMb }) => against(memoryMb, 250, 'MB')),
+    row('memory of claudecluster, etcd and the proxy on a host, a minute after the second deployment (PSS)', (it) =>
+      it === one ? against(it.memoryMb, 250, 'MB') : `at most ${it.memoryMb.toFixed(0)} MB`,
+    ),
   ].join('\n');
 }
