@@ -71,7 +71,7 @@ export interface HostFacts {
   node: NodeFacts | null;
 }
 
-/** Prints sections that begin with "@@NAME". The clock is last, so that only the way back delays it. */
+/** Prints sections that begin with "@@NAME". The clock is last, so that only the reply delays its reading. */
 const factsScript = `exec 2> /dev/null
 show() { printf '\\n@@%s\\n' "$1"; shift; "$@"; }
 has() { [ ! -e "$2" ] || show "$1" true; }
