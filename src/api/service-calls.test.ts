@@ -246,6 +246,8 @@ it("the leader's commands and their results lose no field, and the audit log get
       {
         ...fakeReport,
         web: 'healthy',
+        requests: { seen: { requests: 212, failures: 41 }, before: { requests: 1000, failures: 1 } },
+        requestsAfter: { requests: 20, failures: 0 },
         startsAtBoot: true,
         localRollback: fence.updateId,
         passingSince: 5,
@@ -322,7 +324,16 @@ it("the leader's commands and their results lose no field, and the audit log get
     storeSecrets: [{ epoch: 3, sealed }, { missing: ['TOKEN'] }],
     shareSecrets: [{ epoch: 3, sealed, publicKey }, { keys: { TOKEN: key } }],
     activate: [
-      { ...fence, release: hash, trialMs: 1, healthTimeoutMs: 1, bootsMax: 3, secrets: revision, beside: 'i' },
+      {
+        ...fence,
+        release: hash,
+        trialMs: 1,
+        healthTimeoutMs: 1,
+        bootsMax: 3,
+        secrets: revision,
+        beside: 'i',
+        judge: true,
+      },
       null,
     ],
     startBeside: [{ ...fence, release: hash, bootsMax: 3, secrets: revision, fresh: true }, null],

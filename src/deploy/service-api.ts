@@ -37,6 +37,10 @@ const optionsSchema = z.strictObject({
   /** As for an update. Default: no canary. */
   canary: z.boolean().exactOptional(),
   canaryMs: count.exactOptional(),
+  /** The percentage of clients that the canary gets on every host. It implies a canary, but not that of one host. */
+  canaryShare: z.int().min(1).max(99).exactOptional(),
+  /** Failed requests do not count against the release, and `watch` does not apply. Default false. */
+  ignoreErrors: z.boolean().exactOptional(),
   /** Deploys a blocked release once more. Default false. */
   again: z.boolean().exactOptional(),
   /** Resolves a `releaseCommand` whose result is unknown. Without `release`, the stopped deployment is repeated. */
@@ -243,6 +247,10 @@ export interface ServiceView {
   packages?: string[];
   /** It was stopped with `claudecluster stop`. */
   stopped: boolean;
+  /** Its proxies answer clients with 503. `since` is ISO 8601. */
+  maintenance?: { message: string; by: string; since: string };
+  /** Until this time, ISO 8601, the leader rolls the committed release back if it fails. */
+  watchedUntil?: string;
   /** The nodes that run it or should. */
   nodes: InstanceView[];
   /** The running deployment, or else the last one. */

@@ -1,5 +1,6 @@
 /** What the record of a deployment has beyond that of any rollout. Programs read it, so its names never change. */
 import type { InstanceState, JobKind, Placement, ProcessSpec, ScheduleSpec, ServiceSpec } from './services.ts';
+import type { Comparison } from './traffic.ts';
 
 export interface Deployment {
   action: 'deploy' | 'rollback' | 'restart' | 'stop' | 'start' | 'remove' | 'secrets';
@@ -60,6 +61,12 @@ export interface Deployment {
   webAtOnce?: number;
   /** For 'remove': the `data` directories stay on the hosts. */
   keepData?: true;
+  /** Failed requests do not count against the release, and it is not watched. */
+  ignoreErrors?: true;
+  /** The percentage of clients that the release gets on every host, before any host switches. */
+  canaryShare?: number;
+  /** For a 'rollback' that `watch` began: the deployment that it undoes, and why. */
+  automatic?: { updateId: string; why: string };
   /** The local rollbacks that hosts reported at the start. */
   localRollbacks?: { nodeId: string; id: string }[];
 }
@@ -88,6 +95,8 @@ export type ReleaseTiming = Pick<ServiceSpec, 'readyMs' | 'soakMs' | 'stopMs'>;
 export type ReleaseSettings = ReleaseTiming &
   Pick<ServiceSpec, 'port' | 'atOnce' | 'requires' | 'atOncePercent' | 'drainMs' | 'settleMs' | 'unit' | 'domain'> & {
     sizeBytes: number;
+    errors?: NonNullable<ServiceSpec['errors']>;
+    watchMs?: number;
     /** Its `web` runs in a slot. */
     overlaps?: true;
     /** Its manifest has a domain and names `atOnce`. */
@@ -126,6 +135,8 @@ export interface InstanceNotes {
   revertsBeside?: boolean;
   /** The old process still ran when the revert began. */
   keptOld?: true;
+  /** The requests that the release had on this host until its commit or its failure. Absent if they were not judged. */
+  requests?: Comparison;
 }
 
 /** What steps have in addition behind a load balancer or the proxy. */

@@ -34,6 +34,8 @@ export interface Site {
   acceptFrom: string[];
   certificates: SealedCertificate[];
   challenges: Challenge[];
+  /** The proxy answers clients with 503 and this plain text. '' selects its own text. */
+  maintenance?: { message: string };
 }
 
 /** A node's certificate for the connections between proxies, and the CA that signs only these. Both are PEM. */

@@ -3,6 +3,7 @@
  * instance. Names, versions and reasons come from releases and are untrusted. services/messages.ts has what the leader
  * can ask of a node.
  */
+import type { ErrorLimits } from './traffic.ts';
 
 export type HealthCheckSpec =
   /** The process only has to stay up. */
@@ -133,6 +134,10 @@ export interface ServiceSpec {
   overlap?: false;
   /** Format 2, only with `domain`. The manifest names `atOnce`, so it also limits the hosts that switch together. */
   atOnceGiven?: true;
+  /** Format 2, only with `domain`. What differs from `defaultErrorLimits`. With false, failed requests never fail it. */
+  errors?: Partial<ErrorLimits> | false;
+  /** Format 2. For this long after its deployment, failed requests and crash loops still roll the service back. */
+  watchMs?: number;
   /** The Debian packages that its hosts need. */
   packages?: string[];
   /**

@@ -229,6 +229,15 @@ const isDomains: Check = (value) =>
   value.length <= domainsMax &&
   value.every(isDomain);
 
+const between = (min: number, max: number): Check =>
+  optional((value) => typeof value === 'number' && value >= min && value <= max);
+const isErrorLimits = shaped({
+  count: optional(within([1, 1_000_000])),
+  percent: between(0, 100),
+  factor: between(1, 1_000),
+  standardErrors: between(0, 100),
+});
+
 const specFields: Record<keyof ServiceSpec, Check> = {
   v: oneOf(1, 2),
   name: isServiceName,
@@ -264,6 +273,8 @@ const specFields: Record<keyof ServiceSpec, Check> = {
   domain: optional(isDomains),
   overlap: optional(oneOf(false)),
   atOnceGiven: optional(oneOf(true)),
+  errors: optional((value) => value === false || isErrorLimits(value)),
+  watchMs: optional(within([1_000, 86_400_000])),
   packages: optional(
     (value) => Array.isArray(value) && value.length <= packagesMax && value.every(matches(specPatterns.debianPackage)),
   ),

@@ -205,6 +205,8 @@ export const instanceCommands = {
       bootsMax: z.int().min(1).max(100),
       secrets: revision.exactOptional(),
       beside: z.string().max(200).exactOptional(),
+      /** Failed requests may fail the trial, by the limits of the release. */
+      judge: z.literal(true).exactOptional(),
     }),
     result: z.null(),
     timeoutMs: 120_000,

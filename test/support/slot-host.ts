@@ -55,6 +55,7 @@ export async function createSlotHost(first: Partial<ServiceSpec> = {}) {
       return host.world.log;
     },
     proxy: {
+      counters: async () => ({}),
       async route(route) {
         if (proxy.fails) throw new Error('the proxy hangs');
         if (route.serves !== proxy.route.serves) events.push(`route ${route.serves}`);

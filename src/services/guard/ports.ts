@@ -20,6 +20,7 @@
 import type { Disk } from '../../base/files.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { HealthCheckSpec, ServiceSpec, Slot } from '../../ports/services.ts';
+import type { Tally } from '../../ports/traffic.ts';
 import type { HostFacts, JobStatus } from '../messages.ts';
 
 export interface UnitFacts extends Pick<HostFacts, 'missing' | 'envFile' | 'envProblem'> {
@@ -88,9 +89,17 @@ export interface Route {
   serves: Upstream | null;
   /** The process has just passed a check. Otherwise it gets requests once the proxy's own check has passed. */
   isChecked: boolean;
+  /** This percentage of the clients, chosen by a hash of their address, goes to another upstream while it is up. */
+  share?: { upstream: Upstream; percent: number };
   /** All listen on 127.0.0.1. A change here may reload the proxy, so a release that overlaps always lists both slots. */
   upstreams: Partial<Record<Upstream, { port: number; health: HealthCheckSpec }>>;
 }
+
+/**
+ * The finished requests of each upstream, by worker of the proxy. A reload adds a worker that starts at zero, and the old
+ * one counts on until it ends. A worker's name is never used again.
+ */
+export type Counters = Record<string, Partial<Record<Upstream, Tally>>>;
 
 /** One service in the proxy of its host. The promises reject with ClusterError. */
 export interface ServiceProxy {
@@ -101,6 +110,8 @@ export interface ServiceProxy {
   route(route: Route): Promise<void>;
   /** The requests and WebSockets that the upstream has not finished. 0 if the proxy does not run. */
   openRequests(upstream: Upstream): Promise<number>;
+  /** Empty if the proxy does not run. Cheap enough for four calls a second. */
+  counters(): Promise<Counters>;
   /** With a site, a release without `domain` gets a route too. Never throws. Default false. */
   hasSite?(): boolean;
 }

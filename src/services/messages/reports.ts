@@ -33,6 +33,9 @@ const externalCause = z.object({
 });
 export type ExternalCause = z.infer<typeof externalCause>;
 
+export const tally = z.object({ requests: count, failures: count });
+const comparison = z.object({ seen: tally, before: tally });
+
 const trial: z.ZodType<TrialView> = z.object({
   updateId: word,
   release: hashOrNone,
@@ -71,6 +74,9 @@ const rollback = z.object({
   verifying: z.literal(true).exactOptional(),
   /** How the host's copy differed. It is not in `excuse`, because released leaders refuse an unknown code. */
   damage: sentence.exactOptional(),
+  /** With the cause 'errors': what the guard compared, and the time from the release's first request to its last, ms. */
+  requests: comparison.exactOptional(),
+  servedMs: amount.exactOptional(),
 });
 export type ServiceRollback = z.infer<typeof rollback>;
 
@@ -109,6 +115,8 @@ const beside = z.object({
   crashes: count,
   /** `stopBeside` has been called, and it finishes its requests or stops. */
   ending: z.literal(true).exactOptional(),
+  /** The percentage of clients that it has now. */
+  share: count.max(100).exactOptional(),
 });
 export type BesideReport = z.infer<typeof beside>;
 
@@ -159,6 +167,10 @@ export const report = z.object({
   staging: progressSchema.exactOptional(),
   /** During a soak: a report after this time can show that it has ended. */
   soakLeftMs: amount.exactOptional(),
+  /** What the guard compares in the open trial, or while the process beside has a share. Absent if it judges nothing. */
+  requests: comparison.exactOptional(),
+  /** After a failure with the cause 'errors': the requests of the previous release since it has all traffic again. */
+  requestsAfter: tally.exactOptional(),
   /** Absent once that process has ended for good. */
   beside: beside.exactOptional(),
   /** The evidence of the latest `stopBeside` with a `cause`. */

@@ -16,6 +16,7 @@ export function createServiceProxy(host: ProxyHost, name: string): ServiceProxy 
   return {
     route: (route) => changeRoute(host, name, route),
     openRequests: (upstream) => openRequests(host, name, upstream),
+    counters: async () => ({}),
     hasSite: () => siteStamp(host, name) !== '',
   };
 }

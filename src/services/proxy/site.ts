@@ -23,6 +23,9 @@ export const isNodeId = matches(specPatterns.nodeId);
 export const isThumbprint = matches(/^[\w-]{43}$/);
 export const isHost: Check = (value) =>
   isNodeId(value) || (matches(/^[\da-f:.]+$/i)(value) && isIP(String(value)) === 6);
+export const maintenanceMessageMax = 500;
+export const isMaintenanceMessage: Check = (value) =>
+  typeof value === 'string' && value.length <= maintenanceMessageMax && /^(\n|[^\p{Cc}\p{Cs}])*$/u.test(value);
 const isChain: Check = (value) =>
   typeof value === 'string' &&
   value.length <= chainBytesMax &&
@@ -47,6 +50,7 @@ const siteFields: Record<keyof Site, Check> = {
     shaped({ domain: isDomain, id: matches(/^[0-9a-f]{64}$/), chain: isChain, key: isSealedSecret }),
   ),
   challenges: perDomain(shaped({ domain: isDomain, thumbprint: isThumbprint })),
+  maintenance: (value) => value === undefined || shaped({ message: isMaintenanceMessage })(value),
 };
 
 export const isSite = (value: unknown): value is Site => shaped(siteFields)(value);

@@ -1,0 +1,67 @@
+/** What the proxies count about a service's requests. The figures live in the memory of the hosts, never in the store. */
+import type { ReleaseRef } from './release-info.ts';
+
+/** Finished requests, and those of them that got a 5xx or no response. A client that gives up is no failure. */
+export interface Tally {
+  requests: number;
+  failures: number;
+}
+
+/** A release fails when its requests pass all four limits. */
+export interface ErrorLimits {
+  /** Its failures, and their share of its requests in percent. */
+  count: number;
+  percent: number;
+  /** Its share, as a multiple of the previous release's. */
+  factor: number;
+  /** The difference between the two shares, in standard errors. */
+  standardErrors: number;
+}
+
+export const defaultErrorLimits: ErrorLimits = { count: 10, percent: 5, factor: 3, standardErrors: 4.5 };
+
+/** The requests of a new release, and those of the release that it is compared with. */
+export interface Comparison {
+  seen: Tally;
+  before: Tally;
+}
+
+/** The requests of one period. */
+export interface Figures extends Tally {
+  perMinute: number;
+  /** 0 without requests. */
+  errorPercent: number;
+  /** null without requests. */
+  responseMs: { median: number; p95: number } | null;
+}
+
+export interface ReleaseTraffic extends ReleaseRef {
+  lastMinute: Figures;
+  lastHour: Figures;
+}
+
+export interface HostTraffic {
+  nodeId: string;
+  lastMinute: Figures;
+  /** Of all its processes. null if the host cannot tell. */
+  memoryBytes: number | null;
+}
+
+/** One service on all its hosts. Without a domain it has no requests, but its memory. */
+export interface TrafficView {
+  service: string;
+  /** The end of all periods, ISO 8601. */
+  at: string;
+  lastMinute: Figures;
+  lastHour: Figures;
+  /** The sum of the hosts. */
+  memoryBytes: number | null;
+  /** The last hour in equal steps, oldest first. A step that no host has observed is null. */
+  series: { stepMs: number; points: ((Tally & { p95Ms: number | null }) | null)[] };
+  /** The releases that had requests in the last hour, the latest first. */
+  releases: ReleaseTraffic[];
+  /** Only in the view of a single service. */
+  hosts?: HostTraffic[];
+  /** The hosts that did not respond, so that the figures lack their part. */
+  silent: string[];
+}
