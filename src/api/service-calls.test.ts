@@ -338,6 +338,7 @@ it("the leader's commands and their results lose no field, and the audit log get
     ],
     startBeside: [{ ...fence, release: hash, bootsMax: 3, secrets: revision, fresh: true }, null],
     stopBeside: [{ ...fence, cause: 'boots' }, null],
+    share: [{ ...fence, incarnation: 'i', percent: 10, judge: true }, null],
     site: [
       {
         epoch: 3,

@@ -188,7 +188,21 @@ export const instanceCommands = {
    * With `cause`, the host records why the process failed. Between deployments, `updateId` names the last one.
    */
   stopBeside: {
-    request: fenced.extend({ cause: z.enum(['boots', 'healthy-deadline']).exactOptional() }),
+    request: fenced.extend({ cause: z.enum(['boots', 'healthy-deadline', 'errors']).exactOptional() }),
+    result: z.null(),
+    timeoutMs: 120_000,
+  },
+  /**
+   * Sends this percentage of the clients to the process beside, until the switch or `stopBeside`; 0 ends that. It needs
+   * no host hold and begins no trial. It throws 'refused' unless this incarnation is healthy. If the process fails, the
+   * host takes the share away, stops the process and reports `lastBeside`. `judge` is as in `activate`.
+   */
+  share: {
+    request: fenced.extend({
+      incarnation: z.string().max(200),
+      percent: z.int().min(0).max(99),
+      judge: z.literal(true).exactOptional(),
+    }),
     result: z.null(),
     timeoutMs: 120_000,
   },

@@ -4,6 +4,7 @@
  */
 import type { ProxySettings } from '../ports/proxy.ts';
 import type { Adoption, JobKind, SiteSummary, Slot } from '../ports/services.ts';
+import type { Tally } from '../ports/traffic.ts';
 import type {
   HostFacts,
   InstanceCommands,
@@ -17,6 +18,9 @@ import type {
 
 /** A request with the fields of the leader's command. */
 type Forwarded<Verb, Command extends keyof InstanceCommands> = { verb: Verb } & InstanceCommands[Command]['request'];
+
+/** With `judge`: the last hour of the release that serves. Default: it had no requests. */
+type Judged = { before?: Tally };
 
 export type RunRequest =
   | { verb: 'start-run'; id: string; schedule: string; timeoutMs: number }
@@ -51,7 +55,8 @@ export type BuildEnd =
 export type HostRequest =
   /** Imports a release from the service's inbox. The first import creates the base directory. */
   | { verb: 'import'; release: string }
-  | Forwarded<'activate', 'activate'>
+  | (Forwarded<'activate', 'activate'> & Judged)
+  | (Forwarded<'share', 'share'> & Judged)
   | Forwarded<'commit', 'commit'>
   | Forwarded<'rollback' | 'stop' | 'start', 'rollback'>
   | (Forwarded<'restart', 'rollback'> & { process?: string; beside?: string })

@@ -10,6 +10,8 @@
  * - replicas.ts, replica-requests.ts, assignment.ts: the processes other than `web`
  * - slots.ts, slot-requests.ts, slot-start.ts: two processes of `web` side by side
  * - traffic.ts: which of them gets the proxy's requests
+ * - share.ts: a share of the clients for the process beside
+ * - counting.ts, counts.ts: the requests that a new release has failed
  * - watch.ts: the deadline watcher
  * - run.ts: one run of the guard, with the evidence of a rollback
  * - external-cause.ts: failures that do not count against a release

@@ -167,7 +167,7 @@ export const report = z.object({
   staging: progressSchema.exactOptional(),
   /** During a soak: a report after this time can show that it has ended. */
   soakLeftMs: amount.exactOptional(),
-  /** What the guard compares in the open trial, or while the process beside has a share. Absent if it judges nothing. */
+  /** The counts of the latest trial or share, also after its end. Absent if that had neither `judge` nor a share. */
   requests: comparison.exactOptional(),
   /** After a failure with the cause 'errors': the requests of the previous release since it has all traffic again. */
   requestsAfter: tally.exactOptional(),
