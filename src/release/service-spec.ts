@@ -22,6 +22,11 @@ export const specRanges = {
   openFiles: [64, 1_048_576],
   count: [1, 64],
   timeoutMs: [1_000, 7 * 86_400_000],
+  errorCount: [1, 1_000_000],
+  errorPercent: [0, 100],
+  errorFactor: [1, 1_000],
+  standardErrors: [0, 100],
+  watchMs: [1_000, 86_400_000],
 } as const;
 
 export const specPatterns = {
@@ -68,6 +73,8 @@ export function fieldsOfFormat2(spec: Omit<ServiceSpec, 'v' | 'version'>): strin
     processes: spec.processes ?? spec.web,
     schedule: spec.schedule,
     domain: spec.domain,
+    errors: spec.errors,
+    watch: spec.watchMs,
     packages: spec.packages,
     build: spec.built,
   };
@@ -229,13 +236,13 @@ const isDomains: Check = (value) =>
   value.length <= domainsMax &&
   value.every(isDomain);
 
-const between = (min: number, max: number): Check =>
+const between = ([min, max]: readonly [number, number]): Check =>
   optional((value) => typeof value === 'number' && value >= min && value <= max);
 const isErrorLimits = shaped({
-  count: optional(within([1, 1_000_000])),
-  percent: between(0, 100),
-  factor: between(1, 1_000),
-  standardErrors: between(0, 100),
+  count: optional(within(specRanges.errorCount)),
+  percent: between(specRanges.errorPercent),
+  factor: between(specRanges.errorFactor),
+  standardErrors: between(specRanges.standardErrors),
 });
 
 const specFields: Record<keyof ServiceSpec, Check> = {
@@ -274,7 +281,7 @@ const specFields: Record<keyof ServiceSpec, Check> = {
   overlap: optional(oneOf(false)),
   atOnceGiven: optional(oneOf(true)),
   errors: optional((value) => value === false || isErrorLimits(value)),
-  watchMs: optional(within([1_000, 86_400_000])),
+  watchMs: optional(within(specRanges.watchMs)),
   packages: optional(
     (value) => Array.isArray(value) && value.length <= packagesMax && value.every(matches(specPatterns.debianPackage)),
   ),
@@ -293,7 +300,7 @@ export function invalidSpecField(value: unknown): string | null {
   if (spec.v === 1 && (fieldsOfFormat2(spec).length > 0 || dataDirectories !== undefined)) return 'v';
   if (findNestedPath([...data, ...writable]) !== undefined) return 'writable';
   if (dataDirectories?.some((path) => !data.some((top) => path.startsWith(`${top}/`)))) return 'dataDirectories';
-  if (spec.domain === undefined && (spec.overlap ?? spec.atOnceGiven) !== undefined) return 'domain';
+  if (spec.domain === undefined && (spec.overlap ?? spec.atOnceGiven ?? spec.errors) !== undefined) return 'domain';
   if (spec.domain !== undefined && spec.run.length === 0 && port === null) return 'domain';
   if (usesOwnPort(health) && port === null && spec.domain === undefined) return 'port';
   if (spec.socket && (port === null || health.kind !== 'http')) return 'socket';

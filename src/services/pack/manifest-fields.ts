@@ -5,6 +5,7 @@ import { notWithUnit, processesMax, schedulesMax, specPatterns, specRanges } fro
 import { cronProblem, timeZoneProblem } from '../cron.ts';
 import { buildFields } from './build-fields.ts';
 import { environmentPattern, environmentRule } from './environments.ts';
+import { errors } from './errors-field.ts';
 import {
   described,
   entriesOf,
@@ -45,6 +46,15 @@ const partName = (reserved: Record<string, string>): Field<string> => ({
     return Object.hasOwn(reserved, value) ? refuse(value, at, `another name; ${reserved[value]}`) : value;
   },
 });
+
+const watchTime = duration(specRanges.watchMs);
+
+/** Its reader returns undefined for `off`. */
+const watch: Field<number> = {
+  schema: { anyOf: [watchTime.schema, { enum: ['off', 'no', 'false', false, 0, '0', '0s'] }] },
+  read: (value, at) =>
+    typeof value === 'string' && /^(off|no|false|0s?)$/i.test(value) ? undefined : watchTime.read(value, at),
+};
 
 const commandSynonyms = { command: 'run', cmd: 'run' };
 
@@ -164,6 +174,14 @@ const settings = {
   soak: described(
     'Time that all processes must stay healthy before the commit. Default: 10s.',
     duration(specRanges.soakMs),
+  ),
+  errors: described(
+    'With `domain`: the failed requests that roll a new release back, or `off`. All limits must be reached.',
+    orEmpty(errors),
+  ),
+  watch: described(
+    'Time after a deployment in which failed requests and crash loops still roll it back. Default: off.',
+    watch,
   ),
   stop: described('Time from the first signal to SIGKILL. Default: 30s.', duration(specRanges.stopMs)),
   stopSignal: described('The signal that asks the main process to stop. Default: SIGTERM.', stopSignal),
@@ -292,11 +310,16 @@ export const manifestFields = mapping(
       nodeVersion: 'runtime',
       apt: 'packages',
       context: 'cluster',
+      errorRate: 'errors',
+      monitor: 'watch',
+      autoRollback: 'watch',
+      auto_revert: 'watch',
     },
     unsupported: {
       replicas: 'each node in `hosts` runs one `web`, and other `processes` have `count`',
       ...Object.fromEntries(['ssl', 'tls', 'https', 'proxy'].map((field) => [field, '`domain` is enough for HTTPS'])),
       canary: 'pass --canary or --canary-for 10m to `deploy`',
+      maintenance: 'run `claudecluster maintenance on`',
       image: 'a release is a directory; `build` makes it on a host',
       version: 'the version comes from --version, package.json or git',
     },

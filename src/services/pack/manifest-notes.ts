@@ -49,6 +49,9 @@ function notesOnPort(manifest: Manifest): string[] {
 
 export const notesOnManifest = (manifest: Manifest): string[] => [
   ...notesOnPort(manifest),
+  ...(manifest.watchMs !== undefined && manifest.afterCommand !== undefined
+    ? ['With an `afterCommand`, `watch` only notifies. The previous release may not work after that command.']
+    : []),
   ...notesOnValues('env', manifest.env),
   ...Object.entries({ web: manifest.web, ...manifest.processes }).flatMap(([name, own]) =>
     notesOnValues(`processes.${name}.env`, own?.env ?? {}),

@@ -245,3 +245,55 @@ it.each([
 ])('with a domain, `run: %s` gets %i notes about a fixed port', (run, count) => {
   expect(notesOnManifest(parseManifest(`name: shop\nrun: ${run}\ndomain: a.test`))).toHaveLength(count);
 });
+
+it.each([
+  ['errors: off', { errors: false }],
+  ['errors: {share: 0.5 %, factor: 2x}', { errors: { percent: 0.5, factor: 2 } }],
+  ['errors: {count: 1, standardErrors: 0}', { errors: { count: 1, standardErrors: 0 } }],
+  ['watch: 10m', { watchMs: 600_000 }],
+])('`%s` gives a spec of format 2 that hosts accept', (line, fields) => {
+  const manifest = parseManifest(`${least}domain: a.test\n${line}\n`);
+  expect(manifest).toEqual({ ...parseManifest(`${least}domain: a.test\n`), ...fields });
+  expect(invalidSpecField({ ...manifest, v: 2, version: '1' })).toBeNull();
+});
+
+it.each(['errors: on', 'errors: {}', 'errors:', 'errors: off', 'watch: off', 'watch: 0s'])(
+  'without a domain, `%s` leaves the release as it is',
+  (line) => expect(JSON.stringify(parseManifest(`${least}${line}\n`))).toBe(JSON.stringify(parseManifest(least))),
+);
+
+it.each([
+  ['errors: {count: 3}', '`domain` as well'],
+  ['domain: a.test\nerrors: 5%', '`off`, or limits such as {count: 10, share: 5%}'],
+  ['domain: a.test\nerrors: {share: 0.05}', 'a share with its unit'],
+  ['domain: a.test\nerrors: {share: 101%}', 'up to 100%'],
+  ['domain: a.test\nerrors: {factor: 0.5}', 'a number from 1 to 1000'],
+  ['domain: a.test\nerrors: {rate: 5%}', 'did you mean share?'],
+  ['domain: a.test\nerrors: {watch: 5m}', 'belongs at the top level'],
+  ['watch: true', 'a duration with its unit, such as 10s or 2m, from 1s to 24h'],
+  ['wacth: 10m', 'did you mean watch?'],
+])('a manifest with `%s` is refused with the remedy for its limits', (lines, remedy) => {
+  expect(problemsOf(`${least}${lines}\n`)).toContain(remedy);
+});
+
+it('hosts refuse `watch` in format 1, and `errors` without a domain', () => {
+  const spec = { ...parseManifest(least), version: '1' };
+  expect(invalidSpecField({ ...spec, v: 1, watchMs: 1_000 })).toBe('v');
+  expect(invalidSpecField({ ...spec, v: 2, errors: false })).toBe('domain');
+});
+
+it('an environment merges `errors`, and inherits it only with a domain', () => {
+  const sections = `environments:
+  a: {port: 81}
+  b: {domain: b.test, errors: {count: 3}, watch: off}
+  c: {domain: c.test, errors: off}
+  d: {port: 82, errors: null, watch: null}`;
+  const variants = parseVariants(`${least}domain: shop.test\nerrors: {share: 1%}\nwatch: 1m\n${sections}`);
+  expect(variants.map(({ manifest }) => [manifest.errors, manifest.watchMs])).toEqual([
+    [{ percent: 1 }, 60_000],
+    [undefined, 60_000],
+    [{ count: 3, percent: 1 }, undefined],
+    [false, 60_000],
+    [undefined, undefined],
+  ]);
+});

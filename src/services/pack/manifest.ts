@@ -258,20 +258,28 @@ function toManifest(fields: ManifestFields, value: Record<string, unknown>, at: 
     ...resolveSchedules(fields, at),
     ...resolveDomain(fields, value, at),
     ...(fields.packages?.length ? { packages: fields.packages } : {}),
+    ...(fields.watch === undefined ? {} : { watchMs: fields.watch }),
   };
 }
 
 function resolveDomain(
-  { domain, overlap, atOnce }: ManifestFields,
+  { domain, overlap, atOnce, errors }: ManifestFields,
   written: Record<string, unknown>,
   at: Place,
-): Pick<Manifest, 'domain' | 'overlap' | 'atOnceGiven'> {
+): Pick<Manifest, 'domain' | 'overlap' | 'atOnceGiven' | 'errors'> {
   if (overlap === true && (!written.domain || 'port' in written))
     refuse(written.overlap, inside(at, 'overlap'), '`domain` and no `port`, because each release needs its own PORT');
+  if (errors && !written.domain)
+    refuse(written.errors, inside(at, 'errors'), '`domain` as well, because only its proxy counts requests');
   if (domain === undefined) return {};
   if ('unit' in written && !('port' in written))
     refuse(written.domain, inside(at, 'domain'), 'the field `port` as well, because an adopted unit chooses its own');
-  return { domain, ...(overlap === false && { overlap }), ...(atOnce && { atOnceGiven: true as const }) };
+  return {
+    domain,
+    ...(overlap === false && { overlap }),
+    ...(atOnce && { atOnceGiven: true as const }),
+    ...(errors !== undefined && { errors }),
+  };
 }
 
 function resolveSchedules({ schedule = {}, processes = {} }: ManifestFields, place: Place): Pick<Manifest, 'schedule'> {
