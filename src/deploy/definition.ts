@@ -183,7 +183,15 @@ export function asKnownRelease({ version, spec, sizeBytes }: ServiceRelease): Kn
   const checksProcessOnly = (spec.health.kind === 'process' && hasWeb(parts)) || undefined;
   const behindProxy = { domain: spec.domain, atOnceGiven, overlaps: overlaps(spec) || undefined };
   const ofHosts = { arch: spec.built?.arch, packages: spec.packages?.length ? spec.packages : undefined };
-  const traits = { format, socket: spec.socket, checksProcessOnly, ...behindProxy, ...ofHosts };
+  const traits = {
+    format,
+    socket: spec.socket,
+    checksProcessOnly,
+    ...behindProxy,
+    ...ofHosts,
+    errors: spec.errors,
+    watchMs: spec.watchMs,
+  };
   const optional = { atOncePercent, drainMs, settleMs, unit, ...traits, jobs: jobs.length > 0 ? jobs : undefined };
   const present = Object.fromEntries(Object.entries(optional).filter(([, value]) => value !== undefined));
   return { version, settings: { ...present, ...parts, port, readyMs, soakMs, atOnce, requires, sizeBytes } };
