@@ -5,6 +5,7 @@
 import type { ProxySettings } from '../ports/proxy.ts';
 import type { Adoption, JobKind, SiteSummary, Slot } from '../ports/services.ts';
 import type { Tally } from '../ports/traffic.ts';
+import type { Counters, Upstream } from './guard/ports.ts';
 import type {
   HostFacts,
   InstanceCommands,
@@ -134,6 +135,33 @@ export interface BesideProcess extends ServiceProcess {
   askedAtMs: number;
 }
 
+/** One finished request in the access log of a host. Texts come from clients, and have only printable ASCII. */
+export interface RequestEntry {
+  /** When it ended, on the wall clock. */
+  atMs: number;
+  service: string;
+  /** null unless `handledBy` is 'instance'. */
+  upstream: Upstream | null;
+  /**
+   * 'peer': it was forwarded, and the other host logs it too. 'unavailable': there was no instance.
+   * 'proxy': a redirect, a challenge, or another answer of the proxy that is no failure of the service.
+   */
+  handledBy: 'instance' | 'peer' | 'unavailable' | 'maintenance' | 'proxy';
+  /** Another host has forwarded it. */
+  fromPeer: boolean;
+  client: string;
+  method: string;
+  host: string;
+  path: string;
+  /** Without the question mark. A very long path or query is cut. */
+  query: string;
+  /** 499 if the client gave up before the response, 101 for a WebSocket, whose duration is its lifetime. */
+  status: number;
+  /** Of the response, with its headers. */
+  bytes: number;
+  durationMs: number;
+}
+
 /** The daemon's access to the proxy of its host. */
 export interface HostProxy {
   settings(): ProxySettings;
@@ -146,6 +174,16 @@ export interface HostProxy {
   /** Returns null without a site. Reads only a few small files, and never throws. */
   site(name: string): { domains: string[]; summary: SiteSummary } | null;
   facts(name: string): Promise<Pick<HostFacts, 'proxyProblem' | 'memory'>>;
+  /**
+   * By service. Empty if the proxy does not run. After a reload, the next call has the old worker for the last time.
+   * Throws ClusterError 'unavailable'.
+   */
+  counters(): Promise<Record<string, Counters>>;
+  /**
+   * Reports requests until `signal` aborts, also across restarts of the proxy. The first ones may be from before the
+   * call. The proxy drops entries rather than wait for a slow reader. Never throws.
+   */
+  followRequests(onEntry: (entry: RequestEntry) => void, signal: AbortSignal): void;
 }
 
 /** All methods that return a promise throw ClusterError. */
