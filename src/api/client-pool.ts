@@ -6,8 +6,9 @@ import { defaultTaskTimeoutMs } from '../host/tasks/request.ts';
 import type { AgentClient, ClientPool, NodeHealth, Task, TaskResult } from '../ports/agent.ts';
 import { instanceCommands, type ServiceAgents } from '../services/messages.ts';
 import { type Channel, type ChannelSettings, createChannel } from './channel.ts';
-import { readInstanceResult, readNodeHealth } from './documents.ts';
+import { readInstanceResult, readNodeHealth, readNodeTraffic } from './documents.ts';
 import { fromStatus, isUnknownCall, olderNodesError } from './errors.ts';
+import { asJson, queryMs } from './method-row.ts';
 import { type AgentPorts, agentMethods, agentPorts } from './methods.ts';
 import { documentMethod, loadProto, type Proto, type TaskEventMessage, type TaskStatusMessage } from './proto.ts';
 import type { Tls } from './tls.ts';
@@ -143,6 +144,10 @@ export class GrpcClientPool implements ClientPool {
           ? channel.unary(ReportInstance, { service }, limits)
           : channel.unary(CommandInstance, { service, command, json: JSON.stringify(request) }, limits);
       return readInstanceResult(command, (await explainOlder(call, nodeId)).json, address);
+    },
+    traffic: async (query, limits = { timeoutMs: queryMs }) => {
+      const call = this.#serviceChannel(address, nodeId).unary(this.#proto.agent.ReportTraffic, asJson(query), limits);
+      return readNodeTraffic((await call).json, address);
     },
   });
 

@@ -66,7 +66,13 @@ const userCalls = { PlanUpdate: 'denied', StartUpdate: 'denied' };
 
 describe('node permissions', () => {
   it('the leader may read status, fetch releases and send update commands', async () => {
-    const commandCalls = { ExecuteTask: 'yes', Drain: 'yes', CommandInstance: 'yes', ReportInstance: 'yes' };
+    const commandCalls = {
+      ExecuteTask: 'yes',
+      Drain: 'yes',
+      CommandInstance: 'yes',
+      ReportInstance: 'yes',
+      ReportTraffic: 'yes',
+    };
     expect(await allowed('n1', rightsBy(cluster))).toEqual({ ...readCalls, ...reports, ...userCalls, ...commandCalls });
   });
 
@@ -76,6 +82,7 @@ describe('node permissions', () => {
       Drain: 'stale-epoch',
       CommandInstance: 'stale-epoch',
       ReportInstance: 'yes',
+      ReportTraffic: 'yes',
     };
     expect(await allowed('n2', rightsBy(cluster))).toEqual({ ...readCalls, ...reports, ...userCalls, ...commandCalls });
   });
@@ -86,6 +93,7 @@ describe('node permissions', () => {
       Drain: 'denied',
       CommandInstance: 'denied',
       ReportInstance: 'denied',
+      ReportTraffic: 'denied',
     };
     expect(await allowed('w1', rightsBy(cluster))).toEqual({ ...readCalls, ...reports, ...userCalls, ...commandCalls });
   });
@@ -243,7 +251,12 @@ describe('a node without a store', () => {
 
   it('refuses calls about services from an unverified caller, even if its voters may run 0.1.0', async () => {
     const callers = { member: async () => null, now: async () => null };
-    const refused = { CommandInstance: 'unavailable', ReportInstance: 'unavailable', TransferService: 'unavailable' };
+    const refused = {
+      CommandInstance: 'unavailable',
+      ReportInstance: 'unavailable',
+      ReportTraffic: 'unavailable',
+      TransferService: 'unavailable',
+    };
     expect(await allowed('n1', { callers, olderBuilds: true })).toMatchObject(refused);
   });
 

@@ -90,6 +90,10 @@ class FakeHost {
   besideStopMs = 0;
   /** The latest `operate`. */
   operation: InstanceCommands['operate']['request'] | undefined;
+  requests = (_: InstanceCommands['requests']['request']): InstanceCommands['requests']['result'] => ({
+    seen: { requests: 0, failures: 0 },
+    lastMinute: { requests: 0, failures: 0 },
+  });
   excuse: ExternalCause | null = null;
   heldBy: InstanceReport['heldBy'] = null;
   info: Partial<NodeInfo> = {};
@@ -207,6 +211,7 @@ class FakeHost {
         if (this.clock.nowMs() >= one.beside.endsMs) one.beside = undefined;
       },
       report: () => this.report(service),
+      requests: (asked) => this.requests(asked),
       facts: ({ requires, packages = [] }) => ({
         ...this.facts,
         missingPackages: packages.filter((name) => this.uninstalled.has(name)),

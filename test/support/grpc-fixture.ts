@@ -197,6 +197,7 @@ export async function createFixture(): Promise<Fixture> {
         services: {
           list: no,
           show: no,
+          traffic: no,
           create: no,
           plan: no,
           start: no,

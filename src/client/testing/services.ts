@@ -3,6 +3,7 @@
 import type { UpdateRecord } from '../../cluster/update/record.ts';
 import type { DomainsView } from '../../deploy/domains/certificates/api.ts';
 import type { DeployPlan, ScheduleView, ServiceControl, ServiceDetail, ServiceView } from '../../deploy/service-api.ts';
+import type { TrafficView } from '../../ports/traffic.ts';
 import { fakeRecord, newVersion } from './documents.ts';
 
 const nodeIds = ['n1', 'n2', 'n3'];
@@ -148,11 +149,31 @@ export function fakeDeployment(change: Partial<UpdateRecord> = {}): UpdateRecord
   });
 }
 
+/** An hour of 600 requests a minute, of which 3 fail. */
+export function fakeTrafficView(change: Partial<TrafficView> = {}): TrafficView {
+  const responseMs = { median: 12, p95: 48 };
+  const lastMinute = { requests: 600, failures: 3, perMinute: 600, errorPercent: 0.5, responseMs };
+  const lastHour = { ...lastMinute, requests: 36_000, failures: 180 };
+  const { release } = fakeServiceDetail();
+  return {
+    service: 'shop',
+    at: '2026-01-01T12:00:00.000Z',
+    lastMinute,
+    lastHour,
+    memoryBytes: 180 * 2 ** 20,
+    series: { stepMs: 60_000, points: Array.from({ length: 60 }, () => ({ requests: 600, failures: 3, p95Ms: 48 })) },
+    releases: release === null ? [] : [{ ...release, lastMinute, lastHour }],
+    silent: [],
+    ...change,
+  };
+}
+
 /** Lists no service. Every other method responds as in a successful deployment, unless `change` overrides it. */
 export function fakeServices(change: Partial<ServiceControl> = {}): ServiceControl {
   return {
     list: async () => [],
     show: async (name) => fakeServiceDetail({ name }),
+    traffic: async () => [],
     create: async () => undefined,
     plan: async ({ service, action }) => fakeDeployPlan({ service, action }),
     start: async () => fakeDeployment({ state: 'running', outcome: null, endedAt: '', lastEvent: 0 }),

@@ -129,6 +129,23 @@ export interface AgentServiceClient extends grpc.Client {
   reportInstance(argument: _claudecluster_v1_ServiceRequestInput, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
   
   /**
+   * From protocol 4. Returns the requests of the last hour and the memory of this node's services
+   * (src/services/messages/traffic.ts). Only for voters.
+   */
+  ReportTraffic(argument: _claudecluster_v1_DocumentInput, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  ReportTraffic(argument: _claudecluster_v1_DocumentInput, metadata: grpc.Metadata, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  ReportTraffic(argument: _claudecluster_v1_DocumentInput, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  ReportTraffic(argument: _claudecluster_v1_DocumentInput, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  /**
+   * From protocol 4. Returns the requests of the last hour and the memory of this node's services
+   * (src/services/messages/traffic.ts). Only for voters.
+   */
+  reportTraffic(argument: _claudecluster_v1_DocumentInput, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  reportTraffic(argument: _claudecluster_v1_DocumentInput, metadata: grpc.Metadata, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  reportTraffic(argument: _claudecluster_v1_DocumentInput, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  reportTraffic(argument: _claudecluster_v1_DocumentInput, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  
+  /**
    * From protocol 4. Runs a build that the leader has admitted: the client uploads the source, and reads the output and
    * the result. Roles: operator, deployer, and an app-deployer of that service. The build ends with the call.
    */
@@ -223,6 +240,12 @@ export interface AgentServiceHandlers extends grpc.UntypedServiceImplementation 
   ReportInstance: grpc.handleUnaryCall<_claudecluster_v1_ServiceRequestMessage, _claudecluster_v1_DocumentInput>;
   
   /**
+   * From protocol 4. Returns the requests of the last hour and the memory of this node's services
+   * (src/services/messages/traffic.ts). Only for voters.
+   */
+  ReportTraffic: grpc.handleUnaryCall<_claudecluster_v1_DocumentMessage, _claudecluster_v1_DocumentInput>;
+  
+  /**
    * From protocol 4. Runs a build that the leader has admitted: the client uploads the source, and reads the output and
    * the result. Roles: operator, deployer, and an app-deployer of that service. The build ends with the call.
    */
@@ -255,6 +278,7 @@ export interface AgentServiceDefinition extends grpc.ServiceDefinition {
   ListChanges: MethodDefinition<_claudecluster_v1_ListRequestInput, _claudecluster_v1_DocumentInput, _claudecluster_v1_ListRequestMessage, _claudecluster_v1_DocumentMessage>
   ReadServiceLog: MethodDefinition<_claudecluster_v1_DocumentInput, _claudecluster_v1_DocumentInput, _claudecluster_v1_DocumentMessage, _claudecluster_v1_DocumentMessage>
   ReportInstance: MethodDefinition<_claudecluster_v1_ServiceRequestInput, _claudecluster_v1_DocumentInput, _claudecluster_v1_ServiceRequestMessage, _claudecluster_v1_DocumentMessage>
+  ReportTraffic: MethodDefinition<_claudecluster_v1_DocumentInput, _claudecluster_v1_DocumentInput, _claudecluster_v1_DocumentMessage, _claudecluster_v1_DocumentMessage>
   RunBuild: MethodDefinition<_claudecluster_v1_BuildInputInput, _claudecluster_v1_BuildEventInput, _claudecluster_v1_BuildInputMessage, _claudecluster_v1_BuildEventMessage>
   RunCommand: MethodDefinition<_claudecluster_v1_RunInputInput, _claudecluster_v1_RunEventInput, _claudecluster_v1_RunInputMessage, _claudecluster_v1_RunEventMessage>
   Transfer: MethodDefinition<_claudecluster_v1_TransferChunkInput, _claudecluster_v1_TransferChunkInput, _claudecluster_v1_TransferChunkMessage, _claudecluster_v1_TransferChunkMessage>

@@ -1,0 +1,33 @@
+/** What a voter asks a node about its last hour. Times are ages, so the clocks of the two may differ. */
+import { z } from 'zod';
+import { type Counts, responseBoundsMs } from '../../ports/traffic.ts';
+import { amount, count, releaseRef, serviceNameSchema } from './fields.ts';
+
+export const minuteMs = 60_000;
+export const minutesKept = 60;
+/** A node reports the latest releases of a service. */
+export const releasesMax = 10;
+
+/** Beyond any real host, and so small that the sum of all hosts stays exact. */
+const bounded = count.max(1e11);
+const counts: z.ZodType<Counts> = z
+  .object({ requests: bounded, failures: bounded, responses: z.array(bounded).max(responseBoundsMs.length + 1) })
+  .refine(({ requests, failures }) => failures <= requests, 'more failures than requests');
+
+/** Without `service`, the node reports all services, and leaves the response times out of `minutes`. */
+export const trafficQuerySchema = z.object({ service: serviceNameSchema.exactOptional() });
+export type TrafficQuery = z.infer<typeof trafficQuerySchema>;
+
+const serviceTraffic = z.object({
+  service: serviceNameSchema,
+  memoryBytes: amount.max(2 ** 50).nullable(),
+  lastMinute: counts,
+  lastHour: counts,
+  /** Oldest first, and the last one ends now. null if the node did not observe it. Empty without a domain. */
+  minutes: z.array(counts.nullable()).max(minutesKept),
+  /** `idleMs` is the age of a release's last request. */
+  releases: z.array(releaseRef.extend({ lastMinute: counts, lastHour: counts, idleMs: amount })).max(releasesMax),
+});
+export type ServiceTraffic = z.infer<typeof serviceTraffic>;
+
+export const nodeTrafficSchema = z.array(serviceTraffic).max(500);
