@@ -29,6 +29,8 @@ import { type AuditLine, auditLineSchema } from '../host/audit/line.ts';
 import type { NodeHealth } from '../ports/agent.ts';
 import type { BuildAdmission } from '../ports/builds.ts';
 import type { Labels } from '../ports/services.ts';
+import type { TrafficView } from '../ports/traffic.ts';
+import { nodeTrafficSchema, type ServiceTraffic } from '../services/messages/traffic.ts';
 import {
   type InstanceCommand,
   type InstanceCommands,
@@ -137,6 +139,19 @@ const certificateView = z.looseObject({
   dns: z.looseObject({ state: z.string(), records: z.array(z.string()) }),
   problem: z.looseObject({ seen: z.string(), next: z.string() }).nullable(),
 });
+const figures = z.looseObject({
+  perMinute: z.number(),
+  errorPercent: z.number(),
+  responseMs: z.looseObject({ median: z.number(), p95: z.number() }).nullable(),
+});
+const trafficView = z.looseObject({
+  service: z.string(),
+  lastMinute: figures,
+  lastHour: figures,
+  memoryBytes: z.number().nullable(),
+  releases: z.array(releaseRef),
+  silent: z.array(z.string()),
+});
 const labels = z.record(z.string(), z.string());
 const endpoints = z.looseObject({
   leader: textOrNull,
@@ -194,6 +209,7 @@ export const readBuildAdmission = reader<BuildAdmission>(
 export const readBuiltRelease = reader<{ release: string }>(z.looseObject({ release: z.string() }), 'a built release');
 export const readServiceViews = reader<ServiceView[]>(z.array(serviceView), 'a list of services');
 export const readServiceDetail = reader<ServiceDetail>(serviceDetail, 'a service');
+export const readTrafficViews = reader<TrafficView[]>(z.array(trafficView), 'the figures of services');
 export const readScheduleView = reader<ScheduleView>(scheduleView, 'a schedule');
 export const readScheduleViews = reader<ScheduleView[]>(z.array(scheduleView), 'a list of schedules');
 export const readDomains = reader<DomainsView>(
@@ -246,3 +262,6 @@ export function readInstanceResult<C extends InstanceCommand>(
 
 export const readLogPage = (json: string, address: string): LogPage =>
   parseDocument(logPageSchema, "a service's log", json, address).checked;
+
+export const readNodeTraffic = (json: string, address: string): ServiceTraffic[] =>
+  parseDocument(nodeTrafficSchema, "a node's figures", json, address).checked;

@@ -192,6 +192,7 @@ describe('authorise', () => {
       `${cluster}/CheckCertificate`,
       `${cluster}/ListServices`,
       `${cluster}/GetService`,
+      `${cluster}/GetTraffic`,
       `${cluster}/GetStaging`,
       `${cluster}/ListLabels`,
       `${cluster}/ListDomains`,
@@ -203,6 +204,7 @@ describe('authorise', () => {
     expect(denied).toEqual([
       `${agent}/Drain`,
       `${agent}/ReportInstance`,
+      `${agent}/ReportTraffic`,
       `${agent}/CommandInstance`,
       `${cluster}/ListEndpoints`,
       `${worker}/Attach`,
@@ -224,6 +226,7 @@ describe('authorise', () => {
         'OpenSession',
         'CheckCertificate',
         'Tunnel',
+        'GetTraffic',
         'CreateService',
         'AdmitBuild',
         'FinishBuild',

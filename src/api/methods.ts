@@ -10,6 +10,7 @@ import { notificationRequestSchema } from '../cluster/notifications/request.ts';
 import type { ServiceControl } from '../deploy/service-api.ts';
 import type { Survey } from '../deploy/survey.ts';
 import type { AuditLine } from '../host/audit/line.ts';
+import { trafficQuerySchema } from '../services/messages/traffic.ts';
 import { type LogPage, type LogQuery, logQuerySchema } from '../services/messages.ts';
 import * as describe from './audit-texts.ts';
 import * as documents from './documents.ts';
@@ -34,7 +35,7 @@ import {
 } from './method-row.ts';
 import type { NodeServices } from './node-services.ts';
 import { agentServiceName, clusterServiceName, type Proto, workerServiceName } from './proto.ts';
-import { checkHash, checkNodeId, checkUpdateId, parseRequest } from './request-checks.ts';
+import { checkHash, checkNodeId, checkUpdateId, parseRequest, parseRequest } from './request-checks.ts';
 import * as requests from './requests.ts';
 import { type ServicePorts, serviceMethods } from './service-methods.ts';
 import { type NodeScope, needControl, needRecord, needService, outOfScope } from './service-rights.ts';
@@ -86,6 +87,14 @@ export const agentMethods = {
     nodes: { only: 'voters', mustBeKnown: true },
     audit: 'read-only',
     serve: ({ service }, { services }) => services.agent.call(checkServiceName(service), 'report', {}),
+    unredacted: true,
+  },
+  ReportTraffic: {
+    roles: nodes,
+    nodes: { only: 'voters', mustBeKnown: true },
+    audit: 'read-only',
+    serve: async ({ json }, { services }) =>
+      (await services.agent.traffic?.(parseRequest(json, trafficQuerySchema, 'traffic'))) ?? [],
     unredacted: true,
   },
   // Each command has its schemas and its timeout in services/messages.ts. It continues if the leader disconnects: the

@@ -313,6 +313,10 @@ it("the leader's commands and their results lose no field, and the audit log get
       { bytesTransferred: 1 },
     ],
     hold: [{ ...fence, held: true, drainMs: 5000 }, null],
+    requests: [
+      { release: hash, forMs: 5 },
+      { seen: { requests: 2, failures: 1 }, lastMinute: { requests: 1, failures: 0 } },
+    ],
     lastResort: [{ epoch: 3, on: true }, null],
     startJob: [{ ...fence, kind, release: hash, secrets: '' }, null],
     stopJob: [{ ...fence, kind }, null],

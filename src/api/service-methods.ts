@@ -53,6 +53,20 @@ export const serviceMethods = {
     serve: ({ service }, { services, caller }) => services.show(needService(caller, checkServiceName(service))),
     reply: documents.readServiceDetail,
   },
+  GetTraffic: {
+    port: 'services.traffic',
+    roles: allButNodes,
+    page: true,
+    audit: 'read-only',
+    timeoutMs: queryMs,
+    // Without `needsServices`: callers go on without the figures, so nobody needs the names of the older nodes.
+    send: (service = '') => ({ service }),
+    async serve({ service }, { services, caller }) {
+      const views = await services.traffic(service ? needService(caller, checkServiceName(service)) : undefined);
+      return views.filter((view) => mayUseService(caller, view.service));
+    },
+    reply: documents.readTrafficViews,
+  },
   CreateService: {
     port: 'services.create',
     roles: operators,

@@ -73,6 +73,7 @@ import { readSecrets, viewSecrets } from './secrets/sets.ts';
 import type { DeployPlan, DeployRequest, ServiceControl, ServiceView } from './service-api.ts';
 import { createServiceJournal, type ServiceJournal } from './service-journal.ts';
 import { storedForm } from './stored-form.ts';
+import { createTrafficViews } from './traffic.ts';
 import { listServices, showService } from './views.ts';
 
 export interface Deployments {
@@ -262,6 +263,7 @@ function createServiceControl(
   };
   const domains: ServiceControl['domains'] = async () =>
     viewDomains(...(await Promise.all([deps.definitions(), readMembers(deps), certificates.view()])));
+  const traffic = createTrafficViews(deps);
   const hasUrls = ({ urls = [] }: ServiceView): boolean => urls.length > 0;
   return {
     async list() {
@@ -274,6 +276,7 @@ function createServiceControl(
       const view = await showService(deps, await existing(name));
       return hasUrls(view) ? withCertificates(view, await domains()) : view;
     },
+    traffic: async (name) => traffic(name === undefined ? undefined : (await existing(name)).name),
     async create(name, by) {
       for (;;) {
         const { definition, unchanged } = await readDefinition(store, checkServiceName(name));

@@ -21,6 +21,7 @@ import type {
   ScheduleSpec,
   SealedSecret,
 } from '../ports/services.ts';
+import type { TrafficView } from '../ports/traffic.ts';
 import type { Failure } from '../rollout/record.ts';
 import { partNameSchema, progressSchema, secretNameSchema, serviceNameSchema } from '../services/messages.ts';
 import { isSealedSecret, maxSecrets } from '../services/secrets/format.ts';
@@ -298,6 +299,11 @@ export interface ServiceControl {
   list(): Promise<ServiceView[]>;
   /** Throws 'not-found'. */
   show(name: string): Promise<ServiceDetail>;
+  /**
+   * Asks the hosts for the figures of one service, or of all. They may be a few seconds old. Only the view of one
+   * service has `hosts`, and response times in its series. Throws 'not-found'.
+   */
+  traffic(service?: string): Promise<TrafficView[]>;
   /** Lets deployers deploy a service of this name. Repeating it has no effect. */
   create(name: string, by: string): Promise<void>;
   /** Throws 'refused' if a deployment of the release would be refused. */

@@ -65,3 +65,22 @@ export interface TrafficView {
   /** The hosts that did not respond, so that the figures lack their part. */
   silent: string[];
 }
+
+/** The upper bounds of a histogram of response times. They are part of the protocol. */
+export const responseBoundsMs = [
+  1, 2, 3, 5, 7, 10, 15, 25, 35, 50, 75, 100, 150, 250, 350, 500, 750, 1_000, 1_500, 2_500, 5_000, 10_000, 30_000,
+  60_000,
+];
+
+/** Adding these up over time, releases or hosts loses nothing. */
+export interface Counts extends Tally {
+  /** The responses in each bucket of `responseBoundsMs`, then the slower ones. Zeros at the end are left out. */
+  responses: number[];
+}
+
+/** What one host has counted since its daemon started. A release is dropped an hour after it has left the host. */
+export interface ServiceTotals {
+  service: string;
+  memoryBytes: number | null;
+  releases: (Counts & { buildHash: string; version: string; responseSumMs: number })[];
+}

@@ -23,7 +23,8 @@ import {
   runIdSchema,
   secretNameSchema,
 } from './messages/fields.ts';
-import { hostFacts, jobStatus, maxCompared, report, runStatus, serviceRelease } from './messages/reports.ts';
+import { hostFacts, jobStatus, maxCompared, report, runStatus, serviceRelease, tally } from './messages/reports.ts';
+import type { ServiceTraffic, TrafficQuery } from './messages/traffic.ts';
 import { isPeerCertificate, isSite } from './proxy/site.ts';
 import { isPublicKey, isSealedSecrets, isWrappedKey, maxSecrets } from './secrets/format.ts';
 
@@ -66,6 +67,13 @@ export interface CommandRow {
 export const instanceCommands = {
   /** A node that has never seen the service reports it as absent. */
   report: { request: noArguments, result: report, timeoutMs: 10_000, readOnly: true },
+  /** The requests of a release on this host in the last `forMs`, at most an hour, and in the last minute. */
+  requests: {
+    request: z.object({ release: hash, forMs: durationMs }),
+    result: z.object({ seen: tally, lastMinute: tally }),
+    timeoutMs: 10_000,
+    readOnly: true,
+  },
   /** `data` may start a root program, so it can be left out. Default: it is included. */
   facts: {
     request: z.object({
@@ -323,6 +331,8 @@ export interface ServiceAgent {
     request: InstanceCommands[C]['request'],
     limits?: { timeoutMs: number; signal?: AbortSignal },
   ): Promise<InstanceCommands[C]['result']>;
+  /** Any voter may ask. Default: the node has no figures. */
+  traffic?(query: TrafficQuery, limits?: { timeoutMs: number }): Promise<ServiceTraffic[]>;
 }
 
 export type ServiceAgents = (node: { nodeId: string; address: string }) => ServiceAgent;
