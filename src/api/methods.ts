@@ -35,7 +35,7 @@ import {
 } from './method-row.ts';
 import type { NodeServices } from './node-services.ts';
 import { agentServiceName, clusterServiceName, type Proto, workerServiceName } from './proto.ts';
-import { checkHash, checkNodeId, checkUpdateId, parseRequest, parseRequest } from './request-checks.ts';
+import { checkHash, checkNodeId, checkUpdateId, parseRequest } from './request-checks.ts';
 import * as requests from './requests.ts';
 import { type ServicePorts, serviceMethods } from './service-methods.ts';
 import { type NodeScope, needControl, needRecord, needService, outOfScope } from './service-rights.ts';
