@@ -47,7 +47,7 @@ export interface LocalServicesDeps {
   locate?: ServiceTransfersDeps['locate'];
 }
 
-export interface LocalServices extends Pick<ServiceNode, 'run' | 'summaries' | 'heldBy'> {
+export interface LocalServices extends Pick<ServiceNode, 'run' | 'summaries' | 'heldBy' | 'totals'> {
   /** What other nodes and clients call. */
   served: NodeServices;
   /** Makes `node activate` wait for a deployment that holds the host. */
@@ -105,6 +105,7 @@ export function composeServices(
     probe: probeLoopback,
     reachOf,
     bootId: readBootId(),
+    trafficFile: join(own, 'traffic.json'),
     rotationFiles: openRotationFiles({ config, logger }),
     watch: watchDirectories((service) => stateDirsOf(config, host, service)),
   });
@@ -125,6 +126,7 @@ export function composeServices(
       return releases.withoutUploads(node.summaries());
     },
     heldBy: node.heldBy,
+    totals: node.totals,
     async run(signal) {
       void node.run(signal);
       for (;;) {

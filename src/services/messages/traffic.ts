@@ -10,9 +10,15 @@ export const releasesMax = 10;
 
 /** Beyond any real host, and so small that the sum of all hosts stays exact. */
 const bounded = count.max(1e11);
-const counts: z.ZodType<Counts> = z
-  .object({ requests: bounded, failures: bounded, responses: z.array(bounded).max(responseBoundsMs.length + 1) })
-  .refine(({ requests, failures }) => failures <= requests, 'more failures than requests');
+export const countsSchema = z.object({
+  requests: bounded,
+  failures: bounded,
+  responses: z.array(bounded).max(responseBoundsMs.length + 1),
+});
+const counts: z.ZodType<Counts> = countsSchema.refine(
+  ({ requests, failures }) => failures <= requests,
+  'more failures than requests',
+);
 
 /** Without `service`, the node reports all services, and leaves the response times out of `minutes`. */
 export const trafficQuerySchema = z.object({ service: serviceNameSchema.exactOptional() });

@@ -10,6 +10,7 @@ import { fieldsOf } from '../../host/trial/trial-file.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Logger } from '../../ports/logger.ts';
 import { defaultProxySettings } from '../../ports/proxy.ts';
+import { slots } from '../../ports/services.ts';
 import { readDiskSpace } from '../../release/disk-space.ts';
 import { createServiceBase } from '../base-directory.ts';
 import { listData } from '../data.ts';
@@ -75,6 +76,15 @@ export function createSupervisedHost(deps: SupervisedHostDeps): ServiceHost {
     },
     beside: (name) => readBeside({ base: pathsOf(name).base, bootId }),
     replicas: (name) => readReplicas({ base: pathsOf(name).base, bootId }),
+    async memory() {
+      const table = scanProcesses();
+      const bytesOf = (name: string): number => {
+        const replicas = [undefined, ...slots, ...readReplicas({ base: pathsOf(name).base, bootId }).keys()];
+        const members = replicas.flatMap((replica) => membersOf(recordedFamily(pathsOf(name), replica), table));
+        return usageOf([...new Set(members)]).usedBytes;
+      };
+      return new Map(serviceNames(base).map((name) => [name, bytesOf(name)]));
+    },
     proxy: {
       settings: () => proxyAddresses(base) ?? defaultProxySettings,
       call: async (service, cmd, request) => JSON.parse(await ask({ cmd, service, request }, requestTimeoutMs)),

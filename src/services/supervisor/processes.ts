@@ -112,7 +112,7 @@ function signalAll(rows: ProcessRow[], signal: NodeJS.Signals): void {
 }
 
 /** What the processes use together. Mapped files do not count: the kernel can drop them. */
-export function usageOf(members: ProcessRow[]): { usedBytes: number; threads: number } {
+export function usageOf(members: { pid: number }[]): { usedBytes: number; threads: number } {
   const statuses = members.map(({ pid }) => readOrEmpty(`/proc/${pid}/status`) ?? '').join('');
   const sum = (field: RegExp): number =>
     [...statuses.matchAll(field)].reduce((total, match) => total + Number(match[1]), 0);

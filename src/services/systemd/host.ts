@@ -9,7 +9,7 @@
  * - credentials.ts, jobs.ts, runs.ts: its decrypted secrets, its jobs and its runs
  * - builds.ts: the sandboxes of its builds
  * - logs.ts, journal.ts: its log
- * - listeners.ts: its ports
+ * - listeners.ts, memory.ts: its ports and its memory
  * - programs/, on-demand.ts: the package's programs
  */
 
@@ -17,7 +17,7 @@ import { chmodSync, existsSync, readdirSync, statSync } from 'node:fs';
 import { basename } from 'node:path';
 import { z } from 'zod';
 import { readBootId } from '../../base/boot.ts';
-import { errno, makeDir, quietly } from '../../base/files.ts';
+import { errno, makeDir, orElse, quietly } from '../../base/files.ts';
 import { parseAs } from '../../base/parse-as.ts';
 import { nodePaths } from '../../base/paths.ts';
 import { createKeyedQueue } from '../../base/queue.ts';
@@ -25,12 +25,14 @@ import { isServiceName } from '../../base/service-names.ts';
 import { asClusterError } from '../../errors.ts';
 import { callQueue, callRootHelper, dropRequestsIn, readAnswer } from '../../host/managers/systemd/helper-client.ts';
 import type { HostPaths } from '../../host/managers/systemd/host-paths.ts';
+import { systemctl } from '../../host/managers/systemd/systemctl.ts';
 import type { Clock } from '../../ports/clock.ts';
 import { defaultProxySettings, type ProxySettings } from '../../ports/proxy.ts';
 import type { Slot } from '../../ports/services.ts';
 import { readDiskSpace } from '../../release/disk-space.ts';
 import { discard, emptyTrash } from '../../release/trash.ts';
 import { withAdoptedUnits } from '../adopt/host.ts';
+import { readAdoption } from '../adopt/record.ts';
 import { createServiceInbox } from '../base-directory.ts';
 import { hasData } from '../data.ts';
 import { readProcess, specOf, writeNote } from '../guard/files.ts';
@@ -47,6 +49,7 @@ import { readBuildEnd } from './builds.ts';
 import { eventFile, readEvent, readHeldPort, readUnitStart, type UnitStart } from './events.ts';
 import { createHostProxy } from './host-proxy.ts';
 import { findListener } from './listeners.ts';
+import { measureUnits } from './memory.ts';
 import { callOnDemand } from './on-demand.ts';
 import {
   checkSocketOf,
@@ -127,6 +130,13 @@ export function createSystemdHost(deps: SystemdHostDeps): ServiceHost {
       // The guard counts this crash before the next start.
       const hasCrashed = start?.exit?.how === 'itself' && start.incarnation === record.incarnation;
       return { ...record, ...seen, slot: record.slot, crashes: record.crashes + Number(hasCrashed) };
+    },
+    memory() {
+      const adopted = names().flatMap((name) => {
+        const unit = orElse(() => readAdoption(of(name).base), null)?.unit;
+        return unit === undefined ? [] : [[unit, name] as const];
+      });
+      return measureUnits(systemctl, new Map(adopted));
     },
     proxy: createHostProxy({
       host,

@@ -1,0 +1,71 @@
+/** The last hour of one service's requests on this host, as a list of short periods. All times are monotonic. */
+import { readFileSync, renameSync, writeFileSync } from 'node:fs';
+import { z } from 'zod';
+import { orElse } from '../../base/files.ts';
+import { parseOrNull } from '../../base/parse-as.ts';
+import type { Clock } from '../../ports/clock.ts';
+import type { Counts } from '../../ports/traffic.ts';
+import { addTo, noCounts } from '../counts.ts';
+import { hashOrNone } from '../messages/fields.ts';
+import { countsSchema, minuteMs, minutesKept } from '../messages/traffic.ts';
+
+export const hourMs = minutesKept * minuteMs;
+/** Samples are joined into periods of at most this length, which bounds the memory however often they are taken. */
+const periodMs = 20_000;
+
+/** Stands for the proxy, which answers while no instance is there. Its periods also mark the time that was observed. */
+export const noRelease = '';
+
+export interface Period extends Counts {
+  release: string;
+  fromMs: number;
+  toMs: number;
+}
+
+const isEmpty = ({ requests, failures, responses }: Counts): boolean => requests + failures + responses.length === 0;
+
+export function addPeriod(hour: Period[], next: Period): void {
+  const last = hour.findLast(({ release }) => release === next.release);
+  const staysIdle = last?.toMs === next.fromMs && isEmpty(last) && isEmpty(next);
+  if (last && (staysIdle || next.toMs - last.fromMs <= periodMs)) addTo(last, next).toMs = next.toMs;
+  else hour.push(next);
+}
+
+/** A period that lies partly in the range counts in proportion. Returns null if none touches it. */
+export function sumOf(hour: Period[], fromMs: number, toMs: number, release?: string): Counts | null {
+  let sum: Counts | null = null;
+  for (const period of hour) {
+    const sharedMs = Math.min(toMs, period.toMs) - Math.max(fromMs, period.fromMs);
+    if (sharedMs > 0 && (release ?? period.release) === period.release)
+      sum = addTo(sum ?? noCounts(), period, sharedMs / (period.toMs - period.fromMs));
+  }
+  if (sum === null) return null;
+  const requests = Math.round(sum.requests);
+  return { requests, failures: Math.min(requests, Math.round(sum.failures)), responses: sum.responses.map(Math.round) };
+}
+
+const savedSchema = z.object({
+  /** The wall clock minus the monotonic one, which starts again with each boot. */
+  offsetMs: z.number(),
+  hours: z.array(
+    z.tuple([z.string(), z.array(countsSchema.extend({ release: hashOrNone, fromMs: z.number(), toMs: z.number() }))]),
+  ),
+});
+
+const offsetOf = (clock: Clock): number => Date.parse(clock.wallIso()) - clock.nowMs();
+
+/** The file may be lost, so it is not synced. Throws errno errors. */
+export function saveHours(file: string, clock: Clock, hours: [string, Period[]][]): void {
+  writeFileSync(`${file}.new`, JSON.stringify({ offsetMs: offsetOf(clock), hours }), { mode: 0o600 });
+  renameSync(`${file}.new`, file);
+}
+
+/** A missing or damaged file has no periods. Neither has the future, if the wall clock was set back. */
+export function loadHours(file: string, clock: Clock): Map<string, Period[]> {
+  const saved = orElse(() => parseOrNull(readFileSync(file, 'utf8'), savedSchema), null);
+  const shiftMs = (saved?.offsetMs ?? 0) - offsetOf(clock);
+  const shift = (one: Period): Period => ({ ...one, fromMs: one.fromMs + shiftMs, toMs: one.toMs + shiftMs });
+  return new Map(
+    saved?.hours.map(([name, hour]) => [name, hour.map(shift).filter(({ toMs }) => toMs <= clock.nowMs())]),
+  );
+}
