@@ -82,5 +82,6 @@ export interface Counts extends Tally {
 export interface ServiceTotals {
   service: string;
   memoryBytes: number | null;
+  /** The one whose buildHash and version are '' has the requests that the proxy answered for lack of an instance. */
   releases: (Counts & { buildHash: string; version: string; responseSumMs: number })[];
 }

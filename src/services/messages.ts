@@ -67,7 +67,7 @@ export interface CommandRow {
 export const instanceCommands = {
   /** A node that has never seen the service reports it as absent. */
   report: { request: noArguments, result: report, timeoutMs: 10_000, readOnly: true },
-  /** The requests of a release on this host in the last `forMs`, at most an hour, and in the last minute. */
+  /** The requests of a release on this host in the last `forMs`, at most an hour, and in its last minute. */
   requests: {
     request: z.object({ release: hash, forMs: durationMs }),
     result: z.object({ seen: tally, lastMinute: tally }),

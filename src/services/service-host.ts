@@ -204,6 +204,8 @@ export interface ServiceHost {
   replicas?(name: string): Map<string, ServiceProcess>;
   /** Returns null if no process runs beside `web`, or is about to. Reads only a few small files. Default: null. */
   beside?(name: string): BesideProcess | null;
+  /** The bytes that `web` and the other processes of each service use. Default: unknown. */
+  memory?(): Promise<Map<string, number>>;
   /** Default: this host has no proxy. */
   proxy?: HostProxy;
   /** Passes a health check on to the guard. Never throws. */

@@ -8,6 +8,7 @@
  * - replica-monitor.ts, replica-status.ts: that of its processes other than `web`
  * - outage.ts: trials that failed because of a dependency
  * - rotation.ts: what load balancers hear about it
+ * - traffic.ts: its requests of the last hour, and its memory
  * - announce.ts: extra heartbeats
  * - transfers.ts, compare-releases.ts: fetching, receiving and serving releases
  * - one-off.ts; builds.ts, build-relay.ts, build-messages.ts: a client's one-off command; its build
@@ -40,7 +41,8 @@ import { emptyRelease, emptyReleaseRef } from '../base-directory.ts';
 import { readRevisions } from '../guard/files.ts';
 import { readInstance } from '../guard/instance.ts';
 import { readLocalRollback } from '../local-rollback/mark.ts';
-import type { InstanceReport, ServiceAgent } from '../messages.ts';
+import { minuteMs } from '../messages/traffic.ts';
+import type { InstanceCommand, InstanceReport, ServiceAgent } from '../messages.ts';
 import { digestsOf } from '../secrets/revisions.ts';
 import type { HostRequest } from '../service-host.ts';
 import { createAnnouncer } from './announce.ts';
@@ -49,8 +51,12 @@ import { createHostHold, type Holder, openTrialOf, ownUpdateOf } from './hold.ts
 import type { InstanceStatus } from './instance-status.ts';
 import { createMonitor, filesOf, type Monitor, type MonitorDeps } from './monitor.ts';
 import { describeRotation } from './rotation.ts';
+import { createTrafficRecorder, type RecorderDeps, type TrafficRecorder } from './traffic.ts';
 
-export interface ServiceNodeDeps extends CommandDeps, Omit<MonitorDeps, 'onChange'> {
+export interface ServiceNodeDeps
+  extends CommandDeps,
+    Omit<MonitorDeps, 'onChange'>,
+    Pick<RecorderDeps, 'trafficFile' | 'onRequest'> {
   /** The base directory of claudecluster itself. */
   base: string;
   releases: Handlers<'inspect' | 'stage'> & { progress?(service: string): Progress | null };
@@ -61,7 +67,7 @@ export interface ServiceNodeDeps extends CommandDeps, Omit<MonitorDeps, 'onChang
   requireSupport?(): void;
 }
 
-export interface ServiceNode extends ServiceAgent {
+export interface ServiceNode extends ServiceAgent, Pick<TrafficRecorder, 'totals'> {
   /** Checks the instances until `signal` aborts. Without services it sets no timer. Never rejects. */
   run(signal: AbortSignal): Promise<void>;
   /** For the heartbeat. Never throws. */
@@ -75,14 +81,23 @@ export interface ServiceNode extends ServiceAgent {
 /** A report asks for a new check if the last one is older than this, and waits briefly for it. */
 const reportAgeMs = 2_000;
 const reportWaitMs = 300;
+/** A switch needs them for its baseline, and so that the requests until then count for the release that served them. */
+const needFreshCounts: InstanceCommand[] = ['activate', 'share', 'requests'];
 
-export function createServiceNode(deps: ServiceNodeDeps): ServiceNode {
+export function createServiceNode(given: ServiceNodeDeps): ServiceNode {
+  const traffic: TrafficRecorder = createTrafficRecorder({
+    ...given,
+    summaries: () => monitors.summaries(),
+    describe: (service, release) => describeRelease(given.host.baseOf(service), release),
+  });
+  const deps = { traffic, ...given };
   const { nodeId, host, clock, releases } = deps;
   const announcer = createAnnouncer(clock, deps.touch);
   const monitors = createMonitors({
     ...deps,
     onChange() {
       announcer.changed();
+      traffic.wake();
       // End a finished hold now: a later restart of the service must not look like part of it.
       hold.expire();
     },
@@ -149,6 +164,10 @@ export function createServiceNode(deps: ServiceNodeDeps): ServiceNode {
       const lists = { ...(secrets.length > 0 && { secrets }), ...(missingPackages.length > 0 && { missingPackages }) };
       return { ...facts, ...ofProxy, ...lists };
     },
+    requests: async (service, { release, forMs }) => ({
+      seen: traffic.recent(service, release, forMs),
+      lastMinute: traffic.recent(service, release, Math.min(forMs, minuteMs)),
+    }),
     inspect: releases.inspect,
     async stage(service, asked, signal) {
       if (asked.release === emptyRelease) return { bytesTransferred: 0 };
@@ -162,6 +181,7 @@ export function createServiceNode(deps: ServiceNodeDeps): ServiceNode {
       try {
         checkServiceName(service);
         if (command !== 'report') deps.requireSupport?.();
+        if (needFreshCounts.includes(command) && monitorOf(service)?.summary().site) await traffic.refresh();
         return await handlers[command](service, asked, limits?.signal);
       } catch (thrown) {
         const isSystemError = thrown instanceof Error && 'syscall' in thrown;
@@ -169,7 +189,11 @@ export function createServiceNode(deps: ServiceNodeDeps): ServiceNode {
         throw new ClusterError(code, message, { ...detail, nodeId }, thrown);
       }
     },
-    run: monitors.run,
+    async run(signal) {
+      await Promise.all([monitors.run(signal), traffic.run(signal)]);
+    },
+    traffic: traffic.report,
+    totals: traffic.totals,
     summaries: monitors.summaries,
     heldBy: hold.deployment,
     rescan,
