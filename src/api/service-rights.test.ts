@@ -86,6 +86,8 @@ const table: Row[] = [
     [method, change('secrets', { secrets: { set: [], remove: ['A'] }, isOperator: true }), ''],
     ...['restart', 'stop', 'start', 'remove'].map((action): Row => [method, change(action), '']),
   ]),
+  ['ChangeMaintenance', json({ service: 'shop', on: true, by: '' }), 'ci'],
+  ['ChangeMaintenance', json({ service: 'blog', on: true, by: '' }), ''],
   ['AdmitBuild', build('shop'), 'ci'],
   ['AdmitBuild', build('blog'), ''],
   ['FinishBuild', json({ service: 'shop', id: buildId, nodeId: 'n2' }), 'ci'],

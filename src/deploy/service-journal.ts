@@ -18,6 +18,7 @@ import type { DeploymentsDeps } from './hosts.ts';
 import type { DeploymentRecord } from './record.ts';
 import { pruneSecretsOps } from './secrets/sets.ts';
 import { storedForm } from './stored-form.ts';
+import { beginRollback } from './watch/state.ts';
 
 export type ServiceJournal = RolloutJournal<DeploymentRecord, UpdateEvent>;
 
@@ -57,9 +58,11 @@ export function createServiceJournal(
     const marks = [keys.deploying(name), keys.lastDeployment].map((put) => ({ put, value: JSON.stringify(record.id) }));
     const claim = await claimDomains(store, name, definition, record.deployment.domains);
     const builds = settings?.arch === undefined ? { compares: [], ops: [] } : await keepBuilds(store, name);
+    const rollback = beginRollback(definition, record);
+    const next = { ...definitionAtBegin(definition, record), ...(rollback && { watch: rollback.watch }) };
     return {
       compares: [unchanged, update.unchanged, ...claim.compares, ...builds.compares],
-      ops: [definitionOp(definitionAtBegin(definition, record)), ...marks, ...claim.ops, ...builds.ops],
+      ops: [definitionOp(next), ...marks, ...claim.ops, ...builds.ops, ...(rollback ? [rollback.block] : [])],
     };
   };
 
@@ -73,7 +76,7 @@ export function createServiceJournal(
     // Every blocked release has failed without the new secrets, which may be all that it lacked.
     const hasNewSecrets = record.deployment.action === 'secrets' && record.outcome === 'committed';
     if (next.removedAt !== null || hasNewSecrets) ops.push({ removeAll: own.quarantine });
-    else if (record.deployment.blocked === true) {
+    else if (record.deployment.blocked === true || record.deployment.automatic !== undefined) {
       const blocked = (await journal.quarantined()).sort((one, two) => (one.at < two.at ? 1 : -1));
       ops.push(...blocked.slice(keptBlocked).map(({ buildHash }) => ({ remove: own.quarantined(buildHash) })));
     }

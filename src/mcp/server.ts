@@ -9,6 +9,7 @@ import { z } from 'zod';
 import type { Context } from '../client/context.ts';
 import { ownVersion } from '../client/own-version.ts';
 import { registerJobTools } from './job-tools.ts';
+import { registerMaintenanceTool } from './maintenance-tool.ts';
 import { registerResources } from './resources.ts';
 import { endedResult } from './rollout-tool.ts';
 import { registerServiceTools } from './service-tools.ts';
@@ -44,6 +45,7 @@ export function createMcpServer(ctx: Context, config: string, version: string, s
   registerTools(server, ctx, config);
   registerServiceTools(server, ctx, config);
   registerJobTools(server, ctx, config);
+  registerMaintenanceTool(server, ctx, config);
   registerResources(server, ctx, config);
   registerPrompts(server);
   registerTasks(server, ctx, config, endedResult);

@@ -153,6 +153,8 @@ export const servicesOutput = z.looseObject({
       release: release.nullable(),
       urls: z.array(z.string()).optional().describe('one for each domain; list_domains has their certificates'),
       stopped: z.boolean(),
+      maintenance: z.looseObject({ message: z.string() }).optional().describe('present while its clients get 503'),
+      watchedUntil: z.string().optional().describe('until then, the release is rolled back automatically if it fails'),
       notes: z.array(z.string()).optional().describe('what an operator should know, such as a bypassed guard'),
       instances: z.number(),
       healthyInstances: z.number(),

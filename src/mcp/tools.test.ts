@@ -59,6 +59,7 @@ describe('the MCP tools', () => {
       'run_job',
       'pause_job',
       'resume_job',
+      'set_maintenance',
     ]);
     for (const tool of tools) {
       expect(tool.description?.length).toBeGreaterThan(40);

@@ -210,6 +210,7 @@ export async function createFixture(): Promise<Fixture> {
           changeDomains: no,
           schedules: no,
           changeSchedule: no,
+          changeMaintenance: no,
           admitBuild: no,
           finishBuild: no,
           ...options.services,

@@ -10,6 +10,7 @@ import type { Placement } from '../../ports/services.ts';
 import { formatLabels } from '../../services/labels.ts';
 import { minuteOf, outcomeCell, userOf } from '../render/report.ts';
 import { type Line, line, releaseText, type Style, short, span, table } from '../render/text.ts';
+import { maintenanceNote } from './maintenance-text.ts';
 import { noteLine } from './plan-text.ts';
 import {
   cronText,
@@ -75,6 +76,7 @@ export function placementText({ names, roles, labels = [] }: Placement): string 
 export function deploymentsTable(deployments: (DeploymentSummary & { service?: string })[], indent = ''): Line[] {
   if (deployments.length === 0) return [line('No deployments recorded.')];
   const hasServices = deployments.some(({ service }) => service !== undefined);
+  const hasReasons = deployments.some(({ automatic }) => automatic !== undefined);
   const rows = deployments.map((one) => [
     ...(hasServices ? [line(one.service ?? '-', 'bold')] : []),
     line(one.id, 'bold'),
@@ -83,9 +85,10 @@ export function deploymentsTable(deployments: (DeploymentSummary & { service?: s
     line(releaseText(realRelease(one.target))),
     line(userOf(one.startedBy) || '-'),
     line(minuteOf(one.startedAt)),
+    ...(hasReasons ? [line(one.automatic?.why ?? '')] : []),
   ]);
   const head = [...(hasServices ? ['SERVICE'] : []), 'DEPLOYMENT', 'ACTION', 'OUTCOME', 'RELEASE', 'BY', 'STARTED'];
-  return table(head, rows, indent);
+  return table(hasReasons ? [...head, 'WHY'] : head, rows, indent);
 }
 
 /** One line that names the services with problems first, or nothing without services. */
@@ -117,7 +120,9 @@ function urlLines({ urls = [], certificates = [] }: ServiceView, indent: string)
 function healthOf(service: ServiceView): { text: string; style: Style } {
   const { text, style } = instancesHealth(service);
   const problems = allProblemsOf(service);
-  return problems.length === 0 ? { text, style } : { text: `${text}, ${listText(problems)}`, style: 'bad' };
+  const shown = service.maintenance ? `${text}, in maintenance` : text;
+  if (problems.length > 0) return { text: `${shown}, ${listText(problems)}`, style: 'bad' };
+  return { text: shown, style: service.maintenance && style === 'good' ? 'warn' : style };
 }
 
 function instancesHealth(service: ServiceView): { text: string; style: Style } {
@@ -143,6 +148,7 @@ function headLine(service: ServiceView): Line {
     span(release ? ` ${versionText(release)}  ` : '  '),
     span(text, style),
     ...(mixed ? [span(`  running ${mixed}`, 'warn')] : []),
+    ...(service.watchedUntil ? [span(`  watched until ${minuteOf(service.watchedUntil)}`, 'dim')] : []),
     ...(units ? [span(`  adopted: ${units}`, 'dim')] : []),
   ];
 }
@@ -212,8 +218,11 @@ function schedulesTable({ schedules = [] }: ServiceView): Line[] {
   return section(['SCHEDULE', 'AT', 'NEXT', 'LAST RUN'], rows);
 }
 
-function notesOf({ notes = [] }: ServiceView): Line[] {
-  return notes.map((note) => [span('  '), ...noteLine(note)]);
+function notesOf({ name, notes = [], maintenance }: ServiceView): Line[] {
+  return [...(maintenance ? [maintenanceNote(name, maintenance)] : []), ...notes].map((note) => [
+    span('  '),
+    ...noteLine(note),
+  ]);
 }
 
 function adoptionTable(nodes: InstanceView[]): Line[] {

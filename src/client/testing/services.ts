@@ -184,6 +184,10 @@ export function fakeServices(change: Partial<ServiceControl> = {}): ServiceContr
     admitBuild: async ({ source }) => ({ reuse: { release: source, builtAt: '2026-01-01T00:00:00.000Z' } }),
     finishBuild: () => Promise.reject(new Error('no build was admitted')),
     changeDomains: async () => undefined,
+    changeMaintenance: async ({ service, on, message = '', by }) => {
+      const maintenance = on ? { message, by, since: '2026-01-01T00:00:00.000Z' } : null;
+      return { service, maintenance, applied: ['host1'], pending: [] };
+    },
     schedules: async () => [],
     changeSchedule: async ({ schedule: name, action }) => {
       const totals = { succeeded: 0, failed: 0, skipped: 0, missed: 0, lost: 0 };

@@ -99,7 +99,7 @@ export function layoutKeyOf(definition: Definition): string {
 }
 
 /** The part of a service's sites that is the same on all hosts. */
-export interface Shared extends Pick<Site, 'domains' | 'certificates' | 'challenges'> {
+export interface Shared extends Pick<Site, 'domains' | 'certificates' | 'challenges' | 'maintenance'> {
   hash: number;
 }
 
@@ -110,22 +110,23 @@ export function sharedOf(definition: Definition, lookup: CertificateLookup): Sha
   const challenges = found.flatMap(({ challenge }) => challenge ?? []);
   // A certificate that is imported again has the same id, and may be encrypted for other hosts.
   const versions = certificates.map(({ domain, id, key }) => [domain, id, key.box.slice(0, 22)]);
-  return { domains, certificates, challenges, hash: hashOf([domains, versions, challenges]) };
+  const page = definition.maintenance && { maintenance: { message: definition.maintenance.message } };
+  const hash = hashOf([domains, versions, challenges, ...(page ? [page] : [])]);
+  return { domains, certificates, challenges, ...page, hash };
 }
 
 /** Returns the site of each host. A digest combines two hashes, because hashing 50,000 sites would stall the leader. */
-export function sitesOf(layout: Layout, { domains, certificates, challenges, hash }: Shared): Map<string, Site> {
-  const prefix = digestOfDomains(domains);
+export function sitesOf(layout: Layout, { certificates, hash, ...shared }: Shared): Map<string, Site> {
+  const prefix = digestOfDomains(shared.domains);
   const sites = new Map<string, Site>();
   for (const [nodeId, { forwardTo, acceptFrom, hasHttps, hash: own }] of layout) {
     const digest = prefix + ((hash ^ own) >>> 0).toString(16).padStart(8, '0');
     sites.set(nodeId, {
       digest,
-      domains,
+      ...shared,
       forwardTo,
       acceptFrom,
       certificates: hasHttps ? certificates : [],
-      challenges,
     });
   }
   return sites;

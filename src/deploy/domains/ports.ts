@@ -13,14 +13,14 @@ export interface WantedDomain {
 }
 
 /** Brings each host's `Site` up to date. */
-export interface Sites {
+export interface Sites extends SiteDelivery {
   /** Begins any work that is due, in the background. It reads nothing while all hosts are up to date. */
   tend(definitions: Definition[], members: NodeInfo[], epoch: number, signal: AbortSignal): void;
   /** Gives the task's host its site before its `web` starts or switches. Throws ClusterError if the host did not get it. */
   beforeChange(record: DeploymentRecord, task: HostTask): Promise<void>;
 }
 
-/** What `Certificates` needs from the sites. */
+/** What `Certificates` and maintenance need from the sites. */
 export interface SiteDelivery {
   /** Sends the service's current site to its online hosts now. Returns those that have it. */
   deliver(service: string, epoch: number): Promise<string[]>;

@@ -21,7 +21,7 @@ import { type Definition, newDefinition } from '../definition.ts';
 import { concurrency, type DeploymentsDeps, hasInstance, isOnline, readMembers, summaryOf } from '../hosts.ts';
 import { servesHttps } from './addresses.ts';
 import { knowsBetter, type Layout, layoutKeyOf, layoutOf, noSite, sharedOf, sitesOf } from './plan-sites.ts';
-import type { CertificateLookup, Certificates, SiteDelivery, Sites, WantedDomain } from './ports.ts';
+import type { CertificateLookup, Certificates, Sites, WantedDomain } from './ports.ts';
 import { domainsOf } from './rules.ts';
 import { shareKeys } from './share-keys.ts';
 
@@ -84,7 +84,7 @@ function viewOf(definitions: Definition[], members: NodeInfo[], epoch: number): 
   };
 }
 
-export function createSites(deps: SitesDeps): Sites & SiteDelivery {
+export function createSites(deps: SitesDeps): Sites {
   const { clock, certificates } = deps;
   const plans = new Map<string, Plan>();
   const attempts = new Map<string, Attempt>();

@@ -17,6 +17,7 @@ import type { KeyValue, Store } from '../../ports/store.ts';
 import type { InstanceView, ServiceControl, ServiceView } from '../service-api.ts';
 import type { ServiceJournal } from '../service-journal.ts';
 import {
+  automaticRollback,
   crashLoopBegan,
   deploymentEnded,
   deploymentPaused,
@@ -116,7 +117,7 @@ async function readDeployments(journal: Pick<ServiceJournal, 'list' | 'get'>, be
       return null; // An unreadable record must not hold up later notifications.
     });
     if (record === null) continue;
-    if (id !== before.running) drafts.push(deploymentStarted(record));
+    if (id !== before.running) drafts.push(...automaticRollback(record), deploymentStarted(record));
     if (record.outcome === null) running = id;
     else drafts.push(...deploymentEnded(record));
   }

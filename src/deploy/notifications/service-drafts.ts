@@ -36,6 +36,16 @@ export function deploymentStarted(record: DeploymentRecord): NotificationDraft {
   return { type: 'deployment.started', subject, text: `${title} started by ${by}`, data: { ...data, by } };
 }
 
+/** Returns no notification unless `watch` began this deployment. */
+export function automaticRollback(record: DeploymentRecord): NotificationDraft[] {
+  const { id: subject, service, target, deployment } = record;
+  if (deployment?.automatic === undefined) return [];
+  const { updateId: undoes, why, cause, nodeId } = deployment.automatic;
+  const text = `${service} failed after its deployment: ${why}. That release is blocked, and the leader rolls back to ${target.version}. Details: claudecluster updates show ${subject}`;
+  const data = { ...describe(record).data, undoes, cause, nodeId };
+  return [{ type: 'deployment.automatic-rollback', subject, text, data }];
+}
+
 /** Returns null unless the deployment is paused or waits after a canary without a duration. */
 export function deploymentPaused(record: DeploymentRecord): NotificationDraft | null {
   const { id: subject, waiting } = record;

@@ -77,6 +77,21 @@ export interface ClusterServiceClient extends grpc.Client {
   changeLabels(argument: _claudecluster_v1_DocumentInput, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
   
   /**
+   * Begins or ends the maintenance of a service. The request is in src/deploy/domains/maintenance-api.ts.
+   */
+  ChangeMaintenance(argument: _claudecluster_v1_DocumentInput, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  ChangeMaintenance(argument: _claudecluster_v1_DocumentInput, metadata: grpc.Metadata, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  ChangeMaintenance(argument: _claudecluster_v1_DocumentInput, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  ChangeMaintenance(argument: _claudecluster_v1_DocumentInput, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  /**
+   * Begins or ends the maintenance of a service. The request is in src/deploy/domains/maintenance-api.ts.
+   */
+  changeMaintenance(argument: _claudecluster_v1_DocumentInput, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  changeMaintenance(argument: _claudecluster_v1_DocumentInput, metadata: grpc.Metadata, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  changeMaintenance(argument: _claudecluster_v1_DocumentInput, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  changeMaintenance(argument: _claudecluster_v1_DocumentInput, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
+  
+  /**
    * Changes membership: tokens for new nodes, removals. The document: src/cluster/members/client-requests.ts.
    */
   ChangeMembers(argument: _claudecluster_v1_DocumentInput, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_claudecluster_v1_DocumentMessage>): grpc.ClientUnaryCall;
@@ -535,6 +550,11 @@ export interface ClusterServiceHandlers extends grpc.UntypedServiceImplementatio
   ChangeLabels: grpc.handleUnaryCall<_claudecluster_v1_DocumentMessage, _claudecluster_v1_DocumentInput>;
   
   /**
+   * Begins or ends the maintenance of a service. The request is in src/deploy/domains/maintenance-api.ts.
+   */
+  ChangeMaintenance: grpc.handleUnaryCall<_claudecluster_v1_DocumentMessage, _claudecluster_v1_DocumentInput>;
+  
+  /**
    * Changes membership: tokens for new nodes, removals. The document: src/cluster/members/client-requests.ts.
    */
   ChangeMembers: grpc.handleUnaryCall<_claudecluster_v1_DocumentMessage, _claudecluster_v1_DocumentInput>;
@@ -682,6 +702,7 @@ export interface ClusterServiceDefinition extends grpc.ServiceDefinition {
   ApproveNode: MethodDefinition<_claudecluster_v1_ApproveRequestInput, _claudecluster_v1_DocumentInput, _claudecluster_v1_ApproveRequestMessage, _claudecluster_v1_DocumentMessage>
   ChangeDomains: MethodDefinition<_claudecluster_v1_DocumentInput, _claudecluster_v1_DocumentInput, _claudecluster_v1_DocumentMessage, _claudecluster_v1_DocumentMessage>
   ChangeLabels: MethodDefinition<_claudecluster_v1_DocumentInput, _claudecluster_v1_DocumentInput, _claudecluster_v1_DocumentMessage, _claudecluster_v1_DocumentMessage>
+  ChangeMaintenance: MethodDefinition<_claudecluster_v1_DocumentInput, _claudecluster_v1_DocumentInput, _claudecluster_v1_DocumentMessage, _claudecluster_v1_DocumentMessage>
   ChangeMembers: MethodDefinition<_claudecluster_v1_DocumentInput, _claudecluster_v1_DocumentInput, _claudecluster_v1_DocumentMessage, _claudecluster_v1_DocumentMessage>
   ChangeNotices: MethodDefinition<_claudecluster_v1_DocumentInput, _claudecluster_v1_DocumentInput, _claudecluster_v1_DocumentMessage, _claudecluster_v1_DocumentMessage>
   ChangeSchedule: MethodDefinition<_claudecluster_v1_DocumentInput, _claudecluster_v1_DocumentInput, _claudecluster_v1_DocumentMessage, _claudecluster_v1_DocumentMessage>

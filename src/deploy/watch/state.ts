@@ -1,0 +1,116 @@
+/** The watch in a definition, and how deployments begin and end it. Pure. */
+import { z } from 'zod';
+import { keys } from '../../base/store-keys.ts';
+import { ClusterError } from '../../errors.ts';
+import type { Op } from '../../ports/store.ts';
+import type { Tally } from '../../ports/traffic.ts';
+import type { QuarantineEntry } from '../../rollout/journal/quarantine.ts';
+import { releaseFailureKinds } from '../../rollout/record.ts';
+import { addTallies } from '../../services/errors.ts';
+import type { DeploymentRecord } from '../record.ts';
+
+const watchSchema = z.looseObject({
+  /** The watched deployment, and the buildHashes of its release and of the one before it. */
+  updateId: z.string(),
+  release: z.string(),
+  previous: z.string(),
+  /** The period that is judged, ISO 8601. After the rollback, it is that of the previous release. */
+  since: z.string(),
+  until: z.string(),
+  /** The previous release's last hour on all hosts. Absent if only crash loops count. */
+  before: z.object({ requests: z.number(), failures: z.number() }).exactOptional(),
+  /** The automatic rollback, and why it began. `nodeId` is null if all hosts together showed that. */
+  rollback: z
+    .object({
+      id: z.string(),
+      cause: z.enum(['errors', 'crash-loop']),
+      nodeId: z.string().nullable(),
+      /** The previous release did not pass its trial. */
+      failed: z.literal(true).exactOptional(),
+    })
+    .exactOptional(),
+  /** The watch has ended with this note for the operator. */
+  note: z.string().exactOptional(),
+});
+export type Watch = z.infer<typeof watchSchema>;
+
+/** The part of a definition that matters here. */
+interface Watched {
+  current: string | null;
+  watch?: Watch;
+}
+
+/** A watch that this build cannot read must not make the service unreadable. */
+export const storedWatchSchema = watchSchema.optional().catch(undefined);
+
+/** How long the previous release is observed after an automatic rollback, ms. */
+const afterRollbackMs = 5 * 60_000;
+
+const periodFrom = (since: string, ms: number): Pick<Watch, 'since' | 'until'> => ({
+  since,
+  until: new Date(Date.parse(since) + ms).toISOString(),
+});
+
+/** Returns the time until which the committed release may still be rolled back, ISO 8601. */
+export const watchedUntil = ({ watch }: Watched): string | undefined =>
+  watch?.rollback === undefined && watch?.note === undefined ? watch?.until : undefined;
+
+/**
+ * Returns the watch and the block that are stored as an automatic rollback begins, or null for any other deployment.
+ * Throws ClusterError 'update-running' if the watch has ended since the verdict, so that it rolls back at most once.
+ */
+export function beginRollback(
+  definition: Watched | null,
+  { id, service, startedAt, deployment: { automatic } }: DeploymentRecord,
+): { watch: Watch; block: Op } | null {
+  if (automatic === undefined) return null;
+  const { updateId, why, cause, nodeId } = automatic;
+  if (definition?.watch?.updateId !== updateId || watchedUntil(definition) === undefined)
+    throw new ClusterError('update-running', `${updateId} is no longer watched`);
+  const { watch } = definition;
+  const buildHash = watch.release;
+  const entry: QuarantineEntry = {
+    buildHash,
+    why: `failed after ${updateId}: ${why}`,
+    at: startedAt,
+    by: id,
+    evidence: null,
+  };
+  return {
+    watch: { ...watch, rollback: { id, cause, nodeId } },
+    block: { put: keys.journalOf(service).quarantined(buildHash), value: JSON.stringify(entry) },
+  };
+}
+
+/** Returns the watch after a deployment that has ended. `before` is the definition during that deployment. */
+export function watchAfter({ watch, current }: Watched, record: DeploymentRecord): Watch | undefined {
+  const { action, automatic, ignoreErrors, jobs = {}, settings } = record.deployment;
+  if (record.kind === 'straggler' || action === 'restart' || action === 'start') return watch;
+  if (automatic !== undefined) return afterRollback(watch, record);
+  if (record.outcome !== 'committed') {
+    // The watch continues only if every host has the watched release again, and no migration has run.
+    const keptSome = record.tasks.some(({ direction, phase }) => (direction === 'forward') === (phase === 'committed'));
+    return keptSome || Object.keys(jobs).length > 0 ? undefined : watch;
+  }
+  // After new secrets, a failure may not be the fault of the release.
+  if (action !== 'deploy' || ignoreErrors) return undefined;
+  const release = record.target.buildHash;
+  if (release === current) return watch;
+  if (current === null || settings?.watchMs === undefined) return undefined;
+  const hours = record.tasks.flatMap(({ requests }): Tally[] => (requests === undefined ? [] : [requests.before]));
+  return {
+    updateId: record.id,
+    release,
+    previous: current,
+    ...periodFrom(record.endedAt, settings.watchMs),
+    ...(hours.length > 0 && { before: hours.reduce(addTallies) }),
+  };
+}
+
+function afterRollback(watch: Watch | undefined, record: DeploymentRecord): Watch | undefined {
+  if (watch?.rollback === undefined) return undefined;
+  const failures = [record.failure, ...record.tasks.map(({ failure }) => failure)];
+  const failed = failures.some((failure) => failure !== null && releaseFailureKinds.includes(failure.kind));
+  const rollback = { ...watch.rollback, ...(failed && { failed }) };
+  return { ...watch, ...periodFrom(record.endedAt, afterRollbackMs), rollback };
+}

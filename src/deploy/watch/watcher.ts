@@ -1,0 +1,188 @@
+/**
+ * Watches a release after its deployment, and rolls it back once if it fails. The definition has the whole state
+ * (state.ts), so the next leader continues. verdict.ts judges the requests.
+ */
+import pMap from 'p-map';
+import { keys } from '../../base/store-keys.ts';
+import type { NotificationType } from '../../cluster/notifications/notification.ts';
+import { asClusterError } from '../../errors.ts';
+import type { Deployment } from '../../ports/deployment.ts';
+import type { NodeInfo } from '../../ports/membership.ts';
+import { crashCounting } from '../../ports/services.ts';
+import type { Op } from '../../ports/store.ts';
+import type { Tally } from '../../ports/traffic.ts';
+import { describeErrors, errorLimitsOf } from '../../services/errors.ts';
+import { matchesPlacement } from '../../services/spec.ts';
+import { manageable, scopeOf } from '../adopted.ts';
+import { amendDefinition } from '../amend-definition.ts';
+import { type Definition, findRelease } from '../definition.ts';
+import type { GatherDeps } from '../gather.ts';
+import { concurrency, isOnline, reportTimeoutMs, summaryOf } from '../hosts.ts';
+import type { Snapshot } from '../reconcile.ts';
+import type { DeployRequest } from '../service-api.ts';
+import type { Watch } from './state.ts';
+import { type HostRequests, judgeRequests } from './verdict.ts';
+
+/** The least time between two checks, and the time for each host that a check asks, ms. */
+const rest = { leastMs: 1_500, perHostMs: 20 };
+/** The last check may come this long after the end of the watch, ms. */
+const lateMs = 10_000;
+const hourMs = 3_600_000;
+
+export interface Watcher {
+  /** Reads nothing, so that an idle service costs no request (P12). */
+  isDue(definition: Definition | null): boolean;
+  check(definition: Definition | null, snapshot: Snapshot): Promise<void>;
+}
+
+export type Automatic = NonNullable<Deployment['automatic']>;
+type Verdict = Omit<Automatic, 'updateId'>;
+
+/** How a watch ends, if there is something to say. */
+interface Ending {
+  type: NotificationType;
+  text: string;
+  ops?: Op[];
+}
+
+const versionOf = (definition: Definition, hash: string): string =>
+  findRelease(definition, hash)?.version.version ?? hash.slice(0, 12);
+
+/** Only the placement makes a node a host, so no other node can cause a rollback (P9). */
+function hostsRunning(definition: Definition, release: string, members: NodeInfo[]): NodeInfo[] {
+  return manageable(scopeOf(definition), members).filter((node) => {
+    const summary = summaryOf(node, definition.name);
+    return (
+      isOnline(node) && matchesPlacement(definition.hosts, node) && summary?.release === release && !summary.onTrial
+    );
+  });
+}
+
+function findCrashLoop(service: string, hosts: NodeInfo[]): Verdict | null {
+  for (const node of hosts) {
+    const { restarts = 0, lastCrash, state } = summaryOf(node, service) ?? {};
+    const why = `it crashed ${restarts} times on ${node.nodeId} (last: ${lastCrash})`;
+    if (restarts >= crashCounting.loop && state !== 'stopped') return { cause: 'crash-loop', nodeId: node.nodeId, why };
+  }
+  return null;
+}
+
+/** @param start begins a deployment like `Deployer.start` */
+export function createWatcher(
+  deps: GatherDeps,
+  service: string,
+  start: (request: DeployRequest, automatic: Automatic) => Promise<unknown>,
+): Watcher {
+  const { clock } = deps;
+  const journal = deps.journalOf(service);
+  let nextMs = Number.NEGATIVE_INFINITY;
+  /** The previous release's last hour by nodeId, from the record of the watched deployment. */
+  let hours = { updateId: '', byHost: new Map<string, Tally | undefined>() };
+
+  const findErrors = async (definition: Definition, watch: Watch, hosts: NodeInfo[], forMs: number) => {
+    const { updateId, before, rollback } = watch;
+    const limits = errorLimitsOf(findRelease(definition, watch.release)?.settings ?? {});
+    if (limits === null || before === undefined) return null;
+    if (hours.updateId !== updateId) {
+      const { tasks = [] } = (await journal.get(updateId)) ?? {};
+      hours = { updateId, byHost: new Map(tasks.map(({ nodeId, requests }) => [nodeId, requests?.before])) };
+    }
+    const request = { release: rollback ? watch.previous : watch.release, forMs: Math.min(Math.max(forMs, 0), hourMs) };
+    const ask = ({ nodeId, address }: NodeInfo): Promise<HostRequests[]> =>
+      deps
+        .agents({ nodeId, address })
+        .call(service, 'requests', request, { timeoutMs: reportTimeoutMs })
+        .then(
+          ({ seen, lastMinute }) => [{ nodeId, since: seen, lastMinute, before: hours.byHost.get(nodeId) }],
+          // The other hosts decide without a silent one.
+          () => [],
+        );
+    const found = judgeRequests(limits, (await pMap(hosts, ask, { concurrency })).flat(), before);
+    if (found === null) return null;
+    const { nodeId, period } = found;
+    const where = `${nodeId === null ? '' : ` on ${nodeId}`}${period === 'lastMinute' ? ' in the last minute' : ''}`;
+    const why = describeErrors(found, rollback ? 'before' : versionOf(definition, watch.previous)) + where;
+    return { cause: 'errors', nodeId, why } satisfies Verdict;
+  };
+
+  /** Returns null if the rollback has begun. */
+  const rollBack = async (definition: Definition, watch: Watch, verdict: Verdict): Promise<Ending | null> => {
+    const notRolledBack = (reason: string): Ending => ({
+      type: 'deployment.watch-failed',
+      text: `${service} ${versionOf(definition, watch.release)} failed after its deployment: ${verdict.why}. It was not rolled back, because ${reason}. Check: claudecluster rollback ${service} --dry-run`,
+    });
+    if (findRelease(definition, watch.release)?.settings.jobs?.includes('afterCommand'))
+      return notRolledBack('it has an afterCommand');
+    const by = 'the leader, automatically';
+    const request = { service, action: 'rollback', release: watch.previous, by, isOperator: true } as const;
+    try {
+      await start(request, { updateId: watch.updateId, ...verdict });
+      return null;
+    } catch (thrown) {
+      const { code, detail } = asClusterError(thrown);
+      if (code !== 'refused') throw thrown;
+      // The text of a refusal may quote the application, so only its code goes into a notification.
+      return notRolledBack(`the rollback was refused (${detail.seen?.split(':')[0]})`);
+    }
+  };
+
+  /** Lifts the blocks that the rollback has caused. */
+  const unblock = async (definition: Definition, watch: Watch, why: string): Promise<Ending> => {
+    const blocked = (await journal.quarantined()).filter(({ by }) => by === watch.rollback?.id);
+    const [version, previous] = [watch.release, watch.previous].map((hash) => versionOf(definition, hash));
+    return {
+      type: 'deployment.unblocked',
+      text: `${service} ${previous} failed in the same way as ${version}: ${why}. A dependency is probably down, so ${version} is not blocked`,
+      ops: blocked.map(({ buildHash }) => ({ remove: keys.journalOf(service).quarantined(buildHash) })),
+    };
+  };
+
+  /** Returns null if the watch continues. */
+  const judge = async (definition: Definition, watch: Watch, members: NodeInfo[], forMs: number) => {
+    const { rollback } = watch;
+    if (rollback?.cause === 'crash-loop' && rollback.failed) return unblock(definition, watch, 'it failed its trial');
+    const release = rollback ? watch.previous : watch.release;
+    // A host can lift only the block that its own reports caused (P9).
+    const hosts = hostsRunning(definition, release, members).filter(
+      ({ nodeId }) => nodeId === (rollback?.nodeId ?? nodeId),
+    );
+    nextMs = clock.nowMs() + Math.max(rest.leastMs, hosts.length * rest.perHostMs);
+    const verdict =
+      (rollback?.cause === 'errors' ? null : findCrashLoop(service, hosts)) ??
+      (rollback?.cause === 'crash-loop' ? null : await findErrors(definition, watch, hosts, forMs));
+    if (verdict === null) return null;
+    return rollback ? unblock(definition, watch, verdict.why) : rollBack(definition, watch, verdict);
+  };
+
+  const end = (watch: Watch, epoch: number, ending: Ending | null): Promise<void> =>
+    amendDefinition(deps, service, epoch, (now) => {
+      const { watch: stored, ...definition } = now;
+      if (stored?.since !== watch.since || stored.rollback?.id !== watch.rollback?.id || stored.note) return null;
+      if (ending === null) return { definition };
+      const { type, text, ops = [] } = ending;
+      const { updateId, release: buildHash } = watch;
+      const data = { service, updateId, version: versionOf(now, buildHash), buildHash };
+      const notification = { type, subject: updateId, text, data };
+      return { definition: { ...definition, watch: { ...watch, note: text } }, notification, ops };
+    });
+
+  return {
+    isDue: (definition) =>
+      definition?.watch !== undefined &&
+      definition.watch.note === undefined &&
+      (definition.running === null || definition.last?.kind === 'straggler') &&
+      clock.nowMs() >= nextMs,
+
+    async check(definition, { members, epoch }) {
+      const watch = definition?.watch;
+      if (definition === null || watch === undefined) return;
+      const forMs = Date.parse(clock.wallIso()) - Date.parse(watch.since);
+      // A clock that is set back must not prolong the watch without end.
+      const leftMs = Date.parse(watch.until) - Date.parse(watch.since) - Math.abs(forMs);
+      // After a recovery, the definition may have followed the hosts to another release.
+      const isValid = leftMs > -lateMs && (watch.rollback !== undefined || definition.current === watch.release);
+      const ending = isValid ? await judge(definition, watch, members, forMs) : null;
+      if (ending !== null || !isValid || leftMs <= 0) await end(watch, epoch, ending);
+    },
+  };
+}
