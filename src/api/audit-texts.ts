@@ -14,6 +14,7 @@ import {
 import { notificationRequestSchema } from '../cluster/notifications/request.ts';
 import { finishedBuildSchema } from '../deploy/builds/api.ts';
 import { describeDomainsChange, domainsChangeSchema } from '../deploy/domains/certificates/api.ts';
+import { maintenanceRequestSchema } from '../deploy/domains/maintenance-api.ts';
 import { scheduleRequestSchema } from '../deploy/schedules/api.ts';
 import { deployRequestSchema } from '../deploy/service-api.ts';
 import { redactCommand } from '../host/audit/secrets.ts';
@@ -167,6 +168,17 @@ export function scheduleChange({ json }: DocumentMessage): AuditText {
   return {
     what: `service ${service}: ${action} the job ${schedule}${id === undefined ? '' : ` as ${id}`}, by ${by || 'unknown'}`,
     stopsOrRollsBack: action === 'pause',
+  };
+}
+
+export function maintenanceChange({ json }: DocumentMessage): AuditText {
+  const parsed = parseAs(json, maintenanceRequestSchema);
+  if ('problem' in parsed) return { what: 'invalid maintenance request' };
+  const { service, on, by } = parsed.value;
+  // A full disk must neither keep the page from appearing, nor keep the service behind it.
+  return {
+    what: `service ${service}: maintenance ${on ? 'on' : 'off'}, by ${by || 'unknown'}`,
+    stopsOrRollsBack: true,
   };
 }
 

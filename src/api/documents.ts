@@ -11,6 +11,7 @@ import { type ClusterNotification, notificationSchema } from '../cluster/notific
 import type { UpdateEvent, UpdateRecord } from '../cluster/update/record.ts';
 import type { UpdatePlan } from '../cluster/update/request.ts';
 import type { DomainsView } from '../deploy/domains/certificates/api.ts';
+import { type MaintenanceResult, maintenanceResultSchema } from '../deploy/domains/maintenance-api.ts';
 import {
   type DeployPlan,
   type Recipient,
@@ -211,6 +212,7 @@ export const readServiceViews = reader<ServiceView[]>(z.array(serviceView), 'a l
 export const readServiceDetail = reader<ServiceDetail>(serviceDetail, 'a service');
 export const readTrafficViews = reader<TrafficView[]>(z.array(trafficView), 'the figures of services');
 export const readScheduleView = reader<ScheduleView>(scheduleView, 'a schedule');
+export const readMaintenance = reader<MaintenanceResult>(maintenanceResultSchema.loose(), 'the state of a maintenance');
 export const readScheduleViews = reader<ScheduleView[]>(z.array(scheduleView), 'a list of schedules');
 export const readDomains = reader<DomainsView>(
   z.looseObject({

@@ -78,7 +78,7 @@ describe('a page session', () => {
       ...['Transfer', 'TransferService', 'ReadServiceLog', 'RunBuild', 'StartUpdate', 'SetQuarantine', 'OpenSession'],
       ...['CheckCertificate', 'Tunnel', 'AdmitBuild', 'FinishBuild'],
       ...['PlanDeployment', 'StartDeployment', 'GetStaging', 'ListSecrets'],
-      ...['ListLabels', 'ListSchedules', 'ChangeSchedule', 'ListTargets', 'SurveyHosts'],
+      ...['ListLabels', 'ListSchedules', 'ChangeSchedule', 'ChangeMaintenance', 'ListTargets', 'SurveyHosts'],
       // These methods are for monitoring tools, not for the page.
       ...['Check', 'Watch', 'List', 'ServerReflectionInfo', 'ServerReflectionInfo'],
     ]);
@@ -240,6 +240,7 @@ describe('authorise', () => {
         'ListDomains',
         'ChangeDomains',
         'ChangeSchedule',
+        'ChangeMaintenance',
         'ListEndpoints',
         'ListTargets',
         'SurveyHosts',

@@ -1,6 +1,7 @@
 import { checkServiceName } from '../base/service-names.ts';
 import { finishedBuildSchema } from '../deploy/builds/api.ts';
 import { domainsChangeSchema } from '../deploy/domains/certificates/api.ts';
+import { maintenanceRequestSchema } from '../deploy/domains/maintenance-api.ts';
 import { scheduleRequestSchema } from '../deploy/schedules/api.ts';
 import type { ServiceControl } from '../deploy/service-api.ts';
 import * as describe from './audit-texts.ts';
@@ -228,5 +229,19 @@ export const serviceMethods = {
       return services.changeSchedule({ ...request, by: requests.recordedBy(caller, request.by) });
     },
     reply: documents.readScheduleView,
+  },
+  ChangeMaintenance: {
+    port: 'services.changeMaintenance',
+    roles: serviceDeployers,
+    audit: describe.maintenanceChange,
+    timeoutMs: preflightMs,
+    needsServices: true,
+    send: asJson,
+    serve({ json }, { services, caller }) {
+      const request = parseRequest(json, maintenanceRequestSchema, 'maintenance');
+      needService(caller, request.service);
+      return services.changeMaintenance({ ...request, by: requests.recordedBy(caller, request.by) });
+    },
+    reply: documents.readMaintenance,
   },
 } satisfies Partial<Table<Proto['cluster'], ServicePorts, { services: ServiceControl }>>;

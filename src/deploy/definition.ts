@@ -23,8 +23,9 @@ import { type LocalRollback, withRollbacks } from './local-rollbacks.ts';
 import { type Pace, paceAfter, paceSchema } from './pace.ts';
 import { hasWeb, partsOf } from './processes.ts';
 import type { DeploymentRecord } from './record.ts';
-import type { DeploymentSummary } from './service-api.ts';
+import type { DeploymentSummary, ServiceView } from './service-api.ts';
 import { defaultTiming, isDone } from './task-rules.ts';
+import { storedWatchSchema, type Watch, watchAfter } from './watch/state.ts';
 
 export interface KnownRelease {
   version: VersionInfo;
@@ -83,6 +84,9 @@ export interface Definition {
   localRollbacks?: LocalRollback[];
   /** For the estimate of the next deployment. */
   pace?: Pace;
+  watch?: Watch;
+  /** Only with a domain. */
+  maintenance?: NonNullable<ServiceView['maintenance']>;
 }
 
 /** The target of a deployment that needs no release. */
@@ -138,6 +142,8 @@ const schema = z.looseObject({
     .optional(),
   localRollbacks: z.array(z.looseObject({ nodeId: z.string(), id: z.string() })).optional(),
   pace: paceSchema.optional().catch(undefined),
+  watch: storedWatchSchema,
+  maintenance: z.looseObject({ message: z.string() }).optional(),
 }) as unknown as z.ZodType<Definition>;
 
 /** Returns an empty definition. One that replaces a tombstone still knows the releases on offline hosts. */
@@ -208,6 +214,7 @@ export function releasesWith({ releases, current, previous }: Definition, releas
 export const summariseDeployment = (record: DeploymentRecord): DeploymentSummary => ({
   ...summarise(record),
   action: record.deployment.action,
+  ...(record.deployment.automatic && { automatic: record.deployment.automatic }),
 });
 
 export function definitionAtBegin(stored: Definition | null, record: DeploymentRecord): Definition {
@@ -236,6 +243,12 @@ export function definitionAtBegin(stored: Definition | null, record: DeploymentR
 }
 
 export function definitionAtEnd(before: Definition, record: DeploymentRecord): Definition {
+  const { watch: _, maintenance, ...next } = afterOutcome(before, record);
+  const watch = watchAfter(before, record);
+  return { ...next, ...(watch && { watch }), ...(maintenance && next.domains && { maintenance }) };
+}
+
+function afterOutcome(before: Definition, record: DeploymentRecord): Definition {
   const next: Definition = { ...afterJobs(before, record), running: null, last: summariseDeployment(record) };
   next.installedOn = installedAfter(before, record);
   const pace = paceAfter(before.pace, record);

@@ -31,6 +31,7 @@ import { withKnownRoles } from './stored-form.ts';
 import { besideHosts, withVersions } from './task-rules.ts';
 import { createUnblocker } from './unblock.ts';
 import { noteDeploymentWait } from './waits.ts';
+import { type Automatic, createWatcher } from './watch/watcher.ts';
 
 export interface Deployer {
   /** Writes the record of a user's deployment. Throws 'refused', 'update-running' or 'stale-epoch'. */
@@ -62,7 +63,7 @@ function runsConcurrently(record: DeploymentRecord, step: DeploymentStep): boole
 }
 const { finish } = createChanges(deploymentChangeRules);
 
-type Work = 'drive' | 'reconcile' | 'last-resort' | 'unblock' | 'repair' | 'assign' | 'leftovers';
+type Work = 'drive' | 'reconcile' | 'last-resort' | 'unblock' | 'repair' | 'assign' | 'leftovers' | 'watch';
 
 /** @param onChange called when a deployment has begun or ended */
 export function createDeployer(deps: GatherDeps, service: string, onChange: () => void): Deployer {
@@ -116,7 +117,7 @@ export function createDeployer(deps: GatherDeps, service: string, onChange: () =
     }
   };
 
-  const begin = async (input: DeployInput, epoch: number): Promise<DeploymentRecord> => {
+  const begin = async (input: DeployInput, epoch: number, automatic?: Automatic): Promise<DeploymentRecord> => {
     const plan = preflight(input);
     const [first] = plan.refusals;
     if (first?.code === 'update-running') {
@@ -131,9 +132,10 @@ export function createDeployer(deps: GatherDeps, service: string, onChange: () =
     // The milliseconds keep the ids of one second in order.
     const suffix = startedAt.slice(20, 23) + clock.randomId(2);
     const record = newDeployment(input, plan, { startedAt, suffix, epoch });
+    if (automatic !== undefined) record.deployment.automatic = automatic;
     const hosts = record.tasks.filter(({ phase }) => phase !== 'skipped').map(({ nodeId }) => nodeId);
     const what = plan.action === 'remove' ? service : `${service} ${plan.target.version}`;
-    const text = `${plan.action === 'secrets' ? `change the secrets of ${service}` : `${plan.action} ${what}`}: ${hosts.join(', ') || 'no host changes'}`;
+    const text = `${plan.action === 'secrets' ? `change the secrets of ${service}` : `${plan.action} ${what}`}: ${hosts.join(', ') || 'no host changes'}${automatic ? `, because ${automatic.why}` : ''}`;
     const writes = plan.action === 'secrets' && input.secrets !== null ? [secretsOp(service, input.secrets)] : [];
     const created = await journal.create(record, text, { liftsQuarantine: input.blocked !== null, writes });
     logger.info({ updateId: created.id, epoch, by: created.startedBy }, text);
@@ -173,22 +175,25 @@ export function createDeployer(deps: GatherDeps, service: string, onChange: () =
   };
 
   const isIdle = (): boolean => background.size === 0 && beginnings.size() === 0;
-  /** A repair may take minutes, and an assignment may wait for a silent host. Neither must delay a straggler. */
+  /** A repair may take minutes, and the others may wait for a silent host. None must delay a straggler. */
   const mayReconcile = (): boolean =>
     beginnings.size() === 0 &&
-    [...background].every((kind) => kind === 'repair' || kind === 'assign' || kind === 'leftovers');
+    [...background].every((kind) => ['repair', 'assign', 'leftovers', 'watch'].includes(kind));
+
+  const start = (request: DeployRequest, automatic?: Automatic): Promise<DeploymentRecord> => {
+    requests += 1;
+    return beginnings.run(async () => {
+      const { epoch, leader } = await raft.leadership();
+      if (leader !== deps.selfNodeId)
+        // Only the leader of the latest epoch may act (P6).
+        throw new ClusterError('no-leader', 'the leader has just changed', { next: 'try again in a few seconds' });
+      return begin(await gather(deps, request, null), epoch, automatic);
+    });
+  };
+  const watcher = createWatcher(deps, service, start);
 
   return {
-    start(request) {
-      requests += 1;
-      return beginnings.run(async () => {
-        const { epoch, leader } = await raft.leadership();
-        if (leader !== deps.selfNodeId)
-          // Only the leader of the latest epoch may act (P6).
-          throw new ClusterError('no-leader', 'the leader has just changed', { next: 'try again in a few seconds' });
-        return begin(await gather(deps, request, null), epoch);
-      });
-    },
+    start,
     tend(definition, snapshot, signal) {
       if (definition?.running != null) void spawn('drive', () => run(snapshot.epoch, signal));
       else if (mayReconcile() && reconciler.isDue(definition, snapshot))
@@ -202,6 +207,7 @@ export function createDeployer(deps: GatherDeps, service: string, onChange: () =
       const beside = beginnings.size() === 0 ? leftovers.due(definition, snapshot.members) : [];
       if (beside.length > 0)
         void spawn('leftovers', () => leftovers.apply(definition, beside, snapshot.epoch).then(() => false));
+      if (watcher.isDue(definition)) void spawn('watch', () => watcher.check(definition, snapshot).then(() => false));
       const damaged = repairer.due(definition, snapshot.members);
       if (damaged.length > 0) void spawn('repair', () => repairer.apply(damaged, snapshot.members).then(() => false));
     },

@@ -24,6 +24,8 @@
  * A service with a domain starts `web` beside the old process: overlap.ts extends step 3, report-cache.ts step 8, and
  * plan-overlap.ts steps 10 and 12. Between deployments, leftover-processes.ts stops what still runs beside.
  *
+ * After the end, watch/watcher.ts may still roll the service back.
+ *
  * Some deployments also use plan-job.ts and change-job.ts (jobs), plan-processes.ts and assignments/, secrets/, and
  * adopted.ts. Between deployments, reconcile.ts, repair.ts, unblock.ts and last-resort.ts tend the hosts. Clients get
  * views.ts, route.ts and staging.ts through service-api.ts. The same loop runs schedules/scheduler.ts and
@@ -57,6 +59,7 @@ import {
 import { createDeployer, type Deployer } from './deployer.ts';
 import { servesHttps } from './domains/addresses.ts';
 import { createCertificates, type LeaderCertificates } from './domains/certificates/certificates.ts';
+import { changeMaintenance } from './domains/maintenance.ts';
 import { domainsOf } from './domains/rules.ts';
 import { createSites } from './domains/sites.ts';
 import { viewDomains, withCertificates } from './domains/views.ts';
@@ -312,6 +315,7 @@ function createServiceControl(
         }
         await certificates.change(change, (await deps.raft.leadership()).epoch).finally(wake);
       }),
+    changeMaintenance: (request) => asLeader(() => changeMaintenance(deps, request, existing)),
     labels: async () => Object.fromEntries(await deps.labels()),
     label: (nodeId, changes) => changeLabels(store, nodeId, changes).finally(wake),
   };

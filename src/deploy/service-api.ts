@@ -27,6 +27,7 @@ import { partNameSchema, progressSchema, secretNameSchema, serviceNameSchema } f
 import { isSealedSecret, maxSecrets } from '../services/secrets/format.ts';
 import type { AdmitRequest, FinishedBuild } from './builds/api.ts';
 import type { CertificateView, DomainsChange, DomainsView } from './domains/certificates/api.ts';
+import type { MaintenanceRequest, MaintenanceResult } from './domains/maintenance-api.ts';
 import type { ScheduleRequest } from './schedules/api.ts';
 
 const count = z.int().nonnegative();
@@ -263,7 +264,7 @@ export interface ServiceView {
   notes?: string[];
 }
 
-export interface DeploymentSummary extends UpdateSummary {
+export interface DeploymentSummary extends UpdateSummary, Pick<Deployment, 'automatic'> {
   action: Deployment['action'];
 }
 
@@ -293,7 +294,7 @@ export type StagingView = z.infer<typeof stagingViewSchema>;
 
 /**
  * All methods throw ClusterError. Only the leader serves `admitBuild`, `finishBuild`, `plan`, `start`, `staging`,
- * `recipients`, `changeSchedule` and `changeDomains`; other voters throw 'not-leader'.
+ * `recipients`, `changeSchedule`, `changeDomains` and `changeMaintenance`; other voters throw 'not-leader'.
  */
 export interface ServiceControl {
   list(): Promise<ServiceView[]>;
@@ -325,6 +326,8 @@ export interface ServiceControl {
   domains(): Promise<DomainsView>;
   /** 'renew' throws 'not-found' for a domain that the service does not have. */
   changeDomains(change: DomainsChange): Promise<void>;
+  /** Returns when the responding proxies have the change. Throws 'not-found', or 'refused' without a domain. */
+  changeMaintenance(request: MaintenanceRequest): Promise<MaintenanceResult>;
   /** Returns the labels by node. */
   labels(): Promise<Record<string, Labels>>;
   /** Changes the labels of a node, and returns all of them. null removes one. */

@@ -25,6 +25,7 @@ import { viewSchedules } from './schedules/views.ts';
 import type { InstanceView, ServiceDetail, ServiceReleaseRow, ServiceView } from './service-api.ts';
 import { answerAdvice, nameSome } from './task-rules.ts';
 import { reportedOutages } from './unblock.ts';
+import { watchedUntil } from './watch/state.ts';
 
 export async function listServices(deps: GatherDeps): Promise<ServiceView[]> {
   const definitions = (await deps.definitions()).filter(({ removedAt }) => removedAt === null);
@@ -85,7 +86,8 @@ export function viewOf(
   running: DeploymentRecord | null,
   assignments?: Map<string, Assignments>,
 ): ServiceView {
-  const { name, hosts, stopped, last } = definition;
+  const { name, hosts, stopped, last, maintenance } = definition;
+  const until = watchedUntil(definition);
   const current = findRelease(definition, definition.current);
   const included = new Set(manageable(scopeOf(definition), members));
   const singletons = singletonViews(definition, members, assignments?.get(name));
@@ -108,6 +110,8 @@ export function viewOf(
     urls: definition.domains === undefined ? [] : urlsOf(definition.domains, hostsOf(definition, members)),
     ...(current?.settings.packages && { packages: current.settings.packages }),
     stopped,
+    ...(maintenance && { maintenance }),
+    ...(until && { watchedUntil: until }),
     nodes: members
       .filter((node) => hasInstance(node, name) || isPlaced(node))
       .map((node) => instanceOf(definition, node)),
@@ -120,7 +124,7 @@ export function viewOf(
 /** Returns what is left to do between deployments. */
 function notesOf(definition: Definition, members: NodeInfo[]): string[] {
   const { name, current, hosts, unanswered, afterCommandDue, secrets, stopped } = definition;
-  const notes: string[] = [];
+  const notes = definition.watch?.note === undefined ? [] : [definition.watch.note];
   if (unanswered !== undefined) notes.push(`deployments wait for an answer: ${answerAdvice(name, unanswered.nodeId)}`);
   if (afterCommandDue === current)
     notes.push('the afterCommand has not succeeded; deploy the same release again to run it');

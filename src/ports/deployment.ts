@@ -65,8 +65,8 @@ export interface Deployment {
   ignoreErrors?: true;
   /** The percentage of clients that the release gets on every host, before any host switches. */
   canaryShare?: number;
-  /** For a 'rollback' that `watch` began: the deployment that it undoes, and why. */
-  automatic?: { updateId: string; why: string };
+  /** For a 'rollback' that `watch` began: the deployment that it undoes, and why. `nodeId` is null for all hosts together. */
+  automatic?: { updateId: string; why: string; cause: 'errors' | 'crash-loop'; nodeId: string | null };
   /** The local rollbacks that hosts reported at the start. */
   localRollbacks?: { nodeId: string; id: string }[];
 }
