@@ -131,6 +131,7 @@ export interface BesideProcess extends ServiceProcess {
   updateId: string;
   crashes: number;
   ending?: true;
+  share?: number;
   /** When it was first asked to start: CLOCK_MONOTONIC, ms. */
   askedAtMs: number;
 }
