@@ -11,6 +11,7 @@ import type { Features } from './features.ts';
 
 export const serviceNames = ['shop', 'blog', 'mail'];
 export const timing = { readyMs: 2_000, soakMs: 150, stopMs: 3_000 };
+export const watchMs = 25_000;
 
 export const upstreams: Upstream[] = ['web', 'web.1', 'web.2'];
 /** The last digit of each port selects the service. */
@@ -32,6 +33,8 @@ export interface Behaviour {
   slowReplicas: boolean;
   /** The process that has the flaw. */
   flawIn: string;
+  /** It passes its checks. A release is live once its deployment has been committed. */
+  failing?: { how: 'at once' | 'when live' | 'crashes when live'; share: number };
 }
 
 export interface ReleaseFiles extends ServiceRelease {
@@ -62,6 +65,24 @@ export function pickAccess(random: Random, service: string): Access {
   const domain = [`${service}.test`, ...(random.chance(0.15) ? [`www.${service}.test`] : [])];
   const way: Access = random.chance(0.75) ? { port: null } : random.pick([{}, { port: null, overlap: false }]);
   return { v: 2, domain, ...way, ...(random.chance(0.25) && { atOnceGiven: true }) };
+}
+
+/** The fields of a manifest that decide how failed requests count. */
+type Verdicts = Partial<Pick<ServiceSpec, 'v' | 'soakMs' | 'errors' | 'watchMs'>>;
+
+export function pickVerdicts(random: Random, { domain }: Access): Verdicts {
+  return {
+    soakMs: random.pick([600, 1_500, 4_000]),
+    ...(domain !== undefined && random.chance(0.07) && { errors: false }),
+    ...(random.chance(0.35) && { v: 2, watchMs }),
+  };
+}
+
+export function pickFailing(random: Random, spec: ServiceSpec): Pick<Behaviour, 'failing'> {
+  if (random.chance(0.4)) return {};
+  const isLate = spec.watchMs !== undefined && random.chance(0.8);
+  const how = isLate ? random.pick(['when live', 'when live', 'crashes when live'] as const) : 'at once';
+  return { failing: { how, share: random.pick([0.6, 1]) } };
 }
 
 const inTier: Placement = { names: [], roles: [], labels: [{ tier: 'jobs' }] };
@@ -117,7 +138,8 @@ const known = new Map<string, ReleaseFiles>();
 export function releaseFiles(
   fields: Pick<ServiceSpec, 'name' | 'version' | 'hosts' | 'atOnce' | 'soakMs' | 'drainMs' | 'settleMs' | JobKind> &
     Parts &
-    Access,
+    Access &
+    Verdicts,
 ): ReleaseFiles {
   const key = JSON.stringify(fields);
   const found = known.get(key);

@@ -125,6 +125,7 @@ export class SimClusterChecker implements ClusterChecker {
     this.world.jobs.begins(record);
     this.world.secrets.begins(record);
     this.world.overlap.begins(record);
+    this.world.errors.begins(record);
   }
 
   private block(service: string, release: string): void {
@@ -146,6 +147,7 @@ export class SimClusterChecker implements ClusterChecker {
     world.jobs.ends(record);
     world.secrets.ends(record);
     world.overlap.ends(record);
+    world.errors.ends(record);
     world.count(`${kind === 'straggler' ? kind : deployment?.action} ${outcome}`);
     if (tasks.some(({ failure }) => failure?.excused)) world.count('excused');
     for (const { nodeId, phase, to, direction } of new Map(tasks.map((task) => [task.nodeId, task])).values()) {
@@ -172,7 +174,7 @@ export class SimClusterChecker implements ClusterChecker {
     const isGood = [
       target.buildHash,
       ...tasks.filter(({ direction }) => direction === 'forward').map(({ to }) => to),
-    ].every((hash) => !world.releases.get(hash)?.flaw);
+    ].every((hash) => !world.releases.get(hash)?.flaw && !world.errors.mayFail(hash));
     const hasCause =
       isWrongPassword(this.requestOf(id)?.password ?? world.secrets.committed(service)) ||
       world.jobs.runs.some(

@@ -44,6 +44,7 @@ export class SimInstanceChecker implements InstanceChecker {
     const { world, base } = this.instance;
     this.request = request;
     world.overlap.requested(this.instance, request);
+    world.errors.requested(this.instance, request);
     // A change of the processes on trial renews the deadline of the commit.
     if (request.verb === 'assign') this.limits.sinceMs = this.nowMs;
     this.requested = { atMs: this.nowMs, knewOfDamage: world.copies !== 'intact' && readDamage(base).length > 0 };
@@ -197,6 +198,7 @@ export class SimInstanceChecker implements InstanceChecker {
     if (app?.release.hash !== (assignedProcesses(this.instance, release).web ? release : undefined))
       this.violate('P4', 'commits a release that is not running');
     world.overlap.commits(this.instance, trial);
+    world.errors.commits(this.instance, trial);
     world.processes.commits(this.instance, trial, world.secrets.passwordOf(secrets));
     if (app !== null && this.nowMs > this.checks.provedUntilMs) this.violate('P4', 'commits without a whole soak');
     if (app !== null && !this.hasSecrets(secrets)) this.violate('P4', 'commits secrets that are not in use');

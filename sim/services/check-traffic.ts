@@ -1,5 +1,6 @@
 /** Sends requests to the domains of services, and checks which processes get them and that none fails. */
 import { emptyRelease } from '../../src/services/base-directory.ts';
+import type { Upstream } from '../../src/services/guard/ports.ts';
 import { matchesPlacement } from '../../src/services/spec.ts';
 import { createRandom, type Random } from '../world/random.ts';
 import { assignedProcesses } from './check-processes.ts';
@@ -28,7 +29,11 @@ export class SimTrafficChecker implements TrafficChecker {
 
   start(): void {
     const { world, random } = this;
-    for (const host of world.hosts) for (const instance of host.instances) this.send(instance);
+    for (const host of world.hosts)
+      for (const instance of host.instances) {
+        this.send(instance);
+        if (world.features.errors) world.errors.tick(instance);
+      }
     world.overlap.tick();
     const isBusy = world.checker.running.size > 0 && world.sched.now() < 20_000;
     world.after(isBusy ? random.int(20, 200) : 500, () => this.start());
@@ -49,6 +54,16 @@ export class SimTrafficChecker implements TrafficChecker {
     if (app !== undefined && proxy.route?.isChecked && !this.healthy.has(app))
       this.world.violate('only healthy', `${name} routes to ${app.unit} as checked, but it has passed no check`);
     this.send(instance);
+    if (app !== undefined && instance.checker.trial !== null) this.world.reach('gets requests', instance);
+  }
+
+  shared(instance: Instance, upstream: Upstream): void {
+    const { world } = this;
+    const app = instance.web.apps.get(upstream);
+    world.count('share given');
+    if (app !== undefined && !this.healthy.has(app))
+      world.violate('share', `${instance.name} gives a share to ${upstream}, which has passed no check`);
+    world.reach('gets requests', instance);
   }
 
   findUnsettled(service: string): string {
@@ -60,6 +75,7 @@ export class SimTrafficChecker implements TrafficChecker {
       const { name, proxy, web, checker, host, app } = instance;
       const beside = [...web.apps.values()].find((one) => one !== app);
       if (beside !== undefined) return `${name} still runs ${beside.release.spec.version} beside`;
+      if (proxy.route?.share !== undefined) return `${name} still has a share`;
       const has = proxy.site?.domains ?? [];
       const isPlaced = definition !== null && matchesPlacement(definition.hosts, host.asMember());
       // A host of the service that has never got a release may have the site already.

@@ -19,7 +19,9 @@ export function findUnsettled(world: World): string {
     }
     if (host.daemon?.node.heldBy() !== null) return `${host.id} is still held`;
   }
-  const checkers = world.features.schedules ? [world.rotation, world.schedules] : [world.rotation, world.traffic];
+  const checkers = world.features.schedules
+    ? [world.rotation, world.schedules]
+    : [world.rotation, world.traffic, world.errors];
   return world.services.flatMap((service) => checkers.map((one) => one.findUnsettled(service))).find(Boolean) ?? '';
 }
 

@@ -115,6 +115,10 @@ function jumpClocks({ world, host }: Instance): () => void {
   return () => move(-ms);
 }
 
+function reloadProxy({ instances }: Host, lingersMs: number): void {
+  for (const { load } of instances) load.reload(lingersMs);
+}
+
 const faults: Record<string, Fault> = {
   'leader killed': ({ world }) => stopDaemon(world.leader?.host),
   'leader frozen': ({ world }, ms) => void world.leader?.freeze(ms),
@@ -153,7 +157,7 @@ const faults: Record<string, Fault> = {
   'own update': ({ host }) => void updateDaemon(host),
 };
 
-/** Only the seeds with processes or schedules have these. */
+/** Only the seeds with some features have these. */
 const furtherFaults: Record<string, Fault> = {
   'host off': ({ host }, ms) => void host.reboot('power cut', ms),
   'no quorum': ({ world }) => isolate(world, 'store'),
@@ -162,6 +166,16 @@ const furtherFaults: Record<string, Fault> = {
   'clock jump': jumpClocks,
   'labels changed': ({ host }) => void changeTier(host),
   'replica killed': ({ world, replicas }) => void replicas.crash(world.random.pick(['worker.1', 'beat.1'])),
+  'proxy reloaded': ({ host }, ms) => void reloadProxy(host, ms),
+  'proxy restarted': ({ host }) => void reloadProxy(host, 0),
+  'watcher restarted': (instance) => void instance.restartWatcher(),
+  'dependency down': ({ world, service }) => world.errors.dependencyDown(service),
+  'no daemons': ({ world }) => {
+    const starts = world.hosts.map(stopDaemon);
+    return () => {
+      for (const start of starts) start();
+    };
+  },
 };
 
 const frequent = ['power cut between writes', 'late call'];
@@ -225,6 +239,18 @@ function featureAims({ features }: World): [Moment[], string[]][] {
         ['late call', 'leader killed', 'power cut between writes', 'disk full', 'partition'],
       ],
     );
+  if (features.errors)
+    found.push(
+      [['gets requests'], ['proxy reloaded', 'proxy restarted', 'watcher restarted']],
+      [['gets requests'], ['no daemons', 'no daemons', 'leader killed', 'disk full']],
+      [['gets requests', 'activate'], ['dependency down']],
+      [
+        ['gets requests', 'activate'],
+        ['dependency down', 'proxy reloaded'],
+      ],
+      [['share'], ['late call', 'late call', 'leader killed', 'partition', 'power cut between writes']],
+      [['watched'], ['leader killed', 'leader frozen', 'proxy restarted', 'dependency down']],
+    );
   if (features.schedules)
     found.push(
       [['at rest'], ['recovery']],
@@ -246,7 +272,7 @@ function pickFault(world: World): { name: string; aim: Moment[]; skips: number }
   const { random, hosts, features } = world;
   const special = featureAims(world);
   const name = random.pick(choices);
-  if (special.length === 0 || random.chance(features.processes || features.schedules ? 0.25 : 0.5))
+  if (special.length === 0 || random.chance(features.processes || features.schedules || features.errors ? 0.25 : 0.5))
     return { name, aim: random.pick(aims), skips: random.chance(0.5) ? 0 : random.int(0, hosts.length - 1) };
   const [aim, names] = random.pick(special);
   return {
@@ -287,7 +313,8 @@ export function planFaults(world: World): void {
     // A few faults outlast the deadlines of the trial and of the leader.
     const isLong = random.chance(features.schedules ? (name === 'recovery' ? 0.7 : 0.35) : 0.04);
     const longestMs = name === 'no quorum' || name === 'host off' ? 200_000 : 75_000;
-    const ms = isLong ? random.int(20_000, longestMs) : random.int(100, 5_000);
+    const usualMs = name === 'dependency down' ? 25_000 : 5_000;
+    const ms = isLong ? random.int(20_000, longestMs) : random.int(100, usualMs);
     const hit = (instance: Instance): void => {
       if (instance.host.isGone) return;
       world.hasNoFaults = false;

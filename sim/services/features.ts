@@ -11,21 +11,34 @@ export interface Features {
   processes: boolean;
   schedules: boolean;
   domains: boolean;
+  /** Only with `domains`: the proxies have a load, and releases fail requests. */
+  errors: boolean;
 }
 
-export const featureNames = ['balancer', 'jobs', 'secrets', 'labels', 'processes', 'schedules', 'domains'] as const;
+export const featureNames = [
+  'balancer',
+  'jobs',
+  'secrets',
+  'labels',
+  'processes',
+  'schedules',
+  'domains',
+  'errors',
+] as const;
 
 export function featuresOf(seed: number): Features {
   const random = createRandom(seed, 'services');
   // With this name, few of the seeds in sim/mutants/caught-by.json have domains.
   const domains = random.fork('domains 397');
-  if (domains.chance(0.15)) return pickWithDomains(domains);
+  // With this name, none of them has errors.
+  if (domains.chance(0.15)) return { ...pickWithDomains(domains), errors: random.fork('errors 3').chance(0.35) };
   const parts = random.fork('schedules');
   const schedules = parts.chance(0.05);
   const features = {
     ...pickOthers(random.fork('features')),
     schedules,
     domains: false,
+    errors: false,
     processes: parts.chance(schedules ? 0.25 : 0.1),
   };
   // A story of schedules lasts minutes, in which the balancer's questions would cost more than all the rest.
@@ -33,12 +46,12 @@ export function featuresOf(seed: number): Features {
 }
 
 /** The proxy takes the place of the load balancer. */
-function pickWithDomains(random: Random): Features {
+function pickWithDomains(random: Random): Omit<Features, 'errors'> {
   const others = { jobs: random.chance(0.2), secrets: random.chance(0.2), labels: random.chance(0.08) };
   return { ...others, balancer: null, processes: random.chance(0.15), schedules: false, domains: true };
 }
 
-function pickOthers(random: Random): Omit<Features, 'processes' | 'schedules' | 'domains'> {
+function pickOthers(random: Random): Omit<Features, 'processes' | 'schedules' | 'domains' | 'errors'> {
   const main = random.chance(0.3) ? random.pick(['balancer', 'balancer', 'jobs', 'jobs', 'secrets', 'labels']) : null;
   const uses = (name: keyof Features): boolean => main === name || (main !== null && random.chance(0.15));
   const times = random.chance(0.06) ? {} : { drainMs: 800, settleMs: random.pick([0, 1_200]) };

@@ -32,7 +32,7 @@ function addRelease(world: World, version: string, soakMs: number): Release {
 
 function measure(hosts: number, soakMs: number, printsTrace: boolean): DeploymentCost {
   const none = { balancer: null, jobs: false, secrets: false, labels: false, processes: false, schedules: false };
-  const world = new SimWorld(1, printsTrace, { hosts, features: { ...none, domains: true } });
+  const world = new SimWorld(1, printsTrace, { hosts, features: { ...none, domains: true, errors: false } });
   const { sched, checker } = world;
   const run = (what: string, isDone: () => boolean): void => {
     sched.run(sched.now() + longestMs, () => isDone() || world.violation !== null);

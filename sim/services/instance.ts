@@ -16,6 +16,7 @@ import { assignedPort, type Release } from './applications.ts';
 import { SimInstanceChecker } from './check-instance.ts';
 import { SimCopies } from './copies.ts';
 import { SimJobRunner } from './jobs.ts';
+import { SimLoad } from './load.ts';
 import { SimProxy } from './proxy.ts';
 import { SimReplicas } from './replicas.ts';
 import { SimRunRunner } from './runs.ts';
@@ -26,6 +27,7 @@ import {
   type Instance,
   type InstanceChecker,
   type InstanceProxy,
+  type Load,
   required,
   type World,
 } from './types.ts';
@@ -44,6 +46,7 @@ export class SimInstance implements Instance {
   readonly checker: InstanceChecker;
   readonly copies: Copies = new SimCopies(this);
   readonly proxy: InstanceProxy = new SimProxy(this);
+  readonly load: Load = new SimLoad(this);
   readonly output = new Map<string, string[]>();
   web = this.newWeb(nobody);
   replicas = this.newReplicas(nobody);
@@ -58,6 +61,7 @@ export class SimInstance implements Instance {
   private jobs: SimJobRunner | undefined;
   private queue: Promise<unknown> = Promise.resolve();
   private watching = Promise.resolve();
+  private watcher = new AbortController();
 
   constructor(host: Host, service: string) {
     this.world = host.world;
@@ -106,6 +110,7 @@ export class SimInstance implements Instance {
     this.queue = this.watching = Promise.resolve();
     this.note = null;
     this.stoppedByHand = false;
+    this.load.boot();
     this.checker.booted();
     if (!this.exists()) return;
     const isPrepared = this.world.sched.now() === 0;
@@ -152,6 +157,16 @@ export class SimInstance implements Instance {
     this.checker.touchedByHand();
     for (const unit of new Set(['web', this.web.current, ...this.web.apps.keys()] as const))
       this.web.restart(unit, 'by-hand');
+  }
+
+  restartWatcher(): void {
+    const { sched, random } = this.world;
+    const { proc } = this;
+    if (!this.host.isUp || !this.exists()) return;
+    this.watcher.abort();
+    this.watcher = new AbortController();
+    this.watching = this.watching.then(() => sched.later(proc, random.pick([100, 1_000]), () => {}));
+    this.watch();
   }
 
   portOwner(unit = this.web.current): 'service' | 'other' | 'nobody' {
@@ -206,8 +221,9 @@ export class SimInstance implements Instance {
 
   private watch(): void {
     const { guard } = this;
+    const { signal } = this.watcher;
     this.watching = this.watching.then(() =>
-      watchTrial(guard, { log: (line) => this.world.trace.line(`${this.name}: ${line}`) }),
+      watchTrial(guard, { signal, log: (line) => this.world.trace.line(`${this.name}: ${line}`) }),
     );
   }
 

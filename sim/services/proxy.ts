@@ -39,7 +39,7 @@ export class SimProxy implements InstanceProxy {
         recorded = route;
         return sched.later(proc, random.pick([1, 15]), () => this.follow(recorded ?? route));
       },
-      counters: async () => ({}),
+      counters: async () => this.instance.load.counters(),
       hasSite: () => this.site !== null,
       openRequests: (upstream) => sched.later(proc, 1, () => this.openRequests(this.instance.web.apps.get(upstream))),
     };
@@ -50,17 +50,18 @@ export class SimProxy implements InstanceProxy {
     return (app && this.endsOfRequests.get(app)?.filter((endMs) => endMs > nowMs).length) ?? 0;
   }
 
+  receivers(): [App, number][] {
+    const { serves = null, share } = this.route ?? {};
+    const [main, canary] = [serves, share?.upstream ?? null].map((upstream) => this.site && this.reachable(upstream));
+    const part = canary && share ? share.percent / 100 : 0;
+    const found: [App, number][] = main ? [[main, 1 - part]] : [];
+    return canary ? [...found, [canary, part]] : found;
+  }
+
   deliver(lastsMs: number): App | null {
-    const { world, web } = this.instance;
-    const upstream = this.route?.serves ?? null;
-    if (upstream === null || !this.check(upstream)) return null;
-    const app = web.apps.get(upstream);
-    const nowMs = world.sched.now();
-    // A refused connection marks the process as down, and the request goes elsewhere.
-    if (app === undefined || app.stopping !== null || nowMs < app.listensAtMs) {
-      this.markDown(upstream);
-      return null;
-    }
+    const app = this.reachable(this.route?.serves ?? null);
+    if (app === null) return null;
+    const nowMs = this.instance.world.sched.now();
     const open = this.endsOfRequests.get(app)?.filter((endMs) => endMs > nowMs) ?? [];
     this.endsOfRequests.set(app, [...open, nowMs + lastsMs]);
     return app;
@@ -111,15 +112,35 @@ export class SimProxy implements InstanceProxy {
 
   private follow(route: Route): void {
     const { world, name } = this.instance;
-    const { serves, isChecked } = route;
+    const { serves, isChecked, share } = route;
+    this.instance.load.advance();
+    const isNewShare = share?.upstream !== this.route?.share?.upstream;
     const isNew = serves !== this.route?.serves;
     this.route = route;
     if (serves !== null && isChecked)
       this.health.set(serves, { failures: 0, dueAtMs: world.sched.now() + checks.upMs });
     else if (serves !== null && isNew) this.markDown(serves);
+    if (isNewShare) world.trace.line(`${name} gives ${share ? `${share.percent} % to ${share.upstream}` : 'no share'}`);
+    if (isNewShare && share !== undefined) {
+      this.health.set(share.upstream, { failures: 0, dueAtMs: world.sched.now() + checks.upMs });
+      world.traffic.shared(this.instance, share.upstream);
+    }
     if (!isNew) return;
     world.trace.line(`${name} routes to ${serves ?? 'other hosts'}${isChecked ? '' : ' after its own check'}`);
     world.traffic.routed(this.instance);
+  }
+
+  private reachable(upstream: Upstream | null): App | null {
+    const { world, web } = this.instance;
+    if (upstream === null || !this.check(upstream)) return null;
+    const app = web.apps.get(upstream);
+    const nowMs = world.sched.now();
+    // A refused connection marks the process as down, and the request goes elsewhere.
+    if (app === undefined || app.stopping !== null || nowMs < app.listensAtMs) {
+      this.markDown(upstream);
+      return null;
+    }
+    return app;
   }
 
   private markDown(upstream: Upstream): void {

@@ -11,13 +11,24 @@ import { applySecretCommand } from '../../src/services/guard/secret-commands.ts'
 import { readBeside } from '../../src/services/guard/slots.ts';
 import { routeTraffic } from '../../src/services/guard/traffic.ts';
 import { deploymentJob } from '../../src/services/job.ts';
-import type { HostProxy, ServiceHost } from '../../src/services/service-host.ts';
+import type { HostProxy, RequestEntry, ServiceHost } from '../../src/services/service-host.ts';
 import type { Proc } from '../world/scheduler.ts';
 import { upstreams } from './applications.ts';
 import { type Host, type Instance, required } from './types.ts';
 
 export const instanceAt = (host: Host, port: number): Instance => required(host.instances[port % 10], 'such port');
 export const unitAt = (port: number): Upstream => upstreams[Math.floor((port % 100) / 10)] ?? 'web';
+
+/** The access log has one line a second for each process with a load. That keeps the recorder from idling. */
+function followRequests(host: Host, proc: Proc, onEntry: (entry: RequestEntry) => void, signal: AbortSignal): void {
+  const { world } = host;
+  if (!world.features.errors || signal.aborted) return;
+  const request = { fromPeer: false, client: '192.0.2.1', method: 'GET', host: '', path: '/', query: '' };
+  const response = { atMs: world.wallMs(), handledBy: 'instance', status: 200, bytes: 100, durationMs: 5 } as const;
+  for (const { service, proxy } of host.instances)
+    for (const [{ unit }] of proxy.receivers()) onEntry({ ...request, ...response, service, upstream: unit });
+  world.sched.after(proc, 1_000, () => followRequests(host, proc, onEntry, signal));
+}
 
 function proxyOf(host: Host, proc: Proc): HostProxy {
   return {
@@ -40,6 +51,8 @@ function proxyOf(host: Host, proc: Proc): HostProxy {
       return summary && { domains: proxy.site?.domains ?? [], summary };
     },
     facts: async () => ({}),
+    counters: async () => Object.fromEntries(host.instances.map(({ service, load }) => [service, load.counters()])),
+    followRequests: (onEntry, signal) => followRequests(host, proc, onEntry, signal),
   };
 }
 

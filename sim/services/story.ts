@@ -14,12 +14,15 @@ import {
   type Flaw,
   type Parts,
   pickAccess,
+  pickFailing,
   pickParts,
+  pickVerdicts,
   type Release,
   type ReleaseFiles,
   releaseFiles,
   timing,
 } from './applications.ts';
+import { isOverlapping } from './check-overlap.ts';
 import { newPassword } from './check-secrets.ts';
 import type { Daemon, Host, UserRequest, World } from './types.ts';
 
@@ -43,7 +46,7 @@ export function startStory(world: World): void {
       // Some deployments meet the second due time, when the runs of the first may still last.
       features.schedules && random.chance(0.25)
         ? random.int(56_000, 63_000)
-        : random.int(20, 200) + (features.domains ? random.pick([0, 600, 600, 600]) : 0),
+        : random.int(20, 200) + (features.domains ? random.pick([0, 600, 600, features.errors ? 3_000 : 600]) : 0),
       () => void actAsUser(world, service, random.chance((features.secrets ? 0.6 : 0.3) / services.length)),
     );
   }
@@ -144,6 +147,7 @@ function newRelease(world: World, name: string, version: string, hosts: Placemen
     ...jobs,
     ...parts,
     ...access,
+    ...(features.errors && pickVerdicts(random, access)),
   });
   const onlyOn = random.chance(0.4) ? random.pick(world.hosts).id : null;
   const slowness = { slowToStop: random.chance(0.06), slowReplicas: features.processes && random.chance(0.3) };
@@ -240,22 +244,38 @@ function pickRequest(world: World, service: string, before: UserRequest | null):
   if (before?.action === 'deploy' && random.chance(0.35)) return { ...before, options: { again: random.chance(0.5) } };
   if (definition !== null && features.processes && random.chance(0.1))
     return { ...request, action: 'restart', options: { process: random.pick(['web', 'worker', 'beat']) } };
-  if (definition !== null && random.chance(0.3))
+  if (definition !== null && random.chance(features.errors ? 0.1 : 0.3))
     return { ...request, action: random.pick(['rollback', 'restart', 'stop', 'remove']) };
   const hosts = random.chance(0.2) ? pickPlacement(world) : (definition?.hosts ?? everywhere);
-  const { hash } = newRelease(
+  const release = newRelease(
     world,
     service,
     before === null ? 'v3' : 'v4',
     hosts,
-    random.chance(0.35) ? random.pick(flaws) : null,
+    random.chance(features.errors ? 0.1 : 0.35) ? random.pick(flaws) : null,
   );
   const canary = random.chance(features.domains ? 0.15 : 0.08) ? { canary: true, canaryMs: random.pick([0, 500]) } : {};
   return {
     ...request,
     action: 'deploy',
-    release: hash,
-    options: { ...canary, onFailure: random.chance(0.2) ? 'abort' : 'revert' },
+    release: release.hash,
+    options: {
+      ...canary,
+      onFailure: random.chance(0.2) ? 'abort' : 'revert',
+      ...(features.errors && planErrors(world, release)),
+    },
+  };
+}
+
+/** Decides whether the release fails requests, and returns the options that concern them. */
+function planErrors({ random, trace }: World, release: Release): DeployRequest['options'] {
+  const { name, version, soakMs, errors, watchMs } = release.spec;
+  if (release.flaw === null) Object.assign(release, pickFailing(random, release.spec));
+  trace.line(`${name} ${version}: ${JSON.stringify({ failing: release.failing, soakMs, errors, watchMs })}`);
+  const hasShare = isOverlapping(release) && random.chance(0.4);
+  return {
+    ...(hasShare && { canaryShare: random.pick([10, 50]), canaryMs: random.pick([0, 500, 5_000]) }),
+    ...(random.chance(0.12) && { ignoreErrors: true }),
   };
 }
 

@@ -10,6 +10,7 @@ import type { Site } from '../../src/ports/proxy.ts';
 import type { InstanceSummary, JobKind, Labels, SiteSummary } from '../../src/ports/services.ts';
 import type { ServiceNode } from '../../src/services/agent/node.ts';
 import type {
+  Counters,
   JobPlan,
   Route,
   RunPlan,
@@ -39,6 +40,8 @@ export type Moment =
   | 'healthy'
   | 'starts beside'
   | 'healthy beside'
+  | 'gets requests'
+  | 'watched'
   | 'job runs'
   | 'draining'
   | 'upload'
@@ -71,6 +74,7 @@ export interface World {
   readonly schedules: ScheduleChecker;
   readonly traffic: TrafficChecker;
   readonly overlap: OverlapChecker;
+  readonly errors: ErrorChecker;
   readonly services: string[];
   /** Without the nodes that were removed. */
   readonly hosts: Host[];
@@ -187,6 +191,16 @@ export interface Web {
   readonly apps: ReadonlyMap<Upstream, App>;
   /** The unit that the guard chose at the latest start. The process of another one runs beside. */
   readonly current: Upstream;
+  crash(): void;
+}
+
+export interface Load {
+  boot(): void;
+  /** Counts the requests since the last call. */
+  advance(): void;
+  counters(): Counters;
+  /** Starts a worker of the proxy. The old ones end after `lingersMs`, and their counts with them. */
+  reload(lingersMs: number): void;
 }
 
 export interface InstanceProxy {
@@ -197,6 +211,8 @@ export interface InstanceProxy {
   boot(proc: Proc): ServiceProxy;
   /** Passes a request to the process of this host. Returns null if it has none that counts as healthy. */
   deliver(lastsMs: number): App | null;
+  /** The processes that get requests now, each with its part of them. */
+  receivers(): [App, number][];
   openRequests(app: App): number;
   summary(): SiteSummary | null;
   call<C extends keyof SiteCommands>(
@@ -262,6 +278,7 @@ export interface Instance {
   readonly app: App | null;
   readonly web: Web;
   readonly proxy: InstanceProxy;
+  readonly load: Load;
   /** The last lines of each release. */
   readonly output: Map<string, string[]>;
   readonly replicas: Replicas;
@@ -286,6 +303,8 @@ export interface Instance {
   inBackground(work: (guard: ServiceGuardDeps) => Promise<unknown>): void;
   /** `systemctl stop`, `start` or `restart`. */
   manually(action: 'stop' | 'start' | 'restart'): void;
+  /** The guard's watcher dies, and the service manager starts it again. */
+  restartWatcher(): void;
   portOwner(unit?: Upstream): 'service' | 'other' | 'nobody';
   /** Returns why a request would fail now, or ''. */
   illness(unit?: Upstream): string;
@@ -392,6 +411,7 @@ export interface TrafficChecker {
   passed(instance: Instance, app: App): void;
   hasPassed(app: App): boolean;
   routed(instance: Instance): void;
+  shared(instance: Instance, upstream: Upstream): void;
   /** Returns what still runs beside, or how a site or a route differs from the definition, or ''. */
   findUnsettled(service: string): string;
 }
@@ -407,6 +427,24 @@ export interface OverlapChecker extends DeploymentListener {
   /** The guard has the process stopped. */
   stops(instance: Instance, app: App): void;
   afterCommandStarts(instance: Instance, release: string): void;
+}
+
+export interface ErrorChecker extends DeploymentListener {
+  /** The requests to each host. */
+  readonly perSecond: number;
+  /** Returns how many of the requests fail. */
+  serve(instance: Instance, app: App, requests: number): number;
+  /** A worker of the proxy may end before the guard has read its last counts. */
+  countsLost(instance: Instance): void;
+  /** All requests fail, but the health checks pass. Returns the function that ends this. */
+  dependencyDown(service: string): () => void;
+  tick(instance: Instance): void;
+  requested(instance: Instance, request: HostRequest): void;
+  commits(instance: Instance, trial: Trial): void;
+  /** The release has failed more requests than usual. */
+  mayFail(release: string): boolean;
+  /** Returns what `watch` or the leader still has to do, or ''. */
+  findUnsettled(service: string): string;
 }
 
 export interface SecretChecker extends DeploymentListener {

@@ -45,6 +45,10 @@ export class SimWeb implements Web {
     });
   }
 
+  crash(): void {
+    if (this.apps.get(this.current)?.stopping === null) this.schedule(this.current, 0, () => this.die(this.current));
+  }
+
   shutDown(isOrderly: boolean): void {
     if (isOrderly) for (const unit of this.apps.keys()) this.exit(unit, 'by-hand');
     this.apps.clear();

@@ -14,6 +14,7 @@ import { createTrace, type Trace } from '../world/trace.ts';
 import type { Violation } from '../world/types.ts';
 import { type Release, serviceNames } from './applications.ts';
 import { SimClusterChecker } from './check-cluster.ts';
+import { SimErrorChecker } from './check-errors.ts';
 import { SimJobChecker } from './check-jobs.ts';
 import { SimOverlapChecker } from './check-overlap.ts';
 import { SimProcessChecker } from './check-processes.ts';
@@ -26,6 +27,7 @@ import { SimHost } from './host.ts';
 import {
   type ClusterChecker,
   type Daemon,
+  type ErrorChecker,
   type Host,
   type Instance,
   type JobChecker,
@@ -63,6 +65,7 @@ export class SimWorld implements World {
   readonly schedules: ScheduleChecker = new SimScheduleChecker(this);
   readonly traffic: TrafficChecker;
   readonly overlap: OverlapChecker = new SimOverlapChecker(this);
+  readonly errors: ErrorChecker;
   readonly services: string[];
   readonly hosts: Host[];
   readonly releases = new Map<string, Release>();
@@ -95,6 +98,7 @@ export class SimWorld implements World {
     this.random = random;
     this.features = fixed?.features ?? featuresOf(seed);
     this.traffic = new SimTrafficChecker(this, seed);
+    this.errors = new SimErrorChecker(this, seed);
     // The first due time of a schedule comes during the first deployment.
     this.wallOffsetMs = this.features.schedules ? 120_000 - random.int(300, 3_000) : 0;
     this.slowWork = random.fork('copies');

@@ -1,0 +1,250 @@
+/** Decides which requests fail, and checks the verdicts, the canary's share and `watch` against that truth. */
+import { keys } from '../../src/base/store-keys.ts';
+import type { UpdateRecord } from '../../src/cluster/update/record.ts';
+import type { Trial } from '../../src/host/trial/trial-file.ts';
+import type { HostRequest } from '../../src/services/service-host.ts';
+import { createRandom } from '../world/random.ts';
+import { type Release, watchMs } from './applications.ts';
+import type { App, ErrorChecker, Instance, World } from './types.ts';
+
+/** A release that fails at least 60 % of this many requests is far beyond every limit. */
+const clearRequests = 100;
+/** From that moment until it has lost its traffic. A fault may stop the watcher for half of this time. */
+const reactMs = 2_000;
+/** The guard has not read the counts of this last period when a worker of the proxy ends. */
+const unreadMs = 600;
+/** From the end of a deployment until its share has ended, while the leader reaches the host. */
+const shareEndsMs = 10_000;
+/** A dependency must stay down this long after a rollback, so that the previous release shows it. */
+const evidenceMs = 8_000;
+
+/** The failing requests of a process in one trial, or in one share. */
+interface Exposure {
+  of: string;
+  app: App;
+  requests: number;
+  clearSinceMs: number;
+}
+
+export class SimErrorChecker implements ErrorChecker {
+  readonly perSecond: number;
+  private readonly world: World;
+  /** The share of requests that every release fails. */
+  private readonly usualShare: number;
+  private readonly downSinceMs = new Map<string, number>();
+  /** The releases that have failed more than the usual share. */
+  private readonly failed = new Set<string>();
+  private readonly exposures = new Map<Instance, Exposure>();
+  /** The process that served steadily when the running deployment began. */
+  private readonly previous = new Map<Instance, App>();
+  private readonly mustRefuseCommit = new Set<Instance>();
+  private readonly sharedAtMs = new Map<Instance, number>();
+  /** The releases whose deployment has been committed. */
+  private readonly live = new Set<Release>();
+  private readonly mustBeUnblocked = new Set<Release>();
+  /** By service: the last committed deployment of a user, until another one begins. */
+  private readonly watched = new Map<string, { record: UpdateRecord; untilMs: number; mustRollBack: boolean }>();
+  private readonly undone = new Set<string>();
+
+  constructor(world: World, seed: number) {
+    const random = createRandom(seed, 'load');
+    this.world = world;
+    this.perSecond = random.pick([0.1, 100, 100, 100, 1_000, 1_000]);
+    this.usualShare = random.pick([0, 0.01, 0.1]);
+  }
+
+  serve(instance: Instance, app: App, requests: number): number {
+    const { world } = this;
+    const { release } = app;
+    const isFailing = this.isFailing(instance, release);
+    const isHindered = this.downSinceMs.has(instance.service) || instance.illness(app.unit) !== '';
+    if (!isFailing && !isHindered) return requests * this.usualShare;
+    this.failed.add(release.hash);
+    // A host cannot tell a dependency that is down for a moment from a bad release.
+    world.checker.suspects.add(release.hash);
+    if (!isFailing) world.checker.forgiven.add(release.hash);
+    if (isFailing) this.expose(instance, app, requests);
+    return requests * (isHindered ? 1 : (release.failing?.share ?? 1));
+  }
+
+  countsLost(instance: Instance): void {
+    const exposure = this.exposures.get(instance);
+    if (exposure === undefined) return;
+    exposure.requests = Math.max(0, exposure.requests - (this.perSecond * unreadMs) / 1_000);
+    if (exposure.requests < clearRequests) exposure.clearSinceMs = Infinity;
+  }
+
+  dependencyDown(service: string): () => void {
+    if (!this.downSinceMs.has(service)) this.downSinceMs.set(service, this.nowMs);
+    return () => this.downSinceMs.delete(service);
+  }
+
+  tick(instance: Instance): void {
+    const { world, nowMs } = this;
+    const { host, proxy, service, name } = instance;
+    instance.load.advance();
+    const mayShare = world.checker.running.get(service)?.deployment?.canaryShare !== undefined;
+    const isInReach = host.daemon?.isConnected() && world.leader?.isConnected() && world.net.loss === 0;
+    if (proxy.route?.share === undefined || mayShare || !isInReach || instance.disk.full)
+      this.sharedAtMs.set(instance, nowMs);
+    else if (nowMs - (this.sharedAtMs.get(instance) ?? 0) > shareEndsMs)
+      world.violate('share', `${name} still has a share, although its deployment has ended`);
+  }
+
+  requested(instance: Instance, { verb }: HostRequest): void {
+    if (verb !== 'commit') return;
+    instance.load.advance();
+    const exposure = this.exposures.get(instance);
+    const isClear = exposure?.of === instance.checker.trial?.id && exposure?.clearSinceMs !== Infinity;
+    if (exposure !== undefined && isClear) this.mustRefuseCommit.add(instance);
+    else this.mustRefuseCommit.delete(instance);
+  }
+
+  commits(instance: Instance, { release }: Trial): void {
+    const { world } = this;
+    if (this.mustRefuseCommit.has(instance))
+      world.violate('errors', `${instance.name} commits ${world.label(release)}, which clearly fails its requests`);
+  }
+
+  begins(record: UpdateRecord): void {
+    const { world } = this;
+    const { service, deployment, kind } = record;
+    for (const instance of world.instancesOf(service)) {
+      const { app, host } = instance;
+      const isKnown = host.daemon?.heartbeat.services[service]?.state === 'healthy';
+      if (app?.flaw === null && app.release.spec.domain !== undefined && isKnown) this.previous.set(instance, app);
+      else this.previous.delete(instance);
+    }
+    if (deployment?.automatic !== undefined) this.checkAutomatic(service, deployment.automatic.updateId);
+    if (kind === 'update') this.watched.delete(service);
+  }
+
+  ends(record: UpdateRecord): void {
+    const { world } = this;
+    const { id, target, outcome, tasks, failure } = record;
+    const release = world.releases.get(target.buildHash);
+    if (!world.features.errors || release === undefined) return;
+    const request = world.checker.requestOf(id);
+    const causes = [failure, ...tasks.map((task) => task.failure)].map((one) => one?.cause);
+    if (causes.includes('errors')) {
+      world.count('failed for errors');
+      if (!this.isJudged(record, release)) world.violate('no false verdict', `${id} fails for errors, but is exempt`);
+      if (!this.failed.has(release.hash) || this.perSecond < 1)
+        world.violate('no false verdict', `${id} fails for errors, but its release has failed too few requests`);
+      this.expectUnblocking(record, release);
+    }
+    if (outcome === 'committed' && request?.action === 'deploy') this.goLive(record, release);
+  }
+
+  mayFail(hash: string): boolean {
+    return this.failed.has(hash);
+  }
+
+  findUnsettled(service: string): string {
+    const { world } = this;
+    for (const { hash, spec } of this.mustBeUnblocked)
+      if (spec.name === service && world.store.get(keys.journalOf(service).quarantined(hash)) !== null)
+        return `${service} ${spec.version} is blocked, although the previous release failed in the same way`;
+    const watched = this.watched.get(service);
+    if (watched === undefined) return '';
+    if (this.nowMs < watched.untilMs) return `${service} is still watched`;
+    if (watched.mustRollBack && world.hasNoFaults)
+      world.violate('watch', `${watched.record.id} has failed throughout its watch, but is not rolled back`);
+    return '';
+  }
+
+  private get nowMs(): number {
+    return this.world.sched.now();
+  }
+
+  private isFailing({ host }: Instance, release: Release): boolean {
+    const { failing, onlyOn } = release;
+    if (failing === undefined || failing.how === 'crashes when live' || (onlyOn ?? host.id) !== host.id) return false;
+    return failing.how === 'at once' || this.live.has(release);
+  }
+
+  /** It repeats the product's rule on purpose. */
+  private isJudged({ id }: Pick<UpdateRecord, 'id'>, { spec }: Release): boolean {
+    const { action, options } = this.world.checker.requestOf(id) ?? {};
+    const isAsked = (action === 'deploy' || action === 'secrets') && !options?.ignoreErrors;
+    return isAsked && spec.domain !== undefined && spec.errors !== false;
+  }
+
+  private expose(instance: Instance, app: App, requests: number): void {
+    const { world, nowMs } = this;
+    const { service, checker, proxy, name } = instance;
+    const record = world.checker.running.get(service);
+    const previous = this.previous.get(instance);
+    const isShared = proxy.route?.share?.upstream === app.unit;
+    const of = isShared ? `share of ${record?.id}` : checker.trial?.id;
+    const known = this.exposures.get(instance);
+    const isKnown = known?.app === app && (known.of === of || of === undefined);
+    const isNew = record?.target.buildHash === app.release.hash && !record.revertBegun;
+    // The new release stands out only against a previous one that works.
+    const isComparable = previous !== undefined && !this.failed.has(previous.release.hash);
+    if (!isComparable || checker.committed === app.release.hash) return void this.exposures.delete(instance);
+    if (!isKnown && (of === undefined || !isNew || !this.isJudged(record, app.release))) return;
+    const exposure = isKnown ? known : { of: of ?? '', app, requests: 0, clearSinceMs: Infinity };
+    this.exposures.set(instance, exposure);
+    exposure.requests += requests;
+    if (exposure.requests >= clearRequests) exposure.clearSinceMs = Math.min(exposure.clearSinceMs, nowMs);
+    if (nowMs - exposure.clearSinceMs > reactMs)
+      world.violate('errors', `${name} still sends requests to ${app.release.spec.version}, which clearly fails them`);
+  }
+
+  /** Other faults may take the evidence away, and so may a later deployment. */
+  private expectUnblocking({ service }: UpdateRecord, release: Release): void {
+    const { world } = this;
+    const sinceMs = this.downSinceMs.get(service);
+    const deployments = world.checker.requests.size;
+    if (sinceMs === undefined || release.failing !== undefined || release.flaw !== null) return;
+    world.finishAfter(evidenceMs, () => {
+      const faults = Object.keys(world.outcomes).filter((outcome) => outcome.startsWith('fault: '));
+      const isUndisturbed = faults.length === 1 && world.checker.requests.size === deployments;
+      if (!isUndisturbed || this.downSinceMs.get(service) !== sinceMs) return;
+      world.count('dependency down for both');
+      this.mustBeUnblocked.add(release);
+    });
+  }
+
+  private goLive(record: UpdateRecord, release: Release): void {
+    const { world } = this;
+    const { service, tasks } = record;
+    const { failing, spec, onlyOn } = release;
+    const instances = world.instancesOf(service).filter(({ app }) => app?.release === release);
+    const crashes = failing?.how === 'crashes when live' && !this.live.has(release);
+    this.live.add(release);
+    if (crashes)
+      world.finishAfter(500, () => {
+        release.flaw = 'crashes';
+        world.checker.suspects.add(release.hash);
+        for (const { host, web } of instances) if ((onlyOn ?? host.id) === host.id) web.crash();
+      });
+    if (spec.watchMs === undefined) return;
+    const isExempt = world.checker.requestOf(record.id)?.options?.ignoreErrors || spec.afterCommand !== undefined;
+    const previous = instances.map((one) => this.previous.get(one)?.release);
+    const hasTarget = previous.every((one) => one && one !== release && !one.flaw && !this.failed.has(one.hash));
+    const isClear = crashes || (failing !== undefined && this.perSecond >= 100 && this.isJudged(record, release));
+    const isEverywhere = onlyOn === null && instances.length > 0 && tasks.length > 0;
+    const mustRollBack = !isExempt && hasTarget && isClear && isEverywhere;
+    this.watched.set(service, { record, untilMs: this.nowMs + watchMs + 1_000, mustRollBack });
+    world.reach('watched', world.random.pick(world.instancesOf(service)));
+  }
+
+  private checkAutomatic(service: string, updateId: string): void {
+    const { world } = this;
+    const { record } = this.watched.get(service) ?? {};
+    const undone = world.checker.ended.find(({ id }) => id === updateId);
+    const release = world.releases.get(undone?.target.buildHash ?? '');
+    const violate = (text: string): void => world.violate('watch', `${updateId} is rolled back ${text}`);
+    world.count('rolled back by watch');
+    if (this.undone.has(updateId) || undone?.deployment?.automatic) violate('after another automatic rollback');
+    this.undone.add(updateId);
+    if (release?.spec.watchMs === undefined) violate('without `watch`');
+    if (record !== undefined && record.id !== updateId) violate(`after ${record.id}`);
+    if (world.checker.requestOf(updateId)?.options?.ignoreErrors) violate('despite --ignore-errors');
+    if (world.jobs.runs.some((run) => run.updateId === updateId && run.kind === 'afterCommand'))
+      violate('after its afterCommand');
+    if (!this.failed.has(release?.hash ?? '') && !release?.flaw && !world.hadFault) violate('although it works');
+  }
+}
