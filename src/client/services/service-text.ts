@@ -24,6 +24,7 @@ import {
   showsUrls,
   singletonText,
 } from './process-words.ts';
+import { trafficLine, trafficTable, type WithTraffic } from './traffic-text.ts';
 import { crashLoopText, listText, mixedReleasesText, realRelease, restartsText, versionText } from './words.ts';
 
 /** The list shows this many hosts of a service, the unhealthy ones first. */
@@ -32,7 +33,7 @@ const maxShownDeployments = 10;
 
 export const isWell = ({ healthy, crashLoop }: InstanceView): boolean => healthy && !crashLoop;
 
-export function servicesLines(services: ServiceView[]): Line[] {
+export function servicesLines(services: WithTraffic<ServiceView>[]): Line[] {
   if (services.length === 0) return [line('No services yet. Deploy one with: claudecluster deploy DIR')];
   return services.flatMap((service, index) => {
     const { name, nodes } = service;
@@ -42,6 +43,7 @@ export function servicesLines(services: ServiceView[]): Line[] {
       ...(index === 0 ? [] : [[]]),
       headLine(service),
       ...urlLines(service, '  '),
+      ...(service.traffic ? trafficLine(service.traffic) : []),
       ...instancesTable(service, shown.slice(0, maxListedHosts)),
       ...(hidden > 0 ? [line(`  … ${hidden} more: claudecluster services show ${name}`, 'dim')] : []),
       ...singletonsTable(service),
@@ -51,10 +53,11 @@ export function servicesLines(services: ServiceView[]): Line[] {
   });
 }
 
-export function serviceDetailLines(service: ServiceDetail): Line[] {
+export function serviceDetailLines(service: WithTraffic<ServiceDetail>): Line[] {
   const { hosts, nodes, releases, deployments } = service;
   const sections = [
     instancesTable(service, nodes, { withProcesses: false }),
+    service.traffic ? trafficTable(service.traffic) : [],
     processesTable(nodes),
     singletonsTable(service),
     schedulesTable(service),
