@@ -63,6 +63,8 @@ export interface Deployment {
   keepData?: true;
   /** Failed requests do not count against the release, and it is not watched. */
   ignoreErrors?: true;
+  /** Failed requests count against it on the hosts where the previous release is healthy. */
+  judged?: true;
   /** The percentage of clients that the release gets on every host, before any host switches. */
   canaryShare?: number;
   /** For a 'rollback' that `watch` began: the deployment that it undoes, and why. `nodeId` is null for all hosts together. */
