@@ -1,18 +1,30 @@
 /** Decides whether a release fails too many requests. Pure, and builtins only: the guard, the daemon and the leader share it. */
+import { isCount } from '../host/trial/trial-file.ts';
 import type { ServiceSpec } from '../ports/services.ts';
 import { type Comparison, defaultErrorLimits, type ErrorLimits, type Tally } from '../ports/traffic.ts';
 
 export const noRequests: Tally = { requests: 0, failures: 0 };
 
 /** A previous release with fewer requests counts as this many, so that a new one that fails most of its own still fails. */
-const leastBefore = 100;
+const leastBefore = 50;
 
 export const addTallies = (one: Tally, other: Tally): Tally => ({
   requests: one.requests + other.requests,
   failures: one.failures + other.failures,
 });
 
-const shareOf = ({ requests, failures }: Tally): number => (requests === 0 ? 0 : failures / requests);
+export function isTally(value: unknown): value is Tally {
+  const { requests, failures, ...rest } = (value ?? {}) as Record<string, unknown>;
+  return isCount(requests) && isCount(failures) && failures <= requests && Object.keys(rest).length === 0;
+}
+
+/** A counter of the proxy may dip for a moment, and so may a sum of its changes. This makes a valid tally of that. */
+export function tallyOf(sum: Tally = noRequests): Tally {
+  const requests = Math.max(0, Math.round(sum.requests));
+  return { requests, failures: Math.min(requests, Math.max(0, Math.round(sum.failures))) };
+}
+
+export const shareOf = ({ requests, failures }: Tally): number => (requests === 0 ? 0 : failures / requests);
 
 /** Returns null if failed requests never fail this release. */
 export function errorLimitsOf({ domain, errors }: Pick<ServiceSpec, 'domain' | 'errors'>): ErrorLimits | null {

@@ -4,6 +4,7 @@ import { isPartName } from '../base/service-names.ts';
 import { parseFields, requestBytesMax, requestFields } from '../host/managers/systemd/helper-request.ts';
 import { isCount } from '../host/trial/trial-file.ts';
 import type { JobKind } from '../ports/services.ts';
+import { isTally } from './errors.ts';
 import { assignmentFields } from './guard/assignment.ts';
 import { isJobKind, isRunId } from './job.ts';
 import type { SecretCommands, SiteCommands } from './messages.ts';
@@ -52,6 +53,7 @@ const fieldsOfChange: { [V in HostRequest['verb']]: readonly FieldOf<V>[] } = {
   remove: [],
   'start-beside': [...fenced, 'release', 'bootsMax'],
   'stop-beside': fenced,
+  share: [...fenced, 'incarnation', 'percent'],
   'start-job': [...fenced, 'kind', 'release', 'secrets'],
   'stop-job': [...fenced, 'kind'],
   'start-run': ['id', 'schedule', 'timeoutMs'],
@@ -75,7 +77,8 @@ const fieldsOfVerb: Record<Verb, readonly string[]> = {
   shareSecrets: ['sealed', 'publicKey'],
 };
 const optionalFields: Partial<typeof fieldsOfVerb> = {
-  activate: ['secrets', 'beside'],
+  activate: ['secrets', 'beside', 'judge', 'before'],
+  share: ['judge', 'before'],
   restart: ['process', 'beside'],
   'start-beside': ['secrets', 'fresh'],
   'stop-beside': ['cause'],
@@ -101,7 +104,10 @@ const fields = {
   peer: isPeerCertificate,
   beside: requestFields.incarnation,
   fresh: (value: unknown) => typeof value === 'boolean',
-  cause: (value: unknown) => value === 'boots' || value === 'healthy-deadline',
+  cause: (value: unknown) => value === 'boots' || value === 'healthy-deadline' || value === 'errors',
+  percent: (value: unknown) => isCount(value) && value < 100,
+  judge: (value: unknown) => value === true,
+  before: isTally,
   keepData: (value: unknown) => typeof value === 'boolean',
 };
 

@@ -1,7 +1,9 @@
 /** Plays the service manager and the proxy for the guard of a service that runs `web` in slots. */
 import type { ServiceSpec, Slot } from '../../src/ports/services.ts';
+import type { Tally } from '../../src/ports/traffic.ts';
+import { addTallies, noRequests } from '../../src/services/errors.ts';
 import { readProcess } from '../../src/services/guard/files.ts';
-import type { Route, Upstream } from '../../src/services/guard/ports.ts';
+import type { Counters, Route, Upstream } from '../../src/services/guard/ports.ts';
 import { followWeb } from '../../src/services/guard/replica-requests.ts';
 import { applyRequest } from '../../src/services/guard/requests.ts';
 import { followSlot } from '../../src/services/guard/slot-requests.ts';
@@ -20,6 +22,8 @@ interface App {
   token: string | undefined;
 }
 
+type Judged = { judge?: true; before?: Tally };
+
 const ports: Record<Upstream, number> = { web: 9000, 'web.1': 9001, 'web.2': 9002 };
 
 /** A host that serves version a in a slot. Restarts are queued until `settle`. */
@@ -34,6 +38,8 @@ export async function createSlotHost(first: Partial<ServiceSpec> = {}) {
     route: { serves: null, isChecked: false, upstreams: {} } as Route,
     open: {} as Partial<Record<Upstream, number>>,
     fails: false,
+    /** By worker. The last one gets the requests. */
+    counters: { w1: {} } as Counters,
     onRoute: (_route: Route): void => {},
   };
   let note: Partial<CheckNote> = {};
@@ -55,7 +61,10 @@ export async function createSlotHost(first: Partial<ServiceSpec> = {}) {
       return host.world.log;
     },
     proxy: {
-      counters: async () => ({}),
+      async counters() {
+        if (proxy.fails) throw new Error('the proxy hangs');
+        return structuredClone(proxy.counters);
+      },
       async route(route) {
         if (proxy.fails) throw new Error('the proxy hangs');
         if (route.serves !== proxy.route.serves) events.push(`route ${route.serves}`);
@@ -103,6 +112,11 @@ export async function createSlotHost(first: Partial<ServiceSpec> = {}) {
       end(name, 'itself');
       due.add(name);
     },
+    /** The upstream has answered these requests. */
+    serve(upstream: Upstream, requests: number, failures = 0, worker = Object.keys(proxy.counters).at(-1) ?? ''): void {
+      const all = proxy.counters[worker] ?? {};
+      proxy.counters[worker] = { ...all, [upstream]: addTallies(all[upstream] ?? noRequests, { requests, failures }) };
+    },
     stopByHand: (name: string): void => end(name, 'by-hand'),
     reboot(): void {
       apps.clear();
@@ -118,9 +132,13 @@ export async function createSlotHost(first: Partial<ServiceSpec> = {}) {
     slot: (): Slot | undefined => readProcess(deps)?.slot,
     startBeside: (release: string, updateId: string, more: { secrets?: string; fresh?: boolean } = {}) =>
       applyRequest(deps, { verb: 'start-beside', ...fenced(updateId), release, bootsMax: 3, ...more }),
-    stopBeside: (updateId: string, more: { cause?: 'boots' | 'healthy-deadline' } = {}) =>
+    stopBeside: (updateId: string, more: { cause?: 'boots' | 'healthy-deadline' | 'errors' } = {}) =>
       applyRequest(deps, { verb: 'stop-beside', ...fenced(updateId), ...more }),
-    switchTo(release: string, updateId: string, more: { secrets?: string; beside?: string } = {}) {
+    switchTo(
+      release: string,
+      updateId: string,
+      more: { secrets?: string; beside?: string; trialMs?: number } & Judged = {},
+    ) {
       const limits = { trialMs: 9000, healthTimeoutMs: 5000, bootsMax: 3 };
       return applyRequest(deps, {
         verb: 'activate',
@@ -131,11 +149,20 @@ export async function createSlotHost(first: Partial<ServiceSpec> = {}) {
         ...more,
       });
     },
+    share: (updateId: string, percent: number, more: { incarnation?: string } & Judged = {}) =>
+      applyRequest(deps, { verb: 'share', ...fenced(updateId), incarnation: besideNow(), percent, ...more }),
     restartTo: (updateId: string) => applyRequest(deps, { verb: 'restart', ...fenced(updateId), beside: besideNow() }),
-    /** Runs the watcher to its end, while the service manager does its work. */
-    async watch(): Promise<void> {
-      deps.unit.refresh = settle;
-      await watchTrial(deps);
+    /** Runs the watcher to its end or for some polls, while the service manager does its work. */
+    async watch(polls = Number.POSITIVE_INFINITY, beforePoll = (): void => {}): Promise<void> {
+      const stop = new AbortController();
+      let done = 0;
+      deps.unit.refresh = () => {
+        if (++done >= polls) stop.abort();
+        beforePoll();
+        return settle();
+      };
+      await watchTrial(deps, { signal: stop.signal });
+      await new Promise((resolve) => setImmediate(resolve));
       delete deps.unit.refresh;
       await settle();
     },

@@ -63,6 +63,8 @@ export type RollbackCause =
   | 'commit-deadline'
   /** A service failed a health check after the traffic had moved to it. */
   | 'unhealthy'
+  /** A service failed too many requests. */
+  | 'errors'
   | 'leader'
   | 'operator'
   | 'trial-unreadable'

@@ -58,8 +58,10 @@ export function createBesideMonitor(deps: BesideDeps, name: string): BesideMonit
     if (result.seen === '' && port !== null) mine.reach ??= orElse(() => deps.reachOf?.(port) ?? null, null);
     recordCheck(mine, result.seen, clock.nowMs());
     if (checking?.of === mine) checking = null;
+    // A share may last for hours, so a second check must confirm a failure.
+    const turned = before.process.share !== undefined && mine.failuresInRow > 1 && ({ turnedUnhealthy: true } as const);
     if (now !== null && mine === checks && needsNotes(now))
-      notes.write(now.process, now, watchedSinceMs, { ...result, healthy: result.seen === '' });
+      notes.write(now.process, now, watchedSinceMs, { ...result, healthy: result.seen === '', ...turned });
   };
 
   return {
@@ -72,12 +74,12 @@ export function createBesideMonitor(deps: BesideDeps, name: string): BesideMonit
       now = null;
       if (beside === undefined) return undefined;
       const { process, spec } = beside;
-      const { release, secrets = '', updateId, incarnation, crashes, ending, askedAtMs } = process;
+      const { release, secrets = '', updateId, incarnation, crashes, ending, share, askedAtMs } = process;
       const nowMs = clock.nowMs();
       [isTrialOpen, watchedSinceMs] = [facts.onTrial, watchingSinceMs];
       if (checks.incarnation !== incarnation) checks = noChecks(incarnation);
-      // As on trial, one failed check counts against a process that has never served.
-      const own = { ...facts, process, spec, installed: release, onTrial: updateId !== '' };
+      // As on trial, one failed check counts against a process that has never had a request.
+      const own = { ...facts, process, spec, installed: release, onTrial: updateId !== '' && !share };
       const itself = { ...own, isPrevious: false, switchingFrom: undefined };
       const [state, reason] =
         incarnation === ''
@@ -86,14 +88,25 @@ export function createBesideMonitor(deps: BesideDeps, name: string): BesideMonit
       now = { ...itself, state, reason, healthyForMs: 0, isUnchecked: false, findings: {} };
       if (state !== 'healthy' && checking !== null && needsNotes(now)) notes.keepFresh(process, now, watchingSinceMs);
       const forMs = Math.max(0, nowMs - askedAtMs);
-      return { release, secrets, updateId, incarnation, state, reason, forMs, crashes, ...(ending && { ending }) };
+      return {
+        release,
+        secrets,
+        updateId,
+        incarnation,
+        state,
+        reason,
+        forMs,
+        crashes,
+        ...(ending && { ending }),
+        ...(share && { share }),
+      };
     },
     intervalMs() {
       if (now === null) return Number.POSITIVE_INFINITY;
       const { process, spec } = now;
       if (process.ending) return intervals.socket.trial;
       const isAwaited = now.onTrial && clock.nowMs() - process.askedAtMs < closelyMs + (spec?.readyMs ?? 0);
-      return intervalOf({ ...now, onTrial: isAwaited }, checks);
+      return intervalOf({ ...now, onTrial: isAwaited || process.share !== undefined }, checks);
     },
     check(maxAgeMs) {
       if (now === null || now.process.ending || now.process.incarnation === '') return null;

@@ -2,9 +2,12 @@
 
 import { ClusterError } from '../../errors.ts';
 import { admitEpoch, refuseStaleEpoch } from '../../host/epoch.ts';
+import { readInstalled } from '../../host/trial/trial-view.ts';
 import type { BuildOrder } from '../../ports/builds.ts';
 import type { Clock } from '../../ports/clock.ts';
+import type { Tally } from '../../ports/traffic.ts';
 import { emptyRelease } from '../base-directory.ts';
+import { tallyOf } from '../errors.ts';
 import { readAssignment } from '../guard/assignment.ts';
 import { isStopped } from '../guard/files.ts';
 import { heldSingletons } from '../guard/replicas.ts';
@@ -46,6 +49,8 @@ export interface CommandDeps {
   updateEnded(updateId: string): Promise<boolean>;
   /** Default: this host does not build. */
   builds?: BuildOrders;
+  /** Default: no release has had a request. */
+  traffic?: { lastHour(service: string, release: string): Tally };
 }
 
 interface CommandParts {
@@ -170,6 +175,7 @@ export function createChangeCommands(
   | 'lastResort'
   | 'startBeside'
   | 'stopBeside'
+  | 'share'
 > {
   const { nodeId, own, clock, host } = deps;
   const { admit, fence } = createFences(deps);
@@ -213,6 +219,10 @@ export function createChangeCommands(
       pending -= 1;
     }
   };
+
+  /** The guard judges without the daemon, so it gets the figures of the release that serves in advance. */
+  const lastHour = (service: string, { judge }: { judge?: true }): { before?: Tally } =>
+    judge ? { before: tallyOf(deps.traffic?.lastHour(service, readInstalled(host.baseOf(service)) ?? '')) } : {};
 
   /** Traffic moves only to a process that passes a check now. A repeated command finds that it has moved. */
   const requireHealthyBeside = async (service: string, updateId: string, incarnation: string): Promise<void> => {
@@ -271,10 +281,19 @@ export function createChangeCommands(
       await announced(service, host.request(service, { verb: 'stop-beside', ...asked }));
       return null;
     },
+    async share(service, asked) {
+      const { updateId, incarnation, percent } = asked;
+      // The guard judges a process that has its share already.
+      const isNew = percent > 0 && host.beside?.(service)?.share === undefined;
+      if (isNew) await requireHealthyBeside(service, updateId, incarnation);
+      await fence(asked);
+      await announced(service, host.request(service, { verb: 'share', ...asked, ...lastHour(service, asked) }));
+      return null;
+    },
     async activate(service, trial) {
       if (trial.beside !== undefined) await requireHealthyBeside(service, trial.updateId, trial.beside);
       await fence(trial);
-      return disrupt(service, { verb: 'activate', ...trial });
+      return disrupt(service, { verb: 'activate', ...trial, ...lastHour(service, trial) });
     },
     async commit(service, { updateId, epoch, incarnation }) {
       const monitor = monitorOf(service);

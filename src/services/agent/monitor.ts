@@ -2,6 +2,7 @@
 
 import { orElse } from '../../base/files.ts';
 import type { InstanceSummary } from '../../ports/services.ts';
+import { readOutage } from '../guard/counts.ts';
 import { summariseDamage } from '../guard/damage.ts';
 import { readServiceRollback } from '../guard/instance.ts';
 import type { InstanceFiles } from '../guard/ports.ts';
@@ -124,7 +125,7 @@ export function createMonitor(deps: MonitorDeps, name: string): Monitor {
     const isUnchecked = state === 'starting' && reason === unchecked;
     if (!onTrial && !facts.isPrevious)
       reach = state === 'stopped' || state === 'absent' ? null : (checks.reach ?? reach);
-    const outageIn = outages.explained(process);
+    const outageIn = outages.explained(process) ?? (facts.site && readOutage(filesOf(deps, name)));
     const findings = {
       ...(state === 'healthy' && checks.passingSinceMs !== null && { passingSince: checks.passingSinceMs }),
       ...(outageIn !== undefined && { outageIn }),

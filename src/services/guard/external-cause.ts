@@ -56,8 +56,13 @@ export function findStartCause(input: StartFacts): ExternalCause | null {
   return null;
 }
 
+/** The process ran and answered, and the proxy counted without the daemon. Only a full disk can make it fail requests. */
+export const findErrorsCause = ({ facts, modified }: Pick<TrialFacts, 'facts' | 'modified'>): ExternalCause | null =>
+  facts.diskFull && !modified ? diskFullCause : null;
+
 /** Returns null if the failure counts against the release. */
 export function findExternalCause(input: TrialFacts): ExternalCause | null {
+  if (input.cause === 'errors') return findErrorsCause(input);
   const cause = findStartCause(input);
   if (cause !== null || input.modified) return cause;
   // The remaining causes interrupt a trial, but none of them makes a process crash.

@@ -64,7 +64,7 @@ const optionalTexts = [
 ] as const;
 
 type RunFile =
-  | `${'process' | 'last-rollback' | 'last-job' | 'restarts' | 'beside' | 'last-beside'}.json`
+  | `${'process' | 'last-rollback' | 'last-job' | 'restarts' | 'beside' | 'last-beside' | 'share' | 'counts'}.json`
   | `replica-${string}.json`;
 
 /** Default: that of `web`. */

@@ -10,6 +10,7 @@ import type { Clock } from '../../ports/clock.ts';
 import { emptyRelease } from '../base-directory.ts';
 import type { InstanceReport, ServiceRollback } from '../messages.ts';
 import type { CheckNote } from '../service-host.ts';
+import { reportCounts } from './counts.ts';
 import { readVerdict } from './damage.ts';
 import { diskFullCause, findExternalCause, type TrialFacts } from './external-cause.ts';
 import { isStopped, readProcess, readProgress, readRecord, readRevisions, runFile, specOf } from './files.ts';
@@ -22,7 +23,7 @@ export type ServiceRollbackRecord = RollbackRecord & ServiceRollback;
 
 export interface InstanceOnDisk
   extends Pick<InstanceReport, 'trial' | 'excuse' | 'lastRollback' | 'installed' | 'staged' | 'changed' | 'secrets'>,
-    Pick<InstanceReport, 'lastBeside'> {
+    Pick<InstanceReport, 'lastBeside' | 'requests' | 'requestsAfter'> {
   /** By `claudecluster stop`. */
   stopped: boolean;
 }
@@ -45,6 +46,7 @@ export function readInstance(
     excuse: trial === null ? null : findExternalCause(observeTrial(reader, trial, options.note ?? null)),
     lastRollback: readServiceRollback(reader),
     ...readLastBeside(reader),
+    ...reportCounts(reader),
     installed,
     staged: [...new Set([...complete.filter((hash) => !changed.some((one) => one.release === hash)), emptyRelease])],
     ...(changed.length > 0 && { changed }),
@@ -132,7 +134,7 @@ export function readRollbackRecords(files: InstanceFiles): ServiceRollbackRecord
     .filter((record): record is ServiceRollbackRecord => isCount(record.starts) && Array.isArray(record.logTail));
 }
 
-function readLastBeside(files: InstanceFiles): Pick<InstanceReport, 'lastBeside'> {
+export function readLastBeside(files: InstanceFiles): Pick<InstanceReport, 'lastBeside'> {
   const { trialId, ...record } = readFields(runFile(files, 'last-beside.json')) as Partial<ServiceRollbackRecord>;
   if (trialId === undefined || !isCount(record.starts) || !Array.isArray(record.logTail)) return {};
   return { lastBeside: { ...(record as ServiceRollback), ...readVerdict(files.base, trialId) } };

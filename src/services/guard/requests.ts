@@ -27,13 +27,15 @@ import type { Fenced } from '../messages.ts';
 import { openRevision } from '../secrets/revisions.ts';
 import type { HostRequest } from '../service-host.ts';
 import { applyBuildCommand } from './builds.ts';
+import { beginCounting, countRequests } from './counting.ts';
 import { hasInstalledSecrets, isStopped, readProcess, readRevisions, stopMark } from './files.ts';
 import { requireNoJob, startJob, stopJob, unfinishedJob } from './jobs.ts';
 import type { ServiceGuardDeps } from './ports.ts';
 import { assign, markForRestart, markWebReplaced, restartProcess, startStoppedReplicas } from './replica-requests.ts';
 import { readInstanceStart, readReplicas } from './replicas.ts';
-import { isSwitched, markHealthy, moveTrafficBack, runServiceGuard } from './run.ts';
+import { findTrialErrors, isSwitched, markHealthy, moveTrafficBack, runServiceGuard } from './run.ts';
 import { applyRunRequest, endAllRuns, stopScheduledRuns, unfinishedRuns } from './runs.ts';
+import { requireSoundShare, setShare } from './share.ts';
 import {
   endBeforeRemoval,
   endBeside,
@@ -73,9 +75,11 @@ export async function applyRequest(deps: ServiceGuardDeps, request: HostRequest)
     }
     if (request.verb === 'start-beside') return await startBeside(deps, request);
     if (request.verb === 'stop-beside') return await stopBeside(deps, request);
+    if (request.verb === 'share') return await setShare(deps, request);
     // A node that has never seen the service runs the empty release, so there is nothing to change.
     if (request.verb !== 'activate' && !existsSync(deps.base)) return;
     await deps.unit.refresh?.().catch(() => {});
+    if (request.verb === 'commit') await countRequests(deps);
     await withCommands(deps, request.verb === 'rollback' ? drainMs.rollback : drainMs.request, (commands) => {
       if (request.verb === 'activate') return activateRelease(deps, commands, request);
       if (request.verb === 'commit') return commitRelease(deps, commands, request);
@@ -86,7 +90,7 @@ export async function applyRequest(deps: ServiceGuardDeps, request: HostRequest)
   } catch (thrown) {
     throw asRequestError(
       thrown,
-      `cannot ${request.verb.replace('-beside', ' a process of').replace('-build', ' a build of').replace(/-.*/, ' a command of')} ${deps.service}`,
+      `cannot ${request.verb.replace('share', 'share the clients of').replace('-beside', ' a process of').replace('-build', ' a build of').replace(/-.*/, ' a command of')} ${deps.service}`,
     );
   }
 }
@@ -175,6 +179,8 @@ async function activateRelease(
     requireOwnRelease(deps, release);
     const version = { release, secrets: secrets ?? committed };
     if (release !== emptyRelease) openRevision(deps, version.secrets);
+    if (beside !== undefined) requireSoundShare(deps);
+    await beginCounting(deps, { ...request, isShare: false }, beside === undefined ? null : readBeside(deps));
     if (beside === undefined) await prepareWithoutBeside(deps, updateId, version);
     else vouch(deps, updateId, version, beside);
     if (readInstalled(base) === release) {
@@ -205,6 +211,9 @@ async function commitRelease(
     return runs && latest.incarnation === request.incarnation && hasInstalledSecrets(deps.base, latest) ? latest : null;
   };
   const beforeCommit = (): void => {
+    // The watcher has counted on while the release was verified.
+    const { why: seen } = findTrialErrors(deps) ?? {};
+    if (seen !== undefined) throw new ClusterError('refused', `${deps.service} fails too many requests`, { seen });
     if (checked() !== null) return;
     throw new ClusterError('refused', `the process of ${deps.service} that passed the health checks has ended`, {
       seen: readProcess(deps)?.why || 'it was restarted',

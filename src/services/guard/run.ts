@@ -15,8 +15,9 @@ import { createMask } from '../secrets/mask.ts';
 import { readRevision, storedValues } from '../secrets/revisions.ts';
 import type { CheckNote, ServiceProcess } from '../service-host.ts';
 import { overlaps } from '../spec.ts';
+import { errorEvidence, findErrors } from './counts.ts';
 import { unverifiedFile } from './damage.ts';
-import { byHandCause, diskFullCause, findExternalCause, findStartCause } from './external-cause.ts';
+import { byHandCause, diskFullCause, findErrorsCause, findExternalCause, findStartCause } from './external-cause.ts';
 import {
   hasInstalledSecrets,
   type ProcessRecord,
@@ -101,7 +102,12 @@ function hasLostReason(deps: ServiceGuardDeps): boolean {
 
 /** Why a trial must end although its own count and deadlines allow it to go on. Never throws. */
 export const findFailure = (deps: ServiceGuardDeps): GuardDeps['rollback'] =>
-  findSlotFailure(deps) ?? findReplicaFailure(deps);
+  findSlotFailure(deps) ?? findReplicaFailure(deps) ?? findTrialErrors(deps);
+
+export function findTrialErrors(deps: ServiceGuardDeps): GuardDeps['rollback'] {
+  const trial = openTrial(deps.base);
+  return trial === null ? undefined : findErrors(deps, trial);
+}
 
 const describeStarts = (name: string, { crashes, why }: Pick<ProcessRecord, 'crashes' | 'why'>): string =>
   `${name} started ${crashes === 1 ? 'once' : `${crashes} times`}, ${why}`;
@@ -124,8 +130,13 @@ function findSlotFailure(deps: ServiceGuardDeps): GuardDeps['rollback'] {
     const cause = web !== null && web.crashes > 0 ? 'boots' : 'operator';
     return { cause, why: `it ended after it got the traffic${web?.why ? `: ${web.why}` : ''}` };
   }
+  return findUnhealthy(deps, web?.incarnation);
+}
+
+/** Returns the failure of a process that has traffic, if the daemon has seen it turn unhealthy. Never throws. */
+export function findUnhealthy(deps: ServiceGuardDeps, incarnation: string | undefined): GuardDeps['rollback'] {
   const note = noteOf(deps);
-  if (!note?.turnedUnhealthy || note.incarnation !== web?.incarnation) return undefined;
+  if (!note?.turnedUnhealthy || note.incarnation !== incarnation) return undefined;
   const [seen = ''] = maskedTail(deps, [note.seen], 1);
   return { cause: 'unhealthy', why: `it turned unhealthy after it got the traffic${seen && `: ${seen}`}` };
 }
@@ -184,7 +195,8 @@ function collectEvidence(deps: ServiceGuardDeps, record: RollbackRecord, writeFa
   const starts = slot === undefined ? counted : Math.max(1, web?.crashes ?? 0);
   const seen = observeTrial(deps, trial, noteOf(deps));
   const facts = { ...factsOf(deps, trial.release, trial.secrets, slot), ...(writeFailed ? { diskFull: true } : {}) };
-  const culprit = findCulprit(deps, trial, seen.note);
+  const counts = record.cause === 'errors' ? errorEvidence(deps, trial) : null;
+  const culprit = counts === null ? findCulprit(deps, trial, seen.note) : undefined;
   // Reading the log takes seconds, in which the note ages and another guard may start the next process.
   const lines = starts === 0 || culprit !== undefined ? [] : orElse(() => deps.unit.logTail(trial.release, slot), []);
   const logTail = culprit === undefined ? maskedTail(deps, shortenStackTraces(lines), 30) : replicaTail(deps, culprit);
@@ -193,14 +205,14 @@ function collectEvidence(deps: ServiceGuardDeps, record: RollbackRecord, writeFa
   const response = maskedExcerpt(deps, seen.note?.excerpt ?? []);
   // The record has the last exit of `web`.
   const exit = culprit === undefined ? web?.exit : { exitCode: null, signal: null };
-  return { ...record, ...exit, logTail: [...logTail, ...response].slice(-30), excuse, starts, lastCheck };
+  return { ...record, ...exit, ...counts, logTail: [...logTail, ...response].slice(-30), excuse, starts, lastCheck };
 }
 
-/** Keeps the evidence of a process beside that has failed, as a rollback does. Never rejects. */
+/** Keeps the evidence of a process beside that has failed, as a rollback does. `why` is derived by default. Never rejects. */
 export async function recordBesideFailure(
   deps: ServiceGuardDeps,
   order: BesideOrder,
-  { updateId, cause }: Pick<ServiceRollback, 'updateId' | 'cause'>,
+  { updateId, cause, why: given }: Pick<ServiceRollback, 'updateId' | 'cause'> & { why?: string },
 ): Promise<void> {
   const { base, unit, clock } = deps;
   const { slot, release, secrets } = order;
@@ -212,10 +224,15 @@ export async function recordBesideFailure(
   const facts = factsOf(deps, release, secrets, slot);
   const modified = !deps.readOnlyReleases && readDamage(base).some((one) => one.release === release);
   const seen = { modified, facts, port, portWasTaken, crashes, note: null, logTail };
-  const isStopped = record?.state === 'stopped' && record.byHand && crashes === 0 && !modified;
-  const excuse = findStartCause(seen) ?? (isStopped ? byHandCause : requestHash(deps, order));
+  const isByHand = cause === 'operator' || (record?.state === 'stopped' && record.byHand && crashes === 0);
+  const counts = cause === 'errors' ? errorEvidence(deps, order) : null;
+  const external = counts
+    ? findErrorsCause(seen)
+    : (findStartCause(seen) ?? (isByHand && !modified ? byHandCause : null));
+  const excuse = external ?? requestHash(deps, order);
   const late = `not healthy after ${clock.nowMs() - order.askedAtMs} ms`;
-  const why = cause === 'boots' && crashes > 0 ? describeStarts('web', { crashes, why: ended }) : ended || late;
+  const why =
+    given ?? (cause === 'boots' && crashes > 0 ? describeStarts('web', { crashes, why: ended }) : ended || late);
   const starts = crashes + Number(record?.state === 'running');
   const names = { trialId: order.id, updateId, release, knownGood: readInstalled(base) ?? emptyRelease };
   const note = noteOf(deps);
@@ -223,8 +240,9 @@ export async function recordBesideFailure(
   const [lastCheck = ''] = maskedTail(deps, [own?.seen ?? ''], 1);
   const lines = [...logTail, ...maskedExcerpt(deps, own?.excerpt ?? [])].slice(-30);
   const evidence = { cause, why, ...exit, logTail: lines, at: clock.wallIso(), excuse, starts, lastCheck };
-  writeRunFile(deps, 'last-beside.json', { ...names, ...evidence } satisfies ServiceRollback);
-  if (excuse === null && deps.readOnlyReleases) await unit.watch().catch(() => {});
+  writeRunFile(deps, 'last-beside.json', { ...names, ...evidence, ...counts } satisfies ServiceRollback);
+  // The watcher hashes the release, and counts the requests of the one that serves.
+  if (counts !== null || (excuse === null && deps.readOnlyReleases)) await unit.watch().catch(() => {});
 }
 
 /**

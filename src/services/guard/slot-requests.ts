@@ -3,15 +3,18 @@ import { quietly, removeDurable } from '../../base/files.ts';
 import { ClusterError } from '../../errors.ts';
 import { requireBuildHash } from '../../host/commands/context.ts';
 import { saveEpoch } from '../../host/epoch.ts';
+import { readFields } from '../../host/trial/trial-file.ts';
 import { openTrial } from '../../host/trial/trial-view.ts';
 import type { ServiceSpec, Slot } from '../../ports/services.ts';
 import { readSpec } from '../../release/service-tree.ts';
 import { releasePath } from '../../release/store.ts';
 import { createServiceBase } from '../base-directory.ts';
 import { openRevision } from '../secrets/revisions.ts';
-import type { HostRequest } from '../service-host.ts';
+import type { HostRequest, ServiceProcess } from '../service-host.ts';
 import { overlaps } from '../spec.ts';
 import { isWebHere } from './assignment.ts';
+import { endCounting } from './counting.ts';
+import { readCounted } from './counts.ts';
 import { type ProcessRecord, readProcess, readRecord, readRevisions, runFile, specOf, writeRunFile } from './files.ts';
 import type { ServiceGuardDeps } from './ports.ts';
 import { recordBesideFailure } from './run.ts';
@@ -76,6 +79,7 @@ export async function startBeside(deps: ServiceGuardDeps, request: Request<'star
   // A late duplicate must not replace the rollback target.
   const isDone = last?.updateId === updateId && last.series === start?.slotSeries && isSameVersion(last, version);
   if (isDone) return;
+  if (readCounted(deps)?.order.updateId !== updateId) endCounting(deps);
   const slot = start?.slot === undefined ? (readOpenOrder(deps)?.slot ?? 'web.2') : otherSlot(start.slot);
   const kept = findKept(deps, request, version);
   const order = { ...newOrder(deps, kept ?? { ...version, slot, series: clock.randomId(8) }), updateId, bootsMax };
@@ -118,7 +122,8 @@ function newOrder(deps: ServiceGuardDeps, of: SlotOrder): BesideOrder {
   return { slot, series, release, secrets, ...asked, crashesBefore: recordOf(deps, of)?.crashes ?? 0 };
 }
 
-function writeOrder(deps: ServiceGuardDeps, order: BesideOrder): void {
+/** Throws ClusterError 'disk'. */
+export function writeOrder(deps: ServiceGuardDeps, order: BesideOrder): void {
   writeRunFile(deps, 'beside.json', order);
   if (JSON.stringify(readOrder(deps)) === JSON.stringify(order)) return;
   const next = 'free up disk space or make the disk writable';
@@ -133,11 +138,19 @@ export async function stopBeside(deps: ServiceGuardDeps, { updateId, cause }: Re
   const beside = readBeside(deps);
   if (beside === null) return;
   const open = readOpenOrder(deps);
-  if (cause !== undefined && open !== null && open.endingSinceMs === undefined)
-    await recordBesideFailure(deps, open, { updateId, cause });
-  const former = readFormer(deps);
+  if (open?.wasShared) {
+    quietly(() => removeDurable(runFile(deps, 'share.json'), deps.disk));
+    await tryRouting(deps);
+  }
+  // The watcher knows better why a share has failed.
+  const isRecorded = open?.wasShared && readFields(runFile(deps, 'last-beside.json')).trialId === open.id;
+  if (cause !== undefined && open !== null && open.endingSinceMs === undefined && !isRecorded) {
+    const why = cause === 'errors' && { why: 'it failed too many requests on all hosts together' };
+    await recordBesideFailure(deps, open, { updateId, cause, ...why });
+  }
+  const former = readFormer(deps) ?? (open?.wasShared && !open.isStopping ? open : null);
   if (former === null) return endBeside(deps);
-  // The old process must not stop while the proxy still sends it requests.
+  // A process must not stop while the proxy still sends it requests.
   await routeTraffic(deps);
   const { vouched: _vouched, endingSinceMs = clock.nowMs(), ...order } = open ?? newOrder(deps, former);
   writeRunFile(deps, 'beside.json', { ...order, endingSinceMs });
@@ -173,12 +186,15 @@ export function vouch(deps: ServiceGuardDeps, updateId: string, version: Version
     writeOrder(deps, vouchedOrder(deps, order, record, updateId));
     return;
   }
-  throw new ClusterError('refused', `the process of ${deps.service} that passed the health checks has ended`, {
-    seen: record?.why || 'it was replaced or stopped',
-    wanted: `incarnation ${incarnation} of release ${version.release.slice(0, 12)}, running beside`,
+  throw notBesideError(deps.service, record, `incarnation ${incarnation} of release ${version.release.slice(0, 12)}`);
+}
+
+export const notBesideError = (service: string, found: ServiceProcess | null, wanted: string): ClusterError =>
+  new ClusterError('refused', `the process of ${service} that passed the health checks has ended`, {
+    seen: found?.why || 'it was replaced or stopped',
+    wanted: `${wanted}, running beside`,
     next: 'deploy again',
   });
-}
 
 function vouchedOrder(
   deps: ServiceGuardDeps,

@@ -1,16 +1,18 @@
 /**
  * Reads what the two slots of `web` should run, and what they do run (ADR 61). It changes nothing, so the daemon uses it
- * too. Each file has one writer:
+ * too. The files, with their writers:
  * - process.json (`beforeStart`) names the slot that serves
- * - beside.json (the request queue) has the order for the other slot
+ * - beside.json (the request queue; the watcher ends a share that has failed) has the order for the other slot
+ * - share.json (the request queue, and the watcher once it fails) gives that slot a part of the clients
  * - replica-web.N.json (the slot's own starts and exits) has what runs there
  *
  * A slot that neither of the first two names may finish its requests, but is never started again.
  */
 import { existsSync } from 'node:fs';
+import { join } from 'node:path';
 import { isBuildHash } from '../../base/build-hash.ts';
 import { nodePaths } from '../../base/paths.ts';
-import { isCount, isRevision, isText, readFields, type Trial } from '../../host/trial/trial-file.ts';
+import { endedTrialFile, isCount, isRevision, isText, readFields, type Trial } from '../../host/trial/trial-file.ts';
 import { openTrial, readInstalled } from '../../host/trial/trial-view.ts';
 import { type ServiceSpec, type Slot, slots } from '../../ports/services.ts';
 import { emptyRelease } from '../base-directory.ts';
@@ -52,6 +54,19 @@ export interface BesideOrder extends SlotOrder {
   /** Since then it finishes its requests. With `isStopping`, it has been told to stop. */
   endingSinceMs?: number;
   isStopping?: true;
+  /** It has had a share of the clients, so it may have open requests. */
+  wasShared?: true;
+}
+
+/** `share.json`. */
+export interface Share {
+  orderId: string;
+  incarnation: string;
+  percent: number;
+  /** The crashes of its slot until then. */
+  crashes: number;
+  /** The watcher has taken the share away. */
+  failure?: { cause: string; why: string; atMs: number };
 }
 
 export const otherSlot = (slot: Slot): Slot => (slot === 'web.1' ? 'web.2' : 'web.1');
@@ -143,6 +158,26 @@ export function readRejected(files: InstanceFiles): (ProcessRecord & SlotOrder) 
   return order !== null && order.id === start?.taken && order.series === former?.series ? former : null;
 }
 
+/** The share of the process beside. It lasts until that process serves, so that no client returns to the old release. */
+export function readShare(files: InstanceFiles): (Share & { order: BesideOrder }) | null {
+  const fields = readFields(runFile(files, 'share.json'));
+  const isValid = isText(fields.incarnation) && isCount(fields.percent) && isCount(fields.crashes);
+  const order = isValid && fields.bootId === files.bootId ? readOpenOrder(files) : null;
+  if (order === null || order.id !== fields.orderId || orderFor(files, order.slot) === null) return null;
+  // A trial that is rolled back before its start leaves the order open.
+  const ended = [nodePaths(files.base).trialEnding, join(files.base, endedTrialFile)].map((path) => readFields(path));
+  if (ended.some(({ updateId, release }) => updateId === order.updateId && release === order.release)) return null;
+  return { ...(fields as unknown as Share), order };
+}
+
+/** The slot that gets a part of the clients now. */
+export function readLiveShare(files: InstanceFiles): { upstream: Slot; percent: number } | null {
+  const share = readShare(files);
+  const record = share === null || share.failure !== undefined ? null : recordOf(files, share.order);
+  if (record?.state !== 'running' || record.incarnation !== share?.incarnation) return null;
+  return { upstream: share.order.slot, percent: share.percent };
+}
+
 /** See `ServiceHost.beside`. Never throws. */
 export function readBeside(files: InstanceFiles): BesideProcess | null {
   const start = readRecord(files);
@@ -152,7 +187,9 @@ export function readBeside(files: InstanceFiles): BesideProcess | null {
     const record = recordOf(files, order);
     const waiting = { incarnation: '', release, secrets, state: 'exited', why: 'restarting', port: null } as const;
     const crashes = Math.max(0, (record?.crashes ?? 0) - crashesBefore);
-    return { ...(record ?? { ...waiting, startedAtMs: askedAtMs }), slot, updateId, askedAtMs, crashes };
+    const share = order.wasShared && readLiveShare(files);
+    const asked = { slot, updateId, askedAtMs, crashes, ...(share && { share: share.percent }) };
+    return { ...(record ?? { ...waiting, startedAtMs: askedAtMs }), ...asked };
   }
   const [slot, record] = [...readSlots(files)].find(([one]) => one !== start?.slot) ?? [];
   if (slot === undefined || record === undefined) return null;

@@ -7,7 +7,16 @@ import { type ServiceSpec, slots } from '../../ports/services.ts';
 import { overlaps } from '../spec.ts';
 import { addMarks, readProcess, specOf } from './files.ts';
 import type { Route, ServiceGuardDeps, Upstream } from './ports.ts';
-import { chooseSlot, isOnTrial, isOutgoing, isSameVersion, orderFor, readTarget, type Target } from './slots.ts';
+import {
+  chooseSlot,
+  isOnTrial,
+  isOutgoing,
+  isSameVersion,
+  orderFor,
+  readLiveShare,
+  readTarget,
+  type Target,
+} from './slots.ts';
 
 /** A start waits at most this long for an answer of the proxy, ms. */
 const proxyWaitMs = 3_000;
@@ -39,7 +48,10 @@ export function deriveRoute(deps: ServiceGuardDeps): Route | null {
   const overlapping = specs.find(overlaps);
   if (overlapping !== undefined) for (const [at, slot] of slots.entries()) list(slot, inSlots[at] ?? overlapping);
   const serving = findServing(deps, target);
-  return { ...(serving !== null && serving.serves in upstreams ? serving : nobody), upstreams };
+  const share = readLiveShare(deps);
+  const isShared = share !== null && share.upstream !== serving?.serves && share.upstream in upstreams;
+  const main = serving !== null && serving.serves in upstreams ? serving : nobody;
+  return { ...main, ...(isShared && { share }), upstreams };
 }
 
 const nobody = { serves: null, isChecked: false };

@@ -1,14 +1,19 @@
-/** Applies the deadline watcher to a service, and verifies the releases that its trial may need or blame. */
+/**
+ * Applies the deadline watcher to a service. Each poll also counts the requests of a new release, follows a share, and
+ * verifies the releases that a trial may need or blame.
+ */
 import { asClusterError } from '../../errors.ts';
 import type { GuardResult } from '../../host/trial/guard.ts';
 import type { Trial } from '../../host/trial/trial-file.ts';
 import { openTrial, readHealthyMarker, readInstalled } from '../../host/trial/trial-view.ts';
 import { watchDeadlines } from '../../host/trial/watch.ts';
+import { createCounter } from './counting.ts';
 import { hasInstalledSecrets, type ProcessRecord, readProcess, specOf } from './files.ts';
 import { trialClock } from './instance.ts';
 import type { ServiceGuardDeps } from './ports.ts';
 import { replicasOnTrial } from './replicas.ts';
 import { acceptNote, findFailure, isSwitched, moveTrafficBack, runServiceGuard } from './run.ts';
+import { followShare } from './share.ts';
 import { isSameVersion, readRejected, readTarget, readTrialProcess } from './slots.ts';
 import { drain, drainMs, hasExecTrial, restartInstance, routeTraffic } from './traffic.ts';
 import { hashFailedRelease, hasUnverifiedTrial, verifiesQuickly, verifyRollbackTargets } from './verify.ts';
@@ -31,8 +36,8 @@ const compareAheadMs = 3_000;
 const hashAgainMs = 30_000;
 
 /**
- * Returns when no trial is open, the service has been told to run the installed release, and a release that failed has
- * been hashed. It retries after errors.
+ * Returns when no trial is open, no share lasts, the service has been told to run the installed release, a release that
+ * failed has been hashed, and no more requests are counted. It retries after errors.
  */
 export async function watchTrial(
   deps: ServiceGuardDeps,
@@ -52,7 +57,7 @@ export async function watchTrial(
     try {
       for (const line of await hashFailedRelease(deps)) report(line);
     } catch (thrown) {
-      report(`${asClusterError(thrown).message}; retrying`);
+      retry(thrown);
       await deps.clock.sleep(hashAgainMs, signal);
     }
     isHashing = false;
@@ -60,7 +65,13 @@ export async function watchTrial(
   const restartIfNeeded = createRestarter(deps);
   const endRejected = createRejectedEnder(deps);
   const routeHealthy = createHealthyRouter(deps);
+  const count = createCounter(deps);
+  const retry = (thrown: unknown): true => {
+    report(`${asClusterError(thrown).message}; retrying`);
+    return true;
+  };
   let isEnding = false;
+  let hasShare = false;
   await watchDeadlines<Check>({
     base: deps.base,
     bootId: deps.bootId,
@@ -83,14 +94,13 @@ export async function watchTrial(
     },
     async restartIfNeeded(dueInMs, check) {
       await restartIfNeeded(dueInMs, check);
-      await routeHealthy().catch((thrown: unknown) => report(`${asClusterError(thrown).message}; retrying`));
+      await routeHealthy().catch(retry);
       // A proxy that fails must not delay the hash of the failed release.
-      isEnding = await endRejected().catch((thrown: unknown) => {
-        report(`${asClusterError(thrown).message}; retrying`);
-        return true;
-      });
+      isEnding = await endRejected().catch(retry);
+      hasShare = await followShare(deps, report).catch(retry);
     },
     afterPoll(dueInMs) {
+      const isCounting = count();
       if (watched !== null && watched.id !== verifiedFor && needsRollbackTarget(deps, watched, dueInMs)) {
         verifiedFor = watched.id;
         verifying += 1;
@@ -99,13 +109,13 @@ export async function watchTrial(
       }
       // The rollback and its restart come first (P3).
       if (dueInMs !== null || isHashing || openTrial(deps.base) !== null) return false;
-      if (!hasUnverifiedTrial(deps.base)) return verifying === 0 && !isEnding;
+      if (!hasUnverifiedTrial(deps.base)) return verifying === 0 && !isEnding && !hasShare && !isCounting;
       void hashFailed();
       return false;
     },
     isStopped: () => signal?.aborted === true,
     sleep: (ms) => deps.clock.sleep(isEnding || isSwitched(deps) ? Math.min(ms, switchedPollMs) : ms, signal),
-    onError: (thrown) => report(`${asClusterError(thrown).message}; retrying`),
+    onError: retry,
   });
 }
 

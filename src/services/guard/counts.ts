@@ -1,0 +1,136 @@
+/**
+ * Reads what the guard has counted of a new release's requests, and judges it (ADR 66). It changes nothing, so the
+ * daemon uses it too. counting.ts writes both files:
+ * - data/counting.json says what to count. It outlasts a reboot, as a trial does.
+ * - counts.json has the counts of this boot.
+ */
+import { join } from 'node:path';
+import { isBuildHash } from '../../base/build-hash.ts';
+import { nodePaths } from '../../base/paths.ts';
+import { isCount, isText, readFields } from '../../host/trial/trial-file.ts';
+import { type Comparison, defaultErrorLimits, type ErrorLimits, type Tally } from '../../ports/traffic.ts';
+import { describeErrors, failsTooOften, isTally, noRequests, shareOf, tallyOf } from '../errors.ts';
+import type { InstanceReport, ServiceRollback } from '../messages.ts';
+import { runFile, specOf } from './files.ts';
+import type { Counters, InstanceFiles } from './ports.ts';
+
+export interface CountingOrder {
+  id: string;
+  updateId: string;
+  release: string;
+  /** The release that served before, and its last hour. */
+  previous: string;
+  lastHour: Tally;
+  /** null: the requests are only counted. */
+  limits: ErrorLimits | null;
+  /** The previous release serves the other clients meanwhile. */
+  isShare: boolean;
+}
+
+/** The tallies and `last` change in one write, so an update that is lost or repeated counts no request twice. */
+export interface Counts {
+  /** Of the order. */
+  id: string;
+  bootId: string;
+  /** The new release; the previous one during a share; the previous one after the new one has failed. */
+  seen: Tally;
+  during: Tally;
+  after?: Tally;
+  /** The latest reading of each worker, and the process that it was taken for. */
+  last: Counters;
+  incarnation: string;
+  /** The first reading for the new release, and the latest one that differed: CLOCK_MONOTONIC, ms. */
+  firstMs: number;
+  lastMs: number;
+}
+
+export interface Counted {
+  order: CountingOrder;
+  /** null before the first reading. */
+  counts: Counts | null;
+}
+
+export const countingFile = (base: string): string => join(nodePaths(base).data, 'counting.json');
+
+const isObject = (value: unknown): value is Record<string, unknown> => typeof value === 'object' && value !== null;
+const isMapOf = (value: unknown, check: (one: unknown) => boolean): boolean =>
+  isObject(value) && Object.values(value).every(check);
+const isLimits = (value: unknown): boolean =>
+  isObject(value) && Object.keys(defaultErrorLimits).every((name) => typeof value[name] === 'number');
+const isSum = (value: unknown): boolean =>
+  isObject(value) && Number.isFinite(value.requests) && Number.isFinite(value.failures);
+
+/** Returns null if nothing is counted. A corrupt file reads as a missing one. Never throws. */
+export function readCounted(files: InstanceFiles): Counted | null {
+  const order = readFields(countingFile(files.base));
+  const isOrder =
+    isText(order.id) &&
+    isText(order.updateId) &&
+    [order.release, order.previous].every(isBuildHash) &&
+    isTally(order.lastHour) &&
+    (order.limits === null || isLimits(order.limits));
+  if (!isOrder) return null;
+  const counts = readFields(runFile(files, 'counts.json'));
+  const isOwn =
+    counts.id === order.id &&
+    counts.bootId === files.bootId &&
+    [counts.seen, counts.during, counts.after ?? noRequests].every(isSum) &&
+    [counts.firstMs, counts.lastMs].every(isCount) &&
+    isMapOf(counts.last, (worker) => isMapOf(worker, isSum));
+  return { order: order as unknown as CountingOrder, counts: isOwn ? (counts as unknown as Counts) : null };
+}
+
+/** With this many requests, the previous release's part of a share replaces its last hour. */
+const enoughDuring = 100;
+
+/** A dependency that fails during a share hits both releases, so the present counts as soon as it looks worse. */
+function compare({ order, counts }: Counted): Comparison {
+  const during = tallyOf(counts?.during);
+  const isTelling = during.requests >= enoughDuring || shareOf(during) > shareOf(order.lastHour);
+  return { seen: tallyOf(counts?.seen), before: isTelling ? during : order.lastHour };
+}
+
+export const hasFailed = (counted: Counted): boolean =>
+  counted.order.limits !== null && failsTooOften(counted.order.limits, compare(counted));
+
+/** Whether the previous release has failed in the same way since the rollback. */
+export const isOutage = ({ order, counts }: Counted): boolean =>
+  order.limits !== null && failsTooOften(order.limits, { seen: tallyOf(counts?.after), before: order.lastHour });
+
+/** A trial, or the order of a process beside. */
+type Candidate = Pick<CountingOrder, 'updateId' | 'release'>;
+
+export const isAbout = ({ order }: Counted, { updateId, release }: Candidate): boolean =>
+  order.updateId === updateId && order.release === release;
+
+/** Returns the verdict if this release fails too many requests. Never throws. */
+export function findErrors(files: InstanceFiles, of: Candidate): { cause: 'errors'; why: string } | undefined {
+  const counted = readCounted(files);
+  if (counted === null || !isAbout(counted, of) || !hasFailed(counted)) return undefined;
+  const { previous, release } = counted.order;
+  const name = previous === release ? 'before' : (specOf(files.base, previous)?.version ?? previous.slice(0, 12));
+  return { cause: 'errors', why: describeErrors(compare(counted), name) };
+}
+
+/** What the record of a failure with the cause 'errors' has in addition. */
+export function errorEvidence(files: InstanceFiles, of: Candidate): Pick<ServiceRollback, 'requests' | 'servedMs'> {
+  const counted = readCounted(files);
+  if (counted?.counts == null || !isAbout(counted, of)) return {};
+  return { requests: compare(counted), servedMs: counted.counts.lastMs - counted.counts.firstMs };
+}
+
+export function reportCounts(files: InstanceFiles): Pick<InstanceReport, 'requests' | 'requestsAfter'> {
+  const counted = readCounted(files);
+  if (counted === null) return {};
+  const { order, counts } = counted;
+  return {
+    requests: { seen: tallyOf(counts?.seen), before: order.isShare ? tallyOf(counts?.during) : order.lastHour },
+    ...(counts?.after && { requestsAfter: tallyOf(counts.after) }),
+  };
+}
+
+/** The deployment whose failed requests a dependency probably explains. Never throws. */
+export function readOutage(files: InstanceFiles): string | undefined {
+  const counted = readCounted(files);
+  return counted !== null && isOutage(counted) ? counted.order.updateId : undefined;
+}
