@@ -14,6 +14,7 @@ async function switched(more: Parameters<SlotHost['switchTo']>[2] = judged, spec
   const host = await createSlotHost();
   const b = spec === undefined ? host.b : host.add('b', spec);
   host.world.healthy = true;
+  await host.deps.clock.sleep(60_000);
   host.serve('web.2', 500, 500);
   await host.startBeside(b, 'd-b');
   await host.settle();
@@ -135,7 +136,7 @@ it.each([
   ['fails', () => Promise.reject(new Error('no socket'))],
   ['hangs', () => new Promise<never>(() => {})],
 ])('a proxy that %s prevents neither a commit nor a deadline', async (_, counters) => {
-  const [good, late] = [await switched(), await switched({ ...judged, trialMs: 2_000 })];
+  const [good, late] = [await switched(), await switched({ ...judged, trialMs: 5_000 })];
   for (const { deps } of [good, late]) Object.assign(deps.unit.proxy ?? {}, { counters });
   await good.commit('d-b');
   await late.watch();
