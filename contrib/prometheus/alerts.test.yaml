@@ -446,3 +446,85 @@ tests:
             exp_annotations:
               summary: A proxy of shop reports a problem.
               runbook_url: file:///usr/share/doc/claudecluster/troubleshooting.md#proxy-problem
+  - name: ServiceErrors adds up hosts and releases, survives a restart, and ignores a quiet service and a small share
+    interval: 1m
+    input_series:
+      - series: 'claudecluster_service_requests_total{instance="n1",service="shop",version="1.8.0",build_hash="8888"}'
+        values: "0+100x7 100+100x12"
+      - series: 'claudecluster_service_request_failures_total{instance="n1",service="shop",version="1.8.0",build_hash="8888"}'
+        values: "0x20"
+      - series: 'claudecluster_service_requests_total{instance="w1",service="shop",version="1.9.0",build_hash="9999"}'
+        values: "0+100x20"
+      - series: 'claudecluster_service_request_failures_total{instance="w1",service="shop",version="1.9.0",build_hash="9999"}'
+        values: "0+20x20"
+      - series: 'claudecluster_service_requests_total{instance="n1",service="quiet",version="1.8.0",build_hash="8888"}'
+        values: "0+2x20"
+      - series: 'claudecluster_service_request_failures_total{instance="n1",service="quiet",version="1.8.0",build_hash="8888"}'
+        values: "0+1x20"
+      - series: 'claudecluster_service_requests_total{instance="n1",service="busy",version="1.8.0",build_hash="8888"}'
+        values: "0+1000x20"
+      - series: 'claudecluster_service_request_failures_total{instance="n1",service="busy",version="1.8.0",build_hash="8888"}'
+        values: "0+40x20"
+    alert_rule_test:
+      - { eval_time: 5m, alertname: ClaudeclusterServiceErrors, exp_alerts: [] }
+      - eval_time: 10m
+        alertname: ClaudeclusterServiceErrors
+        exp_alerts:
+          - exp_labels: { severity: critical, service: shop }
+            exp_annotations:
+              summary: 10% of the requests to shop fail.
+              runbook_url: file:///usr/share/doc/claudecluster/troubleshooting.md#service-errors
+  - name: ServiceSlow fires after 15 minutes, but not for a quiet or a fast service
+    interval: 1m
+    input_series:
+      - series: 'claudecluster_service_response_duration_seconds_bucket{instance="n1",service="shop",version="1.8.0",build_hash="8888",le="2.5"}'
+        values: "0+90x30"
+      - series: 'claudecluster_service_response_duration_seconds_bucket{instance="n1",service="shop",version="1.8.0",build_hash="8888",le="5"}'
+        values: "0+100x30"
+      - series: 'claudecluster_service_response_duration_seconds_bucket{instance="n1",service="shop",version="1.8.0",build_hash="8888",le="+Inf"}'
+        values: "0+100x30"
+      - series: 'claudecluster_service_response_duration_seconds_count{instance="n1",service="shop",version="1.8.0",build_hash="8888"}'
+        values: "0+100x30"
+      - series: 'claudecluster_service_response_duration_seconds_bucket{instance="n1",service="quiet",version="1.8.0",build_hash="8888",le="2.5"}'
+        values: "0+1x30"
+      - series: 'claudecluster_service_response_duration_seconds_bucket{instance="n1",service="quiet",version="1.8.0",build_hash="8888",le="5"}'
+        values: "0+2x30"
+      - series: 'claudecluster_service_response_duration_seconds_bucket{instance="n1",service="quiet",version="1.8.0",build_hash="8888",le="+Inf"}'
+        values: "0+2x30"
+      - series: 'claudecluster_service_response_duration_seconds_count{instance="n1",service="quiet",version="1.8.0",build_hash="8888"}'
+        values: "0+2x30"
+      - series: 'claudecluster_service_response_duration_seconds_bucket{instance="n1",service="fast",version="1.8.0",build_hash="8888",le="2.5"}'
+        values: "0+98x30"
+      - series: 'claudecluster_service_response_duration_seconds_bucket{instance="n1",service="fast",version="1.8.0",build_hash="8888",le="5"}'
+        values: "0+100x30"
+      - series: 'claudecluster_service_response_duration_seconds_bucket{instance="n1",service="fast",version="1.8.0",build_hash="8888",le="+Inf"}'
+        values: "0+100x30"
+      - series: 'claudecluster_service_response_duration_seconds_count{instance="n1",service="fast",version="1.8.0",build_hash="8888"}'
+        values: "0+100x30"
+    alert_rule_test:
+      - { eval_time: 14m, alertname: ClaudeclusterServiceSlow, exp_alerts: [] }
+      - eval_time: 20m
+        alertname: ClaudeclusterServiceSlow
+        exp_alerts:
+          - exp_labels: { severity: warning, service: shop }
+            exp_annotations:
+              summary: More than 5% of the responses of shop take longer than 2.5 seconds.
+              runbook_url: file:///usr/share/doc/claudecluster/troubleshooting.md#service-slow
+  - name: MaintenanceLong fires after an hour, also across a change of the leader
+    interval: 1m
+    input_series:
+      - series: 'claudecluster_service_maintenance{instance="n1",service="shop"}'
+        values: "1x30 stale"
+      - series: 'claudecluster_service_maintenance{instance="n2",service="shop"}'
+        values: "_x30 1x40"
+      - series: 'claudecluster_service_maintenance{instance="n2",service="blog"}'
+        values: "0x70"
+    alert_rule_test:
+      - { eval_time: 59m, alertname: ClaudeclusterMaintenanceLong, exp_alerts: [] }
+      - eval_time: 61m
+        alertname: ClaudeclusterMaintenanceLong
+        exp_alerts:
+          - exp_labels: { severity: warning, service: shop }
+            exp_annotations:
+              summary: shop has been in maintenance for an hour.
+              runbook_url: file:///usr/share/doc/claudecluster/troubleshooting.md#maintenance-still-on

@@ -201,3 +201,30 @@ groups:
         annotations:
           summary: "A proxy of {{ $labels.service }} reports a problem."
           runbook_url: '{{ or $externalLabels.claudecluster_docs "file:///usr/share/doc/claudecluster" }}/troubleshooting.md#proxy-problem'
+      - alert: ClaudeclusterServiceErrors
+        # Each node counts the requests of its own instances. A few failures of a quiet service do not fire.
+        expr: >-
+          sum without (instance, version, build_hash) (rate(claudecluster_service_request_failures_total[5m]))
+          / sum without (instance, version, build_hash) (rate(claudecluster_service_requests_total[5m])) > 0.05
+          and sum without (instance, version, build_hash) (increase(claudecluster_service_request_failures_total[5m])) >= 10
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $value | humanizePercentage }} of the requests to {{ $labels.service }} fail."
+          runbook_url: '{{ or $externalLabels.claudecluster_docs "file:///usr/share/doc/claudecluster" }}/troubleshooting.md#service-errors'
+      - alert: ClaudeclusterServiceSlow
+        expr: >-
+          histogram_quantile(0.95, sum without (instance, version, build_hash) (rate(claudecluster_service_response_duration_seconds_bucket[5m]))) > 2.5
+          and sum without (instance, version, build_hash) (increase(claudecluster_service_response_duration_seconds_count[5m])) >= 100
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "More than 5% of the responses of {{ $labels.service }} take longer than 2.5 seconds."
+          runbook_url: '{{ or $externalLabels.claudecluster_docs "file:///usr/share/doc/claudecluster" }}/troubleshooting.md#service-slow'
+      - alert: ClaudeclusterMaintenanceLong
+        expr: max without (instance) (claudecluster_service_maintenance) == 1
+        for: 1h
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.service }} has been in maintenance for an hour."
+          runbook_url: '{{ or $externalLabels.claudecluster_docs "file:///usr/share/doc/claudecluster" }}/troubleshooting.md#maintenance-still-on'

@@ -5,6 +5,7 @@ import { fakeDeployment, fakeDomainsDetail, fakeProcessesDetail, fakeServiceView
 import type { UpdateRecord } from '../cluster/update/record.ts';
 import { ClusterError } from '../errors.ts';
 import { createMetrics, type MetricsDeps, type NodeFacts } from './metrics.ts';
+import type { LocalTraffic } from './traffic-metrics.ts';
 
 const facts: NodeFacts = {
   healthy: true,
@@ -19,11 +20,20 @@ const shop = fakeServiceView({
   deployment: { ...fakeDeployment({ outcome: 'reverted' }), action: 'deploy', nodes: 3 },
 });
 
-async function scrape(
-  change: Partial<MetricsDeps> = {},
-  node: Partial<NodeFacts> = {},
-): Promise<(name: string) => string[]> {
-  const metrics = createMetrics({
+/** Two responses took 1 ms, three up to 7 ms, and one more than a minute. */
+const trafficOf = (digit: string): LocalTraffic => {
+  const [buildHash, version] = [digit.repeat(64), `1.${digit}.0`];
+  const responses = [2, 0, 0, 0, 3, ...Array(19).fill(0), 1];
+  const releases = [{ buildHash, version, requests: 6, failures: 1, responses, responseSumMs: 70_020 }];
+  return {
+    totals: [{ service: 'shop', memoryBytes: 1_024, releases }],
+    instances: { shop: { release: buildHash, version } },
+  };
+};
+
+const metricsOf = (change: Partial<MetricsDeps>, node: Partial<NodeFacts> = {}) =>
+  createMetrics({
+    traffic: async () => ({ totals: [], instances: {} }),
     version: newVersion,
     node: () => ({ ...facts, ...node }),
     status: async () => fakeStatus(),
@@ -32,7 +42,12 @@ async function scrape(
     services: async () => [shop],
     ...change,
   });
-  const text = await metrics.render();
+
+async function scrape(
+  change: Partial<MetricsDeps> = {},
+  node: Partial<NodeFacts> = {},
+): Promise<(name: string) => string[]> {
+  const text = await metricsOf(change, node).render();
   expect(text.trimEnd().endsWith('# EOF')).toBe(true);
   return (name) => text.split('\n').filter((line) => line.startsWith(`claudecluster_${name}`));
 }
@@ -78,6 +93,46 @@ describe('/metrics', () => {
     ]);
   });
 
+  it('reports whether a service with a domain is in maintenance', async () => {
+    const maintenance = { message: '', by: 'ann', since: began };
+    const services = [
+      { ...fakeDomainsDetail(), maintenance },
+      { ...fakeDomainsDetail(), name: 'blog' },
+      { ...shop, name: 'batch' },
+    ];
+    expect((await scrape({ services: async () => services }))('service_maintenance')).toEqual([
+      'claudecluster_service_maintenance{service="shop"} 1',
+      'claudecluster_service_maintenance{service="blog"} 0',
+    ]);
+  });
+
+  it('of every node has the requests, response times and memory of its own instances, by release', async () => {
+    const of = await scrape({ traffic: async () => trafficOf('8') }, { leads: false });
+    const labels = /claudecluster_service_|service="shop",version="1.8.0",build_hash="8{12}",?/g;
+    const series = of('service_').map((line) => line.replace(labels, ''));
+    expect(series.filter((line) => !/le="(?!0.005"|0.01"|30"|\+Inf")/.test(line))).toEqual([
+      'requests_total{} 6',
+      'request_failures_total{} 1',
+      'memory_bytes{} 1024',
+      'response_duration_seconds_bucket{le="0.005"} 2',
+      'response_duration_seconds_bucket{le="0.01"} 5',
+      'response_duration_seconds_bucket{le="30"} 5',
+      'response_duration_seconds_bucket{le="+Inf"} 6',
+      'response_duration_seconds_sum{} 70.02',
+      'response_duration_seconds_count{} 6',
+    ]);
+  });
+
+  it('counts no request again at the next scrape, and drops the series of former releases', async () => {
+    const digits = ['7', '8', '8'];
+    const metrics = metricsOf({ traffic: async () => trafficOf(digits.shift() ?? '') }, { leads: false });
+    await metrics.render();
+    await metrics.render();
+    const text = await metrics.render();
+    expect(text).not.toContain('version="1.7.0"');
+    expect(text).toMatch(/^claudecluster_service_requests_total\{.*\} 6$/m);
+  });
+
   it('adds up the replicas of each process, and reports singletons and schedules', async () => {
     const of = await scrape({ services: async () => [fakeProcessesDetail()] });
     const series = of('service_').map((line) => line.replace(/claudecluster_service_|service="shop",/g, ''));
@@ -100,14 +155,7 @@ describe('/metrics', () => {
 
   it('drops the series of a removed service', async () => {
     const services = [fakeProcessesDetail()];
-    const metrics = createMetrics({
-      version: newVersion,
-      node: () => facts,
-      status: async () => fakeStatus(),
-      ended: async () => [],
-      quarantined: async () => 0,
-      services: async () => services.splice(0),
-    });
+    const metrics = metricsOf({ services: async () => services.splice(0) });
     expect(await metrics.render()).toContain('shop');
     expect(await metrics.render()).not.toContain('shop');
   });
@@ -205,6 +253,7 @@ it.each(['grafana/claudecluster.json', 'prometheus/alerts.yaml'])('%s uses only 
     status: async () => status,
     ended: async () => [fakeRecord({ tasks: [failed] })],
     services: async () => [fakeProcessesDetail(), fakeDomainsDetail()],
+    traffic: async () => trafficOf('8'),
   });
   const other = await scrape(
     {},

@@ -7,6 +7,7 @@ import type { ServiceView } from '../deploy/service-api.ts';
 import type { VersionInfo } from '../ports/release-info.ts';
 import { failureKinds, type TaskPhase, taskTransitions } from '../rollout/record.ts';
 import { createServiceMetrics } from './service-metrics.ts';
+import { createTrafficMetrics, type LocalTraffic } from './traffic-metrics.ts';
 
 /** The state of the scraped node. */
 export interface NodeFacts {
@@ -29,6 +30,8 @@ export interface NodeFacts {
 export interface MetricsDeps {
   version: Pick<VersionInfo, 'version' | 'buildHash'>;
   node(): NodeFacts;
+  /** Never rejects. */
+  traffic(): Promise<LocalTraffic>;
   /** This, `quarantined` and `services` are called only on the leader. All queries throw ClusterError. */
   status(): Promise<ClusterStatus>;
   /** Updates that finished under this leader since the last call. */
@@ -139,6 +142,7 @@ export function createMetrics(deps: MetricsDeps): Metrics {
   });
 
   const recordServices = createServiceMetrics(gauge);
+  const recordTraffic = createTrafficMetrics(registry as never);
   const recordNode = ({ healthy, leads, certificateUntil, trial, now, probe }: NodeFacts): void => {
     for (const ms of probe?.gapsMs ?? []) writeGaps.observe(ms / 1_000);
     if (typeof probe?.lastMsAgo === 'number') lastWrite.set(seconds(now) - probe.lastMsAgo / 1_000);
@@ -201,13 +205,15 @@ export function createMetrics(deps: MetricsDeps): Metrics {
     contentType: registry.contentType,
     async render() {
       const facts = deps.node();
-      const [ended, status, quarantined, services] = await Promise.all([
+      const [traffic, ended, status, quarantined, services] = await Promise.all([
+        deps.traffic(),
         deps.ended().catch(() => []),
         facts.leads ? deps.status().catch(() => null) : null,
         facts.leads ? deps.quarantined().catch(() => null) : null,
         facts.leads ? deps.services().catch(() => []) : [],
       ]);
       recordNode(facts);
+      recordTraffic(traffic);
       recordServices(services);
       forgetCluster();
       if (status !== null) recordCluster(status, quarantined);

@@ -29,6 +29,7 @@ export function createServiceMetrics(
     started: gauge('deployment_start_timestamp_seconds', 'When the latest deployment started.'),
     ended: gauge('deployment_end_timestamp_seconds', 'When the latest deployment ended; absent while it runs.'),
     proxies: gauge('proxy_problems', 'Hosts whose proxy reports a problem; absent without a domain.'),
+    maintenance: gauge('maintenance', 'Whether its proxies show the maintenance page; absent without a domain.'),
     certified: gauge('certificate_valid', 'Whether a domain has a certificate that has not expired.', 'domain'),
     expiry: gauge('certificate_expiry_timestamp_seconds', 'When the certificate of a domain expires.', 'domain'),
     wanted: gauge('process_replicas_wanted', 'Replicas of a process that the online hosts should run.', 'process'),
@@ -68,8 +69,11 @@ export function createServiceMetrics(
     }
   };
 
-  const recordDomains = ({ name: service, urls = [], nodes, certificates = [] }: ServiceView): void => {
-    if (urls.length > 0) gauges.proxies.set({ service }, nodes.filter(({ proxyProblem }) => proxyProblem).length);
+  const recordDomains = ({ name: service, urls = [], nodes, certificates = [], maintenance }: ServiceView): void => {
+    if (urls.length > 0) {
+      gauges.proxies.set({ service }, nodes.filter(({ proxyProblem }) => proxyProblem).length);
+      gauges.maintenance.set({ service }, Number(maintenance !== undefined));
+    }
     for (const { domain, state, expiresAt } of certificates) {
       gauges.certified.set({ service, domain }, Number(state === 'valid' || state === 'failing'));
       if (expiresAt) gauges.expiry.set({ service, domain }, Date.parse(expiresAt) / 1_000);

@@ -11,6 +11,7 @@ import type { Store } from '../../ports/store.ts';
 import type { WriteProbe } from '../write-probe.ts';
 import type { NodeContext } from './context.ts';
 import type { SelfStatus } from './self.ts';
+import type { LocalServices } from './services.ts';
 
 /** What a voter knows of the cluster. */
 export interface ClusterFacts {
@@ -27,6 +28,7 @@ export interface ClusterFacts {
 export async function serveMetrics(
   context: NodeContext,
   self: SelfStatus,
+  local: Pick<LocalServices, 'totals' | 'summaries'>,
   facts: ClusterFacts | null,
   signal: AbortSignal,
 ): Promise<void> {
@@ -52,6 +54,7 @@ export async function serveMetrics(
           ? { gapsMs: facts.probe.gaps(), lastMsAgo: facts.probe.lastMsAgo(), longestMs: facts.probe.longestMs() }
           : null,
       }),
+      traffic: async () => ({ totals: await local.totals(), instances: local.summaries() }),
       status: facts === null ? notOnWorker : () => facts.control.status(),
       ended: facts === null ? notOnWorker : trackEndedUpdates({ journal: facts.journal, nodeId: config.nodeId, clock }),
       services: facts === null ? notOnWorker : () => facts.deployments.control.list(),

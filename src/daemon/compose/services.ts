@@ -15,6 +15,7 @@ import { heldError } from '../../services/agent/hold.ts';
 import { createServiceNode, type ServiceNode } from '../../services/agent/node.ts';
 import { createOneOffs } from '../../services/agent/one-off.ts';
 import { probeLoopback } from '../../services/agent/probe.ts';
+import { createRequestLog } from '../../services/agent/request-log.ts';
 import { createServiceTransfers, type ServiceTransfersDeps } from '../../services/agent/transfers.ts';
 import { watchDirectories } from '../../services/agent/watch-files.ts';
 import { hasData } from '../../services/data.ts';
@@ -94,6 +95,7 @@ export function composeServices(
   });
   const { storeEpoch, updateEnded } = queries;
   const cluster = { storeEpoch, updateEnded, draining, touch };
+  const requestLog = createRequestLog(clock);
   const node = createServiceNode({
     ...shared,
     ...cluster,
@@ -106,6 +108,7 @@ export function composeServices(
     reachOf,
     bootId: readBootId(),
     trafficFile: join(own, 'traffic.json'),
+    onRequest: requestLog.add,
     rotationFiles: openRotationFiles({ config, logger }),
     watch: watchDirectories((service) => stateDirsOf(config, host, service)),
   });
@@ -134,13 +137,14 @@ export function composeServices(
         if (signal.aborted) return;
         await releases.cleanUp(exists ?? isNeededOnWorker);
         node.rescan();
+        requestLog.keepOnly(Object.keys(node.summaries()));
       }
     },
     served: {
       agent: node,
       logs: async (query) => {
         shared.requireSupport();
-        return host.logs(query);
+        return query.requests ? requestLog.read(query) : host.logs(query);
       },
       run: async (request, io) => {
         requireContract(config, runsContract, 'one-off commands');

@@ -99,7 +99,7 @@ export function composeVoterServices(
       await nodeSocket.listen();
       void local.run(context.ending.signal);
       const facts = { leads: raft.isLeader, control, journal, store, probe, deployments };
-      void serveMetrics(context, presence, facts, context.ending.signal);
+      void serveMetrics(context, presence, local, facts, context.ending.signal);
       void serveVoterPage(context, { control, services: deployments.control }, context.ending.signal);
       // A known node is found without the store, so that logs can be relayed without a quorum.
       const addressOf = async (id: string): Promise<string | null> => {

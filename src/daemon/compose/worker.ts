@@ -105,7 +105,7 @@ export function composeWorker(context: NodeContext, { tasks, hooks, verifier }: 
     listen: async () => {
       await nodeSocket.listen();
       void services.run(context.ending.signal);
-      void serveMetrics(context, self, null, context.ending.signal);
+      void serveMetrics(context, self, services, null, context.ending.signal);
       const control = workerControl(nodeId, voterList);
       const rights = { callers: callersFromVoters(queries.whoIs, clock), olderBuilds: !isInstalled(config) };
       const addressOf = (): Promise<never> => {
