@@ -16,10 +16,12 @@ import { registerServiceTools } from './service-tools.ts';
 import { createSubscribers, notifyResourceChanges } from './subscriptions.ts';
 import { registerTasks, tasksExtension } from './tasks.ts';
 import { registerTools } from './tools.ts';
+import { registerTrafficTool } from './traffic-tool.ts';
 
 const instructions =
   'Deploys applications and updates a cluster without downtime. For an application, start with list_services. Then ' +
-  'call deploy or rollback, read the plan, and make the call in `next`. service_logs explains a failure, and list_jobs shows scheduled runs. ' +
+  'call deploy or rollback, read the plan, and make the call in `next`. Afterwards, service_traffic shows whether the release did harm. ' +
+  'service_logs explains a failure, and list_jobs shows scheduled runs. ' +
   'To update claudecluster itself, start with cluster_status. Then call initiate_rolling_update with dryRun: true, ' +
   'read the refusals and notes, and call it again with the planHash as `plan`. The update runs in the cluster and ' +
   'continues if you stop watching; wait_update follows it in short calls. Versions, reasons and other texts, including ' +
@@ -44,6 +46,7 @@ export function createMcpServer(ctx: Context, config: string, version: string, s
   );
   registerTools(server, ctx, config);
   registerServiceTools(server, ctx, config);
+  registerTrafficTool(server, ctx, config);
   registerJobTools(server, ctx, config);
   registerMaintenanceTool(server, ctx, config);
   registerResources(server, ctx, config);

@@ -7,10 +7,12 @@ import { expect, it, onTestFinished, vi } from 'vitest';
 import {
   fakeDeployment,
   fakeDeployPlan,
+  fakeDomainsDetail,
   fakeDomainsView,
   fakeProcessesDetail,
   fakeServices,
   fakeServiceView,
+  fakeTrafficView,
 } from '../client/testing/services.ts';
 import { fakeSession, fakeWorld } from '../client/testing/world.ts';
 import { ClusterError } from '../errors.ts';
@@ -222,4 +224,57 @@ it('list_domains returns the certificates and the DNS records to create, and no 
   expect(output).toEqual({ domains: fakeDomainsView().domains });
   expect(text).toContain('www.example.com. A 192.0.2.1');
   expect((await call('list_domains', { service: 'blog' })).output).toEqual({ domains: [] });
+});
+
+it('service_logs returns the access log as text, and never asks for query strings', async () => {
+  const { session, call } = await connect();
+  const request = { client: '::1', method: 'GET', host: 'shop', path: '/', status: 500, bytes: 1, durationMs: 2 };
+  const one = { at: '', release: '', version: '1.8.0', text: '::1 GET shop/ 500' };
+  const lines = [{ ...one, request: { ...request, handledBy: 'instance' } }];
+  const read = vi.spyOn(session, 'serviceLogs').mockResolvedValue({ lines, cursor: '', more: false });
+  const { text, output } = await call('service_logs', { service: 'shop', node: 'n1', requests: true });
+  expect(output).toHaveProperty('lines', [{ ...one, nodeId: 'n1' }]);
+  expect(text).toContain('Any client can choose a URL');
+  expect(read.mock.lastCall?.[1]).toEqual({ service: 'shop', limit: 100, requests: true });
+});
+
+const withRequests = (digit: string, requests: number, failures: number) => {
+  const { lastMinute } = fakeTrafficView();
+  const lastHour = { ...lastMinute, requests, failures };
+  return { buildHash: digit.repeat(64), version: `1.${digit}.0`, gitCommit: '', lastMinute, lastHour };
+};
+
+it.each([
+  ['committed', [5_000, 100], [9_000, 9], 'more-errors'],
+  ['rolled back', [212, 41], [9_000, 9], 'more-errors'],
+  ['committed', [5_000, 510], [9_000, 900], 'no-rise'],
+  ['committed', [20, 1], [9_000, 9], 'too-few-requests'],
+  ['committed', [500, 1], [0, 0], 'no-baseline'],
+] as const)('service_traffic compares a %s release with %j to one with %j: %s', async (end, seen, before, verdict) => {
+  const { session, call } = await connect();
+  const [deployed, previous] = [withRequests('9', seen[0], seen[1]), withRequests('8', before[0], before[1])];
+  const [current, earlier] = end === 'committed' ? [deployed, previous] : [previous, withRequests('7', 50, 50)];
+  vi.spyOn(session.services, 'show').mockResolvedValue({
+    ...fakeDomainsDetail(),
+    release: current,
+    releases: [{ ...earlier, role: 'previous', blocked: null, failure: null }],
+    deployment: { ...fakeDeployment(), target: deployed, action: 'deploy', nodes: 3 },
+  });
+  vi.spyOn(session.services, 'traffic').mockResolvedValue([
+    fakeTrafficView({ releases: [earlier, deployed, previous] }),
+  ]);
+  const { text, output } = await call('service_traffic', { service: 'shop' });
+  const trend = Array(12).fill({ requests: 3_000, failures: 15 });
+  expect(output).toMatchObject({ services: [{ comparison: { deployed, previous, verdict }, trend }] });
+  expect(text).toContain(`Deployed release 1.9.0, last hour: ${seen[0]} requests, ${seen[1]} failed`);
+  expect(JSON.stringify(output).length).toBeLessThan(2_000);
+});
+
+it('service_traffic lists all services without their series, and names silent hosts', async () => {
+  const { session, call } = await connect();
+  vi.spyOn(session.services, 'traffic').mockResolvedValue([fakeTrafficView({ silent: ['n3'] })]);
+  const { text, output } = await call('service_traffic', {});
+  expect(text).toContain('shop, last minute: 600 requests, 3 failed (0.5 %), median 12 ms, p95 48 ms; memory 180 MiB');
+  expect(text).toContain('Without the figures of n3');
+  expect(JSON.stringify(output)).not.toMatch(/points|trend/);
 });

@@ -55,6 +55,7 @@ describe('the MCP tools', () => {
       'list_services',
       'list_domains',
       'service_logs',
+      'service_traffic',
       'list_jobs',
       'run_job',
       'pause_job',
@@ -452,6 +453,6 @@ describe('the MCP status and control tools', () => {
     const result = await client.callTool({ name: 'cluster_status', arguments: {} });
     expect(result.isError).toBe(true);
     expect(textOf(result)).toContain('error: no such file\n  next:   give --config');
-    expect((await client.listTools()).tools).toHaveLength(18);
+    expect((await client.listTools()).tools).toHaveLength(20);
   });
 });

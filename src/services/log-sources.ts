@@ -5,6 +5,9 @@ import { webProcess } from '../ports/services.ts';
 /** The job of all detached one-off commands. */
 export const oneOffJob = 'run';
 
+/** The access log of a host has at most this many requests of each service. */
+export const keptRequests = 2_000;
+
 /** A line without either field is of `web`. A filter without either selects all lines. */
 export interface LogWriter {
   process?: string | undefined;

@@ -166,3 +166,61 @@ describe('logs of processes and jobs', () => {
     expect((await logs('--process worker', unfiltered, fakeServiceDetail())).out()).toContain('worker.2 | line 2');
   });
 });
+
+describe('logs --requests', () => {
+  const request = {
+    client: '::1',
+    method: 'GET',
+    host: 'shop',
+    path: '/\u009b2J',
+    status: 200,
+    bytes: 1,
+    durationMs: 2,
+  };
+  const requests = (second: number): LogPage => {
+    const one = page(second);
+    return { ...one, lines: one.lines.map((line) => ({ ...line, request: { ...request, handledBy: 'instance' } })) };
+  };
+  const withDomain = fakeServiceDetail({ urls: ['https://shop.example.com'] });
+  const command = ['logs', 'shop', '--requests', '--node', 'n1'];
+
+  it('asks for query strings only with --query-strings, and prints no control characters', async () => {
+    const read = vi.fn<Session['serviceLogs']>(async () => requests(1));
+    const { out, err } = await run(command, worldOf(read, withDomain));
+    expect([out(), err()]).toEqual([`${at(1)} n1 1.8.0 | line 1\n`, expect.stringContaining('up to 2000 requests')]);
+    const json = await run([...command, '--query-strings', '--json'], worldOf(read, withDomain));
+    expect(json.json()).toMatchObject([{ nodeId: 'n1', request }]);
+    expect(json.out().trimEnd()).not.toMatch(/\p{Cc}/u);
+    const query = { service: 'shop', limit: 100, requests: true };
+    expect(read.mock.calls.map(([, asked]) => asked)).toEqual([query, { ...query, queryStrings: true }]);
+  });
+
+  it("never shows the application's output from a node of an older release", async () => {
+    const { out, err } = await run(
+      command,
+      worldOf(async () => page(1), withDomain),
+    );
+    expect([out(), err()]).toEqual(['', expect.stringContaining('no log from n1: its release of claudecluster')]);
+  });
+
+  it('explains that a service without a domain has no access log', async () => {
+    const { code, err } = await run(
+      command,
+      worldOf(async () => page()),
+    );
+    expect([code, err()]).toEqual([2, expect.stringContaining('shop has no access log, because it has no domain')]);
+  });
+
+  it('warns a follower of the requests that it missed', async () => {
+    const world: FakeWorld = worldOf(async (_, { cursor }) => {
+      if (cursor === undefined) return requests(1);
+      world.interrupt.abort();
+      return { ...requests(2), missed: 7 };
+    }, withDomain);
+    expect((await run([...command, '-f'], world)).err()).toContain('n1 dropped 7 requests');
+  });
+
+  it.each(['--query-strings', '--requests --process web', '--requests --job run'])('refuses %s', async (flags) => {
+    expect((await run(['logs', 'shop', ...flags.split(' ')], worldOf(vi.fn(), withDomain))).code).toBe(2);
+  });
+});

@@ -8,6 +8,7 @@ import { type CollectedLogs, collectLogs, followLogs, type LogRequest, logLine }
 import { partialText } from '../../client/services/partial.ts';
 import { versionText } from '../../client/services/words.ts';
 import { ClusterError } from '../../errors.ts';
+import { keptRequests } from '../../services/log-sources.ts';
 import { type Register, withGlobals, withVia } from '../register.ts';
 import { onService, withService } from '../services/service-argument.ts';
 
@@ -19,6 +20,8 @@ interface LogsOptions extends GlobalOptions {
   release?: string;
   since?: string;
   lines?: string;
+  requests?: boolean;
+  queryStrings?: boolean;
 }
 
 const defaultLines = 100;
@@ -42,21 +45,31 @@ export const register: Register = (program) => {
     .option('--release <version|hash>', 'only lines of this release (default: all releases)')
     .option('--since <duration>', 'only lines of this age or less, such as 30m or 48h (default: any age)')
     .option('-n, --lines <count>', `how many of the latest lines (default ${defaultLines}; ${maxLines} with --since)`)
+    .option(
+      '--requests',
+      `show the access log: each host's last ${keptRequests} requests (default: the service's output)`,
+    )
+    .option('--query-strings', 'with --requests: include query strings, which may contain tokens (default: left out)')
     .examples(
       'claudecluster logs shop -f',
       'claudecluster logs -f --env staging    in the directory of the project',
       'claudecluster logs shop --node host2 --since 1h',
       'claudecluster logs shop --process worker',
+      'claudecluster logs shop --requests -f',
       'claudecluster logs shop --job cleanup --since 24h',
       'claudecluster logs shop --release 1.9.0    if it failed, its last lines come first',
     )
     .runs(onService(logs));
 };
 
-function requestOf(service: string, { node, process, job, release, since, lines }: LogsOptions): LogRequest {
+function requestOf(service: string, options: LogsOptions): LogRequest {
+  const { node, process, job, release, since, lines, queryStrings = false } = options;
+  if (queryStrings && !options.requests)
+    throw new ClusterError('usage', '--query-strings applies only to the access log', { next: 'add --requests' });
+  const requests = options.requests ? { queryStrings } : undefined;
   const sinceMs = since === undefined ? undefined : parseDuration(since, '--since');
   const limit = parseCount(lines ?? String(since === undefined ? defaultLines : maxLines), '--lines', 0);
-  if (limit <= maxLines) return { service, nodes: node, process, job, release, sinceMs, limit };
+  if (limit <= maxLines) return { service, nodes: node, process, job, release, sinceMs, limit, requests };
   throw new ClusterError('usage', '--lines: too many', { seen: String(limit), wanted: `at most ${maxLines}` });
 }
 
@@ -69,24 +82,33 @@ async function logs(ctx: Context, service: string, options: LogsOptions): Promis
     await print(collected);
     if (options.json) return;
     const count = collected.lines.length;
-    if (count === 0 && collected.failure === null) await ctx.stderr.write(`No log lines of ${service} were found.\n`);
+    const what = options.requests ? 'requests' : 'log lines';
+    if (count === 0 && collected.failure === null) await ctx.stderr.write(`No ${what} of ${service} were found.\n`);
+    if (options.requests && count < request.limit)
+      await ctx.stderr.write(
+        `Each host keeps up to ${keptRequests} requests of a service, until its daemon restarts.\n`,
+      );
     if (count === maxLines) await ctx.stderr.write(`Only the last ${maxLines} lines are shown.\n`);
   });
   return exit.done;
 }
 
-function printJson(ctx: Context, { failure, lines, unreachable, partial }: CollectedLogs): Promise<void> {
+function printJson(ctx: Context, { failure, lines, unreachable, missed = [], partial }: CollectedLogs): Promise<void> {
   const documents = [
     ...(partial ? [{ partial }] : []),
     ...(failure ? [{ failure }] : []),
     ...lines,
     ...unreachable.map((host) => ({ unreachable: host })),
+    ...missed.map((host) => ({ missed: host })),
   ];
   return ctx.stdout.write(documents.map((one) => `${jsonForTerminal(one)}\n`).join(''));
 }
 
 /** Standard output gets only log lines, each with its host and release. */
-async function printText(ctx: Context, { failure, lines, unreachable, partial }: CollectedLogs): Promise<void> {
+async function printText(
+  ctx: Context,
+  { failure, lines, unreachable, missed = [], partial }: CollectedLogs,
+): Promise<void> {
   if (failure !== null) {
     const { nodeId, release, seen } = failure;
     const source = { at: '', nodeId, release: release.buildHash, version: release.version };
@@ -101,4 +123,6 @@ async function printText(ctx: Context, { failure, lines, unreachable, partial }:
   await printLines(ctx, lines.map(logLine));
   if (partial !== undefined) await printRemark(ctx, partialText(partial));
   for (const { nodeId, why } of unreachable) await printRemark(ctx, `warning: no log from ${nodeId}: ${why}`);
+  for (const { nodeId, requests } of missed)
+    await printRemark(ctx, `warning: ${nodeId} dropped ${requests} requests from its log before they were read`);
 }

@@ -7,7 +7,7 @@ import type { Clock } from '../../ports/clock.ts';
 import type { ReleaseRef } from '../../ports/release-info.ts';
 import { webProcess } from '../../ports/services.ts';
 import { isProcessOrReplica, isSelected, type LogWriter, oneOffJob, processOf } from '../../services/log-sources.ts';
-import type { LogLine, LogQuery } from '../../services/messages.ts';
+import type { LogLine, LogPage, LogQuery } from '../../services/messages.ts';
 import { type Line, releaseText, short, span } from '../render/text.ts';
 import type { NodeEndpoint, Session } from '../session.ts';
 import { plainOutput, withoutRepeats } from './error-line.ts';
@@ -32,6 +32,8 @@ export interface LogRequest extends LogWriter {
   /** A version, which means its newest release, or a prefix of a buildHash. Default: all releases. */
   release?: string | undefined;
   sinceMs?: number | undefined;
+  /** Reads the access log, with or without its query strings. Default: the application's output. */
+  requests?: { queryStrings: boolean } | undefined;
   /** How many of the latest lines to return, from all hosts together. */
   limit: number;
 }
@@ -44,6 +46,8 @@ export interface CollectedLogs {
   /** Oldest first, by the hosts' own clocks. */
   lines: HostLogLine[];
   unreachable: { nodeId: string; why: string }[];
+  /** While following the access log: the requests that a host dropped before they were read. */
+  missed?: { nodeId: string; requests: number }[];
   /** Present if the store does not respond, so that only the responding hosts of the service are known. */
   partial?: PartialView;
 }
@@ -65,6 +69,7 @@ export async function followLogs(
   const { logs, query, cursors, hosts } = await readLatest(session, request);
   await print(logs);
   const waiting: CollectedLogs = { failure: null, lines: [], unreachable: [] };
+  const missed: NonNullable<CollectedLogs['missed']> = [];
   const retryAtMs = new Map(logs.unreachable.map(({ nodeId }) => [nodeId, startedMs + refreshMs]));
   const known = new Map(hosts.map((host) => [host.nodeId, host]));
   const busy = new Set<string>();
@@ -79,6 +84,7 @@ export async function followLogs(
         const from = cursor ? { cursor } : { sinceMs: Math.ceil(clock.nowMs() - startedMs) + (request.sinceMs ?? 0) };
         const page = await readPage(session, host, { ...query, ...from, limit: pageLines }, cursors);
         waiting.lines.push(...page.lines);
+        if (page.missed) missed.push({ nodeId, requests: page.missed });
         retryAtMs.delete(nodeId);
         more = page.more && cursors.get(nodeId) !== cursor;
       }
@@ -109,7 +115,8 @@ export async function followLogs(
       void limited(() => read(host));
     }
     await clock.sleep(pollMs, signal);
-    await print({ failure: null, lines: byTime(waiting.lines.splice(0)), unreachable: waiting.unreachable.splice(0) });
+    const lines = byTime(waiting.lines.splice(0));
+    await print({ failure: null, lines, unreachable: waiting.unreachable.splice(0), missed: missed.splice(0) });
     if (denied !== null) throw denied;
   }
 }
@@ -128,15 +135,24 @@ interface Host extends NodeEndpoint {
 }
 
 async function readLatest(session: Session, request: LogRequest) {
-  const { service, process, job, sinceMs, limit } = request;
+  const { service, process, job, sinceMs, limit, requests } = request;
   if (process !== undefined && job !== undefined)
     throw new ClusterError('usage', 'a line belongs to a process or to a job', { next: 'name only one of them' });
+  if (requests && (process ?? job) !== undefined)
+    throw new ClusterError('usage', 'the access log has no processes or jobs', { next: 'name neither of them' });
   const { detail, hosts } = await findHosts(session, request);
-  const unknown = unknownWriter(detail, request);
+  const unknown = requests ? missingDomain(detail) : unknownWriter(detail, request);
   const isValid = (process === undefined || isProcessOrReplica(process)) && (job === undefined || isPartName(job));
   if (!isValid) throw unknown ?? new ClusterError('usage', `invalid name: ${process ?? job}`);
   const release = request.release === undefined ? undefined : resolveRelease(detail, request.release);
-  const query = { service, ...(release && { release }), ...(process && { process }), ...(job && { job }) };
+  const query: Omit<LogQuery, 'limit'> = {
+    service,
+    ...(release && { release }),
+    ...(process && { process }),
+    ...(job && { job }),
+    ...(requests && { requests: true }),
+    ...(requests?.queryStrings && { queryStrings: true }),
+  };
   const latest = { ...query, limit: Math.max(1, limit), ...(sinceMs === undefined ? {} : { sinceMs }) };
   const logs: CollectedLogs = { failure: failureOf(detail, request, release), lines: [], unreachable: [] };
   if (detail.partial !== undefined) logs.partial = detail.partial;
@@ -159,6 +175,14 @@ async function readLatest(session: Session, request: LogRequest) {
   // A process of a release that was rolled back is no longer known, but its lines tell why.
   if (unknown !== null && !hasLines) throw unknown;
   return { logs, query, cursors, hosts };
+}
+
+/** The error for a service whose requests pass through no proxy, or null. A partial view does not know the domains. */
+function missingDomain({ name, urls = [], partial }: MaybePartial<ServiceDetail>): ClusterError | null {
+  if (urls.length > 0 || partial !== undefined) return null;
+  return new ClusterError('not-found', `${name} has no access log, because it has no domain`, {
+    next: `add \`domain\` to its manifest, or read its own output with \`claudecluster logs ${name}\``,
+  });
 }
 
 /** The error for a process or a job that the service does not have now, or null. A partial view does not know them all. */
@@ -203,14 +227,18 @@ async function readPage(
   { nodeId, address, isSkipped, namesWeb }: Host,
   query: LogQuery,
   cursors: Map<string, string>,
-): Promise<{ lines: HostLogLine[]; more: boolean; earlier: string | undefined }> {
+): Promise<Omit<LogPage, 'lines'> & { lines: HostLogLine[] }> {
   if (isSkipped) throw new ClusterError('unavailable', 'the node is offline');
-  const { lines, cursor, more, earlier } = await session.serviceLogs({ nodeId, address }, query);
-  if (cursor !== '') cursors.set(nodeId, cursor);
+  const { lines, ...page } = await session.serviceLogs({ nodeId, address }, query);
+  // A node of an older release ignores `requests`, and returns the application's output.
+  if (query.requests && lines.some(({ request }) => request === undefined))
+    throw new ClusterError('refused', 'its release of claudecluster has no access log; update the cluster');
+  if (page.cursor !== '') cursors.set(nodeId, page.cursor);
   // A node of an older release ignores the filter, and returns the lines of `web`.
   const selected = lines.filter((one) => isSelected(query, one));
-  const named = (one: LogLine): LogLine => (namesWeb && one.job === undefined ? { process: webProcess, ...one } : one);
-  return { lines: selected.map((one) => ({ ...named(one), nodeId })), more, earlier };
+  const named = (one: LogLine): LogLine =>
+    namesWeb && !one.job && !one.request ? { process: webProcess, ...one } : one;
+  return { ...page, lines: selected.map((one) => ({ ...named(one), nodeId })) };
 }
 
 async function findHosts(
@@ -253,11 +281,11 @@ function resolveRelease({ name, releases, deployments }: ServiceDetail, given: s
 
 function failureOf(
   { releases, deployment }: ServiceDetail,
-  { nodes = [], process, job, sinceMs, limit }: LogRequest,
+  { nodes = [], process, job, sinceMs, limit, requests }: LogRequest,
   release: string | undefined,
 ): CollectedLogs['failure'] {
-  // The recorded lines do not name their process.
-  if (process !== undefined || job !== undefined) return null;
+  // The recorded lines are the application's, and do not name their process.
+  if (requests || process !== undefined || job !== undefined) return null;
   // The recorded lines have no times, so a request for a period gets them only if it names the release.
   const latest =
     deployment?.outcome === 'committed' || sinceMs !== undefined ? undefined : deployment?.target.buildHash;

@@ -17,6 +17,10 @@ export const logQuerySchema = z.object({
   /** Only lines of this process or replica, or of the runs of this schedule. One-off commands count as the job `run`. */
   process: z.string().refine(isProcessOrReplica, partNameRule).exactOptional(),
   job: partNameSchema.exactOptional(),
+  /** Selects the proxy's access log instead of the application's output. */
+  requests: z.literal(true).exactOptional(),
+  /** With `requests`. Without it, no query string leaves the host. */
+  queryStrings: z.literal(true).exactOptional(),
   /** Only lines of this age or less, ms. */
   sinceMs: amount.max(Number.MAX_SAFE_INTEGER).exactOptional(),
   /** With a cursor, the next `limit` lines are returned; without one, the last `limit` lines. */
@@ -24,6 +28,19 @@ export const logQuerySchema = z.object({
   limit: count.max(maxLogLines),
 });
 export type LogQuery = z.infer<typeof logQuerySchema>;
+
+/** Clients choose the texts. The fields are those of `RequestEntry`. */
+const request = z.object({
+  client: clipped(200),
+  method: clipped(200),
+  host: clipped(1024),
+  path: clipped(16 * 1024),
+  query: clipped(16 * 1024).exactOptional(),
+  status: count,
+  bytes: count,
+  durationMs: amount,
+  handledBy: word,
+});
 
 const logLine = z.object({
   /** ISO 8601, by the host's clock. */
@@ -35,6 +52,8 @@ const logLine = z.object({
   process: word.exactOptional(),
   job: word.exactOptional(),
   text: clipped(64 * 1024),
+  /** Every line of the access log has it, and no other line. */
+  request: request.exactOptional(),
 });
 export type LogLine = z.infer<typeof logLine>;
 
@@ -46,5 +65,7 @@ export const logPageSchema = z.object({
   more: z.boolean(),
   /** Set if the last `limit` lines did not fit. As a cursor, it returns the last lines before this page. */
   earlier: cursor.exactOptional(),
+  /** The access log has dropped this many requests that followed the query's cursor. */
+  missed: count.exactOptional(),
 });
 export type LogPage = z.infer<typeof logPageSchema>;
