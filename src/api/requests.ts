@@ -90,7 +90,7 @@ export function parseDeployment(json: string, caller: Identity): DeployRequest {
   const request = parseRequest(json, deployRequestSchema, 'deployment', maxLength);
   needAction(caller, request);
   // Without `canary`, `canaryMs` would be ignored and all hosts would change.
-  if (request.options?.canaryMs) request.options.canary = true;
+  if (request.options?.canaryMs && request.options.canaryShare === undefined) request.options.canary = true;
   return { ...request, by: recordedBy(caller, request.by), isOperator: caller.role === 'operator' };
 }
 

@@ -54,6 +54,7 @@ const concurrentSteps: readonly DeploymentStep['kind'][] = [
   'startBeside',
   'failBeside',
   'stopBeside',
+  'share',
 ];
 
 /** When all hosts are in flight together, a round of the loop for the end of each one would take minutes. */

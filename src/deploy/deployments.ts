@@ -22,7 +22,8 @@
  * A release that a host builds comes from builds/builds.ts, before step 1. host-system.ts extends step 4 for it.
  *
  * A service with a domain starts `web` beside the old process: overlap.ts extends step 3, report-cache.ts step 8, and
- * plan-overlap.ts steps 10 and 12. Between deployments, leftover-processes.ts stops what still runs beside.
+ * plan-overlap.ts steps 10 and 12. Between deployments, leftover-processes.ts stops what still runs beside. Its requests
+ * count too: plan-errors.ts has the rules, observe-requests.ts asks for the figures, and plan-share.ts runs a canary share.
  *
  * After the end, watch/watcher.ts may still roll the service back.
  *

@@ -67,6 +67,8 @@ export interface Deployment {
   judged?: true;
   /** The percentage of clients that the release gets on every host, before any host switches. */
   canaryShare?: number;
+  /** The requests of both releases on all hosts during that share. Present once it has ended. */
+  canaryRequests?: Comparison;
   /** For a 'rollback' that `watch` began: the deployment that it undoes, and why. `nodeId` is null for all hosts together. */
   automatic?: { updateId: string; why: string; cause: 'errors' | 'crash-loop'; nodeId: string | null };
   /** The local rollbacks that hosts reported at the start. */
@@ -139,6 +141,8 @@ export interface InstanceNotes {
   keptOld?: true;
   /** The requests that the release had on this host until its commit or its failure. Absent if they were not judged. */
   requests?: Comparison;
+  /** If they failed it: how long the release had requests. */
+  servedMs?: number;
 }
 
 /** What steps have in addition behind a load balancer or the proxy. */
@@ -151,10 +155,11 @@ export interface RotationOrders {
   beside?: string;
 }
 
-/** Starts or stops the process beside `web`. 'failBeside' also has the host record why it failed. */
+/** Starts or stops the process beside `web`, or gives it a share of the clients. 'failBeside' also has the host record why it failed. */
 export type BesideStep = { nodeId: string; address: string } & (
   | { kind: 'startBeside'; fresh?: true /** The open trial of an ended deployment. */; endsTrial?: string }
-  | { kind: 'failBeside'; cause: 'boots' | 'healthy-deadline' }
+  | { kind: 'failBeside'; cause: 'boots' | 'healthy-deadline' | 'errors' }
+  | { kind: 'share'; incarnation: string; percent: number }
   | { kind: 'stopBeside' }
 );
 
