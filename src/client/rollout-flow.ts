@@ -90,7 +90,14 @@ export async function planDeployment(
 /** A leader refuses an option that it does not know, but only by its name in the request. */
 function explainOlderLeader({ service, options }: DeployRequest, thrown: unknown): never {
   const { code, detail } = asClusterError(thrown);
-  if (options?.process === undefined || code !== 'usage' || !detail.seen?.startsWith('options: ')) throw thrown;
+  if (code !== 'usage' || !detail.seen?.startsWith('options: ')) throw thrown;
+  if (options?.canaryShare || options?.ignoreErrors) {
+    const flag = options.canaryShare ? '--canary-share' : '--ignore-errors';
+    const message = `the leader's release does not count requests, so it has no ${flag}; nothing was changed`;
+    const next = `run \`claudecluster update\`, or leave out ${flag}`;
+    throw new ClusterError('refused', message, { wanted: '0.5.0 or newer', next }, thrown);
+  }
+  if (options?.process === undefined) throw thrown;
   const next = `run \`claudecluster update\`, or restart all of it: \`claudecluster restart ${service}\``;
   const message = "the leader's release cannot restart a single process; nothing was restarted";
   throw new ClusterError('refused', message, { wanted: '0.5.0 or newer', next }, thrown);

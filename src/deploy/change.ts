@@ -5,6 +5,7 @@ import { findNode } from '../rollout/observation.ts';
 import { currentTask, type Failure, isOpen, releaseFailureKinds } from '../rollout/record.ts';
 import type { ChangeRules } from '../rollout/strategy.ts';
 import { notStarted, recordJob } from './change-job.ts';
+import { errorLimitsFor, errorsReported, sumOfShares } from './plan-errors.ts';
 import {
   type DeploymentRecord,
   type DeploymentStep,
@@ -20,7 +21,7 @@ export const deploymentChangeRules: ChangeRules<DeploymentRecord, ServiceObserva
   stepWaitReason: deploymentStepWaitReason,
   beforeStep(record, step, observation) {
     if (step.kind === 'overlap') return withoutEvents(noteOverlap(record, step, observation));
-    if (step.kind !== 'job') return withoutEvents(noteInstances(record, step, observation));
+    if (step.kind !== 'job') return withoutEvents(noteInstances(noteRequests(record, step, observation), step, observation));
     return recordJob(record, step, step.does === 'record' ? step.status : notStarted);
   },
   afterStep(record, step, outcome, durations) {
@@ -29,9 +30,7 @@ export const deploymentChangeRules: ChangeRules<DeploymentRecord, ServiceObserva
     // The report shows how long the failed release ran.
     return step.kind === 'rollback' ? withoutEvents(addDurations(record, step.nodeId, durations)) : null;
   },
-  // An instance that did not serve before must not block the release that fixes the others.
-  tolerates: (record, { nodeId, kind, postponed }) =>
-    kind !== 'operator' && (postponed === true || isDown(currentTask(record, nodeId).stateBefore)),
+  tolerates,
   revertOf(record, task) {
     const { secrets } = record.deployment;
     return isRevertible(record, task)
@@ -58,6 +57,11 @@ export const deploymentChangeRules: ChangeRules<DeploymentRecord, ServiceObserva
   },
 };
 
+/** An instance that did not serve before must not block the release that fixes the others. */
+function tolerates(record: DeploymentRecord, { nodeId, kind, postponed }: Failure): boolean {
+  return kind !== 'operator' && (postponed === true || isDown(currentTask(record, nodeId).stateBefore));
+}
+
 /** A host whose old process still runs needs no staging, which would hash the release first. */
 function besideOfRevert({ beside, revertsBeside, keptOld }: HostTask): Partial<HostTask> {
   if (beside === undefined) return {};
@@ -77,6 +81,23 @@ function noteOverlap(
     return isOpen(task) && stateBefore && stateBefore !== task.stateBefore ? { ...task, stateBefore } : task;
   });
   return { ...record, tasks, deployment: { ...deployment, beside: {} } };
+}
+
+/** Records the requests that a share or a trial had, with the step that ends it. */
+function noteRequests(record: DeploymentRecord, step: DeploymentStep, observation: ServiceObservation): DeploymentRecord {
+  const { kind } = step;
+  if (kind !== 'drain' && kind !== 'commit' && kind !== 'rolledBack' && kind !== 'failed') return record;
+  const { deployment } = record;
+  const task = currentTask(record, step.nodeId);
+  const report = findNode(observation, step.nodeId)?.instance;
+  const hasShare = deployment.canaryShare !== undefined && deployment.beside?.healthyAfterMs !== undefined;
+  const endsShare = hasShare && !deployment.canaryRequests && (kind === 'drain' || (kind === 'failed' && !tolerates(record, step.failure)));
+  const next = endsShare ? { ...record, deployment: { ...deployment, canaryRequests: sumOfShares(observation, record) } } : record;
+  const failed = kind === 'rolledBack' || kind === 'failed' ? errorsReported(record, report) : undefined;
+  const wasOnTrial = kind === 'commit' || kind === 'rolledBack';
+  const requests = failed?.requests ?? (wasOnTrial ? report?.requests : undefined);
+  if (requests === undefined || errorLimitsFor(record, task) === null) return next;
+  return changeTask(next, step.nodeId, { requests, ...(failed?.servedMs !== undefined && { servedMs: failed.servedMs }) });
 }
 
 /** Records what the hosts report at a step. The state before a change may differ from the plan's. */

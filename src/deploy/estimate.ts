@@ -39,6 +39,6 @@ export function expectedMsOf(
       (startsOnce ? pace.startMs : 0) +
       wavesOf(changed.length, atOnce, overlap) * waveMs +
       retiring * stopMs +
-      (changed.length + retiring > 1 ? (request.options?.canaryMs ?? 0) : 0),
+      (changed.length + retiring > 1 || request.options?.canaryShare ? (request.options?.canaryMs ?? 0) : 0),
   );
 }

@@ -14,6 +14,7 @@ import type { Assigner } from './assignments/assigner.ts';
 import { readDefinition } from './definition.ts';
 import type { GatherDeps } from './gather.ts';
 import { type DeploymentsDeps, readNodes } from './hosts.ts';
+import { errorLimitsFor } from './plan-errors.ts';
 import type { DeploymentRecord, DeploymentStep, DeploymentStrategy, HostTask } from './record.ts';
 import { deliverSecrets } from './secrets/hosts.ts';
 import {
@@ -74,6 +75,11 @@ function createStepExecutor(deps: GatherDeps, assigner: Assigner): DeploymentStr
           if (record.deployment.assigns) await assigner.beforeStartBeside(record, task, limits);
           await startBeside(deps, host, step);
         });
+      case 'share': {
+        const request = { ...fenced, incarnation: step.incarnation, percent: step.percent, ...judgeOf(record, task) };
+        // The planner sees why a host refuses, and bounds the attempts.
+        return asRetry(await attempt(deps, async () => void (await host.agent.call(record.service, 'share', request, limits))));
+      }
       case 'drain':
         return failIfRefused(deps, host, async () => {
           // A singleton may take minutes to stop, and the host stays in rotation meanwhile.
@@ -117,6 +123,9 @@ function createStepExecutor(deps: GatherDeps, assigner: Assigner): DeploymentStr
     }
   };
 }
+
+const judgeOf = (record: DeploymentRecord, task: HostTask): { judge?: true } =>
+  errorLimitsFor(record, task) === null ? {} : { judge: true };
 
 function stage(deps: GatherDeps, host: Host, step: Extract<DeploymentStep, { kind: 'stage' }>): Promise<StepOutcome> {
   const { agent, record, task, limits } = host;
@@ -193,7 +202,7 @@ function asTransient(thrown: unknown): ClusterError {
 async function stopBeside(
   deps: DeploymentsDeps,
   { service, id: updateId, epoch }: DeploymentRecord,
-  step: Exclude<BesideStep, { kind: 'startBeside' }>,
+  step: Extract<BesideStep, { kind: 'failBeside' | 'stopBeside' }>,
 ): Promise<StepOutcome> {
   const request = { updateId, epoch, ...(step.kind === 'failBeside' && { cause: step.cause }) };
   const stop = async (): Promise<void> =>
@@ -291,6 +300,7 @@ async function sendActivation(
       bootsMax: record.options.bootsMax,
       ...(secrets === undefined ? {} : { secrets }),
       ...beside,
+      ...judgeOf(record, task),
     };
     await agent.call(record.service, 'activate', request, limits);
   } else if (!retires(task)) {

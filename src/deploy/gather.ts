@@ -33,7 +33,8 @@ import {
   readMembers,
   summaryOf,
 } from './hosts.ts';
-import { type DeployInput, isUsersDeploy } from './input.ts';
+import { type DeployInput, isUsersDeploy, judgesRequests } from './input.ts';
+import { findBusyHosts } from './observe-requests.ts';
 import { singletonsOf } from './processes.ts';
 import { refuseOlderNodes } from './refusals.ts';
 import type { ScheduleRecord } from './schedules/record.ts';
@@ -299,5 +300,6 @@ async function askHosts(deps: GatherDeps, input: DeployInput): Promise<DeployInp
       { concurrency },
     );
   const onDisk = asked.map(({ nodeId }) => nodeId).filter((nodeId) => reports.get(nodeId)?.staged.includes(hash));
-  return { ...input, reports, facts, sources: [...new Set([...input.sources, ...onDisk])].slice(0, maxSources) };
+  const busy = judgesRequests(input) ? await findBusyHosts(deps, service, asked, reports) : [];
+  return { ...input, reports, facts, busy, sources: [...new Set([...input.sources, ...onDisk])].slice(0, maxSources) };
 }

@@ -4,6 +4,7 @@ import type { Refusal } from '../cluster/update/request.ts';
 import type { NodeInfo } from '../ports/membership.ts';
 import type { JobKind, Placement } from '../ports/services.ts';
 import type { QuarantineEntry } from '../rollout/journal/quarantine.ts';
+import { errorLimitsOf } from '../services/errors.ts';
 import type { HostFacts, InstanceReport, JobStatus, ReleaseChange, ServiceRelease } from '../services/messages.ts';
 import type { Scope } from './adopted.ts';
 import type { Assignments } from './assignments/stored.ts';
@@ -45,6 +46,8 @@ export interface DeployInput {
   /** By nodeId. A node without a report counts as offline. */
   reports: Map<string, InstanceReport>;
   facts: Map<string, HostFacts>;
+  /** The hosts with the most requests, if those will judge the release. */
+  busy?: string[];
   /** The nodes that have the target on disk. */
   sources: string[];
   /** The reasons why no plan can be made. The hosts were not asked if there is one. */
@@ -53,6 +56,12 @@ export interface DeployInput {
 
 export const isUsersDeploy = ({ request, stragglers }: DeployInput): boolean =>
   request.action === 'deploy' && stragglers === null;
+
+/** Whether failed requests can fail the target on the hosts that serve. */
+export function judgesRequests({ request: { action, options }, stragglers, target }: DeployInput): boolean {
+  const isUsersChange = stragglers === null && (action === 'deploy' || action === 'secrets');
+  return isUsersChange && options?.ignoreErrors !== true && errorLimitsOf(target.settings) !== null;
+}
 
 export const scopeOfInput = ({ definition, target, hosts, reports, request }: DeployInput): Scope => ({
   definition,

@@ -26,6 +26,8 @@ export function notesOf(input: DeployInput, plan: DeployPlan): string[] {
   }
   if (action === 'deploy' && input.target.settings.checksProcessOnly)
     notes.push('without `port` or `health`, only the process is checked: a release that hangs counts as healthy');
+  if (input.request.options?.ignoreErrors)
+    notes.push('failed requests do not roll this change back, and `watch` does not apply; health checks still count');
   if (input.unblocks.length > 0)
     notes.push(`this lifts the block of ${nameSome(input.unblocks)}, which failed without these secrets`);
   const migratedBy = migratedByOf(input);

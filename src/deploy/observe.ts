@@ -10,6 +10,7 @@ import { emptyRelease, emptyReleaseRef } from '../services/base-directory.ts';
 import type { InstanceReport, JobStatus } from '../services/messages.ts';
 import { isUnfinished } from './change-job.ts';
 import { type DeploymentsDeps, isOnline, pollReports, readNodes, reportTimeoutMs, summaryOf } from './hosts.ts';
+import { createBystanderObserver } from './observe-requests.ts';
 import { asksToStop, endsWithAfterCommand, jobCandidates, latestJob } from './plan-job.ts';
 import { reportedWeb, summarisedWeb } from './processes.ts';
 import {
@@ -24,6 +25,7 @@ import { createReportCache } from './report-cache.ts';
 import {
   besideHosts,
   isPaused,
+  isSharing,
   isTargetBeside,
   runsTarget,
   shouldServe,
@@ -44,6 +46,7 @@ const jobTimeoutMs = 5 * reportTimeoutMs;
 export function createInstanceObserver(deps: DeploymentsDeps, service: string): DeploymentStrategy['observe'] {
   const { selfNodeId, raft, clock } = deps;
   const observeJob = createJobObserver(deps);
+  const observeBystanders = createBystanderObserver(deps);
   const cache = createReportCache();
   return async (timers, record, busy) => {
     const [members, leadership] = await Promise.all([readNodes(deps), raft.leadership()]);
@@ -75,6 +78,7 @@ export function createInstanceObserver(deps: DeploymentsDeps, service: string): 
     });
     runTimers(timers, record, nodes, { busy, nowMs: clock.nowMs() });
     const job = record.deployment.jobs === undefined ? undefined : await observeJob(record, nodes, timers);
+    const bystanders = await observeBystanders(record, nodes);
     const epoch = leadership.leader === selfNodeId && raft.isLeader() ? leadership.epoch : 0;
     return {
       self: selfNodeId,
@@ -82,6 +86,7 @@ export function createInstanceObserver(deps: DeploymentsDeps, service: string): 
       nodes,
       waits: waitsOfReports(timers, askedAtMs, clock.nowMs()),
       ...(job === undefined ? {} : { job }),
+      ...(bystanders && { bystanders }),
     };
   };
 }
@@ -181,7 +186,7 @@ function runTimers(
   nodes: InstanceObservation[],
   { busy, nowMs }: { busy: ReadonlySet<string>; nowMs: number },
 ): void {
-  const paused = record.deployment.overlap === true && isPaused(record);
+  const paused = record.deployment.overlap === true && isPaused(record) && !isSharing(record);
   for (const [nodeId, task] of new Map(record.tasks.map((one) => [one.nodeId, one]))) {
     if (busy.has(nodeId)) continue;
     const node = findNode({ nodes }, nodeId);
@@ -217,6 +222,7 @@ function runBesideTimers(
   runTimer(timers, `beside:${nodeId}`, isStarting, nowMs);
   runTimer(timers, `beside-hash:${nodeId}`, waits && report?.lastBeside?.verifying === true, nowMs);
   if (exists || !waits) for (const timer of ['first', 'last']) timers.delete(`${timer}:startBeside:${nodeId}`);
+  if (!exists || report.beside?.share) timers.delete(`first:share:${nodeId}`);
   // A start that is repeated after the host was held has its own limit.
   if (isStarting) for (const timer of ['first:drain', 'first:activate', 'health']) timers.delete(`${timer}:${nodeId}`);
 }

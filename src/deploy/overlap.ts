@@ -1,14 +1,16 @@
-/** The part of a deployment's plan that says where `web` starts beside the old process, with its notes. Pure. */
+/** The part of a deployment's plan that says where `web` starts beside the old process, with its notes and refusals. Pure. */
 
+import { refusal } from '../cluster/update/refusals.ts';
+import type { Refusal } from '../cluster/update/request.ts';
 import type { InstanceNotes } from '../ports/deployment.ts';
 import type { NodeInfo } from '../ports/membership.ts';
 import { webProcess } from '../ports/services.ts';
 import { emptyRelease } from '../services/base-directory.ts';
 import { findRelease } from './definition.ts';
 import type { DeployInput } from './input.ts';
-import { sparesWeb } from './plan-processes.ts';
+import { plannedWeb, sparesWeb } from './plan-processes.ts';
 import { selects } from './processes.ts';
-import type { DeployPlan } from './service-api.ts';
+import type { DeployPlan, PlannedHost } from './service-api.ts';
 import { nameSome } from './task-rules.ts';
 
 const restartsWeb = (input: DeployInput): boolean =>
@@ -45,11 +47,35 @@ export function overlapNotes(input: DeployInput, { service, action, order, overl
     return tight.length === 0 ? [] : [`too little free memory for a second instance on ${nameSome(tight)}: ${remedy}`];
   }
   if (!isBehindProxy(input)) return [];
-  const { port, unit } = input.target.settings;
-  let cause = 'it has `overlap: false`';
-  if (unit !== undefined || input.definition?.adopted !== undefined) cause = 'it runs under an adopted unit';
-  else if (port !== null) cause = 'it has a fixed `port`';
   const alone = order.filter(({ state, web = state }) => web === 'healthy').length < 2;
   const meanwhile = alone ? 'lets its requests wait' : 'sends its requests to other hosts';
-  return [`${service} restarts in place, because ${cause}; meanwhile the proxy ${meanwhile}`];
+  return [`${service} restarts in place, because ${whyInPlace(input)}; meanwhile the proxy ${meanwhile}`];
+}
+
+function whyInPlace({ target: { settings }, definition }: DeployInput): string {
+  if (settings.unit !== undefined || definition?.adopted !== undefined) return 'it runs under an adopted unit';
+  return settings.port === null ? 'it has `overlap: false`' : 'it has a fixed `port`';
+}
+
+/** A canary share needs both releases behind the proxy at the same time. */
+export function refuseShare(input: DeployInput, order: PlannedHost[]): Refusal[] {
+  const { service, action, options } = input.request;
+  if (options?.canaryShare === undefined) return [];
+  const refuse = (seen: string, wanted: string, next = 'leave out --canary-share'): Refusal[] => [
+    refusal('canary-share', null, seen, wanted, next),
+  ];
+  const instead = 'use --canary instead, which pauses after the first host';
+  if (action !== 'deploy') return refuse(`a canary share for ${action}`, 'a deployment');
+  if (options.canary) return refuse('both --canary and --canary-share', 'one kind of canary', 'leave out one of them');
+  if (!isBehindProxy(input))
+    return refuse(`${service} has no domain`, 'a proxy that divides the clients', `add \`domain\`, or ${instead}`);
+  if (!overlapsIn(input))
+    return refuse(`${service} restarts in place, because ${whyInPlace(input)}`, 'two releases side by side', instead);
+  const changed = order.filter(({ does }) => does === 'change');
+  const isNoChange = changed.length === 0 && input.definition?.current != null;
+  if (isNoChange || changed.some((host) => host.from !== null && plannedWeb(host) === 'healthy')) {
+    const direct = changed.some(({ from }) => from && !findRelease(input.definition, from.buildHash)?.settings.domain);
+    return direct ? refuse(`the running release of ${service} has no domain`, 'clients that use the proxy') : [];
+  }
+  return refuse(`no host serves a previous release of ${service}`, 'a release for the other clients');
 }

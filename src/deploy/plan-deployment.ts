@@ -17,6 +17,7 @@ import {
 } from './plan-job.ts';
 import { isBesideStep, planFirstSwitch, planNextSwitch, planOverlappingHost, planStopBeside } from './plan-overlap.ts';
 import { drainStep, isLastInRotation, waitForOthers } from './plan-rotation.ts';
+import { planShare } from './plan-share.ts';
 import { hasWeb } from './processes.ts';
 import {
   type DeploymentRecord,
@@ -183,6 +184,8 @@ function planOpen(observation: ServiceObservation, record: DeploymentRecord, ope
       }
     );
   }
+  const share = planShare(observation, record);
+  if (share !== null) return share;
   if (record.requested === 'pause')
     return waitFor(observation, 'pause', null, waitReason('operator'), `paused, ${open.length} hosts to go`, 0);
   const [jobHost] = jobCandidates(record, 'releaseCommand');

@@ -5,22 +5,23 @@
  */
 
 import { findNode, noAnswer, waited } from '../rollout/observation.ts';
-import { failedStep, failureOf, kindOfCause, rollbackStep } from '../rollout/plan.ts';
-import { type Failure, type FailureKind, isOpen, releaseFailureKinds } from '../rollout/record.ts';
+import { failedStep, failureOf, rollbackStep } from '../rollout/plan.ts';
+import { type Failure, type FailureKind } from '../rollout/record.ts';
 import { type WaitReason, waitFor, waitForHost } from '../rollout/waits.ts';
-import type { InstanceReport, ServiceRollback } from '../services/messages.ts';
+import { causedByDamage, failureFor, failureOfRollback, seconds } from './blame.ts';
 import { yieldToLocalRollback } from './local-rollbacks.ts';
 import { hasStarted } from './observe.ts';
+import { dependencyLimitMs } from './plan-errors.ts';
 import { drainMsOf, drainStep, needsLastResort, waitForDrain } from './plan-rotation.ts';
 import {
   type DeploymentRecord,
   type DeploymentStep,
+  type Host,
   type HostTask,
   isDown,
   type ServiceObservation,
 } from './record.ts';
 import {
-  checkLogAdvice,
   commandOf,
   type HostStep,
   hostStepsOf,
@@ -32,7 +33,6 @@ import {
   retires,
   runsTarget,
   shouldServe,
-  startsBeside,
   staysStopped,
   timingOf,
 } from './task-rules.ts';
@@ -42,17 +42,6 @@ import { waitReason } from './waits.ts';
 const postponeAfterMs = 20_000;
 /** The guard acts first at a deadline, because it knows more about the cause, ms. */
 const guardFirstMs = 1_000;
-/** The record is one value in the store, so only the first failures keep the application's output. */
-const evidenceLimits = { failures: 5, lines: 30, lineLength: 400 };
-
-export interface Host {
-  observation: ServiceObservation;
-  record: DeploymentRecord;
-  task: HostTask;
-  report: InstanceReport;
-  /** Returns one of this host's timers, in ms. */
-  timer(name: string): number;
-}
 
 /** Returns null without a report. */
 export function hostOf(observation: ServiceObservation, record: DeploymentRecord, task: HostTask): Host | null {
@@ -258,6 +247,11 @@ function planRollingBack(host: Host): DeploymentStep {
   const isBack = report.state === 'stopped' || (!runsTarget(record, task, report) && !isDown(report.state));
   // The next host must not stop its `web` before this one serves again, even if a worker was down before.
   const servesAgain = task.webBefore !== 'healthy' || (!runsTarget(record, task, report) && report.web === 'healthy');
+  const dependencyMs = failure.errors === 'release' && record.requested !== 'abort' ? dependencyLimitMs(report) : 0;
+  if (isBack && timer('back') < dependencyMs) {
+    const seen = 'rolled back; checking whether the previous release fails requests too';
+    return wait(host, 'back', waitReason('rollback', nodeId), seen, dependencyMs);
+  }
   if (isBack || (isDown(task.stateBefore) && servesAgain)) return { kind: 'rolledBack', nodeId, failure };
   if (!isOverdue && record.requested !== 'abort') return waitOn(report.reason || 'not started yet');
   return {
@@ -275,66 +269,8 @@ function reportedFailure(host: Host): Failure | null {
   return failureOfRollback(host, last);
 }
 
-/** Hosts that switch together fail together, before the record shows the failure of any. */
-function keepsOutput({ record, task }: Host): boolean {
-  if (record.deployment.overlap && !isOpen(task))
-    return record.failure?.nodeId === task.nodeId || record.tasks.slice(0, evidenceLimits.failures).includes(task);
-  const others = record.tasks.filter((other) => other !== task && (other.failure?.evidence.length ?? 0) > 0);
-  return others.length < evidenceLimits.failures || !isDown(task.stateBefore);
-}
-
-/** Returns the failure that the host's evidence shows. */
-export function failureOfRollback(host: Host, last: ServiceRollback): Failure {
-  const { record, task, report } = host;
-  const asked = last.cause === 'leader' ? task.failure : null;
-  const kind = asked?.kind ?? kindOfCause[last.cause] ?? 'unknown';
-  const lines = keepsOutput(host) ? last.logTail.slice(-evidenceLimits.lines) : [];
-  const failure: Failure = {
-    ...failureFor(host, kind, asked?.seen ?? describeFailure(host, last)),
-    phase: task.failure?.phase ?? task.phase,
-    evidence: lines.map((line) => line.slice(0, evidenceLimits.lineLength)),
-  };
-  if (asked?.kind === 'operator') return failure;
-  if (last.damage !== undefined) return causedByDamage(record, failure, last.damage);
-  if (last.verifying && last === report.lastBeside) return causedByDamage(record, failure, undefined);
-  if (last.excuse === null) return report.outageIn === record.id ? causedByOutage(record, failure) : failure;
-  return { ...failure, kind: 'unknown', seen: last.excuse.seen, next: last.excuse.next, excused: true };
-}
-
-function causedByOutage(record: DeploymentRecord, failure: Failure): Failure {
-  const seen = `${failure.seen}; the previous release failed in the same way and then recovered, so a dependency was probably down`;
-  const next = `check what ${record.service} depends on, such as its database, then run ${commandOf(record)} again`;
-  return { ...failure, kind: 'unknown', seen, next, excused: true };
-}
-
-/** @param damage undefined if the host has not hashed its copy */
-function causedByDamage(record: DeploymentRecord, failure: Failure, damage: string | undefined): Failure {
-  const finding = damage === undefined ? 'was not verified afterwards' : `was damaged: ${damage.slice(0, 300)}`;
-  const seen = `${failure.seen}; this host's copy of the release ${finding}`;
-  const next = `run ${commandOf(record)} again${damage === undefined ? '' : ', and check the disk of that host'}`;
-  return { ...failure, kind: 'unknown', seen, next, excused: true };
-}
-
 const checksProcessOnly = ({ record, task }: Host): boolean =>
   task.direction === 'forward' && record.deployment.settings?.checksProcessOnly === true;
-
-/** After a switch the process has been healthy, so the guard's own reason says more than a count or a deadline. */
-function describeFailure({ record, task, report }: Host, last: ServiceRollback): string {
-  const hasSwitched = startsBeside(record, task) && last !== report.lastBeside;
-  return hasSwitched ? last.why : describeRollback(last, timingOf(record, task).readyMs);
-}
-
-function describeRollback(
-  { cause, starts, signal, exitCode, lastCheck, why }: ServiceRollback,
-  readyMs: number,
-): string {
-  if (cause === 'healthy-deadline')
-    return `did not become healthy within ${seconds(readyMs)}${lastCheck === '' ? '' : ` (last: ${lastCheck})`}`;
-  // A release that is incomplete or has changed its own files has this cause too, but no exit.
-  if (cause !== 'boots' || (signal === null && exitCode === null)) return why;
-  const started = starts === 1 ? 'started once' : `started ${starts} times`;
-  return signal === null ? `${started}, exit code ${exitCode}` : `${started}, signal ${signal}`;
-}
 
 const isOnTrial = ({ report, record }: Host): boolean => report.trial?.updateId === record.id;
 
@@ -354,16 +290,6 @@ export function hasCommitted(host: Host): boolean {
 function isAsWanted({ record, task, report }: Host): boolean {
   if (retires(task)) return report.state === 'absent';
   return shouldServe(record, task) ? report.state === 'healthy' : staysStopped(report);
-}
-
-function failureFor({ record, task }: Host, kind: FailureKind, seen: string): Failure {
-  const wanted = `${record.service} to ${shouldServe(record, task) ? 'be healthy' : 'stop'} on ${task.nodeId}`;
-  let next = checkLogAdvice(record, task.nodeId);
-  if (kind === 'operator') next = `run ${commandOf(record)} when you are ready`;
-  else if (releaseFailureKinds.includes(kind) && task.from?.buildHash !== task.to && !retires(task)) {
-    next = `check \`claudecluster logs ${record.service} --release ${task.to.slice(0, 12)}\`, then deploy a fixed release`;
-  }
-  return failureOf(task, kind, seen.slice(0, 300), wanted, next);
 }
 
 /** Rolls an open trial back. Without one there is nothing to undo. */
@@ -403,4 +329,3 @@ const beginSoak = ({ task, report }: Host): DeploymentStep => ({
   nodeId: task.nodeId,
   incarnation: report.incarnation,
 });
-const seconds = (ms: number): string => `${ms / 1000}s`;

@@ -11,10 +11,12 @@ import { failedStep, failureOf } from '../rollout/plan.ts';
 import { type AnyStep, isOpen } from '../rollout/record.ts';
 import { waitFor } from '../rollout/waits.ts';
 import type { BesideReport, InstanceReport } from '../services/messages.ts';
-import { failureOfRollback, giveUp, type Host, hasCommitted, hostOf, planHost, planUnreachable } from './plan-host.ts';
+import { failureOfRollback } from './blame.ts';
+import { giveUp, hasCommitted, hostOf, planHost, planUnreachable } from './plan-host.ts';
 import {
   type DeploymentRecord,
   type DeploymentStep,
+  type Host,
   type HostTask,
   hostResponds,
   isDown,
@@ -23,6 +25,7 @@ import {
 } from './record.ts';
 import {
   besideHosts,
+  besideStepKinds,
   checkLogAdvice,
   isDue,
   isPaused,
@@ -42,12 +45,12 @@ const stopAgainMs = 100;
 const silenceMs = 20_000;
 
 export const isBesideStep = (step: AnyStep): step is BesideStep =>
-  step.kind === 'startBeside' || step.kind === 'failBeside' || step.kind === 'stopBeside';
+  besideStepKinds.includes(step.kind);
 
-const isAction = ({ kind }: DeploymentStep): boolean => kind !== 'await';
+export const isAction = ({ kind }: DeploymentStep): boolean => kind !== 'await';
 
 /** Returns the process to which the host can switch now. */
-function healthyBeside(record: DeploymentRecord, task: HostTask, report?: InstanceReport): BesideReport | undefined {
+export function healthyBeside(record: DeploymentRecord, task: HostTask, report?: InstanceReport): BesideReport | undefined {
   const beside = report?.beside;
   return report && beside?.state === 'healthy' && !beside.ending && isTargetBeside(record, task, report)
     ? beside
@@ -125,7 +128,7 @@ function planBeside(host: Host): DeploymentStep | null {
 }
 
 /** Returns what each of these hosts needs before it can switch, and null for one that is ready. An action ends the list. */
-function planWaiting(
+export function planWaiting(
   observation: ServiceObservation,
   record: DeploymentRecord,
   tasks: HostTask[],
@@ -144,7 +147,7 @@ function planWaiting(
   return steps;
 }
 
-const waitingTasks = (record: DeploymentRecord): HostTask[] =>
+export const waitingTasks = (record: DeploymentRecord): HostTask[] =>
   record.tasks.filter((task) => isOpen(task) && startsBeside(record, task));
 
 /**

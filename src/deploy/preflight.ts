@@ -18,7 +18,7 @@ import { urlsOf } from './domains/addresses.ts';
 import { bytesToSend, expectedMsOf } from './estimate.ts';
 import { isForeign } from './host-system.ts';
 import { hasInstance, isOnline, summaryOf } from './hosts.ts';
-import { type DeployInput, jobsOf, lacksSecrets, migratedByOf, releaseFor, scopeOfInput } from './input.ts';
+import { type DeployInput, jobsOf, judgesRequests, lacksSecrets, migratedByOf, releaseFor, scopeOfInput } from './input.ts';
 import { plannedRollbacks } from './local-rollbacks.ts';
 import { notesOf } from './notes.ts';
 import { besideNotesOf, isBehindProxy, overlapsIn } from './overlap.ts';
@@ -42,10 +42,12 @@ export function preflight(input: DeployInput): DeployPlan {
   const onlyStores = action === 'secrets' && (definition?.current == null || definition.stopped);
   const candidates = input.obstacles.length > 0 || onlyStores ? [] : manageable(scopeOfInput(input), input.members);
   const withWeb = webHostsOf(input);
+  // Only a host that has requests can prove the release for the others.
+  const isBusy = ({ nodeId }: PlannedHost): number => Number(input.busy?.includes(nodeId) ?? false);
   const order = candidates
     .filter(({ nodeId }) => stragglers?.has(nodeId) ?? true)
     .flatMap((node) => plannedHost(input, node) ?? [])
-    .sort((one, two) => rankOf(one, withWeb) - rankOf(two, withWeb));
+    .sort((one, two) => rankOf(one, withWeb) - rankOf(two, withWeb) || isBusy(two) - isBusy(one));
   const changed = order.filter(({ does }) => does === 'change');
   const { domains } = input;
   const overlap = overlapsIn(input);
@@ -76,6 +78,7 @@ export function preflight(input: DeployInput): DeployPlan {
     options.keepData ?? false,
     ...(process === undefined ? [] : [process]),
     ...(domains === undefined && !overlap ? [] : [domains, overlap]),
+    ...(options.canaryShare || options.ignoreErrors ? [options.canaryShare ?? 0, options.ignoreErrors ?? false] : []),
   ];
   const servingAtOnce = rotation === undefined ? webAtOnce : Math.max(1, Math.min(webAtOnce, healthy(order) - 1));
   const plan: DeployPlan = {
@@ -303,6 +306,10 @@ function optionalPartsOf(input: DeployInput, plan: DeployPlan): Partial<Deployme
   if (input.domains !== undefined) parts.domains = input.domains;
   if (plan.urls !== undefined) parts.urls = plan.urls;
   if (plan.overlap) parts.overlap = true;
+  const { canaryShare, ignoreErrors } = input.request.options ?? {};
+  if (judgesRequests(input)) parts.judged = true;
+  if (ignoreErrors) parts.ignoreErrors = true;
+  if (canaryShare !== undefined) parts.canaryShare = canaryShare;
   if (sendBytes) parts.sendBytes = sendBytes;
   if (plan.process !== undefined) parts.process = plan.process;
   if (needsAssignment(input.target.settings) || usesAssignments(input.definition)) parts.assigns = true;
@@ -362,7 +369,7 @@ function optionsOf(
       stopMs + Math.max(settings.readyMs, before.readyMs) + (plan.rotation?.drainMs ?? 0) + commitMarginMs,
     // A first release that fails is always stopped everywhere.
     onFailure: canRevert && (plan.isNew || onFailure === 'revert') ? 'revert' : 'abort',
-    canary,
+    canary: canary || options.canaryShare !== undefined,
     canaryMs,
     maxUnavailableWorkers: plan.atOnce,
   };

@@ -10,6 +10,7 @@ import type {
 } from '../ports/deployment.ts';
 import type { ReleaseRef } from '../ports/release-info.ts';
 import type { InstanceState } from '../ports/services.ts';
+import type { Comparison } from '../ports/traffic.ts';
 import type { HostObservation, RolloutObservation } from '../rollout/observation.ts';
 import type { Rollout, Step, Task } from '../rollout/record.ts';
 import type { Strategy } from '../rollout/strategy.ts';
@@ -31,6 +32,8 @@ export interface ServiceObservation extends RolloutObservation {
   nodes: InstanceObservation[];
   /** The status of the unfinished job. Absent if there is none, or if its host did not respond. */
   job?: JobStatus;
+  /** After a rollback for errors: the requests of the hosts that kept the previous release, then and before. */
+  bystanders?: Comparison;
 }
 
 export interface InstanceObservation extends HostObservation {
@@ -44,6 +47,16 @@ export interface InstanceObservation extends HostObservation {
   webState?: InstanceState;
   /** The release of the process beside `web`, from the same source, if that process is healthy. */
   healthyBeside?: string;
+}
+
+/** What the planner knows about one host that has reported. */
+export interface Host {
+  observation: ServiceObservation;
+  record: DeploymentRecord;
+  task: HostTask;
+  report: InstanceReport;
+  /** Returns one of this host's timers, in ms. */
+  timer(name: string): number;
 }
 
 /** Only `web` serves, so a host whose worker crashes still does, and a host without `web` never does. */

@@ -15,6 +15,7 @@ import { packageAdvice, refuseFormat } from './format.ts';
 import { refuseSystem } from './host-system.ts';
 import { hasInstance, summaryOf } from './hosts.ts';
 import { changeOn, type DeployInput, isUsersDeploy, jobsOf, releaseFor, scopeOfInput } from './input.ts';
+import { refuseShare } from './overlap.ts';
 import { refuseProcessHosts, refuseRestart } from './plan-processes.ts';
 import { selects, summarisedWeb } from './processes.ts';
 import { refuseOldSecrets } from './secrets/recovered.ts';
@@ -74,6 +75,7 @@ export function refuseDeployment(input: DeployInput, order: PlannedHost[]): Refu
     ...refuseFormat(input, order),
     ...refuseOldSecrets(input),
     ...refuseDomains(input),
+    ...refuseShare(input, order),
   ];
   if (first.length > 0 || request.action === 'remove') return first;
   if (request.action === 'stop') return refuseNoChange(input, order);

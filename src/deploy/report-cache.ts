@@ -10,12 +10,14 @@ import type { Timers } from '../rollout/timers.ts';
 import type { InstanceReport } from '../services/messages.ts';
 import { summaryOf } from './hosts.ts';
 import type { DeploymentRecord, HostTask } from './record.ts';
-import { timingOf } from './task-rules.ts';
+import { besideStepKinds, isSharing, timingOf } from './task-rules.ts';
 
 /** Up to this many hosts are polled in every round, because a poll is faster than a heartbeat. */
 const fewHosts = 16;
 /** A heartbeat does not count crashes, so a process that is not healthy is polled this often, ms. */
 const unsettledMs = 2_000;
+/** Nor does it count requests. During a canary share, the leader polls about one host in this time, ms. */
+const shareMsPerHost = 20;
 
 interface Entry {
   report: InstanceReport;
@@ -41,8 +43,8 @@ export interface ReportCache {
 }
 
 const tasksOf = ({ tasks }: DeploymentRecord): Map<string, HostTask> => new Map(tasks.map((one) => [one.nodeId, one]));
-const stateOf = ({ id, epoch, revertBegun }: DeploymentRecord, task: HostTask | undefined): string =>
-  `${id} ${epoch} ${revertBegun} ${task?.phase}`;
+const stateOf = ({ id, epoch, revertBegun, canaryPassed }: DeploymentRecord, task: HostTask | undefined): string =>
+  `${id} ${epoch} ${revertBegun} ${canaryPassed} ${task?.phase}`;
 
 function agrees(summary: InstanceSummary | undefined, { state, installed, trial, beside }: InstanceReport): boolean {
   const isSame = summary?.state === state && summary.release === installed && !summary.onTrial === (trial === null);
@@ -59,19 +61,20 @@ export function createReportCache(): ReportCache {
       const areFew = nodes.length <= fewHosts;
       // A waiting host that hangs would delay every poll of the hosts in flight.
       if (areFew && !record.tasks.some(({ phase }) => inFlightPhases.includes(phase))) return found;
+      const keptMs = isSharing(record) ? Math.max(unsettledMs, shareMsPerHost * nodes.length) : Number.POSITIVE_INFINITY;
       for (const node of nodes) {
         const { nodeId } = node;
         const [entry, task] = [entries.get(nodeId), tasks.get(nodeId)];
         if (entry?.task !== stateOf(record, task) || !agrees(summaryOf(node, record.service), entry.report)) continue;
         const { report, atMs } = entry;
         const ageMs = nowMs - atMs;
-        const hadCommand = ['startBeside', 'failBeside', 'stopBeside'].some(
+        const hadCommand = besideStepKinds.some(
           (kind) => (timers.get(`last:${kind}:${nodeId}`) ?? Number.NEGATIVE_INFINITY) >= atMs,
         );
         const isSettled =
           report.beside?.state === 'healthy' || (report.beside === undefined && !report.lastBeside?.verifying);
         const isLate = task && nowMs - (timers.get(`beside:${nodeId}`) ?? nowMs) >= timingOf(record, task).readyMs;
-        if (hadCommand || isLate || (!isSettled && (areFew || ageMs >= unsettledMs))) continue;
+        if (hadCommand || isLate || ageMs >= keptMs || (!isSettled && (areFew || ageMs >= unsettledMs))) continue;
         const soakLeftMs = (report.soakLeftMs ?? 0) - ageMs;
         if (!wanted.has(nodeId)) found.set(nodeId, report);
         else if (!areFew && task?.phase === 'trial' && soakLeftMs > 0) found.set(nodeId, { ...report, soakLeftMs });

@@ -48,6 +48,8 @@ export function isTargetBeside(record: DeploymentRecord, task: HostTask, { besid
   return beside.updateId === record.id || (record.deployment.action !== 'restart' && beside.state === 'healthy');
 }
 
+export const besideStepKinds: readonly string[] = ['startBeside', 'share', 'failBeside', 'stopBeside'];
+
 /** The hosts on which this deployment may have left a process beside `web`. */
 export function besideHosts({ tasks, deployment }: DeploymentRecord): string[] {
   if (deployment.beside === undefined) return [];
@@ -60,6 +62,10 @@ export function isPaused({ requested, options, canaryPassed, revertBegun, tasks 
   const hasCanary = options.canary && !canaryPassed && !revertBegun;
   return requested === 'pause' || (hasCanary && tasks.some(({ phase }) => phase === 'committed'));
 }
+
+/** Whether the canary share has begun, and has not passed. */
+export const isSharing = ({ deployment, canaryPassed }: Pick<DeploymentRecord, 'deployment' | 'canaryPassed'>): boolean =>
+  deployment.canaryShare !== undefined && deployment.beside?.healthyAfterMs !== undefined && !canaryPassed;
 
 /** Whether the committed hosts are reverted if the deployment stops. */
 export const revertsOnStop = ({ requested, options }: DeploymentRecord): boolean =>

@@ -27,6 +27,8 @@ function describeDeploymentStep(step: DeploymentStep): string {
         : 'the new process is healthy beside the old one';
     case 'startBeside':
       return `start a process beside web on ${step.nodeId}`;
+    case 'share':
+      return `send ${step.percent} % of the clients of ${step.nodeId} to the process beside web`;
     case 'failBeside':
     case 'stopBeside':
       return `stop the process beside web on ${step.nodeId}`;
@@ -41,6 +43,7 @@ export function deploymentStepWaitReason(step: DeploymentStep): WaitReason {
     case 'overlap':
       return commonWaits.waitReason('unknown', describeDeploymentStep(step));
     case 'startBeside':
+    case 'share':
     case 'failBeside':
     case 'stopBeside':
       return commonWaits.waitReason('response');

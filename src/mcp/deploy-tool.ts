@@ -37,8 +37,8 @@ export function runDeployment(call: ToolCall, action: Action, input: Input): Pro
     if (input.plan !== undefined) request.planHash = input.plan;
     const planned = await planDeployment(call.session, request, { notes });
     const { target, planHash } = planned.plan;
-    const { canary, canarySeconds, onFailure, again, answer, process } = input;
-    const options = { canary, canarySeconds, onFailure, again, answer, process };
+    const { canary, canarySeconds, canaryShare, ignoreErrors, onFailure, again, answer, process } = input;
+    const options = { canary, canarySeconds, canaryShare, ignoreErrors, onFailure, again, answer, process };
     // Name the release by its hash, so that the second call deploys the reviewed files and uploads nothing.
     const confirmed = {
       service,
@@ -57,10 +57,13 @@ export function runDeployment(call: ToolCall, action: Action, input: Input): Pro
   });
 }
 
-function optionsOf({ canary, canarySeconds, onFailure, again, answer, process }: Input): DeployOptions {
+function optionsOf(input: Input): DeployOptions {
+  const { canary, canarySeconds, canaryShare, ignoreErrors, onFailure, again, answer, process } = input;
   return {
-    ...(canary ? { canary } : {}),
-    ...(canarySeconds ? { canary: true, canaryMs: canarySeconds * 1_000 } : {}),
+    ...(canary || (canarySeconds && !canaryShare) ? { canary: true } : {}),
+    ...(canarySeconds ? { canaryMs: canarySeconds * 1_000 } : {}),
+    ...(canaryShare ? { canaryShare } : {}),
+    ...(ignoreErrors ? { ignoreErrors } : {}),
     ...(onFailure ? { onFailure } : {}),
     ...(again ? { again } : {}),
     ...(answer ? { answer } : {}),

@@ -109,6 +109,7 @@ export const kindOfCause: Record<string, FailureKind> = {
   'commit-deadline': 'stability',
   unhealthy: 'stability',
   probation: 'stability',
+  errors: 'stability',
   operator: 'operator',
   // The release is not to blame for a disk that corrupts files.
   'trial-unreadable': 'unknown',

@@ -301,8 +301,10 @@ export interface Failure {
   excused?: true;
   /** The host went offline before it was changed, and follows when it returns. */
   postponed?: true;
-  /** The release failed beside the old process, and got no request on this host. */
+  /** The release failed beside the old process. On this host it had no request, or only a canary share. */
   beside?: true;
+  /** Too many requests failed, because of the release or probably because of something that it depends on. */
+  errors?: 'release' | 'dependency';
 }
 
 /** One numbered entry in the timeline of a rollout. */

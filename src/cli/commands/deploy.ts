@@ -16,6 +16,7 @@ import {
   versionHelp,
   withChangeFlags,
   withRolloutFlags,
+  withTrafficFlags,
 } from '../services/flags.ts';
 import { type EnvOption, envOption } from '../services/service-argument.ts';
 
@@ -47,12 +48,13 @@ export const register: Register = (program) => {
     .option('--domain <names>', 'the domain for a proposed manifest (default: ask on a terminal, or none)')
     .option('--answer <done|again>', `after a releaseCommand with an unknown result: ${answerHelp} (default: refuse)`);
   withChangeFlags(
-    withRolloutFlags(command),
+    withTrafficFlags(withRolloutFlags(command)),
     'claudecluster deploy                    show the plan, ask, and deploy; proposes a missing manifest',
     'claudecluster deploy --dry-run          show the order of the hosts and any refusals',
     'claudecluster deploy --rebuild          build again, for example with a newer Node.js',
     'claudecluster deploy --env staging      deploy shop-staging, with its own secrets and data',
     'claudecluster deploy --canary-for 10m   wait after the first host',
+    'claudecluster deploy --canary-share 10% --canary-for 10m        a tenth of the clients first',
     'claudecluster deploy .next/standalone --manifest claudecluster.yaml   a build directory',
     'claudecluster deploy shop.tar.gz --version 1.8.0 --yes --json   for scripts; the last line is the report',
     'claudecluster deploy --yes --summary summary.md                 in a pipeline',

@@ -11,7 +11,7 @@ import { minMaskedChars } from '../../services/secrets/mask.ts';
 import { sealSecret } from '../../services/secrets/seal.ts';
 import { type Register, withGlobals, withVia } from '../register.ts';
 import { changeService, type DeployAttempt, type DeployTarget } from '../services/change.ts';
-import { type ChangeOptions, withChangeFlags } from '../services/flags.ts';
+import { type ChangeOptions, ignoreErrorsHelp, withChangeFlags } from '../services/flags.ts';
 import { checkSecretName, readValue, readValues } from '../services/secret-values.ts';
 import { onService, withNamedService, withService } from '../services/service-argument.ts';
 
@@ -34,7 +34,8 @@ export const register: Register = (program) => {
     .allowUnknownOption()
     .option('--from <file>', 'set all variables of a .env file, or - for standard input (default: set one KEY)')
     .option('--raw', 'keep every byte (default: drop a byte order mark, CR before LF, and the end of a single line)')
-    .option('--accept-old', acceptOldHelp);
+    .option('--accept-old', acceptOldHelp)
+    .option('--ignore-errors', ignoreErrorsHelp);
   withChangeFlags(
     setCommand,
     'claudecluster secrets set shop DATABASE_URL               ask for the value',
@@ -50,9 +51,11 @@ export const register: Register = (program) => {
     .description('delete secrets, and restart the service host by host')
     .argument('<KEY...>', 'the names of the variables')
     .option('--accept-old', acceptOldHelp)
+    .option('--ignore-errors', ignoreErrorsHelp)
     .runs(onService(remove));
   withChangeFlags(withService(secrets.command('accept')), 'claudecluster secrets accept shop')
     .description('after `recover`: replace newer secrets on the hosts with the stored ones')
+    .option('--ignore-errors', ignoreErrorsHelp)
     .runs(onService(accept));
 };
 

@@ -6,7 +6,7 @@ import { line } from '../../client/render/text.ts';
 import { detailLines, listLines, readService, readServices } from '../../client/services/partial.ts';
 import { type Register, refuseUnknownSubcommand, withGlobals, withVia } from '../register.ts';
 import { changeNamedService, changeService } from '../services/change.ts';
-import { answerHelp, type ChangeOptions, withChangeFlags, withRolloutFlags } from '../services/flags.ts';
+import { answerHelp, type ChangeOptions, withChangeFlags, withRolloutFlags, withTrafficFlags } from '../services/flags.ts';
 import { type EnvOption, onService, withNamedService, withService } from '../services/service-argument.ts';
 import { registerAdoption } from './adopt.ts';
 import { registerCheck } from './services-check.ts';
@@ -31,7 +31,7 @@ export const register: Register = (program) => {
     .examples('claudecluster services create shop')
     .runs(onService(create), '');
   withChangeFlags(
-    withRolloutFlags(withNamedService(services.command('answer'))),
+    withTrafficFlags(withRolloutFlags(withNamedService(services.command('answer')))),
     'claudecluster services answer shop done',
     'claudecluster services answer shop again --yes',
   )

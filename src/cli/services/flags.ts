@@ -11,6 +11,8 @@ import { updateOptionsOf } from '../update-flags.ts';
 
 export interface ChangeOptions extends RolloutOptions {
   again?: boolean;
+  canaryShare?: string;
+  ignoreErrors?: boolean;
   answer?: string;
   keepData?: boolean;
   acceptOld?: boolean;
@@ -45,6 +47,25 @@ export function withRolloutFlags(command: CliCommand): CliCommand {
     );
 }
 
+export const ignoreErrorsHelp =
+  'keep the change even if its requests fail, such as a security fix (default: too many failed requests roll it back)';
+
+/** The flags of the commands that bring a release whose requests are judged. */
+export function withTrafficFlags(command: CliCommand): CliCommand {
+  return command
+    .option(
+      '--canary-share <percent>',
+      'first send this share of the clients, such as 10%, to the new release on every host, until `deployments resume NAME` or --canary-for (default: none)',
+    )
+    .option('--ignore-errors', ignoreErrorsHelp);
+}
+
+function parseShare(text: string): number {
+  if (/^[1-9]\d?%$/.test(text)) return Number.parseInt(text, 10);
+  const detail = { seen: JSON.stringify(text), wanted: 'a whole percentage from 1% to 99%, such as 10%' };
+  throw new ClusterError('usage', '--canary-share: invalid value', detail);
+}
+
 /** Only the given flags are sent, because the cluster has the defaults. Throws ClusterError 'usage'. */
 export function deployOptionsOf(given: ChangeOptions): DeployOptions {
   const { onFailure, canary, canaryFor, again, answer, keepData, acceptOld, process } = given;
@@ -62,8 +83,13 @@ export function deployOptionsOf(given: ChangeOptions): DeployOptions {
       next: 'check the database, then answer done or again',
     });
   }
+  const common = updateOptionsOf({ onFailure, canary, canaryFor });
+  // With a share, --canary-for does not ask for the canary of one host.
+  if (given.canaryShare !== undefined && !canary) delete common.canary;
   return {
-    ...updateOptionsOf({ onFailure, canary, canaryFor }),
+    ...common,
+    ...(given.canaryShare === undefined ? {} : { canaryShare: parseShare(given.canaryShare) }),
+    ...(given.ignoreErrors ? { ignoreErrors: true } : {}),
     ...(again ? { again } : {}),
     ...(answer ? { answer } : {}),
     ...(keepData ? { keepData } : {}),

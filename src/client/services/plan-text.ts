@@ -79,19 +79,24 @@ function overlapText({ isNew, atOnce, order }: DeployPlan): string {
   return `${start} and gets requests once it is healthy${others === 0 ? '' : `: on one host first, then on ${rest}`}.`;
 }
 
-function stepLines(plan: DeployPlan, { canary, canaryMs }: DeployOptions): Line[] {
+function stepLines(plan: DeployPlan, { canary, canaryMs, canaryShare }: DeployOptions): Line[] {
   const { jobs = [], rotation, order } = plan;
   const [first, second] = order.filter(({ does }) => does === 'change');
   const texts: string[] = [];
   if (jobs.includes('releaseCommand')) texts.push('releaseCommand runs once, before the first host changes.');
-  if (plan.overlap && first && plan.action !== 'start') texts.push(overlapText(plan));
+  const until = canaryMs ? `after ${secondsText(canaryMs)}` : 'when you resume';
+  if (canaryShare && first)
+    texts.push(
+      `It starts beside the old process, and gets ${canaryShare} % of the clients on every host. The hosts switch ${until}.`,
+    );
+  else if (plan.overlap && first && plan.action !== 'start') texts.push(overlapText(plan));
   if (rotation && first) {
     const time = (ms: number): string => (ms === 0 ? '0s' : secondsText(ms));
     texts.push(`Load balancer: drain ${time(rotation.drainMs)}, settle ${time(rotation.settleMs)}.`);
   }
   if (canary && first && second)
     texts.push(
-      `${first.nodeId} is the canary. The others follow ${canaryMs ? `after ${secondsText(canaryMs)}` : 'when you resume'}.`,
+      `${first.nodeId} is the canary. The others follow ${until}.`,
     );
   if (jobs.includes('afterCommand')) texts.push('afterCommand runs once, after all hosts are committed.');
   return texts.map((text) => line(text));

@@ -1,7 +1,7 @@
 /** Shows a deployment host by host. A terminal and a pipe get the same lines; a terminal also shows the busy hosts. */
 
 import type { NodeTask, UpdateEvent, UpdateRecord } from '../../cluster/update/record.ts';
-import { withVersions } from '../../deploy/task-rules.ts';
+import { isSharing, withVersions } from '../../deploy/task-rules.ts';
 import { inFlightPhases, type TaskPhase, type Waiting } from '../../rollout/record.ts';
 import { type Context, printLines, printRemark, wantsColor } from '../context.ts';
 import { type Followed, followUpdate } from '../follow.ts';
@@ -9,10 +9,11 @@ import { disconnectWarningMs, eventText, redrawMs, wholeSeconds } from '../live-
 import { barTiming, besideDisplay, createMeter, type Display, displayOnStderr } from '../meter.ts';
 import { createHeldLine } from '../progress-log.ts';
 import { type Reading, readingLine } from '../render/meter.ts';
-import { type Line, line, span } from '../render/text.ts';
+import { type Line, line, paint, span } from '../render/text.ts';
 import type { Session } from '../session.ts';
 import { describeWait, waitCode } from '../waits.ts';
 import { isJobOpen, jobStateLine, jobsOf, outputLines } from './job-text.ts';
+import { liveShareLines } from './requests-text.ts';
 import {
   deployResultLines,
   hasResult,
@@ -82,6 +83,11 @@ function printableTasks({ tasks, deployment, options }: UpdateRecord): NodeTask[
 
 /** The record grows with the hosts, so it is read less often in a large cluster. */
 const readPauseMsPerHost = 5;
+/** How often the figures of a canary share are renewed on a terminal, and printed without one, ms. */
+const figuresMs = { live: 2_000, printed: 30_000 };
+
+const hasShare = ({ deployment, canaryPassed, state }: UpdateRecord): boolean =>
+  deployment !== undefined && state === 'running' && isSharing({ deployment, canaryPassed });
 
 /** Prints the result of each task and job when it has one. */
 async function showHosts(
@@ -99,6 +105,7 @@ async function showHosts(
   const firstSeenMs = new Map<string, number>();
   let { record } = request;
   let lastEvent = 0;
+  let figures: Line[] = [];
   let lost: { why: string; sinceMs: number } | null = null;
 
   const ageMs = (key: string): number => {
@@ -150,7 +157,8 @@ async function showHosts(
       const isLost = lost !== null && clock.nowMs() - lost.sinceMs >= disconnectWarningMs;
       const warning = isLost ? [line(`no response from the cluster: ${lost?.why}`, 'warn')] : [];
       const bar = view.staging === null ? [] : [readingLine(view.staging, stdout.columns())];
-      await screen?.draw([...busyLines(record, ageMs, stdout.rows() - 4 - bar.length), ...bar, ...warning]);
+      const below = [...bar, ...(hasShare(record) ? figures : [])];
+      await screen?.draw([...busyLines(record, ageMs, stdout.rows() - 4 - below.length), ...below, ...warning]);
       await clock.sleep(redrawMs, ended.signal);
     }
   };
@@ -160,10 +168,20 @@ async function showHosts(
       await clock.sleep(redrawMs + readPauseMsPerHost * record.tasks.length, ended.signal);
     }
   };
+  const readFigures = async (): Promise<void> => {
+    while (!ended.signal.aborted) {
+      await clock.sleep(screen === null ? figuresMs.printed : figuresMs.live, ended.signal);
+      if (!hasShare(record) || ended.signal.aborted) continue;
+      const [traffic] = await session.services.traffic(record.service).catch(() => []);
+      figures = traffic === undefined || ended.signal.aborted ? [] : liveShareLines(record, traffic);
+      if (screen === null) for (const row of figures) await printRemark(ctx, paint(row, false));
+    }
+  };
 
   const painting = repaint();
   // The last read may hang on a lost connection. Its deadline ends it, so it is not awaited.
   void refresh();
+  if (record.deployment?.canaryShare !== undefined) void readFigures();
   const followed = await followUpdate(ctx, session, record.id, request.after, signal, {
     event: async (event) => {
       lost = null;
@@ -208,7 +226,8 @@ function waitText(record: UpdateRecord, waiting: Waiting, ageMs = 0): string {
     return `waiting for ${withVersions(record, describeWait(waiting))}: ${waiting.seen}`;
   if (waiting.atMostMs > 0) {
     const left = secondsText(waiting.atMostMs - waiting.waitedMs - ageMs);
-    return `Canary on ${waiting.nodeId}. Continuing in ${left}, or now with: claudecluster deployments resume ${service}`;
+    const canary = waiting.nodeId === null ? waiting.seen : `Canary on ${waiting.nodeId}`;
+    return `${canary}. Continuing in ${left}, or now with: claudecluster deployments resume ${service}`;
   }
   return `Paused. Continue with: claudecluster deployments resume ${service}  (${waiting.seen})`;
 }
@@ -222,10 +241,12 @@ const activities: Partial<Record<TaskPhase, string>> = {
   'rolling-back': 'rolling back',
 };
 
-function besideActivity({ deployment, state }: UpdateRecord, { phase }: NodeTask): string | undefined {
+function besideActivity(record: UpdateRecord, { phase }: NodeTask): string | undefined {
+  const { deployment, state } = record;
   if (phase === 'activating') return 'moving the traffic';
   if (phase !== 'staged' || deployment?.beside === undefined || state !== 'running') return undefined;
-  return deployment.beside.healthyAfterMs === undefined ? 'starting, gets no request' : 'started, gets no request yet';
+  if (deployment.beside.healthyAfterMs === undefined) return 'starting, gets no request';
+  return deployment.canaryShare ? `gets ${deployment.canaryShare} % of the clients` : 'started, gets no request yet';
 }
 
 /** A line for at most `maxHosts` hosts without a result, the busy ones first, and what the deployment waits for. */

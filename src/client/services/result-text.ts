@@ -12,6 +12,7 @@ import { durationMs } from '../report.ts';
 import { errorLine, plainOutput } from './error-line.ts';
 import { isJobOpen, jobStateLine, jobsOf, outputLines, schemaNote } from './job-text.ts';
 import { noteLine } from './plan-text.ts';
+import { shareLines, trialLines } from './requests-text.ts';
 import { deployReportOf, droppedHosts } from './result.ts';
 import { actionText, hostsText, listText, realRelease, secondsText, versionText } from './words.ts';
 
@@ -40,6 +41,8 @@ export function deployResultLines(record: UpdateRecord, options: ResultOptions =
     ...taskLines(record, tasks, width),
     ...linesOf('afterCommand'),
     ...(record.outcome === null ? [] : untouchedLines(record, width)),
+    ...shareLines(record),
+    ...(record.outcome === 'committed' ? trialLines(record) : []),
     ...summaryLines(record, now, commandMs, options.buildMs),
   ];
 }
@@ -138,7 +141,8 @@ function resultOf(record: UpdateRecord, task: NodeTask, hosts: number): Line[] {
     case 'rolled-back':
       return [...why, line(rolledBackText(record, task))];
     case 'failed':
-      if (task.failure?.beside) return [...why, line('stopped before it got a request')];
+      if (task.failure?.beside)
+        return [...why, line(hadShare(record) ? returnedText(record, task) : 'stopped before it got a request')];
       return task.failure?.phase === 'rolling-back' ? [...why, line('its rollback is not confirmed', 'bad')] : why;
     default:
       return [];
@@ -167,7 +171,18 @@ function revertedLine(record: UpdateRecord, { nodeId }: NodeTask): Line {
   return [span('↺ ', 'warn'), span(before ? `reverted to ${versionText(before, record.target)}` : 'stopped again')];
 }
 
-function rolledBackText({ target, deployment }: UpdateRecord, task: NodeTask): string {
+const hadShare = ({ deployment }: UpdateRecord): boolean => deployment?.canaryRequests !== undefined;
+
+function returnedText({ target, deployment }: UpdateRecord, { from, servedMs }: NodeTask): string {
+  const before = realRelease(from);
+  let to = before ? versionText(before, target) : 'the other hosts';
+  if (deployment?.action === 'secrets') to = 'the previous secrets';
+  return `traffic returned to ${to}${servedMs === undefined ? '' : ` after ${secondsText(servedMs)}`}`;
+}
+
+function rolledBackText(record: UpdateRecord, task: NodeTask): string {
+  if (task.failure?.errors) return returnedText(record, task);
+  const { target, deployment } = record;
   // Without a measured wait, the sum would only be the time of the command.
   const waitedMs = timeOf(task, 'health', 'stability', 'rollback');
   // Hosts that switch together share a line.
@@ -189,10 +204,10 @@ const responseLines = ({ evidence }: Failure): Line[] =>
     .map((text) => line(plainOutput(text), 'dim'));
 
 /** "failed: started 3 times, exit code 1: Cannot find module 'pg'" */
-export function failureLine({ kind, seen, evidence, excused }: Failure): Line {
+export function failureLine({ kind, seen, evidence, excused, errors }: Failure): Line {
   if (kind === 'operator') return [span('interrupted: ', 'warn'), span(seen)];
   const output = evidence.filter((one) => !isResponse(one));
-  const cause = excused || kind === 'internal' ? '' : errorLine(output, seen);
+  const cause = excused || errors || kind === 'internal' ? '' : errorLine(output, seen);
   return [span(kind === 'job' ? '' : 'failed: ', 'bad'), span(seen.includes(cause) ? seen : `${seen}: ${cause}`)];
 }
 
@@ -201,6 +216,9 @@ function untouchedLines(record: UpdateRecord, width: number): Line[] {
   const hosts = untouchedHosts(record);
   const group = (names: string[], text: string): Line[] =>
     names.length === 0 ? [] : [labelled(groupLabel(names), width, line(text))];
+  const change = record.deployment?.action === 'secrets' ? 'with the new secrets' : versionText(record.target);
+  if (hadShare(record)) return group(hosts, `served ${change} only to the canary share`);
+  if (record.failure?.errors) return group(hosts, `never served ${change}`);
   return [
     ...group(
       hosts.filter((name) => served.has(name)),
@@ -305,6 +323,10 @@ function setbackLines(record: UpdateRecord): Line[] {
   const hasLog = blocked || (failure !== null && failure.kind !== 'internal' && failure.evidence.length > 0);
   const log = `  Log: claudecluster logs ${service}${switches ? ` --release ${release}` : ''}`;
   rows.push([span(verdict, 'bad'), span(hasLog ? log : '')]);
+  if (failure?.errors === 'release') {
+    const flags = `${blocked ? '--again ' : ''}--ignore-errors`;
+    rows.push(line(`If clients provoke these errors and the change must stay, repeat it with ${flags}.`, 'dim'));
+  }
   if (!blocked && failure?.next && record.operatorMust === null) rows.push([span('Next: ', 'dim'), span(failure.next)]);
   return rows;
 }

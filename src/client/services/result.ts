@@ -2,8 +2,10 @@
 
 import type { UpdateRecord } from '../../cluster/update/record.ts';
 import type { Deployment } from '../../ports/deployment.ts';
+import type { Comparison } from '../../ports/traffic.ts';
 import { refusedReport, reportOf, type UpdateReport } from '../report.ts';
 import type { ShownPlan } from './plan-text.ts';
+import { hadTooFew, judgedRequests } from './requests-text.ts';
 import { realRelease } from './words.ts';
 
 export interface BuildReport {
@@ -17,7 +19,7 @@ export interface BuildReport {
 /** A node's `before` and `after` are also null where the service does not run. */
 export interface DeployReport
   extends UpdateReport,
-    Pick<Deployment, 'jobs' | 'migratedBy' | 'urls'>,
+    Pick<Deployment, 'jobs' | 'migratedBy' | 'urls' | 'ignoreErrors' | 'canaryShare' | 'canaryRequests'>,
     Pick<ShownPlan, 'unchanged'> {
   /** Null if the manifest could not be read. */
   service: string | null;
@@ -28,6 +30,11 @@ export interface DeployReport
   commandMs?: number;
   /** Only from a command that deploys a manifest with `build`. Its time is part of `commandMs`. */
   build?: BuildReport;
+  /**
+   * The requests of the release on trial (`seen`) and the last hour of the previous one (`before`), on all hosts that
+   * judged them. `tooFew`: they could not have failed it.
+   */
+  requests?: Comparison & { tooFew: boolean };
 }
 
 export function deployReportOf(record: UpdateRecord, pushedBytes: number, elapsedMs: number): DeployReport {
@@ -36,6 +43,8 @@ export function deployReportOf(record: UpdateRecord, pushedBytes: number, elapse
   for (const nodeId of droppedHosts(record)) {
     report.nodes.push({ nodeId, before: null, after: null, phase: 'pending', durationsMs: {}, bytesTransferred: 0 });
   }
+  const requests = judgedRequests(record);
+  const { ignoreErrors, canaryShare, canaryRequests } = deployment ?? {};
   return {
     service,
     action: deployment?.action ?? 'deploy',
@@ -44,6 +53,10 @@ export function deployReportOf(record: UpdateRecord, pushedBytes: number, elapse
     ...(deployment?.jobs ? { jobs: deployment.jobs } : {}),
     ...(deployment?.urls ? { urls: deployment.urls } : {}),
     ...(deployment?.migratedBy ? { migratedBy: deployment.migratedBy } : {}),
+    ...(requests && { requests: { ...requests, tooFew: hadTooFew(record) } }),
+    ...(ignoreErrors && { ignoreErrors }),
+    ...(canaryShare && { canaryShare }),
+    ...(canaryRequests && { canaryRequests }),
   };
 }
 

@@ -159,8 +159,9 @@ async function explainLateRevert(journal: Journal, id: string, error: ClusterErr
 }
 
 /** A resume before the first node is updated does not approve the canary, because the operator has not seen it yet. */
-function liftsEarlyPause({ requested, tasks }: Rollout): boolean {
-  return requested === 'pause' && !tasks.some((task) => task.phase === 'committed');
+function liftsEarlyPause({ requested, tasks, deployment }: Rollout & Pick<UpdateRecord, 'deployment'>): boolean {
+  const hasShare = deployment?.canaryShare !== undefined && deployment.beside?.healthyAfterMs !== undefined;
+  return requested === 'pause' && !hasShare && !tasks.some((task) => task.phase === 'committed');
 }
 
 /** Runs `here` on the leader, or forwards with `there`. Throws 'no-leader', or 'not-leader' naming the leader. */

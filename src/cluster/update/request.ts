@@ -95,6 +95,7 @@ export type RefusalCode =
   | 'port'
   | 'domain'
   | 'proxy'
+  | 'canary-share'
   | 'requires'
   | 'env-file'
   | 'architecture'

@@ -1,0 +1,97 @@
+/** Turns a host's evidence into a failure, and decides whether that counts against the release (P10). Pure. */
+
+import { failureOf, kindOfCause } from '../rollout/plan.ts';
+import { type Failure, type FailureKind, isOpen, releaseFailureKinds } from '../rollout/record.ts';
+import { failsTooOften } from '../services/errors.ts';
+import type { ServiceRollback } from '../services/messages.ts';
+import { describeRequests, errorLimitsFor, findDependencyFailure, sumOfShares } from './plan-errors.ts';
+import { type DeploymentRecord, type Host, isDown } from './record.ts';
+import { checkLogAdvice, commandOf, retires, shouldServe, startsBeside, timingOf } from './task-rules.ts';
+
+/** The record is one value in the store, so only the first failures keep the application's output. */
+const evidenceLimits = { failures: 5, lines: 30, lineLength: 400 };
+
+export const seconds = (ms: number): string => `${ms / 1000}s`;
+
+export function failureFor({ record, task }: Host, kind: FailureKind, seen: string): Failure {
+  const wanted = `${record.service} to ${shouldServe(record, task) ? 'be healthy' : 'stop'} on ${task.nodeId}`;
+  let next = checkLogAdvice(record, task.nodeId);
+  if (kind === 'operator') next = `run ${commandOf(record)} when you are ready`;
+  else if (releaseFailureKinds.includes(kind) && task.from?.buildHash !== task.to && !retires(task)) {
+    next = `check \`claudecluster logs ${record.service} --release ${task.to.slice(0, 12)}\`, then deploy a fixed release`;
+  }
+  return failureOf(task, kind, seen.slice(0, 300), wanted, next);
+}
+
+/** Hosts that switch together fail together, before the record shows the failure of any. */
+function keepsOutput({ record, task }: Host): boolean {
+  if (record.deployment.overlap && !isOpen(task))
+    return record.failure?.nodeId === task.nodeId || record.tasks.slice(0, evidenceLimits.failures).includes(task);
+  const others = record.tasks.filter((other) => other !== task && (other.failure?.evidence.length ?? 0) > 0);
+  return others.length < evidenceLimits.failures || !isDown(task.stateBefore);
+}
+
+/** Returns the failure that the host's evidence shows. */
+export function failureOfRollback(host: Host, last: ServiceRollback): Failure {
+  const { record, task, report } = host;
+  const asked = last.cause === 'leader' ? task.failure : null;
+  const kind = asked?.kind ?? kindOfCause[last.cause] ?? 'unknown';
+  const lines = keepsOutput(host) ? last.logTail.slice(-evidenceLimits.lines) : [];
+  const failure: Failure = {
+    ...failureFor(host, kind, asked?.seen ?? describeFailure(host, last)),
+    phase: task.failure?.phase ?? task.phase,
+    evidence: lines.map((line) => line.slice(0, evidenceLimits.lineLength)),
+  };
+  if (asked?.kind === 'operator') return failure;
+  if (last.damage !== undefined) return causedByDamage(record, failure, last.damage);
+  if (last.verifying && last === report.lastBeside) return causedByDamage(record, failure, undefined);
+  if (last.excuse !== null)
+    return { ...failure, kind: 'unknown', seen: last.excuse.seen, next: last.excuse.next, excused: true };
+  if (last.cause === 'errors') {
+    const sign = findDependencyFailure(host.observation, record, task);
+    if (sign === null) return { ...failure, errors: 'release' };
+    return { ...causedByOutage(record, failure, `${sign}, so a dependency is probably down`), errors: 'dependency' };
+  }
+  const sign = 'the previous release failed in the same way and then recovered, so a dependency was probably down';
+  return report.outageIn === record.id ? causedByOutage(record, failure, sign) : failure;
+}
+
+function causedByOutage(record: DeploymentRecord, failure: Failure, sign: string): Failure {
+  const seen = `${failure.seen}; ${sign}`;
+  const next = `check what ${record.service} depends on, such as its database, then run ${commandOf(record)} again`;
+  return { ...failure, kind: 'unknown', seen, next, excused: true };
+}
+
+/** @param damage undefined if the host has not hashed its copy */
+export function causedByDamage(record: DeploymentRecord, failure: Failure, damage: string | undefined): Failure {
+  const finding = damage === undefined ? 'was not verified afterwards' : `was damaged: ${damage.slice(0, 300)}`;
+  const seen = `${failure.seen}; this host's copy of the release ${finding}`;
+  const next = `run ${commandOf(record)} again${damage === undefined ? '' : ', and check the disk of that host'}`;
+  return { ...failure, kind: 'unknown', seen, next, excused: true };
+}
+
+/** After a switch the process has been healthy, so the guard's own reason says more than a count or a deadline. */
+function describeFailure({ observation, record, task, report }: Host, last: ServiceRollback): string {
+  if (last.cause === 'errors') {
+    const { requests } = last;
+    const limits = errorLimitsFor(record, task);
+    const isOwn = last !== report.lastBeside || (requests && limits && failsTooOften(limits, requests));
+    if (!isOwn) return `on all hosts together, ${describeRequests(record, task, sumOfShares(observation, record))}`;
+    if (requests !== undefined) return describeRequests(record, task, requests);
+  }
+  const hasSwitched = startsBeside(record, task) && last !== report.lastBeside;
+  return hasSwitched ? last.why : describeRollback(last, timingOf(record, task).readyMs);
+}
+
+function describeRollback(
+  { cause, starts, signal, exitCode, lastCheck, why }: ServiceRollback,
+  readyMs: number,
+): string {
+  if (cause === 'healthy-deadline')
+    return `did not become healthy within ${seconds(readyMs)}${lastCheck === '' ? '' : ` (last: ${lastCheck})`}`;
+  // A release that is incomplete or has changed its own files has this cause too, but no exit.
+  if (cause !== 'boots' || (signal === null && exitCode === null)) return why;
+  const started = starts === 1 ? 'started once' : `started ${starts} times`;
+  return signal === null ? `${started}, exit code ${exitCode}` : `${started}, signal ${signal}`;
+}
+
