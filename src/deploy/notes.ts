@@ -45,12 +45,26 @@ export function notesOf(input: DeployInput, plan: DeployPlan): string[] {
     notes.push(`any \`data\` directories on ${nameSome(unlisted)} are deleted too, but cannot be listed now`);
   return [
     ...notes,
+    ...watchNotes(input, plan),
     ...systemPlanNotes(input, plan),
     ...processPlanNotes(input, plan),
     ...overlapNotes(input, plan),
     ...(sparesWeb(input) || plan.overlap ? [] : readinessNotes(input, plan)),
     ...adoptionNotes(scopeOfInput(input), input.members),
   ];
+}
+
+function watchNotes({ request, target, definition }: DeployInput, { service, action, isNew }: DeployPlan): string[] {
+  const notes =
+    definition?.maintenance && action !== 'remove' ? [`${service} stays in maintenance, so its clients get 503`] : [];
+  const { watchMs, jobs } = target.settings;
+  const isChange = action === 'deploy' && !isNew && definition?.current !== target.version.buildHash;
+  if (watchMs === undefined || !isChange || request.options?.ignoreErrors) return notes;
+  const time = watchMs % 60_000 === 0 ? `${watchMs / 60_000}m` : `${watchMs / 1_000}s`;
+  const effect = jobs?.includes('afterCommand')
+    ? 'only notifies if it fails, because it has an afterCommand'
+    : 'rolls back if it fails';
+  return [...notes, `the leader watches this release for ${time} after the deployment, and ${effect}`];
 }
 
 /** Warns if a load balancer seems intended, but does not follow the readiness of a host that is about to restart. */

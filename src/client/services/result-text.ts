@@ -7,6 +7,7 @@ import type { RecordedJob } from '../../ports/deployment.ts';
 import { checkResponseMark } from '../../ports/services.ts';
 import type { Failure } from '../../rollout/record.ts';
 import { emptyRelease } from '../../services/base-directory.ts';
+import { minuteOf } from '../render/report.ts';
 import { type Line, line, short, span } from '../render/text.ts';
 import { durationMs } from '../report.ts';
 import { errorLine, plainOutput } from './error-line.ts';
@@ -237,6 +238,12 @@ function summaryLines(record: UpdateRecord, now: ServiceView | null, commandMs: 
   const share = buildMs > 0 ? `, of which ${secondsText(buildMs)} for the build` : '';
   const took = span(`  Took ${secondsText(commandMs)}${share}`, 'dim');
   const rows = outcome === 'committed' ? [[span(successText(record, now), 'good'), took]] : [];
+  if (outcome === 'committed' && now?.watchedUntil !== undefined && record.deployment?.action === 'deploy') {
+    const effect = record.deployment.settings?.jobs?.includes('afterCommand')
+      ? 'sends a notification'
+      : 'rolls it back';
+    rows.push(line(`It is watched until ${minuteOf(now.watchedUntil)}. Until then, a failure ${effect}.`));
+  }
   if (record.failure?.kind === 'job') rows.push(...jobFailureLines(record, record.failure));
   else if (outcome !== 'committed') rows.push(...setbackLines(record));
   const cutOff = listText(record.tasks.filter((task) => task.loopbackOnly).map(({ nodeId }) => nodeId));
