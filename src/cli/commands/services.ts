@@ -1,9 +1,13 @@
 /** `claudecluster services …` */
 import { checkServiceName } from '../../base/service-names.ts';
-import { type Context, type GlobalOptions, printResult, withSession } from '../../client/context.ts';
+import { type Context, type GlobalOptions, printRemark, printResult, withSession } from '../../client/context.ts';
 import type { ExitCode } from '../../client/exit-codes.ts';
 import { line } from '../../client/render/text.ts';
-import { detailLines, listLines, readService, readServices } from '../../client/services/partial.ts';
+import { detailLines, listLines, type MaybePartial, readService, readServices } from '../../client/services/partial.ts';
+import type { WithTraffic } from '../../client/services/traffic-text.ts';
+import type { Session } from '../../client/session.ts';
+import type { ServiceView } from '../../deploy/service-api.ts';
+import { asClusterError } from '../../errors.ts';
 import { type Register, refuseUnknownSubcommand, withGlobals, withVia } from '../register.ts';
 import { changeNamedService, changeService } from '../services/change.ts';
 import { answerHelp, type ChangeOptions, withChangeFlags, withRolloutFlags, withTrafficFlags } from '../services/flags.ts';
@@ -16,12 +20,12 @@ export const register: Register = (program) => {
     .description('list, inspect, check, create, adopt and remove services')
     .examples('claudecluster services', 'claudecluster services show shop');
   withVia(withGlobals(services.command('list', { isDefault: true })))
-    .description('show what runs where, on which release, and its health (the default)')
+    .description('show what runs where, its health, requests and memory (the default)')
     .examples('claudecluster services', 'claudecluster services list --json')
     .runs(list, '');
   refuseUnknownSubcommand(services);
   withVia(withGlobals(withService(services.command('show'))))
-    .description('show the hosts, releases and deployments of a service')
+    .description('show the hosts, figures, releases and deployments of a service')
     .examples('claudecluster services show shop')
     .runs(onService(show), '');
   registerCheck(services);
@@ -50,14 +54,42 @@ export const register: Register = (program) => {
 };
 
 async function list(ctx: Context, options: GlobalOptions): Promise<ExitCode> {
-  const found = await withSession(ctx, options, readServices);
-  return printResult(ctx, options, found, listLines(found));
+  const [found, withTraffic] = await withSession(ctx, options, (session) =>
+    readWithTraffic(ctx, session, readServices(session)),
+  );
+  const all = { ...found, services: found.services.map(withTraffic) };
+  return printResult(ctx, options, all, listLines(all));
 }
 
 async function show(ctx: Context, name: string, options: GlobalOptions): Promise<ExitCode> {
   checkServiceName(name);
-  const detail = await withSession(ctx, options, (session) => readService(session, name));
+  const [found, withTraffic] = await withSession(ctx, options, (session) =>
+    readWithTraffic(ctx, session, readService(session, name), name),
+  );
+  const detail = withTraffic(found);
   return printResult(ctx, options, detail, detailLines(detail));
+}
+
+/** Returns what was read, and a function that adds the figures to a service. The command succeeds without them. */
+async function readWithTraffic<T extends object>(
+  ctx: Context,
+  { services }: Session,
+  reading: Promise<MaybePartial<T>>,
+  name?: string,
+): Promise<[MaybePartial<T>, <V extends ServiceView>(view: V) => WithTraffic<V>]> {
+  const asking = services.traffic(name).catch(asClusterError);
+  const found = await reading;
+  const views = found.partial ? [] : await asking;
+  // A cluster of an older release refuses the call.
+  if (!Array.isArray(views) && views.code !== 'refused')
+    await printRemark(ctx, `Cannot read the figures: ${views.message}`);
+  return [
+    found,
+    (view) => {
+      const traffic = Array.isArray(views) ? views.find(({ service }) => service === view.name) : undefined;
+      return { ...view, ...(traffic && { traffic }) };
+    },
+  ];
 }
 
 async function create(ctx: Context, name: string, options: GlobalOptions & EnvOption): Promise<ExitCode> {
