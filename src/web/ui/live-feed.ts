@@ -9,10 +9,9 @@ import type { Control, ReleaseRow, UpdateSummary } from '../../cluster/control/c
 import type { ClusterStatus } from '../../cluster/control/status.ts';
 import type { ClusterNotification } from '../../cluster/notifications/notification.ts';
 import type { UpdateEvent, UpdateRecord } from '../../cluster/update/record.ts';
-import type { ServiceControl } from '../../deploy/service-api.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
 import type { Clock } from '../../ports/clock.ts';
-import { readServices, type ServicesSnapshot } from './service-feed.ts';
+import { createServiceReader, type ServiceSource, type ServicesSnapshot, type Topic } from './service-feed.ts';
 
 export interface PageSnapshot {
   status: ClusterStatus;
@@ -43,18 +42,19 @@ export const reloadMessage = 'event: over\ndata: \n\n';
 /** The part of the cluster's API that the poller uses. */
 export interface LiveClient {
   control: Pick<Control, 'status' | 'listNotices' | 'listUpdates' | 'listReleases' | 'getUpdate' | 'watch'>;
-  services: Pick<ServiceControl, 'list'>;
+  services: ServiceSource['services'];
 }
 
 export interface LiveFeed {
   /** Throws ClusterError when the cluster does not answer. */
-  poll(): Promise<PageSnapshot>;
+  poll(topics: Topic[]): Promise<PageSnapshot>;
   /**
    * Streams changes to a user until the connection closes or `isOver` reports that the login has ended.
    * @param render returns the user's messages by section ID
    */
   follow(
     response: ServerResponse,
+    topic: Topic,
     render: (snapshot: PageSnapshot) => Record<string, string>,
     isOver?: () => boolean,
   ): void;
@@ -64,7 +64,8 @@ export interface LiveFeed {
 
 export function createLiveFeed(client: LiveClient, clock: Clock): LiveFeed {
   const { control } = client;
-  const visitors = new Map<ServerResponse, (snapshot: PageSnapshot) => void>();
+  const visitors = new Map<ServerResponse, { topic: Topic; send(snapshot: PageSnapshot): void }>();
+  const readServices = createServiceReader(client, clock);
   let eventCache: { id: string; events: UpdateEvent[] } = { id: '', events: [] };
   let slow: (Pick<PageSnapshot, 'updates' | 'releases' | 'record'> & { running: string; atMs: number }) | null = null;
   /** Ends the pause between two polls. */
@@ -72,12 +73,12 @@ export function createLiveFeed(client: LiveClient, clock: Clock): LiveFeed {
   let watched: { id: string; stop: AbortController } | null = null;
 
   /** @param known services that need not be read again */
-  const poll = async (known?: ServicesSnapshot): Promise<PageSnapshot> => {
+  const poll = async (topics: Topic[], known?: ServicesSnapshot): Promise<PageSnapshot> => {
     const [status, notifications, services] = await Promise.all([
       control.status(),
       // 0.1.0 has no notifications.
       control.listNotices(historyRows).catch(() => []),
-      known ?? readServices(client.services, control),
+      known ?? readServices(topics),
     ]);
     const running = status.update?.id ?? '';
     if (slow === null || slow.running !== running || clock.nowMs() - slow.atMs > historyRefreshMs) {
@@ -123,10 +124,10 @@ export function createLiveFeed(client: LiveClient, clock: Clock): LiveFeed {
 
   return {
     poll,
-    follow(response, render, isOver = () => false) {
+    follow(response, topic, render, isOver = () => false) {
       const sent = new Map<string, string>();
       response.once('close', () => visitors.delete(response));
-      visitors.set(response, (snapshot) => {
+      const send = (snapshot: PageSnapshot): void => {
         if (isOver()) return void response.end(reloadMessage);
         // A slow client gets no more data until it has caught up.
         if (response.writableNeedDrain) return;
@@ -136,7 +137,9 @@ export function createLiveFeed(client: LiveClient, clock: Clock): LiveFeed {
           response.write(message);
         }
         response.write('data: \n\n');
-      });
+      };
+      visitors.set(response, { topic, send });
+      wake.abort();
     },
     async run(signal) {
       const end = (): void => wake.abort();
@@ -151,12 +154,13 @@ export function createLiveFeed(client: LiveClient, clock: Clock): LiveFeed {
           const isDue = clock.nowMs() - listedMs >= pollMs.busy;
           if (isDue) listedMs = clock.nowMs();
           // If the cluster does not respond, the page shows its own warning about stale data.
-          const snapshot: PageSnapshot | null = await poll(isDue ? undefined : services).catch(() => null);
+          const topics = [...visitors.values()].map(({ topic }) => topic);
+          const snapshot: PageSnapshot | null = await poll(topics, isDue ? undefined : services).catch(() => null);
           services = snapshot?.services;
-          if (snapshot !== null) for (const send of visitors.values()) send(snapshot);
+          if (snapshot !== null) for (const { send } of visitors.values()) send(snapshot);
           isBusy = snapshot?.record?.endedAt === '';
           if (isBusy && snapshot?.record) watch(snapshot.record);
-          isBusy ||= (snapshot?.services.running.length ?? 0) > 0;
+          isBusy ||= services !== undefined && isDeploying(services);
         }
         await clock.sleep(minPollMs, signal);
         if (!signal.aborted) await clock.sleep((isBusy ? pollMs.busy : pollMs.idle) - minPollMs, wake.signal);
@@ -166,6 +170,10 @@ export function createLiveFeed(client: LiveClient, clock: Clock): LiveFeed {
     },
   };
 }
+
+const isDeploying = ({ list, byName }: ServicesSnapshot): boolean =>
+  Boolean(list?.running.length) ||
+  [...byName.values()].some((one) => !(one instanceof Error) && one.record?.endedAt === '');
 
 export interface SharedFeeds {
   /** @param role alone determines what the user may see */
@@ -203,6 +211,8 @@ export function createSharedFeeds(clock: Clock): SharedFeeds {
   };
 }
 
+const allDenied = (): ClusterError => new ClusterError('denied', 'the cluster denied all users of this page');
+
 /** Sends each request as the first user that the cluster still accepts. */
 function firstAcceptedClient(members: Set<LiveClient>): LiveClient {
   const ask = async <T>(question: (client: LiveClient) => Promise<T>): Promise<T> => {
@@ -214,7 +224,12 @@ function firstAcceptedClient(members: Set<LiveClient>): LiveClient {
         members.delete(one);
       }
     }
-    throw new ClusterError('denied', 'the cluster denied all users of this page');
+    throw allDenied();
+  };
+  const first = (): LiveClient => {
+    const [one] = members;
+    if (one === undefined) throw allDenied();
+    return one;
   };
   const control: LiveClient['control'] = {
     status: () => ask((one) => one.control.status()),
@@ -223,9 +238,15 @@ function firstAcceptedClient(members: Set<LiveClient>): LiveClient {
     listReleases: () => ask((one) => one.control.listReleases()),
     getUpdate: (id) => ask((one) => one.control.getUpdate(id)),
     async *watch(id, after, signal) {
-      const [first] = members;
-      if (first !== undefined) yield* first.control.watch(id, after, signal);
+      yield* first().control.watch(id, after, signal);
     },
   };
-  return { control, services: { list: () => ask((one) => one.services.list()) } };
+  const services: LiveClient['services'] = {
+    list: () => ask((one) => one.services.list()),
+    show: (name) => ask((one) => one.services.show(name)),
+    // A voter of an older release denies these two to every session, which must not end anybody's page.
+    schedules: (name) => first().services.schedules(name),
+    traffic: (name) => first().services.traffic(name),
+  };
+  return { control, services };
 }

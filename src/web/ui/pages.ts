@@ -8,6 +8,7 @@ import { fileURLToPath } from 'node:url';
 import { documentOf, html } from '../../client/render/html.ts';
 import type { Tree } from '../../client/render/tree.ts';
 import { chartStyle } from '../../client/timeline/chart.ts';
+import type { Parts } from './elements.ts';
 
 /** The Content-Security-Policy: scripts, styles and requests are limited to this server, and framing is forbidden. */
 export const policy =
@@ -20,22 +21,40 @@ const page = (title: string, body: Tree): string =>
 export const loginPage = (message: string): string =>
   page(
     'claudecluster: log in',
-    html`<main><h1>claudecluster</h1><p>${message || 'Run `claudecluster ui` to get a login link. Each link works once.'}</p><form id="login" method="post" action="/login"><label>Code <input id="code" name="code" autocomplete="off" /></label> <button>Log in</button></form></main>`,
+    html`<main><div class="card question"><h1>claudecluster</h1><p>${message || 'Run `claudecluster ui` to get a login link. Each link works once.'}</p><form id="login" class="actions" method="post" action="/login"><label>Code <input id="code" name="code" autocomplete="off" /></label> <button class="primary">Log in</button></form></div></main>`,
   );
 
-export const overview = (
-  cluster: string,
-  { who, mayLeave = false }: { who: string; mayLeave?: boolean },
-  parts: Record<'deployments' | 'services' | 'now' | 'update' | 'story' | 'history' | 'releases', () => Tree>,
-): string =>
+export interface Frame {
+  title: string;
+  /** The entry of the navigation that the page belongs to. */
+  under: 'Services' | 'Cluster';
+  /** The identity of the user, such as "operator/ann". */
+  who: string;
+  mayLeave: boolean;
+  /** The cluster's name. A page that has it follows the event stream. */
+  liveIn?: string;
+}
+
+export function framedPage({ title, under, who, mayLeave, liveIn }: Frame, parts: Parts): string {
+  const links = Object.entries({ Services: '/', Cluster: '/cluster' }).map(
+    ([name, path]) => html`<a href="${path}" aria-current="${name === under ? 'true' : null}">${name}</a>`,
+  );
+  const [name, role] = who.split('/').reverse();
+  const stale = html`<p id="stale" class="notice bad" role="alert" hidden>No data received for 15 seconds. This page may be out of date.</p>`;
+  return page(
+    `${title} · ${liveIn ?? 'claudecluster'}`,
+    html`<header><div><span class="brand">claudecluster</span><nav>${links}</nav>
+      <p class="user"><span>${name}</span><small>${[role, liveIn].filter(Boolean).join(' in ')}</small></p>
+      ${mayLeave && html`<form method="post" action="/logout"><button>Log out</button></form>`}</div></header>
+    <main>${liveIn !== undefined && stale}${Object.entries(parts).map(([id, part]) => html`<section id="${id}">${part()}</section>`)}</main>`,
+  );
+}
+
+export const errorPage = (title: string, body: Tree): string =>
   page(
-    `claudecluster ${cluster}`,
-    html`<header><h1>${cluster}</h1><p>User: ${who}</p>${mayLeave ? html`<form method="post" action="/logout"><button>Log out</button></form>` : null}<p id="stale" class="stale" role="alert" hidden>No data received for 15 seconds. This page may be out of date.</p></header>
-<main><h2>Services</h2><section id="deployments">${parts.deployments()}</section><section id="services">${parts.services()}</section><h2>Status</h2><section id="now">${parts.now()}</section><h2>Update</h2><section id="update">${parts.update()}</section><section id="story">${parts.story()}</section><h2>History</h2><section id="history">${parts.history()}</section><h2>Releases</h2><section id="releases">${parts.releases()}</section></main>`,
+    title,
+    html`<main><div class="card question"><h1>${title}</h1>${body}<p><a href="/">Back to the services</a></p></div></main>`,
   );
-
-export const onePage = (title: string, body: Tree): string =>
-  page(title, html`<main><p><a href="/">Back</a></p><h1>${title}</h1><section>${body}</section></main>`);
 
 /** Defined by scripts/build.js in the bundle only. */
 declare const CLAUDECLUSTER_BUNDLED: boolean | undefined;
@@ -56,6 +75,6 @@ const read = (name: string): string => {
 
 /** Returns null for an unknown path. Throws if the file is missing from the release. */
 export function assetAt(path: string): Asset | null {
-  if (path === '/app.css') return { type: 'text/css', text: `${read('page.css')}${chartStyle}` };
+  if (path === '/app.css') return { type: 'text/css', text: `${chartStyle}${read('page.css')}` };
   return path === '/app.js' ? { type: 'text/javascript', text: read('page.js') } : null;
 }

@@ -29,7 +29,7 @@ export interface Ui {
 /** Throws ClusterError 'unavailable' when the port is taken. */
 export async function serveUi(session: Session, clock: Clock, { port, who, mayControl }: UiOptions): Promise<Ui> {
   const logins = createLocalLogins(clock);
-  const site = createSite(session, clock, { who });
+  const site = createSite(session, clock, { who, local: session });
   const ending = new AbortController();
   let address = '';
   /** Browsers separate cookies by host, not by port, so each page uses its own cookie name. */

@@ -1,39 +1,128 @@
-/** Reads what the page shows of services. */
+/** Reads what open pages show of services, and nothing that nobody looks at. */
 import type { Control } from '../../cluster/control/control-api.ts';
 import type { UpdateRecord } from '../../cluster/update/record.ts';
 import type { ServiceControl, ServiceDetail, ServiceView } from '../../deploy/service-api.ts';
-import { asClusterError } from '../../errors.ts';
+import { asClusterError, type ClusterError } from '../../errors.ts';
+import type { Clock } from '../../ports/clock.ts';
+import type { TrafficView } from '../../ports/traffic.ts';
 
-export interface ServicesSnapshot {
-  list: ServiceView[];
+export type Topic = { page: 'overview' | 'cluster' } | { page: 'service'; name: string };
+
+export interface Traffic {
+  views: TrafficView[];
+  /** Why there are no figures; '' if there are. */
+  problem: string;
+}
+
+export interface ServiceList {
+  all: ServiceView[];
   /** The records of the running deployments. */
   running: UpdateRecord[];
+  traffic: Traffic;
   /** Why services cannot be listed, such as a node of an older release; '' if they can. */
   problem: string;
 }
 
-/** Never rejects, because the rest of the page works without services. */
-export async function readServices(
-  services: Pick<ServiceControl, 'list'>,
-  control: Pick<Control, 'getUpdate'>,
-): Promise<ServicesSnapshot> {
-  try {
-    const list = await services.list();
-    const ids = list.flatMap(({ deployment }) => (deployment?.endedAt === '' ? [deployment.id] : []));
-    const records = await Promise.all(ids.map((id) => control.getUpdate(id).catch(() => null)));
-    return { list, running: records.filter((record) => record !== null), problem: '' };
-  } catch (thrown) {
-    const { message, detail } = asClusterError(thrown);
-    const next = detail.next ? ` Next: ${detail.next}` : '';
-    return { list: [], running: [], problem: `Cannot list services: ${message}.${next}` };
-  }
+export interface ServiceReading {
+  service: ServiceDetail;
+  /** Of the running deployment, or else the last one. */
+  record: UpdateRecord | null;
+  traffic: Traffic;
 }
 
-/** `show` has only the latest run of each schedule. Throws ClusterError. */
-export async function readServiceWithRuns(
-  services: Pick<ServiceControl, 'show' | 'schedules'>,
-  name: string,
-): Promise<ServiceDetail> {
-  const detail = await services.show(name);
-  return detail.schedules === undefined ? detail : { ...detail, schedules: await services.schedules(name) };
+/** Has only the topics that were asked for. */
+export interface ServicesSnapshot {
+  list: ServiceList | undefined;
+  byName: Map<string, ServiceReading | ClusterError>;
+}
+
+export interface ServiceSource {
+  control: Pick<Control, 'getUpdate'>;
+  services: Pick<ServiceControl, 'list' | 'show' | 'schedules' | 'traffic'>;
+}
+
+/** Each request for figures reaches all hosts. */
+const trafficRefreshMs = 4_000;
+/** A silent host delays the figures. The page waits this long for the first ones, and never for later ones. */
+const trafficWaitMs = 1_000;
+/** Older figures are not shown as those of the last minute. */
+const trafficKeptMs = 30_000;
+
+function createTrafficReader({ services }: ServiceSource, clock: Clock): (service?: string) => Promise<Traffic> {
+  const cache = new Map<string | undefined, { known?: Traffic; atMs: number; asking: Promise<void> | null }>();
+  const ask = async (service?: string): Promise<Traffic> => {
+    try {
+      return { views: await services.traffic(service), problem: '' };
+    } catch (thrown) {
+      return { views: [], problem: `No figures: ${asClusterError(thrown).message}.` };
+    }
+  };
+  return async (service) => {
+    for (const [key, old] of cache) {
+      if (clock.nowMs() - old.atMs > trafficKeptMs) cache.delete(key);
+    }
+    const entry = cache.get(service) ?? { atMs: clock.nowMs(), asking: null };
+    const isFirst = !cache.has(service);
+    cache.set(service, entry);
+    if (entry.asking === null && (isFirst || clock.nowMs() - entry.atMs >= trafficRefreshMs)) {
+      entry.asking = ask(service).then(
+        (known) => void Object.assign(entry, { known, atMs: clock.nowMs(), asking: null }),
+      );
+    }
+    if (isFirst) {
+      const answered = new AbortController();
+      await Promise.race([entry.asking, clock.sleep(trafficWaitMs, answered.signal)]);
+      answered.abort();
+    }
+    return entry.known ?? { views: [], problem: 'Waiting for the figures of the hosts…' };
+  };
+}
+
+/** The returned function never rejects, because the rest of the page works without services. */
+export function createServiceReader(
+  source: ServiceSource,
+  clock: Clock,
+): (topics: Topic[]) => Promise<ServicesSnapshot> {
+  const { services, control } = source;
+  const trafficOf = createTrafficReader(source, clock);
+  const recordOf = (id: string): Promise<UpdateRecord | null> => control.getUpdate(id).catch(() => null);
+
+  const readList = async (): Promise<ServiceList> => {
+    const empty = { all: [], running: [], traffic: { views: [], problem: '' }, problem: '' };
+    try {
+      const all = await services.list();
+      if (all.length === 0) return empty;
+      const ids = all.flatMap(({ deployment }) => (deployment?.endedAt === '' ? [deployment.id] : []));
+      const [traffic, records] = await Promise.all([trafficOf(), Promise.all(ids.map(recordOf))]);
+      return {
+        all,
+        running: records.filter((record) => record?.endedAt === '') as UpdateRecord[],
+        traffic,
+        problem: '',
+      };
+    } catch (thrown) {
+      const { message, detail } = asClusterError(thrown);
+      return { ...empty, problem: `Cannot list services: ${message}.${detail.next ? ` Next: ${detail.next}` : ''}` };
+    }
+  };
+
+  const readOne = async (name: string): Promise<ServiceReading> => {
+    const detail = await services.show(name);
+    const [traffic, record, schedules] = await Promise.all([
+      trafficOf(name),
+      detail.deployment && recordOf(detail.deployment.id),
+      // `show` has only the latest run of each schedule.
+      detail.schedules && services.schedules(name).catch(() => undefined),
+    ]);
+    return { service: schedules ? { ...detail, schedules } : detail, record, traffic };
+  };
+
+  return async (topics) => {
+    const names = new Set(topics.flatMap((topic) => (topic.page === 'service' ? topic.name : [])));
+    const [list, each] = await Promise.all([
+      topics.some(({ page }) => page === 'overview') ? readList() : undefined,
+      Promise.all([...names].map(async (name) => [name, await readOne(name).catch(asClusterError)] as const)),
+    ]);
+    return { list, byName: new Map(each) };
+  };
 }

@@ -54,7 +54,7 @@ export function createVoterPage({ clock, tls, revoked, connect, refused, anonymo
     const { role, name } = session.tls.identity;
     const { live, leave } = feeds.join(role, client);
     const isOver = (): boolean => !session.isValid();
-    const site = createSite(client, clock, { who: `${role}/${name}`, mayLeave: true, mayStart: false, isOver, live });
+    const site = createSite(client, clock, { who: `${role}/${name}`, mayLeave: true, isOver, live });
     const close = (): void => {
       leave();
       client.close();

@@ -1,22 +1,26 @@
 /** Preact components that replace server-rendered elements in the browser. */
 
 import { type ComponentChildren, h } from 'preact';
-import { useEffect, useMemo, useRef, useState } from 'preact/hooks';
-import UPlot from 'uplot';
+import { useEffect, useMemo, useState } from 'preact/hooks';
 import { formatDuration } from '../../../client/duration.ts';
 
 const secondMs = 1_000;
+
+/** Renders the component again every `ms`. */
+function useTick(ms: number): void {
+  const [, setTicks] = useState(0);
+  useEffect(() => {
+    const timer = setInterval(() => setTicks((ticks) => ticks + 1), ms);
+    return () => clearInterval(timer);
+  }, [ms]);
+}
 
 /** Counts down from the remaining time that the server sent. */
 export function CountDown(given: Record<string, unknown>): ComponentChildren {
   const left = Number(given['data-left']);
   const endsMs = useMemo(() => performance.now() + left, [left]);
-  const [nowMs, setNowMs] = useState(performance.now());
-  useEffect(() => {
-    const timer = setInterval(() => setNowMs(performance.now()), secondMs);
-    return () => clearInterval(timer);
-  }, []);
-  const seconds = Math.max(0, Math.ceil((endsMs - nowMs) / secondMs));
+  useTick(secondMs);
+  const seconds = Math.max(0, Math.ceil((endsMs - performance.now()) / secondMs));
   return h(
     'span',
     { 'data-left': given['data-left'] },
@@ -26,58 +30,41 @@ export function CountDown(given: Record<string, unknown>): ComponentChildren {
 
 const minuteMs = 60_000;
 
-/** Shows local time followed by UTC, or only UTC if they are the same. */
-export function LocalTime(given: Record<string, unknown>): ComponentChildren {
-  const at = new Date(String(given.datetime));
+/** Local time followed by UTC, or only UTC if they are the same. */
+function exactText(at: Date): string {
   const minutes = at.getTimezoneOffset();
-  if (minutes === 0) return h('time', given);
   const here = new Date(at.getTime() - minutes * minuteMs).toISOString().slice(0, 16).replace('T', ' ');
-  return h('time', { datetime: given.datetime }, `${here} (${at.toISOString().slice(11, 16)} UTC)`);
+  return minutes === 0 ? `${here} UTC` : `${here} (${at.toISOString().slice(11, 16)} UTC)`;
 }
 
-const plotHeight = 180;
-const inSeconds = (_: unknown, value: number | null): string => (value === null ? '-' : `${value} s`);
+function RelativeTime({ datetime }: { datetime: string }): ComponentChildren {
+  useTick(10 * secondMs);
+  const at = new Date(datetime);
+  const signed = (at.getTime() - Date.now()) / minuteMs;
+  const [minutes, hours] = [Math.round(Math.abs(signed)), Math.round(Math.abs(signed) / 60)];
+  const amount = minutes < 60 ? `${minutes} min` : hours < 48 ? `${hours} h` : `${Math.round(hours / 24)} days`;
+  const soon = signed > 0.05 ? 'in a moment' : 'just now';
+  return h(
+    'time',
+    { datetime, title: exactText(at) },
+    minutes === 0 ? soon : signed < 0 ? `${amount} ago` : `in ${amount}`,
+  );
+}
 
-/** Plots the duration and the longest write gap of past updates. The history table has the same numbers. */
-export function Plot(given: Record<string, unknown>): ComponentChildren {
-  const container = useRef<HTMLDivElement>(null);
-  const points = String(given['data-points']);
-  useEffect(() => {
-    const target = container.current;
-    if (target === null) return;
-    const colour = (name: string): string => getComputedStyle(target).getPropertyValue(name).trim();
-    const [ink, line, took, gap] = ['--ink', '--line', '--link', '--bad'].map(colour) as [
-      string,
-      string,
-      string,
-      string,
-    ];
-    const axis = { stroke: ink, grid: { stroke: line }, ticks: { stroke: line } };
-    const plot = new UPlot(
-      {
-        width: target.clientWidth,
-        height: plotHeight,
-        scales: { gap: { range: (_, __, most) => [0, Math.max(most, 1)] }, y: { range: (_, __, most) => [0, most] } },
-        series: [
-          {},
-          { label: 'duration', stroke: took, points: { show: true }, value: inSeconds },
-          { label: 'write gap', stroke: gap, dash: [4, 4], points: { show: true }, value: inSeconds, scale: 'gap' },
-        ],
-        axes: [
-          axis,
-          { ...axis, label: 'duration (s)' },
-          { ...axis, label: 'write gap (s)', scale: 'gap', side: 1, grid: { show: false } },
-        ],
-      },
-      JSON.parse(points) as UPlot.AlignedData,
-      target,
-    );
-    const fit = new ResizeObserver(() => plot.setSize({ width: target.clientWidth, height: plotHeight }));
-    fit.observe(target);
-    return () => {
-      fit.disconnect();
-      plot.destroy();
-    };
-  }, [points]);
-  return h('div', { ...given, ref: container });
+/** Shows a time in the reader's zone: as "5 min ago", as the time of day, or in full. */
+export function LocalTime(given: Record<string, unknown>): ComponentChildren {
+  const datetime = String(given.datetime);
+  const at = new Date(datetime);
+  if (Number.isNaN(at.getTime())) return h('time', given);
+  if ('data-relative' in given) return h(RelativeTime, { datetime });
+  return h('time', { datetime }, 'data-clock' in given ? at.toTimeString().slice(0, 8) : exactText(at));
+}
+
+/** Cookies ignore ports, so an application on the page's own host would receive the login cookie. It gets no link. */
+export function Url({ children, ...given }: Record<string, unknown>): ComponentChildren {
+  const href = String(given['data-url']);
+  const url = URL.canParse(href) ? new URL(href) : null;
+  const isSafe = url !== null && /^https?:$/.test(url.protocol) && url.hostname !== location.hostname;
+  const link = { class: 'url', href, target: '_blank', rel: 'noreferrer' };
+  return isSafe ? h('a', link, children as ComponentChildren) : h('span', given, children as ComponentChildren);
 }

@@ -5,7 +5,8 @@
 import { type ComponentType, Fragment, h, render } from 'preact';
 import { draw, type Tree, type TreeElement } from '../../../client/render/tree.ts';
 import { livePath } from '../live-path.ts';
-import { CountDown, LocalTime, Plot } from './components.ts';
+import { CountDown, LocalTime, Url } from './components.ts';
+import { Plot } from './plot.ts';
 
 /** The reconnect delay. While a voter restarts its proxy returns an error, after which the browser does not retry. */
 const reconnectMs = 3_000;
@@ -16,7 +17,8 @@ const find = <Kind extends HTMLElement>(id: string): Kind | null => document.get
 function componentFor({ tag, attributes = {} }: TreeElement): ComponentType<Record<string, unknown>> | null {
   if (tag === 'time') return LocalTime;
   if ('data-left' in attributes) return CountDown;
-  return 'data-points' in attributes ? Plot : null;
+  if ('data-url' in attributes) return Url;
+  return 'data-plot' in attributes ? Plot : null;
 }
 
 /** Keeps unchanged elements, and with them the user's selection, focus and click target. */
@@ -43,8 +45,13 @@ function follow(stale: HTMLElement): void {
   setInterval(() => {
     stale.hidden = performance.now() - receivedMs < staleMs;
   }, 1_000);
+  let current: EventSource | undefined;
   const listen = (): void => {
-    const live = new EventSource(livePath);
+    current?.close();
+    // Nobody looks at a hidden tab, so it costs the cluster nothing.
+    if (document.hidden) return;
+    const live = new EventSource(`${livePath}${location.pathname}`);
+    current = live;
     live.onerror = () => void (live.readyState === EventSource.CLOSED && setTimeout(listen, reconnectMs));
     live.onmessage = () => {
       receivedMs = performance.now();
@@ -61,6 +68,10 @@ function follow(stale: HTMLElement): void {
       setTimeout(() => location.reload(), reconnectMs);
     });
   };
+  document.addEventListener('visibilitychange', () => {
+    receivedMs = performance.now();
+    listen();
+  });
   listen();
 }
 

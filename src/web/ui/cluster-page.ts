@@ -1,4 +1,4 @@
-/** The sections of the page, built from the same documents that the CLI prints. Required actions come first. */
+/** The second page: the nodes, and the updates and releases of claudecluster itself. Required actions come first. */
 
 import { z } from 'zod';
 import { isNearlyFull } from '../../base/store-limits.ts';
@@ -9,18 +9,29 @@ import { votersText } from '../../client/render/status.ts';
 import { releaseText, short } from '../../client/render/text.ts';
 import type { Tree } from '../../client/render/tree.ts';
 import { durationMs } from '../../client/report.ts';
-import { laneName, timelineChart } from '../../client/timeline/chart.ts';
-import type { Timeline } from '../../client/timeline/timeline.ts';
 import { describeWait, waitCode } from '../../client/waits.ts';
 import type { ReleaseRow, UpdateSummary } from '../../cluster/control/control-api.ts';
 import type { ClusterStatus, NodeStatusView } from '../../cluster/control/status.ts';
 import type { ClusterNotification } from '../../cluster/notifications/notification.ts';
 import type { UpdateRecord } from '../../cluster/update/record.ts';
 import type { UpdatePlan } from '../../cluster/update/request.ts';
-import { withVersions } from '../../deploy/task-rules.ts';
+import { plot } from './charts.ts';
+import { type Access, card, countDown, facts, folded, form, notice, type Parts, table, whenOf } from './elements.ts';
+import type { PageSnapshot } from './live-feed.ts';
+import { controlButtons, failureOf, requiredAction, timelineSection, waitOf } from './rollout.ts';
 
-export const table = (heads: readonly string[], rows: readonly Tree[]): Tree =>
-  html`<div class="scroll" tabindex="0"><table><thead><tr>${heads.map((head) => html`<th scope="col">${head}</th>`)}</tr></thead><tbody>${rows}</tbody></table></div>`;
+export function clusterParts(snapshot: PageSnapshot, access: Access | null): Parts {
+  const { status, record, timeline, updates, notifications, releases } = snapshot;
+  return {
+    now: () => statusSection(status, record),
+    update: () =>
+      record && card('Update of claudecluster', updateSection(record), controlButtons(record, access?.token ?? null)),
+    story: () => record && timeline && card('Timeline', timelineSection(record, timeline)),
+    history: () =>
+      card('History', historySection(updates, notifications), access && html`<a href="/changes">Audit log</a>`),
+    releases: () => card('Releases and backups', releasesSection(releases, status, access !== null)),
+  };
+}
 
 /** A certificate that has fewer days left should have been renewed. */
 const expiryWarningDays = 7;
@@ -70,27 +81,35 @@ function problemsOf(status: ClusterStatus): string[] {
   return found;
 }
 
-/**
- * @param last the running update, or else the latest one
- * @param ofServices problems of services, which count as required actions too
- */
-export function statusSection(
-  status: ClusterStatus,
-  last: UpdateRecord | null,
-  ofServices: readonly string[] = [],
-): Tree {
+/** The cluster on the first screen: one line if it has a problem or updates itself, otherwise nothing. */
+export function clusterLine(status: ClusterStatus, last: UpdateRecord | null): Tree {
+  const [first, ...others] = [...requiredActions(status, last), ...problemsOf(status)];
+  const link = html`<a href="/cluster">${others.length === 0 ? 'Details' : `${others.length} more`}</a>`;
+  if (first !== undefined) return notice('bad', html`<strong>Cluster:</strong> ${first} ${link}`);
+  return (
+    status.update && notice('busy', html`claudecluster is updating itself to ${status.update.target.version}. ${link}`)
+  );
+}
+
+/** @param last the running update, or else the latest one */
+export function statusSection(status: ClusterStatus, last: UpdateRecord | null): Tree {
   const { cluster, nodes, release } = status;
-  const found = [...requiredActions(status, last), ...problemsOf(status), ...ofServices];
+  const found = [...requiredActions(status, last), ...problemsOf(status)];
   const list =
     found.length === 0
-      ? html`<p class="well">✓ All healthy. No action required.</p>`
-      : html`<ul class="needs">${found.map((text) => html`<li>${text}</li>`)}</ul>`;
-  return html`${list}
-<dl><dt>${cluster.voters === 1 ? 'Voters' : 'Quorum'}</dt><dd>${votersText(cluster)}</dd><dt>Leader</dt><dd>${cluster.leader ?? 'none'}</dd><dt>Raft leader</dt><dd>${cluster.raftLeader ?? 'none'}, term ${cluster.term}</dd><dt>Release</dt><dd>${release === null ? 'as installed (no update yet)' : short(release)}</dd></dl>
-${table(
-  ['Node', 'Role', 'Status', 'Health', 'Release', 'Trial', 'Raft lag', 'Certificate', 'Last seen'],
-  nodes.map((node) => nodeRow(node, cluster.leader)),
-)}`;
+      ? notice('good', '✓ All healthy. No action required.')
+      : html`<ul class="notice bad">${found.map((text) => html`<li>${text}</li>`)}</ul>`;
+  const figures = facts([
+    [cluster.voters === 1 ? 'Voters' : 'Quorum', votersText(cluster)],
+    ['Leader', cluster.leader ?? 'none'],
+    ['Raft leader', `${cluster.raftLeader ?? 'none'}, term ${cluster.term}`],
+    ['Release', release === null ? 'as installed (no update yet)' : short(release)],
+  ]);
+  const rows = table(
+    ['Node', 'Role', 'Status', 'Health', 'Release', 'Trial', 'Raft lag', 'Certificate', 'Last seen'],
+    nodes.map((node) => nodeRow(node, cluster.leader)),
+  );
+  return html`<div class="title"><h1>Cluster</h1></div>${list}${card('Status', html`<div class="plain">${figures}</div>${rows}`)}`;
 }
 
 /** Younger heartbeats show as "just now". An exact age would resend the section to every user each second. */
@@ -106,10 +125,9 @@ const behind = (lag: number | undefined): string =>
 /** The time left to become healthy and to commit before the node rolls back automatically. */
 function trialCell(trial: NodeStatusView['trial']): Tree | string {
   if (trial === null) return '-';
-  const left = (ms: number): Tree => html`<span data-left="${ms}">${formatDuration(ms)}</span>`;
   const { healthyInMs, commitInMs } = trial;
-  const healthy = healthyInMs === null ? null : html`${left(healthyInMs)} to be healthy, `;
-  return html`${healthy}${left(commitInMs)} to commit`;
+  const healthy = healthyInMs === null ? null : html`${countDown(healthyInMs)} to be healthy, `;
+  return html`${healthy}${countDown(commitInMs)} to commit`;
 }
 
 function nodeRow(node: NodeStatusView, leader: string | null): Tree {
@@ -120,100 +138,18 @@ function nodeRow(node: NodeStatusView, leader: string | null): Tree {
   return html`<tr><th scope="row">${nodeId}${nodeId === leader ? ' ★' : ''}</th><td>${role}</td><td>${status}</td><td>${status === 'offline' ? '-' : health}</td><td>${releaseText(release)}</td><td>${trialCell(trial)}</td><td>${behind(node.lag)}</td><td>${certificate === undefined ? '-' : `${Math.floor(certificate.daysLeft)} days`}</td><td>${lastSeenText(lastSeenMsAgo)}</td></tr>`;
 }
 
-/** @param access the CSRF token if the user may control the update, otherwise null */
-export function updateSection(record: UpdateRecord | null, access: { token: string } | null): Tree {
-  if (record === null) return html`<p>No updates recorded.</p>`;
-  const { id, state, outcome, target, waiting, requested, endedAt } = record;
-  const waits =
-    waiting === null || endedAt !== ''
-      ? null
-      : html`<p>Waiting for ${withVersions(record, describeWait(waiting))}: ${waiting.seen}${waiting.atMostMs === 0 ? '' : html`, at most <span data-left="${waiting.atMostMs - waiting.waitedMs}">${formatDuration(waiting.atMostMs - waiting.waitedMs)}</span> more`}.</p>`;
-  const buttons = access === null || endedAt !== '' ? null : controlButtons(record, access.token);
-  const action = record.deployment?.action ?? 'deploy';
-  const goal = action === 'deploy' || action === 'rollback' ? `to ${releaseText(target)}` : `(${action})`;
-  return html`<p data-event="${record.lastEvent}"><strong>${id}</strong> ${goal}: ${outcome ?? state}${requested === null ? '' : `, ${requested} requested`}</p>${waits}${buttons}`;
+export function updateSection(record: UpdateRecord): Tree {
+  const { id, state, outcome, target, requested } = record;
+  return html`<p data-event="${record.lastEvent}"><strong>${id}</strong> to ${releaseText(target)}: ${outcome ?? state}${requested === null ? '' : `, ${requested} requested`}</p>${waitOf(record)}${requiredAction(record)}${failureOf(record)}`;
 }
 
-/** The timeline is separate from the countdowns, so that it is sent only when an event changes it. */
-export function timelineSection(record: UpdateRecord | null, timeline: Timeline | null): Tree {
-  if (record === null || timeline === null) return html``;
-  const { id, startedBy, startedAt, endedAt, operatorMust } = record;
-  const ended = endedAt === '' ? null : html`, ended ${whenOf(endedAt)}`;
-  const must = operatorMust ? html`<p><strong>Action required:</strong> ${operatorMust}</p>` : null;
-  return html`<p>Started by ${startedBy || 'unknown'} ${whenOf(startedAt)}${ended}.</p>${must}<div class="scroll" tabindex="0">${timelineChart(timeline, `Timeline of ${id} by node`, false)}</div>${timelineText(timeline)}${gapOf(record)}${failureOf(record)}`;
-}
-
-function gapOf({ writeGap }: UpdateRecord): Tree | null {
-  if (writeGap === undefined) return null;
-  const { ms, nodeId, probes } = writeGap;
-  return html`<p>Longest gap between store writes: ${formatDuration(ms)}, seen by ${nodeId} (probes: ${probes}).</p>`;
-}
-
-/** The timeline as text for keyboards and screen readers: each node's steps, durations and waits. */
-function timelineText({ lanes, marks }: Timeline): Tree {
-  const lane = ({ nodeId, phase, stretches }: Timeline['lanes'][number]): Tree => {
-    const segments = stretches.map(({ part, fromMs, toMs, waitedFor }) => {
-      const waits = waitedFor.length === 0 ? '' : `, waited for ${waitedFor.join('; ')}`;
-      return html`<li>${part}, ${formatDuration(toMs - fromMs)}${waits}</li>`;
-    });
-    return html`<li>${[laneName(nodeId), phase].filter(Boolean).join(': ')}<ul>${segments}</ul></li>`;
-  };
-  const mark = ({ atMs, text }: Timeline['marks'][number]): Tree =>
-    html`<li>after ${formatDuration(atMs)}: ${text}</li>`;
-  return html`<details><summary>Timeline as text</summary><ul>${lanes.map(lane)}${marks.map(mark)}</ul></details>`;
-}
-
-const actionDescriptions = {
-  pause: 'Pause before the next node',
-  resume: 'Resume the update',
-  abort: 'Stop now and roll back any node on trial',
-  revert: 'Return the updated nodes to their previous releases',
-} as const;
-
-function controlButtons({ id, service, requested, deployment }: UpdateRecord, token: string): Tree {
-  // Several deployments can run at once, so the question names the service.
-  const describe = (action: keyof typeof actionDescriptions): string =>
-    deployment === undefined
-      ? actionDescriptions[action]
-      : `${service}: ${action === 'resume' ? 'Resume the deployment' : actionDescriptions[action]}`;
-  const availableActions =
-    requested === 'pause'
-      ? (['resume', 'abort', 'revert'] as const)
-      : (['pause', 'resume', 'abort', 'revert'] as const);
-  const button = (action: keyof typeof actionDescriptions): Tree =>
-    html`<button name="action" value="${action}" title="${describe(action)}" data-ask="${describe(action)}?">${action}</button> `;
-  return html`<form method="post" action="/steer"><input type="hidden" name="token" value="${token}" /><input type="hidden" name="update" value="${id}" />${availableActions.map(button)}</form>`;
-}
-
-export function failureOf({ failure }: Pick<UpdateRecord, 'failure'>): Tree | null {
-  if (failure === null) return null;
-  const { nodeId, kind, seen, next, evidence } = failure;
-  const lines =
-    evidence.length === 0
-      ? null
-      : html`<p>Last output of the release (untrusted text):</p><pre>${evidence.join('\n')}</pre>`;
-  return html`<h3>${nodeId} failed</h3><p>${kind}: ${seen}. ${next}</p>${lines}`;
-}
-
-/** @param access whether the user may read the audit log */
-export function historySection(
-  updates: readonly UpdateSummary[],
-  notifications: readonly ClusterNotification[],
-  access: boolean,
-): Tree {
+function historySection(updates: readonly UpdateSummary[], notifications: readonly ClusterNotification[]): Tree {
   const line = ({ at, text }: ClusterNotification): Tree => html`<li>${whenOf(at)} ${text}</li>`;
-  const list =
-    notifications.length === 0
-      ? null
-      : html`<details><summary>Notifications</summary><ul>${notifications.map(line)}</ul></details>`;
-  const who = access ? html`<p><a href="/changes">Audit log</a></p>` : null;
-  return html`${updatesTable(updates)}${list}${who}`;
+  const list = notifications.length === 0 ? null : html`<ul>${notifications.map(line)}</ul>`;
+  return [updatesTable(updates), folded('Notifications', list)];
 }
 
-export const whenOf = (at: string): Tree =>
-  html`<time datetime="${at}">${at.slice(0, 16).replace('T', ' ')} UTC</time>`;
-
-export function outcomeOf(outcome: UpdateSummary['outcome']): Tree | null {
+function outcomeOf(outcome: UpdateSummary['outcome']): Tree | null {
   if (outcome === null) return null;
   return outcome === 'committed'
     ? html`<span class="good">✓ committed</span>`
@@ -239,13 +175,19 @@ const minPlotPoints = 3;
 function plotOf(updates: readonly UpdateSummary[]): Tree {
   const ended = updates.filter(({ startedAt, endedAt }) => startedAt !== '' && endedAt !== '').toReversed();
   if (ended.length < minPlotPoints) return null;
-  const points = [
-    ended.map(({ startedAt }) => Date.parse(startedAt) / 1_000),
-    ended.map((update) => durationMs(update) / 1_000),
-    ended.map(({ writeGapMs }) => (writeGapMs === undefined ? null : writeGapMs / 1_000)),
-  ];
   const caption = 'Duration of each update and its longest gap between store writes';
-  return html`<figure><figcaption>${caption}</figcaption><div role="img" aria-label="${caption}: same data as the table" data-points="${JSON.stringify(points)}"></div></figure>`;
+  const durations = ended.map((update) => durationMs(update) / 1_000);
+  const gaps = ended.map(({ writeGapMs }) => (writeGapMs === undefined ? null : writeGapMs / 1_000));
+  const chart = plot(`${caption}: same data as the table`, {
+    height: 180,
+    times: ended.map(({ startedAt }) => Date.parse(startedAt) / 1_000),
+    series: [
+      { label: 'Duration', unit: ' s', values: durations, colour: '--accent', shape: 'dots' },
+      { label: 'Write gap (right)', unit: ' s', values: gaps, colour: '--bad', shape: 'dots-right' },
+    ],
+    marks: [],
+  });
+  return html`<figure><figcaption>${caption}</figcaption>${chart}</figure>`;
 }
 
 const evidenceSchema = z.looseObject({ evidence: z.array(z.string()).min(1) });
@@ -261,11 +203,7 @@ function quarantineOf({ why, by, evidence }: NonNullable<ReleaseRow['quarantine'
 }
 
 /** @param access whether the user may plan updates */
-export function releasesSection(
-  releases: readonly ReleaseRow[],
-  { backup, release }: ClusterStatus,
-  access: boolean,
-): Tree {
+function releasesSection(releases: readonly ReleaseRow[], { backup, release }: ClusterStatus, access: boolean): Tree {
   const row = (one: ReleaseRow): Tree => {
     const { buildHash, version, gitCommit, onNodes, runningOn, quarantine } = one;
     const why = quarantine === null ? null : quarantineOf(quarantine);
@@ -306,7 +244,11 @@ export function planSection(plan: UpdatePlan, token: string | null): Tree {
   const begin =
     token === null
       ? html`<p>To start this plan, run this on a machine with your certificate: <code>${command}</code></p>`
-      : html`<form method="post" action="/start"><input type="hidden" name="token" value="${token}" /><input type="hidden" name="release" value="${target.buildHash}" /><input type="hidden" name="plan" value="${plan.planHash}" /><button data-ask="Update ${order.length} nodes to ${releaseText(target)}?">Start this update</button></form>`;
+      : form(
+          '/start',
+          { token, release: target.buildHash, plan: plan.planHash },
+          html`<button class="primary" data-ask="Update ${order.length} nodes to ${releaseText(target)}?">Start this update</button>`,
+        );
   return html`<p>To <strong>${releaseText(target)}</strong>: ${votersText(plan)}. It takes ${formatDuration(plan.bestMs)} at best and ${formatDuration(plan.worstMs)} at worst, and transfers at most ${formatBytes(plan.bytesAtMost)} to each node.</p>
 ${table(['#', 'Node', 'Role', 'Current', 'Target'], order.map(row))}
 ${list('Leader changes', leaderMoves)}${list('Notes', notes)}${list('Refused', refused)}${refused.length === 0 ? begin : null}`;

@@ -1,0 +1,48 @@
+/** A rollback from the page: the offer in the history, and the question with its plan. */
+import { html } from '../../client/render/html.ts';
+import { paint } from '../../client/render/text.ts';
+import type { Tree } from '../../client/render/tree.ts';
+import { deployPlanLines } from '../../client/services/plan-text.ts';
+import { versionText } from '../../client/services/words.ts';
+import type { DeployPlan, ServiceDetail } from '../../deploy/service-api.ts';
+import { type Access, form, notice } from './elements.ts';
+
+/** The release chooses its version, and the user pastes the command into a shell. */
+const isPlainWord = (version: string): boolean => /^\w[\w.+-]*$/.test(version);
+
+/** A button, or on a voter's page the command. Returns null if the rollback does not apply or is not permitted. */
+export function rollbackOffer(
+  { name, releases, deployment }: ServiceDetail,
+  hash: string,
+  access: Access | null,
+): Tree {
+  const release = releases.find(({ buildHash }) => buildHash === hash);
+  if (access === null || release === undefined || deployment?.endedAt === '') return null;
+  if (release.role === 'current' || release.blocked !== null) return null;
+  const { version } = release;
+  if (access.isLocal)
+    return html`<a class="button" href="/services/${name}/rollback/${hash}">Roll back to ${versionText(release)}</a>`;
+  const isUnique = releases.every((one) => one === release || one.version !== version);
+  return html`<code>claudecluster rollback ${name} ${isUnique && isPlainWord(version) ? version : hash.slice(0, 12)}</code>`;
+}
+
+/** The button starts exactly this plan. */
+export function rollbackQuestion(plan: DeployPlan, token: string): Tree {
+  const { service, target, planHash, refusals } = plan;
+  const version = versionText(target);
+  const back = (text: string): Tree => html`<a class="button" href="/services/${service}">${text}</a>`;
+  if (refusals.length > 0) {
+    const reasons = refusals.map(({ nodeId, seen, wanted, next }) =>
+      notice(
+        'bad',
+        html`<strong>${nodeId ? `${nodeId}: ` : ''}${seen}.</strong> Wanted: ${wanted}.${next && ` Next: ${next}`}`,
+      ),
+    );
+    return html`<div class="card question"><h1>Cannot roll back ${service} to ${version}</h1><p>Nothing was changed.</p>${reasons}<div class="actions">${back(`Back to ${service}`)}</div></div>`;
+  }
+  const buttons = html`<button class="primary">Roll back to ${version}</button>${back('Cancel')}`;
+  return html`<div class="card question"><h1>Roll back ${service} to ${version}?</h1>
+    ${deployPlanLines(plan).map((line) => html`<p>${paint(line, false)}</p>`)}
+    <p>A rollback does not undo migrations or changes to data.</p>
+    ${form('/rollback', { token, service, release: target.buildHash, plan: planHash }, buttons)}</div>`;
+}

@@ -1,0 +1,168 @@
+/** The parts that deployments and updates share: progress, the current wait, the buttons, a failure and the timeline. */
+import { formatDuration } from '../../client/duration.ts';
+import { html } from '../../client/render/html.ts';
+import { userOf } from '../../client/render/report.ts';
+import type { Tree } from '../../client/render/tree.ts';
+import { laneName, timelineChart } from '../../client/timeline/chart.ts';
+import type { Timeline } from '../../client/timeline/timeline.ts';
+import { describeWait, waitCode } from '../../client/waits.ts';
+import type { ControlAction } from '../../cluster/control/control-api.ts';
+import type { NodeTask, UpdateRecord } from '../../cluster/update/record.ts';
+import { allowsRevert, withVersions } from '../../deploy/task-rules.ts';
+import type { Outcome, TaskPhase } from '../../rollout/record.ts';
+import { countDown, folded, form, notice, type Tone, whenOf } from './elements.ts';
+
+export const awaitsOperator = ({ waiting }: UpdateRecord): boolean =>
+  waiting !== null && waitCode(waiting) === 'operator';
+
+const isCanary = ({ options, deployment, canaryPassed, state }: UpdateRecord): boolean =>
+  state === 'running' && !canaryPassed && (options.canary || deployment?.canaryShare !== undefined);
+
+const activities = {
+  deploy: 'Deploying',
+  rollback: 'Rolling back',
+  restart: 'Restarting',
+  stop: 'Stopping',
+  start: 'Starting',
+  remove: 'Removing',
+  secrets: 'Changing secrets',
+};
+
+/** What a running deployment does now. */
+export function activityOf(record: UpdateRecord): string {
+  if (record.state !== 'running') return 'Rolling back';
+  return isCanary(record) ? 'Canary' : (activities[record.deployment?.action ?? 'deploy'] ?? 'Changing');
+}
+
+export const outcomeText = (outcome: Outcome): string =>
+  ({
+    committed: 'succeeded',
+    refused: 'was refused',
+    'rolled-back': 'was rolled back',
+    reverted: 'was reverted',
+    failed: 'failed',
+  })[outcome] ?? outcome;
+
+const phases: Record<TaskPhase, [Tone, string]> = {
+  pending: ['idle', 'waiting'],
+  staged: ['idle', 'ready'],
+  draining: ['busy', 'draining'],
+  activating: ['busy', 'switching'],
+  trial: ['busy', 'on trial'],
+  committed: ['good', 'done'],
+  'rolling-back': ['bad', 'rolling back'],
+  'rolled-back': ['bad', 'rolled back'],
+  failed: ['bad', 'failed'],
+  skipped: ['good', 'unchanged'],
+};
+
+export function phaseOf({ phase, direction }: NodeTask): [Tone, string] {
+  const [tone, text] = phases[phase] ?? ['idle', phase];
+  if (direction !== 'back') return [tone, text];
+  return phase === 'committed' ? ['warn', 'reverted'] : [tone, `${text} (revert)`];
+}
+
+/** A reverted host has a second task, and the later one counts. */
+export const latestTasks = ({ tasks }: UpdateRecord): NodeTask[] => [
+  ...new Map(tasks.map((task) => [task.nodeId, task])).values(),
+];
+
+/** A bar with a stretch for each phase, and the same as text: "1 done, 2 on trial". */
+export function progressOf(record: UpdateRecord): Tree {
+  const tasks = latestTasks(record).map(phaseOf);
+  const groups = new Map<string, { tone: Tone; count: number }>();
+  for (const [tone, text] of tasks) groups.set(text, { tone, count: (groups.get(text)?.count ?? 0) + 1 });
+  let end = 0;
+  const stretches = [...groups.values()].map(({ tone, count }) => {
+    end += count;
+    return html`<rect class="${tone}" x="${end - count}" width="${count}" height="1" />`;
+  });
+  const text = [...groups].map(([phase, { count }]) => `${count} ${phase}`).join(', ') || 'none';
+  return html`<svg class="progress" viewBox="0 0 ${Math.max(1, end)} 1" preserveAspectRatio="none" aria-hidden="true">${stretches}</svg><small>Hosts: ${text}</small>`;
+}
+
+export function waitOf(record: UpdateRecord): Tree {
+  const { waiting, endedAt } = record;
+  if (waiting === null || endedAt !== '') return null;
+  const limit = waiting.atMostMs === 0 ? '' : html`, at most ${countDown(waiting.atMostMs - waiting.waitedMs)} more`;
+  return html`<p>Waiting for ${withVersions(record, describeWait(waiting))}: ${withVersions(record, waiting.seen)}${limit}.</p>`;
+}
+
+const controls: Record<ControlAction, { label: string; question: string; applies(record: UpdateRecord): boolean }> = {
+  pause: {
+    label: 'Pause',
+    question: 'Pause before the next host',
+    applies: (record) => record.state === 'running' && record.requested === null && !awaitsOperator(record),
+  },
+  resume: {
+    label: 'Resume',
+    question: 'Continue with the remaining hosts',
+    applies: (record) =>
+      record.requested === 'pause' || awaitsOperator(record) || (record.requested === null && isCanary(record)),
+  },
+  abort: {
+    label: 'Abort',
+    question: 'Stop now and roll back any host on trial',
+    applies: ({ requested }) => requested !== 'abort',
+  },
+  revert: {
+    label: 'Revert',
+    question: 'Return the changed hosts to their previous releases',
+    applies: ({ requested, revertBegun, deployment, kind }) =>
+      requested !== 'revert' &&
+      !revertBegun &&
+      (deployment === undefined || (kind === 'update' && allowsRevert(deployment.action))),
+  },
+};
+
+export const isControlAction = (name: string): name is ControlAction => Object.hasOwn(controls, name);
+
+/** @param token the CSRF token, or null if the user may not control the rollout */
+export function controlButtons(record: UpdateRecord, token: string | null): Tree {
+  if (token === null || record.endedAt !== '') return null;
+  const subject = record.deployment === undefined ? '' : `${record.service}: `;
+  const buttons = Object.entries(controls)
+    .filter(([, { applies }]) => applies(record))
+    .map(
+      ([action, { label, question }]) =>
+        html`<button key="${action}" name="action" value="${action}" title="${question}" data-ask="${subject}${question}?">${label}</button>`,
+    );
+  return form('/steer', { token, update: record.id }, buttons);
+}
+
+export function failureOf({ failure }: Pick<UpdateRecord, 'failure'>): Tree {
+  if (failure === null) return null;
+  const { nodeId, kind, seen, next, evidence } = failure;
+  const lines =
+    evidence.length === 0
+      ? null
+      : html`<small>Last output of the release (untrusted text):</small><pre>${evidence.join('\n')}</pre>`;
+  return html`<div class="failure"><p><strong>${nodeId} failed (${kind}):</strong> ${seen}.</p>${next && html`<p>Next: ${next}</p>`}${lines}</div>`;
+}
+
+export const requiredAction = ({ operatorMust }: UpdateRecord): Tree =>
+  operatorMust && notice('bad', html`<strong>Action required:</strong> ${operatorMust}`);
+
+/** The timeline is separate from the countdowns, so that it is sent only when an event changes it. */
+export function timelineSection(record: UpdateRecord, timeline: Timeline): Tree {
+  const { id, startedBy, startedAt, endedAt, writeGap } = record;
+  const ended = endedAt === '' ? null : html`, ended ${whenOf(endedAt)}`;
+  const gap =
+    writeGap &&
+    html`<p>Longest gap between store writes: ${formatDuration(writeGap.ms)}, seen by ${writeGap.nodeId} (probes: ${writeGap.probes}).</p>`;
+  return html`<p>Started by ${userOf(startedBy) || 'unknown'} ${whenOf(startedAt)}${ended}.</p><div class="scroll" tabindex="0">${timelineChart(timeline, `Timeline of ${id} by node`, false)}</div>${timelineText(timeline)}${gap}`;
+}
+
+/** The timeline as text for keyboards and screen readers: each node's steps, durations and waits. */
+function timelineText({ lanes, marks }: Timeline): Tree {
+  const lane = ({ nodeId, phase, stretches }: Timeline['lanes'][number]): Tree => {
+    const segments = stretches.map(({ part, fromMs, toMs, waitedFor }) => {
+      const waits = waitedFor.length === 0 ? '' : `, waited for ${waitedFor.join('; ')}`;
+      return html`<li>${part}, ${formatDuration(toMs - fromMs)}${waits}</li>`;
+    });
+    return html`<li>${[laneName(nodeId), phase].filter(Boolean).join(': ')}<ul>${segments}</ul></li>`;
+  };
+  const mark = ({ atMs, text }: Timeline['marks'][number]): Tree =>
+    html`<li>after ${formatDuration(atMs)}: ${text}</li>`;
+  return folded('Timeline as text', html`<ul>${lanes.map(lane)}${marks.map(mark)}</ul>`);
+}

@@ -1,0 +1,82 @@
+/** The page of one service: its state, what is changing, its last hour, and then its parts (service-tables.ts). */
+import { formatBytes } from '../../client/duration.ts';
+import { html } from '../../client/render/html.ts';
+import { userOf } from '../../client/render/report.ts';
+import type { Tree } from '../../client/render/tree.ts';
+import { versionText } from '../../client/services/words.ts';
+import type { DeploymentSummary } from '../../deploy/service-api.ts';
+import { percentOf } from '../../services/errors.ts';
+import { hourCharts } from './charts.ts';
+import { deploymentCard } from './deployment-card.ts';
+import { type Access, agoOf, badge, card, facts, notice, type Parts, urlOf } from './elements.ts';
+import { logsCard } from './logs.ts';
+import { gapsOf } from './overview.ts';
+import type { PlotSpec } from './plot-spec.ts';
+import type { ServiceReading } from './service-feed.ts';
+import { countText, errorShare, responseText, runningVersion, stateOf } from './service-state.ts';
+import { certificatesCard, historyCard, hostsCard, jobsCard } from './service-tables.ts';
+
+export function serviceParts(name: string, reading: ServiceReading | Error, given: Access | null): Parts {
+  // The other sections keep what they showed last.
+  if (reading instanceof Error)
+    return { service: () => html`<h1>${name}</h1>${notice('bad', `Cannot read ${name}: ${reading.message}.`)}` };
+  const { service, record, traffic } = reading;
+  const [view] = traffic.views;
+  // Only operators change a service that runs as root.
+  const access = given?.isOperator || !service.nodes.some(({ adopted }) => adopted?.asRoot) ? given : null;
+  const isNotable = record !== null && (record.outcome !== 'committed' || record.deployment?.automatic !== undefined);
+  return {
+    service: () => headOf(reading),
+    deployment: () => (isNotable ? deploymentCard(record, access?.token ?? null, view) : null),
+    traffic: () => trafficCard(reading),
+    hosts: () => hostsCard(service, view),
+    logs: () => logsCard(name, given),
+    jobs: () => jobsCard(service),
+    certificates: () => certificatesCard(service),
+    deployments: () => historyCard(service, access),
+  };
+}
+
+const sentence = (text: string): string => `${text.charAt(0).toUpperCase()}${text.slice(1)}.`;
+
+function headOf({ service, record, traffic }: ServiceReading): Tree {
+  const { name, urls = [], maintenance, watchedUntil, notes = [] } = service;
+  const { tone, label, problems, remarks } = stateOf(
+    service,
+    traffic.views[0],
+    record?.endedAt === '' ? record : undefined,
+  );
+  const about = [runningVersion(service), ...remarks, ...urls.map(urlOf)].filter(Boolean);
+  return html`<div class="title"><h1>${name}</h1>${badge(tone, label)}<p class="about">${about.map((one) => html`<span>${one}</span>`)}</p></div>
+    ${problems.length > 0 && notice(tone === 'bad' ? 'bad' : 'warn', problems.map(sentence).join(' '))}
+    ${maintenance && notice('warn', html`<strong>In maintenance:</strong> clients get 503${maintenance.message && ` with "${maintenance.message}"`}. Turned on by ${userOf(maintenance.by)}, ${agoOf(maintenance.since)}. To end it, run <code>claudecluster maintenance off ${name}</code>`)}
+    ${watchedUntil && notice('busy', html`This release rolls back automatically if it fails. The watch ends ${agoOf(watchedUntil)}.`)}
+    ${notes.map((note) => notice('idle', html`<strong>Note:</strong> ${note}`))}`;
+}
+
+function markOf({ action, target, outcome, startedAt }: DeploymentSummary): PlotSpec['marks'][number] {
+  const hasFailed = outcome !== null && outcome !== 'committed';
+  const version = versionText(target).slice(0, 20);
+  const what = action === 'deploy' ? version : action === 'rollback' ? `back to ${version}` : action;
+  return { time: Date.parse(startedAt) / 1_000, label: hasFailed ? `${what} failed` : what, hasFailed };
+}
+
+function trafficCard({ service: { urls = [], deployments }, traffic }: ServiceReading): Tree {
+  const [view] = traffic.views;
+  if (view === undefined) return card('Last hour', gapsOf(traffic));
+  const { lastMinute, lastHour, memoryBytes } = view;
+  const memory = ['Memory', memoryBytes === null ? '–' : formatBytes(memoryBytes), 'on all hosts'] as const;
+  if (urls.length === 0)
+    return card(
+      'Usage',
+      html`${facts([memory])}<small>Requests are counted for services with a <code>domain</code>.</small>${gapsOf(traffic)}`,
+    );
+  const figures = facts([
+    ['Requests', `${countText(lastMinute.perMinute)}/min`, `${countText(lastHour.requests)} in the hour`],
+    ['Errors', errorShare(lastMinute), `${percentOf(lastHour)} in the hour`],
+    ['Response time', responseText(lastMinute, 'median'), `p95: ${responseText(lastMinute, 'p95')}`],
+    memory,
+  ]);
+  const charts = hourCharts(view, deployments.filter(({ kind }) => kind === 'update').map(markOf));
+  return card('Last hour', [figures, charts, gapsOf(traffic)], html`<small>Large figures: the last minute</small>`);
+}

@@ -1,0 +1,166 @@
+/** The tables on the page of a service. A new column is one more entry, and shows only where it has content. */
+import { formatBytes } from '../../client/duration.ts';
+import { html } from '../../client/render/html.ts';
+import { userOf } from '../../client/render/report.ts';
+import { short } from '../../client/render/text.ts';
+import type { Tree } from '../../client/render/tree.ts';
+import {
+  cronText,
+  holdText,
+  processStyle,
+  runStyle,
+  runText,
+  singletonText,
+} from '../../client/services/process-words.ts';
+import { isWell, placementText } from '../../client/services/service-text.ts';
+import { realRelease, restartsText, secondsText, versionText } from '../../client/services/words.ts';
+import type { DeploymentSummary, InstanceView, RunView, ServiceDetail, ServiceView } from '../../deploy/service-api.ts';
+import type { ProcessSummary } from '../../ports/services.ts';
+import type { TrafficView } from '../../ports/traffic.ts';
+import { type Access, agoOf, aside, badge, type Columns, card, folded, marked, tableOf, urlOf } from './elements.ts';
+import { rollbackOffer } from './rollback.ts';
+import { failureOf } from './rollout.ts';
+import { changeOf, countText, errorShare } from './service-state.ts';
+
+const rowsShown = 10;
+/** Of each schedule. `claudecluster jobs` has more. */
+const runsShown = 5;
+
+/** Folds away the rows after the first ten. */
+function longTable<Row>(rows: readonly Row[], columns: Columns<Row>): Tree {
+  const rest = rows.slice(rowsShown);
+  const first = tableOf(rows.slice(0, rowsShown), columns);
+  return first && [first, folded(`${rest.length} more`, tableOf(rest, columns))];
+}
+
+const tookText = ({ startedAt, endedAt }: { startedAt?: string; endedAt?: string }): string =>
+  startedAt && endedAt ? secondsText(Date.parse(endedAt) - Date.parse(startedAt)) : '';
+
+function instanceState(node: InstanceView, stopped: boolean): Tree {
+  const { healthy, state, reason, crashLoop, onTrial, lastCrash, proxyProblem } = node;
+  const isExpected = stopped && state === 'stopped';
+  const tone = crashLoop ? 'bad' : healthy ? 'good' : state === 'starting' ? 'busy' : isExpected ? 'idle' : 'bad';
+  const remarks = [reason === state || reason === lastCrash ? '' : reason, restartsText(node), proxyProblem];
+  return [badge(tone, `${crashLoop ? 'crash loop' : state}${onTrial ? ', on trial' : ''}`), remarks.map(aside)];
+}
+
+function processOf(process: ProcessSummary): Tree {
+  const { name, state, healthy, count, reason = state } = process;
+  const remarks = [state === 'healthy' ? '' : reason, restartsText(process)];
+  return html`<div>${marked(`${name} ${healthy}/${count}`, processStyle(state))}${remarks.map(aside)}</div>`;
+}
+
+export function hostsCard(service: ServiceView, traffic: TrafficView | undefined): Tree {
+  const { nodes, stopped, singletons = [], urls = [] } = service;
+  const figures = new Map(traffic?.hosts?.map((host) => [host.nodeId, host]));
+  const minuteOf = ({ nodeId }: InstanceView) => (urls.length === 0 ? undefined : figures.get(nodeId)?.lastMinute);
+  const isCalm = (node: InstanceView): number => Number(isWell(node) && !node.onTrial);
+  const sorted = nodes.length > rowsShown ? nodes.toSorted((one, other) => isCalm(one) - isCalm(other)) : nodes;
+  const hosts = longTable(sorted, {
+    Host: ({ nodeId }) => nodeId,
+    State: (node) => instanceState(node, stopped),
+    Version: ({ release }) => release && realRelease(release) && versionText(release, service.release),
+    Processes: ({ processes }) => processes?.map(processOf),
+    Requests(node) {
+      const minute = minuteOf(node);
+      return (
+        minute &&
+        html`${countText(minute.perMinute)}/min${minute.failures > 0 && aside(html`${errorShare(minute)} errors`)}`
+      );
+    },
+    Memory({ nodeId }) {
+      const bytes = figures.get(nodeId)?.memoryBytes;
+      return bytes ? formatBytes(bytes) : null;
+    },
+    URL: ({ url }) => url && urlOf(url),
+  });
+  const single = tableOf(singletons, {
+    Singleton: ({ name }) => name,
+    Host: ({ nodeId }) => nodeId,
+    State: (one) => marked(singletonText(one, stopped), processStyle(one.state)),
+  });
+  const adopted = tableOf(
+    nodes.flatMap(({ nodeId, adopted: unit }) => (unit ? { nodeId, ...unit } : [])),
+    {
+      Host: ({ nodeId }) => nodeId,
+      'Adopted unit': ({ unit }) => unit,
+      Code: ({ code }) => code,
+      User: ({ user, asRoot }) => (asRoot ? `${user} (--as-root)` : user),
+      Guard: ({ bypassed }) => (bypassed ? marked('bypassed', 'bad') : marked('active', 'good')),
+    },
+  );
+  const body = [hosts ?? html`<p>No host runs this service.</p>`, single, adopted];
+  return card('Hosts and processes', body, aside(`Placement: ${placementText(service.hosts)}`));
+}
+
+const resultOf = (run: RunView): Tree => marked(runText(run), runStyle(run));
+
+export function jobsCard({ schedules = [] }: ServiceView): Tree {
+  const all = tableOf(schedules, {
+    Job: ({ name }) => name,
+    Schedule: (schedule) => html`<code>${cronText(schedule)}</code>`,
+    'Next run': (schedule) => holdText(schedule) || agoOf(schedule.nextAt ?? ''),
+    'Last run': ({ runs: [last] }) => last && [resultOf(last), aside(agoOf(last.dueAt))],
+    'Last success': ({ lastSuccessAt }) => lastSuccessAt && agoOf(lastSuccessAt),
+  });
+  const recent = tableOf(
+    schedules.flatMap(({ runs }) => runs.slice(0, runsShown)),
+    {
+      Job: ({ schedule }) => schedule,
+      Due: ({ dueAt }) => agoOf(dueAt),
+      Result: resultOf,
+      Duration: tookText,
+      By: ({ by }) => by && userOf(by),
+    },
+  );
+  return card('Jobs', all && [all, folded('Recent runs', recent)]);
+}
+
+export function certificatesCard({ urls = [], certificates = [] }: ServiceView): Tree {
+  const rows = urls.map((url) => ({ url, own: certificates.find(({ domain }) => domain === new URL(url).hostname) }));
+  const domains = tableOf(rows, {
+    Domain: ({ url }) => urlOf(url),
+    Certificate({ own }) {
+      if (own === undefined) return 'none (plain HTTP)';
+      const { state, problem, dns } = own;
+      const tone = state === 'valid' ? 'good' : state === 'pending' && problem === null ? 'busy' : 'bad';
+      const records = dns.state === 'wrong' ? dns.records.map((record) => aside(html`<code>${record}</code>`)) : null;
+      return [badge(tone, state), problem && [aside(`${problem.seen}. Next: ${problem.next}.`), records]];
+    },
+    Issuer: ({ own }) => own?.issuer,
+    Expires: ({ own }) => own?.expiresAt && agoOf(own.expiresAt),
+  });
+  return card('Domains and certificates', domains);
+}
+
+export function historyCard(service: ServiceDetail, access: Access | null): Tree {
+  const { deployments, releases } = service;
+  const installs = ({ action, outcome, kind }: DeploymentSummary): boolean =>
+    kind === 'update' && outcome === 'committed' && (action === 'deploy' || action === 'rollback');
+  /** A release is offered once, at the latest deployment that installed it. */
+  const latestOf = (hash: string) => deployments.find((one) => installs(one) && one.target.buildHash === hash);
+  const history = longTable(deployments, {
+    Change: (one) => [changeOf(one), one.outcome === null ? aside('in progress') : null],
+    By: ({ startedBy }) => userOf(startedBy),
+    When: ({ startedAt }) => agoOf(startedAt),
+    Duration: tookText,
+    Release(one) {
+      const { buildHash } = one.target;
+      if (one !== latestOf(buildHash)) return null;
+      return buildHash === service.release?.buildHash
+        ? badge('good', 'current')
+        : rollbackOffer(service, buildHash, access);
+    },
+  });
+  const kept = tableOf(releases, {
+    Version: (release) => versionText(release),
+    Hash: ({ buildHash }) => html`<code>${short(buildHash)}</code>`,
+    Commit: ({ gitCommit }) => gitCommit && html`<code>${gitCommit.slice(0, 12)}</code>`,
+    State: (release) => [
+      release.blocked === null ? release.role : marked(`blocked: ${release.blocked.why}`, 'bad'),
+      folded('Last failure', failureOf(release)),
+    ],
+    Rollback: ({ buildHash }) => (latestOf(buildHash) ? null : rollbackOffer(service, buildHash, access)),
+  });
+  return card('History', (history ?? kept) && [history, folded('Releases', kept)]);
+}
