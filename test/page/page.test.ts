@@ -1,12 +1,7 @@
-/** Tests the page in Chromium against a fake cluster. */
-import { mkdirSync } from 'node:fs';
-import { createRequire } from 'node:module';
-import { fileURLToPath } from 'node:url';
+/** Tests the cluster's page, the login and live updates in Chromium, against a fake cluster. */
 import { gzipSync } from 'node:zlib';
-import { type Browser, chromium, type Page, type Response } from 'playwright-core';
-import { afterAll, afterEach, beforeAll, describe, expect, it } from 'vitest';
-import { findProgram } from '../../scripts/lib/setup.js';
-import { systemClock } from '../../src/adapters/system-clock.ts';
+import type { Response } from 'playwright-core';
+import { describe, expect, it } from 'vitest';
 import {
   fakeEvent,
   fakeRecord,
@@ -15,51 +10,15 @@ import {
   newVersion,
   planHash,
 } from '../../src/client/testing/documents.ts';
-import {
-  fakeDeployment,
-  fakeProcessesDetail,
-  fakeServices,
-  fakeServiceView,
-} from '../../src/client/testing/services.ts';
 import { fakeSession } from '../../src/client/testing/world.ts';
 import type { Control } from '../../src/cluster/control/control-api.ts';
 import type { ClusterStatus } from '../../src/cluster/control/status.ts';
 import type { AuditLine } from '../../src/host/audit/line.ts';
-import { serveUi, type Ui } from '../../src/web/ui/serve.ts';
+import { everyLook, flawsOf, screenshots, useBrowser } from './browser.ts';
 
-const axe = createRequire(import.meta.url).resolve('axe-core/axe.min.js');
-const screenshots = fileURLToPath(new URL('../../.cache/page/', import.meta.url));
-let browser: Browser;
-beforeAll(async () => {
-  mkdirSync(screenshots, { recursive: true });
-  const executablePath = findProgram('chromium') ?? 'chromium';
-  browser = await chromium.launch({ executablePath, args: ['--disable-background-networking', '--disable-sync'] });
-});
-afterAll(() => browser?.close());
-
-const open: { close(): unknown }[] = [];
-afterEach(async () => {
-  for (const one of open.splice(0).reverse()) await one.close();
-});
-
-/** Opens the page as a logged-in user, and collects the browser's errors in `problems`. */
-async function visit(
-  control: Partial<Control>,
-  { steers = true, changes = [] as AuditLine[], zone = 'UTC', services = fakeServices() } = {},
-): Promise<{ page: Page; ui: Ui; problems: string[] }> {
-  const session = fakeSession(control, { services, lastChanges: async () => changes });
-  const ui = await serveUi(session, systemClock, { port: 0, who: 'operator/ann', mayControl: steers });
-  open.push(ui);
-  const context = await browser.newContext({ timezoneId: zone });
-  open.push(context);
-  const page = await context.newPage();
-  const problems: string[] = [];
-  page.on('pageerror', ({ message }) => problems.push(message));
-  page.on('console', (line) => void (line.type() === 'error' && problems.push(line.text())));
-  await page.goto(ui.url());
-  await page.getByRole('heading', { name: 'Status' }).waitFor();
-  return { page, ui, problems };
-}
+const browser = useBrowser();
+const visit = (control: Partial<Control>, { changes = [] as AuditLine[], steers = true, zone = 'UTC' } = {}) =>
+  browser.visit(fakeSession(control, { lastChanges: async () => changes }), { path: '/cluster', steers, zone });
 
 const began = '2026-02-17T15:00:00.000Z';
 const running = fakeRecord({
@@ -104,25 +63,6 @@ describe('the page', () => {
     page.once('dialog', (dialog) => void dialog.accept());
     await page.getByRole('button', { name: 'pause' }).click();
     await expect.poll(() => asked, { timeout: 10_000 }).toEqual(['u-1 pause operator/ann']);
-    expect(problems).toEqual([]);
-  });
-
-  it('shows a new service without a reload, and pauses its deployment', async () => {
-    const record = fakeDeployment({ state: 'running', outcome: null, endedAt: '' });
-    const asked: string[] = [];
-    const controlUpdate: Control['controlUpdate'] = async (id, action) => {
-      asked.push(`${id} ${action}`);
-      return record;
-    };
-    const services = fakeServices();
-    const { page, problems } = await visit({ getUpdate: async () => record, controlUpdate }, { services });
-    await page.getByText('No services yet').waitFor();
-    services.list = async () => [fakeServiceView({ deployment: { ...record, action: 'deploy', nodes: 3 } })];
-    await page.getByText('healthy on 3 of 3 hosts').waitFor();
-    await page.screenshot({ path: `${screenshots}services.png`, fullPage: true });
-    page.once('dialog', (dialog) => void dialog.accept());
-    await page.getByRole('button', { name: 'pause' }).click();
-    await expect.poll(() => asked, { timeout: 10_000 }).toEqual([`${record.id} pause`]);
     expect(problems).toEqual([]);
   });
 
@@ -235,11 +175,9 @@ describe('the page', () => {
   it('accepts a login code once, and rejects forged forms and Host headers', async () => {
     const { ui, page } = await visit(updating);
     const url = new URL(ui.url());
-    const stranger = await browser.newPage();
-    open.push(stranger);
-    await stranger.goto(url.origin);
+    const { page: stranger } = await browser.open(url.origin);
     await stranger.getByRole('heading', { name: 'claudecluster' }).waitFor();
-    expect(await stranger.getByRole('heading', { name: 'Status' }).count()).toBe(0);
+    expect(await stranger.getByRole('navigation').count()).toBe(0);
     const post = (path: string, form: Record<string, string>) =>
       stranger.request.post(`${url.origin}${path}`, { form, maxRedirects: 0 });
     const code = url.hash.slice(1);
@@ -259,7 +197,7 @@ describe('the page', () => {
     const { page, ui } = await visit({ status: async () => status });
     const other = await page.context().newPage();
     await other.goto(new URL(ui.url()).origin);
-    for (const tab of [page, other]) await tab.getByText('All healthy. No action required').waitFor();
+    await other.getByText('No services yet').waitFor();
     status = fakeStatus({ cluster: { ...status.cluster, leader: null } });
     for (const tab of [page, other]) await tab.getByText('The cluster has no leader').waitFor();
   });
@@ -302,40 +240,13 @@ describe('the page', () => {
       getUpdate: async () => record,
     });
     await page.getByText('onerror').first().waitFor();
-    expect(await page.title()).toBe('claudecluster dev-1');
+    expect(await page.title()).toBe('Cluster · dev-1');
     expect(await page.locator('main img, main script').count()).toBe(0);
   });
 
-  it.each(['light', 'dark'] as const)('passes axe in %s mode at desktop and phone widths', async (colorScheme) => {
-    const shop = fakeProcessesDetail();
-    const services = fakeServices({
-      list: async () => [shop],
-      show: async () => shop,
-      schedules: async () => shop.schedules ?? [],
-    });
-    const { page } = await visit(updating, { services });
-    await page.emulateMedia({ colorScheme });
-    // The page's content security policy would block axe.
-    await page
-      .context()
-      .newCDPSession(page)
-      .then((tool) => tool.send('Page.setBypassCSP', { enabled: true }));
-    const views = [
-      ['', '/', 1_280],
-      ['', '/', 390],
-      ['service-', '/services/shop', colorScheme === 'light' ? 1_280 : 390],
-    ] as const;
-    for (const [name, path, width] of views) {
-      await page.setViewportSize({ width, height: 800 });
-      await page.goto(new URL(path, page.url()).href);
-      await page.getByRole('rowheader', { name: 'beat' }).waitFor();
-      await page.screenshot({ path: `${screenshots}${name}${colorScheme}-${width}.png`, fullPage: true });
-      await page.addScriptTag({ path: axe });
-      const found = await page.evaluate(
-        `axe.run().then(({ violations }) => violations.map(({ id, nodes }) => id + ': ' + nodes[0].html))`,
-      );
-      expect(found).toEqual([]);
-    }
+  it('passes axe during an update, light and wide as well as dark and narrow', async () => {
+    const { page } = await visit(updating);
+    expect(await flawsOf(page, 'cluster', everyLook.slice(0, 2))).toEqual([]);
   });
 
   it('shows a thousand nodes', async () => {

@@ -55,6 +55,7 @@ beforeAll(async () => {
   browser = await chromium.launch({ executablePath, args: ['--disable-background-networking', '--disable-sync'] });
   page = await browser.newPage();
   await page.goto((JSON.parse(line.toString()) as { url: string }).url);
+  await page.getByRole('link', { name: 'Cluster', exact: true }).click();
 }, 240_000);
 
 afterAll(async () => {
@@ -135,7 +136,7 @@ describe('monitoring a real cluster', () => {
       const { url } = JSON.parse((await cluster.cli(['ui', '--at', wall, '--json'])).stdout) as { url: string };
       const tab = await browser?.newPage();
       await tab?.goto(url);
-      await tab?.getByText('User: deployer/').waitFor();
+      await tab?.getByText(/^deployer in /).waitFor();
       const [{ base, nodeId }] = cluster.nodes as [DevNode];
       const before = daemonOf(base)?.pid ?? 0;
       process.kill(before, 'SIGTERM');
@@ -145,11 +146,11 @@ describe('monitoring a real cluster', () => {
       };
       await waitFor('that voter to be back', isBack, { timeoutMs: 30_000 });
       await tab?.reload();
-      await tab?.getByText('User: deployer/').waitFor();
-      await tab?.getByRole('heading', { name: 'Status' }).waitFor();
+      await tab?.getByText(/^deployer in /).waitFor();
+      await tab?.getByRole('heading', { name: 'No services yet' }).waitFor();
       await tab?.screenshot({ path: `${screenshots}voter.png`, fullPage: true });
       await tab?.getByRole('button', { name: 'Log out' }).click();
-      await tab?.getByText('User: anonymous viewer').waitFor();
+      await tab?.getByText('anonymous viewer').waitFor();
     },
     60_000,
   );
@@ -163,7 +164,7 @@ describe('monitoring a real cluster', () => {
       await page.getByText('this build crashes at start').first().waitFor({ timeout: 30_000 });
       // Anonymous viewers see the outcome, but neither the release's output nor any buttons.
       const passerBy = await browser?.newPage();
-      await passerBy?.goto(wall);
+      await passerBy?.goto(`${wall}cluster`);
       await passerBy?.getByText(/^u-\S+ to [^:]*: rolled-back$/).waitFor();
       expect(await passerBy?.getByRole('button').count()).toBe(0);
       expect(await passerBy?.getByText('this build crashes at start').count()).toBe(0);

@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 import { renderMarkup } from '../../client/render/html.ts';
 import { fakeRecord, fakeStatus } from '../../client/testing/documents.ts';
-import { statusSection } from './sections.ts';
+import { statusSection } from './cluster-page.ts';
 
 const waiting = { nodeId: null, what: 'an operator to resume', seen: 'canary n2 is healthy', waitedMs: 0, atMostMs: 0 };
 const stuck = fakeRecord({ outcome: 'failed', operatorMust: 'the revert stopped at n2: see its log' });

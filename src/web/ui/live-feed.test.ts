@@ -1,10 +1,11 @@
 import type { ServerResponse } from 'node:http';
-import { expect, it } from 'vitest';
+import { expect, it, vi } from 'vitest';
 import { steppedClock } from '../../../test/support/stepped-clock.ts';
 import { fakeStatus } from '../../client/testing/documents.ts';
+import { fakeServiceView, fakeTrafficView } from '../../client/testing/services.ts';
 import { fakeSession } from '../../client/testing/world.ts';
 import { ClusterError } from '../../errors.ts';
-import { createSharedFeeds } from './live-feed.ts';
+import { createLiveFeed, createSharedFeeds } from './live-feed.ts';
 
 /** A user of the page, with the number of requests that used this user's certificate. */
 function person() {
@@ -30,6 +31,7 @@ it('users of one role share a poller, which continues for the others when one us
     const { live } = feeds.join('deployer', client);
     live.follow(
       response,
+      { page: 'cluster' },
       () => ({ now: 'part\n' }),
       () => about.isRevoked,
     );
@@ -44,4 +46,45 @@ it('users of one role share a poller, which continues for the others when one us
   expect(feeds.join('viewer', bob.client).live, 'a role with fewer permissions').not.toBe(
     feeds.join('deployer', bob.client).live,
   );
+});
+
+function overview() {
+  const clock = steppedClock();
+  const { client, response, output } = person();
+  client.services.list = async () => [fakeServiceView()];
+  const traffic = vi.spyOn(client.services, 'traffic').mockResolvedValue([fakeTrafficView()]);
+  const live = createLiveFeed(client, clock);
+  void live.run(new AbortController().signal);
+  /** Returns the function that closes the tab. */
+  const look = (page: 'overview' | 'cluster'): (() => void) => {
+    const once = vi.fn();
+    live.follow({ ...response, once } as never, { page }, ({ services }) => ({
+      figures: `${services.list?.traffic.views.length} views`,
+    }));
+    return once.mock.calls[0]?.[1];
+  };
+  return { clock, traffic, look, output };
+}
+
+it('the page asks for figures only while somebody looks at services', async () => {
+  const { clock, traffic, look } = overview();
+  look('cluster');
+  await clock.pass(10_000);
+  expect(traffic).not.toHaveBeenCalled();
+  const leave = look('overview');
+  await clock.pass(10_000);
+  expect(traffic).toHaveBeenCalled();
+  leave();
+  traffic.mockClear();
+  await clock.pass(60_000);
+  expect(traffic).not.toHaveBeenCalled();
+});
+
+it('the page keeps updating while a request for figures hangs, and drops the old ones', async () => {
+  const { clock, traffic, look, output } = overview();
+  look('overview');
+  await clock.pass(4_000);
+  traffic.mockImplementation(() => new Promise(() => undefined));
+  for (let second = 0; second < 45; second += 1) await clock.pass(1_000);
+  expect(output.filter((text) => text.endsWith('views'))).toEqual(['1 views', '0 views']);
 });

@@ -32,9 +32,9 @@ it('two `claudecluster ui` pages in one browser keep separate logins', async () 
     const ui = await serveUi(session, systemClock, { port: 0, who, mayControl: true });
     open.push(ui);
     const url = new URL(ui.url());
-    expect(await go(url)).not.toContain('quorum');
+    expect(await go(url)).not.toContain('No services yet');
     await go(url, url.hash.slice(1));
     urls.push(url);
   }
-  for (const url of urls) expect((await go(url)).toLowerCase()).toContain('quorum');
+  for (const url of urls) expect(await go(url)).toContain('No services yet');
 });

@@ -60,8 +60,8 @@ export function stateOf(service: ServiceView, traffic?: TrafficView, running?: U
 
   const headline = (): [Tone, string] => {
     if (isDegraded) return ['bad', crashLoopText(service) ? 'Crash loop' : healthy === 0 ? 'Down' : 'Degraded'];
-    if (running !== undefined && awaitsOperator(running)) return ['warn', 'Paused'];
-    if (running !== undefined) return ['busy', activityOf(running)];
+    if (running !== undefined && awaitsOperator(running)) return [failing ? 'bad' : 'warn', 'Paused'];
+    if (running !== undefined) return [failing || running.failure ? 'bad' : 'busy', activityOf(running)];
     if (failing) return ['bad', 'Errors'];
     if (problems.length > 0) return ['warn', 'Needs attention'];
     if (!hasCode) return deployment === null ? ['idle', 'Not deployed'] : ['warn', 'Not running'];

@@ -1,126 +1,293 @@
+import { EventEmitter } from 'node:events';
 import type { ServerResponse } from 'node:http';
-import { expect, it } from 'vitest';
+import { describe, expect, it, vi } from 'vitest';
+import { settled, steppedClock } from '../../../test/support/stepped-clock.ts';
+import { fakeStatus } from '../../client/testing/documents.ts';
 import {
   fakeDeployment,
+  fakeDeployPlan,
   fakeDomainsDetail,
   fakeProcessesDetail,
   fakeServiceDetail,
   fakeServices,
-  fakeServiceView,
+  fakeTrafficView,
 } from '../../client/testing/services.ts';
-import { fakeClock, fakeSession } from '../../client/testing/world.ts';
-import type { ServiceControl } from '../../deploy/service-api.ts';
+import { fakeSession } from '../../client/testing/world.ts';
+import type { UpdateRecord } from '../../cluster/update/record.ts';
+import type { ServiceDetail } from '../../deploy/service-api.ts';
 import { ClusterError } from '../../errors.ts';
+import { livePath } from './live-path.ts';
 import { createSite } from './site.ts';
 
-const record = fakeDeployment({
-  state: 'running',
-  outcome: null,
-  endedAt: '',
-  deployment: {
-    action: 'deploy',
-    isFirst: false,
-    hosts: { names: [], roles: [] },
-    soakMs: 0,
-    jobs: { releaseCommand: { nodeId: 'n1', state: 'running', why: '', lines: ['<b>table'], lineCount: 1 } },
-  },
-});
+const users = {
+  operator: { who: 'operator/ann', token: 'csrf', isLocal: true },
+  deployer: { who: 'deployer/bob', token: 'csrf', isLocal: true },
+  viewer: { who: 'viewer/eve', token: null, isLocal: true },
+  'deployer at a voter': { who: 'deployer/bob', token: 'csrf', isLocal: false },
+};
 
-async function load(services: Partial<ServiceControl>, path = '/', token: string | null = 'csrf'): Promise<string> {
-  const session = fakeSession({ getUpdate: async () => record }, { services: fakeServices(services) });
-  const sent: string[] = [];
-  const response = { writeHead: () => undefined, end: (text: string) => sent.push(text) } as unknown as ServerResponse;
-  await createSite(session, fakeClock(), { who: 'ann' }).answer({ path, form: null, token }, response);
-  return sent.join('');
+/** The site of a cluster with these services. `record` is the deployment of shop. */
+function siteOf(all: ServiceDetail[], { user = 'operator' as keyof typeof users, record = fakeDeployment() } = {}) {
+  const services = fakeServices({
+    list: async () => all,
+    show: async (name) => all.find((one) => one.name === name) ?? Promise.reject(new ClusterError('not-found', name)),
+    schedules: async () => fakeProcessesDetail().schedules ?? [],
+  });
+  const session = fakeSession({ getUpdate: async () => record }, { services });
+  const { who, token, isLocal } = users[user];
+  const clock = steppedClock();
+  const site = createSite(session, clock, { who, ...(isLocal && { local: session }) });
+  const ask = async (path: string, form?: Record<string, string>) => {
+    const sent: string[] = [];
+    const write = (text: string): void => void sent.push(text);
+    const response = Object.assign(new EventEmitter(), { writeHead: vi.fn(), end: write, write });
+    await site.answer(
+      { path, form: form ? new URLSearchParams(form) : null, token },
+      response as unknown as ServerResponse,
+    );
+    return { sent, response };
+  };
+  const markup = async (path = '/'): Promise<string> => (await ask(path)).sent.join('');
+  const text = async (path = '/'): Promise<string> => (await markup(path)).replace(/(<[^>]+>|\s)+/g, ' ');
+  return { session, services, clock, ask, markup, text };
 }
 
-it('the page shows a hint above the cluster if there is no service', async () => {
-  expect(await load({})).toMatch(/No services yet.*claudecluster deploy.*<h2>Status/s);
-});
-
-it('the page shows the cluster if its nodes are too old for services', async () => {
-  const list = () => Promise.reject(new ClusterError('refused', 'n1 is older', { next: 'claudecluster update' }));
-  expect(await load({ list })).toMatch(/n1 is older.*claudecluster update.*3 of 3 voters/s);
-});
-
-it('the page shows a running deployment with its report, and no buttons to viewers', async () => {
-  const list = async () => [fakeServiceView({ deployment: { ...record, action: 'deploy', nodes: 3 } })];
-  expect(await load({ list })).toMatch(new RegExp(`value="${record.id}".*>pause<.*>resume<.*>abort<.*>revert<`));
-  const readOnly = await load({ list }, '/', null);
-  expect(readOnly).toContain(`<a href="/updates/${record.id}">Report`);
-  expect(readOnly).not.toContain('<button');
-  expect(await load({}, `/updates/${record.id}`)).toContain(`<h1>Deployment ${record.id}`);
-});
-
-it('the page shows the unhealthy instance among a thousand as text, and all on the page of the service', async () => {
-  const nodes = Array(1_000)
-    .fill(fakeServiceView().nodes[0])
-    .map((node, at) => ({ ...node, nodeId: `w${at}` }));
-  Object.assign(nodes[999], { healthy: false, state: 'unhealthy', reason: '<img src=x>' });
-  const shop = fakeServiceDetail({ nodes });
-  const page = await load({ list: async () => [shop] });
-  expect(page).toMatch(/w999.*&lt;img.*shop is healthy on 999 of 1000 hosts/s);
-  expect(page).not.toMatch(/w500|<img|No action required/);
-  expect(await load({ show: async () => shop }, '/services/shop')).toContain('w500');
-  expect(await load({}, '/services/No_Name')).toContain('Page not found');
-});
-
-it('the page shows the output of a migration as text', async () => {
-  const list = async () => [fakeServiceView({ deployment: { ...record, action: 'deploy', nodes: 3 } })];
-  expect(await load({ list })).toMatch(/running releaseCommand.*\| &[#\w]+;b/s);
-});
-
-it('the page shows an adopted service before its first deployment, with a bypassed guard', async () => {
-  const adopted = { unit: 'old.service', code: '/srv/old', user: 'www', asRoot: false, original: '', bypassed: 'x' };
-  const view = fakeServiceDetail({
-    release: null,
-    nodes: fakeServiceView().nodes.map((node) => ({ ...node, adopted })),
-    notes: ['users differ'],
+const shopPath = '/services/shop';
+const withNodes = (change: object, first: object = {}): ServiceDetail =>
+  fakeServiceDetail({
+    nodes: fakeServiceDetail().nodes.map((node, at) => ({ ...node, ...change, ...(at === 0 && first) })),
   });
-  expect(await load({ list: async () => [view] })).toContain(
-    'shop was changed outside claudecluster on n1, n2 and n3.',
-  );
-  expect(await load({ show: async () => view }, '/services/shop')).toMatch(/users differ.*old.service.*bypassed/s);
+const summaryOf = (record: UpdateRecord) => ({ ...record, action: 'deploy' as const, nodes: 3 });
+function deploying(
+  change: Partial<UpdateRecord> = {},
+  user: keyof typeof users = 'operator',
+  shop = fakeServiceDetail(),
+) {
+  const record = fakeDeployment({ state: 'running', outcome: null, endedAt: '', startedBy: 'deployer/ci', ...change });
+  return siteOf([{ ...shop, deployment: summaryOf(record) }], { record, user });
+}
+const { deployment: plain } = fakeDeployment() as Required<UpdateRecord>;
+const adopted = { unit: 'old.service', code: '/srv/old', user: 'www', asRoot: false, original: '', bypassed: '' };
+
+describe('the first screen', () => {
+  it('says how to deploy the first service', async () => {
+    expect(await siteOf([]).text()).toMatch(/No services yet.*claudecluster deploy/);
+  });
+
+  it('says why it cannot list services, and the cluster is still shown', async () => {
+    const { services, text } = siteOf([]);
+    services.list = () => Promise.reject(new ClusterError('refused', 'n1 is older', { next: 'claudecluster update' }));
+    expect(await text()).toMatch(/n1 is older.*claudecluster update/);
+    expect(await text('/cluster')).toContain('3 of 3 voters');
+  });
+
+  it('mentions the cluster only if it has a problem', async () => {
+    const { session, text } = siteOf([fakeServiceDetail()]);
+    expect(await text()).not.toContain('Cluster:');
+    session.control.status = async () => fakeStatus({ cluster: { ...fakeStatus().cluster, leader: null } });
+    expect(await text()).toContain('Cluster: The cluster has no leader.');
+  });
+
+  it('puts the service in trouble first among fifty', async () => {
+    const all = Array.from({ length: 49 }, (_, at) => fakeServiceDetail({ name: `app${at}` }));
+    const page = await siteOf([...all, withNodes({}, { healthy: false, state: 'unhealthy' })]).text();
+    expect(page).toMatch(/1 needs attention · 49 healthy .* shop .* Degraded healthy on 2 of 3 hosts .* app0 /);
+  });
+
+  it.each<[string, ServiceDetail]>([
+    ['Healthy 3 hosts 1.8.0', fakeServiceDetail()],
+    ['Starting healthy on 2 of 3 hosts', withNodes({}, { state: 'starting', healthy: false })],
+    ['Down healthy on 0 of 3 hosts', withNodes({ state: 'unhealthy', healthy: false })],
+    ['Crash loop crash loop on 1 host', withNodes({}, { crashLoop: true })],
+    ['Stopped', { ...withNodes({ state: 'stopped', healthy: false }), stopped: true }],
+    ['Maintenance', fakeServiceDetail({ maintenance: { message: '', by: 'ann', since: '' } })],
+    ['Not deployed', fakeServiceDetail({ release: null, nodes: [] })],
+    ['0.9.0 on 3 hosts', withNodes({ release: { version: '0.9.0', buildHash: 'c'.repeat(64), gitCommit: '' } })],
+    ['Needs attention singleton beat unknown +1 more', fakeProcessesDetail({ nodes: fakeServiceDetail().nodes })],
+    ['Needs attention no certificate for www.example.com', fakeDomainsDetail()],
+    [
+      'changed outside claudecluster on n1 adopted',
+      { ...withNodes({}, { adopted: { ...adopted, bypassed: 'x' } }), release: null },
+    ],
+  ])('shows "%s"', async (wanted, service) => {
+    expect(await siteOf([service]).text()).toContain(wanted);
+  });
+
+  it('does not call a service healthy whose requests fail', async () => {
+    const { services, text } = siteOf([fakeServiceDetail({ urls: ['https://shop.example.com'] })]);
+    const lastMinute = { ...fakeTrafficView().lastMinute, failures: 120 };
+    services.traffic = async () => [fakeTrafficView({ lastMinute, silent: ['n3'] })];
+    expect(await text()).toMatch(/Errors 20 % of requests failed.* 600\/min.*The figures lack n3/);
+  });
+
+  it('shows a running deployment with its user, and no hash', async () => {
+    const page = await deploying().text();
+    expect(page).toMatch(/Deploying .* Deployment of 1.9.0 ci, .* Hosts: \d done/);
+    expect(page).not.toMatch(/[0-9a-f]{8}/);
+  });
+
+  it('works without figures, as does the page of a service', async () => {
+    const { services, text } = siteOf([fakeServiceDetail()]);
+    services.traffic = () => Promise.reject(new ClusterError('refused', 'n1 is older'));
+    for (const path of ['/', shopPath]) expect(await text(path)).toMatch(/Healthy.*No figures: n1 is older/);
+  });
 });
 
-const withNodes = (change: object, first: object = {}) => ({
-  list: async () => {
-    const nodes = fakeServiceView().nodes.map((node, at) => ({ ...node, ...change, ...(at === 0 && first) }));
-    return [fakeServiceView({ nodes })];
-  },
+describe('the page of a service', () => {
+  it('exists only for a service', async () => {
+    expect(await siteOf([]).text('/services/No_Name')).toContain('Page not found');
+    await expect(siteOf([]).text(shopPath)).rejects.toMatchObject({ code: 'not-found' });
+  });
+
+  it('shows the unhealthy host first among a thousand, with its reason as text', async () => {
+    const nodes = Array(1_000)
+      .fill(fakeServiceDetail().nodes[0])
+      .map((node, at) => ({ ...node, nodeId: `w${at}` }));
+    Object.assign(nodes[999], { healthy: false, state: 'unhealthy', reason: '<img src=x>' });
+    const page = await siteOf([fakeServiceDetail({ nodes })]).markup(shopPath);
+    expect(page).toMatch(/999 of 1000 hosts.*w999.*&lt;img.*990 more.*w500/s);
+    expect(page).not.toContain('<img');
+  });
+
+  it('shows processes by host, singletons, jobs and their runs', async () => {
+    const page = await siteOf([fakeProcessesDetail()]).text(shopPath);
+    expect(page).toMatch(/✓ web 1\/1 ✗ worker 1\/2 worker.2: exit code 1 2 restarts.*✗ unknown: n3 is silent/);
+    expect(page).toMatch(/Jobs.*Europe\/Berlin 2026-02-18 02:00 UTC ✗ failed on n1.*Recent runs.*✓ succeeded on n1/);
+    expect(await siteOf([fakeServiceDetail()]).text(shopPath)).not.toMatch(/Processes|Singleton|Jobs|Domains/);
+  });
+
+  it('shows certificates, and asks for the missing DNS records', async () => {
+    const page = await siteOf([fakeDomainsDetail()]).text(shopPath);
+    expect(page).toMatch(/nginx has port 80.*shop.example.com valid R10 2026-05-01.*www.example.com. A 192.0.2.1/);
+  });
+
+  it('shows notes and adopted units', async () => {
+    const shop = { ...withNodes({ adopted: { ...adopted, bypassed: 'x' } }), notes: ['users differ'] };
+    expect(await siteOf([shop]).text(shopPath)).toMatch(/users differ.*old.service.*bypassed/);
+  });
+
+  it('shows the output of a migration as text, also in the report', async () => {
+    const releaseCommand = { nodeId: 'n1', state: 'running' as const, why: '', lines: ['<b>table'], lineCount: 1 };
+    const { markup } = deploying({ deployment: { ...plain, jobs: { releaseCommand } } });
+    for (const path of [shopPath, `/updates/${fakeDeployment().id}`])
+      expect(await markup(path)).toMatch(/running releaseCommand.*\| &[#\w]+;b/s);
+  });
+
+  it('shows both releases side by side during a canary share', async () => {
+    const { services, text } = deploying({ deployment: { ...plain, canaryShare: 10 }, canaryPassed: false });
+    const { releases, lastHour } = fakeTrafficView();
+    const fresh = { ...fakeDeployment().target, lastHour, lastMinute: { ...lastHour, requests: 60, failures: 12 } };
+    services.traffic = async () => [fakeTrafficView({ releases: [fresh, ...releases] })];
+    expect(await text(shopPath)).toMatch(/1.8.0 current, 90 % .* 600 Errors 0.5 %.*1.9.0 new, 10 % .* 60 Errors 20 %/);
+  });
+
+  const asRoot = withNodes({ adopted: { ...adopted, asRoot: true } });
+  it.each([
+    ['while it runs', deploying(), 'pause abort revert'],
+    ['in a pause', deploying({ requested: 'pause' }), 'resume abort revert'],
+    ['of a restart', deploying({ deployment: { ...plain, action: 'restart' } }), 'pause abort'],
+    ['in a revert', deploying({ state: 'reverting', revertBegun: true }), 'abort'],
+    ['for a viewer', deploying({}, 'viewer'), ''],
+    ['for a deployer, if the service runs as root', deploying({}, 'deployer', asRoot), ''],
+  ])('offers the actions of a deployment that apply %s', async (_, { markup }, wanted) => {
+    const offered = [...(await markup(shopPath)).matchAll(/name="action" value="(\w+)"/g)].map(([, name]) => name);
+    expect(offered.join(' ')).toBe(wanted);
+  });
 });
 
-it('the page does not call a committed release healthy that no host runs', async () => {
-  const page = await load(withNodes({ release: { version: '0.9.0', buildHash: 'c'.repeat(64), gitCommit: '' } }));
-  expect(page).toMatch(/<p>Running 0.9.0 on 3 hosts: .*?healthy on 3 of 3/);
+describe('a rollback from the page', () => {
+  const old = { buildHash: '7'.repeat(64), version: '1.7.0', gitCommit: '' };
+  const question = `${shopPath}/rollback/${old.buildHash}`;
+  const order = { token: 'csrf', service: 'shop', release: old.buildHash, plan: 'c'.repeat(64) };
+  const shopWith = (change: object = {}): ServiceDetail =>
+    fakeServiceDetail({
+      releases: [
+        ...fakeServiceDetail().releases,
+        { ...old, role: 'previous', blocked: null, failure: null, ...change },
+      ],
+      deployments: [{ ...summaryOf(fakeDeployment()), target: old }],
+    });
+
+  it('asks first, and then starts exactly the plan that it showed', async () => {
+    const { services, markup, ask } = siteOf([shopWith()]);
+    const start = vi.spyOn(services, 'start');
+    expect(await markup(shopPath)).toContain(`href="${question}">Roll back to 1.7.0`);
+    expect(await markup(question)).toMatch(/will roll back from 1.8.0.*name="plan" value="c{64}"/);
+    expect(start).not.toHaveBeenCalled();
+    const { response } = await ask('/rollback', order);
+    const request = { service: 'shop', action: 'rollback', release: old.buildHash, planHash: order.plan };
+    expect(start.mock.calls).toEqual([[{ ...request, by: 'operator/ann' }]]);
+    expect(response.writeHead).toHaveBeenCalledWith(303, expect.objectContaining({ location: shopPath }));
+  });
+
+  it("shows the plan's refusals instead of the button", async () => {
+    const { services, markup } = siteOf([shopWith()]);
+    const refusal = { code: 'disk', nodeId: 'n2', seen: 'the disk is full', wanted: '2 MB', next: 'free space' };
+    services.plan = async () => fakeDeployPlan({ refusals: [refusal as never] });
+    expect(await markup(question)).toMatch(/Cannot roll back.*n2: the disk is full.*free space/);
+    expect(await markup(question)).not.toContain('<button');
+  });
+
+  it('is not offered for a blocked release, during a deployment, or to a viewer', async () => {
+    const blocked = shopWith({ blocked: { why: 'it crashed', at: '' } });
+    for (const { markup } of [
+      siteOf([blocked]),
+      deploying({}, 'operator', shopWith()),
+      siteOf([shopWith()], { user: 'viewer' }),
+    ])
+      expect(await markup(shopPath)).not.toMatch(/rollback[/ ]/);
+  });
+
+  it("is a command on a voter's page, which never contains a version that a shell would interpret", async () => {
+    const user = 'deployer at a voter';
+    expect(await siteOf([shopWith()], { user }).text(shopPath)).toContain('claudecluster rollback shop 1.7.0');
+    const odd = siteOf([shopWith({ version: '1;reboot' })], { user });
+    expect(await odd.text(shopPath)).toContain('claudecluster rollback shop 777777777777 ');
+  });
+
+  it.each(['viewer', 'deployer at a voter'] as const)('is denied to a %s by the server', async (user) => {
+    const { ask } = siteOf([shopWith()], { user });
+    await expect(ask(question)).rejects.toMatchObject({ code: 'denied' });
+    await expect(ask('/rollback', order)).rejects.toMatchObject({ code: 'denied' });
+  });
+
+  it('requires the token of the page', async () => {
+    await expect(siteOf([shopWith()]).ask('/rollback', { ...order, token: 'x' })).rejects.toMatchObject({
+      code: 'denied',
+    });
+  });
 });
 
-it('the page marks a crash loop as a problem, and a normal start not', async () => {
-  const starting = await load(withNodes({}, { state: 'starting', healthy: false, reason: 'not checked yet' }));
-  expect(starting).toContain('▸ starting');
-  expect(starting).not.toContain('✗');
-  const looping = await load(withNodes({}, { crashLoop: true, restarts: 4, lastCrash: 'exit code 1' }));
-  expect(looping).toMatch(/with a crash loop on 1 host.*✗ crash loop.*4 restarts in 10 min, last: exit code 1/s);
-});
+describe('the live log', () => {
+  async function follow(user: keyof typeof users) {
+    const site = siteOf([fakeServiceDetail()], { user });
+    const lines = Array.from({ length: 300 }, (_, at) => ({
+      at: '',
+      release: '',
+      version: '1.8.0',
+      text: `line ${at}`,
+    }));
+    const read = vi.spyOn(site.session, 'serviceLogs').mockResolvedValue({ lines, cursor: 'c', more: false });
+    const stream = await site.ask(`${livePath}${shopPath}`);
+    await settled();
+    return { ...site, ...stream, read };
+  }
 
-it('the page lists an unknown singleton and a failed run as problems, although all instances are healthy', async () => {
-  const page = await load({ list: async () => [fakeProcessesDetail({ nodes: fakeServiceView().nodes })] });
-  expect(page).toMatch(/✗ unknown: n3 is silent.*✗ failed on n1: exit code 2/s);
-  expect(page).toMatch(/shop: singleton beat unknown\..*shop: job cleanup failed\./s);
-  expect(page).not.toContain('No action required');
-});
+  it('keeps the last 200 lines, and ends with its tab', async () => {
+    const { sent, response, clock, read } = await follow('operator');
+    await clock.pass(2_000);
+    expect(sent.length).toBeGreaterThan(1);
+    expect(sent.at(-1)?.match(/line \d+/g)).toHaveLength(200);
+    response.emit('close');
+    await clock.pass(1_000);
+    read.mockClear();
+    await clock.pass(10_000);
+    expect(read).not.toHaveBeenCalled();
+  });
 
-it('the page of a service shows its processes by host, its schedules and their runs', async () => {
-  const { schedules = [] } = fakeProcessesDetail();
-  const shop = fakeProcessesDetail({ schedules: schedules.map((one) => ({ ...one, runs: one.runs.slice(0, 1) })) });
-  const page = await load({ show: async () => shop, schedules: async () => schedules }, '/services/shop');
-  expect(page).toMatch(/web 1\/1, worker 1\/2.*<h2>Processes.*1 of 2.*✗ unhealthy: worker.2.*2 restarts/s);
-  expect(page).toMatch(/<h2>Schedules.*Europe\/Berlin.*2026-02-18 02:00 UTC.*<h2>Recent runs.*✓ succeeded on n1/s);
-  expect(await load({}, '/services/shop')).not.toMatch(/Processes|Singleton|Schedule|Recent runs/);
-});
-
-it('the page shows the domains of a service with their certificates, and asks for the missing DNS records', async () => {
-  const page = await load({ list: async () => [fakeDomainsDetail()] });
-  expect(page).toMatch(/https:..shop.example.com.*valid.*2026-05-01.*www.example.com. A 192.0.2.1/s);
-  expect(page).toMatch(/shop: no certificate for www.example.com.*shop: proxy problem on n2/s);
+  it.each(['viewer', 'deployer at a voter'] as const)('is never read for a %s', async (user) => {
+    const { read, text } = await follow(user);
+    expect(read).not.toHaveBeenCalled();
+    expect((await text(shopPath)).includes('claudecluster logs shop --follow')).toBe(user !== 'viewer');
+  });
 });

@@ -78,30 +78,31 @@ it("a voter's page shows the cluster and accepts actions only between login and 
   const { ca, go, logIn, asked } = await visit();
   const stranger = await go('/');
   expect([stranger.status, stranger.text]).toEqual([200, expect.stringContaining('claudecluster ui --at')]);
-  expect(stranger.text).not.toContain('Quorum');
+  expect(stranger.text).not.toContain('No services yet');
   expect((await go('/updates/u-1')).status).toBe(403);
 
   const { code, status } = await logIn(await issueTls(ca, 'deployer'));
   expect(status).toBe(303);
-  const { text } = await go('/');
-  expect(text).toContain('User: deployer/ann');
+  const { text } = await go('/cluster');
+  expect(text).toContain('ann</span><small>deployer');
   expect(text).toContain('Quorum');
   expect((await go('/login', `code=${code}`)).status, 'that code once more').toBe(403);
 
   const plan = (await go('/plan/b1')).text;
   expect(plan).toMatch(/<code>claudecluster update [0-9a-f]+ --plan [0-9a-f]+<\/code>/);
-  expect(plan).not.toContain('<button');
-  const token = /name="token" value="([^"]+)"/.exec((await go('/')).text)?.[1] ?? '';
+  expect(plan).not.toContain('Start this update');
+  const token = /name="token" value="([^"]+)"/.exec((await go('/cluster')).text)?.[1] ?? '';
   expect((await go('/steer', 'action=pause&update=u-1&token=guessed')).status).toBe(403);
   const order = `action=pause&update=u-1&token=${token}`;
   expect((await go('/steer', order, { 'sec-fetch-site': 'cross-site' })).status).toBe(403);
   expect((await go('/steer', order)).status).toBe(303);
+  for (const path of ['/start', '/rollback']) expect((await go(path, `token=${token}`)).status, path).toBe(403);
   const refused = 'refused: used, expired or unknown login code';
   expect(asked).toEqual([refused, 'deployer/ann pause deployer/ann']);
 
   expect((await go('/logout', '')).status).toBe(303);
   expect(asked.at(-1)).toBe('closed');
-  expect((await go('/')).text).not.toContain('Quorum');
+  expect((await go('/cluster')).text).not.toContain('Quorum');
 });
 
 it('the session cookie is HttpOnly and SameSite, and Secure behind an HTTPS proxy', async () => {
@@ -115,7 +116,7 @@ it('the session cookie is HttpOnly and SameSite, and Secure behind an HTTPS prox
 it("a viewer cannot control an update from a voter's page", async () => {
   const { ca, go, logIn, asked } = await visit();
   await logIn(await issueTls(ca, 'viewer'));
-  expect((await go('/')).text).toContain('User: viewer/ann');
+  expect((await go('/')).text).toContain('ann</span><small>viewer');
   expect((await go('/steer', 'action=pause&update=u-1&token=')).status).toBe(403);
   expect(asked).toEqual([]);
 });
@@ -124,10 +125,10 @@ it("a voter's page rejects expired and revoked session certificates", async () =
   const { ca, go, bring, logIn, revoked } = await visit();
   const session = await issueTls(ca, 'deployer');
   await logIn(session);
-  expect((await go('/')).text).toContain('Quorum');
+  expect((await go('/cluster')).text).toContain('Quorum');
   const { X509Certificate } = await import('node:crypto');
   revoked.push(new X509Certificate(session.cert).serialNumber);
-  expect((await go('/')).text).not.toContain('Quorum');
+  expect((await go('/cluster')).text).not.toContain('Quorum');
   const old = await issueTls(ca, 'deployer', { now: new Date(Date.now() - 9 * 3_600_000) });
   expect((await bring(old)).status).toBe(403);
 });
@@ -143,13 +144,13 @@ it("a voter's page accepts only user certificates of its own cluster", async () 
 it("a tab that is older than the voter's release reloads", async () => {
   const { ca, go, logIn } = await visit();
   await logIn(await issueTls(ca, 'viewer'));
-  expect((await go('/live')).text).toContain('event: over');
+  for (const path of ['/live', '/live/2']) expect((await go(path)).text).toContain('event: over');
 });
 
 it("a voter's page gives anonymous users read-only access if configured", async () => {
   const { go } = await visit({ anonymous: true });
-  const { text } = await go('/');
-  expect(text).toContain('User: anonymous');
+  const { text } = await go('/cluster');
+  expect(text).toContain('<span>anonymous');
   expect((await go('/login')).text, 'for users with a login code').toContain('id="login"');
   expect(text).not.toContain('<button');
   expect((await go('/steer', 'action=pause&update=u-1&token=')).status).toBe(403);
