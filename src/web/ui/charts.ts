@@ -66,8 +66,8 @@ export function hourCharts(view: TrafficView, marks: PlotSpec['marks']): Tree {
       height: 210,
       times,
       series: [
-        { label: 'Requests', unit: '/min', values: perMinute('requests'), colour: '--accent' },
-        { label: 'Errors', unit: '/min', values: perMinute('failures'), colour: '--bad' },
+        { label: 'Requests/min', values: perMinute('requests'), colour: '--accent' },
+        { label: 'Errors/min', values: perMinute('failures'), colour: '--bad' },
       ],
       marks: shown,
     }),
@@ -77,8 +77,7 @@ export function hourCharts(view: TrafficView, marks: PlotSpec['marks']): Tree {
         times,
         series: [
           {
-            label: 'Response time (p95)',
-            unit: ' ms',
+            label: 'Response time, p95 (ms)',
             values: points.map((one) => one?.p95Ms ?? null),
             colour: '--busy',
           },

@@ -182,8 +182,8 @@ function plotOf(updates: readonly UpdateSummary[]): Tree {
     height: 180,
     times: ended.map(({ startedAt }) => Date.parse(startedAt) / 1_000),
     series: [
-      { label: 'Duration', unit: ' s', values: durations, colour: '--accent', shape: 'dots' },
-      { label: 'Write gap (right)', unit: ' s', values: gaps, colour: '--bad', shape: 'dots-right' },
+      { label: 'Duration (s)', values: durations, colour: '--accent', shape: 'dots' },
+      { label: 'Write gap (s, right axis)', values: gaps, colour: '--bad', shape: 'dots-right' },
     ],
     marks: [],
   });

@@ -17,7 +17,7 @@ import {
   requiredAction,
   waitOf,
 } from './rollout.ts';
-import { changeText, countText, errorShare, responseText, whoAndWhen } from './service-state.ts';
+import { changeText, countText, errorShare, hasFailed, responseText, whoAndWhen } from './service-state.ts';
 
 /** The progress bar counts all hosts, and the timeline of the report shows them. */
 const hostsShown = 10;
@@ -26,12 +26,11 @@ const hostsShown = 10;
 export function deploymentCard(record: UpdateRecord, token: string | null, traffic?: TrafficView): Tree {
   const { id, outcome, requested, deployment, endedAt } = record;
   const change = changeText({ ...record, action: deployment?.action ?? 'deploy', nodes: 0 });
-  const hasFailed = outcome !== null && outcome !== 'committed';
-  const tone = hasFailed || record.failure !== null ? 'bad' : outcome === null ? 'busy' : 'good';
+  const tone = hasFailed(record) || record.failure !== null ? 'bad' : outcome === null ? 'busy' : 'good';
   const asked = requested !== null && endedAt === '' ? `, ${requested} requested` : '';
   return html`<div class="card edged ${tone}">
     <div class="heading">
-      <div><h2>${change}${hasFailed ? ` ${outcomeText(outcome)}` : ''}</h2><small>${whoAndWhen(record)}${asked} · <a href="/updates/${id}">Report</a></small></div>
+      <div><h2>${change}${outcome !== null && hasFailed(record) ? ` ${outcomeText(outcome)}` : ''}</h2><small>${whoAndWhen(record)}${asked} · <a href="/updates/${id}">Report</a></small></div>
       ${controlButtons(record, token)}
     </div>
     ${deployment?.automatic && notice('warn', `Automatic rollback: ${deployment.automatic.why}`)}${requiredAction(record)}
@@ -43,6 +42,7 @@ export function deploymentCard(record: UpdateRecord, token: string | null, traff
 function hostsOf(record: UpdateRecord): Tree {
   const rank = (task: NodeTask): number => ['bad', 'busy', 'warn', 'good', 'idle'].indexOf(phaseOf(task)[0]);
   const all = latestTasks(record);
+  if (all.every((task) => phaseOf(task)[0] === 'idle')) return null;
   const shown = all.length > hostsShown ? all.toSorted((one, other) => rank(one) - rank(other)) : all;
   return tableOf(shown.slice(0, hostsShown), {
     Host: ({ nodeId }) => nodeId,

@@ -54,7 +54,7 @@ export function tableOf<Row>(rows: readonly Row[], columns: Columns<Row>): Tree 
     .filter(({ cells }) => cells.some(Boolean));
   if (first === undefined) return null;
   const row = (cell: Tree | undefined, at: number): Tree =>
-    html`<tr><th scope="row">${cell}</th>${others.map(({ cells }) => html`<td>${cells[at]}</td>`)}</tr>`;
+    html`<tr><th scope="row">${cell}</th>${others.map(({ head, cells }) => html`<td data-head="${head}">${cells[at]}</td>`)}</tr>`;
   return table([first.head, ...others.map(({ head }) => head)], first.cells.map(row));
 }
 

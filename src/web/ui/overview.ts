@@ -15,6 +15,7 @@ import {
   changeOf,
   countText,
   errorShare,
+  hasFailed,
   runningVersion,
   type ServiceState,
   stateOf,
@@ -29,6 +30,9 @@ interface Row {
 }
 
 const urgency: Record<Tone, number> = { bad: 0, warn: 1, busy: 2, good: 3, idle: 4 };
+
+/** A service whose last deployment failed comes before the other healthy ones. */
+const rankOf = ({ state, service }: Row): number => urgency[state.tone] - (hasFailed(service.deployment) ? 0.5 : 0);
 
 export const overviewParts = ({ status, record, services: { list } }: PageSnapshot): Parts => ({
   cluster: () => clusterLine(status, record),
@@ -46,7 +50,7 @@ function servicesOf({ all, running, traffic, problem }: ServiceList): Tree {
       };
       return { service, ...own, state: stateOf(service, own.traffic, own.running) };
     })
-    .sort((one, other) => urgency[one.state.tone] - urgency[other.state.tone]);
+    .sort((one, other) => rankOf(one) - rankOf(other));
   const spanMs = spanMsOf(traffic.views);
   const heads = ['Service', 'State', 'Version', 'Requests', 'Last deployment'];
   return html`<div class="title"><h1>Services</h1><p>${summaryOf(rows)}</p></div>
@@ -60,7 +64,7 @@ const emptyState = html`<div class="card empty"><h1>No services yet</h1>
   <p>Run this in the directory of your application. It appears here as soon as its deployment starts.</p>
   <p><code>claudecluster deploy</code></p></div>`;
 
-/** "All 5 services are healthy", or "1 down, 2 deploying, 47 healthy". */
+/** "All 5 services are healthy.", or "1 needs attention · 2 changing · 47 healthy". */
 function summaryOf(rows: Row[]): string {
   if (rows.every(({ state }) => state.tone === 'good'))
     return rows.length === 1 ? 'Your service is healthy.' : `All ${rows.length} services are healthy.`;

@@ -4,8 +4,8 @@ export interface PlotSpec {
   /** Unix time in seconds. */
   times: number[];
   series: {
+    /** With its unit. */
     label: string;
-    unit: string;
     values: (number | null)[];
     /** A variable of the style sheet. */
     colour: '--accent' | '--bad' | '--busy';

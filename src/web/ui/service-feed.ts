@@ -96,7 +96,7 @@ export function createServiceReader(
       const [traffic, records] = await Promise.all([trafficOf(), Promise.all(ids.map(recordOf))]);
       return {
         all,
-        running: records.filter((record) => record?.endedAt === '') as UpdateRecord[],
+        running: records.flatMap((record) => (record?.endedAt === '' ? record : [])),
         traffic,
         problem: '',
       };

@@ -8,12 +8,12 @@ import type { DeploymentSummary } from '../../deploy/service-api.ts';
 import { percentOf } from '../../services/errors.ts';
 import { hourCharts } from './charts.ts';
 import { deploymentCard } from './deployment-card.ts';
-import { type Access, agoOf, badge, card, facts, notice, type Parts, urlOf } from './elements.ts';
+import { type Access, agoOf, aside, badge, card, facts, notice, type Parts, urlOf } from './elements.ts';
 import { logsCard } from './logs.ts';
 import { gapsOf } from './overview.ts';
 import type { PlotSpec } from './plot-spec.ts';
 import type { ServiceReading } from './service-feed.ts';
-import { countText, errorShare, responseText, runningVersion, stateOf } from './service-state.ts';
+import { countText, errorShare, hasFailed, responseText, runningVersion, stateOf } from './service-state.ts';
 import { certificatesCard, historyCard, hostsCard, jobsCard } from './service-tables.ts';
 
 export function serviceParts(name: string, reading: ServiceReading | Error, given: Access | null): Parts {
@@ -29,11 +29,11 @@ export function serviceParts(name: string, reading: ServiceReading | Error, give
     service: () => headOf(reading),
     deployment: () => (isNotable ? deploymentCard(record, access?.token ?? null, view) : null),
     traffic: () => trafficCard(reading),
+    deployments: () => historyCard(service, access),
     hosts: () => hostsCard(service, view),
     logs: () => logsCard(name, given),
     jobs: () => jobsCard(service),
     certificates: () => certificatesCard(service),
-    deployments: () => historyCard(service, access),
   };
 }
 
@@ -54,16 +54,17 @@ function headOf({ service, record, traffic }: ServiceReading): Tree {
     ${notes.map((note) => notice('idle', html`<strong>Note:</strong> ${note}`))}`;
 }
 
-function markOf({ action, target, outcome, startedAt }: DeploymentSummary): PlotSpec['marks'][number] {
-  const hasFailed = outcome !== null && outcome !== 'committed';
+function markOf(deployment: DeploymentSummary): PlotSpec['marks'][number] {
+  const { action, target, startedAt } = deployment;
+  const isBad = hasFailed(deployment);
   const version = versionText(target).slice(0, 20);
   const what = action === 'deploy' ? version : action === 'rollback' ? `back to ${version}` : action;
-  return { time: Date.parse(startedAt) / 1_000, label: hasFailed ? `${what} failed` : what, hasFailed };
+  return { time: Date.parse(startedAt) / 1_000, label: isBad ? `${what} failed` : what, hasFailed: isBad };
 }
 
 function trafficCard({ service: { urls = [], deployments }, traffic }: ServiceReading): Tree {
   const [view] = traffic.views;
-  if (view === undefined) return card('Last hour', gapsOf(traffic));
+  if (view === undefined) return card('Traffic', gapsOf(traffic));
   const { lastMinute, lastHour, memoryBytes } = view;
   const memory = ['Memory', memoryBytes === null ? '–' : formatBytes(memoryBytes), 'on all hosts'] as const;
   if (urls.length === 0)
@@ -78,5 +79,9 @@ function trafficCard({ service: { urls = [], deployments }, traffic }: ServiceRe
     memory,
   ]);
   const charts = hourCharts(view, deployments.filter(({ kind }) => kind === 'update').map(markOf));
-  return card('Last hour', [figures, charts, gapsOf(traffic)], html`<small>Large figures: the last minute</small>`);
+  return card(
+    'Traffic',
+    [figures, charts, gapsOf(traffic)],
+    aside('Figures of the last minute, charts of the last hour'),
+  );
 }

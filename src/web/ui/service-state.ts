@@ -56,7 +56,7 @@ export function stateOf(service: ServiceView, traffic?: TrafficView, running?: U
     failing && `${percentOf(failing)} of requests failed in the last minute`,
     ...allProblemsOf(service),
     bypassed && `changed outside claudecluster on ${bypassed}`,
-  ].filter((text) => typeof text === 'string' && text !== '') as string[];
+  ].flatMap((text) => text || []);
 
   const headline = (): [Tone, string] => {
     if (isDegraded) return ['bad', crashLoopText(service) ? 'Crash loop' : healthy === 0 ? 'Down' : 'Degraded'];
@@ -70,7 +70,9 @@ export function stateOf(service: ServiceView, traffic?: TrafficView, running?: U
     return nodes.every(isWell) ? ['good', 'Healthy'] : ['busy', 'Starting'];
   };
   const [tone, label] = headline();
+  const share = running?.state === 'running' && !running.canaryPassed ? running.deployment?.canaryShare : undefined;
   const remarks = [
+    ...(share === undefined ? [] : [`${share} % of clients`]),
     ...(maintenance && label !== 'Maintenance' ? ['in maintenance'] : []),
     ...(isMeantToRun && !isDegraded ? [healthy === nodes.length ? hostsText(healthy) : health] : []),
   ];
@@ -84,28 +86,34 @@ export function runningVersion(service: ServiceView): string {
   return mixedReleasesText(service) || versionText(release);
 }
 
+const changeWords: Record<DeploymentSummary['action'], [done: string, attempt: string]> = {
+  deploy: ['Deployed VERSION', 'Deployment of VERSION'],
+  rollback: ['Rolled back to VERSION', 'Rollback to VERSION'],
+  restart: ['Restarted', 'Restart'],
+  stop: ['Stopped', 'Stop'],
+  start: ['Started', 'Start'],
+  remove: ['Removed', 'Removal'],
+  secrets: ['Changed secrets', 'Change of secrets'],
+};
+
 /** "Deployed 1.9.0", "Deployment of 1.9.0", "Restart" */
 export function changeText({ action, target, outcome, kind }: DeploymentSummary): string {
   const version = versionText(target);
   if (kind === 'straggler') return `Catch-up to ${version}`;
-  const [done, attempt] = {
-    deploy: [`Deployed ${version}`, `Deployment of ${version}`],
-    rollback: [`Rolled back to ${version}`, `Rollback to ${version}`],
-    restart: ['Restarted', 'Restart'],
-    stop: ['Stopped', 'Stop'],
-    start: ['Started', 'Start'],
-    remove: ['Removed', 'Removal'],
-    secrets: ['Changed secrets', 'Change of secrets'],
-  }[action] ?? [action, action];
-  return (outcome === 'committed' ? done : attempt) ?? action;
+  const [done, attempt] = changeWords[action] ?? [action, action];
+  return (outcome === 'committed' ? done : attempt).replace('VERSION', () => version);
 }
+
+export const hasFailed = (deployment: Pick<DeploymentSummary, 'outcome'> | null): boolean =>
+  (deployment?.outcome ?? 'committed') !== 'committed';
 
 /** What changed, as a link to its report. */
 export function changeOf(deployment: DeploymentSummary): Tree {
-  const { id, outcome } = deployment;
-  const hasFailed = outcome !== null && outcome !== 'committed';
-  const text = hasFailed ? `✗ ${changeText(deployment)} ${outcomeText(outcome)}` : changeText(deployment);
-  return html`<a class="${hasFailed ? 'bad' : 'quiet'}" href="/updates/${id}">${text}</a>`;
+  const { id, outcome, automatic } = deployment;
+  const isBad = hasFailed(deployment);
+  const text =
+    isBad && outcome !== null ? `✗ ${changeText(deployment)} ${outcomeText(outcome)}` : changeText(deployment);
+  return html`<a class="${isBad || automatic ? 'bad' : 'quiet'}" href="/updates/${id}">${text}${automatic && ' automatically'}</a>`;
 }
 
 export const whoAndWhen = ({ startedBy, startedAt }: Pick<DeploymentSummary, 'startedBy' | 'startedAt'>): Tree =>

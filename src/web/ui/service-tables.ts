@@ -22,12 +22,13 @@ import { rollbackOffer } from './rollback.ts';
 import { failureOf } from './rollout.ts';
 import { changeOf, countText, errorShare } from './service-state.ts';
 
-const rowsShown = 10;
+const hostsShown = 10;
+const deploymentsShown = 5;
 /** Of each schedule. `claudecluster jobs` has more. */
 const runsShown = 5;
 
-/** Folds away the rows after the first ten. */
-function longTable<Row>(rows: readonly Row[], columns: Columns<Row>): Tree {
+/** Folds away the rows after the first `rowsShown`. */
+function longTable<Row>(rows: readonly Row[], rowsShown: number, columns: Columns<Row>): Tree {
   const rest = rows.slice(rowsShown);
   const first = tableOf(rows.slice(0, rowsShown), columns);
   return first && [first, folded(`${rest.length} more`, tableOf(rest, columns))];
@@ -55,8 +56,8 @@ export function hostsCard(service: ServiceView, traffic: TrafficView | undefined
   const figures = new Map(traffic?.hosts?.map((host) => [host.nodeId, host]));
   const minuteOf = ({ nodeId }: InstanceView) => (urls.length === 0 ? undefined : figures.get(nodeId)?.lastMinute);
   const isCalm = (node: InstanceView): number => Number(isWell(node) && !node.onTrial);
-  const sorted = nodes.length > rowsShown ? nodes.toSorted((one, other) => isCalm(one) - isCalm(other)) : nodes;
-  const hosts = longTable(sorted, {
+  const sorted = nodes.length > hostsShown ? nodes.toSorted((one, other) => isCalm(one) - isCalm(other)) : nodes;
+  const hosts = longTable(sorted, hostsShown, {
     Host: ({ nodeId }) => nodeId,
     State: (node) => instanceState(node, stopped),
     Version: ({ release }) => release && realRelease(release) && versionText(release, service.release),
@@ -139,8 +140,8 @@ export function historyCard(service: ServiceDetail, access: Access | null): Tree
     kind === 'update' && outcome === 'committed' && (action === 'deploy' || action === 'rollback');
   /** A release is offered once, at the latest deployment that installed it. */
   const latestOf = (hash: string) => deployments.find((one) => installs(one) && one.target.buildHash === hash);
-  const history = longTable(deployments, {
-    Change: (one) => [changeOf(one), one.outcome === null ? aside('in progress') : null],
+  const history = longTable(deployments, deploymentsShown, {
+    Change: (one) => [changeOf(one), aside(one.outcome === null ? 'in progress' : one.automatic?.why)],
     By: ({ startedBy }) => userOf(startedBy),
     When: ({ startedAt }) => agoOf(startedAt),
     Duration: tookText,

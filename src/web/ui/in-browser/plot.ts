@@ -56,19 +56,20 @@ function optionsOf(spec: () => PlotSpec, width: number): UPlot.Options {
     width,
     height,
     padding: [labelHeight + 2, 12, 0, 0],
+    legend: { markers: { stroke: (_, at) => `var(${series[at - 1]?.colour})` } },
     cursor: { y: false, drag: { x: false } },
     scales: { y: fromZero, right: fromZero },
     series: [
       isDaily ? {} : { value: (_, seconds) => (seconds === null ? '' : clock(seconds)) },
       ...series.map(
-        ({ label, unit, colour: name, shape }): UPlot.Series => ({
+        ({ label, colour: name, shape }): UPlot.Series => ({
           label,
           width: 1.5,
           scale: shape === 'dots-right' ? 'right' : 'y',
           stroke: () => colour(name),
           ...(shape === undefined && { fill: () => `${colour(name)}22` }),
           points: { show: shape !== undefined },
-          value: (_, value) => (value === null ? '' : `${compact.format(value)}${unit}`),
+          value: (_, value) => (value === null ? '' : compact.format(value)),
         }),
       ),
     ],
