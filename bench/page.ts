@@ -64,7 +64,11 @@ export const page: Benchmark = {
     );
     await untilSettled(cluster, bench.signal);
     // Measure this first, because the synthetic workers cannot be updated.
-    const event = await eventDelay(bench, cluster, `http://127.0.0.1:${ports[await leaderOf(cluster)]}${livePath}`);
+    const event = await eventDelay(
+      bench,
+      cluster,
+      `http://127.0.0.1:${ports[await leaderOf(cluster)]}${livePath}/cluster`,
+    );
     admitWorkers(cluster, workers);
     const load = await startLoad(bench, cluster, workers, { heartbeatMs, leaseMs: 5_000 });
     const executablePath = findProgram('chromium') ?? 'chromium';
@@ -73,11 +77,11 @@ export const page: Benchmark = {
     return async () => {
       const at = await leaderOf(cluster);
       const [wall, metrics] = [ports[at], ports[at + 3]].map((port) => `http://127.0.0.1:${port}`);
-      const paint = await firstPaint(browser, `${wall}/`);
+      const paint = await firstPaint(browser, `${wall}/cluster`);
       const scrape = await medianOf(scrapes, () => fetch(`${metrics}/metrics`).then((reply) => reply.text()));
       const idle = await voterCosts(cluster, measureMs, bench.signal);
       const stop = new AbortController();
-      for (let count = 0; count < viewersCount; count += 1) void follow(`${wall}${livePath}`, stop.signal);
+      for (let count = 0; count < viewersCount; count += 1) void follow(`${wall}${livePath}/cluster`, stop.signal);
       load.send('count');
       const busy = await voterCosts(cluster, measureMs, bench.signal);
       load.send('tell');
@@ -86,7 +90,7 @@ export const page: Benchmark = {
       const cookies: string[] = [];
       for (let count = 0; count < viewersCount; count += 1) cookies.push(await logIn(cluster, `${wall}`));
       const leave = new AbortController();
-      for (const cookie of cookies) void follow(`${wall}${livePath}`, leave.signal, cookie);
+      for (const cookie of cookies) void follow(`${wall}${livePath}/cluster`, leave.signal, cookie);
       const crowded = await voterCosts(cluster, measureMs, bench.signal);
       leave.abort();
       const above = (costs: typeof idle): number => costs.leader - idle.leader;

@@ -104,6 +104,7 @@ function forViewers({ control, services }: LocalApi): PageClient {
       list: () => redacted(services.list()),
       show: (name) => redacted(services.show(name)),
       schedules: (name) => redacted(services.schedules(name)),
+      traffic: (name) => redacted(services.traffic(name)),
     },
     lastChanges: async () => [],
   };
