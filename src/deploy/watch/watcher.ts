@@ -45,6 +45,8 @@ interface Ending {
   ops?: Op[];
 }
 
+const lengthMs = ({ since, until }: Watch): number => Date.parse(until) - Date.parse(since);
+
 const versionOf = (definition: Definition, hash: string): string =>
   findRelease(definition, hash)?.version.version ?? hash.slice(0, 12);
 
@@ -105,8 +107,13 @@ export function createWatcher(
     return { cause: 'errors', nodeId, why } satisfies Verdict;
   };
 
-  /** Returns null if the rollback has begun. */
-  const rollBack = async (definition: Definition, watch: Watch, verdict: Verdict): Promise<Ending | null> => {
+  /** Returns null if the rollback has begun. An obstacle that may pass is thrown, unless this is the last check. */
+  const rollBack = async (
+    definition: Definition,
+    watch: Watch,
+    verdict: Verdict,
+    isLast: boolean,
+  ): Promise<Ending | null> => {
     const notRolledBack = (reason: string): Ending => ({
       type: 'deployment.watch-failed',
       text: `${service} ${versionOf(definition, watch.release)} failed after its deployment: ${verdict.why}. It was not rolled back, because ${reason}. Check: claudecluster rollback ${service} --dry-run`,
@@ -120,9 +127,9 @@ export function createWatcher(
       return null;
     } catch (thrown) {
       const { code, detail } = asClusterError(thrown);
-      if (code !== 'refused') throw thrown;
+      if (code !== 'refused' && !isLast) throw thrown;
       // The text of a refusal may quote the application, so only its code goes into a notification.
-      return notRolledBack(`the rollback was refused (${detail.seen?.split(':')[0]})`);
+      return notRolledBack(`the rollback was refused (${code === 'refused' ? detail.seen?.split(':')[0] : code})`);
     }
   };
 
@@ -151,7 +158,9 @@ export function createWatcher(
       (rollback?.cause === 'errors' ? null : findCrashLoop(service, hosts)) ??
       (rollback?.cause === 'crash-loop' ? null : await findErrors(definition, watch, hosts, forMs));
     if (verdict === null) return null;
-    return rollback ? unblock(definition, watch, verdict.why) : rollBack(definition, watch, verdict);
+    return rollback
+      ? unblock(definition, watch, verdict.why)
+      : rollBack(definition, watch, verdict, forMs >= lengthMs(watch));
   };
 
   const end = (watch: Watch, epoch: number, ending: Ending | null): Promise<void> =>
@@ -178,7 +187,7 @@ export function createWatcher(
       if (definition === null || watch === undefined) return;
       const forMs = Date.parse(clock.wallIso()) - Date.parse(watch.since);
       // A clock that is set back must not prolong the watch without end.
-      const leftMs = Date.parse(watch.until) - Date.parse(watch.since) - Math.abs(forMs);
+      const leftMs = lengthMs(watch) - Math.abs(forMs);
       // After a recovery, the definition may have followed the hosts to another release.
       const isValid = leftMs > -lateMs && (watch.rollback !== undefined || definition.current === watch.release);
       const ending = isValid ? await judge(definition, watch, members, forMs) : null;

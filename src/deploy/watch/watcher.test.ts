@@ -1,0 +1,253 @@
+import { describe, expect, it } from 'vitest';
+import { fakeServices, type World } from '../../../test/support/fake-services.ts';
+import { keys } from '../../base/store-keys.ts';
+import { append } from '../../cluster/notifications/outbox.ts';
+import { ClusterError } from '../../errors.ts';
+import type { ServiceSpec } from '../../ports/services.ts';
+import { defaultErrorLimits } from '../../ports/traffic.ts';
+import { readDefinition } from '../definition.ts';
+import { automaticRollback } from '../notifications/service-drafts.ts';
+import type { DeployOptions } from '../service-api.ts';
+import { beginRollback } from './state.ts';
+import { judgeRequests } from './verdict.ts';
+
+const tally = (failures: number, requests: number) => ({ requests, failures });
+const site: Partial<ServiceSpec> = { v: 2, domain: ['shop.test'], watchMs: 600_000 };
+const hashOf = (world: World, version: string, more = {}) => world.upload(version, { ...site, ...more }).release ?? '';
+
+/** Version 2 is watched. Version 1 failed 1 % of its requests on h1 and h2, and `onH3` of 1,000 there. */
+async function watched(more: Partial<ServiceSpec> = {}, options: DeployOptions = {}, onH3 = 10): Promise<World> {
+  const world = fakeServices();
+  await append(
+    world.memory.store,
+    null,
+    { update: { id: '', after: 0, ended: true }, told: {}, members: null },
+    [],
+    '',
+  );
+  await world.deploy('1', site);
+  for (const [nodeId, host] of world.hosts)
+    Object.assign(host.findings, {
+      requests: { seen: tally(0, 0), before: tally(nodeId === 'h3' ? onH3 : 10, 1_000) },
+    });
+  const record = await world.control.start({ ...world.upload('2', { ...site, ...more }), options });
+  if (more.afterCommand) {
+    const jobs = () => [...world.hosts.values()].flatMap((host) => [...host.jobs.values()]);
+    await world.until(record, () => jobs().length > 0);
+    for (const job of jobs()) job.state = 'succeeded';
+  }
+  expect((await world.until(record)).outcome).toBe('committed');
+  return world;
+}
+
+/** The hosts report that these releases fail a fifth of 200 requests. */
+function fail(world: World, releases: string[], nodeIds = ['h1', 'h2', 'h3']): void {
+  for (const nodeId of nodeIds)
+    world.host(nodeId).requests = ({ release }) => {
+      const seen = tally(releases.includes(release) ? 40 : 0, 200);
+      return { seen, lastMinute: seen };
+    };
+}
+
+/** The heartbeat of the host shows a crash loop while it has one of these versions. */
+function crash(world: World, nodeId: string, versions: string[]): void {
+  const host = world.host(nodeId);
+  const node = host.node.bind(host);
+  host.node = (name) => {
+    const info = node(name);
+    const shop = info.services?.shop;
+    if (shop && versions.includes(shop.version)) Object.assign(shop, { restarts: 3, lastCrash: 'exit code 1' });
+    return info;
+  };
+}
+
+async function secretFor(world: World) {
+  const keys = (await world.control.recipients('shop')).map(({ publicKey }) => [publicKey, 'k'.repeat(107)]);
+  return { name: 'A', box: 'b'.repeat(64), keys: Object.fromEntries(keys) };
+}
+
+const blocked = async (world: World) =>
+  (await world.control.show('shop')).releases.flatMap(({ version, blocked }) => (blocked ? version : []));
+const notified = async (world: World) =>
+  (await world.memory.store.list(keys.notices.outbox))
+    .map(({ value }) => JSON.parse(value))
+    .filter(({ type }) => type.startsWith('deployment'));
+
+describe('a watched release', () => {
+  it('is rolled back and blocked when it fails requests, also by the next leader, and the history says why', async () => {
+    const world = await watched();
+    expect((await world.control.show('shop')).watchedUntil).toBeDefined();
+    world.elect('h2', 2);
+    fail(world, [hashOf(world, '2')]);
+    await world.clock.pass(30_000);
+    const { deployments, watchedUntil } = await world.control.show('shop');
+    expect([world.runs(), await blocked(world), watchedUntil]).toEqual(['1 1 1', ['2'], undefined]);
+    const why = '120 of 600 requests got 5xx (20 %; 1: 1 %)';
+    expect(deployments[0]).toMatchObject({ action: 'rollback', automatic: { updateId: deployments[1]?.id, why } });
+    const record = await world.deployments.journalOf('shop').get(deployments[0]?.id ?? '');
+    expect(record && automaticRollback(record)).toMatchObject([{ text: expect.stringContaining(why) }]);
+  });
+
+  it('is rolled back when it crashes in a loop, also without a domain', async () => {
+    const world = fakeServices();
+    for (const version of ['1', '2']) await world.deploy(version, { v: 2, watchMs: 60_000 });
+    crash(world, 'h2', ['2']);
+    await world.clock.pass(30_000);
+    expect([world.runs(), await blocked(world)]).toEqual(['1 1 1', ['2']]);
+    expect(world.calls).not.toContain('requests h1');
+  });
+
+  it('stays once its time is over, and then costs no request', async () => {
+    const world = await watched({ watchMs: 10_000 });
+    await world.clock.pass(15_000);
+    fail(world, [hashOf(world, '2', { watchMs: 10_000 })]);
+    world.calls.length = 0;
+    await world.clock.pass(30_000);
+    expect([
+      world.runs(),
+      world.calls.filter((call) => call.startsWith('requests')),
+      (await world.control.show('shop')).watchedUntil,
+    ]).toEqual(['2 2 2', [], undefined]);
+  });
+
+  it('is compared on each host with the previous release on that host', async () => {
+    const world = await watched({}, {}, 150);
+    world.host('h3').requests = () => ({ seen: tally(400, 2_000), lastMinute: tally(0, 0) });
+    world.host('h1').requests = () => ({ seen: tally(0, 9_000), lastMinute: tally(0, 0) });
+    await world.clock.pass(30_000);
+    expect(world.runs()).toBe('2 2 2');
+  });
+
+  it('ignores a node that reports the release without being a host', async () => {
+    const world = await watched({ hosts: { names: ['h1', 'h2'], roles: [] } });
+    const release = hashOf(world, '2', { hosts: { names: ['h1', 'h2'], roles: [] } });
+    const shop = { release, version: '2', state: 'healthy', restarts: 9 } as const;
+    world.host('w').info = { role: 'worker', status: 'draining', services: { shop } };
+    await world.clock.pass(30_000);
+    expect([world.runs(), await blocked(world)]).toEqual(['2 2 absent absent', []]);
+  });
+
+  it('only causes one notification if it has an afterCommand', async () => {
+    const world = await watched({ afterCommand: ['drop'] });
+    crash(world, 'h1', ['2']);
+    await world.clock.pass(30_000);
+    const text = expect.stringContaining('not rolled back, because it has an afterCommand');
+    expect([world.runs(), await blocked(world)]).toEqual(['2 2 2', []]);
+    expect(await notified(world)).toMatchObject([{ type: 'deployment.watch-failed', text }]);
+    expect((await world.control.show('shop')).notes).toContainEqual(text);
+  });
+
+  it('causes a notification if its rollback is refused', async () => {
+    const world = await watched();
+    const previous = hashOf(world, '1');
+    for (const host of world.hosts.values()) host.instance('shop').staged.delete(previous);
+    crash(world, 'h1', ['2']);
+    await world.clock.pass(30_000);
+    expect(await notified(world)).toMatchObject([{ text: expect.stringContaining('refused (no-way-back)') }]);
+  });
+
+  it('causes a notification if its rollback cannot begin until the time is over', async () => {
+    const world = await watched({ watchMs: 10_000 });
+    world.deployments.journalOf('shop').create = () => Promise.reject(new ClusterError('update-running', 'busy'));
+    crash(world, 'h1', ['2']);
+    await world.clock.pass(5_000);
+    expect(await notified(world)).toEqual([]);
+    await world.clock.pass(30_000);
+    expect(await notified(world)).toMatchObject([{ text: expect.stringContaining('refused (update-running)') }]);
+  });
+
+  it('is still watched after a restart and after a deployment that failed', async () => {
+    const world = await watched();
+    await world.run({ action: 'restart' });
+    world.host('h1').broken.add('3');
+    await world.deploy('3', site);
+    crash(world, 'h1', ['2']);
+    await world.clock.pass(30_000);
+    expect(world.runs()).toBe('1 1 1');
+  });
+
+  it.each<[string, (world: World) => Promise<unknown>]>([
+    ['a stop', (world) => world.run({ action: 'stop' })],
+    ['a rollback', (world) => world.run({ action: 'rollback' })],
+    [
+      'new secrets',
+      async (world) => world.run({ action: 'secrets', secrets: { set: [await secretFor(world)], remove: [] } }),
+    ],
+    ['a release without `watch`', (world) => world.deploy('3', { v: 2, domain: ['shop.test'] })],
+  ])('is no longer watched after %s', async (_, change) => {
+    const world = await watched();
+    expect(await change(world)).toMatchObject({ outcome: 'committed' });
+    expect((await world.control.show('shop')).watchedUntil).toBeUndefined();
+  });
+
+  it('cannot be rolled back twice, or for the verdict on another deployment', async () => {
+    const world = await watched();
+    const read = async () => (await readDefinition(world.memory.store, 'shop')).definition;
+    const before = await read();
+    crash(world, 'h1', ['2']);
+    await world.clock.pass(30_000);
+    const after = await read();
+    const record = await world.deployments.journalOf('shop').get(after?.last?.id ?? '');
+    if (record === null || before?.watch === undefined) throw new Error('no rollback');
+    const other = { ...before, watch: { ...before.watch, updateId: 'x' } };
+    expect(beginRollback(before, record)).not.toBeNull();
+    expect(() => beginRollback(after, record)).toThrow('no longer watched');
+    expect(() => beginRollback(other, record)).toThrow();
+  });
+});
+
+it('a first release, and one with --ignore-errors, are not watched', async () => {
+  const first = fakeServices();
+  await first.deploy('1', site);
+  for (const world of [first, await watched({}, { ignoreErrors: true })])
+    expect((await world.control.show('shop')).watchedUntil).toBeUndefined();
+});
+
+describe('if the previous release fails in the same way after the rollback', () => {
+  it.each<[string, (world: World) => void]>([
+    ['with errors', (world) => fail(world, [hashOf(world, '1'), hashOf(world, '2')])],
+    ['with a crash loop', (world) => crash(world, 'h1', ['1', '2'])],
+  ])('%s, the block is lifted and nothing else is rolled back', async (_, breakBoth) => {
+    const world = await watched();
+    breakBoth(world);
+    await world.clock.pass(60_000);
+    expect([world.runs(), await blocked(world)]).toEqual(['1 1 1', []]);
+    expect((await world.control.show('shop')).deployments).toHaveLength(3);
+    const text = expect.stringContaining('A dependency is probably down');
+    expect(await notified(world)).toMatchObject([{ type: 'deployment.unblocked', text }]);
+  });
+
+  it('by crashing in its trial, neither release stays blocked', async () => {
+    const world = await watched();
+    world.host('h1').broken.add('1');
+    crash(world, 'h1', ['2']);
+    await world.clock.pass(60_000);
+    expect([world.runs(), await blocked(world)]).toEqual(['2 2 2', []]);
+    expect((await world.control.show('shop')).deployments).toHaveLength(3);
+  });
+
+  it('but only on another host, or in another way, the block stays', async () => {
+    const world = await watched();
+    crash(world, 'h1', ['2']);
+    crash(world, 'h2', ['1']);
+    fail(world, [hashOf(world, '1')]);
+    await world.clock.pass(60_000);
+    expect([world.runs(), await blocked(world)]).toEqual(['1 1 1', ['2']]);
+  });
+});
+
+it.each([
+  [
+    'a late burst',
+    [tally(60, 30_000), tally(0, 30_000)],
+    [tally(60, 300), tally(0, 300)],
+    { nodeId: null, period: 'lastMinute' },
+  ],
+  ['one bad host', [tally(60, 300), tally(0, 30_000)], [tally(0, 0), tally(0, 0)], { nodeId: 'h0', period: 'since' }],
+  ['one unlucky minute', [tally(100, 9_000), tally(90, 9_000)], [tally(12, 200), tally(2, 200)], null],
+])('among many good requests, %s gives the verdict %#', (_, since, lastMinute, verdict) => {
+  const hosts = since.map((one, at) => ({ nodeId: `h${at}`, since: one, lastMinute: lastMinute[at] ?? one }));
+  expect(judgeRequests(defaultErrorLimits, hosts, tally(300, 30_000))).toEqual(
+    verdict && expect.objectContaining(verdict),
+  );
+});
