@@ -5,57 +5,30 @@ import { once } from 'node:events';
 import { readdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
 import * as http2 from 'node:http2';
 import * as https from 'node:https';
-import type { Socket } from 'node:net';
 import { join } from 'node:path';
 import { connect } from 'node:tls';
 import { describe, expect, it, onTestFinished } from 'vitest';
 import { hostAndPort } from '../../src/base/address.ts';
-import type { ProxySettings, Site } from '../../src/ports/proxy.ts';
 import { askWorker } from '../../src/services/proxy/control.ts';
 import { ownBinds, siteFile, writeRecord } from '../../src/services/proxy/files.ts';
 import { applySiteCommand, reloadProxy, removeSite } from '../../src/services/proxy/store.ts';
 import { writeProxyFiles } from '../../src/services/proxy/sync.ts';
-import { patience } from '../support/patience.ts';
-import {
-  createTestCa,
-  healthz,
-  sealCertificate,
-  send,
-  siteOf,
-  slotRoute,
-  startApp,
-  startProxy,
-  type TestProxy,
-} from '../support/proxy.ts';
+import { healthz, send, siteOf, slotRoute, type TestProxy } from '../support/proxy.ts';
 import { longer } from './support/longer.ts';
+import {
+  addService,
+  ca,
+  certificateFor,
+  eventually,
+  openWebSocket,
+  peerCa,
+  peerState,
+  shop,
+  startPair,
+  startShop,
+} from './support/proxies.ts';
 
-const ca = createTestCa();
-const peerCa = createTestCa();
 const defer = onTestFinished;
-const shop = 'shop.test';
-const eventually = <T>(read: () => T) => expect.poll(read, { interval: 10, timeout: 20_000 * patience });
-
-const certificateFor = (proxy: TestProxy, service: string, domain: string, pair = ca.issue(domain)) =>
-  sealCertificate(service, domain, pair, [proxy.host.publicKey]);
-
-/** The service NAME at NAME.test, with both slots running and the first one serving. */
-async function addService(proxy: TestProxy, name: string, label = name) {
-  const [first, second] = await Promise.all([startApp(defer, `${label} 1`), startApp(defer, `${label} 2`)]);
-  const ports = [first.port, second.port];
-  const site: Partial<Site> = {
-    domains: [`${name}.test`],
-    certificates: [certificateFor(proxy, name, `${name}.test`)],
-  };
-  const service = proxy.service(name);
-  await service.route(slotRoute('web.1', ports));
-  const { peerKey } = await proxy.site(name, site);
-  return { first, second, ports, site, service, peerKey };
-}
-
-async function startShop(settings: Partial<ProxySettings> = {}, label = 'shop', address?: string) {
-  const proxy = await startProxy(defer, ca, settings, address);
-  return { proxy, ...(await addService(proxy, 'shop', label)) };
-}
 
 /** Four keep-alive clients that alternate GET and POST. */
 function startLoad(proxy: TestProxy) {
@@ -79,16 +52,6 @@ function startLoad(proxy: TestProxy) {
   defer(async () => void (await stop()));
   const more = (count = 20, until = sent + count) => eventually(() => sent).toBeGreaterThan(until);
   return { stop, more };
-}
-
-async function openWebSocket(proxy: TestProxy, domain: string): Promise<{ echo(): Promise<string>; socket: Socket }> {
-  const headers = { connection: 'upgrade', upgrade: 'websocket', 'sec-websocket-key': 'dGhlIHNhbXBsZSBub25jZQ==' };
-  const [, socket] = await once(
-    https.request({ ...proxy.options(domain, { headers }), agent: false }).end(),
-    'upgrade',
-  );
-  defer(() => void socket.destroy());
-  return { socket, echo: async () => socket.write('ping') && String(await once(socket, 'data')) };
 }
 
 async function servedSerial(proxy: TestProxy, servername: string): Promise<string | undefined> {
@@ -308,23 +271,6 @@ it("the proxy's health check arrives with exactly the path and headers of the ma
 });
 
 describe('two proxies', () => {
-  async function startPair(acceptFrom = ['a', 'b'], issuer = peerCa) {
-    const [a, b] = [await startShop({}, 'a'), await startShop({}, 'b', '[::1]')];
-    for (const [own, nodeId, other, otherId] of [
-      [a, 'a', b, 'b'],
-      [b, 'b', a, 'a'],
-    ] as const) {
-      const forwardTo = [{ nodeId: otherId, ...hostAndPort(other.proxy.settings.peer) }];
-      await own.proxy.site('shop', { ...own.site, forwardTo, acceptFrom });
-      expect((await own.proxy.ask(shop)).body).toBe(`${nodeId} 1`);
-      const peer = (own === a ? issuer : peerCa).issuePeer(nodeId, own.peerKey);
-      await applySiteCommand(own.proxy.host, 'shop', 'peerCertificate', { peer });
-    }
-    return { a, b };
-  }
-  const peerState = async (proxy: TestProxy): Promise<string> =>
-    (await askWorker(proxy.host, 'show stat shop.peers 4 -1')).split('\n')[1] ?? '';
-
   it('forward without a failed request while an instance restarts or dies, and renew their certificates', async () => {
     const { a, b } = await startPair();
     await eventually(() => peerState(a.proxy)).toMatch(/,UP,.*L7OK/);

@@ -2,7 +2,7 @@
 import { type ChildProcess, execFileSync, spawn } from 'node:child_process';
 import { hash } from 'node:crypto';
 import { once } from 'node:events';
-import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { closeSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import * as http from 'node:http';
 import * as https from 'node:https';
 import { type AddressInfo, createServer, type Socket } from 'node:net';
@@ -12,9 +12,10 @@ import { hostAndPort } from '../../src/base/address.ts';
 import { certificateContext, type ProxySettings, type SealedCertificate, type Site } from '../../src/ports/proxy.ts';
 import type { HealthCheckSpec } from '../../src/ports/services.ts';
 import type { Route, Upstream } from '../../src/services/guard/ports.ts';
+import { openLogPipe } from '../../src/services/proxy/access-log.ts';
 import { leafId } from '../../src/services/proxy/certificates.ts';
 import { askWorker } from '../../src/services/proxy/control.ts';
-import { haproxyArguments, ownBinds, type ProxyHost, readSite } from '../../src/services/proxy/files.ts';
+import { haproxyArguments, ownBinds, ownPaths, type ProxyHost, readSite } from '../../src/services/proxy/files.ts';
 import { digestOf } from '../../src/services/proxy/render.ts';
 import { createServiceProxy } from '../../src/services/proxy/route.ts';
 import { applySiteCommand, prepareProxy } from '../../src/services/proxy/store.ts';
@@ -83,7 +84,7 @@ export async function freePorts(count: number): Promise<number[]> {
 export function createProxyHost(isRunning = (): boolean => false): ProxyHost & { publicKey: string } {
   const root = tempDir('proxy');
   const paths = {
-    dir: join(root, 'proxy'),
+    ...ownPaths(join(root, 'proxy')),
     records: join(root, 'records'),
     services: join(root, 'services'),
     keyFile: join(root, 'secrets', 'host.key'),
@@ -135,7 +136,13 @@ export async function startProxy(
     signal,
     async start(): Promise<void> {
       await prepareProxy(host, { settings, binds: ownBinds(settings) });
-      master = spawn(haproxy, haproxyArguments, { cwd: host.dir, detached: true, stdio: ['ignore', 'ignore', 'pipe'] });
+      const pipe = openLogPipe(host);
+      master = spawn(haproxy, haproxyArguments, {
+        cwd: host.dir,
+        detached: true,
+        stdio: ['ignore', 'ignore', 'pipe', pipe],
+      });
+      closeSync(pipe);
       master.stderr?.on('data', (chunk) => {
         log += chunk;
       });
@@ -176,7 +183,10 @@ export const slotRoute = (serves: Upstream | null, [first = 1, second = 2]: numb
   upstreams: { 'web.1': { port: first, health: healthz }, 'web.2': { port: second, health: healthz } },
 });
 
-/** Answers with its name, and echoes upgraded connections. `/crash` closes the connection, and `/hold` stays open. */
+/**
+ * Answers with its name, and echoes upgraded connections. `/crash` closes the connection, `/hold` stays open,
+ * `/silent` never responds, and `/status/500` has that status.
+ */
 export async function startApp(defer: Defer, name: string) {
   const sockets = new Set<Socket>();
   const server = http.createServer({ maxHeaderSize: 64 * 1024 }, (request, response) => {
@@ -192,6 +202,8 @@ export async function startApp(defer: Defer, name: string) {
     });
     request.on('end', () => {
       if (request.url === '/crash') request.socket.destroy();
+      else if (request.url === '/silent') app.held.push(response);
+      else if (request.url?.startsWith('/status/')) response.writeHead(Number(request.url.slice(8))).end();
       else if (request.url !== '/hold') response.setHeader('received', bytes).end(name);
       else
         app.held.push(response.writeHead(200, { 'content-type': 'text/event-stream' })) &&

@@ -43,7 +43,7 @@ async function ask({ dir, clock }: ProxyHost, socket: string, command: string, t
   }
 }
 
-const notResponding = (seen: string): ClusterError =>
+export const notResponding = (seen: string): ClusterError =>
   new ClusterError('unavailable', 'the proxy does not respond', { seen, next: 'see its log, and restart it' });
 
 /** Asks the current worker. */
@@ -56,11 +56,11 @@ async function showProcesses(host: ProxyHost, timeoutMs = answerMs): Promise<{ r
   return { reloads: Number(/^\d+ +master +(\d+)/m.exec(text)?.[1] ?? -1), workers };
 }
 
-/** Returns the answer of each worker. One that has just ended answers with an error. */
-export async function askAllWorkers(host: ProxyHost, command: string): Promise<string[]> {
+/** Returns the answers of each worker as one text. One that has just ended answers with an error. */
+export async function askAllWorkers(host: ProxyHost, ...commands: string[]): Promise<string[]> {
   const answers: string[] = [];
   for (const pid of (await showProcesses(host)).workers)
-    answers.push(await ask(host, 'master.sock', `@!${pid} ${command}`));
+    answers.push(await ask(host, 'master.sock', commands.map((command) => `@!${pid} ${command}`).join('; ')));
   return answers;
 }
 

@@ -2,8 +2,9 @@
  * Drives HAProxy on one host (ADR 62), for systemd and for the supervisor of `dev up`. Builtins only.
  * - store.ts: the leader's commands, and the files before a start. Only it and certificates.ts handle private keys
  * - route.ts: the guard's `ServiceProxy`
+ * - counters.ts, counters-socket.ts, access-log.ts: what the proxy reports about requests
  * - sync.ts: derives HAProxy's files from the records, and applies the difference through control.ts
- * - render.ts, wait-script.ts: the configuration
+ * - render.ts, maps.ts, wait-script.ts: the configuration
  * - site.ts, settings.ts: validation
  *
  * This file has the paths, and the records of this boot. The records contain no key, so the daemon may read them.
@@ -27,6 +28,9 @@ export interface ProxyPaths {
   services: string;
   /** The host key. The proxy's own key and certificate are stored beside it. */
   keyFile: string;
+  /** The socket with the counters, and the pipe of the access log. Only the daemon may open them, and neither takes commands. */
+  counters: string;
+  accessLog: string;
 }
 
 export interface ProxyHost extends ProxyPaths {
@@ -41,6 +45,9 @@ export interface ProxyBinds {
   admin: string;
   /** HAProxy creates this socket and connects to it. No other program may reach it. */
   hop: string;
+  /** They lead to the paths of the same names. The log is always a descriptor. */
+  counters: string;
+  accessLog: string;
   http: string;
   https: string | null;
   peer: string;
@@ -55,11 +62,20 @@ export interface ProxySetup {
 export const haproxyArguments = ['-W', '-db', '-S', 'unix@master.sock', '-f', 'haproxy.cfg'];
 
 /** For an HAProxy that opens its own sockets. */
+export const ownPaths = (dir: string): Pick<ProxyPaths, 'dir' | 'counters' | 'accessLog'> => ({
+  dir,
+  counters: join(dir, 'counters.sock'),
+  accessLog: join(dir, 'access-log'),
+});
+
+/** For an HAProxy that opens its own sockets, and gets `openLogPipe` as descriptor 3. */
 export function ownBinds({ http, https, peer }: ProxySettings): ProxyBinds {
   const bind = (address: string): string => (address.startsWith(':') ? `::${address}` : address);
   return {
     admin: 'unix@admin.sock',
     hop: 'unix@hop.sock',
+    counters: 'unix@counters.sock',
+    accessLog: 'fd@3',
     http: bind(http),
     https: https && bind(https),
     peer: bind(peer),

@@ -3,50 +3,58 @@
  *
  * A request goes from `public` or `peers` to the backend `SERVICE.UPSTREAM`, or from `public` to `SERVICE.peers`. Only GET
  * and HEAD go there directly. All others, and all that find no server, pass through `hop` to `router`, where they can
- * wait. A failed connection leads there too, through the backup server `again`.
+ * wait. A failed connection leads there too, through the backup server `again`. The last frontend that a request
+ * passes on a host writes its line of the access log.
  */
 import { createHash } from 'node:crypto';
 import { hostAndPort } from '../../base/address.ts';
 import { isServiceName } from '../../base/service-names.ts';
-import { ClusterError } from '../../errors.ts';
-import { type HealthCheckSpec, slots } from '../../ports/services.ts';
-import { isDomain, specPatterns } from '../../release/service-spec.ts';
-import type { Upstream } from '../guard/ports.ts';
-import type { PeerRecord, ProxySetup, RouteRecord, SiteRecord } from './files.ts';
+import type { HealthCheckSpec } from '../../ports/services.ts';
+import { specPatterns } from '../../release/service-spec.ts';
+import type { PeerRecord, ProxySetup, RouteRecord } from './files.ts';
+import {
+  backendOf,
+  checked,
+  type ProxyMap,
+  routeEntries,
+  type ServedService,
+  siteMaps,
+  upstreamNames,
+} from './maps.ts';
 import { isNetwork, isPort } from './settings.ts';
-import { isHost, isNodeId, isThumbprint } from './site.ts';
+import { isHost, isNodeId } from './site.ts';
 import { waitScript } from './wait-script.ts';
-
-export interface ServedService {
-  name: string;
-  site: SiteRecord;
-  route: RouteRecord | null;
-}
 
 export interface ProxyInput extends ProxySetup {
   services: ServedService[];
   peer: PeerRecord | null;
 }
 
-export type ProxyMap = Map<string, string>;
-
 export interface Rendered {
   config: string;
   /** Changes with everything that needs a reload. A worker reports it as its description. */
   configId: string;
-  /** By service: the backend of its instance, 'none' while one is expected, or 'idle'. */
+  /**
+   * By service: the backend of its instance, 'none' while one is expected, or 'idle'. By `SERVICE/share`: the canary, as
+   * `BACKEND/PERCENT`.
+   */
   routes: ProxyMap;
-  /** Domains, challenges and the nodes that may forward. */
+  /** Domains, challenges, maintenance pages and the nodes that may forward. */
   sites: ProxyMap;
   /** The domain of each PEM file. */
   certificates: ProxyMap;
 }
 
 export const digestOf = (text: string): string => createHash('sha256').update(text).digest('hex').slice(0, 16);
-export const backendOf = (service: string, upstream: Upstream): string => `${service}.${upstream}`;
-export const isCertificateFile = (file: unknown): boolean => /^[0-9a-f]{16}\.pem$/.test(String(file));
+/** After a request's first attempt. */
+export const retries = 3;
 
-const upstreamNames: Upstream[] = ['web', ...slots];
+/** A line of the access log, for access-log.ts. The client's texts come last, because a long line is cut. */
+export const logFields = [
+  ...['%[date(0,ms)]', '%[var(txn.service)]', '%b', '%s', '%[var(txn.forwarded)]'],
+  ...['%ts', '%ST', '%B', '%Ta', '%[var(txn.client)]', '%[var(txn.host)]', '%HM', '%HPO', '%HQ'],
+];
+
 const peerTls = 'ssl crt peer.pem ca-file peer-ca.pem verify required';
 /** The first refused connection marks a server down, so that the request's next attempt goes elsewhere. */
 const observed = 'rise 1 observe layer4 error-limit 1 on-error mark-down pool-max-conn 256 pool-purge-delay 1s';
@@ -54,11 +62,6 @@ const drainOn404 = 'http-check disable-on-404';
 /** A line has at most 64 words, and a check must fit into one buffer. */
 const checkHeadersMax = 18;
 const checkBytesMax = 12_000;
-
-function checked<T>(value: T, isValid: RegExp | ((value: T) => boolean)): T {
-  if (isValid instanceof RegExp ? isValid.test(String(value)) : isValid(value)) return value;
-  throw new ClusterError('usage', "a value is not valid in the proxy's configuration", { seen: JSON.stringify(value) });
-}
 
 /** One word of the configuration, whatever ASCII characters it has. */
 const word = (text: string): string =>
@@ -79,50 +82,23 @@ export function render(input: ProxyInput): Rendered {
     publicFrontend(input),
     peersFrontend(input),
     ...router(input),
+    countersFrontend(input),
     ...services.flatMap((service) => localBackends(input, service)),
     ...(peer === null ? [] : services.flatMap((service) => peerBackends(input, service))),
   ].join('\n\n');
   const configId = digestOf([globalSection(input, ''), sections, waitScript, peer?.summary.ca].join());
   const config = `# Written by claudecluster, which overwrites any change.\n${globalSection(input, configId)}\n\n${sections}\n`;
-  const routes = new Map(services.map(({ name, route }) => [name, routeValue(name, route)]));
+  const routes = new Map(services.flatMap(({ name, route }) => routeEntries(name, route)));
   return { config, configId, routes, ...siteMaps(services) };
 }
 
 /** Throws ClusterError 'usage' for a route that `render` would refuse. */
 export function checkRoute(name: string, route: RouteRecord): void {
-  routeValue(name, route);
+  routeEntries(name, route);
   for (const { port, health } of Object.values(route.upstreams)) {
     checked(port, isPort);
     healthCheck(name, health, port);
   }
-}
-
-function routeValue(name: string, route: RouteRecord | null): string {
-  if (route?.serves)
-    return backendOf(
-      name,
-      checked(route.serves, (one) => upstreamNames.includes(one)),
-    );
-  return route?.isIdle ? 'idle' : 'none';
-}
-
-function siteMaps(services: ServedService[]): Pick<Rendered, 'sites' | 'certificates'> {
-  const sites: ProxyMap = new Map();
-  const certificates: ProxyMap = new Map();
-  // While a domain moves between services, both sites list it.
-  for (const { name, site } of [...services].sort((a, b) => b.site.storedAtMs - a.site.storedAtMs)) {
-    const owns = ({ domain }: { domain: string }): boolean => sites.get(domain) === name;
-    for (const domain of site.domains) if (!sites.has(checked(domain, isDomain))) sites.set(domain, name);
-    if (site.domains[0] !== undefined) sites.set(`${name}/host`, site.domains[0]);
-    for (const nodeId of site.acceptFrom) sites.set(`${name}/from/${checked(nodeId, isNodeId)}`, 'yes');
-    for (const { domain, thumbprint } of site.challenges.filter(owns))
-      sites.set(`${domain}/challenge`, checked(thumbprint, isThumbprint));
-    for (const { domain, file } of site.certificates.filter(owns)) {
-      sites.set(`${domain}/certificate`, 'yes');
-      certificates.set(checked(file, isCertificateFile), domain);
-    }
-  }
-  return { sites, certificates };
 }
 
 const bind = (address: string): string => checked(address, /^[\w@/.:[\]-]+$/);
@@ -131,6 +107,8 @@ function globalSection({ binds }: ProxyInput, configId: string): string {
   return section('global', [
     `description ${configId}`,
     `stats socket ${bind(binds.admin)} level admin`,
+    // It names the worker's counters. A pid can be used again.
+    'set-var proc.worker date(0,us)',
     // HAProxy derives its limit of connections from this, or from a lower limit of the process.
     'fd-hard-limit 65536',
     // An old worker keeps its WebSockets for this long.
@@ -148,6 +126,7 @@ const defaults = section('defaults', [
   'option idle-close-on-response',
   'option abortonclose',
   'option redispatch 1',
+  `retries ${retries}`,
   'timeout connect 2s',
   'timeout check 5s',
   'timeout http-request 10s',
@@ -168,10 +147,27 @@ const findService = [
 ];
 const refuseUnknown = `http-request return ${page(404, 'No application has this domain on this server.')} unless { var(txn.service) -m found }`;
 
-/** Sets txn.backend to the instance of this host if it is up, or else to the other hosts if one of them is. */
+/** `public` has found the client, here or on another host. */
+const findClient = 'http-request set-var(txn.client) req.fhdr(x-real-ip)';
+
+/** HAProxy's own `return` would encode the line breaks of the message. */
+const refuseInMaintenance =
+  'http-request use-service lua.maintenance if { var(txn.service),concat(/maintenance),map(sites.map) -m found }';
+
+/** A write of at most 4 kB to a pipe is never mixed with another one. */
+const logRequests = ({ binds }: ProxyInput): string[] => [
+  `log ${bind(binds.accessLog)} len 2048 format raw local0`,
+  `log-format "${logFields.join('\\t')}"`,
+  'option dontlognull',
+];
+
+/** Sets txn.backend to the first that is up: the canary for its share of clients, this host's instance, the other hosts. */
 const chooseBackend = [
+  'http-request set-var(txn.share) var(txn.service),concat(/share),map(routes.map)',
+  'http-request set-var(txn.percent) var(txn.share),field(2,/)',
+  'http-request set-var(txn.backend) var(txn.share),field(1,/) if { var(txn.share),field(1,/),concat(.up),nbsrv gt 0 } { var(txn.client),concat(),crc32(1),mod(100),sub(txn.percent) lt 0 }',
   'http-request set-var(txn.route) var(txn.service),map(routes.map,none)',
-  'http-request set-var(txn.backend) var(txn.route) if { var(txn.route),concat(.up),nbsrv gt 0 }',
+  'http-request set-var(txn.backend) var(txn.route) if !{ var(txn.backend) -m found } { var(txn.route),concat(.up),nbsrv gt 0 }',
   'http-request set-var(txn.backend) var(txn.service),concat(.peers) if !{ var(txn.backend) -m found } !{ var(txn.forwarded) -m found } { var(txn.service),concat(.peers.up),nbsrv gt 0 }',
 ];
 /** An old worker has old maps, so it passes its requests to the new one. */
@@ -183,7 +179,8 @@ const useDirectly = [
 /** A dual-stack socket reports IPv4 addresses with this prefix. `ipmask` would also turn ::1 into 0.0.0.1. */
 const unmapped = 'regsub(^::ffff:,)';
 
-function publicFrontend({ settings, binds }: ProxyInput): string {
+function publicFrontend(input: ProxyInput): string {
+  const { settings, binds } = input;
   const httpsPort = settings.https === null ? null : checked(hostAndPort(settings.https).port, isPort);
   const behindProxies = [
     ...settings.trusted.map((network) => `acl trusted var(txn.client) -m ip ${checked(network, isNetwork)}`),
@@ -205,14 +202,16 @@ function publicFrontend({ settings, binds }: ProxyInput): string {
     binds.https !== null && `bind ${bind(binds.https)} ssl crt-list certificates.list strict-sni alpn h2,http/1.1`,
     // The rest is left for `router` and `peers`.
     'maxconn 10000',
+    ...logRequests(input),
     ...findService,
     refuseUnknown,
-    "http-request set-var(txn.thumbprint) var(txn.host),concat(/challenge),map(sites.map) if { path_beg /.well-known/ } { path_reg '^/[.]well-known/acme-challenge/[A-Za-z0-9_-]{22,128}$' }",
-    'http-request return status 200 content-type text/plain hdr x-content-type-options nosniff lf-string "%[path,field(4,/)].%[var(txn.thumbprint)]" if { var(txn.thumbprint) -m found }',
     `http-request set-var(txn.client) src,${unmapped}`,
     'http-request set-var(txn.proto) ssl_fc,iif(https,http)',
     ...(settings.trusted.length > 0 ? behindProxies : []),
+    "http-request set-var(txn.thumbprint) var(txn.host),concat(/challenge),map(sites.map) if { path_beg /.well-known/ } { path_reg '^/[.]well-known/acme-challenge/[A-Za-z0-9_-]{22,128}$' }",
+    'http-request return status 200 content-type text/plain hdr x-content-type-options nosniff lf-string "%[path,field(4,/)].%[var(txn.thumbprint)]" if { var(txn.thumbprint) -m found }',
     ...(httpsPort === null ? [] : redirect),
+    refuseInMaintenance,
     "http-request del-header '^(x[-_](forwarded[-_]|real[-_]ip$)|forwarded$|proxy$)' -m reg",
     'http-request add-header x-forwarded-for %[var(txn.client)]',
     'http-request add-header x-real-ip %[var(txn.client)]',
@@ -224,12 +223,16 @@ function publicFrontend({ settings, binds }: ProxyInput): string {
 }
 
 /** A check has the name of the service as its Host. That has no dot, so it is never a domain. */
-function peersFrontend({ binds, peer }: ProxyInput): string {
+function peersFrontend(input: ProxyInput): string {
+  const { binds, peer } = input;
   if (peer === null) return section('frontend peers', [`bind ${bind(binds.peer)}`, 'tcp-request connection reject']);
   return section('frontend peers', [
     `bind ${bind(binds.peer)} ${peerTls}`,
     'maxconn 5000',
+    ...logRequests(input),
     "acl check req.fhdr(host) -m reg '^[a-z0-9-]+$'",
+    'http-request set-log-level silent if check',
+    findClient,
     'http-request set-var(txn.forwarded) bool(1)',
     ...findService,
     'http-request set-var(txn.service) var(txn.host) if check',
@@ -240,6 +243,7 @@ function peersFrontend({ binds, peer }: ProxyInput): string {
     'http-request return status 200 if check { var(txn.backend) -m found }',
     'http-request return status 503 if check { var(txn.route) -m str idle }',
     'http-request return status 404 if check',
+    refuseInMaintenance,
     ...useDirectly,
   ]);
 }
@@ -254,10 +258,16 @@ const toRouter = ({ binds }: ProxyInput): string => `${bind(binds.hop)} send-pro
  */
 function router(input: ProxyInput): string[] {
   return [
-    section('backend hop', ['option http-server-close', `server router ${toRouter(input)}`]),
+    section('backend hop', [
+      'option http-server-close',
+      'http-request set-log-level silent',
+      `server router ${toRouter(input)}`,
+    ]),
     section('frontend router', [
       `bind ${bind(input.binds.hop)} accept-proxy`,
+      ...logRequests(input),
       'http-request disable-l7-retry',
+      findClient,
       // A request from another host is never forwarded again.
       `http-request set-var(txn.forwarded) bool(1) if { dst_port ${checked(hostAndPort(input.settings.peer).port, isPort)} }`,
       ...findService,
@@ -268,6 +278,14 @@ function router(input: ProxyInput): string[] {
     ]),
   ];
 }
+
+/** The daemon's socket. Even the lowest level of HAProxy's command socket could change the maps. */
+const countersFrontend = ({ binds }: ProxyInput): string =>
+  section('frontend counters', [
+    `bind ${bind(binds.counters)}`,
+    'stats uri /',
+    'http-after-response set-header worker %[var(proc.worker)]',
+  ]);
 
 /** `NAME.up` has the same servers without `again`, so it shows whether one of them is up. */
 function backends(input: ProxyInput, name: string, check: string[], servers: [name: string, rest: string][]): string[] {

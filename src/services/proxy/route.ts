@@ -3,8 +3,10 @@ import { checkServiceName } from '../../base/service-names.ts';
 import type { ClusterError } from '../../errors.ts';
 import type { Route, ServiceProxy, Upstream } from '../guard/ports.ts';
 import { askAllWorkers, askWorker } from './control.ts';
+import { readCounters } from './counters.ts';
 import { createDirectories, type ProxyHost, readRecord, siteStamp, writeRecord } from './files.ts';
-import { backendOf, checkRoute } from './render.ts';
+import { backendOf } from './maps.ts';
+import { checkRoute } from './render.ts';
 import { asProxyError, noteFailure, syncProxy, withProxyLock } from './sync.ts';
 
 /** The guard has 10 s for a whole start. */
@@ -16,7 +18,7 @@ export function createServiceProxy(host: ProxyHost, name: string): ServiceProxy 
   return {
     route: (route) => changeRoute(host, name, route),
     openRequests: (upstream) => openRequests(host, name, upstream),
-    counters: async () => ({}),
+    counters: () => readCounters(host, name),
     hasSite: () => siteStamp(host, name) !== '',
   };
 }
@@ -24,12 +26,12 @@ export function createServiceProxy(host: ProxyHost, name: string): ServiceProxy 
 async function changeRoute(
   host: ProxyHost,
   name: string,
-  { serves, isChecked, upstreams: given }: Route,
+  { serves, isChecked, share, upstreams: given }: Route,
 ): Promise<void> {
   const before = readRecord(host, `${name}.route`)?.upstreams ?? {};
   const isIdle = Object.keys(given).length === 0;
   // A stopped service keeps its backends, so that neither the stop nor the next start reloads the proxy.
-  const route = { serves, isIdle, upstreams: isIdle ? before : given };
+  const route = { serves, isIdle, upstreams: isIdle ? before : given, ...(share && { share }) };
   checkRoute(name, route);
   let refusal: ClusterError | null;
   try {

@@ -72,8 +72,8 @@ function prepareSite(paths: ProxyPaths, name: string): void {
   }
   const stored = readStored(paths, name);
   // The record of this boot still has the routing of a site that has become unreadable.
-  const { digest, domains, forwardTo, acceptFrom, challenges } = stored?.site ??
-    readRecord(paths, `${name}.site`) ?? { digest: '', domains: [], forwardTo: [], acceptFrom: [], challenges: [] };
+  const known = stored?.site ?? readRecord(paths, `${name}.site`);
+  const { digest = '', domains = [], forwardTo = [], acceptFrom = [], challenges = [], maintenance } = known ?? {};
   const certificates = openStored(paths, name).map(({ sealed: { domain, chain }, pem }) => {
     const file = `${digestOf(`${name} ${domain} ${chain}`)}.pem`;
     writeIfChanged(join(paths.dir, file), pem);
@@ -86,6 +86,7 @@ function prepareSite(paths: ProxyPaths, name: string): void {
       !certificates.some((one) => one.domain === domain));
   writeRecord(paths, `${name}.site`, {
     ...{ digest, domains, forwardTo, acceptFrom, challenges, certificates, stamp },
+    ...(maintenance && { maintenance }),
     missing: domains.filter(isMissing),
     storedAtMs: statSync(siteFile(paths, name)).mtimeMs,
     ...(stored?.isIntact !== true && { problem: `${siteFile(paths, name)} is damaged; the leader sends it again` }),
@@ -110,7 +111,8 @@ function storeSite(paths: ProxyPaths, name: string, site: Site, disk: Disk): str
   });
   const forwardTo = site.forwardTo.map(({ nodeId, host, port }) => ({ nodeId, host, port }));
   const challenges = site.challenges.map(({ domain, thumbprint }) => ({ domain, thumbprint }));
-  const text = storedText({ digest, domains, forwardTo, acceptFrom, certificates, challenges, missing });
+  const closed = site.maintenance && { maintenance: { message: site.maintenance.message } };
+  const text = storedText({ digest, domains, forwardTo, acceptFrom, certificates, challenges, missing, ...closed });
   if (text !== readOrEmpty(siteFile(paths, name))) {
     createServiceBase(baseOf(paths, name), disk);
     writeTextAtomic(siteFile(paths, name), text, disk);

@@ -17,7 +17,8 @@ import {
   writeIfChanged,
   writeRecord,
 } from './files.ts';
-import { digestOf, isCertificateFile, type ProxyMap, type Rendered, render, type ServedService } from './render.ts';
+import { isCertificateFile, type ProxyMap, type ServedService } from './maps.ts';
+import { digestOf, type Rendered, render } from './render.ts';
 import { waitScript } from './wait-script.ts';
 
 export interface SyncOptions {
@@ -205,12 +206,15 @@ function checkChanges(serversState: string, routes: ProxyMap, checked?: string):
     // Bit 4 of srv_check_state.
     const isEnabled = (Number(row[13]) & 4) !== 0;
     const setHealth = (health: string): string => `set server ${backend}/app health ${health}`;
-    if (routes.get(service) !== backend) {
+    const serves = routes.get(service) === backend;
+    if (!serves && !routes.get(`${service}/share`)?.startsWith(`${backend}/`)) {
       if (isEnabled) after.push(`disable health ${backend}/app`);
       if (isUp) after.push(setHealth('down'));
       continue;
     }
-    if (service === checked ? !isUp : isUp && !isEnabled) before.push(setHealth(isUp ? 'down' : 'up'));
+    // Once a canary has its share, only the proxy's own check brings it back.
+    if (service === checked && (serves || !isEnabled) ? !isUp : isUp && !isEnabled)
+      before.push(setHealth(isUp ? 'down' : 'up'));
     if (!isEnabled) before.push(`enable health ${backend}/app`);
   }
   return { before, after };

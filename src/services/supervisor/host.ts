@@ -18,6 +18,8 @@ import { envFacts } from '../env-file.ts';
 import { readProcess, writeNote } from '../guard/files.ts';
 import { readReplicas } from '../guard/replicas.ts';
 import { readBeside } from '../guard/slots.ts';
+import { createLogFollower } from '../proxy/access-log.ts';
+import { createCountersReader } from '../proxy/counters-socket.ts';
 import { readSite } from '../proxy/files.ts';
 import type { ServiceHost } from '../service-host.ts';
 import { readBuildEnd } from './builds.ts';
@@ -89,6 +91,8 @@ export function createSupervisedHost(deps: SupervisedHostDeps): ServiceHost {
       settings: () => proxyAddresses(base) ?? defaultProxySettings,
       call: async (service, cmd, request) => JSON.parse(await ask({ cmd, service, request }, requestTimeoutMs)),
       site: (name) => readSite(proxyPaths(base), name),
+      counters: createCountersReader(proxyPaths(base).counters),
+      followRequests: createLogFollower(proxyPaths(base).accessLog, clock),
       async facts(name) {
         const proxyProblem = findProxyProblem(base);
         const web = recordedFamily(pathsOf(name), readProcess({ base: pathsOf(name).base, bootId })?.slot);

@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { orElse } from '../../base/files.ts';
 import { nodePaths } from '../../base/paths.ts';
 import { checkServiceName, isServiceName } from '../../base/service-names.ts';
-import type { ProxyPaths } from '../proxy/files.ts';
+import { ownPaths, type ProxyPaths } from '../proxy/files.ts';
 
 export function supervisorPaths(nodeBase: string) {
   const { run, log } = nodePaths(nodeBase);
@@ -23,7 +23,7 @@ export function supervisorPaths(nodeBase: string) {
 
 export function proxyPaths(nodeBase: string): ProxyPaths {
   const { services, keyFile, proxyMark: dir } = supervisorPaths(nodeBase);
-  return { dir, records: `${dir}-records`, services, keyFile };
+  return { ...ownPaths(dir), records: `${dir}-records`, services, keyFile };
 }
 
 export interface ServicePaths {

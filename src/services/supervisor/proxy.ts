@@ -1,5 +1,5 @@
 /** Runs the HAProxy of one node while it has a site, as the proxy's units do on an installed host. */
-import { existsSync, rmSync } from 'node:fs';
+import { closeSync, existsSync, rmSync } from 'node:fs';
 import { delimiter, join } from 'node:path';
 import { orElse, quietly } from '../../base/files.ts';
 import { whenAborted } from '../../base/signals.ts';
@@ -8,6 +8,7 @@ import type { Clock } from '../../ports/clock.ts';
 import type { Logger } from '../../ports/logger.ts';
 import { describeExit } from '../guard/start.ts';
 import type { HostFacts } from '../messages.ts';
+import { openLogPipe } from '../proxy/access-log.ts';
 import { haproxyArguments, isProxyNeeded, ownBinds, type ProxyHost, writeRecord } from '../proxy/files.ts';
 import { prepareProxy } from '../proxy/store.ts';
 import { listeningSockets } from '../sockets.ts';
@@ -83,7 +84,9 @@ export function createSupervisedProxy({ base, clock, logger, env }: ProxyDeps): 
     };
     const argv = [program, ...haproxyArguments];
     const { proxyMark: mark } = supervisorPaths(base);
-    const launched = launch({ argv, format: 1, cwd: paths.dir, env, limits: {}, mark, clock, onLines });
+    const socket = openLogPipe(paths);
+    const launched = launch({ argv, format: 1, cwd: paths.dir, env, limits: {}, mark, socket, clock, onLines });
+    closeSync(socket);
     running = launched;
     void untilListening(settings.http, () => running === launched).then(onStart);
     const exit = await Promise.race([launched.exited, whenAborted(signal).then(() => null)]);

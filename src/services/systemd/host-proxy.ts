@@ -7,6 +7,8 @@ import type { ProxySettings } from '../../ports/proxy.ts';
 import { processesOf } from '../adopt/processes.ts';
 import type { QueueRequest } from '../host-request.ts';
 import type { HostFacts, SiteCommands } from '../messages.ts';
+import { createLogFollower } from '../proxy/access-log.ts';
+import { createCountersReader } from '../proxy/counters-socket.ts';
 import { readSite } from '../proxy/files.ts';
 import type { HostProxy } from '../service-host.ts';
 import { installedProxy, type ProxyState, readProxyState } from './proxy.ts';
@@ -22,6 +24,7 @@ export interface HostProxyDeps {
 
 export function createHostProxy({ host, settings, send, unitOf }: HostProxyDeps): HostProxy {
   const proxy = installedProxy(host);
+  const readCounters = createCountersReader(proxy.counters);
   const findProblem = async (name: string): Promise<ProxyProblem | null> => {
     const held = proxy.isRunning() ? readProxyState(host).settings : null;
     const problem = held === null ? checkHaproxy() : null;
@@ -31,6 +34,9 @@ export function createHostProxy({ host, settings, send, unitOf }: HostProxyDeps)
   };
   return {
     settings: () => settings,
+    // A connection would have systemd start the proxy.
+    counters: async () => (proxy.isRunning() ? readCounters() : {}),
+    followRequests: createLogFollower(proxy.accessLog, proxy.clock),
     async call(name, verb, request) {
       // Root refuses other fields, such as the caller's epoch.
       const { site, publicKey, peer } = request as Record<string, unknown>;

@@ -34,6 +34,8 @@ export function installedProxy(host: HostPaths): ProxyHost & { isRunning(): bool
     records: join(servicesOf(host.run), '.proxy'),
     services: servicesOf(host.base),
     keyFile: hostKeyFile(host),
+    counters: join(host.run, 'proxy-counters.sock'),
+    accessLog: join(host.run, 'proxy-access-log'),
     clock: rootClock,
     isRunning: () => orElse(() => lstatSync(link).isSymbolicLink(), false),
   };
@@ -41,8 +43,8 @@ export function installedProxy(host: HostPaths): ProxyHost & { isRunning(): bool
 
 /** The descriptors are those of claudecluster-proxy.socket. The unit has a /tmp of its own. */
 export function setupOf(settings: ProxySettings): ProxySetup {
-  const https = settings.https === null ? null : 'fd@7';
-  return { settings, binds: { admin: 'fd@3', http: 'fd@5', peer: 'fd@6', https, hop: '/tmp/hop.sock' } };
+  const ports = { http: 'fd@7', peer: 'fd@8', https: settings.https === null ? null : 'fd@9' };
+  return { settings, binds: { admin: 'fd@3', counters: 'fd@5', accessLog: 'fd@6', ...ports, hop: '/tmp/hop.sock' } };
 }
 
 const jobWaitMs = 25_000;

@@ -1,0 +1,52 @@
+/** Reads the finished requests of each upstream from HAProxy's statistics. */
+import type { Counters } from '../guard/ports.ts';
+import { askAllWorkers } from './control.ts';
+import type { ProxyHost } from './files.ts';
+import { backendOf, parseBackend, upstreamNames } from './maps.ts';
+import { retries } from './render.ts';
+
+/** `other` has the clients that left before the proxy had connected to the application. */
+const statusColumns = ['1xx', '2xx', '3xx', '4xx', '5xx', 'other'].map((kind) => `hrsp_${kind}`);
+
+/**
+ * Turns HAProxy's statistics, as CSV, into tallies by service.
+ *
+ * The row of the server `app` has the application's own responses. The backend's row adds the proxy's 502 and 504, but
+ * also the requests that left through `again` and count where they arrive. A GET that has used up its retries may have
+ * no status at all, because HAProxy closes a reused client connection silently.
+ */
+export function talliesOf(csv: string): Record<string, Counters[string]> {
+  const lines = csv.split('\n').map((line) => line.split(','));
+  const columns = lines.find(([first]) => first === '# pxname') ?? [];
+  const rows = new Map(lines.map((row) => [`${row[0]}/${row[1]}`, row]));
+  const services: Record<string, Counters[string]> = Object.create(null);
+  for (const [backend = '', server] of lines) {
+    const { service, upstream } = parseBackend(backend);
+    if (server !== 'BACKEND' || upstream === null) continue;
+    const read = (row: string, column: string): number =>
+      Number(rows.get(`${backend}/${row}`)?.[columns.indexOf(column)]) || 0;
+    const withStatus = statusColumns.reduce((sum, column) => sum + read('BACKEND', column), 0);
+    const withoutStatus = Math.max(read('BACKEND', 'stot') - read('BACKEND', 'scur') - withStatus, 0);
+    // A request that ends while HAProxy reads the columns lacks its status too, but has had no retries.
+    const unanswered = Math.min(withoutStatus, Math.floor(read('app', 'wretr') / retries));
+    const failures = Math.max(read('BACKEND', 'hrsp_5xx') - read('again', 'hrsp_5xx'), 0) + unanswered;
+    // A server's 1xx includes interim responses, and the backend's has only the WebSockets that have ended.
+    const answered = read('app', 'hrsp_2xx') + read('app', 'hrsp_3xx') + read('app', 'hrsp_4xx');
+    const requests = answered + read('BACKEND', 'hrsp_1xx') + failures;
+    services[service] = { ...services[service], [upstream]: { requests, failures } };
+  }
+  return services;
+}
+
+/** `ServiceProxy.counters`. It includes old workers. */
+export async function readCounters(host: ProxyHost, name: string): Promise<Counters> {
+  if (!(await host.isRunning())) return {};
+  const commands = upstreamNames.map((upstream) => `show stat ${backendOf(name, upstream)} 6 -1`);
+  const counters: Counters = {};
+  for (const answer of await askAllWorkers(host, 'get var proc.worker', ...commands)) {
+    const worker = /value=<(\d+)>/.exec(answer)?.[1];
+    const tallies = talliesOf(answer)[name];
+    if (worker !== undefined && tallies !== undefined) counters[worker] = tallies;
+  }
+  return counters;
+}
