@@ -94,4 +94,3 @@ function describeRollback(
   const started = starts === 1 ? 'started once' : `started ${starts} times`;
   return signal === null ? `${started}, exit code ${exitCode}` : `${started}, signal ${signal}`;
 }
-

@@ -21,7 +21,8 @@ export const deploymentChangeRules: ChangeRules<DeploymentRecord, ServiceObserva
   stepWaitReason: deploymentStepWaitReason,
   beforeStep(record, step, observation) {
     if (step.kind === 'overlap') return withoutEvents(noteOverlap(record, step, observation));
-    if (step.kind !== 'job') return withoutEvents(noteInstances(noteRequests(record, step, observation), step, observation));
+    if (step.kind !== 'job')
+      return withoutEvents(noteInstances(noteRequests(record, step, observation), step, observation));
     return recordJob(record, step, step.does === 'record' ? step.status : notStarted);
   },
   afterStep(record, step, outcome, durations) {
@@ -84,20 +85,32 @@ function noteOverlap(
 }
 
 /** Records the requests that a share or a trial had, with the step that ends it. */
-function noteRequests(record: DeploymentRecord, step: DeploymentStep, observation: ServiceObservation): DeploymentRecord {
+function noteRequests(
+  record: DeploymentRecord,
+  step: DeploymentStep,
+  observation: ServiceObservation,
+): DeploymentRecord {
   const { kind } = step;
   if (kind !== 'drain' && kind !== 'commit' && kind !== 'rolledBack' && kind !== 'failed') return record;
   const { deployment } = record;
   const task = currentTask(record, step.nodeId);
   const report = findNode(observation, step.nodeId)?.instance;
   const hasShare = deployment.canaryShare !== undefined && deployment.beside?.healthyAfterMs !== undefined;
-  const endsShare = hasShare && !deployment.canaryRequests && (kind === 'drain' || (kind === 'failed' && !tolerates(record, step.failure)));
-  const next = endsShare ? { ...record, deployment: { ...deployment, canaryRequests: sumOfShares(observation, record) } } : record;
+  const endsShare =
+    hasShare &&
+    !deployment.canaryRequests &&
+    (kind === 'drain' || (kind === 'failed' && !tolerates(record, step.failure)));
+  const next = endsShare
+    ? { ...record, deployment: { ...deployment, canaryRequests: sumOfShares(observation, record) } }
+    : record;
   const failed = kind === 'rolledBack' || kind === 'failed' ? errorsReported(record, report) : undefined;
   const wasOnTrial = kind === 'commit' || kind === 'rolledBack';
   const requests = failed?.requests ?? (wasOnTrial ? report?.requests : undefined);
   if (requests === undefined || errorLimitsFor(record, task) === null) return next;
-  return changeTask(next, step.nodeId, { requests, ...(failed?.servedMs !== undefined && { servedMs: failed.servedMs }) });
+  return changeTask(next, step.nodeId, {
+    requests,
+    ...(failed?.servedMs !== undefined && { servedMs: failed.servedMs }),
+  });
 }
 
 /** Records what the hosts report at a step. The state before a change may differ from the plan's. */

@@ -78,7 +78,9 @@ function createStepExecutor(deps: GatherDeps, assigner: Assigner): DeploymentStr
       case 'share': {
         const request = { ...fenced, incarnation: step.incarnation, percent: step.percent, ...judgeOf(record, task) };
         // The planner sees why a host refuses, and bounds the attempts.
-        return asRetry(await attempt(deps, async () => void (await host.agent.call(record.service, 'share', request, limits))));
+        return asRetry(
+          await attempt(deps, async () => void (await host.agent.call(record.service, 'share', request, limits))),
+        );
       }
       case 'drain':
         return failIfRefused(deps, host, async () => {

@@ -25,7 +25,10 @@ export function errorLimitsFor({ deployment }: DeploymentRecord, task: HostTask)
 
 /** Returns the host's evidence that the release of this deployment failed too many requests. */
 export function errorsReported({ id }: DeploymentRecord, report?: InstanceReport): ServiceRollback | undefined {
-  return [report?.lastRollback, report?.lastBeside].find((last) => last?.updateId === id && last.cause === 'errors') ?? undefined;
+  return (
+    [report?.lastRollback, report?.lastBeside].find((last) => last?.updateId === id && last.cause === 'errors') ??
+    undefined
+  );
 }
 
 export const addComparisons = (all: Comparison[]): Comparison => ({

@@ -6,7 +6,7 @@
 
 import { findNode, noAnswer, waited } from '../rollout/observation.ts';
 import { failedStep, failureOf, rollbackStep } from '../rollout/plan.ts';
-import { type Failure, type FailureKind } from '../rollout/record.ts';
+import type { Failure, FailureKind } from '../rollout/record.ts';
 import { type WaitReason, waitFor, waitForHost } from '../rollout/waits.ts';
 import { causedByDamage, failureFor, failureOfRollback, seconds } from './blame.ts';
 import { yieldToLocalRollback } from './local-rollbacks.ts';

@@ -44,13 +44,16 @@ const stopAgainMs = 100;
 /** A silent host delays the `afterCommand` for at most this long, ms. */
 const silenceMs = 20_000;
 
-export const isBesideStep = (step: AnyStep): step is BesideStep =>
-  besideStepKinds.includes(step.kind);
+export const isBesideStep = (step: AnyStep): step is BesideStep => besideStepKinds.includes(step.kind);
 
 export const isAction = ({ kind }: DeploymentStep): boolean => kind !== 'await';
 
 /** Returns the process to which the host can switch now. */
-export function healthyBeside(record: DeploymentRecord, task: HostTask, report?: InstanceReport): BesideReport | undefined {
+export function healthyBeside(
+  record: DeploymentRecord,
+  task: HostTask,
+  report?: InstanceReport,
+): BesideReport | undefined {
   const beside = report?.beside;
   return report && beside?.state === 'healthy' && !beside.ending && isTargetBeside(record, task, report)
     ? beside

@@ -5,7 +5,7 @@
  * continues it.
  */
 
-import { busyNodes, findNode, waited } from '../rollout/observation.ts';
+import { busyNodes, waited } from '../rollout/observation.ts';
 import { waitFor } from '../rollout/waits.ts';
 import { failsTooOften } from '../services/errors.ts';
 import { describeRequests, errorLimitsFor, sumOfShares } from './plan-errors.ts';
@@ -20,7 +20,7 @@ const leastCompared = 100;
 
 /** Returns null if no share is due. */
 export function planShare(observation: ServiceObservation, record: DeploymentRecord): DeploymentStep | null {
-  const tasks = isSharing(record) ? waitingTasks(record) : [];
+  const tasks = isSharing(record) && !record.revertBegun ? waitingTasks(record) : [];
   if (tasks.length === 0) return null;
   const hosts = tasks.flatMap((task) => hostOf(observation, record, task) ?? []);
   const busy = busyNodes(observation);
@@ -36,7 +36,8 @@ export function planShare(observation: ServiceObservation, record: DeploymentRec
     const step = planPercent(host, percent);
     if (step !== null) return step;
   }
-  const hasBegun = percent > 0 && (waited(observation, 'canary') > 0 || hosts.some(({ report }) => report.beside?.share));
+  const hasBegun =
+    percent > 0 && (waited(observation, 'canary') > 0 || hosts.some(({ report }) => report.beside?.share));
   return hasBegun ? planCanaryWait(observation, record) : (verdict ?? needed[0] ?? waitForResponse(observation));
 }
 

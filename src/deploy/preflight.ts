@@ -18,7 +18,15 @@ import { urlsOf } from './domains/addresses.ts';
 import { bytesToSend, expectedMsOf } from './estimate.ts';
 import { isForeign } from './host-system.ts';
 import { hasInstance, isOnline, summaryOf } from './hosts.ts';
-import { type DeployInput, jobsOf, judgesRequests, lacksSecrets, migratedByOf, releaseFor, scopeOfInput } from './input.ts';
+import {
+  type DeployInput,
+  jobsOf,
+  judgesRequests,
+  lacksSecrets,
+  migratedByOf,
+  releaseFor,
+  scopeOfInput,
+} from './input.ts';
 import { plannedRollbacks } from './local-rollbacks.ts';
 import { notesOf } from './notes.ts';
 import { besideNotesOf, isBehindProxy, overlapsIn } from './overlap.ts';

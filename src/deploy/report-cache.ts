@@ -61,7 +61,9 @@ export function createReportCache(): ReportCache {
       const areFew = nodes.length <= fewHosts;
       // A waiting host that hangs would delay every poll of the hosts in flight.
       if (areFew && !record.tasks.some(({ phase }) => inFlightPhases.includes(phase))) return found;
-      const keptMs = isSharing(record) ? Math.max(unsettledMs, shareMsPerHost * nodes.length) : Number.POSITIVE_INFINITY;
+      const keptMs = isSharing(record)
+        ? Math.max(unsettledMs, shareMsPerHost * nodes.length)
+        : Number.POSITIVE_INFINITY;
       for (const node of nodes) {
         const { nodeId } = node;
         const [entry, task] = [entries.get(nodeId), tasks.get(nodeId)];

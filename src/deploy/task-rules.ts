@@ -64,7 +64,10 @@ export function isPaused({ requested, options, canaryPassed, revertBegun, tasks 
 }
 
 /** Whether the canary share has begun, and has not passed. */
-export const isSharing = ({ deployment, canaryPassed }: Pick<DeploymentRecord, 'deployment' | 'canaryPassed'>): boolean =>
+export const isSharing = ({
+  deployment,
+  canaryPassed,
+}: Pick<DeploymentRecord, 'deployment' | 'canaryPassed'>): boolean =>
   deployment.canaryShare !== undefined && deployment.beside?.healthyAfterMs !== undefined && !canaryPassed;
 
 /** Whether the committed hosts are reverted if the deployment stops. */

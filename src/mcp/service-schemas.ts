@@ -44,6 +44,20 @@ export const deployInput = z.strictObject({
     .describe(
       'after a releaseCommand with an unknown result: it completed, or it must run once more. Never guess: ask the user',
     ),
+  canaryShare: z
+    .int()
+    .min(1)
+    .max(99)
+    .optional()
+    .describe(
+      'with a domain, instead of `canary`: this percentage of the clients gets the release on every host, until resume_update or for `canarySeconds`',
+    ),
+  ignoreErrors: z
+    .boolean()
+    .optional()
+    .describe(
+      'true: failed requests never roll the release back. Only if the user says that it must stay. Default false',
+    ),
   ...planned,
 });
 
@@ -58,6 +72,12 @@ export const restartInput = z.strictObject({
   process: partName.optional().describe('only this process, such as web or worker. Default: all'),
   dryRun: planned.dryRun,
   plan: planned.plan,
+});
+
+const requestCounts = z.object({ requests: z.number(), failures: z.number().describe('5xx or no response') });
+const compared = z.looseObject({
+  seen: requestCounts.describe('the new release'),
+  before: requestCounts.describe('the previous release'),
 });
 
 export const deployOutput = updateOutput.omit({ raftLeaderChanges: true }).extend({
@@ -76,6 +96,11 @@ export const deployOutput = updateOutput.omit({ raftLeaderChanges: true }).exten
     )
     .optional()
     .describe('releaseCommand and afterCommand'),
+  requests: compared
+    .extend({ tooFew: z.boolean().describe('true: so few requests prove nothing about the release') })
+    .optional()
+    .describe('with a domain: the requests on trial, and the hour before'),
+  canaryRequests: compared.optional().describe('the requests of both releases during `canaryShare`'),
   migratedBy: z.string().optional().describe('the version whose releaseCommand has run; no rollback undoes it'),
   plan: z
     .looseObject({

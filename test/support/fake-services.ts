@@ -23,6 +23,7 @@ import type {
   ProcessSummary,
   ServiceSpec,
 } from '../../src/ports/services.ts';
+import type { Comparison } from '../../src/ports/traffic.ts';
 import { isEnded } from '../../src/rollout/record.ts';
 import { emptyRelease, emptyReleaseRef } from '../../src/services/base-directory.ts';
 import type {
@@ -52,11 +53,14 @@ interface Beside {
   incarnation: string;
   startedMs: number;
   endsMs?: number;
+  share?: number;
 }
 
 interface Instance {
   beside?: Beside | undefined;
   lastBeside?: ServiceRollback;
+  /** The release whose requests it counts, from its trial or its share on. */
+  counted?: string | undefined;
   site?: { digest: string } | undefined;
   installed: string;
   staged: Set<string>;
@@ -94,6 +98,8 @@ class FakeHost {
     seen: { requests: 0, failures: 0 },
     lastMinute: { requests: 0, failures: 0 },
   });
+  /** What the proxy counts for each version. It fails nothing until a test calls `failRequests`. */
+  readonly counts = new Map<string, Comparison>();
   excuse: ExternalCause | null = null;
   heldBy: InstanceReport['heldBy'] = null;
   info: Partial<NodeInfo> = {};
@@ -104,7 +110,7 @@ class FakeHost {
   uninstalled = new Set<string>();
   readiness = { listens: false, asked: false };
   adopted: Adoption | undefined;
-  findings: Pick<InstanceReport, 'passingSince' | 'outageIn' | 'loopbackOnly' | 'exposed'> = {};
+  findings: Pick<InstanceReport, 'passingSince' | 'outageIn' | 'loopbackOnly' | 'exposed' | 'requestsAfter'> = {};
   /** The result of the hash after a rollback. */
   verdict: Pick<ServiceRollback, 'verifying' | 'damage'> = {};
   /** The rotation just before each stop, and when that was. */
@@ -163,6 +169,7 @@ class FakeHost {
       ...(one.beside && { beside: this.besideOf(one.beside) }),
       ...(one.lastBeside && { lastBeside: { ...one.lastBeside, ...this.verdict } }),
       ...(trial !== null && state === 'healthy' && this.soakLeftOf(one)),
+      ...this.countsOf(one),
       ...this.findings,
       reason: state === 'healthy' ? '' : state,
       incarnation: `#${one.starts}`,
@@ -209,6 +216,11 @@ class FakeHost {
         if (cause) one.lastBeside = this.evidenceOf({ updateId, release, knownGood: one.installed }, cause);
         one.beside.endsMs ??= this.clock.nowMs() + this.besideStopMs;
         if (this.clock.nowMs() >= one.beside.endsMs) one.beside = undefined;
+      },
+      share: ({ incarnation, percent }) => {
+        this.requireHealthy(one, incarnation);
+        if (one.beside) one.beside.share = percent;
+        one.counted = one.beside?.release;
       },
       report: () => this.report(service),
       requests: (asked) => this.requests(asked),
@@ -262,8 +274,9 @@ class FakeHost {
       shareSecrets: ({ sealed }) => ({
         keys: Object.fromEntries(sealed.secrets.map((secret) => [secret.name, secret.keys[this.publicKey]])),
       }),
-      activate: ({ updateId, epoch, release, secrets = one.secrets.committed, beside }) => {
+      activate: ({ updateId, epoch, release, secrets = one.secrets.committed, beside, judge }) => {
         checkHold(updateId);
+        one.counted = judge && release;
         this.requireHealthy(one, beside);
         if (!one.secrets.stored.has(secrets)) throw new ClusterError('not-found', 'the revision is not stored');
         one.trial = {
@@ -313,6 +326,20 @@ class FakeHost {
         this.instances.delete(service);
       },
     };
+  }
+
+  /** Acts as the guard does after its verdict on a trial or a share. */
+  failRequests(service: string): void {
+    const one = this.instance(service);
+    const { trial, beside } = one;
+    if (trial !== null) this.rollBack(one, 'errors');
+    else void this.commands(service).stopBeside({ updateId: beside?.updateId ?? '', epoch: 0, cause: 'errors' });
+    Object.assign((trial ? one.lastRollback : one.lastBeside) ?? {}, this.countsOf(one), { servedMs: 4_000 });
+  }
+
+  private countsOf({ counted = '' }: Instance): Pick<InstanceReport, 'requests'> {
+    const requests = this.counts.get(this.releases.get(counted)?.version.version ?? '');
+    return requests === undefined ? {} : { requests };
   }
 
   node(nodeId: string): NodeInfo {

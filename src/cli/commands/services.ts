@@ -10,7 +10,13 @@ import type { ServiceView } from '../../deploy/service-api.ts';
 import { asClusterError } from '../../errors.ts';
 import { type Register, refuseUnknownSubcommand, withGlobals, withVia } from '../register.ts';
 import { changeNamedService, changeService } from '../services/change.ts';
-import { answerHelp, type ChangeOptions, withChangeFlags, withRolloutFlags, withTrafficFlags } from '../services/flags.ts';
+import {
+  answerHelp,
+  type ChangeOptions,
+  withChangeFlags,
+  withRolloutFlags,
+  withTrafficFlags,
+} from '../services/flags.ts';
 import { type EnvOption, onService, withNamedService, withService } from '../services/service-argument.ts';
 import { registerAdoption } from './adopt.ts';
 import { registerCheck } from './services-check.ts';

@@ -94,10 +94,7 @@ function stepLines(plan: DeployPlan, { canary, canaryMs, canaryShare }: DeployOp
     const time = (ms: number): string => (ms === 0 ? '0s' : secondsText(ms));
     texts.push(`Load balancer: drain ${time(rotation.drainMs)}, settle ${time(rotation.settleMs)}.`);
   }
-  if (canary && first && second)
-    texts.push(
-      `${first.nodeId} is the canary. The others follow ${until}.`,
-    );
+  if (canary && first && second) texts.push(`${first.nodeId} is the canary. The others follow ${until}.`);
   if (jobs.includes('afterCommand')) texts.push('afterCommand runs once, after all hosts are committed.');
   return texts.map((text) => line(text));
 }

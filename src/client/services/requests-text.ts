@@ -66,5 +66,9 @@ function sideBySide(record: UpdateRecord, title: string, both: (Tally & Partial<
     ...(hasTimes ? [time(one.responseMs?.median), time(one.responseMs?.p95)] : []),
   ]);
   const head = [title, 'CLIENTS', 'REQUESTS', '5XX', ...(hasTimes ? ['MEDIAN', 'P95'] : [])];
-  return table(head, rows.map((cells) => cells.map((text) => line(text))), '  ');
+  return table(
+    head,
+    rows.map((cells) => cells.map((text) => line(text))),
+    '  ',
+  );
 }
