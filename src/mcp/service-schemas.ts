@@ -227,6 +227,10 @@ export const logsInput = z.strictObject({
   node: z.string().min(1).max(200).optional().describe('only this host. Default: all'),
   process: z.string().min(1).max(200).optional().describe('only this process, or one replica such as worker.2'),
   job: z.string().min(1).max(200).optional().describe('only the runs of this schedule'),
+  requests: z
+    .boolean()
+    .optional()
+    .describe('true: the access log, without query strings. Needs a domain. Default false'),
   release: version.optional().describe('only this version, or the release whose buildHash starts with this'),
   sinceSeconds: z.int().min(1).max(31_536_000).optional().describe('only lines of this age or less'),
   lines: z.int().min(1).max(1_000).default(100).describe('how many of the latest lines to return'),
@@ -246,7 +250,7 @@ export const logsOutput = z.looseObject({
       version: z.string(),
       process: z.string().optional(),
       job: z.string().optional(),
-      text: z.string().describe(output),
+      text: z.string().describe(`${output}. With \`requests\`: client, method, URL, status, duration and size`),
     }),
   ),
   truncated: z.boolean().describe('true: lines were shortened or left out to limit the size of the result'),
