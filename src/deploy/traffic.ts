@@ -3,6 +3,7 @@ import pMap from 'p-map';
 import type { NodeInfo } from '../ports/membership.ts';
 import type { ReleaseRef } from '../ports/release-info.ts';
 import type { Counts, Figures, HostTraffic, TrafficView } from '../ports/traffic.ts';
+import { releaseRef } from '../release/version.ts';
 import { addTo, noCounts, quantileMs } from '../services/counts.ts';
 import { minuteMs, minutesKept, releasesMax, type ServiceTraffic } from '../services/messages/traffic.ts';
 import { matchesPlacement } from '../services/spec.ts';
@@ -107,12 +108,12 @@ function addHost(sum: Sum, nodeId: string, reported: ServiceTraffic): void {
     if (counts !== null) sum.minutes[minute] = addTo(sum.minutes[minute] ?? noCounts(), counts);
   }
   for (const { buildHash, version, gitCommit, idleMs, ...periods } of reported.releases) {
-    // The host names only a release that the cluster has forgotten.
-    const named = findRelease(sum.definition, buildHash)?.version ?? { version, gitCommit };
-    const release = { buildHash, version: named.version, gitCommit: named.gitCommit };
-    const ofRelease = sum.releases.get(buildHash) ?? { ...noPeriods(), release, idleMs };
+    // A host can neither rename the cluster's releases, nor push them off the list with others.
+    const known = findRelease(sum.definition, buildHash)?.version;
+    const release = known ? releaseRef(known) : { buildHash, version, gitCommit };
+    const ofRelease = sum.releases.get(buildHash) ?? { ...noPeriods(), release, idleMs: Number.MAX_SAFE_INTEGER };
     addPeriods(ofRelease, periods);
-    ofRelease.idleMs = Math.min(ofRelease.idleMs, idleMs);
+    if (known) ofRelease.idleMs = Math.min(ofRelease.idleMs, idleMs);
     sum.releases.set(buildHash, ofRelease);
   }
 }

@@ -107,7 +107,7 @@ export function composeServices(
     probe: probeLoopback,
     reachOf,
     bootId: readBootId(),
-    trafficFile: join(own, 'traffic.json'),
+    trafficFile: join(nodePaths(own).data, 'traffic.json'),
     onRequest: requestLog.add,
     rotationFiles: openRotationFiles({ config, logger }),
     watch: watchDirectories((service) => stateDirsOf(config, host, service)),
