@@ -38,3 +38,20 @@ it.each([{ script: 'make' }, { id: '../x' }, { names: ['A B'] }, { names: 'A' },
   'root refuses a build with %j',
   (fields) => expect(parseQueueRequest(JSON.stringify({ ...build, ...fields }))).toBeTypeOf('string'),
 );
+
+const share = { verb: 'share', updateId: 'd-1', epoch: 3, incarnation: 'i', percent: 10 };
+
+it("root accepts the previous release's last hour with a trial and with a share", () => {
+  for (const request of [activate, share].map((one) => ({ ...one, judge: true, before: { requests: 9, failures: 1 } })))
+    expect(parseQueueRequest(JSON.stringify(request))).toEqual(request);
+});
+
+it.each([
+  { percent: 100 },
+  { percent: '10 x' },
+  { before: null },
+  { before: { requests: 1, failures: 2 } },
+  { before: { requests: 1, failures: 0, more: 'text' } },
+])('root refuses a share with %j', (fields) =>
+  expect(parseQueueRequest(JSON.stringify({ ...share, ...fields }))).toBeTypeOf('string'),
+);

@@ -9,13 +9,15 @@ import type { Logger } from '../../ports/logger.ts';
 import { defaultProxySettings } from '../../ports/proxy.ts';
 import type { ServiceSpec } from '../../ports/services.ts';
 import { createServiceBase } from '../base-directory.ts';
+import { addTallies, noRequests } from '../errors.ts';
 import { readProcess } from '../guard/files.ts';
 import { noFacts } from '../guard/instance.ts';
-import type { ServiceGuardDeps } from '../guard/ports.ts';
+import type { Counters, ServiceGuardDeps, Upstream } from '../guard/ports.ts';
 import { followWeb } from '../guard/replica-requests.ts';
 import { applyRequest } from '../guard/requests.ts';
 import { readBeside } from '../guard/slots.ts';
 import { afterExit, beforeReplicaStart, beforeStart } from '../guard/start.ts';
+import { watchTrial } from '../guard/watch.ts';
 import { createAnswer } from '../readiness/answers.ts';
 import { createRotationFiles } from '../readiness/files.ts';
 import type { HostProxy, ServiceHost } from '../service-host.ts';
@@ -59,13 +61,17 @@ async function setUp(spec: Partial<ServiceSpec> = {}) {
     },
   };
   const site = vi.fn<HostProxy['site']>(() => null);
+  const counters: Counters = { w1: {} };
   const host = {
     ...{ names: () => ['shop'], baseOf: () => base, inboxOf: () => base },
     ...{ note: vi.fn(), facts: vi.fn(), logs: vi.fn(), job: vi.fn(), run: vi.fn(), secrets: vi.fn() },
     request: (_, request) => applyRequest(guard, request),
     process: () => readProcess(guard),
     beside: vi.fn(() => readBeside(guard)),
-    proxy: { settings: () => defaultProxySettings, call: vi.fn(async () => null as never), site, facts: vi.fn() },
+    proxy: {
+      ...{ settings: () => defaultProxySettings, call: vi.fn(async () => null as never), site, facts: vi.fn() },
+      ...{ counters: async () => ({ shop: structuredClone(counters) }), followRequests: vi.fn() },
+    },
     listener: vi.fn<ServiceHost['listener']>(async () => ({ owner: 'service', ownPorts: [] })),
     execCheck: vi.fn(async () => ''),
   } satisfies ServiceHost;
@@ -99,9 +105,9 @@ async function setUp(spec: Partial<ServiceSpec> = {}) {
     await node.call('shop', 'startBeside', { ...fenced, release, bootsMax: 3 });
     await clock.pass(1_000);
   };
-  const activate = async (beside = host.beside()?.incarnation ?? ''): Promise<void> => {
+  const activate = async (beside = host.beside()?.incarnation ?? '', more: { judge?: true } = {}): Promise<void> => {
     await node.call('shop', 'hold', { ...fenced, held: true });
-    await node.call('shop', 'activate', { ...fenced, ...limits, release, beside });
+    await node.call('shop', 'activate', { ...fenced, ...limits, release, beside, ...more });
   };
   const commit = async () => node.call('shop', 'commit', { ...fenced, incarnation: (await report()).incarnation });
   const call = (command: 'rollback' | 'stopBeside') => node.call('shop', command, fenced);
@@ -111,7 +117,8 @@ async function setUp(spec: Partial<ServiceSpec> = {}) {
   await commit();
   /** What users and load balancers see. */
   const seen = async () => [node.summaries().shop?.state, await createAnswer({ ...deps, ...files })('shop')];
-  return { ...deps, node, guard, site, failing, start, restart, report, startBeside, activate, commit, call, seen };
+  const commands = { report, startBeside, activate, commit, call };
+  return { ...deps, ...commands, node, guard, site, counters, end, failing, start, restart, seen };
 }
 
 describe('the process beside web', () => {
@@ -223,5 +230,53 @@ describe('an instance with a domain', () => {
       expect(node.summaries().shop?.exposed).toBe(exposed);
       await commit();
     }
+  });
+});
+
+describe('failed requests', () => {
+  /** Version 1 has failed 1 of 1,000 requests in web.2, and version 2 is healthy in web.1. The watcher runs. */
+  async function withTraffic() {
+    const all = await setUp({ readyMs: 2_000 });
+    const { guard, counters, site, clock, end } = all;
+    const serve = async (upstream: Upstream, requests: number, failures: number): Promise<void> => {
+      const sum = addTallies(counters.w1?.[upstream] ?? noRequests, { requests, failures });
+      counters.w1 = { ...counters.w1, [upstream]: sum };
+      await clock.pass(1_500);
+    };
+    site.mockReturnValue({ domains: ['shop.test'], summary: { digest: 'abc' } });
+    guard.unit.proxy = { route: nothing, openRequests: async () => 0, counters: async () => structuredClone(counters) };
+    guard.unit.watch = async () => void clock.sleep(1).then(() => watchTrial(guard, { signal: end.signal }));
+    await all.startBeside('2.0.0');
+    await serve('web.2', 1_000, 1);
+    return { ...all, serve };
+  }
+
+  it("are compared with the previous release's last hour, and that release's own failures show an outage", async () => {
+    const { activate, serve, report, node } = await withTraffic();
+    await activate(undefined, { judge: true });
+    await serve('web.1', 100, 20);
+    expect((await report()).lastRollback?.why).toBe('20 of 100 requests got 5xx (20 %; 1.0.0: 0.1 %)');
+    expect(node.summaries().shop?.outageIn).toBeUndefined();
+    await serve('web.2', 100, 20);
+    expect(await report()).toMatchObject({ requestsAfter: { requests: 100, failures: 20 }, outageIn: 'd-2.0.0' });
+    expect(node.summaries().shop?.outageIn).toBe('d-2.0.0');
+  });
+
+  it('a share needs a passed check, survives one failed check, and ends with the second', async () => {
+    const { node, host, failing, probe, report, clock } = await withTraffic();
+    const { incarnation = '', port } = host.beside() ?? {};
+    const share = () => node.call('shop', 'share', { updateId: 'd-2.0.0', epoch: 2, incarnation, percent: 10 });
+    failing.add(port);
+    await expect(share()).rejects.toMatchObject({ code: 'refused' });
+    failing.clear();
+    await share();
+    await clock.pass(35_000);
+    probe.mockImplementation(async (asked) => (asked.port === port && failing.delete(port) ? 'HTTP status 500' : ''));
+    failing.add(port);
+    await clock.pass(2_000);
+    expect([failing.size, (await report()).beside]).toMatchObject([0, { state: 'healthy', share: 10 }]);
+    probe.mockImplementation(async (asked) => (asked.port === port ? 'HTTP status 500' : ''));
+    await clock.pass(3_000);
+    expect((await report()).lastBeside).toMatchObject({ cause: 'unhealthy', lastCheck: 'HTTP status 500' });
   });
 });
