@@ -64,9 +64,15 @@ function recordOf(moment: Moment): UpdateRecord {
   }
   return {
     ...running,
-    deployment: { ...base.deployment, canaryShare: 10 },
+    deployment: { ...base.deployment, canaryShare: 10, beside: { healthyAfterMs: 500 } },
     canaryPassed: false,
-    waiting: { ...waiting, what: 'the canary period to end', seen: '1.9.0 is healthy', atMostMs: 300_000 },
+    waiting: {
+      ...waiting,
+      code: 'operator',
+      what: 'an operator to resume',
+      seen: '10 % of the clients get 1.9.0',
+      atMostMs: 300_000,
+    },
     tasks: [task('n1'), ...others],
   };
 }

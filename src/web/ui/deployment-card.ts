@@ -15,6 +15,7 @@ import {
   phaseOf,
   progressOf,
   requiredAction,
+  shareOf,
   waitOf,
 } from './rollout.ts';
 import { changeText, countText, errorShare, hasFailed, responseText, whoAndWhen } from './service-state.ts';
@@ -54,9 +55,10 @@ function hostsOf(record: UpdateRecord): Tree {
 }
 
 /** The last minute of the old and the new release, while both get requests. */
-function sideBySide({ target, tasks, deployment, canaryPassed }: UpdateRecord, traffic?: TrafficView): Tree {
+function sideBySide(record: UpdateRecord, traffic?: TrafficView): Tree {
+  const { target, tasks } = record;
   const old = tasks.map(({ from }) => realRelease(from)).find((one) => one && one.buildHash !== target.buildHash);
-  const share = canaryPassed ? undefined : deployment?.canaryShare;
+  const share = shareOf(record);
   const minuteOf = ({ buildHash }: ReleaseRef) =>
     traffic?.releases.find((one) => one.buildHash === buildHash)?.lastMinute;
   if (!old || (share === undefined && !minuteOf(target)?.requests)) return null;

@@ -8,15 +8,19 @@ import type { Timeline } from '../../client/timeline/timeline.ts';
 import { describeWait, waitCode } from '../../client/waits.ts';
 import type { ControlAction } from '../../cluster/control/control-api.ts';
 import type { NodeTask, UpdateRecord } from '../../cluster/update/record.ts';
-import { allowsRevert, withVersions } from '../../deploy/task-rules.ts';
+import { allowsRevert, isSharing, withVersions } from '../../deploy/task-rules.ts';
 import type { Outcome, TaskPhase } from '../../rollout/record.ts';
 import { countDown, folded, form, notice, type Tone, whenOf } from './elements.ts';
 
-export const awaitsOperator = ({ waiting }: UpdateRecord): boolean =>
-  waiting !== null && waitCode(waiting) === 'operator';
+/** A pause, or a canary. */
+const isHeld = ({ waiting }: UpdateRecord): boolean => waiting !== null && waitCode(waiting) === 'operator';
 
-const isCanary = ({ options, deployment, canaryPassed, state }: UpdateRecord): boolean =>
-  state === 'running' && !canaryPassed && (options.canary || deployment?.canaryShare !== undefined);
+/** A canary with a duration continues by itself. */
+export const awaitsOperator = (record: UpdateRecord): boolean => isHeld(record) && record.waiting?.atMostMs === 0;
+
+/** The percentage of clients that the new release gets now, during a canary share. */
+export const shareOf = ({ deployment, canaryPassed, state }: UpdateRecord): number | undefined =>
+  deployment && state === 'running' && isSharing({ deployment, canaryPassed }) ? deployment.canaryShare : undefined;
 
 const activities = {
   deploy: 'Deploying',
@@ -31,7 +35,8 @@ const activities = {
 /** What a running deployment does now. */
 export function activityOf(record: UpdateRecord): string {
   if (record.state !== 'running') return 'Rolling back';
-  return isCanary(record) ? 'Canary' : (activities[record.deployment?.action ?? 'deploy'] ?? 'Changing');
+  if (record.requested === 'pause') return 'Paused';
+  return isHeld(record) ? 'Canary' : (activities[record.deployment?.action ?? 'deploy'] ?? 'Changing');
 }
 
 export const outcomeText = (outcome: Outcome): string =>
@@ -97,8 +102,7 @@ const controls: Record<ControlAction, { label: string; question: string; applies
   resume: {
     label: 'Resume',
     question: 'Continue with the remaining hosts',
-    applies: (record) =>
-      record.requested === 'pause' || awaitsOperator(record) || (record.requested === null && isCanary(record)),
+    applies: (record) => record.requested === 'pause' || isHeld(record),
   },
   abort: {
     label: 'Abort',

@@ -17,7 +17,7 @@ import type { DeploymentSummary, ServiceView } from '../../deploy/service-api.ts
 import { defaultErrorLimits, type Figures, type Tally, type TrafficView } from '../../ports/traffic.ts';
 import { percentOf } from '../../services/errors.ts';
 import { agoOf, type Tone } from './elements.ts';
-import { activityOf, awaitsOperator, outcomeText } from './rollout.ts';
+import { activityOf, awaitsOperator, outcomeText, shareOf } from './rollout.ts';
 
 export interface ServiceState {
   tone: Tone;
@@ -60,7 +60,7 @@ export function stateOf(service: ServiceView, traffic?: TrafficView, running?: U
 
   const headline = (): [Tone, string] => {
     if (isDegraded) return ['bad', crashLoopText(service) ? 'Crash loop' : healthy === 0 ? 'Down' : 'Degraded'];
-    if (running !== undefined && awaitsOperator(running)) return [failing ? 'bad' : 'warn', 'Paused'];
+    if (running !== undefined && awaitsOperator(running)) return [failing ? 'bad' : 'warn', activityOf(running)];
     if (running !== undefined) return [failing || running.failure ? 'bad' : 'busy', activityOf(running)];
     if (failing) return ['bad', 'Errors'];
     if (problems.length > 0) return ['warn', 'Needs attention'];
@@ -70,7 +70,7 @@ export function stateOf(service: ServiceView, traffic?: TrafficView, running?: U
     return nodes.every(isWell) ? ['good', 'Healthy'] : ['busy', 'Starting'];
   };
   const [tone, label] = headline();
-  const share = running?.state === 'running' && !running.canaryPassed ? running.deployment?.canaryShare : undefined;
+  const share = running && shareOf(running);
   const remarks = [
     ...(share === undefined ? [] : [`${share} % of clients`]),
     ...(maintenance && label !== 'Maintenance' ? ['in maintenance'] : []),

@@ -174,17 +174,23 @@ describe('the page of a service', () => {
   });
 
   it('shows both releases side by side during a canary share', async () => {
-    const { services, text } = deploying({ deployment: { ...plain, canaryShare: 10 }, canaryPassed: false });
+    const { services, text } = deploying({
+      deployment: { ...plain, canaryShare: 10, beside: { healthyAfterMs: 1 } },
+      canaryPassed: false,
+    });
     const { releases, lastHour } = fakeTrafficView();
     const fresh = { ...fakeDeployment().target, lastHour, lastMinute: { ...lastHour, requests: 60, failures: 12 } };
     services.traffic = async () => [fakeTrafficView({ releases: [fresh, ...releases] })];
     expect(await text(shopPath)).toMatch(/1.8.0 current, 90 % .* 600 Errors 0.5 %.*1.9.0 new, 10 % .* 60 Errors 20 %/);
   });
 
+  const canary = { nodeId: null, code: 'operator', what: 'an operator to resume', seen: '', waitedMs: 0, atMostMs: 0 };
   const asRoot = withNodes({ adopted: { ...adopted, asRoot: true } });
   it.each([
     ['while it runs', deploying(), 'pause abort revert'],
     ['in a pause', deploying({ requested: 'pause' }), 'resume abort revert'],
+    ['in a canary', deploying({ waiting: canary }), 'resume abort revert'],
+    ['in a timed canary', deploying({ waiting: { ...canary, atMostMs: 9_000 } }), 'pause resume abort revert'],
     ['of a restart', deploying({ deployment: { ...plain, action: 'restart' } }), 'pause abort'],
     ['in a revert', deploying({ state: 'reverting', revertBegun: true }), 'abort'],
     ['for a viewer', deploying({}, 'viewer'), ''],
