@@ -13,6 +13,7 @@ import {
   fakeServiceDetail,
   fakeServices,
   fakeServiceView,
+  fakeTrafficView,
 } from '../client/testing/services.ts';
 import { fakeSession } from '../client/testing/world.ts';
 import { endpointsOf } from '../cluster/control/endpoints.ts';
@@ -133,6 +134,7 @@ beforeAll(async () => {
     services: fakeServices({
       list: async () => [detail, fakeServiceView({ name: 'blog' })],
       show: async () => detail,
+      traffic: async () => [fakeTrafficView(), fakeTrafficView({ service: 'blog' })],
       domains: async () => domains,
       finishBuild: async () => ({ release: buildHash }),
     }),
@@ -289,4 +291,9 @@ it.each([
 it('an app-deployer sees only the domains of its services, and no settings', async () => {
   expect(JSON.parse(await call('ci', 'ListDomains'))).toEqual({ ...fakeDomainsView(), settings: {} });
   expect(JSON.parse(await call('viewer', 'ListDomains'))).toEqual(domains);
+});
+
+it('an app-deployer sees only the figures of its services', async () => {
+  expect(JSON.parse(await call('ci', 'GetTraffic'))).toEqual([fakeTrafficView()]);
+  expect(JSON.parse(await call('viewer', 'GetTraffic'))).toHaveLength(2);
 });

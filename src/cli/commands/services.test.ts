@@ -1,0 +1,52 @@
+import { expect, it } from 'vitest';
+import { fakeServices, fakeServiceView, fakeTrafficView } from '../../client/testing/services.ts';
+import type { ServiceControl } from '../../deploy/service-api.ts';
+import { ClusterError } from '../../errors.ts';
+import type { TrafficView } from '../../ports/traffic.ts';
+import { fakeSession, fakeWorld, run, unavailable } from '../testing/fakes.ts';
+
+const services = (args: string[], traffic: ServiceControl['traffic']) =>
+  run(
+    ['services', ...args],
+    fakeWorld(fakeSession({}, { services: fakeServices({ list: async () => [fakeServiceView()], traffic }) })),
+  );
+const shown = async (args: string[], change: Partial<TrafficView> = {}): Promise<string> =>
+  (await services(args, async () => [fakeTrafficView(change)])).out();
+
+it('the list of services has the last minute, and names the hosts that it lacks', async () => {
+  expect(await shown([], { silent: ['n3'] })).toContain(
+    '\n  600 requests/min, 0.5 % errors, median 12ms, p95 48ms, 188.7 MB memory (no figures from n3)\n',
+  );
+  const { json } = await services(['--json'], async () => [fakeTrafficView()]);
+  expect(json()).toEqual([{ services: [{ ...fakeServiceView(), traffic: fakeTrafficView() }] }]);
+});
+
+it('a service shows the last minute of each host, and the last hour of each release', async () => {
+  const { lastMinute } = fakeTrafficView();
+  const hosts = ['n1', 'n2'].map((nodeId) => ({ nodeId, lastMinute, memoryBytes: 9e7 }));
+  expect(/ {2}FIGURES.*?\n\n/s.exec(await shown(['show', 'shop'], { hosts }))?.[0]).toMatchInlineSnapshot(`
+    "  FIGURES             REQUESTS  ERRORS  MEDIAN  P95   MEMORY
+      last minute         600       0.5 %   12ms    48ms  188.7 MB
+        n1                600       0.5 %   12ms    48ms  90.0 MB
+        n2                600       0.5 %   12ms    48ms  90.0 MB
+      last hour           36000     0.5 %   12ms    48ms
+        1.8.0 8888888888  36000     0.5 %   12ms    48ms
+
+    "
+  `);
+});
+
+it('a service without a domain shows only its memory', async () => {
+  const none = { requests: 0, failures: 0, perMinute: 0, errorPercent: 0, responseMs: null };
+  const change = { lastMinute: none, lastHour: none, releases: [], series: { stepMs: 60_000, points: [null] } };
+  expect(await shown([], change)).toContain('\n  188.7 MB memory\n');
+  expect(await shown(['show', 'shop'], change)).toContain('  FIGURES  MEMORY\n  now      188.7 MB\n');
+});
+
+it.each([
+  ['an older cluster has none', new ClusterError('refused', 'unknown call'), ''],
+  ['they cannot be read', unavailable, `Cannot read the figures: ${unavailable.message}\n`],
+])('services are listed without figures if %s', async (_, error, remark) => {
+  const { code, json, err } = await services(['--json'], () => Promise.reject(error));
+  expect([code, json(), err()]).toEqual([0, [{ services: [fakeServiceView()] }], remark]);
+});
