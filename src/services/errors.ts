@@ -38,7 +38,9 @@ export function failsTooOften(limits: ErrorLimits, { seen, before }: Comparison)
   if (share < limits.factor * usual) return false;
   const compared = Math.max(before.requests, leastBefore);
   const pooled = (seen.failures + usual * compared) / (seen.requests + compared);
-  const standardError = Math.sqrt(pooled * (1 - pooled) * (1 / seen.requests + 1 / compared));
+  // The pooled share alone understates the spread of a few requests, and each host would add to the false verdicts.
+  const variance = Math.max(...[pooled, (share + usual) / 2].map((one) => one * (1 - one)));
+  const standardError = Math.sqrt(variance * (1 / seen.requests + 1 / compared));
   return share - usual > limits.standardErrors * standardError;
 }
 
