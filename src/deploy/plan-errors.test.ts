@@ -2,8 +2,10 @@ import { describe, expect, it } from 'vitest';
 import { fakeServices, intercept, runningShop, type World } from '../../test/support/fake-services.ts';
 import { paint } from '../client/render/text.ts';
 import { deployPlanLines } from '../client/services/plan-text.ts';
+import { liveShareLines } from '../client/services/requests-text.ts';
 import { deployReportOf } from '../client/services/result.ts';
 import { deployResultLines } from '../client/services/result-text.ts';
+import { fakeTrafficView } from '../client/testing/services.ts';
 import type { UpdateRecord } from '../cluster/update/record.ts';
 import { ClusterError } from '../errors.ts';
 import type { ServiceSpec } from '../ports/services.ts';
@@ -153,6 +155,25 @@ describe('a canary share', () => {
     expect(textOf(ended).map((text) => text.trim().replace(/ {2,}/g, '|'))).toEqual(
       expect.arrayContaining(['CANARY|CLIENTS|REQUESTS|5XX', '2|10 %|300|0 (0 %)', '1|90 %|2700|3 (0.1 %)']),
     );
+  });
+
+  it('shows the last minute of both releases while it lasts', async () => {
+    const { record } = await sharing();
+    const lastMinute = {
+      requests: 50,
+      failures: 1,
+      perMinute: 50,
+      errorPercent: 2,
+      responseMs: { median: 8, p95: 40 },
+    };
+    const releases = [{ ...record.target, lastMinute, lastHour: lastMinute }];
+    const rows = liveShareLines(record, { ...fakeTrafficView(), releases, silent: ['h3'] });
+    expect(rows.map((row) => paint(row, false).trim().replace(/ {2,}/g, '|'))).toEqual([
+      'LAST MINUTE|CLIENTS|REQUESTS|5XX|MEDIAN|P95',
+      '2|10 %|50|1 (2 %)|8 ms|40 ms',
+      '1|90 %|0|-|-|-',
+      'without h3: no response',
+    ]);
   });
 
   it('ends after --canary-for on a single host, and the plan counts that time', async () => {

@@ -13,6 +13,7 @@ import {
 import type { NodeTask, UpdateRecord } from '../../cluster/update/record.ts';
 import type { ServiceControl } from '../../deploy/service-api.ts';
 import { waitReason } from '../../deploy/waits.ts';
+import { ClusterError } from '../../errors.ts';
 import type { Deployment, JobRecord } from '../../ports/deployment.ts';
 import type { Failure } from '../../rollout/record.ts';
 import { emptyRelease, emptyReleaseRef } from '../../services/base-directory.ts';
@@ -113,6 +114,21 @@ describe('deploy', () => {
       fakeWorld(undefined, { cwd, env: {} }),
     );
     expect(checked.json()).toMatchObject([{ target: { version: '2.0', buildHash: request?.release } }]);
+  });
+
+  it('asks for a share of the clients without the canary of one host, and refuses an unclear share', async () => {
+    const world = cluster();
+    await run('deploy --canary-share 10% --canary-for 1m --ignore-errors --yes'.split(' '), world);
+    expect(world.start.mock.calls[0]?.[0].options).toEqual({ canaryShare: 10, canaryMs: 60_000, ignoreErrors: true });
+    for (const share of ['10', '0%', '100%', '0.5%'])
+      expect((await run(['deploy', '--canary-share', share, '--yes'], cluster())).code).toBe(2);
+  });
+
+  it('explains that an older leader has no canary share', async () => {
+    const seen = 'options: Unrecognized key: "canaryShare"';
+    const plan = () => Promise.reject(new ClusterError('usage', 'invalid deployment request', { seen }));
+    const { code, err } = await run(['deploy', '--canary-share', '10%', '--yes'], cluster(committed, { plan }));
+    expect([code, err()]).toEqual([3, expect.stringContaining('has no --canary-share')]);
   });
 
   it('uploads nothing if it cannot ask for confirmation', async () => {
