@@ -2,7 +2,7 @@
 import { once } from 'node:events';
 import * as https from 'node:https';
 import { connect } from 'node:net';
-import { onTestFinished as defer, describe, expect, it } from 'vitest';
+import { onTestFinished as defer, describe, expect } from 'vitest';
 import { hostAndPort } from '../../src/base/address.ts';
 import { addTallies, noRequests } from '../../src/services/errors.ts';
 import type { Counters, Upstream } from '../../src/services/guard/ports.ts';

@@ -1,6 +1,6 @@
 /** Reads the finished requests of each upstream from HAProxy's statistics. */
 import type { Counters } from '../guard/ports.ts';
-import { askAllWorkers } from './control.ts';
+import { askAllWorkers, notResponding } from './control.ts';
 import type { ProxyHost } from './files.ts';
 import { backendOf, parseBackend, upstreamNames } from './maps.ts';
 import { retries } from './render.ts';
@@ -38,13 +38,16 @@ export function talliesOf(csv: string): Record<string, Counters[string]> {
   return services;
 }
 
-/** `ServiceProxy.counters`. It includes old workers. */
+/** `ServiceProxy.counters`. It includes old workers. Throws ClusterError 'unavailable' rather than leave one out. */
 export async function readCounters(host: ProxyHost, name: string): Promise<Counters> {
   if (!(await host.isRunning())) return {};
   const commands = upstreamNames.map((upstream) => `show stat ${backendOf(name, upstream)} 6 -1`);
   const counters: Counters = {};
-  for (const answer of await askAllWorkers(host, 'get var proc.worker', ...commands)) {
+  for (const answer of await askAllWorkers(host, ...commands, 'get var proc.worker')) {
     const worker = /value=<(\d+)>/.exec(answer)?.[1];
+    // The name comes last, so it is missing if a reload has cut the answer short.
+    if (worker === undefined && !/Can't find the target PID|Variable not found/.test(answer))
+      throw notResponding('incomplete counters');
     const tallies = talliesOf(answer)[name];
     if (worker !== undefined && tallies !== undefined) counters[worker] = tallies;
   }
