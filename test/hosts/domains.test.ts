@@ -18,6 +18,7 @@ import {
   versionsIn,
   waitForSite,
 } from './support/domains.ts';
+import { breakApp, breakableShop, expectOutOfTraffic, underRequests } from './support/errors.ts';
 import { longer } from './support/longer.ts';
 import {
   type App,
@@ -84,6 +85,16 @@ it('the plan names the program that has port 80; without it, a domain gets HTTPS
   expect(await runningSlots(host, 'shop')).toHaveLength(1);
   const log = await host.ok(['claudecluster', 'logs', 'shop', '--process', 'web']);
   for (const { version } of [first, second]) expect(log).toContain(`shop ${version} listens on port`);
+});
+
+it('a release that passes its check but fails a fifth of its requests leaves the traffic, and is blocked', async () => {
+  const host = at(0);
+  // The previous test has given the running release its history of requests.
+  const greeting = await fetchFrom(host, site);
+  const app = writeApp(host, breakableShop({ soak: '30s' }));
+  breakApp(hosts, app);
+  await underRequests(fleet(), hosts, site, async () => expectOutOfTraffic(hosts, app, await deploy(host, app)));
+  expect(await fetchFrom(host, site)).toBe(greeting);
 });
 
 longer('a second service gets its domain without a failed request of the first', async () => {

@@ -9,7 +9,16 @@ import { setTimeout as sleep } from 'node:timers/promises';
 /** @import { Tally, Traffic } from './traffic.ts' */
 
 /** @type {Traffic} */
-const { address, ports, slowMs, atLeast = 0, perSecond = 50, tls, webSocket } = JSON.parse(process.argv[2] ?? '');
+const {
+  address,
+  ports,
+  slowMs,
+  atLeast = 0,
+  perSecond = 50,
+  tls,
+  webSocket,
+  manyClients,
+} = JSON.parse(process.argv[2] ?? '');
 const addresses = [address].flat();
 const { Agent, request } = tls ? https : http;
 /** @type {(domain: string | undefined, headers?: object) => object} */
@@ -97,9 +106,10 @@ async function send(port, tally) {
   const path = `/echo/${isSlow ? slowMs : 0}`;
   const began = performance.now();
   const host = addresses[number % addresses.length];
+  const client = manyClients ? { 'x-forwarded-for': `198.51.100.${number % 101}` } : {};
   try {
     const { status, text, reused } = await exchange(
-      { host, port, method, path, agent: !isNew && agent, ...secure(tls?.domain) },
+      { host, port, method, path, agent: !isNew && agent, ...secure(tls?.domain, client) },
       body,
     );
     const [instance = '', echo] = text.split('\n');

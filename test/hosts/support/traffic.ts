@@ -38,6 +38,8 @@ export interface Traffic {
   tls?: { domain: string; ca: string };
   /** With `tls`: a domain whose WebSocket must stay open at each address. Its end counts as a failure of the first port. */
   webSocket?: string;
+  /** With `tls`: the requests name 101 clients in `X-Forwarded-For`, for a proxy that trusts the sender. Default false. */
+  manyClients?: boolean;
   /** The client continues after the work until each port has had this many requests. Default 0. */
   atLeast?: number;
 }
