@@ -235,7 +235,7 @@ describe('a canary share', () => {
 
   it('is not judged by its sum while the serving release has too few requests to compare', async () => {
     const { world, record } = await sharing({ canaryShare: 99, canaryMs: 5_000 });
-    countAll(world, '2', counts(30, 8, { requests: 1, failures: 0 }));
+    countAll(world, '2', counts(30, 20, { requests: 1, failures: 0 }));
     expect((await world.until(record)).outcome).toBe('committed');
   });
 
