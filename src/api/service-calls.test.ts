@@ -246,6 +246,8 @@ it("the leader's commands and their results lose no field, and the audit log get
       {
         ...fakeReport,
         web: 'healthy',
+        member: { status: { leader: true, caughtUp: true }, problem: '', caughtUpForMs: 5, behindForMs: 0 },
+        floor: '3.5',
         requests: { seen: { requests: 212, failures: 41 }, before: { requests: 1000, failures: 1 } },
         requestsAfter: { requests: 20, failures: 0 },
         startsAtBoot: true,

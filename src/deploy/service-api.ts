@@ -10,6 +10,7 @@ import type { UpdateRecord } from '../cluster/update/record.ts';
 import type { Refusal } from '../cluster/update/request.ts';
 import type { BuildAdmission } from '../ports/builds.ts';
 import type { Deployment, RotationTiming } from '../ports/deployment.ts';
+import type { OneWay } from '../ports/quorum.ts';
 import type { ReleaseRef } from '../ports/release-info.ts';
 import type {
   Adoption,
@@ -43,6 +44,10 @@ const optionsSchema = z.strictObject({
   canaryShare: z.int().min(1).max(99).exactOptional(),
   /** Failed requests do not count against the release, and `watch` does not apply. Default false. */
   ignoreErrors: z.boolean().exactOptional(),
+  /** Members of a service with `quorum` stop even if that loses the quorum. Default false. */
+  acceptDowntime: z.boolean().exactOptional(),
+  /** An operator has changed the members by the service's own procedure, so `hosts` may differ. Default false. */
+  membersChanged: z.boolean().exactOptional(),
   /** Deploys a blocked release once more. Default false. */
   again: z.boolean().exactOptional(),
   /** Resolves a `releaseCommand` whose result is unknown. Without `release`, the stopped deployment is repeated. */
@@ -123,6 +128,8 @@ export interface PlannedHost {
   web?: InstanceState;
   /** 'retire': it stops running the service. 'later': it is offline and follows when it returns. */
   does: 'change' | 'retire' | 'nothing' | 'later';
+  /** With `quorum`. 'unknown': it did not answer, or is behind. */
+  member?: 'leader' | 'follower' | 'down' | 'unknown';
 }
 
 export interface PlannedProcess {
@@ -165,6 +172,10 @@ export interface DeployPlan {
   /** With a domain: the addresses of the service afterwards, and whether `web` starts beside the old process. */
   urls?: string[];
   overlap?: boolean;
+  /** With `quorum`. `together` are the members that change at once, because there is no quorum. */
+  quorum?: { members: number; needed: number; stepDown: boolean; together: string[] };
+  /** Present if it pauses for an operator's approval. */
+  oneWay?: OneWay;
 }
 
 export interface InstanceView {

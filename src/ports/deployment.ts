@@ -1,4 +1,5 @@
 /** What the record of a deployment has beyond that of any rollout. Programs read it, so its names never change. */
+import type { OneWay } from './quorum.ts';
 import type { InstanceState, JobKind, Placement, ProcessSpec, ScheduleSpec, ServiceSpec } from './services.ts';
 import type { Comparison } from './traffic.ts';
 
@@ -71,6 +72,10 @@ export interface Deployment {
   canaryRequests?: Comparison;
   /** For a 'rollback' that `watch` began: the deployment that it undoes, and why. `nodeId` is null for all hosts together. */
   automatic?: { updateId: string; why: string; cause: 'errors' | 'crash-loop'; nodeId: string | null };
+  /** Members stop only while the others have a quorum. `release` has the commands for hosts whose own release has none. */
+  quorum?: { members: string[]; release: string; acceptDowntime?: true };
+  /** It replaces a version below, so it waits for an operator before that moment. */
+  oneWay?: OneWay & { approvedBy?: string };
   /** The local rollbacks that hosts reported at the start. */
   localRollbacks?: { nodeId: string; id: string }[];
 }
@@ -99,6 +104,8 @@ export type ReleaseTiming = Pick<ServiceSpec, 'readyMs' | 'soakMs' | 'stopMs'>;
 export type ReleaseSettings = ReleaseTiming &
   Pick<ServiceSpec, 'port' | 'atOnce' | 'requires' | 'atOncePercent' | 'drainMs' | 'settleMs' | 'unit' | 'domain'> & {
     sizeBytes: number;
+    quorum?: { stepDown?: true };
+    oneWay?: OneWay;
     errors?: NonNullable<ServiceSpec['errors']>;
     watchMs?: number;
     /** Its `web` runs in a slot. */

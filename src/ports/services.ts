@@ -3,6 +3,7 @@
  * instance. Names, versions and reasons come from releases and are untrusted. services/messages.ts has what the leader
  * can ask of a node.
  */
+import type { MemberAddress, MemberSummary, OneWay, QuorumSpec } from './quorum.ts';
 import type { ErrorLimits } from './traffic.ts';
 
 export type HealthCheckSpec =
@@ -78,6 +79,8 @@ export interface Assignment {
   node: { nodeId: string; role: Placement['roles'][number]; labels: Labels };
   /** The singletons that this host, and no other, may run. */
   singletons: string[];
+  /** All members of a service with `quorum`, sorted by name. */
+  members?: MemberAddress[];
 }
 
 /** A validated manifest with its defaults. It is part of the release, so hosts never parse YAML. */
@@ -138,6 +141,10 @@ export interface ServiceSpec {
   errors?: Partial<ErrorLimits> | false;
   /** Format 2. For this long after its deployment, failed requests and crash loops still roll the service back. */
   watchMs?: number;
+  /** Format 2. Its instances form a quorum. `hosts` then has only names, and `web` restarts in place. */
+  quorum?: QuorumSpec;
+  /** Format 2. `version` is semantic, and not below. */
+  oneWay?: OneWay;
   /** The Debian packages that its hosts need. */
   packages?: string[];
   /**
@@ -255,4 +262,8 @@ export interface InstanceSummary {
   /** Its assigned port can be reached from other machines, around the proxy. */
   exposed?: true;
   site?: SiteSummary;
+  /** With `quorum`, once `status` has run for this process. */
+  member?: MemberSummary;
+  /** The host starts no release below this version. */
+  floor?: string;
 }

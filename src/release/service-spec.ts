@@ -2,8 +2,10 @@
  * Validates the ServiceSpec in a release. Root reads it and a deployer wrote it, so every field is bounded. It uses only
  * Node.js builtins. The manifest parser shares these rules.
  */
+
 import { isPartName, isServiceName } from '../base/service-names.ts';
 import { isRecord } from '../base/strict-fields.ts';
+import { oneWayMoments } from '../ports/quorum.ts';
 import type { ProcessSpec, ScheduleSpec, ServiceSpec, StopSignal } from '../ports/services.ts';
 
 /** The least and the greatest value of each number. */
@@ -280,6 +282,8 @@ const specFields: Record<keyof ServiceSpec, Check> = {
   domain: optional(isDomains),
   overlap: optional(oneOf(false)),
   atOnceGiven: optional(oneOf(true)),
+  quorum: optional(shaped({ status: isArgv, stepDown: optional(isArgv) })),
+  oneWay: optional(shaped({ below: matches(/^\d{1,9}(\.\d{1,9}){0,2}$/), at: oneOf(...oneWayMoments) })),
   errors: optional((value) => value === false || isErrorLimits(value)),
   watchMs: optional(within(specRanges.watchMs)),
   packages: optional(

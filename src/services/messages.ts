@@ -37,6 +37,7 @@ export {
   type HostFacts,
   type InstanceReport,
   type JobStatus,
+  type MemberReport,
   maxCompared,
   type ReleaseChange,
   type Rotation,

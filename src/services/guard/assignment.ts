@@ -11,6 +11,13 @@ import { hasProcesses, selectProcesses } from '../spec.ts';
 
 export const assignmentFile = (base: string): string => join(nodePaths(base).data, 'assignment.json');
 
+const isMember: FieldCheck = (member) =>
+  isRecord(member) &&
+  isText(member.nodeId) &&
+  nodeIdPattern.test(member.nodeId) &&
+  isText(member.host) &&
+  /^[\w.:-]{1,253}$/.test(member.host);
+
 export const assignmentFields: Record<keyof Assignment, FieldCheck> = {
   epoch: isCount,
   sequence: isCount,
@@ -22,6 +29,8 @@ export const assignmentFields: Record<keyof Assignment, FieldCheck> = {
     isRecord(node.labels) &&
     Object.values(node.labels).every((value) => isText(value)),
   singletons: (names) => Array.isArray(names) && names.length <= 100 && names.every(isPartName),
+  members: (members) =>
+    members === undefined || (Array.isArray(members) && members.length <= 100 && members.every(isMember)),
 };
 
 /** Returns null if the file is missing or corrupt. Throws errno errors. */

@@ -74,6 +74,8 @@ const rollback = z.object({
   verifying: z.literal(true).exactOptional(),
   /** How the host's copy differed. It is not in `excuse`, because released leaders refuse an unknown code. */
   damage: sentence.exactOptional(),
+  /** The trial failed, but `knownGood` is below the floor. The host stays on `release`. */
+  kept: z.literal(true).exactOptional(),
   /** With the cause 'errors': what the guard compared, and the time from the release's first request to its last, ms. */
   requests: comparison.exactOptional(),
   servedMs: amount.exactOptional(),
@@ -119,6 +121,30 @@ const beside = z.object({
   share: count.max(100).exactOptional(),
 });
 export type BesideReport = z.infer<typeof beside>;
+
+/** The latest result of a member's `status` command. */
+export const memberReport = z.object({
+  /** null: it gave no valid answer, or its process does not run. */
+  status: z
+    .object({
+      leader: z.boolean(),
+      caughtUp: z.boolean(),
+      mayStop: z.boolean().exactOptional(),
+      lag: amount.exactOptional(),
+    })
+    .nullable(),
+  /** Why there is no status, or ''. It never quotes the command's output. */
+  problem: sentence,
+  /** How long this incarnation has said in every answer that it is caught up, ms. */
+  caughtUpForMs: amount,
+  /** How long it has not said so, ms. 0 while it does. */
+  behindForMs: amount,
+  /** The daemon knows that this incarnation has never been caught up. */
+  neverCaughtUp: z.literal(true).exactOptional(),
+  /** With `withOutput`: what the command printed, with secrets masked. */
+  output: tail.exactOptional(),
+});
+export type MemberReport = z.infer<typeof memberReport>;
 
 /** A node's own, current view of its instance of one service. */
 export const report = z.object({
@@ -171,6 +197,9 @@ export const report = z.object({
   requests: comparison.exactOptional(),
   /** After a failure with the cause 'errors': the requests of the previous release since it has all traffic again. */
   requestsAfter: tally.exactOptional(),
+  member: memberReport.exactOptional(),
+  /** As in `InstanceSummary`. */
+  floor: word.exactOptional(),
   /** Absent once that process has ended for good. */
   beside: beside.exactOptional(),
   /** The evidence of the latest `stopBeside` with a `cause`. */
