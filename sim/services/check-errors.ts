@@ -144,7 +144,7 @@ export class SimErrorChecker implements ErrorChecker {
     const { world } = this;
     for (const { hash, spec } of this.mustBeUnblocked)
       if (spec.name === service && world.store.get(keys.journalOf(service).quarantined(hash)) !== null)
-        return `${service} ${spec.version} is blocked, although the previous release failed in the same way`;
+        world.violate('dependency', `${service} ${spec.version} is blocked, but the previous release fails too`);
     const watched = this.watched.get(service);
     if (watched === undefined) return '';
     if (this.nowMs < watched.untilMs) return `${service} is still watched`;
