@@ -44,7 +44,7 @@ const deploymentMutants: Mutant[] = [
     ['rollout/journal/journal.ts', ', keys.quarantined(buildHash)];', '];'],
     ['deploy/gather.ts', 'await journal.quarantine(found.target.version.buildHash)', 'null'],
   ),
-  mutant('the leader ignores excuses', 'blame', [planHost, 'if (last.excuse === null)', 'if (true)']),
+  mutant('the leader ignores excuses', 'blame', ['deploy/blame.ts', 'if (last.excuse !== null)', 'if (false)']),
   mutant("claudecluster's update does not see the host hold", 'one disruption', [
     'services/agent/node.ts',
     'heldBy: hold.deployment,',
@@ -226,9 +226,33 @@ const domainMutants: Mutant[] = [
   ]),
 ];
 
+const errorMutants: Mutant[] = [
+  mutant('failed requests do not fail a trial', 'errors', [
+    'services/guard/run.ts',
+    'trial === null ? undefined : findErrors(deps, trial)',
+    'undefined',
+  ]),
+  mutant('a release inherits the counts of its slot', 'blame', [
+    'services/guard/counting.ts',
+    'before.incarnation === incarnation ? addTallies',
+    'true ? addTallies',
+  ]),
+  mutant('--ignore-errors is ignored', 'no false verdict', [
+    'deploy/input.ts',
+    ' && options?.ignoreErrors !== true',
+    '',
+  ]),
+  mutant('watch ignores failed requests', 'watch', [
+    'deploy/watch/watcher.ts',
+    'if (found === null) return null;',
+    'return null;',
+  ]),
+];
+
 export const serviceMutants: Mutant[] = [
   ...deploymentMutants,
   ...processMutants.map((one) => ({ ...one, feature: 'processes' as const })),
   ...scheduleMutants.map((one) => ({ ...one, feature: 'schedules' as const })),
   ...domainMutants.map((one) => ({ ...one, feature: 'domains' as const })),
+  ...errorMutants.map((one) => ({ ...one, feature: 'errors' as const })),
 ];

@@ -125,8 +125,7 @@ export class SimErrorChecker implements ErrorChecker {
     const release = world.releases.get(target.buildHash);
     if (!world.features.errors || release === undefined) return;
     const request = world.checker.requestOf(id);
-    const causes = [failure, ...tasks.map((task) => task.failure)].map((one) => one?.cause);
-    if (causes.includes('errors')) {
+    if ([failure, ...tasks.map((task) => task.failure)].some((one) => one?.errors !== undefined)) {
       world.count('failed for errors');
       if (!this.isJudged(record, release)) world.violate('no false verdict', `${id} fails for errors, but is exempt`);
       if (!this.failed.has(release.hash) || this.perSecond < 1)

@@ -255,14 +255,15 @@ function pickRequest(world: World, service: string, before: UserRequest | null):
     random.chance(features.errors ? 0.1 : 0.35) ? random.pick(flaws) : null,
   );
   const canary = random.chance(features.domains ? 0.15 : 0.08) ? { canary: true, canaryMs: random.pick([0, 500]) } : {};
+  const forErrors = features.errors ? planErrors(world, release) : {};
   return {
     ...request,
     action: 'deploy',
     release: release.hash,
     options: {
-      ...canary,
+      ...(forErrors?.canaryShare === undefined && canary),
       onFailure: random.chance(0.2) ? 'abort' : 'revert',
-      ...(features.errors && planErrors(world, release)),
+      ...forErrors,
     },
   };
 }
