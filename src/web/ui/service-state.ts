@@ -72,7 +72,7 @@ export function stateOf(service: ServiceView, traffic?: TrafficView, running?: U
   const [tone, label] = headline();
   const share = running && shareOf(running);
   const remarks = [
-    ...(share === undefined ? [] : [`${share} % of clients`]),
+    ...(share === undefined ? [] : [`${running?.target.version} has ${share} % of clients`]),
     ...(maintenance && label !== 'Maintenance' ? ['in maintenance'] : []),
     ...(isMeantToRun && !isDegraded ? [healthy === nodes.length ? hostsText(healthy) : health] : []),
   ];
