@@ -29,6 +29,10 @@ export function marked(text: string, style: Style): Tree {
 /** A line of secondary text, or null without text. */
 export const aside = (text: Tree | undefined): Tree => (text ? html`<small>${text}</small>` : null);
 
+/** Shows the commands that a text has in backticks as code. */
+export const withCode = (text: string): Tree =>
+  text.split(/`([^`]+)`/).map((part, at) => (at % 2 === 0 ? html`${part}` : html`<code>${part}</code>`));
+
 export const notice = (tone: Tone, text: Tree): Tree => html`<p class="notice ${tone}">${text}</p>`;
 
 /** Returns null without a body. */

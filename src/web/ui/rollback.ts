@@ -1,11 +1,10 @@
 /** A rollback from the page: the offer in the history, and the question with its plan. */
 import { html } from '../../client/render/html.ts';
-import { paint } from '../../client/render/text.ts';
 import type { Tree } from '../../client/render/tree.ts';
 import { deployPlanLines } from '../../client/services/plan-text.ts';
 import { versionText } from '../../client/services/words.ts';
 import type { DeployPlan, ServiceDetail } from '../../deploy/service-api.ts';
-import { type Access, form, notice } from './elements.ts';
+import { type Access, aside, form, notice, withCode } from './elements.ts';
 
 /** The release chooses its version, and the user pastes the command into a shell. */
 const isPlainWord = (version: string): boolean => /^\w[\w.+-]*$/.test(version);
@@ -35,14 +34,14 @@ export function rollbackQuestion(plan: DeployPlan, token: string): Tree {
     const reasons = refusals.map(({ nodeId, seen, wanted, next }) =>
       notice(
         'bad',
-        html`<strong>${nodeId ? `${nodeId}: ` : ''}${seen}.</strong> Wanted: ${wanted}.${next && ` Next: ${next}`}`,
+        html`<strong>${nodeId ? `${nodeId}: ` : ''}${seen}.</strong> Wanted: ${wanted}.${next && ` Next: ${withCode(next)}`}`,
       ),
     );
     return html`<div class="card question"><h1>Cannot roll back ${service} to ${version}</h1><p>Nothing was changed.</p>${reasons}<div class="actions">${back(`Back to ${service}`)}</div></div>`;
   }
   const buttons = html`<button class="primary">Roll back to ${version}</button>${back('Cancel')}`;
   return html`<div class="card question"><h1>Roll back ${service} to ${version}?</h1>
-    ${deployPlanLines(plan).map((line) => html`<p>${paint(line, false)}</p>`)}
+    ${deployPlanLines(plan).map((line) => html`<p>${line.map(({ text, style }) => (style === 'dim' ? aside(text) : text))}</p>`)}
     <p>A rollback does not undo migrations or changes to data.</p>
     ${form('/rollback', { token, service, release: target.buildHash, plan: planHash }, buttons)}</div>`;
 }

@@ -10,7 +10,7 @@ import type { ControlAction } from '../../cluster/control/control-api.ts';
 import type { NodeTask, UpdateRecord } from '../../cluster/update/record.ts';
 import { allowsRevert, isSharing, withVersions } from '../../deploy/task-rules.ts';
 import type { Outcome, TaskPhase } from '../../rollout/record.ts';
-import { countDown, folded, form, notice, type Tone, whenOf } from './elements.ts';
+import { countDown, folded, form, notice, type Tone, whenOf, withCode } from './elements.ts';
 
 /** A pause, or a canary. */
 const isHeld = ({ waiting }: UpdateRecord): boolean => waiting !== null && waitCode(waiting) === 'operator';
@@ -140,8 +140,8 @@ export function failureOf({ failure }: Pick<UpdateRecord, 'failure'>): Tree {
   const lines =
     evidence.length === 0
       ? null
-      : html`<small>Last output of the release (untrusted text):</small><pre>${evidence.join('\n')}</pre>`;
-  return html`<div class="failure"><p><strong>${nodeId} failed (${kind}):</strong> ${seen}.</p>${next && html`<p>Next: ${next}</p>`}${lines}</div>`;
+      : html`<small>Last output of the release (untrusted text):</small><pre tabindex="0"><span>${evidence.join('\n')}</span></pre>`;
+  return html`<div class="failure"><p><strong>${nodeId} failed (${kind}):</strong> ${seen}.</p>${next && html`<p>Next: ${withCode(next)}</p>`}${lines}</div>`;
 }
 
 export const requiredAction = ({ operatorMust }: UpdateRecord): Tree =>
