@@ -82,6 +82,7 @@ const optionalFields: Partial<typeof fieldsOfVerb> = {
   restart: ['process', 'beside'],
   'start-beside': ['secrets', 'fresh'],
   'stop-beside': ['cause'],
+  assign: ['members'],
   remove: ['keepData'],
   'start-build': ['memoryBytes'],
 };

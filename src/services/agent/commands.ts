@@ -333,9 +333,9 @@ export function createChangeCommands(
       if (beside !== undefined) switchedBy.set(service, updateId);
       return null;
     },
-    async assign(service, { epoch, sequence, node, singletons }) {
-      await admit(epoch);
-      await request(service, { verb: 'assign', epoch, sequence, node, singletons });
+    async assign(service, assignment) {
+      await admit(assignment.epoch);
+      await request(service, { verb: 'assign', ...assignment });
       const stored = readAssignment(host.baseOf(service));
       if (stored === null)
         throw new ClusterError('disk', `cannot read the assignment of ${service}`, {

@@ -18,6 +18,9 @@ const isMember: FieldCheck = (member) =>
   isText(member.host) &&
   /^[\w.:-]{1,253}$/.test(member.host);
 
+export const isMemberList: FieldCheck = (members) =>
+  Array.isArray(members) && members.length <= 100 && members.every(isMember);
+
 export const assignmentFields: Record<keyof Assignment, FieldCheck> = {
   epoch: isCount,
   sequence: isCount,
@@ -29,8 +32,7 @@ export const assignmentFields: Record<keyof Assignment, FieldCheck> = {
     isRecord(node.labels) &&
     Object.values(node.labels).every((value) => isText(value)),
   singletons: (names) => Array.isArray(names) && names.length <= 100 && names.every(isPartName),
-  members: (members) =>
-    members === undefined || (Array.isArray(members) && members.length <= 100 && members.every(isMember)),
+  members: (members) => members === undefined || isMemberList(members),
 };
 
 /** Returns null if the file is missing or corrupt. Throws errno errors. */

@@ -36,11 +36,12 @@ export async function followWeb(deps: ServiceGuardDeps): Promise<void> {
 }
 
 /** Stores the assignment unless the stored one is newer, and starts and stops what it changes. Throws errno errors too. */
-export async function assign(deps: ServiceGuardDeps, { epoch, sequence, node, singletons }: Assignment): Promise<void> {
+export async function assign(deps: ServiceGuardDeps, assignment: Assignment): Promise<void> {
+  const { epoch, sequence, node, singletons, members } = assignment;
   const { base, disk } = deps;
   createServiceBase(base, disk);
   const stored = readAssignment(base);
-  const given = { epoch, sequence, node, singletons };
+  const given = { epoch, sequence, node, singletons, ...(members && { members }) };
   if (stored === null || (epoch - stored.epoch || sequence - stored.sequence) > 0) {
     renewSoak(deps, stored, given);
     writeJsonAtomic(assignmentFile(base), { v: 1, ...given }, disk);
