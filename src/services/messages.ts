@@ -9,8 +9,10 @@
 import { z } from 'zod';
 import { addressPattern, nodeIdPattern } from '../base/address.ts';
 import type { PeerCertificate, Site } from '../ports/proxy.ts';
+import type { MemberAddress } from '../ports/quorum.ts';
 import { jobKinds, type SealedSecrets } from '../ports/services.ts';
 import { domainsMax, isDomain, specPatterns } from '../release/service-spec.ts';
+import { isMemberList } from './guard/assignment.ts';
 import { buildIdSchema, buildOrderSchema } from './messages/builds.ts';
 import {
   clipped,
@@ -23,7 +25,16 @@ import {
   runIdSchema,
   secretNameSchema,
 } from './messages/fields.ts';
-import { hostFacts, jobStatus, maxCompared, report, runStatus, serviceRelease, tally } from './messages/reports.ts';
+import {
+  hostFacts,
+  jobStatus,
+  maxCompared,
+  memberReport,
+  report,
+  runStatus,
+  serviceRelease,
+  tally,
+} from './messages/reports.ts';
 import type { ServiceTraffic, TrafficQuery } from './messages/traffic.ts';
 import { isPeerCertificate, isSite } from './proxy/site.ts';
 import { isPublicKey, isSealedSecrets, isWrappedKey, maxSecrets } from './secrets/format.ts';
@@ -119,6 +130,25 @@ export const instanceCommands = {
     request: fenced.extend({ held: z.boolean(), drainMs: durationMs.exactOptional() }),
     result: z.null(),
     timeoutMs: 10_000,
+  },
+  /**
+   * Runs the `status` command of a service with `quorum`; the run begins after the request. `release` is a staged one,
+   * whose commands apply while the running release has no `quorum`. A command that fails gives a report without a status.
+   */
+  member: {
+    request: z.object({ release: hash.exactOptional(), withOutput: z.literal(true).exactOptional() }),
+    result: memberReport,
+    timeoutMs: 25_000,
+    readOnly: true,
+  },
+  /**
+   * Runs the `stepDown` command, unless `status` says that this member does not lead. It needs no host hold. `to` is
+   * another member of the host's assignment. `problem` is '' or why the command failed. `release` is as in `member`.
+   */
+  stepDown: {
+    request: fenced.extend({ to: z.string().regex(nodeIdPattern), release: hash.exactOptional() }),
+    result: z.object({ problem: clipped(300) }),
+    timeoutMs: 60_000,
   },
   /** Keeps the instance in rotation whatever its health, or ends that. */
   lastResort: { request: z.object({ epoch: count, on: z.boolean() }), result: z.null(), timeoutMs: 10_000 },
@@ -234,7 +264,7 @@ export const instanceCommands = {
     result: z.null(),
     timeoutMs: 120_000,
   },
-  /** Throws 'refused' unless this incarnation is healthy now and has been for the release's `soak`. */
+  /** Throws 'refused' unless this incarnation has been healthy, and a member also caught up, for the release's `soak`. */
   commit: { request: fenced.extend({ incarnation: z.string().max(200) }), result: z.null(), timeoutMs: 120_000 },
   rollback: { request: fenced, result: z.null(), timeoutMs: 120_000 },
   /** Runs once for each `updateId`. Throws 'unavailable' without the host hold. `beside` is as in `activate`. */
@@ -262,6 +292,7 @@ export const instanceCommands = {
         labels: z.record(z.string().regex(specPatterns.labelKey), z.string().regex(specPatterns.labelValue)),
       }),
       singletons: z.array(partNameSchema).max(100),
+      members: z.custom<MemberAddress[]>(isMemberList, 'members and their addresses').exactOptional(),
     }),
     result: z.object({ assigned: z.tuple([count, count]), held: z.array(partNameSchema).max(100) }),
     timeoutMs: 120_000,

@@ -3,6 +3,7 @@
  * (systemd/), or the service supervisor of `dev up` (supervisor/). Services run and roll back without the daemon.
  */
 import type { ProxySettings } from '../ports/proxy.ts';
+import type { MemberStatus } from '../ports/quorum.ts';
 import type { Adoption, JobKind, SiteSummary, Slot } from '../ports/services.ts';
 import type { Tally } from '../ports/traffic.ts';
 import type { Counters, Upstream } from './guard/ports.ts';
@@ -136,6 +137,21 @@ export interface BesideProcess extends ServiceProcess {
   askedAtMs: number;
 }
 
+/** Names a command in the `quorum` of a release on this host. The daemon never chooses its arguments. */
+export type QuorumRequest =
+  | { command: 'status'; release: string }
+  /** `to` is a member of the host's assignment. */
+  | { command: 'stepDown'; release: string; to: string };
+
+export interface QuorumResult {
+  /** null for `stepDown`, and with a problem. */
+  status: MemberStatus | null;
+  /** Why the command failed, or ''. Viewers see it, so it never quotes the output. */
+  problem: string;
+  /** The last lines that it printed, with secrets masked. */
+  output: string[];
+}
+
 /** One finished request in the access log of a host. Texts come from clients, and have only printable ASCII. */
 export interface RequestEntry {
   /** When it ended, on the wall clock. */
@@ -219,6 +235,8 @@ export interface ServiceHost {
   ): Promise<{ owner: 'service' | 'other' | 'nobody'; ownPorts: number[] }>;
   /** Runs the `exec` check of `web` or of a replica, with its user and environment. Returns '' or why it failed. */
   execCheck(name: string, timeoutMs: number, replica?: string): Promise<string>;
+  /** Runs a command of `quorum` like an `exec` check. Default: this host runs none. */
+  quorum?(name: string, request: QuorumRequest): Promise<QuorumResult>;
   /** Without `withData`, the result may lack `data`. */
   facts(name: string, requires: string[], withData: boolean): Promise<HostFacts>;
   logs(query: LogQuery): Promise<LogPage>;
