@@ -210,7 +210,6 @@ export const serviceMethods = {
   ListSchedules: {
     port: 'services.schedules',
     roles: everyone,
-    page: true,
     audit: 'read-only',
     timeoutMs: queryMs,
     needsServices: true,
