@@ -244,7 +244,7 @@ function firstAcceptedClient(members: Set<LiveClient>): LiveClient {
   const services: LiveClient['services'] = {
     list: () => ask((one) => one.services.list()),
     show: (name) => ask((one) => one.services.show(name)),
-    // A voter of an older release denies these two to every session, which must not end anybody's page.
+    // The page works without these two, so a denial must not end it. A session may never list schedules.
     schedules: (name) => first().services.schedules(name),
     traffic: (name) => first().services.traffic(name),
   };

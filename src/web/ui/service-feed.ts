@@ -111,7 +111,7 @@ export function createServiceReader(
     const [traffic, record, schedules] = await Promise.all([
       trafficOf(name),
       detail.deployment && recordOf(detail.deployment.id),
-      // `show` has only the latest run of each schedule.
+      // `show` has only the latest run of each schedule, and a voter's session gets no more.
       detail.schedules && services.schedules(name).catch(() => undefined),
     ]);
     return { service: schedules ? { ...detail, schedules } : detail, record, traffic };
