@@ -5,6 +5,7 @@ import { parseFields, requestBytesMax, requestFields } from '../host/managers/sy
 import { isCount } from '../host/trial/trial-file.ts';
 import type { JobKind } from '../ports/services.ts';
 import { isTally } from './errors.ts';
+import { isFloor } from './floor.ts';
 import { assignmentFields } from './guard/assignment.ts';
 import { isJobKind, isRunId } from './job.ts';
 import type { SecretCommands, SiteCommands } from './messages.ts';
@@ -50,6 +51,7 @@ const fieldsOfChange: { [V in HostRequest['verb']]: readonly FieldOf<V>[] } = {
   stop: fenced,
   start: fenced,
   assign: ['epoch', 'sequence', 'node', 'singletons'],
+  floor: ['below'],
   remove: [],
   'start-beside': [...fenced, 'release', 'bootsMax'],
   'stop-beside': fenced,
@@ -109,6 +111,7 @@ const fields = {
   percent: (value: unknown) => isCount(value) && value < 100,
   judge: (value: unknown) => value === true,
   before: isTally,
+  below: isFloor,
   keepData: (value: unknown) => typeof value === 'boolean',
 };
 

@@ -97,6 +97,7 @@ export function createUnheldCommands(
   | 'run'
   | 'prepareBuild'
   | 'buildResult'
+  | 'floor'
   | keyof SecretCommands
   | keyof SiteCommands
 > {
@@ -149,6 +150,11 @@ export function createUnheldCommands(
       return null;
     },
     buildResult: async (service, { id }) => ({ release: builds().result(service, id) }),
+    async floor(service, { epoch, below }) {
+      await admit(epoch);
+      await announced(service, host.request(service, { verb: 'floor', below }));
+      return null;
+    },
     hostKey: (service) => host.secrets(service, 'hostKey', {}),
     async storeSecrets(service, { epoch, sealed }) {
       await admit(epoch);

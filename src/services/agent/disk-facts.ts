@@ -7,6 +7,7 @@ import { readSpec } from '../../release/service-tree.ts';
 import { releasePath } from '../../release/store.ts';
 import { emptyRelease } from '../base-directory.ts';
 import { isStopped, readRevisions, specOf } from '../guard/files.ts';
+import { readFloor } from '../guard/floor.ts';
 import { readLocalRollback } from '../local-rollback/mark.ts';
 import type { BesideProcess, ServiceHost, ServiceProcess } from '../service-host.ts';
 import { openTrialOf } from './hold.ts';
@@ -28,6 +29,7 @@ export function createFactsReader({ host, logger }: { host: ServiceHost; logger:
   let localRollback: string | undefined;
   /** The revision changes only with a trial, and a committed trial has replaced the process. */
   let secretsReadFor: string | null = null;
+  let floor: string | undefined;
   let isUnsure = true;
   let site: DiskFacts['site'];
   let beside: BesideProcess | null = null;
@@ -44,6 +46,7 @@ export function createFactsReader({ host, logger }: { host: ServiceHost; logger:
     const mayDiffer = isUnsure || secretsReadFor !== (process?.incarnation ?? '');
     if (mayDiffer || site !== undefined) site = host.proxy?.site(name) ?? undefined;
     if (mayDiffer || beside !== null) beside = host.beside?.(name) ?? null;
+    if (mayDiffer) floor = readFloor(base);
     isUnsure = false;
     // The two have changed places between the reads.
     if (beside !== null && beside.incarnation === process?.incarnation) process = host.process(name);
@@ -63,7 +66,19 @@ export function createFactsReader({ host, logger }: { host: ServiceHost; logger:
         const isOutdated = (one: ServiceProcess): boolean =>
           one.release !== installed || (spec !== null && (one.secrets ?? '') !== secrets);
         const isPrevious = process !== null && isOutdated(process);
-        const facts = { process, installed, spec, onTrial, secrets, isPrevious, adopted, localRollback, stopped, site };
+        const facts = {
+          process,
+          installed,
+          spec,
+          onTrial,
+          secrets,
+          isPrevious,
+          adopted,
+          localRollback,
+          stopped,
+          site,
+          floor,
+        };
         if (beside === null) return facts;
         const takesOver = isPrevious && spec !== null && beside.state === 'running' && !isOutdated(beside);
         return {

@@ -14,6 +14,7 @@ import { reportCounts } from './counts.ts';
 import { readVerdict } from './damage.ts';
 import { diskFullCause, findExternalCause, type TrialFacts } from './external-cause.ts';
 import { isStopped, readProcess, readProgress, readRecord, readRevisions, runFile, specOf } from './files.ts';
+import { readFloor } from './floor.ts';
 import type { InstanceFiles, UnitFacts } from './ports.ts';
 import { replicasOnTrial } from './replicas.ts';
 import { readTrialProcess } from './slots.ts';
@@ -23,7 +24,7 @@ export type ServiceRollbackRecord = RollbackRecord & ServiceRollback;
 
 export interface InstanceOnDisk
   extends Pick<InstanceReport, 'trial' | 'excuse' | 'lastRollback' | 'installed' | 'staged' | 'changed' | 'secrets'>,
-    Pick<InstanceReport, 'lastBeside' | 'requests' | 'requestsAfter'> {
+    Pick<InstanceReport, 'lastBeside' | 'requests' | 'requestsAfter' | 'floor'> {
   /** By `claudecluster stop`. */
   stopped: boolean;
 }
@@ -40,6 +41,7 @@ export function readInstance(
   const installed = readInstalled(base) ?? emptyRelease;
   const complete = completeReleases(base);
   const changed = readDamage(base).flatMap(({ release, why }) => (complete.includes(release) ? { release, why } : []));
+  const floor = readFloor(base);
   const secrets = { ...readRevisions(base), running: readProcess(reader)?.secrets ?? '' };
   return {
     trial: readTrialView(base, trialClock(reader), reader.bootId) ?? unfinishedRollback(trial, installed),
@@ -50,6 +52,7 @@ export function readInstance(
     installed,
     staged: [...new Set([...complete.filter((hash) => !changed.some((one) => one.release === hash)), emptyRelease])],
     ...(changed.length > 0 && { changed }),
+    ...(floor && { floor }),
     stopped: isStopped(base, installed),
     ...(Object.values(secrets).some((revision) => revision !== '') ? { secrets } : {}),
   };
