@@ -373,6 +373,7 @@ it("the leader's commands and their results lose no field, and the audit log get
     run: [{ id: hash.slice(0, 16) }, { state: 'failed', why: 'not started', durationMs: 0, notStarted: true }],
     prepareBuild: [{ epoch: 3, order, secrets: revision }, null],
     buildResult: [{ id: order.id }, { release: hash }],
+    floor: [{ epoch: 3, below: '3.5' }, null],
     remove: [{ epoch: 3, keepData: true }, null],
   };
   const events: AuditEvent[] = [];

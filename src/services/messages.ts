@@ -12,6 +12,7 @@ import type { PeerCertificate, Site } from '../ports/proxy.ts';
 import type { MemberAddress } from '../ports/quorum.ts';
 import { jobKinds, type SealedSecrets } from '../ports/services.ts';
 import { domainsMax, isDomain, specPatterns } from '../release/service-spec.ts';
+import { isFloor } from './floor.ts';
 import { isMemberList } from './guard/assignment.ts';
 import { buildIdSchema, buildOrderSchema } from './messages/builds.ts';
 import {
@@ -325,6 +326,15 @@ export const instanceCommands = {
     result: z.object({ release: hash }),
     timeoutMs: 30_000,
     readOnly: true,
+  },
+  /**
+   * From its return on, the host starts no release below this version, also after a reboot. A lower floor than the
+   * host's changes nothing. It needs no host hold and no release, and stops no process.
+   */
+  floor: {
+    request: z.object({ epoch: count, below: z.string().refine(isFloor) }),
+    result: z.null(),
+    timeoutMs: 30_000,
   },
   /** Deletes the releases, secrets and `data` directories of an absent instance. Its other files stay. */
   remove: {

@@ -67,6 +67,7 @@ export type HostRequest =
   | Forwarded<'assign', 'assign'>
   | Forwarded<'start-job', 'startJob'>
   | Forwarded<'stop-job', 'stopJob'>
+  | { verb: 'floor'; below: string }
   | RunRequest
   | BuildCommand
   | { verb: 'remove'; keepData?: boolean };

@@ -26,6 +26,7 @@ export interface DiskFacts {
   isPrevious: boolean;
   adopted: Adoption | null;
   localRollback?: string | undefined;
+  floor?: string | undefined;
   site?: { domains: string[]; summary: SiteSummary } | undefined;
   beside?: { process: BesideProcess; spec: ServiceSpec | null };
   /** The manifest of the previous process, while it serves on and the installed release waits beside it. */
@@ -179,6 +180,7 @@ export function summarise(now: InstanceStatus, lastResort: boolean): InstanceSum
     ...(secrets !== '' && { secrets }),
     ...(lastResort && { lastResort }),
     ...(now.localRollback && { localRollback: now.localRollback }),
+    ...(now.floor && { floor: now.floor }),
     ...(adopted !== null && { adopted }),
     ...(now.findings.outageIn !== undefined && { outageIn: now.findings.outageIn }),
     ...(beside && { beside: { release: beside.release, state: beside.state } }),

@@ -29,6 +29,7 @@ import type { HostRequest } from '../service-host.ts';
 import { applyBuildCommand } from './builds.ts';
 import { beginCounting, countRequests } from './counting.ts';
 import { hasInstalledSecrets, isStopped, readProcess, readRevisions, stopMark } from './files.ts';
+import { raiseFloor } from './floor.ts';
 import { requireNoJob, startJob, stopJob, unfinishedJob } from './jobs.ts';
 import type { ServiceGuardDeps } from './ports.ts';
 import { assign, markForRestart, markWebReplaced, restartProcess, startStoppedReplicas } from './replica-requests.ts';
@@ -64,6 +65,7 @@ export async function applyRequest(deps: ServiceGuardDeps, request: HostRequest)
   try {
     if (request.verb === 'import') return await importRelease(deps, request.release);
     if (request.verb === 'remove') return await remove(deps, request.keepData === true);
+    if (request.verb === 'floor') return raiseFloor(deps, request.below);
     if (request.verb === 'assign') return await assign(deps, request);
     if (request.verb === 'start-build' || request.verb === 'stop-build') return await applyBuildCommand(deps, request);
     if ('id' in request) return await applyRunRequest(deps, request);
@@ -90,7 +92,7 @@ export async function applyRequest(deps: ServiceGuardDeps, request: HostRequest)
   } catch (thrown) {
     throw asRequestError(
       thrown,
-      `cannot ${request.verb.replace('share', 'share the clients of').replace('-beside', ' a process of').replace('-build', ' a build of').replace(/-.*/, ' a command of')} ${deps.service}`,
+      `cannot ${request.verb.replace('floor', 'record the minimum version of').replace('share', 'share the clients of').replace('-beside', ' a process of').replace('-build', ' a build of').replace(/-.*/, ' a command of')} ${deps.service}`,
     );
   }
 }
