@@ -5,8 +5,9 @@
 
 import { isPartName, isServiceName } from '../base/service-names.ts';
 import { isRecord } from '../base/strict-fields.ts';
-import { oneWayMoments } from '../ports/quorum.ts';
+import { type OneWay, oneWayMoments } from '../ports/quorum.ts';
 import type { ProcessSpec, ScheduleSpec, ServiceSpec, StopSignal } from '../ports/services.ts';
+import { isBelow, isFloor, numbersOf } from './floor.ts';
 
 /** The least and the greatest value of each number. */
 export const specRanges = {
@@ -77,6 +78,8 @@ export function fieldsOfFormat2(spec: Omit<ServiceSpec, 'v' | 'version'>): strin
     domain: spec.domain,
     errors: spec.errors,
     watch: spec.watchMs,
+    quorum: spec.quorum,
+    oneWay: spec.oneWay,
     packages: spec.packages,
     build: spec.built,
   };
@@ -96,6 +99,8 @@ export const schedulesMax = 64;
 /** Each has a certificate, and one request to root carries them all. */
 export const domainsMax = 20;
 export const packagesMax = 100;
+/** Of a service with `quorum`. One request to root carries them all. */
+export const membersMax = 100;
 
 /** A normalised path inside a release. None of its characters needs quoting in a unit. */
 export function isDataPath(value: unknown): value is string {
@@ -283,7 +288,7 @@ const specFields: Record<keyof ServiceSpec, Check> = {
   overlap: optional(oneOf(false)),
   atOnceGiven: optional(oneOf(true)),
   quorum: optional(shaped({ status: isArgv, stepDown: optional(isArgv) })),
-  oneWay: optional(shaped({ below: matches(/^\d{1,9}(\.\d{1,9}){0,2}$/), at: oneOf(...oneWayMoments) })),
+  oneWay: optional(shaped({ below: isFloor, at: oneOf(...oneWayMoments) })),
   errors: optional((value) => value === false || isErrorLimits(value)),
   watchMs: optional(within(specRanges.watchMs)),
   packages: optional(
@@ -294,6 +299,19 @@ const specFields: Record<keyof ServiceSpec, Check> = {
 
 const usesOwnPort = (health: ServiceSpec['health']): boolean =>
   health.kind === 'tcp' || (health.kind === 'http' && health.port === null);
+
+/** Every host is a member, has a name and changes alone. */
+const suitsQuorum = ({ hosts, web, run, unit, atOnce, atOncePercent }: ServiceSpec): boolean =>
+  within([1, membersMax])(hosts.names.length) &&
+  new Set(hosts.names).size === hosts.names.length &&
+  [hosts.roles, hosts.labels, web?.hosts].every(isEmpty) &&
+  (run.length > 0 || unit !== undefined) &&
+  atOnce === 1 &&
+  atOncePercent === undefined;
+
+/** A release below its own floor could never start. */
+const suitsOneWay = ({ version, releaseCommand }: ServiceSpec, { below, at }: OneWay): boolean =>
+  numbersOf(version) !== null && !isBelow(version, below) && (at !== 'release-command' || releaseCommand !== undefined);
 
 /** Returns the first unknown or invalid field, or null if the value is a ServiceSpec. */
 export function invalidSpecField(value: unknown): string | null {
@@ -312,6 +330,8 @@ export function invalidSpecField(value: unknown): string | null {
     return 'processes';
   if (Object.keys(schedule).some((name) => Object.hasOwn(processes, name))) return 'schedule';
   if (spec.web !== undefined && spec.run.length === 0) return 'web';
+  if (spec.quorum !== undefined && !suitsQuorum(spec)) return 'quorum';
+  if (spec.oneWay !== undefined && !suitsOneWay(spec, spec.oneWay)) return 'oneWay';
   if (spec.unit === undefined) {
     if (spec.run.length > 0 || (isEmpty(processes) && isEmpty(schedule))) return isArgv(spec.run) ? null : 'run';
     return port === null && health.kind === 'process' ? null : 'run';

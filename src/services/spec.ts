@@ -32,8 +32,8 @@ export const hasPort = ({ port, domain }: Pick<ServiceSpec, 'port' | 'domain'>):
   port !== null || domain !== undefined;
 
 /** Whether `web` runs in a slot, so that it can start beside another process of `web`. */
-export const overlaps = ({ domain, port, overlap }: Pick<ServiceSpec, 'domain' | 'port' | 'overlap'>): boolean =>
-  domain !== undefined && port === null && overlap !== false;
+export const overlaps = (spec: Pick<ServiceSpec, 'domain' | 'port' | 'overlap' | 'quorum'>): boolean =>
+  spec.domain !== undefined && spec.port === null && spec.overlap !== false && spec.quorum === undefined;
 
 export const isSlot = (name: unknown): name is Slot => slots.some((slot) => slot === name);
 

@@ -37,6 +37,7 @@ import {
   unit,
   variableName,
 } from './manifest-values.ts';
+import { quorumFields } from './quorum-fields.ts';
 
 /** `reserved` has the names that are refused, with what was expected. */
 const partName = (reserved: Record<string, string>): Field<string> => ({
@@ -220,6 +221,7 @@ const settings = {
     'Commands by name that run once in the cluster at each due time.',
     orEmpty(entriesOf(scheduleName, scheduleSettings, schedulesMax)),
   ),
+  ...quorumFields,
   ...buildFields,
   packages: described('The Debian packages that the hosts need. `setup` installs them.', orEmpty(packages)),
   cluster: described('The saved cluster that commands in this directory use. Default: the selected one.', clusterName),
@@ -314,6 +316,11 @@ export const manifestFields = mapping(
       monitor: 'watch',
       autoRollback: 'watch',
       auto_revert: 'watch',
+      raft: 'quorum',
+      members: 'hosts',
+      stepDown: 'quorum.stepDown',
+      irreversible: 'oneWay',
+      minVersion: 'oneWay.below',
     },
     unsupported: {
       replicas: 'each node in `hosts` runs one `web`, and other `processes` have `count`',

@@ -16,6 +16,7 @@ import { fieldsNotWithUnit, type ManifestFields, manifestFields } from './manife
 import { clusterName } from './manifest-values.ts';
 import { refuseOwnPort, resolveProcesses } from './processes.ts';
 import { readStart } from './project.ts';
+import { resolveOneWay, resolveQuorum } from './quorum-fields.ts';
 
 export const manifestName = 'claudecluster.yaml';
 export const manifestNames = [manifestName, 'claudecluster.yml'];
@@ -50,6 +51,7 @@ export function commandsOf(manifest: Manifest): Command[] {
     ...ofProcess('', { run, health, ...web }),
     command('releaseCommand', releaseCommand),
     command('afterCommand', afterCommand),
+    ...Object.entries(manifest.quorum ?? {}).map(([name, argv]) => command(`quorum.${name}`, argv, web)),
     ...Object.entries(processes).flatMap(([name, one]) => ofProcess(`processes.${name}.`, one)),
     ...Object.entries(schedule).map(([name, one]) => command(`schedule.${name}.run`, one.run)),
   ].filter(({ argv }) => argv.length > 0);
@@ -259,6 +261,8 @@ function toManifest(fields: ManifestFields, value: Record<string, unknown>, at: 
     ...resolveDomain(fields, value, at),
     ...(fields.packages?.length ? { packages: fields.packages } : {}),
     ...(fields.watch === undefined ? {} : { watchMs: fields.watch }),
+    ...resolveQuorum(fields, value, at),
+    ...resolveOneWay(fields, value, at),
   };
 }
 

@@ -33,6 +33,7 @@ import {
 import { notesOnManifest, notesOnScript } from './manifest-notes.ts';
 import { chooseNode } from './node-version.ts';
 import { askGit, findRepository, type Git, pathBelow, readPackageJson } from './project.ts';
+import { checkOneWayVersion } from './quorum-fields.ts';
 import type { Tree } from './read-tree.ts';
 import { notesOnEngines, notesOnNativeModules } from './runtime-notes.ts';
 import { refuseHome } from './secrets.ts';
@@ -188,6 +189,7 @@ async function packProject(project: string, options: FullOptions): Promise<Omit<
   const git: Git = async (...args) => (hasGit ? askGit(root, args, env) : '');
   // git works while the files are listed.
   const [commit, version] = [git('rev-parse', 'HEAD'), options.version ?? findVersion(project, git)];
+  if (manifest.oneWay !== undefined) checkOneWayVersion(manifest.oneWay, await version);
 
   const output = outputFile ? pathBelow(project, outputFile) : null;
   const tree: Tree = {

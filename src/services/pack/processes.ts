@@ -108,7 +108,13 @@ function resolveWeb(
     const [typed, place] = [web.health ?? written.health, inside(own.health ? here : at, 'health')];
     if (health.port === null && !written.domain)
       refuse(typed, place, 'the field `port` as well, or a `domain` of its own, or a URL with a port');
-    else if (health.port !== null && hasWeb && service.domain !== undefined && service.overlap !== false)
+    else if (
+      health.port !== null &&
+      hasWeb &&
+      service.domain !== undefined &&
+      service.overlap !== false &&
+      !service.quorum
+    )
       refuse(typed, place, 'only the path, because two releases cannot share a port; or `overlap: false`');
   }
   const isHealthInvalid = ('health' in web || 'health' in written) && given === undefined;
