@@ -3,6 +3,7 @@ import { existsSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it } from 'vitest';
 import { createHost, type Host } from '../../../test/support/service-guard.ts';
+import { createSlotHost } from '../../../test/support/slot-host.ts';
 import { emptyRelease } from '../base-directory.ts';
 import { readProcess } from './files.ts';
 import { applyRequest } from './requests.ts';
@@ -113,6 +114,18 @@ it('a service restarts once for each deployment, and a failed request can be rep
   host.start();
   await host.ask('restart');
   expect(host.restart).toHaveBeenCalledTimes(2);
+});
+
+it('a repeated restart leaves the new process alone if the old one ends while the proxy drains it', async () => {
+  const host = await createSlotHost({ overlap: false });
+  await host.ask('restart');
+  const { proxy } = host.deps.unit;
+  if (proxy === undefined) throw new Error('no proxy');
+  proxy.openRequests = () => host.settle().then(() => 0);
+  await host.ask('restart');
+  await host.settle();
+  expect(host.events.filter((event) => event.startsWith('start'))).toEqual(['start web a']);
+  expect(host.answer()).toBe('a');
 });
 
 it('the leader can roll a service back when neither a lock nor evidence can be written', async () => {

@@ -319,7 +319,7 @@ async function operate(
   else removeDurable(stopMark(base), disk);
   if (action === 'stop') await endBeside(deps);
   if (action === 'restart' && beside === undefined && latest?.slot !== undefined) markOutgoing(deps, incarnation);
-  await restartInstance(deps, drainMs.request);
+  await restartInstance(deps, drainMs.request, () => repeated && readProcess(deps)?.incarnation !== incarnation);
   if (action === 'restart' && beside === undefined) markWebReplaced(deps, latest);
 }
 

@@ -121,8 +121,9 @@ export const markOutgoing = (deps: ServiceGuardDeps, incarnation: string): void 
 /**
  * The guard's `unit.restart`. It first moves the traffic, and lets a process that the restart stops finish its requests
  * for at most `waitMs`. Throws ClusterError 'service-manager'.
+ * @param isDone whether an earlier request has done the work meanwhile
  */
-export async function restartInstance(deps: ServiceGuardDeps, waitMs: number): Promise<void> {
+export async function restartInstance(deps: ServiceGuardDeps, waitMs: number, isDone?: () => boolean): Promise<void> {
   if (deps.unit.proxy === undefined || !isBehindProxy(deps)) return deps.unit.restart();
   const web = readProcess(deps);
   if (web?.state === 'running' && web.slot === undefined) markOutgoing(deps, web.incarnation);
@@ -130,6 +131,7 @@ export async function restartInstance(deps: ServiceGuardDeps, waitMs: number): P
   const stays = web?.slot !== undefined && typeof chooseSlot(deps, readTarget(deps))?.series === 'string';
   if (web?.state === 'running' && !stays)
     await drain(deps, web.slot ?? 'web', Math.min(waitMs, specOf(deps.base, web.release)?.stopMs ?? 0));
+  if (isDone?.()) return tryRouting(deps);
   try {
     await deps.unit.restart();
   } catch (thrown) {
