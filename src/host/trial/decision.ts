@@ -36,6 +36,8 @@ export interface TrialInput {
   convertingDir: boolean;
   /** Releases that failed on this node. They are chosen last. */
   avoid: string[];
+  /** Releases below the floor of a service. `dist` is never switched to one of them. Default: none. */
+  barred?: string[];
   bootId: string;
   nowMs: number;
   marker: HealthyMarker | null;

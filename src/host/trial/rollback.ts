@@ -31,6 +31,15 @@ export function isComplete(input: TrialInput, hash: string | null | undefined): 
   return isBuildHash(hash) && input.complete.includes(hash);
 }
 
+const isBarred = (input: TrialInput, hash: string | null | undefined): boolean =>
+  input.barred?.some((one) => one === hash) === true;
+
+/** If the release to return to is barred, the one that has replaced it stays, even if it is damaged. */
+function stayOn(input: TrialInput, release: string | null, previous: string | null | undefined): RollbackTarget | null {
+  if (!isBarred(input, previous) || !isComplete(input, release)) return null;
+  return { hash: release, damage: '', passedOver: [], neverCommitted: false };
+}
+
 /**
  * Chooses the rollback target. Candidates are verified one at a time, and only as far as needed, in this order:
  *
@@ -49,7 +58,8 @@ export function chooseRollbackTarget(
   never: string[],
   only = false,
 ): TargetChoice {
-  const usable = (hash: string | null | undefined): hash is string => isComplete(input, hash) && !never.includes(hash);
+  const usable = (hash: string | null | undefined): hash is string =>
+    isComplete(input, hash) && !never.includes(hash) && (hash === distHash(input) || !isBarred(input, hash));
   const failedBefore = (hash: string): number => Number(input.avoid.includes(hash));
   // The release that was last rolled back ranks below other committed releases, but above damaged ones.
   const committed = only ? [] : input.committed.toSorted((a, b) => failedBefore(a) - failedBefore(b));
@@ -161,6 +171,8 @@ export function planRollback(input: TrialInput, trial: Trial, cause: RollbackCau
 
 /** The rollback target of a trial: the target of dist.bak, else the release in the trial file, else a substitute. */
 export function trialRollbackTarget(input: TrialInput, trial: Trial): TargetChoice {
+  const stays = stayOn(input, trial.release, trial.knownGood);
+  if (stays !== null) return stays;
   // A trial of secrets alone keeps its release.
   if (trial.knownGood === trial.release && isComplete(input, trial.release))
     return chooseRollbackTarget(input, [trial.release], [], true);
@@ -169,6 +181,7 @@ export function trialRollbackTarget(input: TrialInput, trial: Trial): TargetChoi
 
 /** The known-good release, unverified. It is the fallback when the start count cannot be written. */
 export function unverifiedKnownGood(input: TrialInput, trial: Trial): string | null {
+  if (isBarred(input, trial.knownGood)) return null;
   const bak = input.distBak?.hash;
   if (isComplete(input, bak) && bak !== trial.release) return bak;
   return isComplete(input, trial.knownGood) ? trial.knownGood : null;
@@ -259,6 +272,8 @@ function finishUnreadable(input: TrialInput): Decision {
 function targetWithoutTrial(input: TrialInput): TargetChoice {
   const bak = input.distBak?.hash;
   const dist = distHash(input);
+  const stays = stayOn(input, dist, bak);
+  if (stays !== null) return stays;
   if (isComplete(input, bak)) return chooseRollbackTarget(input, [bak], dist === null || dist === bak ? [] : [dist]);
   const right = input.distBak === null || input.distBak.hash === dist;
   if (right) return chooseRollbackTarget(input, [dist], []);

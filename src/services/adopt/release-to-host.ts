@@ -16,6 +16,7 @@ import { releasePath, verifyRelease } from '../../release/store.ts';
 import { removeTree } from '../../release/tree.ts';
 import { readEnvFile } from '../env-file.ts';
 import { specOf } from '../guard/files.ts';
+import { isBarred, readFloor } from '../guard/floor.ts';
 import { siteStamp } from '../proxy/files.ts';
 import { rotationDirOf } from '../readiness/files.ts';
 import { jobUnit, type ServicePaths, servicePaths } from '../systemd/paths.ts';
@@ -57,6 +58,7 @@ export function planReturn(host: HostPaths, name: string): ReturnPlan | null {
   if (record === null) return null;
   if (openTrial(base) !== null) throw busy(name, 'a release is on trial');
   const release = readInstalled(base) ?? record.original;
+  const floor = readFloor(base);
   // The host has the adopted code already, or something newer from its package.
   const onHost = release === record.original && existsSync(record.code);
   const changes = onHost ? [] : planRestore(record, releasePath(base, record.original), releasePath(base, release));
@@ -64,6 +66,10 @@ export function planReturn(host: HostPaths, name: string): ReturnPlan | null {
     (variable) => !variable.startsWith('CLAUDECLUSTER_'),
   );
   const notes = [
+    floor !== undefined &&
+      (isBarred(base, release)
+        ? `This code is below the minimum version ${floor}, and the unit will start it. Upgrade it, or restore the old data first.`
+        : `The minimum version ${floor} will no longer be enforced on this host.`),
     variables.length > 0 &&
       `claudecluster sets ${variables.join(', ')}. Set these variables in the unit before its next start.`,
     existsSync(join(rotationDirOf(host.own), 'listen')) &&

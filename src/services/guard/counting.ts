@@ -149,7 +149,7 @@ function countsAfter(deps: ServiceGuardDeps, counted: Counted): boolean {
   if (counts === null || deps.clock.nowMs() - counts.lastMs >= afterLimits.ms) return false;
   if ((counts.after?.requests ?? 0) >= afterLimits.requests || isOutage(counted)) return false;
   const failure = counted.order.isShare ? readLastBeside(deps).lastBeside : readServiceRollback(deps);
-  return failure?.cause === 'errors' && isAbout(counted, failure);
+  return failure?.cause === 'errors' && !failure.kept && isAbout(counted, failure);
 }
 
 /** Adds what has changed since the last reading, unless that was taken for another process. */

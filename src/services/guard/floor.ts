@@ -4,9 +4,15 @@
  */
 import { readdirSync } from 'node:fs';
 import { join } from 'node:path';
-import { errno } from '../../base/files.ts';
-import { createServiceBase } from '../base-directory.ts';
-import { higherFloor, isFloor } from '../floor.ts';
+import { errno, orElse, quietly, writeJsonAtomic } from '../../base/files.ts';
+import { ClusterError } from '../../errors.ts';
+import { committedTrialFile, type Trial } from '../../host/trial/trial-file.ts';
+import { noteCommitted } from '../../release/committed.ts';
+import { higherFloor, isBelow, isFloor } from '../../release/floor.ts';
+import { readServiceVersion } from '../../release/service-tree.ts';
+import { releasePath } from '../../release/store.ts';
+import { createServiceBase, emptyRelease } from '../base-directory.ts';
+import { specOf } from './files.ts';
 import type { ServiceGuardDeps } from './ports.ts';
 
 const prefix = 'floor-';
@@ -29,4 +35,38 @@ export function raiseFloor({ base, disk }: ServiceGuardDeps, below: string): voi
   if (higherFloor(floor, below) !== floor) disk.create(join(base, prefix + below), '', 0o600);
   // An earlier attempt may have died before this.
   disk.fsyncDir(base);
+}
+
+/** Returns why the release must not start, with the remedy, or ''. The empty release runs nothing. Never throws. */
+export function whyBarred(base: string, release: string): string {
+  if (release === emptyRelease) return '';
+  const floor = orElse(() => readFloor(base), null);
+  if (floor === undefined) return '';
+  if (floor === null) return `cannot read the minimum version; check the disk and the mode of ${base}`;
+  const version = specOf(base, release)?.version ?? stampedVersion(base, release);
+  return isBelow(version, floor) ? `${version} is below the minimum version ${floor}; deploy ${floor} or later` : '';
+}
+
+const stampedVersion = (base: string, release: string): string =>
+  orElse(() => readServiceVersion(releasePath(base, release)).version, 'an unreadable release');
+
+export const isBarred = (base: string, release: string): boolean => whyBarred(base, release) !== '';
+
+/** Never throws. */
+export const barredOf = (base: string, releases: string[]): string[] =>
+  orElse(() => readFloor(base), null) === undefined ? [] : releases.filter((release) => isBarred(base, release));
+
+/** Throws ClusterError 'refused' if the release must not start. */
+export function requireNotBarred({ base, service }: ServiceGuardDeps, release: string): void {
+  const why = whyBarred(base, release);
+  if (why !== '') throw new ClusterError('refused', `cannot start ${service}: ${why}`);
+}
+
+/**
+ * Gives the release of a failed trial the place of a committed one, with the secrets of that trial. Call it before the
+ * trial ends, so that a crash repeats it. A full disk leaves the previous secrets. Never throws.
+ */
+export function keepRelease({ base, clock, disk }: ServiceGuardDeps, release: string, trial: Trial | null): void {
+  if (trial?.secrets !== undefined) quietly(() => writeJsonAtomic(join(base, committedTrialFile), trial, disk));
+  quietly(() => noteCommitted(base, release, clock.wallIso(), disk));
 }

@@ -14,7 +14,7 @@ import { reportCounts } from './counts.ts';
 import { readVerdict } from './damage.ts';
 import { diskFullCause, findExternalCause, type TrialFacts } from './external-cause.ts';
 import { isStopped, readProcess, readProgress, readRecord, readRevisions, runFile, specOf } from './files.ts';
-import { readFloor } from './floor.ts';
+import { isBarred, readFloor } from './floor.ts';
 import type { InstanceFiles, UnitFacts } from './ports.ts';
 import { replicasOnTrial } from './replicas.ts';
 import { readTrialProcess } from './slots.ts';
@@ -153,5 +153,8 @@ export function readServiceRollback(files: InstanceFiles): ServiceRollback | nul
     return { ...rollback, ...readVerdict(files.base, trialId) };
   }
   const bare = readLastRollback(files.base);
-  return bare === null ? null : { excuse: diskFullCause, starts: 0, lastCheck: '', ...bare };
+  if (bare === null) return null;
+  const isKept = bare.release !== bare.knownGood && bare.release === readInstalled(files.base);
+  const kept = isKept && isBarred(files.base, bare.knownGood) && ({ kept: true } as const);
+  return { excuse: diskFullCause, starts: 0, lastCheck: '', ...bare, ...kept };
 }

@@ -16,6 +16,7 @@ import { listNumbered, type NumberedFile, pruneNumbered, readNumbered, writeNumb
 import { openRevision } from '../secrets/revisions.ts';
 import { environmentCause } from './external-cause.ts';
 import { runFile, specOf, writeRunFile } from './files.ts';
+import { requireNotBarred } from './floor.ts';
 import type { InstanceFiles, JobPlan, JobRunner, ServiceGuardDeps } from './ports.ts';
 import { factsOf, maskedTail } from './run.ts';
 import { describeExit, type ServiceExit } from './start.ts';
@@ -53,6 +54,7 @@ async function planJob(deps: ServiceGuardDeps, { id, name, argvIn }: Job, reques
   const spec = specOf(deps.base, release);
   const argv = spec?.name === deps.service ? argvIn(spec) : undefined;
   if (spec === null || argv === undefined) throw new ClusterError('refused', `the release has no ${name}`);
+  requireNotBarred(deps, release);
   const secrets = openRevision(deps, request.secrets);
   const excuse = environmentCause(factsOf(deps, release, request.secrets));
   if (excuse !== null) throw new ClusterError('refused', excuse.seen);

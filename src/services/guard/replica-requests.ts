@@ -1,15 +1,17 @@
 /** Makes the replicas of a host follow the start of `web`, an assignment, or a request to restart. */
 import { dirname } from 'node:path';
 import { writeJsonAtomic } from '../../base/files.ts';
-import { openTrial } from '../../host/trial/trial-view.ts';
+import { openTrial, readInstalled } from '../../host/trial/trial-view.ts';
 import type { Assignment } from '../../ports/services.ts';
 import { createServiceBase } from '../base-directory.ts';
 import { selectProcesses } from '../spec.ts';
 import { assignmentFile, readAssignment } from './assignment.ts';
-import { addMarks, changeProgress, type ProcessRecord, readProcess, specOf } from './files.ts';
+import { addMarks, changeProgress, hasInstalledSecrets, type ProcessRecord, readProcess, specOf } from './files.ts';
+import { readServiceRollback } from './instance.ts';
 import type { ServiceGuardDeps } from './ports.ts';
 import { hasWebMoved, isCurrent, readInstanceStart, readSelection, recordedReplicas } from './replicas.ts';
 import { outdatedSlots, unwantedSlots } from './slot-requests.ts';
+import { isOutgoing } from './slots.ts';
 import { drainMs, restartInstance, tryRouting } from './traffic.ts';
 
 async function restart({ unit }: ServiceGuardDeps, names: string[]): Promise<void> {
@@ -27,12 +29,38 @@ export async function followWeb(deps: ServiceGuardDeps): Promise<void> {
   const web = readProcess(deps);
   if (web?.series === undefined) return;
   const { wanted } = readSelection(deps, web);
-  const current = wanted.filter((one) => isCurrent(one, readProcess(deps, one.name))).map(({ name }) => name);
+  const isOver = openTrial(deps.base) === null;
+  const current = wanted.flatMap((one) => {
+    const record = readProcess(deps, one.name);
+    return isCurrent(one, record) && !(isOver && hasEndedOnTrial(record)) ? one.name : [];
+  });
   const all = new Set([...wanted.map(({ name }) => name), ...recordedReplicas(deps)]);
   await restart(
     deps,
     [...all].filter((name) => !current.includes(name)),
   );
+}
+
+/** Such a process may wait for a rollback, which does not come if the floor keeps its release. */
+const hasEndedOnTrial = (record: ProcessRecord | null): boolean => record?.state === 'exited' && record.trialId !== '';
+
+/** Whether the latest start has the release and the secrets that the floor has kept after their trial failed. */
+export function isKept(deps: ServiceGuardDeps): boolean {
+  const { base } = deps;
+  const web = readProcess(deps);
+  if (web === null || openTrial(base) !== null || web.release !== readInstalled(base)) return false;
+  const last = readServiceRollback(deps);
+  return last?.kept === true && last.release === web.release && hasInstalledSecrets(base, web);
+}
+
+/**
+ * Starts what a failed trial has left installed. If the floor has kept the release, only the processes that have ended
+ * start: a needless restart of a member could cost its service the quorum. Throws ClusterError.
+ */
+export async function restartAfterTrial(deps: ServiceGuardDeps): Promise<void> {
+  const web = readInstanceStart(deps);
+  const stays = isKept(deps) && web?.state === 'running' && !web.isLeaving && !isOutgoing(deps, readProcess(deps));
+  await (stays ? followWeb(deps) : restartInstance(deps, drainMs.rollback));
 }
 
 /** Stores the assignment unless the stored one is newer, and starts and stops what it changes. Throws errno errors too. */

@@ -1,6 +1,6 @@
 /** One run of the guard on a service's base directory. It never hashes a release, so it takes milliseconds. */
 import { existsSync } from 'node:fs';
-import { type Disk, errno, orElse, quietly, writeJsonAtomic } from '../../base/files.ts';
+import { type Disk, errno, orElse, quietly, readLinkHash, writeJsonAtomic } from '../../base/files.ts';
 import { nodePaths } from '../../base/paths.ts';
 import type { TrialInput } from '../../host/trial/decision.ts';
 import type { RollbackRecord } from '../../host/trial/evidence.ts';
@@ -28,6 +28,7 @@ import {
   specOf,
   writeRunFile,
 } from './files.ts';
+import { barredOf, isBarred, keepRelease } from './floor.ts';
 import { noFacts, observeTrial, readRollbackRecords, type ServiceRollbackRecord, trialClock } from './instance.ts';
 import type { ServiceGuardDeps, UnitFacts } from './ports.ts';
 import { readInstanceStart, replicasOnTrial } from './replicas.ts';
@@ -35,7 +36,7 @@ import { type BesideOrder, readSwitch, readTrialProcess, readVouched, recordOf }
 import { shortenStackTraces } from './stack-traces.ts';
 import { tryRouting } from './traffic.ts';
 
-/** Disk errors do not throw. Unless `reason` is 'start', the caller restarts the service after a rollback. */
+/** Disk errors do not throw. Unless `reason` is 'start', the caller follows a rollback with `restartAfterTrial`. */
 export function runServiceGuard(
   deps: ServiceGuardDeps,
   reason: GuardDeps['reason'],
@@ -54,7 +55,8 @@ export function runServiceGuard(
       throw error;
     }
   };
-  return runGuard({
+  let isKept = false;
+  const result = runGuard({
     base,
     reason,
     onlyClaim,
@@ -72,10 +74,26 @@ export function runServiceGuard(
       const collected =
         earlier() ?? collectEvidence(deps, writeFailed ? { ...record, ...rollback } : record, writeFailed);
       const evidence = earlier() ?? collected;
-      writeRunFile(deps, 'last-rollback.json', evidence);
-      return { ...evidence, knownGood: record.knownGood };
+      const kept = findKept(deps, record.knownGood);
+      isKept = kept !== null;
+      if (kept !== null) keepRelease(deps, kept.release, openTrial(base));
+      writeRunFile(deps, 'last-rollback.json', { ...evidence, ...kept });
+      return { ...evidence, knownGood: record.knownGood, ...kept };
     },
   });
+  if (isKept) result.notes.push('the release stays, because the previous one is below the minimum version');
+  return result;
+}
+
+/** What the evidence says instead, if the trial ends on its own release because of the floor. `to` is where it ends. */
+function findKept(deps: ServiceGuardDeps, to: string): Pick<ServiceRollback, 'kept' | 'release' | 'knownGood'> | null {
+  const { base } = deps;
+  const trial = openTrial(base);
+  // Without the trial file, dist.bak names the previous release, and the evidence does once that link is gone.
+  const { knownGood: noted } = readRollbackRecords(deps).find((one) => one.trialId === '' && one.release === to) ?? {};
+  const knownGood = trial?.knownGood ?? readLinkHash(nodePaths(base).distBak) ?? noted ?? to;
+  const stays = to === (trial?.release ?? readInstalled(base)) && to !== knownGood && isBarred(base, knownGood);
+  return stays ? { kept: true, release: to, knownGood } : null;
 }
 
 /**
@@ -173,8 +191,10 @@ function replicaTail(deps: ServiceGuardDeps, [name, { release, why }]: [string, 
 
 function adaptInput(base: string, input: TrialInput): TrialInput {
   const damage = new Map(readDamage(base).map((one) => [one.release, one.why]));
+  const previous = [openTrial(base)?.knownGood ?? [], input.distBak?.hash ?? []].flat();
   return {
     ...input,
+    barred: barredOf(base, [...input.complete, ...previous]),
     // The watcher hashes releases and marks the damaged ones.
     verified: Object.fromEntries(input.complete.map((hash) => [hash, damage.get(hash) ?? ''])),
     // A damaged release is better than none (P2), so the empty release is no substitute.

@@ -19,6 +19,7 @@ import { openRevision } from '../secrets/revisions.ts';
 import type { RunRequest } from '../service-host.ts';
 import { environmentCause } from './external-cause.ts';
 import { isStopped, readRevisions, specOf } from './files.ts';
+import { requireNotBarred } from './floor.ts';
 import { outcomeOf } from './jobs.ts';
 import type { InstanceFiles, RunPlan, RunRunner, ServiceGuardDeps } from './ports.ts';
 import { factsOf } from './run.ts';
@@ -158,6 +159,7 @@ function planRun(deps: ServiceGuardDeps, request: RunRequest, release: string, r
     const next = `run the command on the host, as the user of ${spec.unit}`;
     throw new ClusterError('refused', `${service} runs under the host's own ${spec.unit}`, { next });
   }
+  requireNotBarred(deps, release);
   const secrets = openRevision(deps, revision);
   const cause = environmentCause(factsOf(deps, release, revision));
   if (cause !== null) throw new ClusterError('refused', cause.seen);

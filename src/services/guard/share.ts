@@ -9,6 +9,7 @@ import type { HostRequest } from '../service-host.ts';
 import { beginCounting } from './counting.ts';
 import { findErrors, isAbout, readCounted } from './counts.ts';
 import { readProcess, runFile, specOf, writeRunFile } from './files.ts';
+import { requireNotBarred } from './floor.ts';
 import type { ServiceGuardDeps } from './ports.ts';
 import { findUnhealthy, recordBesideFailure } from './run.ts';
 import { endBeside, notBesideError, writeOrder } from './slot-requests.ts';
@@ -35,6 +36,7 @@ export async function setShare(deps: ServiceGuardDeps, request: HostRequest & { 
   const runs = beside?.state === 'running' && beside.incarnation === incarnation && !beside.ending;
   if (trial !== null || order?.updateId !== updateId || !runs)
     throw notBesideError(service, beside, `incarnation ${incarnation}`);
+  requireNotBarred(deps, order.release);
   if (!order.wasShared) writeOrder(deps, { ...order, wasShared: true });
   const counted = readCounted(deps);
   if (counted?.counts?.incarnation !== incarnation || !isAbout(counted, order))

@@ -16,6 +16,7 @@ import { isWebHere } from './assignment.ts';
 import { endCounting } from './counting.ts';
 import { readCounted } from './counts.ts';
 import { type ProcessRecord, readProcess, readRecord, readRevisions, runFile, specOf, writeRunFile } from './files.ts';
+import { requireNotBarred } from './floor.ts';
 import type { ServiceGuardDeps } from './ports.ts';
 import { recordBesideFailure } from './run.ts';
 import {
@@ -64,6 +65,7 @@ export async function startBeside(deps: ServiceGuardDeps, request: Request<'star
     throw new ClusterError('refused', `${service} is on trial on this node`, { seen: `deployment ${trial.updateId}` });
   await verifyForUse(deps, release);
   const spec = requireOwnRelease(deps, release);
+  requireNotBarred(deps, release);
   if (spec === null || !overlaps(spec)) {
     const wanted = 'a release with `domain`, and without `port` or `overlap: false`';
     throw new ClusterError('refused', `this release of ${service} cannot run beside another`, { wanted });

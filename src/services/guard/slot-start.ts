@@ -6,6 +6,7 @@ import { releasePath } from '../../release/store.ts';
 import { overlaps, specOfProcess } from '../spec.ts';
 import { environmentCause } from './external-cause.ts';
 import { changeProgress, type ProcessRecord, processFile, readRecord, specOf, writeRunFile } from './files.ts';
+import { whyBarred } from './floor.ts';
 import { stopDelayMs } from './instance.ts';
 import type { ServiceGuardDeps } from './ports.ts';
 import { factsOf } from './run.ts';
@@ -115,6 +116,8 @@ function planRun(deps: ServiceGuardDeps, order: SlotOrder | BesideOrder): Pick<S
   const { slot, release, secrets: revision = '' } = order;
   const spec = specOf(deps.base, release);
   if (spec === null) return { run: null, why: 'the release cannot be read; deploy it again' };
+  const barred = whyBarred(deps.base, release);
+  if (barred !== '') return { run: null, why: barred };
   const cause = 'id' in order ? environmentCause(factsOf(deps, release, revision, slot)) : null;
   if (cause !== null) return { run: null, why: `not started: ${cause.seen}`.slice(0, 500) };
   const { secrets, problem } = decrypt(deps, revision);

@@ -29,6 +29,7 @@ import {
   runFile,
   specOf,
 } from './files.ts';
+import { isBarred } from './floor.ts';
 import type { InstanceFiles } from './ports.ts';
 
 /** A release with a revision of the secrets. */
@@ -239,7 +240,7 @@ export function targetOf(base: string, release: string, secrets: string): Target
   return { release, secrets, spec: spec !== null && isWebHere(base, spec) ? spec : null };
 }
 
-/** The installed version, or the known-good one as soon as the trial cannot be committed any more. */
+/** The installed version, or the known-good one as soon as the trial cannot be committed any more, unless it is barred. */
 export function readTarget(files: InstanceFiles): Target {
   const { base } = files;
   const start = readRecord(files);
@@ -251,6 +252,8 @@ export function readTarget(files: InstanceFiles): Target {
       start?.fellBackFrom === trial.id ||
       (order !== null && readVouched(files, order) === null));
   const { installed, committed } = readRevisions(base);
+  if (isLost && trial.release !== trial.knownGood && isBarred(base, trial.knownGood))
+    return targetOf(base, trial.release, trial.secrets ?? committed);
   if (isLost) return targetOf(base, trial.knownGood, committed);
   return targetOf(base, readInstalled(base) ?? start?.release ?? emptyRelease, installed);
 }

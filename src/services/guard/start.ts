@@ -22,6 +22,7 @@ import {
   specOf,
   writeRunFile,
 } from './files.ts';
+import { whyBarred } from './floor.ts';
 import { stopDelayMs } from './instance.ts';
 import type { ServiceGuardDeps } from './ports.ts';
 import { hasWebMoved, readSelection } from './replicas.ts';
@@ -57,11 +58,16 @@ export function beforeStart(deps: ServiceGuardDeps): StartPlan {
   // Without its secrets, an application could fall back to insecure defaults.
   const { secrets, problem } = decrypt(deps, dir === null ? '' : revision);
   const active = dir === null || spec === null || problem !== '' ? null : { dir, spec, port, secrets };
-  const run = active !== null && hasWeb && choice === null ? { ...active, spec: specOfProcess(active.spec) } : null;
+  // A slot and a replica are refused at their own starts, so those that run keep running.
+  const barred = whyBarred(base, release);
+  const run =
+    active !== null && hasWeb && choice === null && barred === ''
+      ? { ...active, spec: specOfProcess(active.spec) }
+      : null;
   const open = result.trial?.release === release ? openTrial(base) : null;
   const trialId = open !== null && (open.secrets ?? revision) === revision ? open.id : '';
   const previous = readRecord(deps);
-  const why = active === null ? problem || whyIdle(release, stopped) : hasWeb ? '' : 'this node has no web process';
+  const why = active === null ? problem || whyIdle(release, stopped) : hasWeb ? barred : 'this node has no web process';
   const next = nextRecord(deps, previous, { release, revision, trialId, why });
   const refused = result.action === 'disk-refused' && trialId === '' ? openTrial(base) : null;
   const record: ProcessRecord = {
@@ -138,7 +144,8 @@ function recordReplicaStart(
   const trialId = trial?.id === web.trialId ? trial.id : '';
   if (trial !== null && trialId !== '' && previous?.trialId === trialId && previous.crashes >= trial.bootsMax)
     return runsNothing(release, `${name} has used up its starts, and waits for the rollback`);
-  const { secrets, problem: why } = decrypt(deps, revision);
+  const { secrets, problem } = decrypt(deps, revision);
+  const why = whyBarred(deps.base, release) || problem;
   const record = nextRecord(deps, previous, { release, revision, trialId, why });
   writeRunFile(deps, processFile(name), { ...record, series, restartId, singleton });
   // Without a record, another host could be told that the singleton has ended.

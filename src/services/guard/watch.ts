@@ -11,11 +11,12 @@ import { createCounter } from './counting.ts';
 import { hasInstalledSecrets, type ProcessRecord, readProcess, specOf } from './files.ts';
 import { trialClock } from './instance.ts';
 import type { ServiceGuardDeps } from './ports.ts';
+import { isKept, restartAfterTrial } from './replica-requests.ts';
 import { replicasOnTrial } from './replicas.ts';
 import { acceptNote, findFailure, isSwitched, moveTrafficBack, runServiceGuard } from './run.ts';
 import { followShare } from './share.ts';
 import { isSameVersion, readRejected, readTarget, readTrialProcess } from './slots.ts';
-import { drain, drainMs, hasExecTrial, restartInstance, routeTraffic } from './traffic.ts';
+import { drain, hasExecTrial, routeTraffic } from './traffic.ts';
 import { hashFailedRelease, hasUnverifiedTrial, verifiesQuickly, verifyRollbackTargets } from './verify.ts';
 
 export interface WatchOptions {
@@ -154,8 +155,15 @@ function createRestarter(deps: ServiceGuardDeps): (dueInMs: number | null, check
       !latest.isLeaving &&
       (latest.release !== wanted || !hasInstalledSecrets(deps.base, latest, refused)) &&
       latest.incarnation !== restarted;
+    // A guard may also have died after the floor kept the release, while processes waited for the rollback.
+    restartDue ||=
+      dueInMs === null &&
+      restarted === undefined &&
+      Boolean(latest?.trialId) &&
+      latest?.state !== 'stopped' &&
+      isKept(deps);
     if (!restartDue) return;
-    await restartInstance(deps, drainMs.rollback);
+    await restartAfterTrial(deps);
     restartDue = false;
     restarted = latest?.incarnation;
   };

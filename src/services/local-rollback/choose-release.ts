@@ -12,6 +12,7 @@ import { releasePath, verifyRelease } from '../../release/store.ts';
 import { releaseRef } from '../../release/version.ts';
 import { emptyRelease } from '../base-directory.ts';
 import { isStopped, readRevisions, specOf } from '../guard/files.ts';
+import { isBarred, whyBarred } from '../guard/floor.ts';
 import { readLocalRollback } from './mark.ts';
 
 export interface LocalPlan {
@@ -50,14 +51,16 @@ export async function planLocalRollback(base: string, service: string, given?: s
   const candidates = [...new Set([...(undoes ? [knownGood] : []), ...committedHere(base)])]
     .filter((hash) => hash !== emptyRelease && complete.includes(hash) && (undoes || hash !== knownGood))
     .map((hash) => describe(base, hash));
-  const refuse = (message: string, seen?: string, others = candidates): ClusterError =>
-    new ClusterError('refused', message, {
+  const refuse = (message: string, seen?: string, among = candidates): ClusterError => {
+    const others = among.filter((one) => !isBarred(base, one.buildHash));
+    return new ClusterError('refused', message, {
       ...(seen && { seen }),
       next:
         others.length === 0
-          ? 'this host has no other release of it; deploy one when the cluster has a quorum'
+          ? 'this host has no other release that it can start; deploy one when the cluster has a quorum'
           : `name one of ${others.map(nameOf).join(', ')}: claudecluster rollback ${service} VERSION --local`,
     });
+  };
   if (knownGood === emptyRelease) throw refuse(`${service} has no committed release on this host`, undefined, []);
 
   // A later release was committed here and then replaced, so it was reverted or rolled back.
@@ -73,6 +76,8 @@ export async function planLocalRollback(base: string, service: string, given?: s
     );
   }
   if (given !== undefined && another !== undefined) throw refuse(`${given} matches several releases of ${service}`);
+  const barred = whyBarred(base, target.buildHash);
+  if (barred !== '') throw refuse(`${service} cannot return to ${target.version} after a one-way upgrade`, barred);
   if (target.buildHash !== knownGood && isStopped(base, knownGood, readRevisions(base).committed)) {
     throw new ClusterError('refused', `${service} is stopped, and a rollback on this host would start it`, {
       next: `when the cluster has a quorum: claudecluster rollback ${service}`,
