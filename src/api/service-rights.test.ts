@@ -49,7 +49,7 @@ const each = (names: string, allowed: Row[2]): Row[] => names.split(' ').map((na
 
 const table: Row[] = [
   ...each('ExecuteTask Drain ListChanges ReportInstance CommandInstance PlanUpdate StartUpdate SetQuarantine', ''),
-  ...each('ApproveNode ChangeMembers ListNotices ChangeNotices CheckCertificate CreateService', ''),
+  ...each('ApproveNode ChangeMembers ListNotices ChangeNotices CheckCertificate CreateService ApproveDeployment', ''),
   ...each('ListSecrets ListRecipients ListLabels ChangeLabels ChangeDomains ChangeSchedule RunCommand', ''),
   ...each('HealthCheck GetStatus ListUpdates ListReleases Attach Ask', 'worker'),
   ...each('ListDomains ListEndpoints ListTargets SurveyHosts', 'ci'),

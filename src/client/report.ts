@@ -52,7 +52,7 @@ export function reportOf(record: UpdateRecord, pushedBytes: number, elapsedMs: n
     nodes.set(task.nodeId, {
       nodeId: task.nodeId,
       before: earlier?.before ?? task.from,
-      after: isDone ? to : untouched || task.phase === 'rolled-back' ? task.from : null,
+      after: isDone || task.failure?.kept ? to : untouched || task.phase === 'rolled-back' ? task.from : null,
       phase: task.phase,
       durationsMs: addUp(earlier?.durationsMs ?? {}, task.durations),
       bytesTransferred: (earlier?.bytesTransferred ?? 0) + task.bytesTransferred,

@@ -8,6 +8,7 @@ import { adoptedHostsOf, manageable, scopeOf } from './adopted.ts';
 import { type Definition, findRelease } from './definition.ts';
 import { hasInstance, isOnline, summaryOf } from './hosts.ts';
 import { isRolledBackLocally, type LocalRollback, unrecordedRollbacks } from './local-rollbacks.ts';
+import { isStranded } from './one-way.ts';
 import { hasWeb, summarisedWeb } from './processes.ts';
 
 export type Correction =
@@ -102,6 +103,9 @@ function correctHosts({ definition, isUnknown = false, members, generation, mayT
   if (localRollbacks.length > 0) return { kind: 'record', localRollbacks };
   if (definition.stopped)
     return catchUp('stop', (node) => has(node) && !isStopped(node) && missed.includes(node.nodeId));
+
+  // The committed release cannot start, and only an operator may spread the one that has failed.
+  if (isStranded(definition)) return null;
 
   // A worker must not be able to bring code onto voters or onto further hosts by reporting it (P9).
   const isVouched =

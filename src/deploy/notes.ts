@@ -1,7 +1,9 @@
 /** The warnings in the plan of a deployment. Pure. */
 import { adoptionNotes } from './adopted.ts';
+import { findRelease } from './definition.ts';
 import { systemPlanNotes } from './host-system.ts';
 import { type DeployInput, lacksSecrets, migratedByOf, scopeOfInput } from './input.ts';
+import { isBelowFloor, oneWayNotes } from './one-way.ts';
 import { overlapNotes } from './overlap.ts';
 import { plannedWeb, processPlanNotes, sparesWeb } from './plan-processes.ts';
 import type { DeployPlan } from './service-api.ts';
@@ -45,6 +47,7 @@ export function notesOf(input: DeployInput, plan: DeployPlan): string[] {
     notes.push(`any \`data\` directories on ${nameSome(unlisted)} are deleted too, but cannot be listed now`);
   return [
     ...notes,
+    ...oneWayNotes(input, plan),
     ...watchNotes(input, plan),
     ...systemPlanNotes(input, plan),
     ...processPlanNotes(input, plan),
@@ -54,16 +57,20 @@ export function notesOf(input: DeployInput, plan: DeployPlan): string[] {
   ];
 }
 
-function watchNotes({ request, target, definition }: DeployInput, { service, action, isNew }: DeployPlan): string[] {
+function watchNotes(
+  { request, target, definition }: DeployInput,
+  { service, action, isNew, oneWay }: DeployPlan,
+): string[] {
   const notes =
     definition?.maintenance && action !== 'remove' ? [`${service} stays in maintenance, so its clients get 503`] : [];
   const { watchMs, jobs } = target.settings;
   const isChange = action === 'deploy' && !isNew && definition?.current !== target.version.buildHash;
   if (watchMs === undefined || !isChange || request.options?.ignoreErrors) return notes;
   const time = watchMs % 60_000 === 0 ? `${watchMs / 60_000}m` : `${watchMs / 1_000}s`;
-  const effect = jobs?.includes('afterCommand')
-    ? 'only notifies if it fails, because it has an afterCommand'
-    : 'rolls back if it fails';
+  let effect = 'rolls back if it fails';
+  if (jobs?.includes('afterCommand')) effect = 'only notifies if it fails, because it has an afterCommand';
+  if (isBelowFloor(findRelease(definition, definition?.current)?.version, oneWay?.below ?? definition?.floor))
+    effect = 'only notifies if it fails, because the upgrade is one-way';
   return [...notes, `the leader watches this release for ${time} after the deployment, and ${effect}`];
 }
 

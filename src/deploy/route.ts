@@ -6,6 +6,8 @@ import type { Control, ControlAction } from '../cluster/control/control-api.ts';
 import type { UpdateRecord } from '../cluster/update/record.ts';
 import { asClusterError, ClusterError } from '../errors.ts';
 import type { GatherDeps } from './gather.ts';
+import { approveCommand } from './one-way.ts';
+import { awaitsApproval, crossesFloor } from './plan-one-way.ts';
 import type { DeploymentRecord } from './record.ts';
 import { storedForm } from './stored-form.ts';
 import { allowsRevert } from './task-rules.ts';
@@ -37,6 +39,7 @@ export function routeDeployments(deps: GatherDeps, control: Control, wake: (serv
       try {
         const record = await deps.journalOf(service).request(id, (now) => {
           if (action === 'revert') checkRevertible(now);
+          if (action === 'resume') checkResumable(now);
           return recordRequest(now, action, by, why);
         });
         wake(service);
@@ -48,8 +51,23 @@ export function routeDeployments(deps: GatherDeps, control: Control, wake: (serv
   };
 }
 
+/** Deployers and page sessions may resume, so that is no approval. */
+function checkResumable(record: DeploymentRecord): void {
+  if (!awaitsApproval(record) || record.requested !== null) return;
+  throw new ClusterError('refused', `${record.id} waits for the approval of a one-way upgrade`, {
+    wanted: 'a pause or a canary',
+    next: `an operator continues it with \`${approveCommand(record.service)}\``,
+  });
+}
+
 function checkRevertible(record: DeploymentRecord): void {
-  const { action } = record.deployment;
+  const { action, floor } = record.deployment;
+  if (crossesFloor(record)) {
+    throw new ClusterError('refused', `${record.id} cannot be reverted`, {
+      seen: `it replaces a version below the minimum version ${floor}`,
+      next: `\`claudecluster updates abort ${record.id}\`, then deploy a fixed release`,
+    });
+  }
   if (record.kind === 'update' && allowsRevert(action)) return;
   throw new ClusterError('refused', `${record.id} cannot be reverted`, {
     seen: record.kind === 'update' ? `its action is ${action}` : 'it brings stragglers up to date',

@@ -24,6 +24,7 @@ import type {
   ServiceSpec,
 } from '../../src/ports/services.ts';
 import type { Comparison } from '../../src/ports/traffic.ts';
+import { higherFloor, isBelow } from '../../src/release/floor.ts';
 import { isEnded } from '../../src/rollout/record.ts';
 import { emptyRelease, emptyReleaseRef } from '../../src/services/base-directory.ts';
 import type {
@@ -72,6 +73,7 @@ interface Instance {
   secrets: { installed: string; committed: string; stored: Set<string> };
   drainsSinceMs: number | null;
   lastResort: boolean;
+  floor?: string;
   localRollback?: { id: string; release: string };
   assignment?: Assignment;
   /** When each singleton that was told to stop has ended. */
@@ -171,6 +173,7 @@ class FakeHost {
       ...(trial !== null && state === 'healthy' && this.soakLeftOf(one)),
       ...this.countsOf(one),
       ...this.findings,
+      ...(one.floor && { floor: one.floor }),
       reason: state === 'healthy' ? '' : state,
       incarnation: `#${one.starts}`,
       release: this.releases.get(installed)?.version ?? emptyReleaseRef,
@@ -243,6 +246,7 @@ class FakeHost {
         if (!held) one.drainsSinceMs = null;
         if (!held && one.trial === null) this.heldBy = null;
       },
+      floor: ({ below }) => Object.assign(one, { floor: higherFloor(one.floor, below) }),
       lastResort: ({ on }) => Object.assign(one, { lastResort: on }),
       startJob: ({ updateId, kind, secrets }) =>
         this.jobs.has(updateId + kind) || this.jobs.set(updateId + kind, { ...noJob, state: 'running', kind, secrets }),
@@ -349,6 +353,7 @@ class FakeHost {
       const { beside } = this.report(name);
       const more = {
         site: this.instance(name).site,
+        floor: this.instance(name).floor,
         beside: beside && { release: beside.release, state: beside.state },
         secrets: secrets?.installed,
         adopted,
@@ -502,7 +507,9 @@ class FakeHost {
   private rollBack(one: Instance, cause: string): void {
     if (one.trial === null) return;
     one.lastRollback = this.evidenceOf(one.trial, cause);
-    if (one.beside?.release === one.trial.knownGood) this.moveTraffic(one);
+    const before = this.releases.get(one.trial.knownGood)?.version.version;
+    if (one.floor && before && isBelow(before, one.floor)) one.lastRollback.kept = true;
+    else if (one.beside?.release === one.trial.knownGood) this.moveTraffic(one);
     else this.run(one, one.trial.knownGood);
     one.secrets.installed = one.secrets.committed;
     one.trial = null;

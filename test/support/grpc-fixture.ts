@@ -211,6 +211,7 @@ export async function createFixture(): Promise<Fixture> {
           schedules: no,
           changeSchedule: no,
           changeMaintenance: no,
+          approve: no,
           admitBuild: no,
           finishBuild: no,
           ...options.services,

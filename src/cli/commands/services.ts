@@ -19,6 +19,7 @@ import {
 } from '../services/flags.ts';
 import { type EnvOption, onService, withNamedService, withService } from '../services/service-argument.ts';
 import { registerAdoption } from './adopt.ts';
+import { registerApproval } from './approve.ts';
 import { registerCheck } from './services-check.ts';
 
 export const register: Register = (program) => {
@@ -48,6 +49,7 @@ export const register: Register = (program) => {
     .description('continue after a releaseCommand whose result is unknown')
     .argument('<done|again>', answerHelp)
     .runs(onService(answer));
+  registerApproval(services);
   withChangeFlags(
     withNamedService(services.command('remove')),
     'claudecluster services remove shop --dry-run   list the data that would be deleted',

@@ -177,6 +177,7 @@ export function fakeServices(change: Partial<ServiceControl> = {}): ServiceContr
     create: async () => undefined,
     plan: async ({ service, action }) => fakeDeployPlan({ service, action }),
     start: async () => fakeDeployment({ state: 'running', outcome: null, endedAt: '', lastEvent: 0 }),
+    approve: async () => fakeDeployment({ state: 'running', outcome: null, endedAt: '' }),
     staging: async () => null,
     secrets: async () => ({ secrets: [] }),
     recipients: async () => [],

@@ -96,6 +96,7 @@ export type RefusalCode =
   | 'domain'
   | 'proxy'
   | 'canary-share'
+  | 'minimum-version'
   | 'requires'
   | 'env-file'
   | 'architecture'

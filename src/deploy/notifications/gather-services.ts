@@ -14,6 +14,7 @@ import { asClusterError } from '../../errors.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Logger } from '../../ports/logger.ts';
 import type { KeyValue, Store } from '../../ports/store.ts';
+import { awaitsApproval } from '../plan-one-way.ts';
 import type { InstanceView, ServiceControl, ServiceView } from '../service-api.ts';
 import type { ServiceJournal } from '../service-journal.ts';
 import {
@@ -181,7 +182,9 @@ export function createServiceGatherer({ store, deployments, clock, logger }: Ser
     const health = readHealth(view, before);
     const record = running === '' ? null : await deployments.journalOf(view.name).get(running);
     const pause = record && deploymentPaused(record);
-    const newPause = pause !== null && before.paused !== running ? [pause] : [];
+    // An approval may follow a canary between two polls.
+    const paused = record && awaitsApproval(record) ? `${running} approval` : pause?.subject;
+    const newPause = pause !== null && before.paused !== paused ? [pause] : [];
     const guards = readBypasses(view, before.bypassed);
     const loop = readCrashLoop(view, before.crashLoop);
     const damage = readDamage(view, before.damaged);
@@ -189,7 +192,7 @@ export function createServiceGatherer({ store, deployments, clock, logger }: Ser
       running,
       ended,
       unhealthy: health.unhealthy,
-      paused: pause?.subject,
+      paused,
       bypassed: guards.bypassed,
       crashLoop: loop.release,
       damaged: damage.nodeIds,

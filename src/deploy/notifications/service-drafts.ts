@@ -6,6 +6,7 @@
 import type { NotificationDraft } from '../../cluster/notifications/notification.ts';
 import { crashCounting } from '../../ports/services.ts';
 import { emptyRelease } from '../../services/base-directory.ts';
+import { awaitsApproval, crossesFloor } from '../plan-one-way.ts';
 import type { DeploymentRecord } from '../record.ts';
 import type { InstanceView, ServiceView } from '../service-api.ts';
 import { nameSome } from '../task-rules.ts';
@@ -46,12 +47,13 @@ export function automaticRollback(record: DeploymentRecord): NotificationDraft[]
   return [{ type: 'deployment.automatic-rollback', subject, text, data }];
 }
 
-/** Returns null unless the deployment is paused or waits after a canary without a duration. */
+/** Returns null unless the deployment is paused, or waits for an approval or after a canary without a duration. */
 export function deploymentPaused(record: DeploymentRecord): NotificationDraft | null {
   const { id: subject, waiting } = record;
-  if (!waiting || waitCode(waiting) !== 'operator' || waiting.atMostMs > 0) return null;
+  if (!waiting || (waitCode(waiting) !== 'operator' && !awaitsApproval(record)) || waiting.atMostMs > 0) return null;
   const { title, data } = describe(record);
-  const text = `${title} is waiting: ${waiting.seen}. Continue with: claudecluster updates resume ${subject}`;
+  const next = awaitsApproval(record) ? '' : `. Continue with: claudecluster updates resume ${subject}`;
+  const text = `${title} is waiting: ${waiting.seen}${next}`;
   return { type: 'deployment.action-required', subject, text, data: { ...data, nodeId: waiting.nodeId } };
 }
 
@@ -72,7 +74,8 @@ export function deploymentEnded(record: DeploymentRecord): NotificationDraft[] {
     drafts.push({ type: 'deployment.failed', subject, text, data: { ...data, ...cause } });
   }
   if (record.operatorMust) {
-    const text = `${title} needs an operator. Details: claudecluster updates show ${subject}`;
+    const advice = deployment?.floor && crossesFloor(record) ? `: ${record.operatorMust}` : '';
+    const text = `${title} needs an operator${advice}. Details: claudecluster updates show ${subject}`;
     drafts.push({
       type: 'deployment.action-required',
       subject,

@@ -18,6 +18,7 @@ import { amendDefinition } from '../amend-definition.ts';
 import { type Definition, findRelease } from '../definition.ts';
 import type { GatherDeps } from '../gather.ts';
 import { concurrency, isOnline, reportTimeoutMs, summaryOf } from '../hosts.ts';
+import { isBelowFloor } from '../one-way.ts';
 import type { Snapshot } from '../reconcile.ts';
 import type { DeployRequest } from '../service-api.ts';
 import type { Watch } from './state.ts';
@@ -120,6 +121,8 @@ export function createWatcher(
     });
     if (findRelease(definition, watch.release)?.settings.jobs?.includes('afterCommand'))
       return notRolledBack('it has an afterCommand');
+    if (isBelowFloor(findRelease(definition, watch.previous)?.version, definition.floor))
+      return notRolledBack(`${versionOf(definition, watch.previous)} is below the minimum version ${definition.floor}`);
     const by = 'the leader, automatically';
     const request = { service, action: 'rollback', release: watch.previous, by, isOperator: true } as const;
     try {

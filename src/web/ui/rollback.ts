@@ -3,6 +3,7 @@ import { html } from '../../client/render/html.ts';
 import type { Tree } from '../../client/render/tree.ts';
 import { deployPlanLines } from '../../client/services/plan-text.ts';
 import { versionText } from '../../client/services/words.ts';
+import { isBelowFloor } from '../../deploy/one-way.ts';
 import type { DeployPlan, ServiceDetail } from '../../deploy/service-api.ts';
 import { type Access, aside, form, notice, withCode } from './elements.ts';
 
@@ -11,13 +12,13 @@ const isPlainWord = (version: string): boolean => /^\w[\w.+-]*$/.test(version);
 
 /** A button, or on a voter's page the command. Returns null if the rollback does not apply or is not permitted. */
 export function rollbackOffer(
-  { name, releases, deployment }: ServiceDetail,
+  { name, releases, deployment, minimumVersion }: ServiceDetail,
   hash: string,
   access: Access | null,
 ): Tree {
   const release = releases.find(({ buildHash }) => buildHash === hash);
   if (access === null || release === undefined || deployment?.endedAt === '') return null;
-  if (release.role === 'current' || release.blocked !== null) return null;
+  if (release.role === 'current' || release.blocked !== null || isBelowFloor(release, minimumVersion)) return null;
   const { version } = release;
   if (access.isLocal)
     return html`<a class="button" href="/services/${name}/rollback/${hash}">Roll back to ${versionText(release)}</a>`;

@@ -8,6 +8,7 @@ import type { Timeline } from '../../client/timeline/timeline.ts';
 import { describeWait, waitCode } from '../../client/waits.ts';
 import type { ControlAction } from '../../cluster/control/control-api.ts';
 import type { NodeTask, UpdateRecord } from '../../cluster/update/record.ts';
+import { awaitsApproval, crossesFloor } from '../../deploy/plan-one-way.ts';
 import { allowsRevert, isSharing, withVersions } from '../../deploy/task-rules.ts';
 import type { Outcome, TaskPhase } from '../../rollout/record.ts';
 import { countDown, folded, form, notice, type Tone, whenOf, withCode } from './elements.ts';
@@ -16,7 +17,8 @@ import { countDown, folded, form, notice, type Tone, whenOf, withCode } from './
 const isHeld = ({ waiting }: UpdateRecord): boolean => waiting !== null && waitCode(waiting) === 'operator';
 
 /** A canary with a duration continues by itself. */
-export const awaitsOperator = (record: UpdateRecord): boolean => isHeld(record) && record.waiting?.atMostMs === 0;
+export const awaitsOperator = (record: UpdateRecord): boolean =>
+  awaitsApproval(record) || (isHeld(record) && record.waiting?.atMostMs === 0);
 
 /** The percentage of clients that the new release gets now, during a canary share. */
 export const shareOf = ({ deployment, canaryPassed, state }: UpdateRecord): number | undefined =>
@@ -36,6 +38,7 @@ const activities = {
 export function activityOf(record: UpdateRecord): string {
   if (record.state !== 'running') return 'Rolling back';
   if (record.requested === 'pause') return 'Paused';
+  if (awaitsApproval(record)) return 'Awaiting approval';
   return isHeld(record) ? 'Canary' : (activities[record.deployment?.action ?? 'deploy'] ?? 'Changing');
 }
 
@@ -112,10 +115,11 @@ const controls: Record<ControlAction, { label: string; question: string; applies
   revert: {
     label: 'Revert',
     question: 'Return the changed hosts to their previous releases',
-    applies: ({ requested, revertBegun, deployment, kind }) =>
+    applies: ({ requested, revertBegun, deployment, kind, tasks }) =>
       requested !== 'revert' &&
       !revertBegun &&
-      (deployment === undefined || (kind === 'update' && allowsRevert(deployment.action))),
+      (deployment === undefined ||
+        (kind === 'update' && allowsRevert(deployment.action) && !crossesFloor({ tasks, deployment }))),
   },
 };
 
