@@ -11,8 +11,8 @@ import { addressPattern, nodeIdPattern } from '../base/address.ts';
 import type { PeerCertificate, Site } from '../ports/proxy.ts';
 import type { MemberAddress } from '../ports/quorum.ts';
 import { jobKinds, type SealedSecrets } from '../ports/services.ts';
+import { isFloor } from '../release/floor.ts';
 import { domainsMax, isDomain, specPatterns } from '../release/service-spec.ts';
-import { isFloor } from './floor.ts';
 import { isMemberList } from './guard/assignment.ts';
 import { buildIdSchema, buildOrderSchema } from './messages/builds.ts';
 import {

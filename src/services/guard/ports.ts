@@ -14,6 +14,7 @@
  * - counting.ts, counts.ts: the requests that a new release has failed
  * - watch.ts: the deadline watcher
  * - run.ts: one run of the guard, with the evidence of a rollback
+ * - floor.ts: the version below which nothing starts
  * - external-cause.ts: failures that do not count against a release
  * - verify.ts, damage.ts: damaged releases
  * - files.ts, instance.ts: the state on disk, and the daemon's view of it

@@ -19,7 +19,7 @@ import { rollback } from '../../host/commands/rollback.ts';
 import { refuseStaleEpoch } from '../../host/epoch.ts';
 import { unmarkDamaged } from '../../host/trial/release-integrity.ts';
 import { readFields } from '../../host/trial/trial-file.ts';
-import { openTrial, readInstalled, readLastRollback } from '../../host/trial/trial-view.ts';
+import { openTrial, readInstalled } from '../../host/trial/trial-view.ts';
 import { webProcess } from '../../ports/services.ts';
 import { createServiceBase, emptyRelease } from '../base-directory.ts';
 import { deploymentJob } from '../job.ts';
@@ -29,10 +29,18 @@ import type { HostRequest } from '../service-host.ts';
 import { applyBuildCommand } from './builds.ts';
 import { beginCounting, countRequests } from './counting.ts';
 import { hasInstalledSecrets, isStopped, readProcess, readRevisions, stopMark } from './files.ts';
-import { raiseFloor } from './floor.ts';
+import { raiseFloor, requireNotBarred } from './floor.ts';
+import { readServiceRollback } from './instance.ts';
 import { requireNoJob, startJob, stopJob, unfinishedJob } from './jobs.ts';
 import type { ServiceGuardDeps } from './ports.ts';
-import { assign, markForRestart, markWebReplaced, restartProcess, startStoppedReplicas } from './replica-requests.ts';
+import {
+  assign,
+  markForRestart,
+  markWebReplaced,
+  restartAfterTrial,
+  restartProcess,
+  startStoppedReplicas,
+} from './replica-requests.ts';
 import { readInstanceStart, readReplicas } from './replicas.ts';
 import { findTrialErrors, isSwitched, markHealthy, moveTrafficBack, runServiceGuard } from './run.ts';
 import { applyRunRequest, endAllRuns, stopScheduledRuns, unfinishedRuns } from './runs.ts';
@@ -142,7 +150,7 @@ async function withCommands(
       // The watcher ends when it finds no trial.
       disarmTrial: async () => {},
       async requestRestart() {
-        await restartInstance(deps, restartDue ? drainMs.rollback : waitMs);
+        await (restartDue ? restartAfterTrial(deps) : restartInstance(deps, waitMs));
         restartDue = false;
       },
     },
@@ -151,7 +159,7 @@ async function withCommands(
     if (isSwitched(deps)) await moveTrafficBack(deps);
     await work(commands);
   } finally {
-    if (restartDue) await restartInstance(deps, drainMs.rollback);
+    if (restartDue) await restartAfterTrial(deps);
   }
 }
 
@@ -179,6 +187,7 @@ async function activateRelease(
   // This runs once the release is verified, and only if a new trial follows.
   const admit = async (): Promise<'unasked'> => {
     requireOwnRelease(deps, release);
+    requireNotBarred(deps, release);
     const version = { release, secrets: secrets ?? committed };
     if (release !== emptyRelease) openRevision(deps, version.secrets);
     if (beside !== undefined) requireSoundShare(deps);
@@ -252,11 +261,12 @@ async function commitRelease(
   if (web?.slot !== undefined && web.state === 'exited') await deps.unit.restart();
 }
 
-/** The installed release does not show that a trial of secrets alone was rolled back. */
-function refuseIfRolledBack({ base }: ServiceGuardDeps, updateId: string): void {
-  const last = readLastRollback(base);
-  if (last?.updateId !== updateId || last.release !== last.knownGood) return;
-  throw new ClusterError('refused', `deployment ${updateId} has been rolled back on this node`, { seen: last.why });
+/** The installed release does not show that a trial has failed if it changed only the secrets, or the floor kept it. */
+function refuseIfRolledBack(deps: ServiceGuardDeps, updateId: string): void {
+  const last = readServiceRollback(deps);
+  if (last?.updateId !== updateId || (last.release !== last.knownGood && !last.kept)) return;
+  const what = last.kept ? 'has failed' : 'has been rolled back';
+  throw new ClusterError('refused', `deployment ${updateId} ${what} on this node`, { seen: last.why });
 }
 
 async function rollBack(
@@ -310,6 +320,8 @@ async function operate(
     await startStoppedReplicas(deps);
     if (latest?.state === 'running' || latest?.idle === 'web') return recordOperation(deps, key, null);
   }
+  // A restart would stop a process that cannot start again.
+  if (action !== 'stop') requireNotBarred(deps, readInstalled(base) ?? emptyRelease);
   if (beside !== undefined) vouch(deps, updateId, readTarget(deps), beside);
   if (!repeated) recordOperation(deps, key, incarnation);
   if (process !== undefined && process !== webProcess) return restartProcess(deps, updateId, process);
