@@ -16,7 +16,7 @@ import { finishedBuildSchema } from '../deploy/builds/api.ts';
 import { describeDomainsChange, domainsChangeSchema } from '../deploy/domains/certificates/api.ts';
 import { maintenanceRequestSchema } from '../deploy/domains/maintenance-api.ts';
 import { scheduleRequestSchema } from '../deploy/schedules/api.ts';
-import { deployRequestSchema } from '../deploy/service-api.ts';
+import { approvalSchema, deployRequestSchema } from '../deploy/service-api.ts';
 import { redactCommand } from '../host/audit/secrets.ts';
 import { isNodeCommand } from '../host/tasks/request.ts';
 import type { BuildOrder } from '../ports/builds.ts';
@@ -180,6 +180,13 @@ export function maintenanceChange({ json }: DocumentMessage): AuditText {
     what: `service ${service}: maintenance ${on ? 'on' : 'off'}, by ${by || 'unknown'}`,
     stopsOrRollsBack: true,
   };
+}
+
+export function approval({ json }: DocumentMessage): AuditText {
+  const parsed = parseAs(json, approvalSchema);
+  if ('problem' in parsed) return { what: 'invalid approval' };
+  const { service, updateId, by } = parsed.value;
+  return { what: `service ${service}: approve the one-way upgrade ${updateId}, by ${by || 'unknown'}` };
 }
 
 export function labelChange({ json }: DocumentMessage): AuditText {

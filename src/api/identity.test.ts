@@ -241,6 +241,7 @@ describe('authorise', () => {
         'ChangeDomains',
         'ChangeSchedule',
         'ChangeMaintenance',
+        'ApproveDeployment',
         'ListEndpoints',
         'ListTargets',
         'SurveyHosts',

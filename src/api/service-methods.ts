@@ -3,7 +3,7 @@ import { finishedBuildSchema } from '../deploy/builds/api.ts';
 import { domainsChangeSchema } from '../deploy/domains/certificates/api.ts';
 import { maintenanceRequestSchema } from '../deploy/domains/maintenance-api.ts';
 import { scheduleRequestSchema } from '../deploy/schedules/api.ts';
-import type { ServiceControl } from '../deploy/service-api.ts';
+import { approvalSchema, type ServiceControl } from '../deploy/service-api.ts';
 import * as describe from './audit-texts.ts';
 import * as documents from './documents.ts';
 import { userRoles } from './identity.ts';
@@ -243,5 +243,18 @@ export const serviceMethods = {
       return services.changeMaintenance({ ...request, by: requests.recordedBy(caller, request.by) });
     },
     reply: documents.readMaintenance,
+  },
+  ApproveDeployment: {
+    port: 'services.approve',
+    roles: operators,
+    audit: describe.approval,
+    timeoutMs: queryMs,
+    needsServices: true,
+    send: asJson,
+    serve({ json }, { services, caller }) {
+      const request = parseRequest(json, approvalSchema, 'approval');
+      return services.approve({ ...request, by: requests.recordedBy(caller, request.by) });
+    },
+    reply: documents.readUpdateRecord,
   },
 } satisfies Partial<Table<Proto['cluster'], ServicePorts, { services: ServiceControl }>>;

@@ -6,6 +6,7 @@ import { currentTask, type Failure, isOpen, releaseFailureKinds } from '../rollo
 import type { ChangeRules } from '../rollout/strategy.ts';
 import { notStarted, recordJob } from './change-job.ts';
 import { errorLimitsFor, errorsReported, sumOfShares } from './plan-errors.ts';
+import { afterFloor, beforeFloor } from './plan-one-way.ts';
 import {
   type DeploymentRecord,
   type DeploymentStep,
@@ -20,12 +21,14 @@ export const deploymentChangeRules: ChangeRules<DeploymentRecord, ServiceObserva
   words: deploymentWords,
   stepWaitReason: deploymentStepWaitReason,
   beforeStep(record, step, observation) {
+    if (step.kind === 'floor') return withoutEvents(beforeFloor(record, step));
     if (step.kind === 'overlap') return withoutEvents(noteOverlap(record, step, observation));
     if (step.kind !== 'job')
       return withoutEvents(noteInstances(noteRequests(record, step, observation), step, observation));
     return recordJob(record, step, step.does === 'record' ? step.status : notStarted);
   },
   afterStep(record, step, outcome, durations) {
+    if (step.kind === 'floor') return afterFloor(record, step);
     if (step.kind === 'job' && outcome.kind === 'refused')
       return recordJob(record, step, { ...notStarted, state: 'failed', why: `not started: ${outcome.failure.seen}` });
     // The report shows how long the failed release ran.
@@ -59,7 +62,9 @@ export const deploymentChangeRules: ChangeRules<DeploymentRecord, ServiceObserva
 };
 
 /** An instance that did not serve before must not block the release that fixes the others. */
-function tolerates(record: DeploymentRecord, { nodeId, kind, postponed }: Failure): boolean {
+function tolerates(record: DeploymentRecord, { nodeId, kind, postponed, kept }: Failure): boolean {
+  // The next host could not roll back either.
+  if (kept) return false;
   return kind !== 'operator' && (postponed === true || isDown(currentTask(record, nodeId).stateBefore));
 }
 
@@ -160,7 +165,8 @@ function reasonToBlock(record: DeploymentRecord): Failure | null {
   if (blocked === true || isCurrent === true || isOriginal === true || record.failure === null) return null;
   for (const task of record.tasks) {
     const { nodeId, direction, failure, stateBefore } = task;
-    if (!isBackOnOldRelease(task) || direction !== 'forward' || failure === null || retires(task)) continue;
+    if (!(isBackOnOldRelease(task) || failure?.kept) || direction !== 'forward' || failure === null || retires(task))
+      continue;
     const counts = !isDown(stateBefore) || nodeId === record.failure.nodeId;
     if (counts && releaseFailureKinds.includes(failure.kind)) return failure;
   }

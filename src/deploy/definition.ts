@@ -14,6 +14,7 @@ import type { ReleaseRef, VersionInfo } from '../ports/release-info.ts';
 import type { Adoption, Placement } from '../ports/services.ts';
 import { jobKinds } from '../ports/services.ts';
 import type { Compare, Op, Store } from '../ports/store.ts';
+import { higherFloor } from '../release/floor.ts';
 import { summarise } from '../rollout/journal/history.ts';
 import { releaseFailureKinds } from '../rollout/record.ts';
 import { emptyRelease, emptyReleaseRef } from '../services/base-directory.ts';
@@ -85,6 +86,8 @@ export interface Definition {
   /** For the estimate of the next deployment. */
   pace?: Pace;
   watch?: Watch;
+  /** No version below this starts. Only the removal of the service lifts it. */
+  floor?: string;
   /** Only with a domain. */
   maintenance?: NonNullable<ServiceView['maintenance']>;
 }
@@ -143,6 +146,7 @@ const schema = z.looseObject({
   localRollbacks: z.array(z.looseObject({ nodeId: z.string(), id: z.string() })).optional(),
   pace: paceSchema.optional().catch(undefined),
   watch: storedWatchSchema,
+  floor: z.string().optional(),
   maintenance: z.looseObject({ message: z.string() }).optional(),
 }) as unknown as z.ZodType<Definition>;
 
@@ -197,6 +201,7 @@ export function asKnownRelease({ version, spec, sizeBytes }: ServiceRelease): Kn
     ...ofHosts,
     errors: spec.errors,
     watchMs: spec.watchMs,
+    oneWay: spec.oneWay,
   };
   const optional = { atOncePercent, drainMs, settleMs, unit, ...traits, jobs: jobs.length > 0 ? jobs : undefined };
   const present = Object.fromEntries(Object.entries(optional).filter(([, value]) => value !== undefined));
@@ -217,13 +222,16 @@ export const summariseDeployment = (record: DeploymentRecord): DeploymentSummary
   ...(record.deployment.automatic && { automatic: record.deployment.automatic }),
 });
 
+const withFloorOf = ({ deployment: { floor } }: DeploymentRecord, definition: Definition): Definition =>
+  floor === undefined ? definition : { ...definition, floor: higherFloor(definition.floor, floor) };
+
 export function definitionAtBegin(stored: Definition | null, record: DeploymentRecord): Definition {
   const { action, hosts, settings, isFirst, domains } = record.deployment;
   const before =
     (record.kind === 'straggler' ? stored : unlessRemoved(stored)) ??
     newDefinition(record.service, record.startedBy, stored);
   const next: Definition = {
-    ...before,
+    ...withFloorOf(record, before),
     running: { id: record.id, port: settings?.port ?? null, hosts, ...(domains && { domains }) },
     last: summariseDeployment(record),
   };
@@ -243,7 +251,8 @@ export function definitionAtBegin(stored: Definition | null, record: DeploymentR
 }
 
 export function definitionAtEnd(before: Definition, record: DeploymentRecord): Definition {
-  const { watch: _, maintenance, ...next } = afterOutcome(before, record);
+  const { watch: _, maintenance, ...next } = afterOutcome(withFloorOf(record, before), record);
+  if (next.removedAt !== null) delete next.floor;
   const watch = watchAfter(before, record);
   return { ...next, ...(watch && { watch }), ...(maintenance && next.domains && { maintenance }) };
 }

@@ -14,6 +14,7 @@ import { createAssigner } from './assignments/assigner.ts';
 import { deploymentChangeRules } from './change.ts';
 import type { Definition } from './definition.ts';
 import { createInstanceExecutor } from './execute.ts';
+import { createFloors } from './floors.ts';
 import { type GatherDeps, gather } from './gather.ts';
 import type { DeployInput } from './input.ts';
 import { createLastResortKeeper } from './last-resort.ts';
@@ -64,7 +65,7 @@ function runsConcurrently(record: DeploymentRecord, step: DeploymentStep): boole
 }
 const { finish } = createChanges(deploymentChangeRules);
 
-type Work = 'drive' | 'reconcile' | 'last-resort' | 'unblock' | 'repair' | 'assign' | 'leftovers' | 'watch';
+type Work = 'drive' | 'floor' | 'reconcile' | 'last-resort' | 'unblock' | 'repair' | 'assign' | 'leftovers' | 'watch';
 
 /** @param onChange called when a deployment has begun or ended */
 export function createDeployer(deps: GatherDeps, service: string, onChange: () => void): Deployer {
@@ -73,12 +74,13 @@ export function createDeployer(deps: GatherDeps, service: string, onChange: () =
   const logger = deps.logger.child({ service });
   const staging = createStagingTracker(deps, service);
   const assigner = createAssigner(deps, service);
+  const floors = createFloors(deps, service);
   const strategy: DeploymentStrategy = {
     rules: deploymentRules,
     changes: deploymentChangeRules,
     admit: (record) => refuseNewerRecord(withKnownRoles(record), deps.selfNodeId),
     observe: createInstanceObserver(deps, service),
-    execute: staging.following(createInstanceExecutor(deps, assigner)),
+    execute: staging.following(floors.ahead(createInstanceExecutor(deps, assigner))),
     runsConcurrently,
     watchedHosts: besideHosts,
     dueInMs: untilDueMs,
@@ -179,7 +181,7 @@ export function createDeployer(deps: GatherDeps, service: string, onChange: () =
   /** A repair may take minutes, and the others may wait for a silent host. None must delay a straggler. */
   const mayReconcile = (): boolean =>
     beginnings.size() === 0 &&
-    [...background].every((kind) => ['repair', 'assign', 'leftovers', 'watch'].includes(kind));
+    [...background].every((kind) => ['repair', 'floor', 'assign', 'leftovers', 'watch'].includes(kind));
 
   const start = (request: DeployRequest, automatic?: Automatic): Promise<DeploymentRecord> => {
     requests += 1;
@@ -196,6 +198,8 @@ export function createDeployer(deps: GatherDeps, service: string, onChange: () =
   return {
     start,
     tend(definition, snapshot, signal) {
+      if (floors.isDue(definition, snapshot))
+        void spawn('floor', () => floors.apply(definition, snapshot).then(() => false));
       if (definition?.running != null) void spawn('drive', () => run(snapshot.epoch, signal));
       else if (mayReconcile() && reconciler.isDue(definition, snapshot))
         void spawn('reconcile', () => reconcile(snapshot));

@@ -25,6 +25,9 @@
  * plan-overlap.ts steps 10 and 12. Between deployments, leftover-processes.ts stops what still runs beside. Its requests
  * count too: plan-errors.ts has the rules, observe-requests.ts asks for the figures, and plan-share.ts runs a canary share.
  *
+ * A release with `oneWay` pauses for an approval: one-way.ts extends steps 3 and 4, plan-one-way.ts step 10, and floors.ts
+ * step 14.
+ *
  * After the end, watch/watcher.ts may still roll the service back.
  *
  * Some deployments also use plan-job.ts and change-job.ts (jobs), plan-processes.ts and assignments/, secrets/, and
@@ -66,6 +69,7 @@ import { createSites } from './domains/sites.ts';
 import { viewDomains, withCertificates } from './domains/views.ts';
 import { type GatherDeps, gather } from './gather.ts';
 import { type DeploymentsDeps, isOnline, readMembers, readNodes, summaryOf } from './hosts.ts';
+import { recordApproval } from './plan-one-way.ts';
 import { preflight } from './preflight.ts';
 import { recordAdoptions } from './record-adoptions.ts';
 import { routeDeployments } from './route.ts';
@@ -294,6 +298,10 @@ function createServiceControl(
     plan: (request) => withAdoptions(request.service, () => planDeployment(deps, certificates, request)),
     start: (request) =>
       withAdoptions(request.service, () => deployerOf(request.service).start(request)).then(storedForm),
+    async approve({ service, updateId, by }) {
+      const { name } = await existing(service);
+      return storedForm(await deps.journalOf(name).request(updateId, (now) => recordApproval(now, by)));
+    },
     staging: (name) => asLeader(async () => (await existing(name)).running && deployerOf(name).staging()),
     secrets: async (name) =>
       viewSecrets(await readSecrets(store, name, (await existing(name)).secrets?.revision ?? '')),

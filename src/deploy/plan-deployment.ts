@@ -15,6 +15,7 @@ import {
   planJob,
   planJobStart,
 } from './plan-job.ts';
+import { isAtMoment, planOneWay, withFloorAdvice } from './plan-one-way.ts';
 import { isBesideStep, planFirstSwitch, planNextSwitch, planOverlappingHost, planStopBeside } from './plan-overlap.ts';
 import { drainStep, isLastInRotation, waitForOthers } from './plan-rotation.ts';
 import { planShare } from './plan-share.ts';
@@ -44,7 +45,7 @@ import { deploymentStepWaitReason } from './words.ts';
 
 export const deploymentRules: DeploymentStrategy['rules'] = {
   planBetweenHosts: (observation, record) =>
-    stopBesideFirst(observation, record, planBetweenHosts(observation, record)),
+    stopBesideFirst(observation, record, withFloorAdvice(record, planBetweenHosts(observation, record))),
   planActive: planOverlappingHost,
   planAnother,
   planTogether,
@@ -91,7 +92,7 @@ function planTogether(
 /** Plans a further host while others are in flight (`atOnce`). */
 function planAnother(observation: ServiceObservation, record: DeploymentRecord, task: HostTask): DeploymentStep | null {
   const { jobs, jobsDue, overlap } = record.deployment;
-  if (overlap) return null;
+  if (overlap || isAtMoment(observation, record, [task])) return null;
   // A host also counts as in flight while its staging step returns, which is before the migration.
   if (jobsDue?.includes('releaseCommand') && jobs?.releaseCommand?.state !== 'succeeded') return null;
   const comesFirst = (other: HostTask): boolean =>
@@ -189,11 +190,23 @@ function planOpen(observation: ServiceObservation, record: DeploymentRecord, ope
   if (record.requested === 'pause')
     return waitFor(observation, 'pause', null, waitReason('operator'), `paused, ${open.length} hosts to go`, 0);
   const [jobHost] = jobCandidates(record, 'releaseCommand');
-  if (jobHost !== undefined)
-    return planJobStart(observation, record, 'releaseCommand') ?? planUnreachable(observation, record, jobHost);
-  const planned = planCanary(observation, record, open.length) ?? planFirstSwitch(observation, record);
+  if (jobHost !== undefined) {
+    const start = (): DeploymentStep =>
+      planJobStart(observation, record, 'releaseCommand') ?? planUnreachable(observation, record, jobHost);
+    return record.deployment.oneWay?.at === 'release-command' ? planOneWay(observation, record, open, start) : start();
+  }
+  return (
+    planCanary(observation, record, open.length) ??
+    planOneWay(observation, record, [next], () => planNextHost(observation, record, next))
+  );
+}
+
+function planNextHost(observation: ServiceObservation, record: DeploymentRecord, next: HostTask): DeploymentStep {
+  const planned = planFirstSwitch(observation, record);
   if (planned !== null) return 'next' in planned ? drainStep(observation, record, planned.next) : planned;
-  return responds(next) ? beginHost(observation, record, next) : planUnreachable(observation, record, next);
+  return hostResponds(findNode(observation, next.nodeId))
+    ? beginHost(observation, record, next)
+    : planUnreachable(observation, record, next);
 }
 
 /** Stops if a deployed host has turned unhealthy, and waits while one proves itself after a restart. */

@@ -61,6 +61,7 @@ export function planHost(observation: ServiceObservation, record: DeploymentReco
   if (task.phase === 'draining') return planActivation(host);
   if (task.phase === 'rolling-back') return planRollingBack(host);
   const reported = reportedFailure(host);
+  if (reported?.kept && !host.report.lastRollback?.verifying) return failedStep(reported);
   if (reported !== null) return rollbackStep(task, reported);
   if (record.requested === 'abort' && !hasCommitted(host)) return giveUp(host, 'operator', 'aborted by an operator');
   return task.phase === 'activating' ? planStarting(host) : planSoak(host);
@@ -235,7 +236,11 @@ function planRollingBack(host: Host): DeploymentStep {
     // Hashing the release takes no longer than staging it did.
     const hashMs = record.options.stageTimeoutMs;
     if (timer('rollback') >= hashMs || record.requested === 'abort')
-      return { kind: 'rolledBack', nodeId, failure: causedByDamage(record, failure, undefined) };
+      return {
+        kind: failure.kept ? 'failed' : 'rolledBack',
+        nodeId,
+        failure: causedByDamage(record, failure, undefined),
+      };
     return wait(
       host,
       'rollback',
@@ -244,6 +249,7 @@ function planRollingBack(host: Host): DeploymentStep {
       hashMs,
     );
   }
+  if (failure.kept) return failedStep(failure);
   const isBack = report.state === 'stopped' || (!runsTarget(record, task, report) && !isDown(report.state));
   // The next host must not stop its `web` before this one serves again, even if a worker was down before.
   const servesAgain = task.webBefore !== 'healthy' || (!runsTarget(record, task, report) && report.web === 'healthy');
@@ -266,7 +272,7 @@ function reportedFailure(host: Host): Failure | null {
   const { record, task, report } = host;
   const last = report.lastRollback;
   if (isOnTrial(host) || last?.updateId !== record.id || last.release !== task.to) return null;
-  return failureOfRollback(host, last);
+  return { ...failureOfRollback(host, last), ...(last.kept && { kept: true }) };
 }
 
 const checksProcessOnly = ({ record, task }: Host): boolean =>

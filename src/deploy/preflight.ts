@@ -29,6 +29,7 @@ import {
 } from './input.ts';
 import { plannedRollbacks } from './local-rollbacks.ts';
 import { notesOf } from './notes.ts';
+import { floorOn, hostsWithoutRollback, isBelowFloor, oneWayPartsOf, plannedOneWay } from './one-way.ts';
 import { besideNotesOf, isBehindProxy, overlapsIn } from './overlap.ts';
 import { sum } from './pace.ts';
 import { plannedProcesses, plannedWeb, runsProcess, sparesWeb } from './plan-processes.ts';
@@ -72,6 +73,7 @@ export function preflight(input: DeployInput): DeployPlan {
   const staying = restarted.length + healthy(order.filter(({ does }) => does === 'nothing' || sparesWeb(input)));
   const processes = plannedProcesses(input);
   const { process } = options;
+  const oneWay = plannedOneWay(input, order);
   // Health is not part of the hash: instances that crash in a loop must not invalidate the plan of their fix.
   const hashed = [
     service,
@@ -110,6 +112,7 @@ export function preflight(input: DeployInput): DeployPlan {
     ...(rotation === undefined ? {} : { rotation }),
     ...(processes && { processes }),
     ...(process && { process }),
+    ...(oneWay && { oneWay }),
     ...((overlap || domains) && { overlap }),
     ...(domains &&
       !ends && {
@@ -233,12 +236,14 @@ function plannedHost(input: DeployInput, node: NodeInfo): PlannedHost | null {
   const installs = isPlaced && (action === 'deploy' || restores);
   if (committed === emptyRelease && !installs) return null;
   const known = findRelease(input.definition, committed)?.version ?? { ...report.release, buildHash: committed };
+  // It would not start again, and the release that replaces it may need these secrets.
+  const mustKeepRunning = action === 'secrets' && isBelowFloor(known, floorOn(input, nodeId));
   return {
     nodeId,
     from: committed === emptyRelease ? null : refOf(known),
     state,
     ...(web !== state && { web }),
-    does: isAffected ? changeOf(input, report, isPlaced) : 'nothing',
+    does: isAffected && !mustKeepRunning ? changeOf(input, report, isPlaced) : 'nothing',
   };
 }
 
@@ -289,7 +294,10 @@ export function newDeployment(
   const later = [...members.filter((node) => !isOnline(node)), ...plan.order.filter(({ does }) => does === 'later')];
   return {
     ...newRollout({ ...head, kind, startedBy: by, startedAt, leader: input.self, epoch }),
-    options: optionsOf(input, plan, timingBefore),
+    options: {
+      ...optionsOf(input, plan, timingBefore),
+      ...(hostsWithoutRollback(input, plan.order).length > 0 && { onFailure: 'abort' }),
+    },
     tasks: tasksOf(input, plan),
     deployment: {
       action,
@@ -310,7 +318,7 @@ function optionalPartsOf(input: DeployInput, plan: DeployPlan): Partial<Deployme
   const { action, jobs, order, sendBytes } = plan;
   // The plan may not show it, but a revert to a release that does not overlap drains its hosts.
   const rotation = rotationOf(input);
-  const parts: Partial<Deployment> = plannedRollbacks(input.reports);
+  const parts: Partial<Deployment> = { ...plannedRollbacks(input.reports), ...oneWayPartsOf(input, plan) };
   if (input.domains !== undefined) parts.domains = input.domains;
   if (plan.urls !== undefined) parts.urls = plan.urls;
   if (plan.overlap) parts.overlap = true;

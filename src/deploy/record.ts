@@ -3,6 +3,7 @@
 import type {
   BesideStep,
   Deployment,
+  FloorStep,
   InstanceNotes,
   JobStep,
   OverlapStep,
@@ -23,7 +24,7 @@ export interface DeploymentRecord extends Rollout {
 
 export interface HostTask extends Task, InstanceNotes {}
 
-export type DeploymentStep = (Step & RotationOrders) | JobStep | OverlapStep | BesideStep;
+export type DeploymentStep = (Step & RotationOrders) | JobStep | FloorStep | OverlapStep | BesideStep;
 
 export type DeploymentStrategy = Strategy<DeploymentRecord, ServiceObservation, DeploymentStep>;
 

@@ -15,6 +15,7 @@ import { packageAdvice, refuseFormat } from './format.ts';
 import { refuseSystem } from './host-system.ts';
 import { hasInstance, summaryOf } from './hosts.ts';
 import { changeOn, type DeployInput, isUsersDeploy, jobsOf, releaseFor, scopeOfInput } from './input.ts';
+import { refuseBelowFloor } from './one-way.ts';
 import { refuseShare } from './overlap.ts';
 import { refuseProcessHosts, refuseRestart } from './plan-processes.ts';
 import { selects, summarisedWeb } from './processes.ts';
@@ -71,6 +72,7 @@ export function refuseDeployment(input: DeployInput, order: PlannedHost[]): Refu
   if (input.obstacles.length > 0) return input.obstacles;
   const first = [
     ...refuseAdopted(input, order),
+    ...refuseBelowFloor(input, order),
     ...refuseUnanswered(input),
     ...refuseFormat(input, order),
     ...refuseOldSecrets(input),

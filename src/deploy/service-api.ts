@@ -119,6 +119,10 @@ export interface DeployRequest extends z.infer<typeof deployRequestSchema> {
   isOperator?: boolean;
 }
 
+/** `by` is the caller, for the record. */
+export const approvalSchema = z.object({ service: serviceNameSchema, updateId: z.string().max(200), by: z.string() });
+export type Approval = z.infer<typeof approvalSchema>;
+
 export interface PlannedHost {
   nodeId: string;
   /** null if the service does not run there yet. */
@@ -262,6 +266,8 @@ export interface ServiceView {
   stopped: boolean;
   /** Its proxies answer clients with 503. `since` is ISO 8601. */
   maintenance?: { message: string; by: string; since: string };
+  /** A one-way upgrade has set it, and no version below it starts. */
+  minimumVersion?: string;
   /** Until this time, ISO 8601, the leader rolls the committed release back if it fails. */
   watchedUntil?: string;
   /** The nodes that run it or should. */
@@ -325,6 +331,8 @@ export interface ServiceControl {
   plan(request: DeployRequest): Promise<DeployPlan>;
   /** Throws 'refused' or 'update-running'. */
   start(request: DeployRequest): Promise<UpdateRecord>;
+  /** Lets a one-way upgrade pass its moment. Throws 'not-found' unless it runs, and 'refused' unless it waits for that. */
+  approve(request: Approval): Promise<UpdateRecord>;
   /** Returns null without a running deployment. */
   staging(name: string): Promise<StagingView | null>;
   secrets(name: string): Promise<SecretsView>;

@@ -18,6 +18,7 @@ import type { GatherDeps } from './gather.ts';
 import { systemNotes } from './host-system.ts';
 import { hasInstance, isOnline, readMembers, summaryOf } from './hosts.ts';
 import { isRolledBackLocally, localRollbackNotes } from './local-rollbacks.ts';
+import { floorNotes } from './one-way.ts';
 import { singletonsOf, summarisedWeb } from './processes.ts';
 import type { DeploymentRecord } from './record.ts';
 import { damageNotes } from './repair.ts';
@@ -99,7 +100,7 @@ export function viewOf(
     ...localRollbackNotes(definition, members),
     ...damageNotes(definition, members),
     ...proxyNotes(definition, members),
-    ...(running === null ? notesOf(definition, members) : []),
+    ...(running === null ? [...floorNotes(definition, members), ...notesOf(definition, members)] : []),
   ];
   const isPlaced = (node: NodeInfo): boolean =>
     (current !== undefined || running !== null) && included.has(node) && matchesPlacement(hosts, node);
@@ -111,6 +112,7 @@ export function viewOf(
     ...(current?.settings.packages && { packages: current.settings.packages }),
     stopped,
     ...(maintenance && { maintenance }),
+    ...(definition.floor && { minimumVersion: definition.floor }),
     ...(until && { watchedUntil: until }),
     nodes: members
       .filter((node) => hasInstance(node, name) || isPlaced(node))

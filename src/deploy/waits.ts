@@ -8,6 +8,7 @@ export const deploymentWaitTexts = {
   rotation: { what: 'a host other than $1 to be in rotation' },
   beside: { what: '$1 to be healthy beside the old process' },
   'beside-stop': { what: 'the processes that do not serve to stop' },
+  approval: { what: 'an operator to approve the one-way upgrade' },
   job: { what: '$1 to end on $2' },
 };
 

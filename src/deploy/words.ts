@@ -25,6 +25,8 @@ function describeDeploymentStep(step: DeploymentStep): string {
       return step.healthyAfterMs === undefined
         ? 'start the new process beside the old one on all hosts'
         : 'the new process is healthy beside the old one';
+    case 'floor':
+      return `record the minimum version ${step.below} on all hosts`;
     case 'startBeside':
       return `start a process beside web on ${step.nodeId}`;
     case 'share':
@@ -40,6 +42,7 @@ function describeDeploymentStep(step: DeploymentStep): string {
 export function deploymentStepWaitReason(step: DeploymentStep): WaitReason {
   switch (step.kind) {
     case 'job':
+    case 'floor':
     case 'overlap':
       return commonWaits.waitReason('unknown', describeDeploymentStep(step));
     case 'startBeside':

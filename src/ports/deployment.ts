@@ -75,7 +75,9 @@ export interface Deployment {
   /** Members stop only while the others have a quorum. `release` has the commands for hosts whose own release has none. */
   quorum?: { members: string[]; release: string; acceptDowntime?: true };
   /** It replaces a version below, so it waits for an operator before that moment. */
-  oneWay?: OneWay & { approvedBy?: string };
+  oneWay?: OneWay & { approvedBy?: string; passed?: true };
+  /** No version below this starts. With `oneWay`, it rises after the approval; `passed` says that the hosts have it. */
+  floor?: string;
   /** The local rollbacks that hosts reported at the start. */
   localRollbacks?: { nodeId: string; id: string }[];
 }
@@ -169,6 +171,9 @@ export type BesideStep = { nodeId: string; address: string } & (
   | { kind: 'share'; incarnation: string; percent: number }
   | { kind: 'stopBeside' }
 );
+
+/** Raises the floor everywhere. With `patient`, it is repeated for an online host that does not respond. */
+export type FloorStep = { kind: 'floor'; below: string; patient: boolean };
 
 /** Sets `Deployment.beside`. */
 export type OverlapStep = { kind: 'overlap'; healthyAfterMs?: number };

@@ -209,7 +209,7 @@ function createRemarks(ctx: Context, record: UpdateRecord) {
   const hold = (text: string): void => held.hold(() => print(text));
   let lastPauseMs: number | undefined;
   const event = async (next: UpdateEvent): Promise<void> => {
-    const pause = next.waiting && waitCode(next.waiting) === 'operator' ? next.waiting : null;
+    const pause = next.waiting && ['operator', 'approval'].includes(waitCode(next.waiting)) ? next.waiting : null;
     if (pause !== null) held.drop();
     if (pause !== null && pause.atMostMs !== lastPauseMs) await print(waitText(record, pause));
     else if (next.kind === 'leader') await print(eventText(next));
@@ -222,6 +222,7 @@ function createRemarks(ctx: Context, record: UpdateRecord) {
 /** @param ageMs the time since the leader recorded the wait */
 function waitText(record: UpdateRecord, waiting: Waiting, ageMs = 0): string {
   const { service } = record;
+  if (waitCode(waiting) === 'approval') return `One-way upgrade: ${waiting.seen}`;
   if (waitCode(waiting) !== 'operator')
     return `waiting for ${withVersions(record, describeWait(waiting))}: ${waiting.seen}`;
   if (waiting.atMostMs > 0) {

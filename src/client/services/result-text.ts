@@ -2,6 +2,7 @@
 
 import { shellWord } from '../../base/shell.ts';
 import type { NodeTask, UpdateRecord } from '../../cluster/update/record.ts';
+import { isBelowFloor } from '../../deploy/one-way.ts';
 import type { ServiceView } from '../../deploy/service-api.ts';
 import type { RecordedJob } from '../../ports/deployment.ts';
 import { checkResponseMark } from '../../ports/services.ts';
@@ -142,6 +143,11 @@ function resultOf(record: UpdateRecord, task: NodeTask, hosts: number): Line[] {
     case 'rolled-back':
       return [...why, line(rolledBackText(record, task))];
     case 'failed':
+      if (task.failure?.kept)
+        return [
+          ...why,
+          line(`stays on ${versionText(record.target)}: its previous release is below the minimum version`, 'bad'),
+        ];
       if (task.failure?.beside)
         return [...why, line(hadShare(record) ? returnedText(record, task) : 'stopped before it got a request')];
       return task.failure?.phase === 'rolling-back' ? [...why, line('its rollback is not confirmed', 'bad')] : why;
@@ -239,9 +245,9 @@ function summaryLines(record: UpdateRecord, now: ServiceView | null, commandMs: 
   const took = span(`  Took ${secondsText(commandMs)}${share}`, 'dim');
   const rows = outcome === 'committed' ? [[span(successText(record, now), 'good'), took]] : [];
   if (outcome === 'committed' && now?.watchedUntil !== undefined && record.deployment?.action === 'deploy') {
-    const effect = record.deployment.settings?.jobs?.includes('afterCommand')
-      ? 'sends a notification'
-      : 'rolls it back';
+    const isOneWay = record.tasks.some(({ from }) => isBelowFloor(from, record.deployment?.floor));
+    const effect =
+      isOneWay || record.deployment.settings?.jobs?.includes('afterCommand') ? 'sends a notification' : 'rolls it back';
     rows.push(line(`It is watched until ${minuteOf(now.watchedUntil)}. Until then, a failure ${effect}.`));
   }
   if (record.failure?.kind === 'job') rows.push(...jobFailureLines(record, record.failure));
