@@ -14,6 +14,7 @@ import type { DomainsView } from '../deploy/domains/certificates/api.ts';
 import { type MaintenanceResult, maintenanceResultSchema } from '../deploy/domains/maintenance-api.ts';
 import {
   type DeployPlan,
+  type MemberAnswer,
   type Recipient,
   recipientSchema,
   type ScheduleView,
@@ -211,6 +212,18 @@ export const readBuiltRelease = reader<{ release: string }>(z.looseObject({ rele
 export const readServiceViews = reader<ServiceView[]>(z.array(serviceView), 'a list of services');
 export const readServiceDetail = reader<ServiceDetail>(serviceDetail, 'a service');
 export const readTrafficViews = reader<TrafficView[]>(z.array(trafficView), 'the figures of services');
+export const readMemberAnswers = reader<MemberAnswer[]>(
+  z.array(
+    z.looseObject({
+      nodeId: z.string(),
+      version: z.string(),
+      status: z.looseObject({ leader: z.boolean(), caughtUp: z.boolean() }).nullable(),
+      problem: z.string(),
+      output: z.array(z.string()),
+    }),
+  ),
+  'the answers of the members',
+);
 export const readScheduleView = reader<ScheduleView>(scheduleView, 'a schedule');
 export const readMaintenance = reader<MaintenanceResult>(maintenanceResultSchema.loose(), 'the state of a maintenance');
 export const readScheduleViews = reader<ScheduleView[]>(z.array(scheduleView), 'a list of schedules');

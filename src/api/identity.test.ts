@@ -78,7 +78,8 @@ describe('a page session', () => {
       ...['Transfer', 'TransferService', 'ReadServiceLog', 'RunBuild', 'StartUpdate', 'SetQuarantine', 'OpenSession'],
       ...['CheckCertificate', 'Tunnel', 'AdmitBuild', 'FinishBuild'],
       ...['PlanDeployment', 'StartDeployment', 'GetStaging', 'ListSecrets'],
-      ...['ListLabels', 'ListSchedules', 'ChangeSchedule', 'ChangeMaintenance', 'ListTargets', 'SurveyHosts'],
+      ...['ListLabels', 'ListSchedules', 'ChangeSchedule', 'ChangeMaintenance', 'AskMembers'],
+      ...['ListTargets', 'SurveyHosts'],
       // These methods are for monitoring tools, not for the page.
       ...['Check', 'Watch', 'List', 'ServerReflectionInfo', 'ServerReflectionInfo'],
     ]);
@@ -242,6 +243,7 @@ describe('authorise', () => {
         'ChangeSchedule',
         'ChangeMaintenance',
         'ApproveDeployment',
+        'AskMembers',
         'ListEndpoints',
         'ListTargets',
         'SurveyHosts',

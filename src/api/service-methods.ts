@@ -257,4 +257,15 @@ export const serviceMethods = {
     },
     reply: documents.readUpdateRecord,
   },
+  // The result has output of the application, so it needs the rights for logs.
+  AskMembers: {
+    port: 'services.askMembers',
+    roles: serviceDeployers,
+    audit: 'read-only',
+    timeoutMs: preflightMs,
+    needsServices: true,
+    send: (service) => ({ service }),
+    serve: ({ service }, { services, caller }) => services.askMembers(needService(caller, checkServiceName(service))),
+    reply: documents.readMemberAnswers,
+  },
 } satisfies Partial<Table<Proto['cluster'], ServicePorts, { services: ServiceControl }>>;

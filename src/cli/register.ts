@@ -68,14 +68,14 @@ export class CliCommand extends Command {
     return words.join(' ');
   }
 
-  /** Only `deploy` takes the path of a project. `exec --env` is a list of variables. */
+  /** Only `deploy` and `services check` take the path of a project. `exec --env` is a list of variables. */
   #project({ manifest, env }: Record<string, unknown>): Project {
     const text = (value: unknown): string | undefined => (typeof value === 'string' ? value : undefined);
     const first = text(this.args[0]);
     return {
       manifest: text(manifest),
       env: text(env),
-      ...(this.#words() === 'deploy' ? { path: first } : { service: first }),
+      ...(['deploy', 'services check'].includes(this.#words()) ? { path: first } : { service: first }),
     };
   }
 }

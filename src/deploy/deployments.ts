@@ -71,6 +71,7 @@ import { type GatherDeps, gather } from './gather.ts';
 import { type DeploymentsDeps, isOnline, readMembers, readNodes, summaryOf } from './hosts.ts';
 import { recordApproval } from './plan-one-way.ts';
 import { preflight } from './preflight.ts';
+import { askMembers } from './quorum-view.ts';
 import { recordAdoptions } from './record-adoptions.ts';
 import { routeDeployments } from './route.ts';
 import { scheduleRecordSchema } from './schedules/record.ts';
@@ -285,6 +286,8 @@ function createServiceControl(
       return hasUrls(view) ? withCertificates(view, await domains()) : view;
     },
     traffic: async (name) => traffic(name === undefined ? undefined : (await existing(name)).name),
+    askMembers: (name) =>
+      asLeader(async () => askMembers(deps, await existing(name), await deps.journalOf(name).current())),
     async create(name, by) {
       for (;;) {
         const { definition, unchanged } = await readDefinition(store, checkServiceName(name));

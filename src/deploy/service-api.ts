@@ -10,7 +10,7 @@ import type { UpdateRecord } from '../cluster/update/record.ts';
 import type { Refusal } from '../cluster/update/request.ts';
 import type { BuildAdmission } from '../ports/builds.ts';
 import type { Deployment, RotationTiming } from '../ports/deployment.ts';
-import type { OneWay } from '../ports/quorum.ts';
+import type { MemberStatus, MemberView, OneWay, QuorumView } from '../ports/quorum.ts';
 import type { ReleaseRef } from '../ports/release-info.ts';
 import type {
   Adoption,
@@ -105,6 +105,10 @@ export const deployRequestSchema = z
   .refine(({ action, options }) => action === 'secrets' || options?.acceptOld === undefined, {
     path: ['options', 'acceptOld'],
     message: "allowed only for the action 'secrets'",
+  })
+  .refine(({ action, options }) => action === 'deploy' || options?.membersChanged === undefined, {
+    path: ['options', 'membersChanged'],
+    message: "allowed only for the action 'deploy'",
   })
   .refine(({ action, options }) => action === 'restart' || options?.process === undefined, {
     path: ['options', 'process'],
@@ -209,6 +213,20 @@ export interface InstanceView {
   exposed?: true;
   /** Absent if the release has `web` and no other process. */
   processes?: ProcessSummary[];
+  /** With `quorum`. */
+  member?: MemberView;
+}
+
+/** What a member's `status` command has just said. */
+export interface MemberAnswer {
+  nodeId: string;
+  /** Of the release on that host, or ''. */
+  version: string;
+  /** null without a valid answer, which `problem` explains. */
+  status: MemberStatus | null;
+  problem: string;
+  /** With secrets masked. Only those who may read logs get it. */
+  output: string[];
 }
 
 export interface SingletonView {
@@ -270,6 +288,8 @@ export interface ServiceView {
   minimumVersion?: string;
   /** Until this time, ISO 8601, the leader rolls the committed release back if it fails. */
   watchedUntil?: string;
+  /** With `quorum`, by the latest heartbeats. */
+  quorum?: QuorumView;
   /** The nodes that run it or should. */
   nodes: InstanceView[];
   /** The running deployment, or else the last one. */
@@ -311,7 +331,7 @@ export type StagingView = z.infer<typeof stagingViewSchema>;
 
 /**
  * All methods throw ClusterError. Only the leader serves `admitBuild`, `finishBuild`, `plan`, `start`, `staging`,
- * `recipients`, `changeSchedule`, `changeDomains` and `changeMaintenance`; other voters throw 'not-leader'.
+ * `recipients`, `askMembers`, `changeSchedule`, `changeDomains` and `changeMaintenance`; other voters throw 'not-leader'.
  */
 export interface ServiceControl {
   list(): Promise<ServiceView[]>;
@@ -322,6 +342,8 @@ export interface ServiceControl {
    * service has `hosts`, and response times in its series. Throws 'not-found'.
    */
   traffic(service?: string): Promise<TrafficView[]>;
+  /** Runs `status` on all members now. Throws 'not-found', or 'refused' for a service without `quorum`. */
+  askMembers(name: string): Promise<MemberAnswer[]>;
   /** Lets deployers deploy a service of this name. Repeating it has no effect. */
   create(name: string, by: string): Promise<void>;
   /** Throws 'refused' if a deployment of the release would be refused. */

@@ -20,6 +20,7 @@ import { hasInstance, isOnline, readMembers, summaryOf } from './hosts.ts';
 import { isRolledBackLocally, localRollbackNotes } from './local-rollbacks.ts';
 import { floorNotes } from './one-way.ts';
 import { singletonsOf, summarisedWeb } from './processes.ts';
+import { viewMembers } from './quorum-view.ts';
 import type { DeploymentRecord } from './record.ts';
 import { damageNotes } from './repair.ts';
 import { viewSchedules } from './schedules/views.ts';
@@ -102,6 +103,7 @@ export function viewOf(
     ...proxyNotes(definition, members),
     ...(running === null ? [...floorNotes(definition, members), ...notesOf(definition, members)] : []),
   ];
+  const { members: roles, quorum } = viewMembers(definition, members, running);
   const isPlaced = (node: NodeInfo): boolean =>
     (current !== undefined || running !== null) && included.has(node) && matchesPlacement(hosts, node);
   return {
@@ -114,9 +116,13 @@ export function viewOf(
     ...(maintenance && { maintenance }),
     ...(definition.floor && { minimumVersion: definition.floor }),
     ...(until && { watchedUntil: until }),
+    ...(quorum && { quorum }),
     nodes: members
       .filter((node) => hasInstance(node, name) || isPlaced(node))
-      .map((node) => instanceOf(definition, node)),
+      .map((node) => {
+        const member = roles.get(node.nodeId);
+        return { ...instanceOf(definition, node), ...(member && { member }) };
+      }),
     deployment: running === null ? last : summariseDeployment(running),
     ...(singletons.length > 0 && { singletons }),
     ...(notes.length > 0 ? { notes } : {}),

@@ -39,11 +39,14 @@ export function runDeployment(call: ToolCall, action: Action, input: Input): Pro
     const { target, planHash } = planned.plan;
     const { canary, canarySeconds, canaryShare, ignoreErrors, onFailure, again, answer, process } = input;
     const options = { canary, canarySeconds, canaryShare, ignoreErrors, onFailure, again, answer, process };
+    const { acceptDowntime, membersChanged } = input;
     // Name the release by its hash, so that the second call deploys the reviewed files and uploads nothing.
     const confirmed = {
       service,
       ...(action !== 'restart' && { release: target.buildHash }),
       ...options,
+      acceptDowntime,
+      membersChanged,
       plan: planHash,
     };
     return {
@@ -64,6 +67,8 @@ function optionsOf(input: Input): DeployOptions {
     ...(canarySeconds ? { canaryMs: canarySeconds * 1_000 } : {}),
     ...(canaryShare ? { canaryShare } : {}),
     ...(ignoreErrors ? { ignoreErrors } : {}),
+    ...(input.acceptDowntime ? { acceptDowntime: true } : {}),
+    ...(input.membersChanged ? { membersChanged: true } : {}),
     ...(onFailure ? { onFailure } : {}),
     ...(again ? { again } : {}),
     ...(answer ? { answer } : {}),

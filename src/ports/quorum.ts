@@ -36,3 +36,28 @@ export interface OneWay {
   below: string;
   at: (typeof oneWayMoments)[number];
 }
+
+/** A member as clients see it. */
+export interface MemberView {
+  /** 'behind': it is healthy, but not caught up. 'unknown': its host is silent, or `status` gives no answer. */
+  role: 'leader' | 'follower' | 'behind' | 'down' | 'unknown';
+  /** It is healthy and caught up, so it counts towards the quorum. */
+  up: boolean;
+  mayStop?: false;
+  /** Why `status` gives no answer. */
+  problem?: string;
+  /** Clients add it from the hosts' figures. */
+  lag?: number;
+}
+
+export interface QuorumView {
+  /** The service's leader. null if no member or several claim to be it. */
+  leader: string | null;
+  members: number;
+  up: number;
+  needed: number;
+  /** null: too many members are unknown to tell. */
+  hasQuorum: boolean | null;
+  /** How many more members may fail. */
+  canLose: number;
+}

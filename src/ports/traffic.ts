@@ -62,6 +62,8 @@ export interface TrafficView {
   releases: ReleaseTraffic[];
   /** Only in the view of a single service. */
   hosts?: HostTraffic[];
+  /** Of the members of a service with `quorum` whose `status` prints it. Absent without any. */
+  lags?: { nodeId: string; lag: number }[];
   /** The hosts that did not respond, so that the figures lack their part. */
   silent: string[];
 }
@@ -82,6 +84,8 @@ export interface Counts extends Tally {
 export interface ServiceTotals {
   service: string;
   memoryBytes: number | null;
+  /** As in `MemberStatus`. */
+  lag?: number;
   /** The one whose buildHash and version are '' has the requests that the proxy answered for lack of an instance. */
   releases: (Counts & { buildHash: string; version: string; responseSumMs: number })[];
 }

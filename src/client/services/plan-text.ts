@@ -4,6 +4,7 @@ import { webProcess } from '../../ports/services.ts';
 import { formatBytes } from '../duration.ts';
 import { type Line, line, releaseText, span, table } from '../render/text.ts';
 import { refusalLines } from '../render/update-plan.ts';
+import { quorumPlanLines } from './quorum-text.ts';
 import { actionText, hostsText, listText, realRelease, secondsText, versionText } from './words.ts';
 
 /** The plan of a deployment as the command line and MCP present it. */
@@ -21,7 +22,13 @@ export function deployPlanLines(
   const isRefused = plan.refusals.length > 0;
   const rows = isRefused
     ? []
-    : [...intentLines(plan), ...processLines(plan), ...stepLines(plan, options), ...dataLines(plan, options)];
+    : [
+        ...intentLines(plan),
+        ...processLines(plan),
+        ...quorumPlanLines(plan, options),
+        ...stepLines(plan, options),
+        ...dataLines(plan, options),
+      ];
   rows.push(...plan.notes.map(noteLine));
   if (detailed && plan.order.length > 0) rows.push([], ...detailLines(plan));
   if (!isRefused) return rows;
@@ -135,10 +142,10 @@ function intentText(plan: DeployPlan): string {
 
 function detailLines(plan: DeployPlan): Line[] {
   const actions = { change: plan.action, retire: 'remove', nothing: 'none', later: 'later' };
-  const rows = plan.order.map(({ nodeId, from, state, does }, index) => [
+  const rows = plan.order.map(({ nodeId, from, state, does, member }, index) => [
     line(String(index + 1)),
     line(nodeId, 'bold'),
-    line(state),
+    line(member === undefined ? state : `${state}, ${member}`),
     line(releaseText(realRelease(from))),
     line(actions[does] ?? does),
   ]);
@@ -147,7 +154,9 @@ function detailLines(plan: DeployPlan): Line[] {
   return [
     ...table(['#', 'HOST', 'STATE', 'CURRENT', 'ACTION'], rows, '  '),
     [],
-    line(`${plan.overlap ? 'One host, then up to ' : ''}${hostsText(plan.atOnce)} at a time${serving}.`),
+    ...(plan.quorum
+      ? []
+      : [line(`${plan.overlap ? 'One host, then up to ' : ''}${hostsText(plan.atOnce)} at a time${serving}.`)]),
     [span('Plan hash: '), span(plan.planHash, 'bold')],
   ];
 }

@@ -1,0 +1,30 @@
+/** Reports that a service has lost its quorum, and its return. */
+import type { NotificationDraft } from '../../cluster/notifications/notification.ts';
+import type { ServiceView } from '../service-api.ts';
+import { nameSome } from '../task-rules.ts';
+
+/**
+ * Returns whether the loss counts as reported after these drafts.
+ * @param hasLasted whether the quorum has been in that state for longer than an election takes
+ */
+export function readQuorum(
+  { name: service, quorum, nodes, release, stopped, deployment }: ServiceView,
+  wasLost: true | undefined,
+  hasLasted: (state: 'lost' | 'back') => boolean,
+): { isLost: true | undefined; drafts: NotificationDraft[] } {
+  if (quorum === undefined) return { isLost: undefined, drafts: [] };
+  const { leader, members, up, needed, hasQuorum } = quorum;
+  const about = { subject: service, data: { service, leader, members, up, needed } };
+  if (wasLost && hasQuorum && hasLasted('back')) {
+    const text = `${service} has its quorum again: ${up} of ${members} members are up`;
+    return { isLost: undefined, drafts: [{ type: 'service.quorum-back', ...about, text }] };
+  }
+  const isChanging = deployment?.outcome === null && ['stop', 'start', 'remove'].includes(deployment.action);
+  const isMeantToRun = release !== null && !stopped && !isChanging;
+  if (wasLost || hasQuorum !== false || !isMeantToRun || !hasLasted('lost')) return { isLost: wasLost, drafts: [] };
+  const missing = nameSome(
+    nodes.flatMap(({ nodeId, member }) => (member?.up === false ? `${nodeId} (${member.role})` : [])),
+  );
+  const text = `${service} has lost its quorum: ${up} of ${members} members are up, and it needs ${needed}. Missing: ${missing}. Check: claudecluster services show ${service}`;
+  return { isLost: true, drafts: [{ type: 'service.quorum-lost', ...about, text }] };
+}
