@@ -58,6 +58,11 @@ export function needAction(caller: Identity, { service, action, options }: Deplo
   if (role === 'app-deployer' && options?.answer !== undefined) {
     throw outOfScope(caller, 'decide the result of a releaseCommand');
   }
+  // A wrong list of members can split the service, and only its own procedure makes a new list right.
+  if (options?.membersChanged && role !== 'operator') {
+    const detail = { seen: `role ${role}`, wanted: 'role operator', next: 'ask an operator' };
+    throw new ClusterError('denied', `${role} ${name} may not change the members of ${service}`, detail);
+  }
   if (actionRoles[action].includes(role)) return;
   const verb = action === 'secrets' ? 'change the secrets of' : action;
   const instead =

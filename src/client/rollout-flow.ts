@@ -97,6 +97,11 @@ function explainOlderLeader({ service, options }: DeployRequest, thrown: unknown
     const next = `run \`claudecluster update\`, or leave out ${flag}`;
     throw new ClusterError('refused', message, { wanted: '0.5.0 or newer', next }, thrown);
   }
+  if (options?.acceptDowntime || options?.membersChanged) {
+    const flag = options.acceptDowntime ? '--accept-downtime' : '--members-changed';
+    const message = `the leader's release does not know \`quorum\`, so it has no ${flag}; nothing was changed`;
+    throw new ClusterError('refused', message, { wanted: '0.5.0 or newer', next: `leave out ${flag}` }, thrown);
+  }
   if (options?.process === undefined) throw thrown;
   const next = `run \`claudecluster update\`, or restart all of it: \`claudecluster restart ${service}\``;
   const message = "the leader's release cannot restart a single process; nothing was restarted";

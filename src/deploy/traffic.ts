@@ -32,6 +32,7 @@ interface Sum extends Periods {
   minutes: (Counts | null)[];
   releases: Map<string, Periods & { release: ReleaseRef; idleMs: number }>;
   hosts: HostTraffic[];
+  lags: NonNullable<TrafficView['lags']>;
 }
 
 /** Callers share a round and its result. The function rejects only if the store does not respond. */
@@ -68,7 +69,15 @@ async function askHosts(deps: TrafficDeps, service?: string): Promise<{ views: T
     if (definition.removedAt !== null || (service !== undefined && definition.name !== service)) continue;
     const silent = new Set(members.filter((node) => isHostOf(definition, node)).map(({ nodeId }) => nodeId));
     const minutes = Array.from({ length: minutesKept }, () => null);
-    sums.set(definition.name, { ...noPeriods(), definition, silent, minutes, releases: new Map(), hosts: [] });
+    sums.set(definition.name, {
+      ...noPeriods(),
+      definition,
+      silent,
+      minutes,
+      releases: new Map(),
+      hosts: [],
+      lags: [],
+    });
   }
   const ask = async (node: NodeInfo): Promise<void> => {
     if (clock.nowMs() >= untilMs) return;
@@ -103,6 +112,7 @@ function addPeriods(sum: Periods, more: Periods): void {
 function addHost(sum: Sum, nodeId: string, reported: ServiceTraffic): void {
   addPeriods(sum, reported);
   sum.hosts.push({ nodeId, lastMinute: figuresOf(reported.lastMinute, 1), memoryBytes: reported.memoryBytes });
+  if (reported.lag !== undefined) sum.lags.push({ nodeId, lag: reported.lag });
   for (const [at, counts] of reported.minutes.entries()) {
     const minute = minutesKept - reported.minutes.length + at;
     if (counts !== null) sum.minutes[minute] = addTo(sum.minutes[minute] ?? noCounts(), counts);
@@ -130,6 +140,8 @@ function figuresOf(counts: Counts, minutes: number): Figures {
   };
 }
 
+const byNode = (one: { nodeId: string }, other: { nodeId: string }): number => one.nodeId.localeCompare(other.nodeId);
+
 function viewOf(sum: Sum, at: string, withHosts: boolean): TrafficView {
   const observedMinutes = sum.minutes.filter((counts) => counts !== null).length;
   const bothOf = ({ lastMinute, lastHour }: Periods) => ({
@@ -152,7 +164,8 @@ function viewOf(sum: Sum, at: string, withHosts: boolean): TrafficView {
       .sort((one, other) => one.idleMs - other.idleMs)
       .slice(0, releasesMax)
       .map((one) => ({ ...one.release, ...bothOf(one) })),
-    ...(withHosts && { hosts: sum.hosts.sort((one, other) => one.nodeId.localeCompare(other.nodeId)) }),
+    ...(withHosts && { hosts: sum.hosts.sort(byNode) }),
+    ...(sum.lags.length > 0 && { lags: sum.lags.sort(byNode) }),
     silent: [...sum.silent].sort(),
   };
 }

@@ -18,6 +18,10 @@ const planned = {
     .optional()
     .describe('when a host fails, the changed hosts return to their previous release (revert, the default) or stay'),
   again: z.boolean().optional().describe('true: deploy a blocked release once more. Default false'),
+  acceptDowntime: z
+    .boolean()
+    .optional()
+    .describe('true: members stop even if the service loses its quorum. Only if the user accepts that. Default false'),
   dryRun: updateInput.shape.dryRun,
   plan: updateInput.shape.plan,
 };
@@ -58,6 +62,12 @@ export const deployInput = z.strictObject({
     .describe(
       'true: failed requests never roll the release back. Only if the user says that it must stay. Default false',
     ),
+  membersChanged: z
+    .boolean()
+    .optional()
+    .describe(
+      "for operators, true: `hosts` of a service with `quorum` may differ. Only if the user has changed the members by the service's own procedure",
+    ),
   ...planned,
 });
 
@@ -70,6 +80,7 @@ export const rollbackInput = z.strictObject({
 export const restartInput = z.strictObject({
   service,
   process: partName.optional().describe('only this process, such as web or worker. Default: all'),
+  acceptDowntime: planned.acceptDowntime,
   dryRun: planned.dryRun,
   plan: planned.plan,
 });
@@ -112,6 +123,10 @@ export const deployOutput = updateOutput.omit({ raftLeaderChanges: true }).exten
         .optional()
         .describe('where each process runs; absent if the release has only `web`'),
       urls: z.array(z.string()).optional().describe('with a domain: the addresses of the service afterwards'),
+      quorum: z
+        .looseObject({ members: z.number(), needed: z.number(), together: z.array(z.string()) })
+        .optional()
+        .describe('a member stops only while `needed` others are up; `order` has the roles in `member`'),
       keepServing: z.number().describe('how many healthy instances keep serving at any time'),
       sendBytes: z.number().optional().describe('the contents that the hosts lack, added up'),
       expectedMs: z.number(),
@@ -181,6 +196,17 @@ export const servicesOutput = z.looseObject({
       maintenance: z.looseObject({ message: z.string() }).optional().describe('present while its clients get 503'),
       watchedUntil: z.string().optional().describe('until then, the release is rolled back automatically if it fails'),
       notes: z.array(z.string()).optional().describe('what an operator should know, such as a bypassed guard'),
+      quorum: z
+        .looseObject({
+          leader: z.string().nullable().describe("the host of the service's leader"),
+          members: z.number(),
+          up: z.number().describe('members that are healthy and caught up'),
+          needed: z.number(),
+          hasQuorum: z.boolean().nullable().describe('null: too many members are unknown to tell'),
+          canLose: z.number(),
+        })
+        .optional()
+        .describe('for a manifest with `quorum`'),
       instances: z.number(),
       healthyInstances: z.number(),
       nodes: z
@@ -190,6 +216,12 @@ export const servicesOutput = z.looseObject({
             healthy: z.boolean(),
             url: z.string().nullable(),
             reason: z.string(),
+            member: z
+              .looseObject({
+                role: z.string().describe('leader, follower, behind, down or unknown'),
+                lag: z.number().optional().describe("in the service's own unit"),
+              })
+              .optional(),
             restarts: z.number().optional().describe('crashes in the last 10 minutes'),
             crashLoop: z.boolean().optional().describe('true: it keeps crashing, even if it is healthy right now'),
             release: release.nullable(),

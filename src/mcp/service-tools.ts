@@ -7,6 +7,7 @@ import { domainsLines } from '../client/domain-text.ts';
 import { line, span } from '../client/render/text.ts';
 import { collectLogs, logLine } from '../client/services/logs.ts';
 import { detailLines, listLines, partialText, readService, readServices } from '../client/services/partial.ts';
+import { withLags } from '../client/services/quorum-text.ts';
 import type { Session } from '../client/session.ts';
 import type { ServiceView } from '../deploy/service-api.ts';
 import { runDeployment } from './deploy-tool.ts';
@@ -79,7 +80,7 @@ export function registerServiceTools(server: McpServer, ctx: Context, config: st
     {
       title: 'Status of the services',
       description:
-        'Returns each service with its release, its `urls`, the health and URL of its instances, its processes, singletons and schedules, and its latest deployment.',
+        'Returns each service with its release, its `urls`, the health and URL of its instances, its quorum, processes, singletons and schedules, and its latest deployment.',
       inputSchema: servicesInput,
       outputSchema: servicesOutput,
       annotations: reading,
@@ -133,13 +134,19 @@ async function listServices(session: Session, name: string | undefined): Promise
     healthyInstances: view.nodes.filter(({ healthy }) => healthy).length,
     nodes: view.nodes.toSorted((one, other) => Number(one.healthy) - Number(other.healthy)).slice(0, limit),
   });
+  const addLags = async <View extends ServiceView>(views: View[]): Promise<View[]> => {
+    const traffic = views.some(({ quorum }) => quorum) ? await session.services.traffic(name).catch(() => []) : [];
+    return views.map((view) => withLags(view, traffic));
+  };
   if (name !== undefined) {
-    const found = await readService(session, name);
+    const read = await readService(session, name);
+    const [found = read] = await addLags([read]);
     const { partial, ...detail } = found;
     const services = [outputOf(detail, detail.nodes.length)];
     return toolResult(detailLines(found), { services, ...(partial && { partial }) });
   }
-  const found = await readServices(session);
+  const read = await readServices(session);
+  const found = { ...read, services: await addLags(read.services) };
   const services = found.services.map((view) => outputOf(view, maxListedInstances));
   return toolResult(listLines(found), { ...found, services });
 }

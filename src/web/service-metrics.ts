@@ -1,6 +1,6 @@
 /**
- * The leader's metrics for services. A service has at most 15 series, and a few more for each process, schedule and domain, on
- * any number of hosts. All are gauges of the stored state, so the next leader reports the same values.
+ * The leader's metrics for services. A service has at most 15 series, and a few more for each process, schedule and domain and for a
+ * quorum, on any number of hosts. All are gauges of the stored state, so the next leader reports the same values.
  */
 import type { Gauge } from 'prom-client';
 import type { ServiceView } from '../deploy/service-api.ts';
@@ -30,6 +30,11 @@ export function createServiceMetrics(
     ended: gauge('deployment_end_timestamp_seconds', 'When the latest deployment ended; absent while it runs.'),
     proxies: gauge('proxy_problems', 'Hosts whose proxy reports a problem; absent without a domain.'),
     maintenance: gauge('maintenance', 'Whether its proxies show the maintenance page; absent without a domain.'),
+    members: gauge('members', 'Members of a service with a quorum.'),
+    up: gauge('members_up', 'Members that are healthy and caught up.'),
+    needed: gauge('members_needed', 'Members that make a quorum.'),
+    quorum: gauge('has_quorum', 'Whether a service has its quorum; absent while too many members are unknown.'),
+    leader: gauge('leader_info', "The node of the service's leader; always 1, and absent without one.", 'node'),
     certified: gauge('certificate_valid', 'Whether a domain has a certificate that has not expired.', 'domain'),
     expiry: gauge('certificate_expiry_timestamp_seconds', 'When the certificate of a domain expires.', 'domain'),
     wanted: gauge('process_replicas_wanted', 'Replicas of a process that the online hosts should run.', 'process'),
@@ -80,6 +85,13 @@ export function createServiceMetrics(
     }
   };
 
+  const recordQuorum = ({ name: service, quorum }: ServiceView): void => {
+    if (quorum === undefined) return;
+    for (const count of ['members', 'up', 'needed'] as const) gauges[count].set({ service }, quorum[count]);
+    if (quorum.hasQuorum !== null) gauges.quorum.set({ service }, Number(quorum.hasQuorum));
+    if (quorum.leader !== null) gauges.leader.set({ service, node: quorum.leader }, 1);
+  };
+
   const record = ({ name: service, release, stopped, nodes, deployment }: ServiceView): void => {
     if (release !== null) {
       gauges.release.set({ service, version: release.version, build_hash: release.buildHash.slice(0, 12) }, 1);
@@ -105,6 +117,7 @@ export function createServiceMetrics(
 
   return (services) => {
     for (const one of Object.values(gauges)) one.reset();
-    for (const recorder of [record, recordProcesses, recordSchedules, recordDomains]) services.forEach(recorder);
+    for (const recorder of [record, recordProcesses, recordSchedules, recordDomains, recordQuorum])
+      services.forEach(recorder);
   };
 }

@@ -33,17 +33,19 @@ export function createTrafficMetrics(registry: Registry): (traffic: LocalTraffic
   const requests = new Counter(options('requests', 'Finished requests of a release on this node.'));
   const failures = new Counter(options('request_failures', 'Requests that got a 5xx or no response.'));
   const memory = new Gauge(options('memory_bytes', 'Memory of all processes of a service on this node.'));
+  const lags = new Gauge(options('member_lag', "The lag that the `status` of this node's member prints."));
   // The library's Histogram takes only single observations, and these are counted already.
   const durations = { name: durationName, help: 'Response times of a release on this node.', type: 'histogram' };
   let values: ReturnType<typeof histogramOf> = [];
   registry.registerMetric({ ...durations, get: async () => ({ ...durations, values }) } as never);
 
   return ({ totals, instances }) => {
-    for (const metric of [requests, failures, memory]) metric.reset();
+    for (const metric of [requests, failures, memory, lags]) metric.reset();
     values = [];
-    for (const { service, memoryBytes, releases } of totals) {
+    for (const { service, memoryBytes, lag, releases } of totals) {
       const { release: buildHash = '', version = '' } = instances[service] ?? {};
       if (memoryBytes !== null) memory.set(labelsOf(service, { buildHash, version }), memoryBytes);
+      if (lag !== undefined) lags.set(labelsOf(service, { buildHash, version }), lag);
       for (const release of releases) {
         requests.inc(labelsOf(service, release), release.requests);
         failures.inc(labelsOf(service, release), release.failures);

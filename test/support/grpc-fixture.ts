@@ -198,6 +198,7 @@ export async function createFixture(): Promise<Fixture> {
           list: no,
           show: no,
           traffic: no,
+          askMembers: no,
           create: no,
           plan: no,
           start: no,

@@ -32,6 +32,9 @@ const formatHelp = 'pack the older format, which claudecluster 0.4.0 reads (defa
 
 const rebuildHelp = 'run `build` again (default: reuse the release of the same source, manifest and build secrets)';
 
+const membersChangedHelp =
+  "with `quorum`, for operators: accept a changed `hosts`, after the application's own procedure (default: refuse)";
+
 export const register: Register = (program) => {
   const command = program
     .command('deploy')
@@ -46,6 +49,7 @@ export const register: Register = (program) => {
     .addOption(new Option('--format <number>', formatHelp).choices(['1']))
     .addOption(new Option('--rebuild', rebuildHelp).conflicts('plan'))
     .option('--domain <names>', 'the domain for a proposed manifest (default: ask on a terminal, or none)')
+    .option('--members-changed', membersChangedHelp)
     .option('--answer <done|again>', `after a releaseCommand with an unknown result: ${answerHelp} (default: refuse)`);
   withChangeFlags(
     withTrafficFlags(withRolloutFlags(command)),

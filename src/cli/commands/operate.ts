@@ -1,7 +1,7 @@
 /** `claudecluster restart`, `stop` and `start` */
 import type { Register } from '../register.ts';
 import { changeNamedService } from '../services/change.ts';
-import { type ChangeOptions, withChangeFlags } from '../services/flags.ts';
+import { acceptDowntimeHelp, type ChangeOptions, withChangeFlags } from '../services/flags.ts';
 import { onService, withNamedService, withService } from '../services/service-argument.ts';
 
 const descriptions = {
@@ -19,7 +19,9 @@ export function operation(action: keyof typeof descriptions): { register: Regist
         `claudecluster ${action} shop --yes --json`,
       );
       if (action === 'restart')
-        command.option('--process <name>', 'restart only this process, on the hosts that run it (default: all)');
+        command
+          .option('--process <name>', 'restart only this process, on the hosts that run it (default: all)')
+          .option('--accept-downtime', acceptDowntimeHelp);
       command
         .description(descriptions[action])
         .runs(onService((ctx, name, options: ChangeOptions) => changeNamedService(ctx, action, name, options)));

@@ -11,7 +11,7 @@ import { minMaskedChars } from '../../services/secrets/mask.ts';
 import { sealSecret } from '../../services/secrets/seal.ts';
 import { type Register, withGlobals, withVia } from '../register.ts';
 import { changeService, type DeployAttempt, type DeployTarget } from '../services/change.ts';
-import { type ChangeOptions, ignoreErrorsHelp, withChangeFlags } from '../services/flags.ts';
+import { acceptDowntimeHelp, type ChangeOptions, ignoreErrorsHelp, withChangeFlags } from '../services/flags.ts';
 import { checkSecretName, readValue, readValues } from '../services/secret-values.ts';
 import { onService, withNamedService, withService } from '../services/service-argument.ts';
 
@@ -35,6 +35,7 @@ export const register: Register = (program) => {
     .option('--from <file>', 'set all variables of a .env file, or - for standard input (default: set one KEY)')
     .option('--raw', 'keep every byte (default: drop a byte order mark, CR before LF, and the end of a single line)')
     .option('--accept-old', acceptOldHelp)
+    .option('--accept-downtime', acceptDowntimeHelp)
     .option('--ignore-errors', ignoreErrorsHelp);
   withChangeFlags(
     setCommand,
@@ -51,10 +52,12 @@ export const register: Register = (program) => {
     .description('delete secrets, and restart the service host by host')
     .argument('<KEY...>', 'the names of the variables')
     .option('--accept-old', acceptOldHelp)
+    .option('--accept-downtime', acceptDowntimeHelp)
     .option('--ignore-errors', ignoreErrorsHelp)
     .runs(onService(remove));
   withChangeFlags(withService(secrets.command('accept')), 'claudecluster secrets accept shop')
     .description('after `recover`: replace newer secrets on the hosts with the stored ones')
+    .option('--accept-downtime', acceptDowntimeHelp)
     .option('--ignore-errors', ignoreErrorsHelp)
     .runs(onService(accept));
 };

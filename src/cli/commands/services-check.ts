@@ -1,11 +1,12 @@
 /** `claudecluster services check` */
 import { resolve } from 'node:path';
-import { type Context, type GlobalOptions, printLines, printResult } from '../../client/context.ts';
+import { type Context, type GlobalOptions, printLines, printResult, withSession } from '../../client/context.ts';
 import { formatBytes, formatDuration, parseCount } from '../../client/duration.ts';
-import type { ExitCode } from '../../client/exit-codes.ts';
+import { type ExitCode, exit } from '../../client/exit-codes.ts';
 import { createMeter, displayOnStderr } from '../../client/meter.ts';
 import { type Line, line, short, span, table } from '../../client/render/text.ts';
 import { noteLine } from '../../client/services/plan-text.ts';
+import { answerLines } from '../../client/services/quorum-text.ts';
 import { placementText } from '../../client/services/service-text.ts';
 import { packApplication } from '../../client/services/upload.ts';
 import { ClusterError } from '../../errors.ts';
@@ -13,7 +14,7 @@ import type { BuildRecipe } from '../../ports/builds.ts';
 import { type ProcessSpec, type ServiceSpec, webProcess } from '../../ports/services.ts';
 import type { PackedService } from '../../services/pack/pack.ts';
 import type { CliCommand } from '../register.ts';
-import { withGlobals } from '../register.ts';
+import { withGlobals, withVia } from '../register.ts';
 import { manifestHelp, versionHelp } from '../services/flags.ts';
 import { type EnvOption, envOption } from '../services/service-argument.ts';
 
@@ -21,17 +22,26 @@ interface CheckOptions extends GlobalOptions, EnvOption {
   version?: string;
   manifest?: string;
   pushBytesMax?: string;
+  live?: boolean;
 }
 
 export function registerCheck(services: CliCommand): void {
-  withGlobals(services.command('check'))
+  withVia(withGlobals(services.command('check')))
     .description("validate an application's manifest and files, without a cluster")
     .argument('[DIR|ARCHIVE]', 'default: this directory')
     .addOption(envOption('show only this environment (default: the service itself and all environments)'))
     .option('--version <version>', versionHelp)
     .option('--manifest <file>', manifestHelp)
     .option('--push-bytes-max <bytes>', "the cluster's pushBytesMax, the largest size of a release (default: 2 GiB)")
-    .examples('claudecluster services check', 'claudecluster services check ./shop --env staging --json')
+    .option(
+      '--live',
+      'also run the deployed `quorum.status` on all members, and show its output (default: ask no host)',
+    )
+    .examples(
+      'claudecluster services check',
+      'claudecluster services check ./shop --env staging --json',
+      'claudecluster services check --live',
+    )
     .runs(check);
 }
 
@@ -55,6 +65,7 @@ async function check(ctx: Context, given: string | undefined, options: CheckOpti
     const next = 'save the proposal as that file, or let `claudecluster deploy` save it';
     throw new ClusterError('release-invalid', `${proposal.file} does not exist`, { next });
   }
+  if (options.live) return checkLive(ctx, await reportOf(ctx, packed), options);
   const environments = new Map<string, PackedService>();
   for (const name of options.env === undefined ? packed.environments : []) {
     const inEnvironment = (error: unknown): never => {
@@ -69,6 +80,13 @@ async function check(ctx: Context, given: string | undefined, options: CheckOpti
   );
   const rows = [...reportLines(report, []), ...others.flatMap((one) => [[], ...reportLines(one, report.notes)])];
   return printResult(ctx, options, { ...report, ...(others.length > 0 && { environments: others }) }, rows);
+}
+
+async function checkLive(ctx: Context, report: Report, options: CheckOptions): Promise<ExitCode> {
+  const members = await withSession(ctx, options, ({ services }) => services.askMembers(report.service));
+  const rows = [...reportLines(report, []), [], line('`status` of the deployed release:'), ...answerLines(members)];
+  await printResult(ctx, options, { ...report, members }, rows);
+  return members.every(({ status }) => status !== null) ? exit.done : exit.failed;
 }
 
 interface Report extends Pick<PackedService, 'sizeBytes' | 'spec' | 'notes'> {
@@ -136,7 +154,7 @@ function processLines({ run, web, processes, hosts: all }: ServiceSpec): Line[] 
   return table(['PROCESS', 'REPLICAS', 'HOSTS', 'COMMAND'], rows, '  ');
 }
 
-/** This command reads no configuration, so it would silently check another manifest than the one that the user named. */
+/** Only `--live` reads a configuration, so the command would silently check another manifest than the one that the user named. */
 async function refuseManifestInConfig({ cwd }: Context, file: string): Promise<void> {
   const { refuseManifest } = await import('../../daemon/config.ts');
   const { readProjectFile } = await import('../../services/pack/project.ts');

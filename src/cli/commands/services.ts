@@ -4,6 +4,7 @@ import { type Context, type GlobalOptions, printRemark, printResult, withSession
 import type { ExitCode } from '../../client/exit-codes.ts';
 import { line } from '../../client/render/text.ts';
 import { detailLines, listLines, type MaybePartial, readService, readServices } from '../../client/services/partial.ts';
+import { withLags } from '../../client/services/quorum-text.ts';
 import type { WithTraffic } from '../../client/services/traffic-text.ts';
 import type { Session } from '../../client/session.ts';
 import type { ServiceView } from '../../deploy/service-api.ts';
@@ -95,7 +96,7 @@ async function readWithTraffic<T extends object>(
     found,
     (view) => {
       const traffic = Array.isArray(views) ? views.find(({ service }) => service === view.name) : undefined;
-      return { ...view, ...(traffic && { traffic }) };
+      return traffic === undefined ? view : { ...withLags(view, [traffic]), traffic };
     },
   ];
 }

@@ -13,6 +13,8 @@ export interface ChangeOptions extends RolloutOptions {
   again?: boolean;
   canaryShare?: string;
   ignoreErrors?: boolean;
+  acceptDowntime?: boolean;
+  membersChanged?: boolean;
   answer?: string;
   keepData?: boolean;
   acceptOld?: boolean;
@@ -34,12 +36,16 @@ export function withChangeFlags(command: CliCommand, ...exampleLines: string[]):
     );
 }
 
+export const acceptDowntimeHelp =
+  'with `quorum`, in an emergency: stop members even if that loses the quorum (default: refuse)';
+
 /** The flags of the commands that switch to another release. */
 export function withRolloutFlags(command: CliCommand): CliCommand {
   return command
     .option('--again', 'try a blocked release once more (default: refuse it)')
     .option('--canary', 'pause after the first host until `deployments resume NAME` (default: no pause)')
     .option('--canary-for <duration>', 'like --canary, but resume after this time, such as 10m (default: no pause)')
+    .option('--accept-downtime', acceptDowntimeHelp)
     .option('--on-failure <abort|revert>', 'what happens to hosts already changed when one fails (default revert)')
     .option(
       '--summary <file>',
@@ -90,6 +96,8 @@ export function deployOptionsOf(given: ChangeOptions): DeployOptions {
     ...common,
     ...(given.canaryShare === undefined ? {} : { canaryShare: parseShare(given.canaryShare) }),
     ...(given.ignoreErrors ? { ignoreErrors: true } : {}),
+    ...(given.acceptDowntime ? { acceptDowntime: true } : {}),
+    ...(given.membersChanged ? { membersChanged: true } : {}),
     ...(again ? { again } : {}),
     ...(answer ? { answer } : {}),
     ...(keepData ? { keepData } : {}),

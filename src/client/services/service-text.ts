@@ -24,6 +24,7 @@ import {
   showsUrls,
   singletonText,
 } from './process-words.ts';
+import { expectedQuorum, memberRemark, memberStyle, quorumProblems, quorumStyle, quorumText } from './quorum-text.ts';
 import { trafficLine, trafficTable, type WithTraffic } from './traffic-text.ts';
 import { crashLoopText, listText, mixedReleasesText, realRelease, restartsText, versionText } from './words.ts';
 
@@ -43,6 +44,7 @@ export function servicesLines(services: WithTraffic<ServiceView>[]): Line[] {
       ...(index === 0 ? [] : [[]]),
       headLine(service),
       ...urlLines(service, '  '),
+      ...quorumLines(service, '  '),
       ...(service.traffic ? trafficLine(service.traffic) : []),
       ...instancesTable(service, shown.slice(0, maxListedHosts)),
       ...(hidden > 0 ? [line(`  … ${hidden} more: claudecluster services show ${name}`, 'dim')] : []),
@@ -67,7 +69,13 @@ export function serviceDetailLines(service: WithTraffic<ServiceDetail>): Line[] 
     deployments.length === 0 ? [] : deploymentsTable(deployments.slice(0, maxShownDeployments), '  '),
   ];
   const body = sections.flatMap((rows) => (rows.length === 0 ? [] : [[], ...rows]));
-  return [headLine(service), ...urlLines(service, ''), line(`hosts: ${placementText(hosts)}`), ...body];
+  return [
+    headLine(service),
+    ...urlLines(service, ''),
+    ...quorumLines(service, ''),
+    line(`hosts: ${placementText(hosts)}`),
+    ...body,
+  ];
 }
 
 export function placementText({ names, roles, labels = [] }: Placement): string {
@@ -112,12 +120,17 @@ export function allProblemsOf(service: ServiceView): string[] {
   });
   const withoutProxy = nodes.filter(({ proxyProblem }) => proxyProblem).map(({ nodeId }) => nodeId);
   const ofProxies = withoutProxy.length === 0 ? [] : [`proxy problem on ${listText(withoutProxy)}`];
-  return [...problemsOf(service), ...ofCertificates, ...ofProxies];
+  return [...quorumProblems(service), ...problemsOf(service), ...ofCertificates, ...ofProxies];
 }
 
 function urlLines({ urls = [], certificates = [] }: ServiceView, indent: string): Line[] {
   const hint = certificates.some(({ state }) => state !== 'valid') ? '  (see `claudecluster domains`)' : '';
   return urls.length === 0 ? [] : [[span(`${indent}${urls.join(' ')}`), span(hint, 'dim')]];
+}
+
+function quorumLines(service: ServiceView, indent: string): Line[] {
+  const quorum = expectedQuorum(service);
+  return quorum === undefined ? [] : [line(indent + quorumText(quorum), quorumStyle(quorum))];
 }
 
 function healthOf(service: ServiceView): { text: string; style: Style } {
@@ -162,21 +175,32 @@ function instancesTable(
   { withProcesses = nodes.some(hasProcesses) } = {},
 ): Line[] {
   const withUrls = urls.length > 0 ? nodes.some(({ url }) => url !== null) : showsUrls(nodes);
+  const withRoles = nodes.some(({ member }) => member !== undefined);
+  const withLag = nodes.some(({ member }) => member?.lag !== undefined);
   const rows = nodes.map((node) => {
-    const { nodeId, release, state, healthy, onTrial, crashLoop, url, reason, lastCrash } = node;
+    const { nodeId, release, state, healthy, onTrial, crashLoop, url, reason, lastCrash, member } = node;
     const style = crashLoop || state === 'unhealthy' ? 'bad' : healthy ? 'good' : 'warn';
-    const remarks = [reason === state || reason === lastCrash ? '' : reason, restartsText(node)];
+    const remarks = [
+      reason === state || reason === lastCrash ? '' : reason,
+      restartsText(node),
+      member && memberRemark(member),
+    ];
     return [
       line(nodeId),
       line(releaseText(realRelease(release))),
       line(crashLoop ? 'crash loop' : onTrial ? `${state}, on trial` : state, style),
+      ...(withRoles ? [member ? line(member.role, memberStyle(member)) : line('-')] : []),
+      ...(withLag ? [line(String(member?.lag ?? '-'))] : []),
       ...(withProcesses ? [line(replicasText(node))] : []),
       ...(withUrls ? [line(url ?? '-')] : []),
       line(remarks.filter(Boolean).join('; ')),
     ];
   });
-  const head = ['HOST', 'RELEASE', 'STATE', ...(withProcesses ? ['PROCESSES'] : []), ...(withUrls ? ['URL'] : []), ''];
-  return section(head, rows);
+  const optional = Object.entries({ ROLE: withRoles, LAG: withLag, PROCESSES: withProcesses, URL: withUrls });
+  return section(
+    ['HOST', 'RELEASE', 'STATE', ...optional.flatMap(([head, isShown]) => (isShown ? head : [])), ''],
+    rows,
+  );
 }
 
 const section = (head: string[], rows: Line[][]): Line[] => (rows.length === 0 ? [] : table(head, rows, '  '));

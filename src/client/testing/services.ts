@@ -73,6 +73,18 @@ export function fakeProcessesDetail(change: Partial<ServiceDetail> = {}): Servic
   });
 }
 
+/** The service kv, whose leader is n2. Its member on n3 is healthy, but behind. */
+export function fakeQuorumDetail(change: Partial<ServiceDetail> = {}): ServiceDetail {
+  const roles = ['follower', 'leader', 'behind'] as const;
+  return fakeServiceDetail({
+    name: 'kv',
+    hosts: { names: nodeIds, roles: [] },
+    quorum: { leader: 'n2', members: 3, up: 2, needed: 2, hasQuorum: true, canLose: 0 },
+    nodes: fakeServiceView().nodes.map((node, at) => ({ ...node, member: { role: roles[at] ?? 'down', up: at < 2 } })),
+    ...change,
+  });
+}
+
 /** The service with a valid certificate for one domain, DNS records missing for another, and a problem on n2. */
 export function fakeDomainsDetail(): ServiceDetail & Required<Pick<ServiceView, 'certificates'>> {
   const dns = { state: 'ok' as const, checkedAt: null, records: [] };
@@ -174,6 +186,7 @@ export function fakeServices(change: Partial<ServiceControl> = {}): ServiceContr
     list: async () => [],
     show: async (name) => fakeServiceDetail({ name }),
     traffic: async () => [],
+    askMembers: async () => [],
     create: async () => undefined,
     plan: async ({ service, action }) => fakeDeployPlan({ service, action }),
     start: async () => fakeDeployment({ state: 'running', outcome: null, endedAt: '', lastEvent: 0 }),

@@ -34,6 +34,8 @@ export const notificationTypes = [
   'service.damaged',
   'service.singleton-unknown',
   'service.singleton-known',
+  'service.quorum-lost',
+  'service.quorum-back',
   'service.maintenance-on',
   'service.maintenance-off',
   'job.failed',

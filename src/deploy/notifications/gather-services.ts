@@ -17,6 +17,7 @@ import type { KeyValue, Store } from '../../ports/store.ts';
 import { awaitsApproval } from '../plan-one-way.ts';
 import type { InstanceView, ServiceControl, ServiceView } from '../service-api.ts';
 import type { ServiceJournal } from '../service-journal.ts';
+import { readQuorum } from './quorum.ts';
 import {
   automaticRollback,
   crashLoopBegan,
@@ -53,13 +54,15 @@ const reportedSchema = z.object({
   damaged: z.array(z.string()).optional(),
   /** The singletons whose unknown state was reported. */
   unknown: z.array(z.string()).optional(),
+  /** The loss of its quorum was reported. */
+  quorumLost: z.literal(true).optional(),
 });
 type Reported = z.infer<typeof reportedSchema>;
 
 /** No more deployments of one service end between two polls. Their notifications fit into one transaction. */
 const recentDeployments = 8;
-/** How long a change of health must last before it is reported, ms. This hides restarts and brief recoveries. */
-const holdsMs = { unhealthy: 60_000, recovered: 30_000, unknown: 30_000 };
+/** How long a change of health must last before it is reported, ms. This hides restarts, elections and brief recoveries. */
+const holdsMs = { unhealthy: 60_000, recovered: 30_000, unknown: 30_000, lost: 30_000, back: 10_000 };
 
 function parseReported(stored: KeyValue | undefined): Reported {
   return parseOrNull(stored?.value, reportedSchema) ?? { running: '', ended: [], unhealthy: [] };
@@ -151,13 +154,16 @@ export function createServiceGatherer({ store, deployments, clock, logger }: Ser
     const failing = others.filter((node) => isFailing(node) && hasLasted('unhealthy', node.nodeId));
     const recovered = new Set(known.filter((node) => node.healthy && hasLasted('recovered', node.nodeId)));
     const singletons = readSingletons(view, before.unknown, (name) => hasLasted('unknown', name));
+    const quorum = readQuorum(view, before.quorumLost, (state) => hasLasted(state, ''));
     return {
       unknown: singletons.unknown,
+      quorumLost: quorum.isLost,
       unhealthy: [...known.filter((node) => !recovered.has(node)), ...failing].map(({ nodeId }) => nodeId).sort(),
       drafts: [
         ...healthChanged('service.unhealthy', view, failing),
         ...healthChanged('service.recovered', view, [...recovered]),
         ...singletons.drafts,
+        ...quorum.drafts,
       ],
     };
   };
@@ -197,6 +203,7 @@ export function createServiceGatherer({ store, deployments, clock, logger }: Ser
       crashLoop: loop.release,
       damaged: damage.nodeIds,
       unknown: health.unknown,
+      quorumLost: health.quorumLost,
     };
     if (JSON.stringify(after) === JSON.stringify(before)) return;
     await save(view.name, stored?.modRevision ?? 0, after, [

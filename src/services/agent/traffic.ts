@@ -33,6 +33,8 @@ export interface RecorderDeps {
   onRequest?(entry: RequestEntry, release: ReleaseRef | null): void;
   summaries(): Record<string, Pick<InstanceSummary, 'release' | 'onTrial' | 'beside' | 'site'>>;
   describe(service: string, buildHash: string): ReleaseRef;
+  /** The lag in the latest answer of a member's `status`. Default: none. */
+  lagOf?(service: string): number | undefined;
 }
 
 /** No method throws or rejects. */
@@ -161,11 +163,11 @@ export function createTrafficRecorder(deps: RecorderDeps): TrafficRecorder {
   const eachService = async <T>(only: string | undefined, figures: (record: ServiceRecord | undefined) => T) => {
     const names = Object.keys(deps.summaries()).filter((name) => name === (only ?? name));
     const [memory] = names.length === 0 ? [] : await Promise.all([within(clock, 2 * waitMs, measure()), refresh()]);
-    return names.map((name) => ({
-      service: name,
-      memoryBytes: memory?.get(name) || null,
-      ...figures(records.get(name)),
-    }));
+    return names.map((name) => {
+      const lag = deps.lagOf?.(name);
+      const memoryBytes = memory?.get(name) || null;
+      return { service: name, memoryBytes, ...(lag !== undefined && { lag }), ...figures(records.get(name)) };
+    });
   };
   const recent: TrafficRecorder['recent'] = (service, release, forMs) =>
     records.get(service)?.tally(release, clock.nowMs(), forMs) ?? noRequests;

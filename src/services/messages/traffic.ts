@@ -27,6 +27,8 @@ export type TrafficQuery = z.infer<typeof trafficQuerySchema>;
 const serviceTraffic = z.object({
   service: serviceNameSchema,
   memoryBytes: amount.max(2 ** 50).nullable(),
+  /** As in `MemberStatus`. */
+  lag: amount.exactOptional(),
   lastMinute: counts,
   lastHour: counts,
   /** Oldest first, and the last one ends now. null if the node did not observe it. Empty without a domain. */

@@ -3,6 +3,7 @@ import { formatDuration } from '../../client/duration.ts';
 import { html } from '../../client/render/html.ts';
 import { userOf } from '../../client/render/report.ts';
 import type { Tree } from '../../client/render/tree.ts';
+import { expectedQuorum, quorumText } from '../../client/services/quorum-text.ts';
 import { allProblemsOf, isWell } from '../../client/services/service-text.ts';
 import {
   crashLoopText,
@@ -58,7 +59,9 @@ export function stateOf(service: ServiceView, traffic?: TrafficView, running?: U
     bypassed && `changed outside claudecluster on ${bypassed}`,
   ].flatMap((text) => text || []);
 
+  const quorum = expectedQuorum(service);
   const headline = (): [Tone, string] => {
+    if (quorum?.hasQuorum === false) return ['bad', 'No quorum'];
     if (isDegraded) return ['bad', crashLoopText(service) ? 'Crash loop' : healthy === 0 ? 'Down' : 'Degraded'];
     if (running !== undefined && awaitsOperator(running)) return [failing ? 'bad' : 'warn', activityOf(running)];
     if (running !== undefined) return [failing || running.failure ? 'bad' : 'busy', activityOf(running)];
@@ -74,7 +77,8 @@ export function stateOf(service: ServiceView, traffic?: TrafficView, running?: U
   const remarks = [
     ...(share === undefined ? [] : [`${running?.target.version} has ${share} % of clients`]),
     ...(maintenance && label !== 'Maintenance' ? ['in maintenance'] : []),
-    ...(isMeantToRun && !isDegraded ? [healthy === nodes.length ? hostsText(healthy) : health] : []),
+    ...(quorum ? [quorumText(quorum)] : []),
+    ...(isMeantToRun && !isDegraded && !quorum ? [healthy === nodes.length ? hostsText(healthy) : health] : []),
   ];
   return { tone, label, problems, remarks };
 }

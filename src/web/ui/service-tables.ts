@@ -12,6 +12,7 @@ import {
   runText,
   singletonText,
 } from '../../client/services/process-words.ts';
+import { memberRemark, memberStyle, withLags } from '../../client/services/quorum-text.ts';
 import { isWell, placementText } from '../../client/services/service-text.ts';
 import { realRelease, restartsText, secondsText, versionText } from '../../client/services/words.ts';
 import type { DeploymentSummary, InstanceView, RunView, ServiceDetail, ServiceView } from '../../deploy/service-api.ts';
@@ -52,7 +53,7 @@ function processOf(process: ProcessSummary): Tree {
 }
 
 export function hostsCard(service: ServiceView, traffic: TrafficView | undefined): Tree {
-  const { nodes, stopped, singletons = [], urls = [] } = service;
+  const { nodes, stopped, singletons = [], urls = [] } = withLags(service, traffic ? [traffic] : []);
   const figures = new Map(traffic?.hosts?.map((host) => [host.nodeId, host]));
   const minuteOf = ({ nodeId }: InstanceView) => (urls.length === 0 ? undefined : figures.get(nodeId)?.lastMinute);
   const isCalm = (node: InstanceView): number => Number(isWell(node) && !node.onTrial);
@@ -60,6 +61,8 @@ export function hostsCard(service: ServiceView, traffic: TrafficView | undefined
   const hosts = longTable(sorted, hostsShown, {
     Host: ({ nodeId }) => nodeId,
     State: (node) => instanceState(node, stopped),
+    Role: ({ member }) => member && [marked(member.role, memberStyle(member)), aside(memberRemark(member))],
+    Lag: ({ member }) => (member?.lag === undefined ? null : countText(member.lag)),
     Version: ({ release }) => release && realRelease(release) && versionText(release, service.release),
     Processes: ({ processes }) => processes?.map(processOf),
     Requests(node) {
