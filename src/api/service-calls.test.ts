@@ -365,7 +365,13 @@ it("the leader's commands and their results lose no field, and the audit log get
     rollback: [fence, null],
     operate: [{ ...fence, action: 'restart', process: 'worker', beside: 'i' }, null],
     assign: [
-      { epoch: 3, sequence: 2, node: { nodeId: 'n1', role: 'worker', labels: { tier: 'jobs' } }, singletons: ['beat'] },
+      {
+        epoch: 3,
+        sequence: 2,
+        node: { nodeId: 'n1', role: 'worker', labels: { tier: 'jobs' } },
+        singletons: ['beat'],
+        members: [{ nodeId: 'n1', host: '10.0.0.1' }],
+      },
       { assigned: [3, 2], held: ['beat'] },
     ],
     startRun: [{ epoch: 3, id: hash.slice(0, 16), schedule: 'cleanup', timeoutMs: 1 }, null],

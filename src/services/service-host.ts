@@ -144,6 +144,9 @@ export type QuorumRequest =
   /** `to` is a member of the host's assignment. */
   | { command: 'stepDown'; release: string; to: string };
 
+/** After this time a command is killed with its children. */
+export const quorumLimitsMs = { status: 5_000, stepDown: 30_000 };
+
 export interface QuorumResult {
   /** null for `stepDown`, and with a problem. */
   status: MemberStatus | null;

@@ -40,7 +40,10 @@ export interface InstanceStatus extends DiskFacts {
   /** It is 'starting' only because this daemon has not checked it yet. */
   isUnchecked: boolean;
   /** What the checks have shown beside the state. */
-  findings: Pick<InstanceReport, 'passingSince' | 'outageIn' | 'loopbackOnly' | 'web' | 'beside' | 'exposed'>;
+  findings: Pick<
+    InstanceReport,
+    'passingSince' | 'outageIn' | 'loopbackOnly' | 'web' | 'beside' | 'exposed' | 'member'
+  >;
   /** The rest is absent unless the instance has other processes than `web`. `process` then has its incarnation. */
   processes?: ProcessSummary[];
   /** A replica that still runs an earlier release or earlier secrets. */

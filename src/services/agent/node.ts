@@ -4,6 +4,7 @@
  * - hold.ts: one disruption at a time
  * - monitor.ts, disk-facts.ts, instance-status.ts, checks.ts, probe.ts, watch-files.ts: the health of each instance
  * - beside-monitor.ts: that of the process beside `web`
+ * - member-monitor.ts: its role in the service's quorum
  * - notes.ts: what the guard hears about it
  * - replica-monitor.ts, replica-status.ts: that of its processes other than `web`
  * - outage.ts: trials that failed because of a dependency
@@ -136,7 +137,7 @@ export function createServiceNode(given: ServiceNodeDeps): ServiceNode {
 
   const handlers: Handlers = {
     ...createChangeCommands(deps, { hold, monitorOf, request, announced }),
-    ...createUnheldCommands(deps, { announced }),
+    ...createUnheldCommands(deps, { announced, monitorOf }),
     async report(service) {
       hold.keepPlace(service);
       if (monitorOf(service) === undefined) rescan();
