@@ -8,6 +8,7 @@ import type { ServiceSpec } from '../ports/services.ts';
 import { nodeDirectory } from './build/protocol.ts';
 import { readEnvFile } from './env-file.ts';
 import { expandValues } from './expand.ts';
+import { readMembers } from './guard/assignment.ts';
 
 export type Variables = Record<string, string>;
 
@@ -22,7 +23,7 @@ export interface EnvironmentInput {
   envFile: string;
   port: number | null;
   secrets: Variables;
-  /** What the host sets unless the service does: PATH, and the variables of `nodeVariables`. */
+  /** What the host sets unless the service does: PATH, and the variables of `nodeVariables` and `memberVariables`. */
   host: Variables;
 }
 
@@ -87,6 +88,12 @@ export function nodeVariables(configFile: string): Variables {
     ...(node && { CLAUDECLUSTER_NODE: node }),
     ...(address && { CLAUDECLUSTER_ADDRESS: hostAndPort(address).host }),
   };
+}
+
+/** CLAUDECLUSTER_MEMBERS, if the assignment in this base directory has members. Never throws. */
+export function memberVariables(base: string): Variables {
+  const members = readMembers(base).map(({ nodeId, host }) => `${nodeId}=${host}`);
+  return members.length === 0 ? {} : { CLAUDECLUSTER_MEMBERS: members.join(',') };
 }
 
 /** Python repeats the absolute path of each source file below it. All releases share the standard library's part. */

@@ -246,6 +246,8 @@ class FakeHost {
         if (!held) one.drainsSinceMs = null;
         if (!held && one.trial === null) this.heldBy = null;
       },
+      member: () => ({ status: null, problem: 'it has no status command', caughtUpForMs: 0, behindForMs: 0 }),
+      stepDown: () => ({ problem: 'it has no stepDown command' }),
       floor: ({ below }) => Object.assign(one, { floor: higherFloor(one.floor, below) }),
       lastResort: ({ on }) => Object.assign(one, { lastResort: on }),
       startJob: ({ updateId, kind, secrets }) =>

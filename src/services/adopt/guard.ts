@@ -8,6 +8,7 @@ import { openTrial } from '../../host/trial/trial-view.ts';
 import type { ServiceSpec } from '../../ports/services.ts';
 import { diskError } from '../../release/install.ts';
 import { readSpec } from '../../release/service-tree.ts';
+import { releasePath } from '../../release/store.ts';
 import { emptyRelease } from '../base-directory.ts';
 import { isStopped, readProcess, specOf } from '../guard/files.ts';
 import { afterJob } from '../guard/jobs.ts';
@@ -15,12 +16,13 @@ import type { JobPlan } from '../guard/ports.ts';
 import type { StartPlan } from '../guard/start.ts';
 import { tryRouting } from '../guard/traffic.ts';
 import type { QueueRequest } from '../host-request.ts';
+import { openRevision } from '../secrets/revisions.ts';
 import { writeMasks } from '../systemd/credentials.ts';
 import { eventFile } from '../systemd/events.ts';
 import { planStart, refresh, restart, type SystemdGuard } from '../systemd/unit.ts';
 import { type Bypass, checkSettings } from './bypass.ts';
 import { followUnit } from './follow.ts';
-import { prepareJob, whyNoJobs } from './jobs.ts';
+import { prepareChecks, prepareJob, whyNoJobs } from './jobs.ts';
 import { type AdoptionRecord, adoptedFiles, adoptedStartUnit, readAdoption } from './record.ts';
 import { isLive, readUnit, type UnitSettings } from './unit-settings.ts';
 import { addedVariables, noteVariables, withUnitVariables, writeVariables } from './variables.ts';
@@ -136,6 +138,17 @@ export async function admitRequest(guard: SystemdGuard, request: QueueRequest): 
   if (request.verb === 'start-job') noteVariables(guard, await readUnit(guard.systemctl, record.unit));
 }
 
+/** Lets the `quorum` commands of a release run with the secrets of the unit's process. Throws like `prepareJob`. */
+export async function prepareAdoptedChecks(guard: SystemdGuard, release: string): Promise<void> {
+  const record = readAdoption(guard.base);
+  const spec = specOf(guard.base, release);
+  if (record === null || record.phase === 'releasing' || spec?.quorum === undefined)
+    throw new ClusterError('refused', `${guard.service} has no adopted unit with \`quorum\` on this host`);
+  const unit = await admitRelease(guard, record, release);
+  const secrets = openRevision(guard, readProcess(guard)?.secrets ?? '');
+  await prepareChecks(guard, record, unit, { release, dir: releasePath(guard.base, release), spec, secrets });
+}
+
 async function admitRelease(guard: SystemdGuard, record: AdoptionRecord, release: string): Promise<UnitSettings> {
   const { base, paths } = guard;
   const unit = await readUnit(guard.systemctl, record.unit);
@@ -159,7 +172,7 @@ function checkSpec(spec: ServiceSpec | null, record: AdoptionRecord, unit: UnitS
     const next = `on that host, run claudecluster services release-to-host ${spec.name}, then adopt again with --keep ${path}`;
     return { seen: `the data directory ${path} was not kept at the adoption`, next };
   }
-  if ((spec.releaseCommand ?? spec.afterCommand) === undefined || whyNoJobs(unit) === '') return null;
-  const seen = `releaseCommand and afterCommand cannot run for a unit with ${whyNoJobs(unit)}`;
+  if ((spec.releaseCommand ?? spec.afterCommand ?? spec.quorum) === undefined || whyNoJobs(unit) === '') return null;
+  const seen = `releaseCommand, afterCommand and quorum cannot run for a unit with ${whyNoJobs(unit)}`;
   return { seen, next: 'remove them from claudecluster.yaml, and run the commands yourself' };
 }

@@ -6,6 +6,8 @@ import { readAnswer } from '../../host/managers/systemd/helper-client.ts';
 import type { HostPaths } from '../../host/managers/systemd/host-paths.ts';
 import type { Adoption } from '../../ports/services.ts';
 import { emptyRelease } from '../base-directory.ts';
+import { readMembers } from '../guard/assignment.ts';
+import type { QueueRequest } from '../host-request.ts';
 import type { ServiceHost } from '../service-host.ts';
 import { callOnDemand } from '../systemd/on-demand.ts';
 import { servicePaths } from '../systemd/paths.ts';
@@ -17,12 +19,29 @@ const answerMs = 10_000;
 /** Many rounds of the monitor. */
 const silentMs = 180_000;
 
-export function withAdoptedUnits(packaged: ServiceHost, host: HostPaths): ServiceHost {
+export function withAdoptedUnits(
+  packaged: ServiceHost & Required<Pick<ServiceHost, 'quorum'>>,
+  host: HostPaths,
+  send: (name: string, request: QueueRequest) => Promise<unknown>,
+): ServiceHost {
   const adopted = (name: string): boolean => isAdopted(packaged.baseOf(name));
   const ask = async <T extends object>(request: MonitorRequest): Promise<T> =>
     readAnswer<T>(await callOnDemand(monitorSocket(host), monitorUnit, request, answerMs));
+  /** By service: what root has prepared its check unit for. */
+  const prepared = new Map<string, string>();
+  const prepareChecks = async (name: string, release: string): Promise<void> => {
+    const wanted = JSON.stringify([release, packaged.process(name)?.incarnation, readMembers(packaged.baseOf(name))]);
+    if (prepared.get(name) === wanted) return;
+    prepared.delete(name);
+    await send(name, { verb: 'prepare-checks', release });
+    prepared.set(name, wanted);
+  };
   return {
     ...packaged,
+    async quorum(name, request) {
+      if (adopted(name)) await prepareChecks(name, request.release);
+      return packaged.quorum(name, request);
+    },
     adoption: (name) => (adopted(name) ? describeAdoption(host, name) : null),
     listener: (service, port, replica) =>
       adopted(service) ? ask({ service, port }) : packaged.listener(service, port, replica),

@@ -1,7 +1,9 @@
-/** Gives the job of an adopted service the user, the variables and the directories of its unit. */
+/** Gives the jobs and the `quorum` commands of an adopted service the user, the variables and the directories of its unit. */
 import { join } from 'node:path';
 import { writeDropIn } from '../../host/managers/systemd/unit-conf.ts';
 import type { JobPlan } from '../guard/ports.ts';
+import { writeCredential } from '../systemd/credentials.ts';
+import { checkUnit } from '../systemd/paths.ts';
 import type { SystemdGuard } from '../systemd/unit.ts';
 import { type AdoptionRecord, formatMounts, isPlainPath, isWithin } from './record.ts';
 import { type UnitSettings, variablesOf, wordsOf } from './unit-settings.ts';
@@ -14,17 +16,41 @@ export function whyNoJobs({ DynamicUser, RootDirectory }: UnitSettings): string 
   return RootDirectory === '' ? '' : 'RootDirectory=';
 }
 
+type Planned = Pick<JobPlan, 'release' | 'dir' | 'spec' | 'secrets'>;
+
 /** The release's view must exist. Throws ClusterError 'service-manager', or errno errors. */
-export async function prepareJob(
+export function prepareJob(
   guard: SystemdGuard,
   record: AdoptionRecord,
   unit: UnitSettings,
   job: JobPlan,
 ): Promise<void> {
+  return imitateUnit(guard, record, unit, job, { dropIns: guard.paths.jobDropIns, envFile: 'job.env' });
+}
+
+/** Does the same for the check unit, which reads its credentials and mounts again at the next request. */
+export async function prepareChecks(
+  guard: SystemdGuard,
+  record: AdoptionRecord,
+  unit: UnitSettings,
+  planned: Planned,
+): Promise<void> {
+  writeCredential(guard, 'service', { secrets: planned.secrets });
+  await imitateUnit(guard, record, unit, planned, { dropIns: guard.paths.checkDropIns, envFile: 'check.env' });
+  await guard.systemctl(['stop', checkUnit(guard.service)]);
+}
+
+async function imitateUnit(
+  guard: SystemdGuard,
+  record: AdoptionRecord,
+  unit: UnitSettings,
+  job: Planned,
+  { dropIns, envFile }: { dropIns: string; envFile: string },
+): Promise<void> {
   const { paths, base, disk } = guard;
   const state = stateVariable(unit).STATE_DIRECTORY?.split(':') ?? [];
   // The variables arrive as a credential, so they do not apply to our program that starts the job.
-  const variables = join(paths.secrets, 'job.env');
+  const variables = join(paths.secrets, envFile);
   writeVariables(variables, {
     ...stateVariable(unit),
     ...variablesOf(unit),
@@ -49,5 +75,5 @@ export async function prepareJob(
       .map((path) => `ReadWritePaths=-${path}`),
   ];
   const reload = (): Promise<string> => guard.systemctl(['daemon-reload']);
-  await writeDropIn({ dropIns: paths.jobDropIns, disk, reload }, `${lines.join('\n')}\n`);
+  await writeDropIn({ dropIns, disk, reload }, `${lines.join('\n')}\n`);
 }

@@ -5,7 +5,7 @@ import { createDisk, writeJsonAtomic, writeTextAtomic } from '../../base/files.t
 import { readFields } from '../../host/trial/trial-file.ts';
 import type { ServiceSpec } from '../../ports/services.ts';
 import { formatEnvFile, readEnvFile } from '../env-file.ts';
-import { nodeVariables, releaseVariables, type Variables } from '../environment.ts';
+import { memberVariables, nodeVariables, releaseVariables, type Variables } from '../environment.ts';
 import { expandValues } from '../expand.ts';
 import type { HostFacts } from '../messages.ts';
 import type { ServicePaths } from '../systemd/paths.ts';
@@ -33,13 +33,18 @@ export function withUnitVariables<T extends Pick<HostFacts, 'missing' | 'envFile
 
 /** What we add to the unit. systemd reads our file last, so it must omit the defaults that the unit sets itself. */
 export function addedVariables(
-  { envFile, nodeConfig }: ServicePaths,
+  { base, envFile, nodeConfig }: ServicePaths,
   unit: UnitSettings,
   { release, spec, secrets }: { release: string; spec: ServiceSpec; secrets: Variables },
 ): Variables {
   const own = variablesOf(unit);
   const added = { ...readEnvFile(envFile).values, ...secrets };
-  const plain = { ...nodeVariables(nodeConfig), ...releaseVariables(spec, release), ...spec.env };
+  const plain = {
+    ...nodeVariables(nodeConfig),
+    ...memberVariables(base),
+    ...releaseVariables(spec, release),
+    ...spec.env,
+  };
   // A value with `expand` can refer to these, although we do not add them.
   const implied = { PATH: systemdPath, ...stateVariable(unit), ...(spec.port !== null && { PORT: String(spec.port) }) };
   const expanded = expandValues(spec.expand ?? {}, { ...implied, ...plain }, { ...own, ...added });

@@ -84,10 +84,10 @@ function createFences({ nodeId, own, storeEpoch, updateEnded }: CommandDeps) {
   return { admit, fence };
 }
 
-/** Jobs, runs, builds and stored secrets do not affect the running instance, so these commands need no host hold. */
+/** These commands stop no process of the instance, so they need no host hold. */
 export function createUnheldCommands(
   deps: CommandDeps,
-  { announced }: Pick<CommandParts, 'announced'>,
+  { announced, monitorOf }: Pick<CommandParts, 'announced' | 'monitorOf'>,
 ): Handlers<
   | 'startJob'
   | 'stopJob'
@@ -97,6 +97,8 @@ export function createUnheldCommands(
   | 'run'
   | 'prepareBuild'
   | 'buildResult'
+  | 'member'
+  | 'stepDown'
   | 'floor'
   | keyof SecretCommands
   | keyof SiteCommands
@@ -154,6 +156,19 @@ export function createUnheldCommands(
       await admit(epoch);
       await announced(service, host.request(service, { verb: 'floor', below }));
       return null;
+    },
+    async member(service, { release, withOutput }) {
+      const absent = { status: null, problem: 'not deployed on this node', caughtUpForMs: 0, behindForMs: 0 };
+      const { output, ...report } = (await monitorOf(service)?.member.ask(release)) ?? { ...absent, output: [] };
+      return { ...report, ...(withOutput && { output }) };
+    },
+    async stepDown(service, { updateId, epoch, to, release }) {
+      const member = monitorOf(service)?.member;
+      const now = await member?.ask(release);
+      await fence({ updateId, epoch });
+      // A repeated command must not move the leadership again.
+      if (now?.status?.leader === false) return { problem: '' };
+      return { problem: (await member?.stepDown(to)) ?? 'not deployed on this node' };
     },
     hostKey: (service) => host.secrets(service, 'hostKey', {}),
     async storeSecrets(service, { epoch, sealed }) {
@@ -303,11 +318,13 @@ export function createChangeCommands(
     },
     async commit(service, { updateId, epoch, incarnation }) {
       const monitor = monitorOf(service);
-      if (monitor?.status().onTrial) await monitor.check(0);
+      const before = monitor?.status();
+      if (before?.onTrial) await Promise.all([monitor?.check(0), before.spec?.quorum && monitor?.member.ask()]);
       await fence({ updateId, epoch });
       const now = monitor?.status();
       if (now?.onTrial) {
         requireSoaked(nodeId, service, now, incarnation);
+        requireCaughtUp(nodeId, service, now);
         monitor?.rotation.endDrain((drain) => drain.updateId === updateId);
       }
       await request(service, { verb: 'commit', updateId, epoch, incarnation });
@@ -400,5 +417,17 @@ function requireSoaked(nodeId: string, service: string, now: InstanceStatus, inc
     seen: isSame ? reason || `healthy for ${healthyForMs} ms` : 'it was restarted',
     wanted: `one process that stays healthy for ${soakMs} ms`,
     next: 'wait until the service is stable; otherwise it rolls back automatically',
+  });
+}
+
+/** The next member stops after a commit, so this one must be able to take its place in the quorum. */
+function requireCaughtUp(nodeId: string, service: string, { spec, findings: { member } }: InstanceStatus): void {
+  if (spec?.quorum === undefined || (member?.status?.caughtUp && member.caughtUpForMs >= spec.soakMs)) return;
+  const progress = member?.status?.caughtUp ? `caught up for ${member.caughtUpForMs} ms` : 'not caught up';
+  throw new ClusterError('refused', `${service} cannot be committed on ${nodeId} yet`, {
+    nodeId,
+    seen: member?.problem ? `no answer from its status command: ${member.problem}` : progress,
+    wanted: `a member that stays caught up for ${spec.soakMs} ms`,
+    next: 'wait until the member has caught up; otherwise it rolls back automatically',
   });
 }

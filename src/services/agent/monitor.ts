@@ -25,6 +25,7 @@ import {
   unchecked,
   untilSwitched,
 } from './instance-status.ts';
+import { createMemberMonitor, type MemberMonitor } from './member-monitor.ts';
 import { createNotes } from './notes.ts';
 import { createOutageDetector } from './outage.ts';
 import type { Probe } from './probe.ts';
@@ -48,6 +49,7 @@ export interface MonitorDeps extends RotationDeps {
 export interface Monitor {
   /** Each `status` updates it. */
   rotation: InstanceRotation;
+  member: Pick<MemberMonitor, 'ask' | 'stepDown'>;
   /** Combines the disk as it is now with the checks so far. */
   status(): InstanceStatus;
   lastNote(): CheckNote | null;
@@ -82,6 +84,7 @@ export function createMonitor(deps: MonitorDeps, name: string): Monitor {
   const watch = createWatch(deps, name, () => wake.abort());
   const outages = createOutageDetector(() => orElse(() => readServiceRollback(filesOf(deps, name)), null));
   const replicas = createReplicaMonitor(deps, name, filesOf(deps, name));
+  const member = createMemberMonitor(deps, name, () => observe());
   let checks = noChecks('');
   /** Of the committed release. */
   let reach: Checks['reach'] = null;
@@ -126,12 +129,14 @@ export function createMonitor(deps: MonitorDeps, name: string): Monitor {
     if (!onTrial && !facts.isPrevious)
       reach = state === 'stopped' || state === 'absent' ? null : (checks.reach ?? reach);
     const outageIn = outages.explained(process) ?? (facts.site && readOutage(filesOf(deps, name)));
+    const ofMember = member.observe(facts);
     const findings = {
       ...(state === 'healthy' && checks.passingSinceMs !== null && { passingSince: checks.passingSinceMs }),
       ...(outageIn !== undefined && { outageIn }),
       ...(hasLostReach(checks, facts) && ({ loopbackOnly: true } as const)),
       ...(isPortAssigned && checks.reach === 'outside' && ({ exposed: true } as const)),
       ...(other && { beside: other }),
+      ...(ofMember && { member: ofMember.report }),
     };
     const web = { ...facts, state, reason, healthyForMs, isUnchecked, findings };
     const all = replicas.observe(web);
@@ -142,6 +147,7 @@ export function createMonitor(deps: MonitorDeps, name: string): Monitor {
       ...summarise(all, rotation.lastResort),
       ...summariseDamage(deps.host.baseOf(name)),
       ...replicas.assigned(),
+      ...(ofMember?.summary && { member: ofMember.summary }),
     };
     if (announcedOf(before) !== announcedOf(summary)) deps.onChange();
     if (before?.state !== all.state)
@@ -217,6 +223,7 @@ export function createMonitor(deps: MonitorDeps, name: string): Monitor {
 
   return {
     rotation,
+    member,
     status,
     summary() {
       const latest = summary ?? observe().summary;
@@ -250,6 +257,7 @@ export function createMonitor(deps: MonitorDeps, name: string): Monitor {
     },
     async run(signal) {
       signal.addEventListener('abort', () => wake.abort(), { once: true });
+      member.start(signal);
       while (!signal.aborted) {
         if (wake.signal.aborted) wake = new AbortController();
         noticeGap();

@@ -6,6 +6,7 @@ import { nodePaths } from '../../base/paths.ts';
 import { isPartName } from '../../base/service-names.ts';
 import { type FieldCheck, isRecord } from '../../base/strict-fields.ts';
 import { fieldsOf, isCount, isText } from '../../host/trial/trial-file.ts';
+import type { MemberAddress } from '../../ports/quorum.ts';
 import type { Assignment, ServiceSpec } from '../../ports/services.ts';
 import { hasProcesses, selectProcesses } from '../spec.ts';
 
@@ -42,6 +43,9 @@ export function readAssignment(base: string): Assignment | null {
   const isValid = fields !== null && Object.entries(assignmentFields).every(([name, check]) => check(fields[name]));
   return isValid ? (fields as unknown as Assignment) : null;
 }
+
+/** The members of a service with `quorum`. Never throws. */
+export const readMembers = (base: string): MemberAddress[] => orElse(() => readAssignment(base), null)?.members ?? [];
 
 /** Whether this host runs `web` of the release. Never throws. */
 export function isWebHere(base: string, spec: ServiceSpec): boolean {

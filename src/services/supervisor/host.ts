@@ -21,7 +21,7 @@ import { readBeside } from '../guard/slots.ts';
 import { createLogFollower } from '../proxy/access-log.ts';
 import { createCountersReader } from '../proxy/counters-socket.ts';
 import { readSite } from '../proxy/files.ts';
-import type { ServiceHost } from '../service-host.ts';
+import { quorumLimitsMs, type ServiceHost } from '../service-host.ts';
 import { readBuildEnd } from './builds.ts';
 import { hasNodeSupervisor, hasServiceSupervisor, startServiceSupervisor } from './control.ts';
 import { proxyPaths, serviceNames, servicePaths, supervisorPaths } from './layout.ts';
@@ -103,6 +103,8 @@ export function createSupervisedHost(deps: SupervisedHostDeps): ServiceHost {
     note: (name, note) => writeNote(pathsOf(name).note, note),
     listener: async (name, port, replica) => findListener(pathsOf(name), port, replica),
     execCheck: (service, timeoutMs, replica) => ask({ cmd: 'check', service, timeoutMs, replica }, timeoutMs + 5_000),
+    quorum: async (service, request) =>
+      JSON.parse(await ask({ cmd: 'quorum', service, request }, quorumLimitsMs[request.command] + 5_000)),
     async facts(name, requires) {
       // The plan tells the user to create the environment file in this directory.
       quietly(() => makeDir(supervisorPaths(base).services));

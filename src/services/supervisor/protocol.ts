@@ -6,7 +6,8 @@ import { isServiceName } from '../../base/service-names.ts';
 import { jobKinds } from '../../ports/services.ts';
 import { parseHostRequest } from '../host-request.ts';
 import { runIdSchema } from '../messages.ts';
-import type { HostRequest } from '../service-host.ts';
+import { isQuorumRequest } from '../quorum-command.ts';
+import type { HostRequest, QuorumRequest } from '../service-host.ts';
 
 const service = z.string().refine(isServiceName);
 const kind = z.enum(jobKinds);
@@ -20,6 +21,7 @@ export const messageSchema = z.discriminatedUnion('cmd', [
   z.object({ cmd: z.literal('request'), service, request, keepReleases: count }),
   z.object({ cmd: z.literal('check'), service, timeoutMs: z.number().positive(), replica: z.string().optional() }),
   // The results of the rest are JSON. The guard validates a request about secrets.
+  z.object({ cmd: z.literal('quorum'), service, request: z.custom<QuorumRequest>(isQuorumRequest) }),
   z.object({ cmd: z.literal('job'), service, updateId: z.string(), kind }),
   z.object({ cmd: z.literal('run'), service, id: runIdSchema }),
   z.object({ cmd: z.enum(['hostKey', 'storeSecrets', 'shareSecrets']), service, request: z.custom<object>() }),

@@ -8,9 +8,10 @@ import { within } from '../../base/within.ts';
 import { asClusterError } from '../../errors.ts';
 import { openTrial } from '../../host/trial/trial-view.ts';
 import type { Logger } from '../../ports/logger.ts';
-import type { ServiceSpec } from '../../ports/services.ts';
+import { releasePath } from '../../release/store.ts';
 import { createData, linkData } from '../data.ts';
-import { defaultPath, nodeVariables, pruneBytecode, serviceEnvironment } from '../environment.ts';
+import { defaultPath, memberVariables, nodeVariables, pruneBytecode, serviceEnvironment } from '../environment.ts';
+import { specOf } from '../guard/files.ts';
 import type { ServiceGuardDeps } from '../guard/ports.ts';
 import { followWeb } from '../guard/replica-requests.ts';
 import { followSlot } from '../guard/slot-requests.ts';
@@ -24,8 +25,10 @@ import {
   type StartPlan,
 } from '../guard/start.ts';
 import type { LogLine } from '../messages.ts';
+import { createQuorumRunner, noResult } from '../quorum-command.ts';
 import { createMask } from '../secrets/mask.ts';
-import { isSlot } from '../spec.ts';
+import type { QuorumRequest, QuorumResult } from '../service-host.ts';
+import { isSlot, specOfProcess } from '../spec.ts';
 import { copyOf, ensureCopy } from '../writable.ts';
 import { type HeldSocket, holdSocket } from './held-socket.ts';
 import { type Launched, type LaunchOptions, launch } from './launch.ts';
@@ -45,8 +48,9 @@ export interface RunnerDeps {
 
 export type Planned = Pick<NonNullable<StartPlan['run']>, 'dir' | 'spec' | 'secrets' | 'port'>;
 
-interface Run {
-  spec: ServiceSpec;
+interface Run extends Planned {
+  release: string;
+  runQuorumCommand: ReturnType<typeof createQuorumRunner>;
   options: LaunchOptions;
   launched: Launched;
   startedAtMs: number;
@@ -117,7 +121,7 @@ export class Runner {
     await ensureCopy(paths.base, release, 'release');
     const cwd = spec.writable === undefined ? dir : copyOf(paths.base, release);
     for (const used of [dir, copyOf(paths.base, release)]) pruneBytecode(paths.state, dirname(used));
-    const host = { PATH: defaultPath(), ...nodeVariables(paths.nodeConfig) };
+    const host = { PATH: defaultPath(), ...nodeVariables(paths.nodeConfig), ...memberVariables(paths.base) };
     const own = serviceEnvironment({ ...paths, spec, release, dir: cwd, port, secrets, host });
     const env = { ...own, ...this.deps.env };
     return { argv: spec.run, format: spec.v, cwd, env, limits: spec.limits, mark: this.files.mark, clock, onLines };
@@ -145,6 +149,26 @@ export class Runner {
       this.check = null;
     });
     return this.check;
+  }
+
+  isRunning(): boolean {
+    return this.run !== null;
+  }
+
+  /** The command gets the port and the secrets of the running process. Throws like `prepare`. */
+  async runQuorumCommand(request: QuorumRequest): Promise<QuorumResult> {
+    const { run } = this;
+    const { base } = this.deps.paths;
+    const { release } = request;
+    if (run === null) return noResult('the service is not running');
+    if (release === run.release) {
+      const { cwd, env } = run.options;
+      return run.runQuorumCommand({ ...run, cwd, env: { ...env, ...memberVariables(base) } }, request);
+    }
+    const staged = specOf(base, release);
+    if (staged === null) return noResult('the release is not on this host');
+    const planned = { ...run, dir: releasePath(base, release), spec: specOfProcess(staged) };
+    return run.runQuorumCommand({ ...planned, ...(await this.prepare(release, planned)) }, request);
   }
 
   private async runCheck(timeoutMs: number): Promise<string> {
@@ -240,7 +264,6 @@ export class Runner {
     const { guard, replica } = this.deps;
     const { clock } = guard;
     const { tail } = this;
-    const { spec } = planned;
     const prepared = await this.prepare(
       release,
       planned,
@@ -253,6 +276,16 @@ export class Runner {
     const options = { ...prepared, onLines };
     const launched = launch({ ...options, socket: this.socket?.descriptor() });
     quietly(() => writeFileSync(this.files.main, JSON.stringify(launched.family.main)));
-    return { spec, options, launched, startedAtMs: clock.nowMs(), exceeded: '', lastCheck: '' };
+    const runQuorumCommand = createQuorumRunner(guard.base, prepared.onLines);
+    return {
+      ...planned,
+      release,
+      runQuorumCommand,
+      options,
+      launched,
+      startedAtMs: clock.nowMs(),
+      exceeded: '',
+      lastCheck: '',
+    };
   }
 }

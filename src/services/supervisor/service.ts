@@ -41,7 +41,7 @@ import type { SupervisedProxy } from './proxy.ts';
 import { type Planned, Runner } from './runner.ts';
 import { createRuns } from './runs.ts';
 
-type QueuedMessage = Exclude<Message, { cmd: 'check' }>;
+type QueuedMessage = Exclude<Message, { cmd: 'check' | 'quorum' }>;
 
 export interface SupervisedService {
   /** By the name of the replica or slot; undefined for `web`. */

@@ -6,6 +6,7 @@
  * - hourly-hash.ts: the regular verification of releases
  * - launch.ts, processes.ts, ports.ts, held-socket.ts, log-files.ts, proxy.ts: what systemd provides on an installed host
  */
+
 import { spawn } from 'node:child_process';
 import { existsSync } from 'node:fs';
 import { createBaseCheck } from '../../base/base-check.ts';
@@ -18,6 +19,8 @@ import { rotateLog } from '../../host/managers/supervisor/daemon-process.ts';
 import { fieldsOf } from '../../host/trial/trial-file.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Logger } from '../../ports/logger.ts';
+import { slots } from '../../ports/services.ts';
+import { noResult } from '../quorum-command.ts';
 import { rotationDirOf } from '../readiness/files.ts';
 import { runReadiness } from '../readiness/server.ts';
 import { endLeftovers, hasNodeSupervisor, supervisorActivity, supervisorArgv } from './control.ts';
@@ -116,6 +119,11 @@ async function answer(line: string, serviceOf: (name: string) => SupervisedServi
       throw new ClusterError('usage', 'the service supervisor received an invalid request', { next });
     }
     const service = serviceOf(message.service);
+    if (message.cmd === 'quorum') {
+      const serving = [undefined, ...slots].map((name) => service.runners.get(name)).find((one) => one?.isRunning());
+      const result = (await serving?.runQuorumCommand(message.request)) ?? noResult('the service is not running');
+      return JSON.stringify({ result: JSON.stringify(result) });
+    }
     if (message.cmd !== 'check') return JSON.stringify({ result: await service.handle(message) });
     const result = await service.runners.get(message.replica)?.execCheck(message.timeoutMs);
     return JSON.stringify({ result: result ?? 'the service is not running' });

@@ -22,7 +22,7 @@ import { parseAs } from '../../base/parse-as.ts';
 import { nodePaths } from '../../base/paths.ts';
 import { createKeyedQueue } from '../../base/queue.ts';
 import { isServiceName } from '../../base/service-names.ts';
-import { asClusterError } from '../../errors.ts';
+import { asClusterError, ClusterError } from '../../errors.ts';
 import { callQueue, callRootHelper, dropRequestsIn, readAnswer } from '../../host/managers/systemd/helper-client.ts';
 import type { HostPaths } from '../../host/managers/systemd/host-paths.ts';
 import { systemctl } from '../../host/managers/systemd/systemctl.ts';
@@ -42,8 +42,10 @@ import { otherSlot, readBeside } from '../guard/slots.ts';
 import { describeExit } from '../guard/start.ts';
 import type { QueueRequest, VariablesAnswer } from '../host-request.ts';
 import { deploymentJob } from '../job.ts';
+import { clipped, tail } from '../messages/fields.ts';
+import { memberReport } from '../messages/reports.ts';
 import type { JobStatus, LogPage, RunStatus } from '../messages.ts';
-import type { ServiceHost, ServiceProcess } from '../service-host.ts';
+import { quorumLimitsMs, type ServiceHost, type ServiceProcess } from '../service-host.ts';
 import { isSlot } from '../spec.ts';
 import { readBuildEnd } from './builds.ts';
 import { eventFile, readEvent, readHeldPort, readUnitStart, type UnitStart } from './events.ts';
@@ -86,6 +88,10 @@ const jobStatusMs = 2_000;
 /** The check's server runs as the service, so its answer is untrusted. */
 const checkResponse = z.object({ answer: z.object({ failure: z.string().max(300) }) });
 
+const quorumResponse = z.object({
+  answer: z.object({ status: memberReport.shape.status, problem: clipped(300), output: tail }),
+});
+
 export function createSystemdHost(deps: SystemdHostDeps): ServiceHost {
   const { paths: host, clock, reserveBytes } = deps;
   const bootId = readBootId();
@@ -94,7 +100,7 @@ export function createSystemdHost(deps: SystemdHostDeps): ServiceHost {
   const readVariables = createVariablesReader(send);
   const names = (): string[] =>
     existsSync(servicesOf(host.base)) ? readdirSync(servicesOf(host.base)).filter(isServiceName) : [];
-  const packaged: ServiceHost = {
+  const packaged: Parameters<typeof withAdoptedUnits>[0] = {
     names,
     baseOf: (name) => of(name).base,
     runDirOf: (name) => of(name).runDir,
@@ -169,6 +175,13 @@ export function createSystemdHost(deps: SystemdHostDeps): ServiceHost {
       const failure = 'value' in parsed ? parsed.value.answer.failure : 'cannot be run';
       return failure && `the check failed: ${failure}`;
     },
+    async quorum(name, request) {
+      const unit = basename(checkUnit(name), '.service');
+      const timeoutMs = quorumLimitsMs[request.command] + startMs;
+      const parsed = parseAs(await callOnDemand(checkSocketOf(of(name)), unit, request, timeoutMs), quorumResponse);
+      if ('value' in parsed) return parsed.value.answer;
+      throw new ClusterError('service-manager', `${unit} gave no valid answer`);
+    },
     async facts(name, requires, withData) {
       const { base, envFile } = of(name);
       const set = await readVariables(of(name));
@@ -199,7 +212,7 @@ export function createSystemdHost(deps: SystemdHostDeps): ServiceHost {
       return send(of(name), { verb, sealed, publicKey } as QueueRequest);
     },
   };
-  return withAdoptedUnits(packaged, host);
+  return withAdoptedUnits(packaged, host, (name, request) => send(of(name), request));
 }
 
 function createJobReader(

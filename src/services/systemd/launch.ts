@@ -8,7 +8,7 @@ import type { ServiceSpec } from '../../ports/services.ts';
 import { readSpec } from '../../release/service-tree.ts';
 import { createData } from '../data.ts';
 import { readEnvFile } from '../env-file.ts';
-import { defaultPath, serviceEnvironment } from '../environment.ts';
+import { defaultPath, memberVariables, serviceEnvironment } from '../environment.ts';
 import { expandArgv } from '../expand.ts';
 import { readRevisions } from '../guard/files.ts';
 import { specOfProcess } from '../spec.ts';
@@ -27,24 +27,26 @@ export interface Launch {
  * Reads the release of this unit's job, or the one that the guard selected. Creates its data directories, and builds its
  * environment from that of the unit. Throws if it cannot be run.
  * @param checked the replica whose health check this is
+ * @param named the release of a `quorum` command
  */
 export function prepareLaunch(
   host: HostPaths,
   name: string,
   unitEnv = process.env as Record<string, string>,
   checked?: string,
+  named?: string,
 ): Launch {
   const paths = servicePaths(host, name);
   const { base } = paths;
   const { STATE_DIRECTORY: state = '', CREDENTIALS_DIRECTORY: credentials = '/nonexistent' } = unitEnv;
   const { secrets = {}, revision = '', node, job, replica, port } = readCredential(credentials);
   const start = readUnitStart(eventsOf(paths, checked));
-  const release = (job ?? replica ?? start)?.release;
+  const release = named ?? (job ?? replica ?? start)?.release;
   const cwd = release === undefined ? nodePaths(base).dist : join(nodePaths(base).releases, release);
   const whole = readSpec(cwd);
   if (whole === null) throw new Error(`no release of ${name} is deployed on this host`);
   const spec = job === undefined ? specOfProcess(whole, replica?.name ?? checked) : whole;
-  const unguarded = (job ?? replica) === undefined && start?.incarnation === start?.invocation;
+  const unguarded = (named ?? job ?? replica) === undefined && start?.incarnation === start?.invocation;
   if (unguarded && revision !== readRevisions(base).installed)
     throw new Error(`the secrets of ${name} were not decrypted; see journalctl -u claudecluster-start@${name}`);
   const envFile = join(credentials, 'env');
@@ -56,9 +58,10 @@ export function prepareLaunch(
     dir: cwd,
     state,
     envFile,
-    port: spec.port ?? port ?? null,
+    // A staged release asks the process that runs.
+    port: (named ? (port ?? spec.port) : (spec.port ?? port)) ?? null,
     secrets,
-    host: { ...unitEnv, ...node, PATH: `${defaultPath('/usr/bin')}:${fallback}` },
+    host: { ...unitEnv, ...node, ...memberVariables(base), PATH: `${defaultPath('/usr/bin')}:${fallback}` },
   });
   // The job of an adopted service has the directory and the variables of its unit.
   const { CLAUDECLUSTER_CODE: code } = unitEnv;
@@ -83,21 +86,22 @@ export function resolveCommand(command: string[], { cwd, spec, env }: Launch): s
  * the pipe has no writer left.
  * A here-document is the only pipe that a POSIX shell can keep open across `exec`.
  */
-const pipeOutput = `exec 2>&1 4<<END
+const pipeOutput = (fd: 1 | 2): string => `exec 4<<END
 
 END
 if [ -p /dev/fd/4 ] && read -r _ <&4; then
   exec 5>/dev/fd/4
-  (trap '' TERM INT QUIT HUP USR1 USR2; /usr/bin/env -i /bin/cat <&4 4<&- 5>&- &) && exec >&5 2>&5
+  (trap '' TERM INT QUIT HUP USR1 USR2; /usr/bin/env -i /bin/cat <&4 >&${fd} 4<&- 5>&- &) && exec ${fd}>&5
 fi
 exec 4<&- 5>&-`;
 
 /**
- * The command that becomes `argv`, with one stream for both outputs. With `hasSocket`, it moves a held socket from
- * standard input to descriptor 3.
+ * The command that becomes `argv`, with one stream for both outputs unless they are `separate`. With `hasSocket`, it
+ * moves a held socket from standard input to descriptor 3.
  */
-export function throughPipe(argv: string[], { hasSocket = false } = {}): string[] {
-  const script = `${pipeOutput}\nexec "$@"${hasSocket ? ' 3<&0 </dev/null' : ''}`;
+export function throughPipe(argv: string[], { hasSocket = false, separate = false } = {}): string[] {
+  const pipes = separate ? [pipeOutput(1), pipeOutput(2)] : ['exec 2>&1', pipeOutput(1), 'exec 2>&1'];
+  const script = `${pipes.join('\n')}\nexec "$@"${hasSocket ? ' 3<&0 </dev/null' : ''}`;
   return ['/bin/sh', '-c', script, 'claudecluster', ...argv];
 }
 

@@ -1,20 +1,30 @@
-/** `service-check.js NAME` runs the `exec` checks of a release for the daemon, which chooses only the replica and the time limit. */
+/**
+ * `service-check.js NAME` runs the `exec` checks and the `quorum` commands of a release for the daemon, which never
+ * chooses a command line.
+ */
 import { createTail } from '../../../base/process-output.ts';
 import { hostPaths } from '../../../host/managers/systemd/host-paths.ts';
 import { runTask } from '../../../host/tasks/run.ts';
 import { expandArgv } from '../../expand.ts';
 import { isReplicaName } from '../../guard/replicas.ts';
+import { createQuorumRunner, isQuorumRequest } from '../../quorum-command.ts';
 import { createMask } from '../../secrets/mask.ts';
 import { isSlot } from '../../spec.ts';
 import { prepareLaunch, throughPipe, whyNotRunnable } from '../launch.ts';
 import { serveOnDemand } from '../on-demand.ts';
+import { servicePaths } from '../paths.ts';
+
+const name = process.argv[2] ?? '';
+const runQuorumCommand = createQuorumRunner(servicePaths(hostPaths(), name).base, (lines) =>
+  process.stdout.write(lines.map((line) => `${line}\n`).join('')),
+);
 
 /** By replica. */
 const wasFailing = new Map<string | undefined, boolean>();
 
 /** Returns '' or why the check failed. Viewers see that text, so the check's output goes only to the log, once per outage. */
 async function check(timeoutMs: number, replica: string | undefined): Promise<string> {
-  const { cwd, spec, env, secrets } = prepareLaunch(hostPaths(), process.argv[2] ?? '', undefined, replica);
+  const { cwd, spec, env, secrets } = prepareLaunch(hostPaths(), name, undefined, replica);
   if (spec.health.kind !== 'exec') return 'the running release has no check command';
   const argv = expandArgv(spec.health.argv, env, spec.v);
   const why = whyNotRunnable(argv[0] ?? '', cwd, env.PATH);
@@ -41,6 +51,8 @@ async function check(timeoutMs: number, replica: string | undefined): Promise<st
 }
 
 serveOnDemand(async (request) => {
+  if (isQuorumRequest(request))
+    return runQuorumCommand(prepareLaunch(hostPaths(), name, undefined, undefined, request.release), request);
   const { timeoutMs, replica } = request as Record<string, unknown>;
   if (replica !== undefined && (typeof replica !== 'string' || !isReplicaName(replica)))
     return { failure: 'no such replica' };

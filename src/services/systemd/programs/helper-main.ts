@@ -23,7 +23,7 @@ import { incomingFiles } from '../../../release/receive.ts';
 import { releasePath, verifyRelease } from '../../../release/store.ts';
 import { compareRelease } from '../../../release/stored-list.ts';
 import { discard, hasTrash } from '../../../release/trash.ts';
-import { admitRequest, withAdoption } from '../../adopt/guard.ts';
+import { admitRequest, prepareAdoptedChecks, withAdoption } from '../../adopt/guard.ts';
 import { readAdoption } from '../../adopt/record.ts';
 import { dataRoot, hasData, listData } from '../../data.ts';
 import { readEnvFile } from '../../env-file.ts';
@@ -114,6 +114,8 @@ async function work(guard: SystemdGuard, request: QueueRequest): Promise<object>
     }
     case 'data':
       return { data: listData(guard.paths.state) };
+    case 'prepare-checks':
+      return prepareAdoptedChecks(guard, request.release).then(() => ({}));
     case 'job':
       return jobStatus(guard, deploymentJob(request.updateId, request.kind));
     case 'run':
