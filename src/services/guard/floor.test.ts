@@ -40,6 +40,11 @@ const keptOn = ({ v1, v2 }: Host) => ({
   lastRollback: { kept: true, release: v2, knownGood: v1 },
 });
 
+const watchCorrupt = (file: string) => (host: Host) => {
+  writeFileSync(join(host.base, file), '{');
+  return watchTrial(host.deps);
+};
+
 it('a floor only rises, is synced before the request returns, and needs no release', async () => {
   const host = await createHost();
   await removeTree(host.base);
@@ -111,8 +116,8 @@ it.each<[string, (host: Host) => unknown]>([
   ['a deadline', ({ deps }) => watchTrial(deps)],
   ["the leader's request", ({ ask }) => ask('rollback')],
   ['a request on a full disk', ({ ask, world }) => Object.assign(world, { full: true }) && ask('rollback')],
-  ['a corrupt trial file', (host) => (writeFileSync(join(host.base, 'trial.json'), '{'), watchTrial(host.deps))],
-  ['corrupt progress', (host) => (writeFileSync(join(host.base, 'trial.progress.json'), '{'), watchTrial(host.deps))],
+  ['a corrupt trial file', watchCorrupt('trial.json')],
+  ['corrupt progress', watchCorrupt('trial.progress.json')],
 ])('%s ends the trial above a floor on the new release, whose process is not restarted', async (_cause, end) => {
   const host = await onTrial();
   await end(host);
@@ -211,9 +216,9 @@ it('no job, schedule or one-off command runs in a release below the floor', asyn
   Object.assign(host.deps.unit, { jobs: runner, runs: runner });
   const release = addServiceRelease(host.base, { version: '1.0.0', releaseCommand: ['migrate'] });
   await raise(host);
-  const job = { updateId: 'd-3', epoch: 1, kind: 'release', release, secrets: '' } as const;
+  const job = { updateId: 'd-3', epoch: 1, kind: 'releaseCommand', release, secrets: '' } as const;
   await applyRequest(host.deps, { verb: 'start-job', ...job });
-  expect((await jobStatus(host.deps, deploymentJob('d-3', 'release'))).why).toContain(reason);
+  expect((await jobStatus(host.deps, deploymentJob('d-3', 'releaseCommand'))).why).toContain(reason);
   await applyRequest(host.deps, { verb: 'start-run', id: 'a'.repeat(16), schedule: 'tidy', timeoutMs: 1000 });
   expect(readRunStatus(host.deps, 'a'.repeat(16))?.why).toContain(reason);
   await expect(applyRequest(host.deps, { verb: 'start-one-off', id: 'b'.repeat(16) })).rejects.toMatchObject(refused);
