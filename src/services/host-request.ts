@@ -18,7 +18,7 @@ type CommandRequest = { [C in keyof Commands]: { verb: C } & Commands[C]['reques
 
 /**
  * 'variables' asks for the names, never the values, that the environment file sets. 'data' lists the data directories.
- * 'proxy' asks why the proxy cannot run.
+ * 'proxy' asks why the proxy cannot run. 'prepare-checks' lets the `quorum` commands of a release run for an adopted unit.
  */
 export type QueueRequest =
   | HostRequest
@@ -26,6 +26,7 @@ export type QueueRequest =
   | { verb: 'proxy' }
   | { verb: 'variables' }
   | { verb: 'data' }
+  | { verb: 'prepare-checks'; release: string }
   | { verb: 'run'; id: string }
   | { verb: 'job'; updateId: string; kind: JobKind };
 
@@ -68,6 +69,7 @@ const fieldsOfVerb: Record<Verb, readonly string[]> = {
   ...fieldsOfChange,
   variables: [],
   data: [],
+  'prepare-checks': ['release'],
   job: ['updateId', 'kind'],
   run: ['id'],
   proxy: [],

@@ -162,7 +162,7 @@ async function detach(deps: AdoptDeps, paths: ServicePaths, record: AdoptionReco
     removeStrayTmp(dirname(dropIn));
     rmdirSync(dirname(dropIn));
   });
-  await removeTree(paths.jobDropIns);
+  for (const dir of [paths.jobDropIns, paths.checkDropIns]) await removeTree(dir);
   await systemctl(['daemon-reload']);
   await endSite(host, paths.name, systemctl);
   run(join(host.package, 'service-units'), ['close', paths.name]);
