@@ -41,9 +41,8 @@ export const etcdPackage = '/opt/etcd-server.deb';
 
 const suites = { '12': 'bookworm', '13': 'trixie' };
 
-/** The Debian that the hosts run: `HOSTS_DEBIAN=13`, or 12 where it is not set. Throws an Error for any other value. */
-function suiteOfHosts(): string {
-  const debian = process.env.HOSTS_DEBIAN ?? '12';
+/** Throws an Error for an unknown Debian. */
+function suiteOf(debian: string): string {
   const suite = suites[debian as keyof typeof suites];
   if (suite !== undefined) return suite;
   throw new Error(`HOSTS_DEBIAN=${debian}: the hosts run Debian ${Object.keys(suites).join(' or ')}`);
@@ -54,9 +53,10 @@ export const cache = process.env.CLAUDECLUSTER_HOST_CACHE ?? '/var/cache/claudec
 
 /**
  * Returns the path of the tree, and creates it if this package list has none. `more` names additional Debian packages.
+ * Hosts run Debian 12, unless `HOSTS_DEBIAN=13`.
  */
-export async function hostTree(more: string[] = []): Promise<string> {
-  const suite = suiteOfHosts();
+export async function hostTree(more: string[] = [], debian = process.env.HOSTS_DEBIAN ?? '12'): Promise<string> {
+  const suite = suiteOf(debian);
   const all = [...packages, ...more];
   const name = createHash('sha256')
     .update([suite, etcdPackage, ...all].join())
@@ -70,7 +70,7 @@ export async function hostTree(more: string[] = []): Promise<string> {
     if (more.length === 0) {
       await bootstrap(fresh, suite);
     } else {
-      await run('cp', ['-a', await hostTree(), fresh]);
+      await run('cp', ['-a', await hostTree([], debian), fresh]);
       await install(fresh, more);
     }
     if (!existsSync(tree)) renameSync(fresh, tree);
