@@ -162,12 +162,10 @@ longer('`watch` reports a crash loop after an upgrade at the first start, and do
 
   breakCode('cart', 'new');
   await host.ok(['systemctl', 'kill', '--signal=KILL', unitOf('cart')]);
-  const view = await until('the end of the watch', async () => {
-    const now = await viewOf('cart');
-    return now?.watchedUntil === undefined && now;
-  });
+  await until('the end of the watch', async () => (await viewOf('cart'))?.watchedUntil === undefined);
+  const view = await viewOf('cart');
   expect(view).toMatchObject({ release: { version: app.version }, deployment: { action: 'deploy' } });
-  expect(view && view.notes?.join()).toContain('minimum version');
+  expect(view?.notes?.join()).toContain('minimum version');
   expect(await change(host, 'rollback', 'cart')).toMatchObject(refused);
 
   rmSync(dataOf(host, 'cart', 'crash-new'));

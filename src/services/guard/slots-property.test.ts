@@ -2,13 +2,24 @@ import { expect, it } from 'vitest';
 import { createSlotHost } from '../../../test/support/slot-host.ts';
 import { ClusterError } from '../../errors.ts';
 import { specOf } from './files.ts';
+import { applyRequest } from './requests.ts';
 
 /** GUARD_SEEDS=500 runs a longer search. */
 const seeds = Array.from({ length: Number(process.env.GUARD_SEEDS ?? 12) }, (_, at) => at + 1);
 
-it.each(seeds)(
-  'under random requests, exits and crashes, only a known process gets traffic (seed %i)',
-  async (seed) => {
+/** Every third seed also runs with a floor, which arrives in the given round. */
+const cases = seeds.flatMap((seed): [number, number | null][] =>
+  seed % 3 === 0
+    ? [
+        [seed, null],
+        [seed, (seed * 7) % 30],
+      ]
+    : [[seed, null]],
+);
+
+it.each(cases)(
+  'under random requests, exits and crashes, only a known process gets traffic, and none starts below the floor (seed %i, floor in round %s)',
+  async (seed, floorRound) => {
     let state = seed * 2_654_435_761;
     const pick = <T>(choices: T[]): T => {
       state = (Math.imul(state, 1_664_525) + 1_013_904_223) >>> 0;
@@ -17,6 +28,7 @@ it.each(seeds)(
     const host = await createSlotHost();
     const { apps, due, events, proxy, world } = host;
     const releases = [host.a, host.b, host.add('c'), host.add('alone', { overlap: false })];
+    if (floorRound !== null) releases.push(...['2.0.0', '2.0.1', '2.1.0'].map((version) => host.add(version)));
     /** The incarnations that the daemon has vouched for, or that were started for the installed release. */
     const admitted = new Set([apps.get('web.1')?.incarnation]);
     const startedBeside = new Set<string>();
@@ -61,6 +73,10 @@ it.each(seeds)(
     for (let round = 0; round < 60; round += 1) {
       const action =
         round % 29 === 28 && pick([true, false]) ? 'reboot' : pick([...Object.keys(requests), ...often, ...others]);
+      if (round === floorRound) {
+        await applyRequest(host.deps, { verb: 'floor', below: '2' });
+        events.push('> floor');
+      }
       events.push(`> ${action}`);
       // The request dies after some of its writes.
       if (action in requests && pick([1, 2, 3, 4, 5, 6]) === 1)
@@ -77,6 +93,18 @@ it.each(seeds)(
     }
     // The leader repeats an operation that was cut short, and cleans up.
     await host.watch();
+    if (floorRound !== null) {
+      await host.settle();
+      const fix = host.add('3.0.0');
+      await host.activate(fix, 'fix');
+      await host.settle();
+      await host.commit('fix');
+      const starts = events.slice(events.indexOf('> floor')).filter((one) => one.startsWith('start '));
+      expect(
+        starts.filter((one) => !/ [23]\.\d\.\d$/.test(one)),
+        events.join('\n'),
+      ).toEqual([]);
+    }
     await host.ask('start', 'last');
     await host.settle();
     await host.ask('rollback', 'last');
