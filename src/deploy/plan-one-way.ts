@@ -10,7 +10,7 @@ import type { OneWay } from '../ports/quorum.ts';
 import { withoutEvents } from '../rollout/change.ts';
 import { busyNodes, findNode, waited } from '../rollout/observation.ts';
 import { failureOf } from '../rollout/plan.ts';
-import { type EventDraft, isOpen, type Rollout } from '../rollout/record.ts';
+import { type EventDraft, type FailureKind, isOpen, type Rollout } from '../rollout/record.ts';
 import type { Change } from '../rollout/strategy.ts';
 import { waitFor } from '../rollout/waits.ts';
 import { approveCommand, fixAdvice, isBelowFloor, momentOf } from './one-way.ts';
@@ -60,18 +60,49 @@ export function planOneWay(
   const { oneWay, jobsDue = [], overlap } = record.deployment;
   const [first] = tasks;
   if (oneWay === undefined || first === undefined || !isAtMoment(observation, record, tasks)) return plan();
-  const { below, approvedBy } = oneWay;
-  if (approvedBy === undefined) {
-    const moment = momentOf(oneWay, jobsDue.includes('releaseCommand'), overlap);
-    const seen = `paused before ${moment}, after which no version below ${below} starts. Continue with: ${approveCommand(record.service)}`;
-    return waitFor(observation, 'approval', null, waitReason('approval'), seen, 0);
-  }
+  if (oneWay.approvedBy === undefined)
+    return waitForApproval(observation, record, oneWay, momentOf(oneWay, jobsDue.includes('releaseCommand'), overlap));
   const step = plan();
-  if (!startingSteps.includes(step.kind)) return step;
+  return startingSteps.includes(step.kind) ? planFloor(observation, record, oneWay, first) : step;
+}
+
+/** The moment may not have come, for example if the last host has failed. No upgrade is committed without its floor. */
+export function planFloorAtEnd(observation: ServiceObservation, record: DeploymentRecord): DeploymentStep | null {
+  const { oneWay } = record.deployment;
+  const last = record.tasks.at(-1);
+  if (oneWay === undefined || oneWay.passed || last === undefined) return null;
+  if (record.requested === 'pause')
+    return waitFor(observation, 'pause', null, waitReason('operator'), 'paused before the end', 0);
+  if (record.requested !== null) return stopWith(last, 'operator', 'stopped by an operator', 'deploy it again');
+  return oneWay.approvedBy === undefined
+    ? waitForApproval(observation, record, oneWay, 'the end')
+    : planFloor(observation, record, oneWay, last);
+}
+
+function waitForApproval(
+  observation: ServiceObservation,
+  { service }: DeploymentRecord,
+  { below }: OneWay,
+  moment: string,
+): DeploymentStep {
+  const seen = `paused before ${moment}, after which no version below ${below} starts. Continue with: ${approveCommand(service)}`;
+  return waitFor(observation, 'approval', null, waitReason('approval'), seen, 0);
+}
+
+function planFloor(
+  observation: ServiceObservation,
+  record: DeploymentRecord,
+  { below }: OneWay,
+  task: HostTask,
+): DeploymentStep {
   const triedMs = waited(observation, 'first:floor:');
   if (triedMs < record.options.gateTimeoutMs) return { kind: 'floor', below, patient: triedMs < patienceMs };
   const seen = `the minimum version was not recorded (${record.waiting?.seen ?? 'a host refused it'})`;
-  const failure = failureOf(first, 'unknown', seen, 'every host to record it', 'check the disk of that host');
+  return stopWith(task, 'unknown', seen, 'check the disk of that host');
+}
+
+function stopWith(task: HostTask, kind: FailureKind, seen: string, next: string): DeploymentStep {
+  const failure = failureOf(task, kind, seen, 'every host to record the minimum version', next);
   return { kind: 'finish', outcome: 'failed', operatorMust: null, failure };
 }
 

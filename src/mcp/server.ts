@@ -8,6 +8,7 @@ import { StdioServerTransport, serveStdio } from '@modelcontextprotocol/server/s
 import { z } from 'zod';
 import type { Context } from '../client/context.ts';
 import { ownVersion } from '../client/own-version.ts';
+import { registerApprovalTool } from './approval-tool.ts';
 import { registerJobTools } from './job-tools.ts';
 import { registerMaintenanceTool } from './maintenance-tool.ts';
 import { registerResources } from './resources.ts';
@@ -49,6 +50,7 @@ export function createMcpServer(ctx: Context, config: string, version: string, s
   registerTrafficTool(server, ctx, config);
   registerJobTools(server, ctx, config);
   registerMaintenanceTool(server, ctx, config);
+  registerApprovalTool(server, ctx, config);
   registerResources(server, ctx, config);
   registerPrompts(server);
   registerTasks(server, ctx, config, endedResult);

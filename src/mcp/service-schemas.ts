@@ -127,6 +127,10 @@ export const deployOutput = updateOutput.omit({ raftLeaderChanges: true }).exten
         .looseObject({ members: z.number(), needed: z.number(), together: z.array(z.string()) })
         .optional()
         .describe('a member stops only while `needed` others are up; `order` has the roles in `member`'),
+      oneWay: z
+        .looseObject({ below: z.string(), at: z.string() })
+        .optional()
+        .describe('the deployment pauses until approve_upgrade. After that, no version below `below` starts again'),
       keepServing: z.number().describe('how many healthy instances keep serving at any time'),
       sendBytes: z.number().optional().describe('the contents that the hosts lack, added up'),
       expectedMs: z.number(),
@@ -194,6 +198,7 @@ export const servicesOutput = z.looseObject({
       urls: z.array(z.string()).optional().describe('one for each domain; list_domains has their certificates'),
       stopped: z.boolean(),
       maintenance: z.looseObject({ message: z.string() }).optional().describe('present while its clients get 503'),
+      minimumVersion: z.string().optional().describe('set by a one-way upgrade: no version below it starts'),
       watchedUntil: z.string().optional().describe('until then, the release is rolled back automatically if it fails'),
       notes: z.array(z.string()).optional().describe('what an operator should know, such as a bypassed guard'),
       quorum: z

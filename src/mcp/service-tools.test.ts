@@ -15,6 +15,7 @@ import {
   fakeTrafficView,
 } from '../client/testing/services.ts';
 import { fakeSession, fakeWorld } from '../client/testing/world.ts';
+import { waitReason } from '../deploy/waits.ts';
 import { ClusterError } from '../errors.ts';
 import { endedResult } from './rollout-tool.ts';
 import { createMcpServer } from './server.ts';
@@ -277,4 +278,17 @@ it('service_traffic lists all services without their series, and names silent ho
   expect(text).toContain('shop, last minute: 600 requests, 3 failed (0.5 %), median 12 ms, p95 48 ms; memory 180 MiB');
   expect(text).toContain('Without the figures of n3');
   expect(JSON.stringify(output)).not.toMatch(/points|trend/);
+});
+
+it('wait_update names approve_upgrade during the pause of a one-way upgrade, and that tool approves it', async () => {
+  const waiting = { ...waitReason('approval'), nodeId: null, seen: 'paused', waitedMs: 0, atMostMs: 0 };
+  const record = fakeDeployment({ state: 'running', outcome: null, endedAt: '', waiting });
+  const { session, call } = await connect(record);
+  const input = { service: 'shop', updateId: record.id };
+  expect((await call('wait_update', { updateId: record.id, atMostSeconds: 1 })).text).toContain(
+    `approve_upgrade ${JSON.stringify(input)}`,
+  );
+  const approve = vi.spyOn(session.services, 'approve');
+  expect(await call('approve_upgrade', input)).toMatchObject({ isError: false, output: { id: record.id } });
+  expect(approve).toHaveBeenCalledWith({ ...input, by: expect.stringMatching(/^mcp:/) });
 });

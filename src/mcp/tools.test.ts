@@ -61,6 +61,7 @@ describe('the MCP tools', () => {
       'pause_job',
       'resume_job',
       'set_maintenance',
+      'approve_upgrade',
     ]);
     for (const tool of tools) {
       expect(tool.description?.length).toBeGreaterThan(40);

@@ -165,6 +165,7 @@ function headLine(service: ServiceView): Line {
     span(text, style),
     ...(mixed ? [span(`  running ${mixed}`, 'warn')] : []),
     ...(service.watchedUntil ? [span(`  watched until ${minuteOf(service.watchedUntil)}`, 'dim')] : []),
+    ...(service.minimumVersion ? [span(`  minimum version ${service.minimumVersion}`, 'dim')] : []),
     ...(units ? [span(`  adopted: ${units}`, 'dim')] : []),
   ];
 }

@@ -46,7 +46,8 @@ function headOf({ service, record, traffic }: ServiceReading): Tree {
     traffic.views[0],
     record?.endedAt === '' ? record : undefined,
   );
-  const about = [runningVersion(service), ...remarks, ...urls.map(urlOf)].filter(Boolean);
+  const floor = service.minimumVersion && `minimum version ${service.minimumVersion}`;
+  const about = [runningVersion(service), floor, ...remarks, ...urls.map(urlOf)].filter(Boolean);
   return html`<div class="title"><h1>${name}</h1>${badge(tone, label)}<p class="about">${about.map((one) => html`<span>${one}</span>`)}</p></div>
     ${problems.length > 0 && notice(tone === 'bad' ? 'bad' : 'warn', problems.map(sentence).join(' '))}
     ${maintenance && notice('warn', html`<strong>In maintenance:</strong> clients get 503${maintenance.message && ` with "${maintenance.message}"`}. Turned on by ${userOf(maintenance.by)}, ${agoOf(maintenance.since)}. To end it, run <code>claudecluster maintenance off ${name}</code>`)}
