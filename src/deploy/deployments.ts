@@ -303,7 +303,9 @@ function createServiceControl(
       withAdoptions(request.service, () => deployerOf(request.service).start(request)).then(storedForm),
     async approve({ service, updateId, by }) {
       const { name } = await existing(service);
-      return storedForm(await deps.journalOf(name).request(updateId, (now) => recordApproval(now, by)));
+      const record = await deps.journalOf(name).request(updateId, (now) => recordApproval(now, by));
+      deployerOf(name).wake();
+      return storedForm(record);
     },
     staging: (name) => asLeader(async () => (await existing(name)).running && deployerOf(name).staging()),
     secrets: async (name) =>

@@ -15,7 +15,7 @@ import {
   planJob,
   planJobStart,
 } from './plan-job.ts';
-import { isAtMoment, planOneWay, withFloorAdvice } from './plan-one-way.ts';
+import { isAtMoment, planFloorAtEnd, planOneWay, withFloorAdvice } from './plan-one-way.ts';
 import { isBesideStep, planFirstSwitch, planNextSwitch, planOverlappingHost, planStopBeside } from './plan-overlap.ts';
 import { drainStep, isLastInRotation, waitForOthers } from './plan-rotation.ts';
 import { planShare } from './plan-share.ts';
@@ -178,6 +178,7 @@ function planOpen(observation: ServiceObservation, record: DeploymentRecord, ope
     );
     if (!('left' in stopping)) return stopping;
     return (
+      planFloorAtEnd(observation, record) ??
       planAfterCommand(observation, record, stopping.left) ?? {
         kind: 'finish',
         outcome: 'committed',

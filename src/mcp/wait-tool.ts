@@ -10,6 +10,7 @@ import { type Line, line } from '../client/render/text.ts';
 import type { Session } from '../client/session.ts';
 import { waitCode } from '../client/waits.ts';
 import type { UpdateRecord } from '../cluster/update/record.ts';
+import { awaitsApproval } from '../deploy/plan-one-way.ts';
 import { createProgress, followWithProgress } from './progress.ts';
 import { recordLines, toolResult } from './results.ts';
 
@@ -70,6 +71,9 @@ function outputOf(record: UpdateRecord, view: Pick<View, 'waiting'> | null, nowM
   const { id, state, outcome, tasks, failure, operatorMust } = record;
   const ended = outcome !== null;
   const leftMs = view === null ? null : waitingLeftMs(view, nowMs);
+  const next = awaitsApproval(record)
+    ? `ask the user, and only with their consent call approve_upgrade ${JSON.stringify({ service: record.service, updateId: id })}`
+    : `call wait_update {"updateId":"${id}"} again`;
   return {
     updateId: id,
     state,
@@ -82,6 +86,6 @@ function outputOf(record: UpdateRecord, view: Pick<View, 'waiting'> | null, nowM
     nodes: tasks.map(({ nodeId, phase }) => ({ nodeId, phase })),
     failure,
     operatorMust,
-    next: ended ? 'no action required: the update has ended' : `call wait_update {"updateId":"${id}"} again`,
+    next: ended ? 'no action required: the update has ended' : next,
   };
 }
