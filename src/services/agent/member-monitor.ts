@@ -119,7 +119,9 @@ export function createMemberMonitor(
     const nowMs = clock.nowMs();
     const silent = (problem: string) => ({ status: null, problem, caughtUpForMs: 0, behindForMs: 0 });
     const behind = { behindForMs: nowMs - sinceMs, ...(neverCaughtUp && { neverCaughtUp }) };
-    if (facts?.process?.state !== 'running') return { ...silent(notRunning), behindForMs: behind.behindForMs };
+    // Without a record of the process, as just after a boot, only time tells that the member is down.
+    if (!facts?.process) return { ...silent(notRunning), behindForMs: behind.behindForMs };
+    if (facts.process.state !== 'running') return { ...silent(notRunning), ...behind };
     if (source === null) return silent('neither its release nor a staged one has `quorum`');
     if (latest === null) return silent('not checked yet');
     if (nowMs - beganMs > staleMs) return silent('its last answer is too old');

@@ -21,7 +21,7 @@ import { afterExit, beforeStart } from '../guard/start.ts';
 import { createAnswer } from '../readiness/answers.ts';
 import { createRotationFiles } from '../readiness/files.ts';
 import { sealSecret } from '../secrets/seal.ts';
-import type { ServiceHost } from '../service-host.ts';
+import type { QuorumResult, ServiceHost } from '../service-host.ts';
 import { addServiceRelease, writeServiceTree } from '../testing/service-tree.ts';
 import { createServiceNode } from './node.ts';
 import type { Probe } from './probe.ts';
@@ -77,6 +77,7 @@ function setUp() {
     listener: vi.fn<ServiceHost['listener']>(async () => ({ owner: 'service', ownPorts: [3000] })),
     note: vi.fn(),
     execCheck: vi.fn(),
+    quorum: vi.fn<Required<ServiceHost>['quorum']>(),
     facts: vi.fn(),
     logs: vi.fn(),
     job: vi.fn(),
@@ -682,5 +683,66 @@ describe('the restarts of a committed service', () => {
     await activate(addServiceRelease(host.baseOf('shop'), { version: '2' }));
     await clock.pass(1_000);
     expect(node.summaries().shop).not.toHaveProperty('restarts');
+  });
+});
+
+describe('a member of a quorum', () => {
+  const quorum = { status: ['status'], stepDown: ['step-down'] };
+  const saying = (leader: boolean, caughtUp: boolean) => ({
+    status: { leader, caughtUp, lag: 7 },
+    problem: '',
+    output: ['private text'],
+  });
+
+  async function start(answer: QuorumResult) {
+    const all = setUp();
+    all.host.quorum.mockResolvedValue(answer);
+    createServiceBase(all.host.baseOf('shop'));
+    const fields = { v: 2, port: 3000, health: { kind: 'tcp' }, soakMs: 2_000, quorum } as const;
+    const hosts = { names: ['n1', 'n2', 'n3'], roles: [] };
+    await all.activate(addServiceRelease(all.host.baseOf('shop'), { ...fields, hosts }));
+    await all.clock.pass(4_000);
+    const stepDowns = () => all.host.quorum.mock.calls.filter(([, { command }]) => command === 'stepDown');
+    return { ...all, stepDowns };
+  }
+
+  it('is committed only after it has been caught up for the soak', async () => {
+    const { host, clock, commit } = await start(saying(false, false));
+    await expect(commit()).rejects.toMatchObject({ code: 'refused', detail: { seen: 'not caught up' } });
+    host.quorum.mockResolvedValue(saying(false, true));
+    await clock.pass(1_500);
+    await fails(commit(), 'refused');
+    await clock.pass(1_500);
+    await commit();
+  });
+
+  it('is not committed if it has fallen behind since its last answer', async () => {
+    const { host, commit } = await start(saying(false, true));
+    host.quorum.mockResolvedValue(saying(false, false));
+    await fails(commit(), 'refused');
+  });
+
+  it('shows the output of `status` only to a caller that asks for it', async () => {
+    const { node, report } = await start(saying(true, true));
+    expect((await node.call('shop', 'member', { withOutput: true })).output).toEqual(['private text']);
+    const shown = [await node.call('shop', 'member', {}), (await report()).member, node.summaries().shop?.member];
+    expect(JSON.stringify(shown)).not.toContain('private');
+    expect(shown).toMatchObject([{ status: { lag: 7 } }, { status: { lag: 7 } }, {}]);
+    expect(shown[2]).toEqual({ leader: true, caughtUp: true });
+  });
+
+  it('steps down only while it leads, and only for the current leader of the cluster', async () => {
+    const { node, host, stepDowns } = await start(saying(true, true));
+    const stepDown = (epoch = 2) => node.call('shop', 'stepDown', { ...fenced('shop'), epoch, to: 'n2' });
+    await fails(stepDown(1), 'stale-epoch');
+    expect(await stepDown()).toEqual({ problem: '' });
+    host.quorum.mockResolvedValue(saying(false, true));
+    expect(await stepDown()).toEqual({ problem: '' });
+    expect(stepDowns()).toMatchObject([['shop', { to: 'n2' }]]);
+  });
+
+  it('gives no answer on a node without the service', async () => {
+    const answer = await setUp().node.call('shop', 'member', {});
+    expect(answer).toMatchObject({ status: null, problem: 'not deployed on this node' });
   });
 });
