@@ -149,6 +149,18 @@ it('a read-only disk and reboots during the trial never start the release below 
   expect(host.view()).toMatchObject(keptOn(host));
 });
 
+it('a guard that gives up on a disk that keeps changing starts the release on trial, not the one below the floor', async () => {
+  const host = await onTrial();
+  const { disk } = host.deps;
+  const create: typeof disk.create = (path, ...rest) => {
+    if (path.includes('trial.progress')) throw Object.assign(new Error('gone'), { code: 'ENOENT' });
+    return disk.create(path, ...rest);
+  };
+  host.deps.disk = { ...disk, create };
+  const { run, notes } = host.start('itself');
+  expect([run?.spec.version, notes]).toEqual(['2.0.0', expect.arrayContaining([expect.stringContaining('stable')])]);
+});
+
 it.each([
   ['with a floor', true, false],
   ['with a floor and a corrupt trial file', true, true],
