@@ -13,7 +13,7 @@ import type { DeployOptions } from './service-api.ts';
 
 const oneWay = (at: OneWay['at']): Partial<ServiceSpec> => ({ oneWay: { below: '2', at } });
 const beside = { domain: ['shop.example'] };
-const migration = { releaseCommand: { run: ['migrate'], timeoutMs: 60_000 } };
+const migration = { releaseCommand: ['migrate'] };
 
 async function oldShop(spec: Partial<ServiceSpec> = {}): Promise<World> {
   const world = fakeServices();
