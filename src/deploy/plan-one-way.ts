@@ -146,7 +146,7 @@ export function withFloorAdvice(record: DeploymentRecord, step: DeploymentStep):
 }
 
 export const awaitsApproval = ({ waiting }: Pick<DeploymentRecord, 'waiting'>): boolean =>
-  waiting !== null && waitCode(waiting) === 'approval';
+  waiting != null && waitCode(waiting) === 'approval';
 
 /** Throws ClusterError 'refused' unless the deployment has paused for an approval. */
 export function checkApprovable(record: Rollout & { deployment?: Deployment }): OneWay {

@@ -454,6 +454,6 @@ describe('the MCP status and control tools', () => {
     const result = await client.callTool({ name: 'cluster_status', arguments: {} });
     expect(result.isError).toBe(true);
     expect(textOf(result)).toContain('error: no such file\n  next:   give --config');
-    expect((await client.listTools()).tools).toHaveLength(20);
+    expect((await client.listTools()).tools).toHaveLength(21);
   });
 });
