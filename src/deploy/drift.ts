@@ -8,7 +8,7 @@ import { adoptedHostsOf, manageable, scopeOf } from './adopted.ts';
 import { type Definition, findRelease } from './definition.ts';
 import { hasInstance, isOnline, summaryOf } from './hosts.ts';
 import { isRolledBackLocally, type LocalRollback, unrecordedRollbacks } from './local-rollbacks.ts';
-import { isStranded } from './one-way.ts';
+import { hasOldRelease, isStranded } from './one-way.ts';
 import { hasWeb, summarisedWeb } from './processes.ts';
 
 export type Correction =
@@ -114,8 +114,9 @@ function correctHosts({ definition, isUnknown = false, members, generation, mayT
   const isBehind = (node: NodeInfo): boolean => {
     if (!matchesPlacement(hosts, node) || !(isVouched || (node.role === 'worker' && has(node)))) return false;
     if (isJustAdopted(node) && !(isOriginal && isStopped(node))) return false;
-    // An instance that was stopped manually stays stopped.
-    return isStopped(node) ? missed.includes(node.nodeId) : !isCurrent(node) || lacksSecrets(node);
+    // An instance that was stopped manually stays stopped. One below the floor also reports 'stopped' once it has ended.
+    if (isStopped(node)) return missed.includes(node.nodeId) || hasOldRelease(definition, node);
+    return !isCurrent(node) || lacksSecrets(node);
   };
   const placed = members.filter((node) => isOnline(node) && matchesPlacement(hosts, node));
   const withWeb = hasWeb(findRelease(definition, current)?.settings);

@@ -197,6 +197,16 @@ describe('the floor', () => {
     expect([world.runs(), floors(world)]).toEqual(['unhealthy 1.0.0 1.0.0', '2 2 2']);
   });
 
+  it('does not leave a host stopped whose old release could not start again', async () => {
+    const world = await oldShop();
+    world.host('h3').online = false;
+    await world.until(await approve(world, await pause(world, oneWay('first-start'))));
+    Object.assign(world.host('h3').instance('shop'), { floor: '2', stopped: true });
+    world.host('h3').online = true;
+    await world.clock.pass(30_000);
+    expect(world.runs()).toBe('2.0.0 2.0.0 2.0.0');
+  });
+
   it('reaches a new host before its first start', async () => {
     const world = await upgraded();
     const seen: unknown[] = [];

@@ -30,6 +30,12 @@ export const raisesFloor = (current: string | undefined, next: string): boolean 
 export const isStranded = (definition: Definition): boolean =>
   isBelowFloor(findRelease(definition, definition.current)?.version, definition.floor);
 
+/** Whether the release in the node's heartbeat is below the floor. */
+export function hasOldRelease({ name, floor }: Definition, node: NodeInfo): boolean {
+  const summary = summaryOf(node, name);
+  return isBelowFloor(summary && { buildHash: summary.release, version: summary.version }, floor);
+}
+
 /** After a recovery, a host may have a higher floor than the definition. */
 export function floorOn({ definition, reports }: DeployInput, nodeId: string): string | undefined {
   const own = reports.get(nodeId)?.floor;
@@ -123,10 +129,7 @@ export function oneWayNotes(input: DeployInput, plan: DeployPlan): string[] {
 export function floorNotes(definition: Definition, members: NodeInfo[]): string[] {
   const { name, floor } = definition;
   if (floor === undefined) return [];
-  const old = members.flatMap((node) => {
-    const summary = summaryOf(node, name);
-    return isBelowFloor(summary && { buildHash: summary.release, version: summary.version }, floor) ? node.nodeId : [];
-  });
+  const old = members.filter((node) => hasOldRelease(definition, node)).map(({ nodeId }) => nodeId);
   const unfinished = `a one-way upgrade has set the minimum version ${floor}, and has not finished: ${fixAdvice(name, floor)}`;
   return [
     ...(isStranded(definition) ? [unfinished] : []),
