@@ -22,7 +22,15 @@ export const scheduleNames = ['cleanup', 'report'];
 /** The cron expressions of the stories, with the time between their due times. */
 export const periodsMs: Record<string, number> = { '* * * * *': 60_000, '*/2 * * * *': 120_000 };
 
-export type Flaw = 'crashes' | 'hangs' | 'never listens' | 'healthy, then dead' | 'healthy, then failing';
+/** Only a member of a quorum has the last two. */
+export type Flaw =
+  | 'crashes'
+  | 'hangs'
+  | 'never listens'
+  | 'healthy, then dead'
+  | 'healthy, then failing'
+  | 'never catches up'
+  | 'no status';
 
 export interface Behaviour {
   flaw: Flaw | null;
@@ -139,7 +147,8 @@ export function releaseFiles(
   fields: Pick<ServiceSpec, 'name' | 'version' | 'hosts' | 'atOnce' | 'soakMs' | 'drainMs' | 'settleMs' | JobKind> &
     Parts &
     Access &
-    Verdicts,
+    Verdicts &
+    Partial<Pick<ServiceSpec, 'quorum' | 'oneWay' | 'readyMs'>>,
 ): ReleaseFiles {
   const key = JSON.stringify(fields);
   const found = known.get(key);

@@ -61,11 +61,11 @@ export const shortcuts: Replacement[] = [
   {
     file: 'src/services/agent/monitor.ts',
     old: 'announcedOf(before) !== announcedOf(summary)',
-    new: ['release', 'version', 'state', 'port', 'onTrial', 'secrets', 'lastResort', 'damaged?.join()']
+    new: ['release', 'version', 'state', 'port', 'onTrial', 'secrets', 'lastResort', 'floor', 'damaged?.join()']
       .map((field) => `before?.${field} !== summary.${field}`)
       .concat('before?.assigned?.join() !== summary.assigned?.join()')
       .concat(
-        '([before, summary].some((one) => one?.processes ?? one?.site ?? one?.beside) && announcedOf(before) !== announcedOf(summary))',
+        '([before, summary].some((one) => one?.processes ?? one?.site ?? one?.beside ?? one?.member) && announcedOf(before) !== announcedOf(summary))',
       )
       .concat("(summary.state !== 'starting' && before?.reason !== summary.reason)")
       .join(' || '),

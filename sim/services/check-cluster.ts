@@ -14,6 +14,15 @@ const prefix = `${keys.root}/services/`;
 /** These commands only read or undo. The leader also stops a process beside between deployments. */
 const allowedLate: InstanceCommand[] = ['hold', 'rollback', 'job', 'stopJob', 'stopBeside'];
 
+const listenersOf = ({ jobs, secrets, overlap, errors, members, oneWay }: World) => [
+  jobs,
+  secrets,
+  overlap,
+  errors,
+  members,
+  oneWay,
+];
+
 export class SimClusterChecker implements ClusterChecker {
   readonly suspects = new Set<string>();
   readonly forgiven = new Set<string>();
@@ -89,6 +98,7 @@ export class SimClusterChecker implements ClusterChecker {
     const isSmooth = isOverlapping(target) && (release === emptyRelease || isOverlapping(world.release(release)));
     if (
       world.hasNoFaults &&
+      !world.quorums.has(service) &&
       open > (isSmooth && (record?.revertBegun || !target?.spec.atOnceGiven) ? Infinity : (target?.spec.atOnce ?? 1))
     ) {
       world.violate('atOnce', `${service} is on trial on ${open} hosts`);
@@ -122,10 +132,7 @@ export class SimClusterChecker implements ClusterChecker {
     if (epoch < (before?.epoch ?? 0)) this.world.violate('P6', `${id} returns to epoch ${epoch}`);
     this.running.set(service, record);
     if (before !== undefined) return;
-    this.world.jobs.begins(record);
-    this.world.secrets.begins(record);
-    this.world.overlap.begins(record);
-    this.world.errors.begins(record);
+    for (const listener of listenersOf(this.world)) listener.begins?.(record);
   }
 
   private block(service: string, release: string): void {
@@ -144,10 +151,7 @@ export class SimClusterChecker implements ClusterChecker {
     this.write(record);
     this.running.delete(service);
     this.ended.push(record);
-    world.jobs.ends(record);
-    world.secrets.ends(record);
-    world.overlap.ends(record);
-    world.errors.ends(record);
+    for (const listener of listenersOf(world)) listener.ends(record);
     world.count(`${kind === 'straggler' ? kind : deployment?.action} ${outcome}`);
     if (tasks.some(({ failure }) => failure?.excused)) world.count('excused');
     for (const { nodeId, phase, to, direction } of new Map(tasks.map((task) => [task.nodeId, task])).values()) {

@@ -54,7 +54,10 @@ export class SimInstanceChecker implements InstanceChecker {
     if (change === 'fsync') this.beforeCommit = null;
     if (change !== 'rename' && change !== 'unlink' && change !== 'rmdir') return;
     const commits = path.endsWith(change === 'unlink' ? '/trial.json' : '/trial.committed.json');
-    if (commits && this.trial !== null) this.commit(this.trial);
+    if (commits && this.trial !== null) {
+      if (this.request?.verb !== 'commit' && this.cannotReturn(this.trial)) this.keep(this.trial);
+      else this.commit(this.trial);
+    }
     if (change === 'rmdir' || path.endsWith('/dist') || path.endsWith('trial.json') || path.endsWith('ending.json'))
       this.readDisk(false);
   }
@@ -199,6 +202,7 @@ export class SimInstanceChecker implements InstanceChecker {
       this.violate('P4', 'commits a release that is not running');
     world.overlap.commits(this.instance, trial);
     world.errors.commits(this.instance, trial);
+    world.members.commits(this.instance, trial);
     world.processes.commits(this.instance, trial, world.secrets.passwordOf(secrets));
     if (app !== null && this.nowMs > this.checks.provedUntilMs) this.violate('P4', 'commits without a whole soak');
     if (app !== null && !this.hasSecrets(secrets)) this.violate('P4', 'commits secrets that are not in use');
@@ -207,6 +211,19 @@ export class SimInstanceChecker implements InstanceChecker {
     this.revision = secrets;
     this.committed = release;
     this.trial = null;
+  }
+
+  private cannotReturn({ release, knownGood }: Trial): boolean {
+    return release !== knownGood && this.instance.world.oneWay.isBarred(this.instance, knownGood);
+  }
+
+  /** A failed trial ends on its own release, because the floor forbids the previous one. */
+  private keep({ release, secrets = this.revision }: Trial): void {
+    const { world, name } = this.instance;
+    world.trace.line(`${name} keeps ${world.label(release)}`);
+    world.count('kept by the floor');
+    this.beforeCommit = { committed: this.committed, revision: this.revision };
+    Object.assign(this, { committed: release, revision: secrets, trial: null });
   }
 
   private trialOnDisk(): Trial | null {
@@ -227,6 +244,7 @@ export class SimInstanceChecker implements InstanceChecker {
       this.violate('P2', 'has no complete release at dist');
     const onDisk = this.trialOnDisk();
     this.trial = onDisk?.release === installed ? onDisk : null;
+    if (onDisk === null && before?.release === installed && this.cannotReturn(before)) this.keep(before);
     // A rollback passes over a target that the host knows to be damaged.
     const isSubstitute = this.trial === null && instance.copies.everDamaged.has(this.committed);
     if (

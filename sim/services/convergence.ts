@@ -20,8 +20,8 @@ export function findUnsettled(world: World): string {
     if (host.daemon?.node.heldBy() !== null) return `${host.id} is still held`;
   }
   const checkers = world.features.schedules
-    ? [world.rotation, world.schedules]
-    : [world.rotation, world.traffic, world.errors];
+    ? [world.rotation, world.oneWay, world.schedules]
+    : [world.rotation, world.oneWay, world.traffic, world.errors];
   return world.services.flatMap((service) => checkers.map((one) => one.findUnsettled(service))).find(Boolean) ?? '';
 }
 
@@ -43,7 +43,7 @@ function findDrift(instance: Instance, definition: Definition | null): string {
   if (!isRecovered && decided !== undefined && decided.target.buildHash !== current)
     return 'has a definition that no user deployed';
 
-  if (hasLostRelease(world, service)) return '';
+  if (hasLostRelease(world, service) || world.oneWay.isStranded(service)) return '';
   // Its only copy may have gone with a removed node.
   if (
     current !== emptyRelease &&
@@ -62,6 +62,8 @@ function findDrift(instance: Instance, definition: Definition | null): string {
   const staysStopped = (one: Instance): boolean =>
     processesOf(one).length === 0 && failed.some(({ deployment }) => deployment?.action === 'stop');
   if (staysStopped(instance)) return '';
+
+  if (world.members.isAllowedToStay(instance)) return '';
 
   const password = world.secrets.committed(service);
   const isFlawed = Boolean(world.releases.get(current)?.flaw) || isWrongPassword(password);

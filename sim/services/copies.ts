@@ -76,6 +76,7 @@ export class SimCopies implements Copies {
       },
       removeAll: async () => {
         world.schedules.keepsOnly(this.instance, []);
+        world.oneWay.removed(this.instance);
         removeDir(base);
         this.instance.proxy.site = null;
         this.damage.clear();

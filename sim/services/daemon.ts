@@ -151,10 +151,12 @@ export class SimDaemon implements Daemon {
     const { world, proc } = this;
     const { net, sched } = world;
     return {
-      call(service, command, request, limits) {
+      call: (service, command, request, limits) => {
         if (proc.dead) return new Promise(() => {});
-        const isPoll = command === 'report' || command === 'run';
+        const isPoll = command === 'report' || command === 'run' || command === 'member';
         if (!isPoll) world.reach(command, to.instance(service));
+        if (world.features.quorum > 0 && 'updateId' in request)
+          world.members.sent(this, to.instance(service), command, String(request.updateId));
         const arrive: Parameters<typeof net.call>[3] = (answer, refuse, hang) => {
           const { daemon } = to;
           if (daemon === null) return to.isUp ? refuse() : hang();

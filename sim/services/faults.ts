@@ -3,7 +3,7 @@ import { keys } from '../../src/base/store-keys.ts';
 import { generationOfEpoch } from '../../src/cluster/complete-recovery.ts';
 import { existsSync, unlinkSync, writeFileSync } from '../world/fs-shim.ts';
 import { changeTier } from './story.ts';
-import { type Host, type Instance, type Moment, required, type World } from './types.ts';
+import { type Host, type Instance, type Moment, required, type Trouble, type World } from './types.ts';
 
 /** Begins a fault of `ms`, and returns what ends it, if anything must. */
 type Fault = (instance: Instance, ms: number) => (() => void) | undefined;
@@ -119,6 +119,11 @@ function reloadProxy({ instances }: Host, lingersMs: number): void {
   for (const { load } of instances) load.reload(lingersMs);
 }
 
+const afflict =
+  (trouble: Trouble): Fault =>
+  (instance) =>
+    instance.world.quorums.get(instance.service)?.afflict(instance, trouble);
+
 const faults: Record<string, Fault> = {
   'leader killed': ({ world }) => stopDaemon(world.leader?.host),
   'leader frozen': ({ world }, ms) => void world.leader?.freeze(ms),
@@ -170,6 +175,20 @@ const furtherFaults: Record<string, Fault> = {
   'proxy restarted': ({ host }) => void reloadProxy(host, 0),
   'watcher restarted': (instance) => void instance.restartWatcher(),
   'dependency down': ({ world, service }) => world.errors.dependencyDown(service),
+  'member lags': afflict('lags'),
+  'member objects': afflict('objects'),
+  'status hangs': afflict('status hangs'),
+  'status fails': afflict('status fails'),
+  'process killed': ({ world, web, app, checker }) => {
+    // A host cannot tell who has killed a process.
+    if (app !== null && checker.trial !== null) world.checker.suspects.add(app.release.hash);
+    return void web.crash();
+  },
+  // The leader takes 30 s without a quorum for an outage.
+  election: ({ world, service }, ms) => {
+    world.quorums.get(service)?.holdElection(Math.min(ms, 20_000));
+    return () => {};
+  },
   'no daemons': ({ world }) => {
     const starts = world.hosts.map(stopDaemon);
     return () => {
@@ -251,6 +270,32 @@ function featureAims({ features }: World): [Moment[], string[]][] {
       [['share'], ['late call', 'late call', 'leader killed', 'partition', 'power cut between writes']],
       [['watched'], ['leader killed', 'leader frozen', 'proxy restarted', 'dependency down']],
     );
+  if (features.quorum > 0) {
+    const losses = ['host off', 'process killed', 'stop by hand', 'member lags', 'partition'];
+    const doubts = ['status hangs', 'status fails', 'member objects', 'election'];
+    found.push(
+      [['request'], [...losses, ...doubts]],
+      [['hold'], [...losses, ...doubts]],
+      [['hold', 'commit'], losses],
+      [
+        ['start', 'operate'],
+        [...losses, ...doubts, 'leader killed'],
+      ],
+      [['stepDown'], ['leader killed', 'late call', 'host off', 'election']],
+    );
+  }
+  if (features.oneWay)
+    found.push(
+      [
+        ['request', 'approval'],
+        ['host off', 'daemon stopped', 'partition', 'disk full'],
+      ],
+      [['floor'], ['leader killed', 'late call', 'power cut between writes', 'disk full']],
+      [
+        ['start', 'starts beside', 'job runs'],
+        ['process killed', 'power cut', 'reboot', 'disk full'],
+      ],
+    );
   if (features.schedules)
     found.push(
       [['at rest'], ['recovery']],
@@ -272,13 +317,16 @@ function pickFault(world: World): { name: string; aim: Moment[]; skips: number }
   const { random, hosts, features } = world;
   const special = featureAims(world);
   const name = random.pick(choices);
-  if (special.length === 0 || random.chance(features.processes || features.schedules || features.errors ? 0.25 : 0.5))
+  if (
+    special.length === 0 ||
+    random.chance(features.processes || features.schedules || features.errors || features.quorum > 0 ? 0.25 : 0.5)
+  )
     return { name, aim: random.pick(aims), skips: random.chance(0.5) ? 0 : random.int(0, hosts.length - 1) };
   const [aim, names] = random.pick(special);
   return {
     name: random.chance(0.6) ? random.pick(names) : name,
     aim,
-    skips: Number(random.chance(0.25) && aim[0] !== 'at rest'),
+    skips: Number(random.chance(0.25) && aim[0] !== 'at rest' && aim[0] !== 'request'),
   };
 }
 
@@ -304,14 +352,16 @@ export function planFaults(world: World): void {
   if (features.schedules) announceDueTimes(world);
   const hasParts = features.processes || features.schedules;
   if (hasParts) world.after(999, () => announceRest(world));
-  // Many promises about requests hold only without faults.
-  if (features.domains && random.chance(0.25)) return;
+  // Many promises about requests and members hold only without faults.
+  if ((features.domains || features.quorum > 0) && random.chance(features.domains ? 0.25 : 0.15)) return;
   for (let left = random.pick(hasParts ? [0, 1, 2, 2, 3, 3] : [0, 1, 1, 1, 2, 2, 2]); left > 0; left -= 1) {
     const { name, aim, skips } = pickFault(world);
     const begin = required(faults[name] ?? furtherFaults[name], name);
     let skipped = skips;
     // A few faults outlast the deadlines of the trial and of the leader.
-    const isLong = random.chance(features.schedules ? (name === 'recovery' ? 0.7 : 0.35) : 0.04);
+    const isLong = random.chance(
+      features.schedules ? (name === 'recovery' ? 0.7 : 0.35) : features.quorum > 0 ? 0.15 : 0.04,
+    );
     const longestMs = name === 'no quorum' || name === 'host off' ? 200_000 : 75_000;
     const usualMs = name === 'dependency down' ? 25_000 : 5_000;
     const ms = isLong ? random.int(20_000, longestMs) : random.int(100, usualMs);
@@ -326,7 +376,9 @@ export function planFaults(world: World): void {
     };
     world.onMoment.push((moment, instance) => {
       if (!aim.includes(moment) || skipped-- !== 0) return;
-      const target = random.chance(0.8) ? instance : random.pick(hosts).instance(instance.service);
+      const target = random.chance(features.quorum > 0 ? 0.4 : 0.8)
+        ? instance
+        : random.pick(hosts).instance(instance.service);
       if (name === 'late call') hit(target);
       else world.finishAfter(random.int(0, random.pick([0, 30, 30, 600])), () => hit(target));
     });

@@ -13,6 +13,9 @@ export interface Features {
   domains: boolean;
   /** Only with `domains`: the proxies have a load, and releases fail requests. */
   errors: boolean;
+  /** The number of members of each service, or 0 for ordinary services. */
+  quorum: number;
+  oneWay: boolean;
 }
 
 export const featureNames = [
@@ -24,10 +27,44 @@ export const featureNames = [
   'schedules',
   'domains',
   'errors',
+  'quorum',
+  'oneWay',
 ] as const;
+
+export const noFeatures: Features = {
+  balancer: null,
+  jobs: false,
+  secrets: false,
+  labels: false,
+  processes: false,
+  schedules: false,
+  domains: false,
+  errors: false,
+  quorum: 0,
+  oneWay: false,
+};
 
 export function featuresOf(seed: number): Features {
   const random = createRandom(seed, 'services');
+  // With this name, it changes no seed in sim/mutants/caught-by.json that an older mutant needs.
+  const stateful = random.fork('stateful 1520');
+  const share = stateful.next();
+  if (share < 0.06) return pickWithQuorum(stateful);
+  return { ...noFeatures, ...pickOrdinary(random), oneWay: share < 0.11 };
+}
+
+function pickWithQuorum(random: Random): Features {
+  return {
+    ...noFeatures,
+    quorum: random.chance(0.7) ? 3 : random.pick([1, 1, 2, 5, 5, 5]),
+    balancer: random.chance(0.08) ? { drainMs: 800, settleMs: 0 } : null,
+    jobs: random.chance(0.08),
+    secrets: random.chance(0.2),
+    oneWay: random.chance(0.2),
+  };
+}
+
+function pickOrdinary(random: Random): Partial<Features> {
   // With this name, few of the seeds in sim/mutants/caught-by.json have domains.
   const domains = random.fork('domains 397');
   // With this name, none of them has errors.
@@ -37,8 +74,6 @@ export function featuresOf(seed: number): Features {
   const features = {
     ...pickOthers(random.fork('features')),
     schedules,
-    domains: false,
-    errors: false,
     processes: parts.chance(schedules ? 0.25 : 0.1),
   };
   // A story of schedules lasts minutes, in which the balancer's questions would cost more than all the rest.
@@ -46,12 +81,12 @@ export function featuresOf(seed: number): Features {
 }
 
 /** The proxy takes the place of the load balancer. */
-function pickWithDomains(random: Random): Omit<Features, 'errors'> {
+function pickWithDomains(random: Random): Partial<Features> {
   const others = { jobs: random.chance(0.2), secrets: random.chance(0.2), labels: random.chance(0.08) };
-  return { ...others, balancer: null, processes: random.chance(0.15), schedules: false, domains: true };
+  return { ...others, processes: random.chance(0.15), domains: true };
 }
 
-function pickOthers(random: Random): Omit<Features, 'processes' | 'schedules' | 'domains' | 'errors'> {
+function pickOthers(random: Random): Partial<Features> {
   const main = random.chance(0.3) ? random.pick(['balancer', 'balancer', 'jobs', 'jobs', 'secrets', 'labels']) : null;
   const uses = (name: keyof Features): boolean => main === name || (main !== null && random.chance(0.15));
   const times = random.chance(0.06) ? {} : { drainMs: 800, settleMs: random.pick([0, 1_200]) };

@@ -7,6 +7,7 @@
 import '../world/abort.ts';
 import { type Release, releaseFiles } from './applications.ts';
 import { findUnsettled } from './convergence.ts';
+import { noFeatures } from './features.ts';
 import { everywhere, provision } from './story.ts';
 import { required, type World } from './types.ts';
 import { SimWorld } from './world.ts';
@@ -31,8 +32,7 @@ function addRelease(world: World, version: string, soakMs: number): Release {
 }
 
 function measure(hosts: number, soakMs: number, printsTrace: boolean): DeploymentCost {
-  const none = { balancer: null, jobs: false, secrets: false, labels: false, processes: false, schedules: false };
-  const world = new SimWorld(1, printsTrace, { hosts, features: { ...none, domains: true, errors: false } });
+  const world = new SimWorld(1, printsTrace, { hosts, features: { ...noFeatures, domains: true } });
   const { sched, checker } = world;
   const run = (what: string, isDone: () => boolean): void => {
     sched.run(sched.now() + longestMs, () => isDone() || world.violation !== null);

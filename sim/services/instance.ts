@@ -180,7 +180,8 @@ export class SimInstance implements Instance {
     const app = this.web.apps.get(unit);
     if (app === undefined || this.portOwner(unit) !== 'service') return 'connection refused';
     if (app.flaw === 'hangs') return 'no response';
-    return world.sched.now() >= app.failsAtMs || world.outages.has(this.service) ? 'HTTP status 500' : '';
+    if (world.sched.now() >= app.failsAtMs || world.outages.has(this.service)) return 'HTTP status 500';
+    return world.quorums.get(this.service)?.illness(this) ?? '';
   }
 
   facts(unit?: Upstream): UnitFacts {
@@ -214,6 +215,7 @@ export class SimInstance implements Instance {
     this.checker.begins(request);
     try {
       await applyRequest(this.guard, request);
+      if (request.verb === 'floor') this.world.oneWay.confirmed(this);
     } finally {
       this.checker.request = null;
     }

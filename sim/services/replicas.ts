@@ -86,6 +86,7 @@ export class SimReplicas implements Replicas {
     const times = { startedAtMs: sched.now(), failsAtMs, stopMs };
     const app = { process, release, flaw, password, ...times, isSingleton: singleton, isStopping: false };
     this.running.set(name, app);
+    world.oneWay.starts(this.instance, release, name);
     world.processes.started(this.instance, name, app);
     if (flaw === 'crashes' || flaw === 'healthy, then dead')
       this.schedule(name, lifeMs, () => this.crash(name, backoffMs));

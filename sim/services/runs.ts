@@ -26,6 +26,7 @@ export class SimRunRunner implements RunRunner {
     const { world } = this.instance;
     const { random, sched } = world;
     this.running.set(plan.id, world.schedules.started(this.instance, plan));
+    world.oneWay.starts(this.instance, world.release(plan.release), plan.name);
     // The long ones last through a deployment, the next due time, or their timeout.
     const ms = random.pick([10, 700, 700, 5_000, 5_000, 70_000, 200_000]);
     const timeoutMs = plan.schedule?.timeoutMs ?? Infinity;

@@ -1,13 +1,11 @@
 /** The story of a seed: the services at its start, and the requests of their users. */
 import { keys } from '../../src/base/store-keys.ts';
 import { generationOfEpoch } from '../../src/cluster/complete-recovery.ts';
-import type { Control, ControlAction } from '../../src/cluster/control/control-api.ts';
 import { asKnownRelease, type Definition, newDefinition } from '../../src/deploy/definition.ts';
 import type { DeployRequest, SecretsChange, ServiceControl } from '../../src/deploy/service-api.ts';
 import type { Placement } from '../../src/ports/services.ts';
 import { sealSecret } from '../../src/services/secrets/seal.ts';
 import { matchesPlacement } from '../../src/services/spec.ts';
-import { nobody } from '../world/scheduler.ts';
 import { textOf } from '../world/texts.ts';
 import {
   type Access,
@@ -24,7 +22,9 @@ import {
 } from './applications.ts';
 import { isOverlapping } from './check-overlap.ts';
 import { newPassword } from './check-secrets.ts';
+import { actAsOperator, memberFlaws, pickMemberOptions, pickStateful } from './story-stateful.ts';
 import type { Daemon, Host, UserRequest, World } from './types.ts';
+import { atLeader, controlDeployment, pause } from './user.ts';
 
 const flaws: Flaw[] = ['crashes', 'hangs', 'never listens', 'healthy, then dead', 'healthy, then failing'];
 export const everywhere: Placement = { names: [], roles: [] };
@@ -42,12 +42,20 @@ export function startStory(world: World): void {
   }
   world.after(10, () => world.elect());
   for (const service of services) {
+    if (features.oneWay) void actAsOperator(world, service);
     world.finishAfter(
       // Some deployments meet the second due time, when the runs of the first may still last.
       features.schedules && random.chance(0.25)
         ? random.int(56_000, 63_000)
-        : random.int(20, 200) + (features.domains ? random.pick([0, 600, 600, features.errors ? 3_000 : 600]) : 0),
-      () => void actAsUser(world, service, random.chance((features.secrets ? 0.6 : 0.3) / services.length)),
+        : random.int(20, 200) +
+            (features.quorum > 0 ? 700 : 0) +
+            (features.domains ? random.pick([0, 600, 600, features.errors ? 3_000 : 600]) : 0),
+      () =>
+        void actAsUser(
+          world,
+          service,
+          random.chance((features.secrets || features.oneWay ? 0.6 : 0.3) / services.length),
+        ),
     );
   }
 }
@@ -128,7 +136,7 @@ function placeFlaw({ random }: World, { spec }: ReleaseFiles, flaw: Flaw | null)
   return { flaw: exits ? flaw : 'crashes', flawIn };
 }
 
-function newRelease(world: World, name: string, version: string, hosts: Placement, flaw: Flaw | null): Release {
+function newRelease(world: World, name: string, label: string, hosts: Placement, flaw: Flaw | null): Release {
   const { random, features } = world;
   const jobs = features.jobs && {
     ...(random.chance(0.9) && { releaseCommand: ['migrate'] }),
@@ -139,7 +147,7 @@ function newRelease(world: World, name: string, version: string, hosts: Placemen
   const access = nextAccess(world, name);
   const files = releaseFiles({
     name,
-    version,
+    version: label,
     hosts,
     soakMs,
     atOnce: random.pick([1, 1, 2]),
@@ -148,7 +156,9 @@ function newRelease(world: World, name: string, version: string, hosts: Placemen
     ...parts,
     ...access,
     ...(features.errors && pickVerdicts(random, access)),
+    ...pickStateful(world, name, label),
   });
+  const { version, oneWay, quorum } = files.spec;
   const onlyOn = random.chance(0.4) ? random.pick(world.hosts).id : null;
   const slowness = { slowToStop: random.chance(0.06), slowReplicas: features.processes && random.chance(0.3) };
   const release = { ...files, parts, access, ...placeFlaw(world, files, flaw), onlyOn, ...slowness };
@@ -157,8 +167,13 @@ function newRelease(world: World, name: string, version: string, hosts: Placemen
   world.trace.line(`${name} ${version} for [${where}]: ${flaw ?? 'good'} on ${onlyOn ?? 'all'}`);
   if (parts.v === 2) world.trace.line(`${name} ${version}, flawed in ${release.flawIn}: ${JSON.stringify(parts)}`);
   if (features.domains) world.trace.line(`${name} ${version}, atOnce ${files.spec.atOnce}: ${JSON.stringify(access)}`);
+  if (features.oneWay || features.quorum > 0)
+    world.trace.line(`${name} ${version}: ${JSON.stringify({ oneWay, quorum })}`);
   return release;
 }
+
+const pickFlaw = ({ random, features }: World): Flaw =>
+  random.pick(features.quorum > 0 ? [...flaws, ...memberFlaws] : flaws);
 
 function pickPlacement({ random, hosts, features }: World): Placement {
   if (features.labels) return inZone(random.pick(['a', 'b']));
@@ -170,8 +185,9 @@ function pickHistory(world: World, service: string): void {
   const { random } = world;
   const hosts = world.features.labels ? inZone('a') : random.chance(0.25) ? pickPlacement(world) : everywhere;
   const previous = newRelease(world, service, 'v1', hosts, null);
-  const current = newRelease(world, service, 'v2', hosts, random.chance(0.1) ? random.pick(flaws) : null);
-  const hasJustJoined = world.hosts.length === 4 && hosts === everywhere && random.chance(0.5);
+  const current = newRelease(world, service, 'v2', hosts, random.chance(0.1) ? pickFlaw(world) : null);
+  const hasJustJoined =
+    world.hosts.length === 4 && hosts === everywhere && world.features.quorum === 0 && random.chance(0.5);
   provision(world, previous, current, hasJustJoined ? 'n4' : undefined);
 }
 
@@ -195,11 +211,13 @@ export function provision(world: World, previous: Release, current: Release, joi
   world.store.put(keys.definition(service), textOf(definition));
 }
 
-const pause = ({ sched }: World, ms: number): Promise<void> => sched.later(nobody, ms, () => {});
-
 async function actAsUser(world: World, service: string, asksTwice: boolean): Promise<void> {
   const { random } = world;
   world.unfinished += 1;
+  if (world.features.quorum > 0 || world.features.oneWay) {
+    world.reach('request', random.pick(world.instancesOf(service)));
+    await pause(world, 50);
+  }
   const first = pickRequest(world, service, null);
   const sent = send(world, first);
   const isRace = asksTwice && random.chance(0.15);
@@ -244,7 +262,9 @@ function pickRequest(world: World, service: string, before: UserRequest | null):
   if (before?.action === 'deploy' && random.chance(0.35)) return { ...before, options: { again: random.chance(0.5) } };
   if (definition !== null && features.processes && random.chance(0.1))
     return { ...request, action: 'restart', options: { process: random.pick(['web', 'worker', 'beat']) } };
-  if (definition !== null && random.chance(features.errors ? 0.1 : 0.3))
+  if (features.oneWay && before !== null && random.chance(0.4))
+    return { ...request, action: random.pick(['rollback', 'rollback', 'restart']) };
+  if (definition !== null && random.chance(features.errors || features.oneWay ? 0.1 : 0.3))
     return { ...request, action: random.pick(['rollback', 'restart', 'stop', 'remove']) };
   const hosts = random.chance(0.2) ? pickPlacement(world) : (definition?.hosts ?? everywhere);
   const release = newRelease(
@@ -252,7 +272,7 @@ function pickRequest(world: World, service: string, before: UserRequest | null):
     service,
     before === null ? 'v3' : 'v4',
     hosts,
-    random.chance(features.errors ? 0.1 : 0.35) ? random.pick(flaws) : null,
+    random.chance(features.errors ? 0.1 : 0.35) ? pickFlaw(world) : null,
   );
   const canary = random.chance(features.domains ? 0.15 : 0.08) ? { canary: true, canaryMs: random.pick([0, 500]) } : {};
   const forErrors = features.errors ? planErrors(world, release) : {};
@@ -280,19 +300,6 @@ function planErrors({ random, trace }: World, release: Release): DeployRequest['
   };
 }
 
-/** Returns when the work has ended, or the leader has died. */
-async function atLeader(world: World, what: string, work: (leader: Daemon) => Promise<unknown>): Promise<void> {
-  while (world.leader?.proc.dead !== false) await pause(world, 1_000);
-  const { leader } = world;
-  let isDone = false;
-  world.trace.line(`user: ${what}`);
-  world.sched.after(leader.proc, 0, async () => {
-    await work(leader).catch((thrown: unknown) => world.checker.failed(what, thrown));
-    isDone = true;
-  });
-  while (!isDone && !leader.proc.dead) await pause(world, 150);
-}
-
 async function sealChange(
   { deployments }: Daemon,
   service: string,
@@ -304,7 +311,8 @@ async function sealChange(
   return { set: [sealSecret(service, 'PASSWORD', password, publicKeys.slice(0, 2))], remove: [] };
 }
 
-function send(world: World, asked: UserRequest): Promise<void> {
+function send(world: World, picked: UserRequest): Promise<void> {
+  const asked = pickMemberOptions(world, picked);
   const { password, ...request } = { ...asked, by: `user ${world.checker.requests.size}` };
   world.checker.requests.set(request.by, asked);
   const { service, action, release, options } = request;
@@ -328,21 +336,17 @@ async function steer(world: World, { service }: DeployRequest): Promise<void> {
   const { random, checker } = world;
   const record = checker.running.get(service);
   if (record === undefined) return;
-  const ask = (action: ControlAction): Promise<void> =>
-    // The id of a deployment never reaches the control of updates.
-    atLeader(world, `${action} ${service}`, ({ deployments }) =>
-      deployments.route({} as Control).controlUpdate(record.id, action, 'user', ''),
-    );
   const action = random.chance(0.2) ? random.pick(['pause', 'abort', 'revert'] as const) : null;
   if (action !== null) {
     await pause(world, random.int(0, (world.features.balancer === null ? 600 : 1_500) * world.hosts.length));
     if (action !== 'pause') world.hasNoFaults = false;
-    await ask(action);
+    await controlDeployment(world, record, action);
   }
   while ((action === 'pause' || record.options.canary) && checker.isRunning(service, record.id)) {
     // Some pauses outlast every deadline of a trial.
     await pause(world, world.features.domains && random.chance(0.1) ? 40_000 : 1_500);
     const now = checker.running.get(service);
-    if (now?.requested === 'pause' || (now?.options.canary && !now.canaryPassed)) await ask('resume');
+    if (now?.requested === 'pause' || (now?.options.canary && !now.canaryPassed))
+      await controlDeployment(world, record, 'resume');
   }
 }

@@ -22,7 +22,7 @@ import type {
 } from '../../src/services/guard/ports.ts';
 import type { ServiceExit } from '../../src/services/guard/start.ts';
 import type { InstanceCommand, Rotation, SiteCommands } from '../../src/services/messages.ts';
-import type { CheckNote, HostRequest } from '../../src/services/service-host.ts';
+import type { CheckNote, HostRequest, QuorumRequest, QuorumResult } from '../../src/services/service-host.ts';
 import type { SimDisk } from '../world/disk.ts';
 import type { Network } from '../world/network.ts';
 import type { Random } from '../world/random.ts';
@@ -36,6 +36,8 @@ import type { Features } from './features.ts';
 /** The leader sends a command, a process on trial starts or passes its first check, or other work begins. */
 export type Moment =
   | InstanceCommand
+  | 'request'
+  | 'approval'
   | 'start'
   | 'healthy'
   | 'starts beside'
@@ -75,6 +77,10 @@ export interface World {
   readonly traffic: TrafficChecker;
   readonly overlap: OverlapChecker;
   readonly errors: ErrorChecker;
+  readonly members: QuorumChecker;
+  readonly oneWay: OneWayChecker;
+  /** By service. */
+  readonly quorums: Map<string, Quorum>;
   readonly services: string[];
   /** Without the nodes that were removed. */
   readonly hosts: Host[];
@@ -311,6 +317,48 @@ export interface Instance {
   facts(): UnitFacts;
 }
 
+/** With 'objects', its status says `mayStop: false`. */
+export type Trouble = 'lags' | 'status hangs' | 'status fails' | 'objects';
+
+export interface Member {
+  readonly instance: Instance;
+  readonly troubles: Trouble[];
+  /** Its process at the last update of the model. */
+  app: App | null;
+  /** From when on it has the data. It keeps them through an election. */
+  syncedAtMs: number;
+  /** When its process was first caught up. */
+  caughtUpAtMs: number;
+  /** When it last counted and had a status. */
+  fitAtMs: number;
+  /** When it last had a status without an objection. */
+  willingAtMs: number;
+}
+
+export interface Quorum {
+  /** Sorted by name. */
+  readonly members: Member[];
+  readonly majority: number;
+  readonly stepDown: 'works' | 'absent' | 'fails' | 'does nothing';
+  readonly leader: Member | null;
+  /** How often a member has lost or handed over the leadership. */
+  readonly changes: number;
+  /** Follows the processes and the network. Call it before you read the state. */
+  update(): void;
+  memberOf(instance: Instance): Member | undefined;
+  /** It votes, and has the data. */
+  counts(member: Member): boolean;
+  /** A majority counts. An election may be under way. */
+  exists(): boolean;
+  /** Returns why the health check of a running member fails, or ''. */
+  illness(instance: Instance): string;
+  run(instance: Instance, caller: Proc, request: QuorumRequest): Promise<QuorumResult>;
+  /** Returns the function that ends the trouble. */
+  afflict(instance: Instance, trouble: Trouble): () => void;
+  /** No member leads for `ms`. */
+  holdElection(ms: number): void;
+}
+
 export interface InstanceChecker {
   committed: string;
   /** The committed revision of the secrets. */
@@ -370,7 +418,7 @@ export interface JobRun {
 }
 
 interface DeploymentListener {
-  begins(record: UpdateRecord): void;
+  begins?(record: UpdateRecord): void;
   ends(record: UpdateRecord): void;
 }
 
@@ -444,6 +492,32 @@ export interface ErrorChecker extends DeploymentListener {
   /** The release has failed more requests than usual. */
   mayFail(release: string): boolean;
   /** Returns what `watch` or the leader still has to do, or ''. */
+  findUnsettled(service: string): string;
+}
+
+export interface QuorumChecker extends DeploymentListener {
+  sent(by: Daemon, instance: Instance, command: InstanceCommand, updateId: string): void;
+  started(instance: Instance, app: App): void;
+  /** The guard has the process stopped. */
+  stops(instance: Instance, app: App): void;
+  commits(instance: Instance, trial: Trial): void;
+  /** Its process must keep running, even if it has the wrong release. */
+  isAllowedToStay(instance: Instance): boolean;
+}
+
+export interface OneWayChecker extends DeploymentListener {
+  approved(service: string): void;
+  /** The host has carried out the request `floor`. */
+  confirmed(instance: Instance): void;
+  removed(instance: Instance): void;
+  tick(): void;
+  /** `what` names a process, a job or a schedule. */
+  starts(instance: Instance, release: Release, what: string): void;
+  /** The floor on the host's disk forbids the release. */
+  isBarred(instance: Instance, hash: string): boolean;
+  /** The committed release is below the floor, so only an operator can help. */
+  isStranded(service: string): boolean;
+  /** Returns which host still lacks the floor, or ''. */
   findUnsettled(service: string): string;
 }
 

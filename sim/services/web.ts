@@ -34,7 +34,7 @@ export class SimWeb implements Web {
     const app = this.apps.get(unit);
     if (this.proc.dead || app?.stopping) return;
     if (app !== undefined) {
-      if (how === 'requested') world.overlap.stops(this.instance, app);
+      if (how === 'requested') for (const one of [world.overlap, world.members]) one.stops(this.instance, app);
       app.stopping = how;
     }
     this.backoffsMs.delete(unit);
@@ -119,6 +119,8 @@ export class SimWeb implements Web {
     const failsAtMs = flaw === 'healthy, then failing' ? sched.now() + lifeMs : Infinity;
     const app: App = { unit, release, flaw, isDamaged, password, listensAtMs, failsAtMs, stopping: null };
     this.apps.set(unit, app);
+    world.members.started(this.instance, app);
+    world.oneWay.starts(this.instance, release, unit);
     if (password !== undefined) output.set(release.hash, [`connecting with ${password}`]);
     if (portWanted && flaw !== 'crashes') output.set(release.hash, ['address already in use']);
     if (crashes || flaw === 'healthy, then dead') this.schedule(unit, crashes ? startMs : lifeMs, () => this.die(unit));

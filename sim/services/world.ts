@@ -16,14 +16,17 @@ import { type Release, serviceNames } from './applications.ts';
 import { SimClusterChecker } from './check-cluster.ts';
 import { SimErrorChecker } from './check-errors.ts';
 import { SimJobChecker } from './check-jobs.ts';
+import { SimOneWayChecker } from './check-one-way.ts';
 import { SimOverlapChecker } from './check-overlap.ts';
 import { SimProcessChecker } from './check-processes.ts';
+import { SimQuorumChecker } from './check-quorum.ts';
 import { SimRotationChecker } from './check-rotation.ts';
 import { SimScheduleChecker } from './check-schedules.ts';
 import { SimSecretChecker } from './check-secrets.ts';
 import { SimTrafficChecker } from './check-traffic.ts';
 import { type Features, featuresOf } from './features.ts';
 import { SimHost } from './host.ts';
+import { SimQuorum } from './quorum.ts';
 import {
   type ClusterChecker,
   type Daemon,
@@ -32,8 +35,11 @@ import {
   type Instance,
   type JobChecker,
   type Moment,
+  type OneWayChecker,
   type OverlapChecker,
   type ProcessChecker,
+  type Quorum,
+  type QuorumChecker,
   type RotationChecker,
   required,
   type ScheduleChecker,
@@ -66,6 +72,9 @@ export class SimWorld implements World {
   readonly traffic: TrafficChecker;
   readonly overlap: OverlapChecker = new SimOverlapChecker(this);
   readonly errors: ErrorChecker;
+  readonly members: QuorumChecker = new SimQuorumChecker(this);
+  readonly oneWay: OneWayChecker = new SimOneWayChecker(this);
+  readonly quorums = new Map<string, Quorum>();
   readonly services: string[];
   readonly hosts: Host[];
   readonly releases = new Map<string, Release>();
@@ -112,14 +121,19 @@ export class SimWorld implements World {
     this.install();
     // Most stories are small, because the cost grows with hosts times services.
     this.services = serviceNames.slice(0, !fixed && random.chance(0.15) ? random.pick([2, 2, 2, 3]) : 1);
-    const { balancer, labels, processes, schedules, domains } = this.features;
+    const { balancer, labels, processes, schedules, domains, quorum, oneWay } = this.features;
     const fewest = balancer !== null || labels || processes ? 2 : 1;
     const length =
-      fixed?.hosts ?? random.pick(random.chance(schedules || domains ? 0.35 : 0.18) ? [3, 3, 4] : [fewest, 2]);
+      fixed?.hosts ??
+      (quorum > 0
+        ? quorum + Number(quorum < 5 && random.chance(0.1))
+        : random.pick(random.chance(schedules || domains || oneWay ? 0.35 : 0.18) ? [3, 3, 4] : [fewest, 2]));
     const voters = fixed ? 3 : random.pick([1, 3, 3]);
     this.hosts = Array.from({ length }, (_, at) => new SimHost(this, `n${at + 1}`, at < voters ? 'voter' : 'worker'));
     this.allHosts = [...this.hosts];
     for (const host of this.hosts) host.wallOffsetMs = this.wallOffsetMs;
+    for (const service of quorum > 0 ? this.services : [])
+      this.quorums.set(service, new SimQuorum(this, this.instancesOf(service).slice(-quorum)));
   }
 
   wallMs(): number {
@@ -185,6 +199,7 @@ export class SimWorld implements World {
   tick(): void {
     if (this.unfinished > 0) this.busyUntilMs = this.sched.now();
     if (this.leader?.hasLease() === false) this.leader = null;
+    if (this.features.oneWay) this.oneWay.tick();
     for (const host of this.hosts) {
       host.daemon?.beat();
       if (host.isUp) for (const instance of host.instances) instance.checker.tick();
