@@ -259,7 +259,7 @@ export class SimInstanceChecker implements InstanceChecker {
     }
     if (isBoot || this.trial?.id === before?.id) return;
     this.changedAtMs = this.nowMs;
-    if (before !== null) world.checker.rolledBack(instance, before);
+    if (before !== null && !this.cannotReturn(before)) world.checker.rolledBack(instance, before);
     if (this.trial === null) return;
     this.limits = { sinceMs: this.nowMs, starts: 0, wasHealthy: false };
     this.checks = { passingSinceMs: Infinity, provedUntilMs: -Infinity };

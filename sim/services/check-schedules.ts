@@ -118,7 +118,7 @@ export class SimScheduleChecker implements ScheduleChecker {
     if (untold !== undefined) return `${key} has sent no notification job.${untold}`;
     // It says so if a wrong clock has used up its due times.
     if (!isActive || record.stalled !== undefined) return '';
-    const hasHost = this.hasHealthyHost(service);
+    const hasHost = this.hasHealthyHost(service) && !world.oneWay.isStranded(service);
     // The latest due time may wait for a host, but the story goes on until one is reported as missed.
     if (this.countUnaccounted(key, record, world.wallMs()) > Number(!hasHost && record.totals.missed > 0))
       return `${key} has not accounted for a due time`;
