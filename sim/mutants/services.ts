@@ -1,4 +1,4 @@
-/** Safeguards of deployments, processes, schedules and domains. These mutants run in the simulation of services. */
+/** Safeguards of deployments, processes, schedules, domains, quorums and one-way upgrades. These mutants run in the simulation of services. */
 import type { Mutant } from './list.ts';
 
 type Change = [file: string, old: string, fresh: string];
@@ -249,10 +249,77 @@ const errorMutants: Mutant[] = [
   ]),
 ];
 
+const gate = 'deploy/quorum/gate.ts';
+const members = 'deploy/quorum/members.ts';
+
+const quorumMutants: Mutant[] = [
+  mutant('a member stops although the others have no quorum', 'quorum', [
+    members,
+    'if (!safe) return',
+    'if (false) return',
+  ]),
+  mutant('the quorum is not checked again before the stop', 'quorum', [
+    gate,
+    "(step.kind !== 'drain' && step.kind !== 'activate')",
+    "step.kind !== 'drain'",
+  ]),
+  mutant('mayStop is ignored', 'quorum', [members, 'objects: mayStop === false', 'objects: false']),
+  mutant('an election counts as an outage', 'quorum', [members, 'neverCaughtUp || behindForMs >= electionMs', 'true']),
+  mutant("the service's leader does not go last", 'one change of leader', [
+    members,
+    'return turns.leader;',
+    'return turns.down;',
+  ]),
+  mutant("the service's leader stops without a hand-over", 'hand-over', [
+    gate,
+    'planStepDown(observation, record, task, members) ??',
+    '',
+  ]),
+  mutant('members without a quorum change one at a time', 'progress', [
+    'deploy/quorum/together.ts',
+    'members === undefined || record',
+    'true || record',
+  ]),
+  mutant(
+    'a member is committed before it has caught up',
+    'caught up',
+    ['deploy/quorum/verdict.ts', 'if (!mustCatchUp(record, task)) return null;', 'return null;'],
+    [commands, 'requireCaughtUp(nodeId, service, now);', ''],
+  ),
+];
+
+const planOneWay = 'deploy/plan-one-way.ts';
+
+const oneWayMutants: Mutant[] = [
+  mutant('a one-way upgrade does not pause', 'approval', [
+    planOneWay,
+    'if (oneWay.approvedBy === undefined)',
+    'if (false)',
+  ]),
+  mutant(
+    'only the hosts that change get the floor',
+    'never back',
+    ['deploy/floors.ts', 'await pMap(hosts, ask, { concurrency })', '[]'],
+    ['deploy/floors.ts', 'await pMap(hostsBehind(definition, snapshot), update, { concurrency });', ''],
+  ),
+  mutant('a host starts a release below its floor', 'never back', [
+    'services/guard/start.ts',
+    'const barred = whyBarred(base, release);',
+    "const barred = '';",
+  ]),
+  mutant('the guard rolls back below the floor', 'never back', [
+    'services/guard/floor.ts',
+    'return isBelow(version, floor) ?',
+    'return false ?',
+  ]),
+];
+
 export const serviceMutants: Mutant[] = [
   ...deploymentMutants,
   ...processMutants.map((one) => ({ ...one, feature: 'processes' as const })),
   ...scheduleMutants.map((one) => ({ ...one, feature: 'schedules' as const })),
   ...domainMutants.map((one) => ({ ...one, feature: 'domains' as const })),
   ...errorMutants.map((one) => ({ ...one, feature: 'errors' as const })),
+  ...quorumMutants.map((one) => ({ ...one, feature: 'quorum' as const })),
+  ...oneWayMutants.map((one) => ({ ...one, feature: 'oneWay' as const })),
 ];

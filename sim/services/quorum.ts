@@ -71,7 +71,10 @@ export class SimQuorum implements Quorum {
     }
     // A host cannot tell such trouble from a bad release.
     for (const { instance, app, troubles } of this.members) {
-      const isHindered = troubles.some((one) => one !== 'objects') || this.isCutOff(instance);
+      const isHindered =
+        troubles.some((one) => one !== 'objects') ||
+        this.isCutOff(instance) ||
+        (this.members.length === 1 && nowMs < this.noLeaderUntilMs);
       if (isHindered && app !== null && instance.checker.trial !== null) world.checker.suspects.add(app.release.hash);
     }
   }
