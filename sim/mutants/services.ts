@@ -260,15 +260,15 @@ const quorumMutants: Mutant[] = [
   ]),
   mutant('the quorum is not checked again before the stop', 'quorum', [
     gate,
-    "(step.kind !== 'drain' && step.kind !== 'activate')",
-    "step.kind !== 'drain'",
+    'waitAtGate(observation, record, task, members) ??',
+    "(step.kind === 'drain' ? waitAtGate(observation, record, task, members) : null) ??",
   ]),
   mutant('mayStop is ignored', 'quorum', [members, 'objects: mayStop === false', 'objects: false']),
   mutant('an election counts as an outage', 'quorum', [members, 'neverCaughtUp || behindForMs >= electionMs', 'true']),
   mutant("the service's leader does not go last", 'one change of leader', [
     members,
     'return turns.leader;',
-    'return turns.down;',
+    'return turns.follower;',
   ]),
   mutant("the service's leader stops without a hand-over", 'hand-over', [
     gate,
@@ -296,12 +296,11 @@ const oneWayMutants: Mutant[] = [
     'if (oneWay.approvedBy === undefined)',
     'if (false)',
   ]),
-  mutant(
-    'only the hosts that change get the floor',
-    'never back',
-    ['deploy/floors.ts', 'await pMap(hosts, ask, { concurrency })', '[]'],
-    ['deploy/floors.ts', 'await pMap(hostsBehind(definition, snapshot), update, { concurrency });', ''],
-  ),
+  mutant('only the hosts that change get the floor', 'never back', [
+    'deploy/floors.ts',
+    'await pMap(hosts, ask, { concurrency })',
+    '[]',
+  ]),
   mutant('a host starts a release below its floor', 'never back', [
     'services/guard/start.ts',
     'const barred = whyBarred(base, release);',

@@ -278,6 +278,10 @@ function featureAims({ features }: World): [Moment[], string[]][] {
       [['hold'], [...losses, ...doubts]],
       [['hold', 'commit'], losses],
       [
+        ['request', 'hold'],
+        ['member objects', 'member objects', 'status fails'],
+      ],
+      [
         ['start', 'operate'],
         [...losses, ...doubts, 'leader killed'],
       ],
