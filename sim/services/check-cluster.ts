@@ -113,6 +113,10 @@ export class SimClusterChecker implements ClusterChecker {
     world.trace.line(`${name} rolls ${world.label(release)} back`);
     const isNew =
       release === this.running.get(service)?.target.buildHash && release !== world.definition(service)?.current;
+    // A failure blames no release while the other members lack a quorum.
+    const quorum = world.quorums.get(service);
+    const others = quorum?.members.filter((one) => one.instance !== instance) ?? [];
+    if (quorum && others.length > 0 && others.filter((one) => quorum.counts(one)).length < quorum.majority) return;
     if (isNew && this.interruptions.has(id)) this.mustBlock.add(updateId);
   }
 
