@@ -42,6 +42,12 @@ export async function allHealthy(hosts: Host[], timeoutMs = 120_000): Promise<vo
   await waitFor('three healthy hosts', healthy, { timeoutMs, everyMs: 250 });
 }
 
+export async function installPackage(host: Host): Promise<void> {
+  await host.ok(['apt-get', 'install', '-qq', '-y', '/packages/this.deb']);
+  const defaults = 'heartbeatMs: 1000\nmetrics: { listen: "127.0.0.1:7424" }\n';
+  writeFileSync(join(host.root, 'etc/claudecluster/defaults.yaml'), defaults);
+}
+
 /** The hosts must serve their metrics. */
 export async function formCluster(hosts: Host[]): Promise<void> {
   const [first, ...rest] = hosts as [Host, ...Host[]];
@@ -59,13 +65,7 @@ export async function prepareTestbed(packages: string): Promise<Testbed> {
   const [first, second, third, desk] = fleet.hosts as [Host, Host, Host, Host];
   const hosts = [first, second, third];
   try {
-    await Promise.all(
-      fleet.hosts.map(async (host) => {
-        await host.ok(['apt-get', 'install', '-qq', '-y', '/packages/this.deb']);
-        const defaults = 'heartbeatMs: 1000\nmetrics: { listen: "127.0.0.1:7424" }\n';
-        writeFileSync(join(host.root, 'etc/claudecluster/defaults.yaml'), defaults);
-      }),
-    );
+    await Promise.all(fleet.hosts.map(installPackage));
     await formCluster(hosts);
     await installSshKey(desk, hosts);
   } catch (thrown) {

@@ -1,24 +1,27 @@
 /**
  * `npm run bench:hosts` compares claudecluster with other methods on the same hosts: its own updates, or with `--deploy`
- * deployments of applications. `--setup` measures the way from bare hosts to HTTPS. Like the host tests, it requires root
- * and Debian.
+ * deployments of applications. `--setup` measures the way from bare hosts to HTTPS, and `--quorum` the gap
+ * between writes to clustered services. Like the host tests, it requires root and Debian.
  */
 import { untilInterrupted } from '../../scripts/lib/interrupts.ts';
 import { removeDir, tempDir } from '../../test/support/temp.ts';
 import type { Comparison } from './comparison.ts';
 import { deployments } from './deploy/main.ts';
+import { quorum } from './quorum.ts';
 import { setup } from './setup.ts';
 import { updates } from './updates.ts';
 
+const comparisons: Record<string, Comparison> = { '--deploy': deployments, '--setup': setup, '--quorum': quorum };
+
 async function main(args: string[]): Promise<number> {
-  const { help, parse } = args.includes('--deploy') ? deployments : args.includes('--setup') ? setup : updates;
+  const [flag, { help, parse }] = Object.entries(comparisons).find(([one]) => args.includes(one)) ?? [null, updates];
   if (args.includes('--help')) {
     console.log(help);
     return 0;
   }
   let measure: ReturnType<Comparison['parse']>;
   try {
-    measure = parse(args.filter((arg) => arg !== '--deploy' && arg !== '--setup'));
+    measure = parse(args.filter((arg) => arg !== flag));
   } catch (wrong) {
     console.error(`${(wrong as Error).message}\n\n${help}`);
     return 2;

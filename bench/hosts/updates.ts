@@ -19,6 +19,7 @@ const methods: UpdateMethod[] = [script, ansible, claudecluster];
 const help = `Usage: npm run bench:hosts -- [--only METHOD]… [--quick] [--trace] [--write]
 
   --deploy        compare deployments of applications instead of updates of claudecluster; see --deploy --help
+  --quorum        measure the gap between writes to clustered services; see --quorum --help
   --only METHOD   one of: ${methods.map(({ name }) => `"${name}"`).join(', ')}
   --quick         measure only good updates and the build that crashes; not with --write
   --trace         print the processes of each good update, which slows it down; not with --write

@@ -99,7 +99,7 @@ function writeExample(host: Host, example: string, { version, manifest, hangsOn,
   return { name: fields.name, version: version ?? `${host.name.replace('host', '')}.${count}.0`, dir };
 }
 
-function assertCommitted({ outcome, code, text }: Result): void {
+export function assertCommitted({ outcome, code, text }: Result): void {
   if (outcome !== 'committed' || code !== 0) throw new Error(`the deployment was not committed: ${text}`);
 }
 
