@@ -3,8 +3,8 @@ import { quotaBytes } from '../base/store-limits.ts';
 import { ClusterError } from '../errors.ts';
 import type { Clock } from '../ports/clock.ts';
 import type { RaftAdmin, RaftMember, StoreSpace } from '../ports/raft.ts';
+import { quorumOf } from '../rollout/quorum.ts';
 import { askMember, leaderOf, nameOf, type RaftMemberResponse, votersOf } from './raft.ts';
-import { quorumOf } from './update/observation.ts';
 
 export interface CompactDeps {
   admin: Pick<RaftAdmin, 'members' | 'status' | 'alarms'> & StoreSpace;

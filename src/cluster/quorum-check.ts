@@ -9,7 +9,7 @@ import type { Clock } from '../ports/clock.ts';
 import type { Raft, RaftPeer } from '../ports/raft.ts';
 import type { Store } from '../ports/store.ts';
 import { type Head, parseRunningRecord } from '../rollout/journal/stored-record.ts';
-import { quorumOf } from './update/observation.ts';
+import { quorumOf } from '../rollout/quorum.ts';
 import type { UpdateRecord } from './update/record.ts';
 import { acquireVoterHold, readVoterHold, releaseVoterHold, voterHoldError } from './voter-hold.ts';
 

@@ -2,8 +2,8 @@
 import { asClusterError, ClusterError } from '../errors.ts';
 import type { Clock } from '../ports/clock.ts';
 import type { Raft, RaftAdmin, RaftMember, RaftMemberStatus, RaftPeer } from '../ports/raft.ts';
+import { quorumOf } from '../rollout/quorum.ts';
 import type { LeadershipHandle } from './leadership/leadership.ts';
-import { quorumOf } from './update/observation.ts';
 
 /** Timeout of a member's status request, ms. */
 const statusTimeoutMs = 1_000;

@@ -36,6 +36,7 @@ import {
 import { type DeployInput, isUsersDeploy, judgesRequests } from './input.ts';
 import { findBusyHosts } from './observe-requests.ts';
 import { singletonsOf } from './processes.ts';
+import { withFreshMembers } from './quorum/ask.ts';
 import { refuseOlderNodes } from './refusals.ts';
 import type { ScheduleRecord } from './schedules/record.ts';
 import { findNewerSecrets } from './secrets/recovered.ts';
@@ -114,7 +115,7 @@ export async function gather(
   if (singletonsOf(found.target.settings).length > 0) input.assignments = (await deps.assignments()).get(service);
   const blocked = await journal.quarantine(found.target.version.buildHash);
   input.domains = domainsAfter({ ...input, ...found });
-  const asked = await askHosts(deps, { ...input, ...found, blocked });
+  const asked = await withFreshMembers(deps, await askHosts(deps, { ...input, ...found, blocked }));
   return { ...asked, newerSecrets: await findNewerSecrets(deps, asked) };
 }
 

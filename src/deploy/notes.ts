@@ -1,4 +1,5 @@
 /** The warnings in the plan of a deployment. Pure. */
+
 import { adoptionNotes } from './adopted.ts';
 import { findRelease } from './definition.ts';
 import { systemPlanNotes } from './host-system.ts';
@@ -6,6 +7,7 @@ import { type DeployInput, lacksSecrets, migratedByOf, scopeOfInput } from './in
 import { isBelowFloor, oneWayNotes } from './one-way.ts';
 import { overlapNotes } from './overlap.ts';
 import { plannedWeb, processPlanNotes, sparesWeb } from './plan-processes.ts';
+import { quorumNotes } from './quorum/preflight.ts';
 import type { DeployPlan } from './service-api.ts';
 import { nameSome } from './task-rules.ts';
 
@@ -52,6 +54,7 @@ export function notesOf(input: DeployInput, plan: DeployPlan): string[] {
     ...systemPlanNotes(input, plan),
     ...processPlanNotes(input, plan),
     ...overlapNotes(input, plan),
+    ...quorumNotes(input, plan),
     ...(sparesWeb(input) || plan.overlap ? [] : readinessNotes(input, plan)),
     ...adoptionNotes(scopeOfInput(input), input.members),
   ];

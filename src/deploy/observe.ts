@@ -27,6 +27,7 @@ import {
   isPaused,
   isSharing,
   isTargetBeside,
+  mustCatchUp,
   runsTarget,
   shouldServe,
   startsBeside,
@@ -144,6 +145,8 @@ function hostsToPoll(record: DeploymentRecord, members: NodeInfo[], timers: Time
   const job = latestJob(record);
   if (job !== null && isUnfinished(job)) return new Set([job.nodeId]);
   const always = [...inFlight, ...rotationWitnesses(record, members, inFlight), ...bystanders(record, inFlight)];
+  // The gate asks the members too, and both must agree on which hosts are silent.
+  if (record.deployment.quorum && inFlight.length === 0) always.push(...idsOf(isOpen));
   if (record.revertBegun) return new Set(always);
   const sources = record.tasks.some(({ phase }) => phase === 'pending') ? (record.deployment.sources ?? []) : [];
   const deployed = idsOf((task) => task.phase === 'committed' && shouldServe(record, task));
@@ -254,8 +257,11 @@ export function untilDueMs(observation: ServiceObservation, record: DeploymentRe
   const left: number[] = [];
   for (const task of record.tasks.filter(({ phase }) => phase === 'trial')) {
     const report = findNode(observation, task.nodeId)?.instance;
+    const { caughtUpForMs = 0 } = report?.member ?? {};
+    const behindMs = mustCatchUp(record, task) ? timingOf(record, task).soakMs - caughtUpForMs : 0;
+    if (behindMs > 0) exact.push(Math.max(duePollMs, behindMs, report?.soakLeftMs ?? 0));
     // An older node tells only how long its checks have passed, as of the last one.
-    if (report?.soakLeftMs !== undefined) exact.push(report.soakLeftMs);
+    else if (report?.soakLeftMs !== undefined) exact.push(report.soakLeftMs);
     else if (report?.state === 'healthy') left.push(timingOf(record, task).soakMs - report.healthyForMs);
   }
   // The next step may be a repeated stop, and a heartbeat takes longer than a poll.
@@ -276,5 +282,5 @@ export function untilDueMs(observation: ServiceObservation, record: DeploymentRe
  */
 export function idlePollMs(waitKey: string): number {
   if (waitKey.startsWith('health:')) return 200;
-  return /^(?:stable:|rotation-drain:|staging$)/.test(waitKey) ? 500 : 0;
+  return /^(?:stable:|rotation-drain:|quorum:|staging$)/.test(waitKey) ? 500 : 0;
 }

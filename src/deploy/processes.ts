@@ -35,8 +35,9 @@ export const singletonsOf = (release: Release): string[] =>
 
 export const hasWeb = (release: Release): boolean => processesOf(release).some(([name]) => name === webProcess);
 
-/** Whether a host needs its `Assignment` to select the processes of this release. */
-export const needsAssignment = (release: Release): boolean =>
+/** Whether a host needs its `Assignment` to select the processes of this release, or to know its members. */
+export const needsAssignment = (release: Pick<ReleaseSettings, 'processes' | 'quorum'> | undefined): boolean =>
+  release?.quorum !== undefined ||
   processesOf(release).some(([, { hosts, singleton }]) => hosts !== undefined || singleton === true);
 
 /** Whether the release has this process, and the process's own `hosts` match the node. The node needs its labels. */

@@ -16,7 +16,7 @@ const takeOverMs = 30_000;
 export const repeatMs = 2_000;
 
 /** Whether to send a command, given the time since it was last sent; 0 means never. */
-export const isDue = (lastMs: number): boolean => lastMs === 0 || lastMs >= repeatMs;
+export const isDue = (lastMs: number, everyMs = repeatMs): boolean => lastMs === 0 || lastMs >= everyMs;
 
 /** Returns what a task does to the installed release, or null if it switches to another release or other secrets. */
 export function operationOf(record: DeploymentRecord, task: HostTask): 'restart' | 'stop' | 'start' | null {
@@ -111,14 +111,26 @@ export function shouldServe(record: DeploymentRecord, task: HostTask): boolean {
   return !retires(task) && record.deployment.action !== 'stop';
 }
 
+/** Whether members stop only while the others have a quorum. A first release that fails stops everywhere. */
+export const isGated = ({ deployment, revertBegun }: DeploymentRecord): boolean =>
+  deployment.quorum !== undefined && !(deployment.isFirst && revertBegun);
+
+/** Whether the task's member must be caught up before its commit. */
+export const mustCatchUp = (record: DeploymentRecord, task: HostTask): boolean =>
+  record.deployment.quorum?.releases?.includes(task.to) === true;
+
+/** `catchUpMs` is the time that a healthy member has to catch up. Default 0. */
+type TaskTiming = ReleaseTiming & { catchUpMs?: number };
+
 /** Returns the times of the task's release. Either release may have to stop, so the longer `stop` counts. */
-export function timingOf(record: DeploymentRecord, task: HostTask): ReleaseTiming {
+export function timingOf(record: DeploymentRecord, task: HostTask): TaskTiming {
   const { settings = defaultTiming, timingBefore = defaultTiming } = record.deployment;
   const { readyMs, soakMs } = task.direction === 'forward' ? settings : timingBefore;
   return {
     readyMs,
     soakMs: shouldServe(record, task) ? soakMs : 0,
     stopMs: Math.max(settings.stopMs, timingBefore.stopMs),
+    ...(mustCatchUp(record, task) && { catchUpMs: readyMs }),
   };
 }
 
@@ -127,8 +139,9 @@ export function limitsOf({
   readyMs,
   soakMs,
   stopMs,
-}: ReleaseTiming): Pick<UpdateOptions, 'healthTimeoutMs' | 'stabilizeTimeoutMs' | 'trialMs'> {
-  const stabilizeTimeoutMs = soakMs + takeOverMs;
+  catchUpMs = 0,
+}: TaskTiming): Pick<UpdateOptions, 'healthTimeoutMs' | 'stabilizeTimeoutMs' | 'trialMs'> {
+  const stabilizeTimeoutMs = catchUpMs + soakMs + takeOverMs;
   return {
     healthTimeoutMs: readyMs,
     stabilizeTimeoutMs,

@@ -147,8 +147,9 @@ export class Drive<R extends Rollout, O extends RolloutObservation, S extends An
   /** A poll whose result is partly old is repeated in full if it would lead to a step (P1, P4). */
   private async observe(record: R, underWay: AnyStep[] = []): Promise<O> {
     const busy = new Set(underWay.map((step) => nodeOf(step) ?? ''));
-    const { observe, rules } = this.deps.strategy;
+    const { observe, askFurther, rules } = this.deps.strategy;
     const observation = { ...(await observe(this.timers, record, busy, this.awaitedNodes !== null)), underWay };
+    if (askFurther !== undefined) return askFurther(observation, record);
     if (observation.isPartlyOld !== true || planStep(rules, observation, record).kind === 'await') return observation;
     return { ...(await observe(this.timers, record, busy)), underWay };
   }

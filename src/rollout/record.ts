@@ -299,6 +299,8 @@ export interface Failure {
   evidence: string[];
   /** The host named a cause that does not count against the release. */
   excused?: true;
+  /** It is excused because the other members of the service had no quorum. */
+  lackedQuorum?: true;
   /** The host went offline before it was changed, and follows when it returns. */
   postponed?: true;
   /** The release failed beside the old process. On this host it had no request, or only a canary share. */

@@ -16,6 +16,8 @@ export interface Strategy<R extends Rollout, O extends RolloutObservation, S ext
   admit(record: R): void;
   /** The nodes in `busy` are running a command and are not polled. While the loop `isWaiting`, the result may be partly old. */
   observe(timers: Timers, record: R, busy: ReadonlySet<string>, isWaiting?: boolean): Promise<O>;
+  /** Adds answers that are too slow for every poll, if the next step depends on them. Default: there are none. */
+  askFurther?(observation: O, record: R): Promise<O>;
   /** Reports what happened, and decides nothing. Throws only 'stale-epoch'. */
   execute(step: S, record: R, signal: AbortSignal | undefined): Promise<StepOutcome>;
   /** Whether the loop plans for other hosts while this step runs. */

@@ -7,8 +7,8 @@ import { asClusterError, ClusterError } from '../../errors.ts';
 import type { ClientPool } from '../../ports/agent.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Store } from '../../ports/store.ts';
+import { quorumOf } from '../../rollout/quorum.ts';
 import type { OtherVoter } from '../members/generation.ts';
-import { quorumOf } from '../update/observation.ts';
 
 /** Timeout of a health check and of a test read, ms. It is short because a user is waiting. */
 const healthTimeoutMs = 1_000;

@@ -1,6 +1,7 @@
 /** Whether a node may stop now: the gates that keep the quorum (P1), and the hand-over if it is the leader. Pure. */
 
 import { findNode, waited } from '../../rollout/observation.ts';
+import { chooseSuccessor } from '../../rollout/quorum.ts';
 import { type WaitReason, waitFor } from '../../rollout/waits.ts';
 import { spareWorkers } from './change.ts';
 import {
@@ -156,6 +157,11 @@ function chooseNextLeader(observation: Observation, record: UpdateRecord, leavin
     return task === undefined || task.phase === 'committed' || task.phase === 'skipped';
   };
   // Among equal candidates prefer the Raft leader, which saves a move.
-  const rankOf = (nodeId: string): number => (isUpdated(nodeId) ? 0 : 2) + (observation.raftLeader === nodeId ? 0 : 1);
-  return eligible.sort((one, two) => rankOf(one) - rankOf(two) || (one < two ? -1 : 1))[0] ?? null;
+  return chooseSuccessor(
+    eligible.map((nodeId) => ({
+      nodeId,
+      isUpdated: isUpdated(nodeId),
+      isPreferred: observation.raftLeader === nodeId,
+    })),
+  );
 }

@@ -5,6 +5,7 @@ import type { HostPackage, NodeRole } from '../../ports/membership.ts';
 import type { RaftPeer } from '../../ports/raft.ts';
 import type { ReleaseRef } from '../../ports/release-info.ts';
 import { findNode, type HostObservation, noAnswer, type RolloutObservation } from '../../rollout/observation.ts';
+import { countWithout } from '../../rollout/quorum.ts';
 import type { NodeTask, UpdateRecord } from './record.ts';
 
 export interface Observation extends RolloutObservation {
@@ -102,9 +103,6 @@ export function reasonsOf(health: { reasons: string[] }): string {
   return health.reasons.join('; ') || 'unhealthy, no reason given';
 }
 
-/** Returns the quorum size. `voters` is the full membership, including voters that are down. */
-export const quorumOf = (voters: number): number => Math.floor(voters / 2) + 1;
-
 export interface QuorumView {
   voters: number;
   /** The number of healthy voters, without the one that would stop. */
@@ -125,18 +123,15 @@ export interface QuorumInput {
 
 /** Counts the healthy voters that remain if `nodeId` stops (P1). With null it counts all of them. */
 export function quorumWithout(observation: QuorumInput, nodeId: string | null): QuorumView {
-  const voters = observation.peers.filter((peer) => peer.kind === 'voter');
-  const missing: string[] = [];
-  let healthyOthers = 0;
-  for (const voter of voters) {
-    if (voter.nodeId === nodeId) continue;
-    const node = observation.nodes.find((one) => one.nodeId === voter.nodeId);
-    if (!voter.healthy) missing.push(`${voter.nodeId}: ${voter.reason || 'Raft member not healthy'}`);
-    else if (node !== undefined && node.status === 'offline') missing.push(`${voter.nodeId}: offline`);
-    else healthyOthers += 1;
-  }
-  const quorum = quorumOf(voters.length);
-  return { voters: voters.length, healthyOthers, quorum, safe: healthyOthers >= quorum, missing };
+  const votes = observation.peers
+    .filter((peer) => peer.kind === 'voter')
+    .map((voter) => {
+      const isOffline = observation.nodes.find((one) => one.nodeId === voter.nodeId)?.status === 'offline';
+      const problem = voter.healthy ? (isOffline ? 'offline' : null) : voter.reason || 'Raft member not healthy';
+      return { nodeId: voter.nodeId, problem };
+    });
+  const { members, others, quorum, safe, missing } = countWithout(votes, nodeId);
+  return { voters: members, healthyOthers: others, quorum, safe, missing };
 }
 
 /** "2 of 3 voters healthy without n2, quorum 2 (n3: offline)" */

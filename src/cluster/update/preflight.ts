@@ -3,6 +3,7 @@
 import { createHash } from 'node:crypto';
 import { ClusterError } from '../../errors.ts';
 import type { VersionInfo } from '../../ports/release-info.ts';
+import { turns } from '../../rollout/quorum.ts';
 import { newRollout, newTask } from '../../rollout/record.ts';
 import { updateProtocol } from './features.ts';
 import { type NodeObservation, type Observation, quorumWithout } from './observation.ts';
@@ -161,7 +162,8 @@ export function refusedBy(plan: Pick<UpdatePlan, 'refusals'>): ClusterError {
 
 /** Follower voters first, then workers, the leader last; each by nodeId. */
 function updateOrder(nodes: NodeObservation[], self: string): NodeObservation[] {
-  const rank = (node: NodeObservation): number => (node.nodeId === self ? 2 : node.role === 'voter' ? 0 : 1);
+  const rank = (node: NodeObservation): number =>
+    turns[node.nodeId === self ? 'leader' : node.role === 'voter' ? 'follower' : 'other'];
   return nodes.toSorted((one, two) => rank(one) - rank(two) || (one.nodeId < two.nodeId ? -1 : 1));
 }
 

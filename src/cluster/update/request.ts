@@ -97,6 +97,7 @@ export type RefusalCode =
   | 'proxy'
   | 'canary-share'
   | 'minimum-version'
+  | 'members-changed'
   | 'requires'
   | 'env-file'
   | 'architecture'

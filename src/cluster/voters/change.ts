@@ -8,9 +8,9 @@ import { asClusterError, ClusterError } from '../../errors.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Raft, RaftAdmin, RaftMember } from '../../ports/raft.ts';
 import type { Store } from '../../ports/store.ts';
+import { quorumOf } from '../../rollout/quorum.ts';
 import { memberOf, peerAddressOf } from '../members/peer-address.ts';
 import { nameOf } from '../raft.ts';
-import { quorumOf } from '../update/observation.ts';
 import { acquireVoterHold, releaseVoterHold, type VoterChange } from '../voter-hold.ts';
 
 /**

@@ -28,6 +28,8 @@ export interface Assigner {
   beforeHold(record: DeploymentRecord, task: HostTask, signal?: AbortSignal): Promise<void>;
   /** Tells the task's host its labels, by which it selects `web`. It moves no singleton there. Throws ClusterError. */
   beforeStartBeside(record: DeploymentRecord, task: HostTask, limits: Limits): Promise<void>;
+  /** Tells the task's host the members, if the service has a quorum. Throws ClusterError. */
+  sendMembers(record: DeploymentRecord, task: HostTask, limits: Limits): Promise<void>;
   /** Gives the task's host its assignment, if its release needs one. Throws ClusterError if the host did not get it. */
   beforeActivation(record: DeploymentRecord, task: HostTask, limits: Limits): Promise<void>;
 }
@@ -107,6 +109,11 @@ export function createAssigner(deps: GatherDeps, service: string): Assigner {
     if (assigned[0] === epoch && assigned[1] === sequence) answers.set(node.nodeId, { sequence, held });
   };
 
+  const deliverCurrent = async (epoch: number, { nodeId }: HostTask, limits: Limits): Promise<void> => {
+    const own = (await decide(epoch))?.deliveries.find(({ node }) => node.nodeId === nodeId);
+    if (own !== undefined) await deliver(own, limits);
+  };
+
   const deliverAll = (deliveries: Delivery[]) =>
     pMap(
       deliveries,
@@ -166,8 +173,11 @@ export function createAssigner(deps: GatherDeps, service: string): Assigner {
 
     async beforeStartBeside({ epoch, deployment }, task, limits) {
       if (task.direction === 'forward' && deployment.settings?.processes?.[webProcess]?.hosts === undefined) return;
-      const own = (await decide(epoch))?.deliveries.find(({ node }) => node.nodeId === task.nodeId);
-      if (own !== undefined) await deliver(own, limits);
+      await deliverCurrent(epoch, task, limits);
+    },
+
+    async sendMembers({ epoch, deployment }, task, limits) {
+      if (deployment.quorum !== undefined) await deliverCurrent(epoch, task, limits);
     },
 
     async beforeActivation(record, task, limits) {

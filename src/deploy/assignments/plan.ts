@@ -5,11 +5,13 @@
  */
 
 import { crc32 } from 'node:zlib';
+import { hostAndPort } from '../../base/address.ts';
 import { generationOfEpoch } from '../../cluster/complete-recovery.ts';
 import type { ReleaseSettings } from '../../ports/deployment.ts';
 import type { NodeInfo } from '../../ports/membership.ts';
 import type { Assignment, Placement } from '../../ports/services.ts';
 import { isOpen } from '../../rollout/record.ts';
+import { isMemberList } from '../../services/guard/assignment.ts';
 import { matchesPlacement } from '../../services/spec.ts';
 import { findRelease } from '../definition.ts';
 import { hasInstance, isOnline } from '../hosts.ts';
@@ -46,12 +48,13 @@ export function planAssignments(input: AssignmentInput): AssignmentPlan {
   if (input.deployment === null) for (const host of hosts) withdrawIdle(input, host);
   const awaited = placeSingletons(input, hosts);
   const kept = hosts.filter((host) => host.isOwn || host.singletons.length > 0 || owesAnswer(host));
-  const entries = kept.map((host) => ({ host, entry: entryOf(input, host) }));
+  const members = memberAddresses(input);
+  const entries = kept.map((host) => ({ host, entry: entryOf(input, host, members) }));
   return {
     assignments: { generation: generationOfEpoch(input.epoch), hosts: entries.map(({ entry }) => entry) },
     deliveries: entries
       .filter(({ host }) => isOnline(host.node) && host.keptBy === null)
-      .map(({ host, entry }) => ({ ...deliveryOf(input, host, entry), awaited: awaited.get(host) ?? [] })),
+      .map(({ host, entry }) => ({ ...deliveryOf(input, host, entry, members), awaited: awaited.get(host) ?? [] })),
   };
 }
 
@@ -159,9 +162,26 @@ function chooseHost(
 
 const describe = ({ nodeId, role, labels = {} }: NodeInfo): Assignment['node'] => ({ nodeId, role, labels });
 
+type Members = Assignment['members'];
+
+/** Returns undefined unless a host may run a release with `quorum`. */
+function memberAddresses({ definition, deployment, members }: AssignmentInput): Members {
+  if (!definition.releases.some(({ settings }) => settings.quorum)) return undefined;
+  const hosts = deployment === null || deployment.revertBegun ? definition.hosts : deployment.deployment.hosts;
+  const placed = members
+    .filter((node) => node.status !== 'pending_approval' && matchesPlacement(hosts, node))
+    .map(({ nodeId, address }) => ({ nodeId, host: hostAndPort(address).host }))
+    .sort((one, two) => (one.nodeId < two.nodeId ? -1 : 1));
+  return isMemberList(placed) ? placed : undefined;
+}
+
 /** An assignment keeps its sequence until its content changes, so a new leader has nothing to send (P12). */
-function entryOf(input: AssignmentInput, { node, before, singletons, stopping, unconfirmed }: Host): AssignedHost {
-  const digest = crc32(JSON.stringify(describe(node)));
+function entryOf(
+  input: AssignmentInput,
+  { node, before, singletons, stopping, unconfirmed }: Host,
+  members: Members,
+): AssignedHost {
+  const digest = crc32(JSON.stringify({ ...describe(node), members }));
   const isSame = before?.digest === digest && before.singletons.join() === singletons.join();
   const { epoch, sequence } = isSame ? before : input;
   return { nodeId: node.nodeId, epoch, sequence, digest, singletons, stopping, unconfirmed };
@@ -171,6 +191,7 @@ function deliveryOf(
   { definition, epoch }: AssignmentInput,
   host: Host,
   entry: AssignedHost,
+  members: Members,
 ): Omit<Delivery, 'awaited'> {
   const { node, summary } = host;
   const { sequence, singletons } = entry;
@@ -178,7 +199,7 @@ function deliveryOf(
   const isOutdated = hasInstance(node, definition.name) && (itsEpoch < entry.epoch || itsSequence !== sequence);
   return {
     node,
-    assignment: { epoch, sequence, node: describe(node), singletons },
+    assignment: { epoch, sequence, node: describe(node), singletons, ...(members && { members }) },
     needs: owesAnswer(host) ? 'answer' : isOutdated ? 'update' : null,
   };
 }

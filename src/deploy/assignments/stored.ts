@@ -12,7 +12,7 @@ const hostSchema = z.object({
   /** When its assignment last changed. A later leader sends the same `sequence` with its own epoch. */
   epoch: z.number(),
   sequence: z.number(),
-  /** Of the role and the labels in that assignment. */
+  /** Of the role, the labels and the members in that assignment. */
   digest: z.number(),
   /** The singletons that it may run. */
   singletons: z.array(z.string()),

@@ -1,0 +1,85 @@
+/** What the quorum means for a member's trial, for blame (P10), and for a revert. Pure. */
+
+import { countWithout } from '../../rollout/quorum.ts';
+import { type Failure, releaseFailureKinds } from '../../rollout/record.ts';
+import { waitFor } from '../../rollout/waits.ts';
+import { seconds } from '../blame.ts';
+import type { DeploymentRecord, DeploymentStep, Host, HostTask, ServiceObservation } from '../record.ts';
+import { checkLogAdvice, isGated, isRevertible, limitsOf, mustCatchUp, timingOf } from '../task-rules.ts';
+import { waitReason } from '../waits.ts';
+import { passGate, waitForMembers } from './gate.ts';
+import { findMember, objectionTo, othersHaveQuorum } from './members.ts';
+
+/** Returns null once a healthy member has been caught up for `soak`, and why it has failed if its time is over. */
+export function waitForCatchUp({ observation, record, task, report, timer }: Host): DeploymentStep | string | null {
+  if (!mustCatchUp(record, task)) return null;
+  const timing = timingOf(record, task);
+  const { status = null, problem = '', caughtUpForMs = 0, behindForMs = timer('stable') } = report.member ?? {};
+  if (status?.caughtUp && caughtUpForMs >= timing.soakMs) return null;
+  const limitMs = limitsOf(timing).stabilizeTimeoutMs;
+  const behind = status === null ? problem || 'its status command has not answered' : 'not caught up';
+  if (!status?.caughtUp && Math.min(timer('stable'), behindForMs) >= timing.readyMs)
+    return `did not catch up within ${seconds(timing.readyMs)} (last: ${behind})`;
+  if (timer('stable') >= limitMs) return `did not stay caught up for ${seconds(timing.soakMs)}`;
+  const seen = status?.caughtUp ? `caught up, checking for ${seconds(timing.soakMs)}` : behind;
+  const { nodeId } = task;
+  return waitFor(observation, `stable:${nodeId}`, nodeId, waitReason('member-catch-up', nodeId), seen, limitMs);
+}
+
+/** Applies the rules of a quorum to the plan for a host in flight. */
+export function planMember(
+  observation: ServiceObservation,
+  record: DeploymentRecord,
+  task: HostTask,
+  plan: (record: DeploymentRecord) => DeploymentStep,
+): DeploymentStep {
+  const step = plan(record);
+  if (record.deployment.quorum === undefined) return step;
+  if (step.kind !== 'rollback' && step.kind !== 'rolledBack' && step.kind !== 'failed')
+    return passGate(observation, record, task, step);
+  const { failure } = step;
+  const isAbort = step.kind === 'rollback' && failure.kind === 'operator' && task.phase !== 'rolling-back';
+  if (isAbort && record.requested === 'abort' && isGated(record) && !record.deployment.quorum.acceptDowntime) {
+    const { members } = observation;
+    if (members === undefined) return waitForMembers(observation);
+    // The quorum depends on this member, so its trial ends as if the abort had come later.
+    if (findMember(members, task.nodeId)?.state === 'up' && !othersHaveQuorum(members, task.nodeId))
+      return planMember(observation, { ...record, requested: null }, task, plan);
+  }
+  if (!releaseFailureKinds.includes(failure.kind)) return step;
+  // The state of the others at the time of the failure decides, and not that after the rollback.
+  if (task.failure !== null) {
+    const { seen, next, lackedQuorum } = task.failure;
+    return lackedQuorum ? { ...step, failure: { ...failure, ...excuse, seen, next } } : step;
+  }
+  if (observation.members === undefined) return waitForMembers(observation);
+  return { ...step, failure: withBlame(observation, record, failure) };
+}
+
+const excuse = { kind: 'unknown', excused: true, lackedQuorum: true } as const;
+
+/** A member cannot be expected to work while the others have no quorum. */
+function withBlame({ members = [] }: ServiceObservation, record: DeploymentRecord, failure: Failure): Failure {
+  if (othersHaveQuorum(members, failure.nodeId)) return failure;
+  const { missing } = countWithout(members, failure.nodeId);
+  const seen = `${failure.seen}; the other members had no quorum${missing.length > 0 ? ` (${missing.join('; ')})` : ''}`;
+  return { ...failure, ...excuse, seen, next: checkLogAdvice(record, failure.nodeId) };
+}
+
+/** Applies the rules of a quorum to a step that stops the deployment. */
+export function planEnd(
+  observation: ServiceObservation,
+  record: DeploymentRecord,
+  step: DeploymentStep,
+): DeploymentStep {
+  if ((step.kind !== 'revert' && step.kind !== 'finish') || !isGated(record)) return step;
+  const isNew = step.failure?.kind === 'stability' && record.tasks.every(({ failure }) => failure !== step.failure);
+  const wasClosed = record.failure?.kind === 'quorum' && step.kind === 'revert' && record.requested !== 'revert';
+  if (!isNew && !wasClosed) return step;
+  const { members } = observation;
+  if (members === undefined) return waitForMembers(observation);
+  if (step.failure !== undefined && isNew) return { ...step, failure: withBlame(observation, record, step.failure) };
+  const changed = record.tasks.filter((task) => task.phase === 'committed' && isRevertible(record, task));
+  const mayRevert = changed.some(({ nodeId }) => objectionTo(members, nodeId) === null);
+  return mayRevert ? step : { kind: 'finish', outcome: 'failed', operatorMust: null };
+}
