@@ -1,4 +1,5 @@
 /** A deployment's part in the changes of its record: what the hosts report, what a revert restores, and blame. Pure. */
+
 import type { OverlapStep } from '../ports/deployment.ts';
 import { addDurations, changeTask, phaseOf, withoutEvents } from '../rollout/change.ts';
 import { findNode } from '../rollout/observation.ts';
@@ -7,6 +8,7 @@ import type { ChangeRules } from '../rollout/strategy.ts';
 import { notStarted, recordJob } from './change-job.ts';
 import { errorLimitsFor, errorsReported, sumOfShares } from './plan-errors.ts';
 import { afterFloor, beforeFloor } from './plan-one-way.ts';
+import { noteHandOver } from './quorum/hand-over.ts';
 import {
   type DeploymentRecord,
   type DeploymentStep,
@@ -31,6 +33,7 @@ export const deploymentChangeRules: ChangeRules<DeploymentRecord, ServiceObserva
     if (step.kind === 'floor') return afterFloor(record, step);
     if (step.kind === 'job' && outcome.kind === 'refused')
       return recordJob(record, step, { ...notStarted, state: 'failed', why: `not started: ${outcome.failure.seen}` });
+    if (step.kind === 'stepDown' || step.kind === 'handedOver') return noteHandOver(record, step, outcome);
     // The report shows how long the failed release ran.
     return step.kind === 'rollback' ? withoutEvents(addDurations(record, step.nodeId, durations)) : null;
   },
@@ -65,7 +68,9 @@ export const deploymentChangeRules: ChangeRules<DeploymentRecord, ServiceObserva
 function tolerates(record: DeploymentRecord, { nodeId, kind, postponed, kept }: Failure): boolean {
   // The next host could not roll back either.
   if (kept) return false;
-  return kind !== 'operator' && (postponed === true || isDown(currentTask(record, nodeId).stateBefore));
+  return (
+    kind !== 'operator' && kind !== 'quorum' && (postponed === true || isDown(currentTask(record, nodeId).stateBefore))
+  );
 }
 
 /** A host whose old process still runs needs no staging, which would hash the release first. */

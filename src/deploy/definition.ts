@@ -202,6 +202,7 @@ export function asKnownRelease({ version, spec, sizeBytes }: ServiceRelease): Kn
     errors: spec.errors,
     watchMs: spec.watchMs,
     oneWay: spec.oneWay,
+    quorum: spec.quorum && { ...(spec.quorum.stepDown && { stepDown: true }) },
   };
   const optional = { atOncePercent, drainMs, settleMs, unit, ...traits, jobs: jobs.length > 0 ? jobs : undefined };
   const present = Object.fromEntries(Object.entries(optional).filter(([, value]) => value !== undefined));
@@ -361,7 +362,7 @@ function afterFailure(before: Definition, record: DeploymentRecord): Definition 
   return { ...before, ...(domains && { domains }), attempts: [...attempts], missed: [...missed] };
 }
 
-/** A failure of the release on a host is final. Other failures get a few more attempts. */
+/** A failure of the release on a host is final. Other failures get a few more attempts, and a closed gate uses none. */
 function countAttempts(before: Definition['attempts'], record: DeploymentRecord): Definition['attempts'] {
   const attempts = new Map(before);
   const endedAll = record.failure?.kind === 'operator' || record.failure?.kind === 'internal';
@@ -370,7 +371,8 @@ function countAttempts(before: Definition['attempts'], record: DeploymentRecord)
     if (isDone(task)) attempts.delete(nodeId);
     else if (endedAll || (failure !== null && releaseFailureKinds.includes(failure.kind)))
       attempts.set(nodeId, maxAttempts);
-    else if (failure !== null && failure.postponed !== true) attempts.set(nodeId, (attempts.get(nodeId) ?? 0) + 1);
+    else if (failure !== null && failure.postponed !== true && failure.kind !== 'quorum')
+      attempts.set(nodeId, (attempts.get(nodeId) ?? 0) + 1);
   }
   return [...attempts];
 }

@@ -25,6 +25,9 @@
  * plan-overlap.ts steps 10 and 12. Between deployments, leftover-processes.ts stops what still runs beside. Its requests
  * count too: plan-errors.ts has the rules, observe-requests.ts asks for the figures, and plan-share.ts runs a canary share.
  *
+ * A service with `quorum` stops a member only while the others have one. In quorum/, preflight.ts extends steps 3 and 4,
+ * ask.ts step 8, gate.ts and together.ts step 11, and verdict.ts step 12.
+ *
  * A release with `oneWay` pauses for an approval: one-way.ts extends steps 3 and 4, plan-one-way.ts step 10, and floors.ts
  * step 14.
  *

@@ -15,6 +15,7 @@ import { readDefinition } from './definition.ts';
 import type { GatherDeps } from './gather.ts';
 import { type DeploymentsDeps, readNodes } from './hosts.ts';
 import { errorLimitsFor } from './plan-errors.ts';
+import { stepDown } from './quorum/hand-over.ts';
 import type { DeploymentRecord, DeploymentStep, DeploymentStrategy, HostTask } from './record.ts';
 import { deliverSecrets } from './secrets/hosts.ts';
 import {
@@ -86,8 +87,11 @@ function createStepExecutor(deps: GatherDeps, assigner: Assigner): DeploymentStr
         return failIfRefused(deps, host, async () => {
           // A singleton may take minutes to stop, and the host stays in rotation meanwhile.
           if (assigns && task.phase === 'draining') await assigner.beforeHold(record, task, signal);
+          if (operation === 'restart') await assigner.sendMembers(record, task, limits);
           await takeHold(host, step.drainMs);
         });
+      case 'stepDown':
+        return stepDown(deps, record, step, () => assigner.sendMembers(record, task, quick));
       case 'activate':
         if (step.lastResort === true)
           await bestEffort(() =>
@@ -99,6 +103,7 @@ function createStepExecutor(deps: GatherDeps, assigner: Assigner): DeploymentStr
           await activate(host, step.beside);
         });
       case 'job':
+        if (step.does === 'start') await bestEffort(() => assigner.sendMembers(record, task, limits));
         return controlJob(deps, host, step);
       case 'commit':
         if (step.done === true) return releaseHold(host);

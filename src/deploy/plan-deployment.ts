@@ -20,6 +20,9 @@ import { isBesideStep, planFirstSwitch, planNextSwitch, planOverlappingHost, pla
 import { drainStep, isLastInRotation, waitForOthers } from './plan-rotation.ts';
 import { planShare } from './plan-share.ts';
 import { hasWeb } from './processes.ts';
+import { nextMember, passGate } from './quorum/gate.ts';
+import { joinGroup, startsNext } from './quorum/together.ts';
+import { planEnd, planMember } from './quorum/verdict.ts';
 import {
   type DeploymentRecord,
   type DeploymentStep,
@@ -45,8 +48,13 @@ import { deploymentStepWaitReason } from './words.ts';
 
 export const deploymentRules: DeploymentStrategy['rules'] = {
   planBetweenHosts: (observation, record) =>
-    stopBesideFirst(observation, record, withFloorAdvice(record, planBetweenHosts(observation, record))),
-  planActive: planOverlappingHost,
+    stopBesideFirst(
+      observation,
+      record,
+      withFloorAdvice(record, planEnd(observation, record, planBetweenHosts(observation, record))),
+    ),
+  planActive: (observation, record, task) =>
+    planMember(observation, record, task, (now) => planOverlappingHost(observation, now, task)),
   planAnother,
   planTogether,
   isAside: isBesideStep,
@@ -70,7 +78,7 @@ function planTogether(
   record: DeploymentRecord,
   active: HostTask[],
 ): DeploymentStep | null {
-  if (!record.deployment.overlap) return null;
+  if (!record.deployment.overlap) return joinGroup(observation, record);
   if (!record.revertBegun && willRevert(record)) {
     const isBack = ({ nodeId, phase }: HostTask): boolean => {
       const report = findNode(observation, nodeId)?.instance;
@@ -91,8 +99,8 @@ function planTogether(
 
 /** Plans a further host while others are in flight (`atOnce`). */
 function planAnother(observation: ServiceObservation, record: DeploymentRecord, task: HostTask): DeploymentStep | null {
-  const { jobs, jobsDue, overlap } = record.deployment;
-  if (overlap || isAtMoment(observation, record, [task])) return null;
+  const { jobs, jobsDue, overlap, quorum } = record.deployment;
+  if (overlap || quorum || isAtMoment(observation, record, [task])) return null;
   // A host also counts as in flight while its staging step returns, which is before the migration.
   if (jobsDue?.includes('releaseCommand') && jobs?.releaseCommand?.state !== 'succeeded') return null;
   const comesFirst = (other: HostTask): boolean =>
@@ -114,7 +122,7 @@ function exceedsWebAtOnce(observation: ServiceObservation, record: DeploymentRec
 }
 
 const beginHost = (observation: ServiceObservation, record: DeploymentRecord, task: HostTask): DeploymentStep =>
-  waitForOthers(observation, record, task) ?? drainStep(observation, record, task);
+  waitForOthers(observation, record, task) ?? passGate(observation, record, task, drainStep(observation, record, task));
 
 function planBetweenHosts(observation: ServiceObservation, record: DeploymentRecord): DeploymentStep {
   const busy = busyNodes({ ...observation, underWay: observation.underWay?.filter((one) => !isBesideStep(one)) ?? [] });
@@ -168,7 +176,7 @@ function planOpen(observation: ServiceObservation, record: DeploymentRecord, ope
     if (retires(task)) return 3;
     return isDown(observedWeb(findNode(observation, task.nodeId))) ? 0 : 1;
   };
-  const [next] = open.toSorted((one, two) => rankOf(one) - rankOf(two));
+  const next = nextMember(observation, record) ?? open.toSorted((one, two) => rankOf(one) - rankOf(two))[0];
   if (next === undefined) {
     if (record.revertBegun) return finishRevert(record);
     const stopping = planStopBeside(
@@ -198,7 +206,9 @@ function planOpen(observation: ServiceObservation, record: DeploymentRecord, ope
   }
   return (
     planCanary(observation, record, open.length) ??
-    planOneWay(observation, record, [next], () => planNextHost(observation, record, next))
+    planOneWay(observation, record, startsNext(observation, record, next), () =>
+      planNextHost(observation, record, next),
+    )
   );
 }
 
@@ -221,7 +231,9 @@ function checkDeployed(observation: ServiceObservation, record: DeploymentRecord
     if (report.state === 'stopped' || isSteady(record, task, report)) continue;
     const { readyMs, soakMs } = timingOf(record, task);
     const seen = report.reason || 'it was restarted';
-    if (report.state === 'unhealthy' || waited(observation, `unwell:${nodeId}`) >= readyMs + soakMs) {
+    // A member may fail its check during an election.
+    const hasFailed = report.state === 'unhealthy' && record.deployment.quorum === undefined;
+    if (hasFailed || waited(observation, `unwell:${nodeId}`) >= readyMs + soakMs) {
       const wanted = `${record.service} to stay healthy on ${nodeId}`;
       return planStop(
         record,
@@ -292,6 +304,7 @@ function stopsRevert({ direction, phase, failure, stateBefore }: HostTask): bool
   if (direction !== 'back' || failure === null) return false;
   return (
     failure.kind === 'operator' ||
+    failure.kind === 'quorum' ||
     ((phase === 'rolled-back' || failure.beside === true) && !isDown(stateBefore) && failure.excused !== true)
   );
 }

@@ -13,6 +13,7 @@ import { yieldToLocalRollback } from './local-rollbacks.ts';
 import { hasStarted } from './observe.ts';
 import { dependencyLimitMs } from './plan-errors.ts';
 import { drainMsOf, drainStep, needsLastResort, waitForDrain } from './plan-rotation.ts';
+import { waitForCatchUp } from './quorum/verdict.ts';
 import {
   type DeploymentRecord,
   type DeploymentStep,
@@ -193,6 +194,8 @@ function planSoak(host: Host): DeploymentStep {
   const limitMs = limitsOf(timing).stabilizeTimeoutMs;
   const soak = (seen: string): DeploymentStep => wait(host, 'stable', reasonOf(host, 'stability'), seen, limitMs);
   const isSame = report.incarnation === task.incarnationTrial;
+  const behind = isSame && isAsWanted(host) ? waitForCatchUp(host) : null;
+  if (behind !== null) return typeof behind === 'string' ? giveUp(host, 'join', behind) : behind;
   if (isSame && isAsWanted(host) && report.healthyForMs >= timing.soakMs) {
     // One process has stayed healthy for the whole soak (P4).
     return timer('first:commit') < record.options.gateTimeoutMs

@@ -34,6 +34,7 @@ import { besideNotesOf, isBehindProxy, overlapsIn } from './overlap.ts';
 import { sum } from './pace.ts';
 import { plannedProcesses, plannedWeb, runsProcess, sparesWeb } from './plan-processes.ts';
 import { hasWeb, needsAssignment, reportedWeb, selects, summarisedWeb } from './processes.ts';
+import { orderMembers, plannedQuorum, quorumOfInput } from './quorum/preflight.ts';
 import { type DeploymentRecord, type HostTask, isDown } from './record.ts';
 import { refuseDeployment } from './refusals.ts';
 import { revisionBefore } from './secrets/recovered.ts';
@@ -53,10 +54,11 @@ export function preflight(input: DeployInput): DeployPlan {
   const withWeb = webHostsOf(input);
   // Only a host that has requests can prove the release for the others.
   const isBusy = ({ nodeId }: PlannedHost): number => Number(input.busy?.includes(nodeId) ?? false);
-  const order = candidates
+  const ranked = candidates
     .filter(({ nodeId }) => stragglers?.has(nodeId) ?? true)
     .flatMap((node) => plannedHost(input, node) ?? [])
     .sort((one, two) => rankOf(one, withWeb) - rankOf(two, withWeb) || isBusy(two) - isBusy(one));
+  const order = orderMembers(input, ranked);
   const changed = order.filter(({ does }) => does === 'change');
   const { domains } = input;
   const overlap = overlapsIn(input);
@@ -89,6 +91,7 @@ export function preflight(input: DeployInput): DeployPlan {
     ...(process === undefined ? [] : [process]),
     ...(domains === undefined && !overlap ? [] : [domains, overlap]),
     ...(options.canaryShare || options.ignoreErrors ? [options.canaryShare ?? 0, options.ignoreErrors ?? false] : []),
+    ...(['acceptDowntime', 'membersChanged'] as const).filter((option) => options[option]),
   ];
   const servingAtOnce = rotation === undefined ? webAtOnce : Math.max(1, Math.min(webAtOnce, healthy(order) - 1));
   const plan: DeployPlan = {
@@ -110,6 +113,7 @@ export function preflight(input: DeployInput): DeployPlan {
     ...(deletes.length > 0 ? { deletes } : {}),
     ...(jobs.length > 0 ? { jobs } : {}),
     ...(rotation === undefined ? {} : { rotation }),
+    ...plannedQuorum(input, order),
     ...(processes && { processes }),
     ...(process && { process }),
     ...(oneWay && { oneWay }),
@@ -163,6 +167,7 @@ function atOnceOf(input: DeployInput, hosts: number): number {
   const { action } = input.request;
   const { atOnce, atOncePercent, atOnceGiven } = input.target.settings;
   const overlap = overlapsIn(input);
+  if (quorumOfInput(input) !== undefined) return 1;
   if (overlap && !atOnceGiven) return Math.max(1, hosts);
   if (!overlap && action !== 'deploy' && action !== 'rollback') return 1;
   return atOncePercent === undefined ? atOnce : Math.max(1, Math.floor((hosts * atOncePercent) / 100));
@@ -322,6 +327,8 @@ function optionalPartsOf(input: DeployInput, plan: DeployPlan): Partial<Deployme
   if (input.domains !== undefined) parts.domains = input.domains;
   if (plan.urls !== undefined) parts.urls = plan.urls;
   if (plan.overlap) parts.overlap = true;
+  const quorum = quorumOfInput(input);
+  if (quorum !== undefined) parts.quorum = quorum;
   const { canaryShare, ignoreErrors } = input.request.options ?? {};
   if (judgesRequests(input)) parts.judged = true;
   if (ignoreErrors) parts.ignoreErrors = true;

@@ -4,6 +4,7 @@ import type {
   BesideStep,
   Deployment,
   FloorStep,
+  HandOverStep,
   InstanceNotes,
   JobStep,
   OverlapStep,
@@ -16,6 +17,7 @@ import type { HostObservation, RolloutObservation } from '../rollout/observation
 import type { Rollout, Step, Task } from '../rollout/record.ts';
 import type { Strategy } from '../rollout/strategy.ts';
 import type { InstanceReport, JobStatus } from '../services/messages.ts';
+import type { Member } from './quorum/members.ts';
 
 export interface DeploymentRecord extends Rollout {
   tasks: HostTask[];
@@ -24,7 +26,7 @@ export interface DeploymentRecord extends Rollout {
 
 export interface HostTask extends Task, InstanceNotes {}
 
-export type DeploymentStep = (Step & RotationOrders) | JobStep | FloorStep | OverlapStep | BesideStep;
+export type DeploymentStep = (Step & RotationOrders) | HandOverStep | JobStep | FloorStep | OverlapStep | BesideStep;
 
 export type DeploymentStrategy = Strategy<DeploymentRecord, ServiceObservation, DeploymentStep>;
 
@@ -35,6 +37,8 @@ export interface ServiceObservation extends RolloutObservation {
   job?: JobStatus;
   /** After a rollback for errors: the requests of the hosts that kept the previous release, then and before. */
   bystanders?: Comparison;
+  /** With `quorum`: all members by their fresh answers. Present only when the planner has asked for them. */
+  members?: Member[];
 }
 
 export interface InstanceObservation extends HostObservation {

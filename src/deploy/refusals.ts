@@ -19,6 +19,7 @@ import { refuseBelowFloor } from './one-way.ts';
 import { refuseShare } from './overlap.ts';
 import { refuseProcessHosts, refuseRestart } from './plan-processes.ts';
 import { selects, summarisedWeb } from './processes.ts';
+import { refuseQuorum } from './quorum/preflight.ts';
 import { refuseOldSecrets } from './secrets/recovered.ts';
 import type { PlannedHost } from './service-api.ts';
 import { answerAdvice, nameSome } from './task-rules.ts';
@@ -85,6 +86,7 @@ export function refuseDeployment(input: DeployInput, order: PlannedHost[]): Refu
   const ofHosts = members
     .filter(({ nodeId }) => does.get(nodeId) === 'change')
     .flatMap((node) => [...refuseSystem(input, node), ...refuseHost(input, node)]);
+  ofHosts.push(...refuseQuorum(input, order));
   // New secrets need at least one trial, unless nothing runs.
   if (request.action === 'secrets') return order.length === 0 ? [] : [...refusePlacement(input, order), ...ofHosts];
   const ofPlacement = refusePlacement(input, order);

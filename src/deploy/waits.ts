@@ -1,5 +1,5 @@
 /** The waits that only a deployment has. Pure. */
-import { noteAwait, type Timers } from '../rollout/timers.ts';
+import { dropTimers, noteAwait, type Timers } from '../rollout/timers.ts';
 import { createWaits } from '../rollout/waits.ts';
 
 export const deploymentWaitTexts = {
@@ -9,6 +9,10 @@ export const deploymentWaitTexts = {
   beside: { what: '$1 to be healthy beside the old process' },
   'beside-stop': { what: 'the processes that do not serve to stop' },
   approval: { what: 'an operator to approve the one-way upgrade' },
+  'member-quorum': { what: '$1 to have a quorum without $2' },
+  'member-leader': { what: 'another member of $1 to take over from $2' },
+  'member-catch-up': { what: '$1 to be caught up' },
+  'member-holds': { what: 'the host holds of all members of $1 that are down' },
   job: { what: '$1 to end on $2' },
 };
 
@@ -16,6 +20,11 @@ export const { waitReason, waitCode } = createWaits(deploymentWaitTexts);
 
 export function noteDeploymentWait(timers: Timers, key: string, nowMs: number): void {
   noteAwait(timers, key, nowMs);
+  const [kind, nodeId] = key.split(':');
+  // The time at a closed gate counts against its own limit alone, and that begins anew after any progress.
+  if (kind === 'quorum' || kind === 'hand-over')
+    for (const timer of ['first:drain', 'first:activate', 'health']) timers.delete(`${timer}:${nodeId}`);
+  if (!['quorum', 'members', 'answer'].includes(kind ?? '')) dropTimers(timers, (one) => one.startsWith('quorum:'));
   // A drain that is repeated after a lost activation does not count as time to become healthy.
   if (key.startsWith('rotation-drain:')) timers.delete(key.replace('rotation-drain:', 'health:'));
 }

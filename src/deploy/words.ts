@@ -34,6 +34,12 @@ function describeDeploymentStep(step: DeploymentStep): string {
     case 'failBeside':
     case 'stopBeside':
       return `stop the process beside web on ${step.nodeId}`;
+    case 'stepDown':
+      return `ask the service's leader ${step.nodeId} to hand over to ${step.successor}`;
+    case 'handedOver':
+      return step.leader === null
+        ? `no other member has taken over, so ${step.nodeId} stops without a hand-over`
+        : `${step.leader} is now the service's leader`;
     default:
       return describeStep(step);
   }
@@ -43,6 +49,8 @@ export function deploymentStepWaitReason(step: DeploymentStep): WaitReason {
   switch (step.kind) {
     case 'job':
     case 'floor':
+    case 'stepDown':
+    case 'handedOver':
     case 'overlap':
       return commonWaits.waitReason('unknown', describeDeploymentStep(step));
     case 'startBeside':
@@ -86,6 +94,8 @@ function stepEvent(record: DeploymentRecord, step: DeploymentStep, phase: TaskPh
     case 'rollback':
       return phase === 'rolling-back' ? null : describeStep(step);
     case 'canaryPassed':
+    case 'stepDown':
+    case 'handedOver':
     case 'overlap':
       return describeDeploymentStep(step);
     case 'revert':

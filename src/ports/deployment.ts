@@ -73,7 +73,14 @@ export interface Deployment {
   /** For a 'rollback' that `watch` began: the deployment that it undoes, and why. `nodeId` is null for all hosts together. */
   automatic?: { updateId: string; why: string; cause: 'errors' | 'crash-loop'; nodeId: string | null };
   /** Members stop only while the others have a quorum. `release` has the commands for hosts whose own release has none. */
-  quorum?: { members: string[]; release: string; acceptDowntime?: true };
+  quorum?: {
+    members: string[];
+    release: string;
+    /** The releases that have `quorum`, among the target and those that it replaces, and those with `stepDown`. */
+    releases?: string[];
+    stepDownIn?: string[];
+    acceptDowntime?: true;
+  };
   /** It replaces a version below, so it waits for an operator before that moment. */
   oneWay?: OneWay & { approvedBy?: string; passed?: true };
   /** No version below this starts. With `oneWay`, it rises after the approval; `passed` says that the hosts have it. */
@@ -152,6 +159,8 @@ export interface InstanceNotes {
   requests?: Comparison;
   /** If they failed it: how long the release had requests. */
   servedMs?: number;
+  /** It was the service's leader, and its `stepDown` has ended. `problem` is '' or why that failed. */
+  handOver?: { direction: 'forward' | 'back'; successor: string; problem: string; result?: 'moved' | 'stayed' };
 }
 
 /** What steps have in addition behind a load balancer or the proxy. */
@@ -174,6 +183,12 @@ export type BesideStep = { nodeId: string; address: string } & (
 
 /** Raises the floor everywhere. With `patient`, it is repeated for an online host that does not respond. */
 export type FloorStep = { kind: 'floor'; below: string; patient: boolean };
+
+/** Runs `stepDown` on the service's leader, or ends the wait for another one. `leader` is null if none took over. */
+export type HandOverStep = { nodeId: string; address: string } & (
+  | { kind: 'stepDown'; successor: string }
+  | { kind: 'handedOver'; leader: string | null }
+);
 
 /** Sets `Deployment.beside`. */
 export type OverlapStep = { kind: 'overlap'; healthyAfterMs?: number };
