@@ -100,7 +100,7 @@ longer(
     await host.run(['claudecluster', 'deployments', 'resume', 'blog']);
     await waitForPause('blog');
     await cli('deployments', 'abort', 'blog');
-    expect((await waitForResult(host, 'blog')).outcome).toBe('aborted');
+    expect((await waitForResult(host, 'blog')).text).toContain('aborted by an operator');
 
     breakCode('blog', 'bad');
     expect((await deploy(host, writeApp(host, appOf('blog', 'bad', { port: 3003 })))).code).toBe(4);

@@ -17,6 +17,7 @@ import { failureLines, nodesTable, recordHead, reportLines, updatesTable } from 
 import { type Line, line } from '../../client/render/text.ts';
 import { reportOf } from '../../client/report.ts';
 import { deploymentOf, updateToControl, updateToShow } from '../../client/select-update.ts';
+import { waitText } from '../../client/services/progress.ts';
 import { deployReportOf } from '../../client/services/result.ts';
 import { deployResultLines } from '../../client/services/result-text.ts';
 import { deploymentsTable } from '../../client/services/service-text.ts';
@@ -150,7 +151,9 @@ function recordBody(record: UpdateRecord): Line[] {
   if (!record.deployment) return reportLines(reportOf(record, 0, 0));
   // The result has the output of a failed job already.
   const failure = record.failure && record.failure.kind !== 'job' ? [[], ...failureLines(record.failure)] : [];
-  return [...deployResultLines(record), [], ...nodesTable(deployReportOf(record, 0, 0).nodes, line('-')), ...failure];
+  const wait = record.waiting && record.outcome === null ? [line(waitText(record, record.waiting))] : [];
+  const nodes = nodesTable(deployReportOf(record, 0, 0).nodes, line('-'));
+  return [...deployResultLines(record), ...wait, [], ...nodes, ...failure];
 }
 
 export async function report(ctx: Context, id: string | undefined, options: ReportOptions): Promise<ExitCode> {

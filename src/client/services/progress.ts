@@ -220,7 +220,7 @@ function createRemarks(ctx: Context, record: UpdateRecord) {
 }
 
 /** @param ageMs the time since the leader recorded the wait */
-function waitText(record: UpdateRecord, waiting: Waiting, ageMs = 0): string {
+export function waitText(record: UpdateRecord, waiting: Waiting, ageMs = 0): string {
   const { service } = record;
   if (waitCode(waiting) === 'approval') return `One-way upgrade: ${waiting.seen}`;
   if (waitCode(waiting) !== 'operator')
