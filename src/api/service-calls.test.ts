@@ -379,6 +379,18 @@ it("the leader's commands and their results lose no field, and the audit log get
     run: [{ id: hash.slice(0, 16) }, { state: 'failed', why: 'not started', durationMs: 0, notStarted: true }],
     prepareBuild: [{ epoch: 3, order, secrets: revision }, null],
     buildResult: [{ id: order.id }, { release: hash }],
+    member: [
+      { release: hash, withOutput: true },
+      {
+        status: { leader: false, caughtUp: false, mayStop: false, lag: 2 },
+        problem: '',
+        caughtUpForMs: 0,
+        behindForMs: 5,
+        neverCaughtUp: true,
+        output: ['line'],
+      },
+    ],
+    stepDown: [{ ...fence, to: 'n2', release: hash }, { problem: 'exit code 1' }],
     floor: [{ epoch: 3, below: '3.5' }, null],
     remove: [{ epoch: 3, keepData: true }, null],
   };

@@ -4,6 +4,7 @@ import { orElse } from '../../base/files.ts';
 import type { InstanceSummary } from '../../ports/services.ts';
 import { readOutage } from '../guard/counts.ts';
 import { summariseDamage } from '../guard/damage.ts';
+import { specOf } from '../guard/files.ts';
 import { readServiceRollback } from '../guard/instance.ts';
 import type { InstanceFiles } from '../guard/ports.ts';
 import type { CheckNote, ServiceHost, ServiceProcess } from '../service-host.ts';
@@ -82,7 +83,11 @@ export function createMonitor(deps: MonitorDeps, name: string): Monitor {
   const notes = createNotes(deps, name);
   const rotation = new InstanceRotation(deps, name);
   const watch = createWatch(deps, name, () => wake.abort());
-  const outages = createOutageDetector(() => orElse(() => readServiceRollback(filesOf(deps, name)), null));
+  const outages = createOutageDetector(() => {
+    const rollback = orElse(() => readServiceRollback(filesOf(deps, name)), null);
+    // After a member's trial, any release may fail its checks until it has caught up. The other members show an outage.
+    return rollback && specOf(deps.host.baseOf(name), rollback.release)?.quorum ? null : rollback;
+  });
   const replicas = createReplicaMonitor(deps, name, filesOf(deps, name));
   const member = createMemberMonitor(deps, name, () => observe());
   let checks = noChecks('');

@@ -9,6 +9,7 @@ import { takeCommandLock } from '../../base/lock.ts';
 import { nodePaths } from '../../base/paths.ts';
 import type { BuildOrder } from '../../ports/builds.ts';
 import type { Logger } from '../../ports/logger.ts';
+import type { ServiceSpec } from '../../ports/services.ts';
 import { partialPath } from '../../release/store.ts';
 import { removeTree } from '../../release/tree.ts';
 import { createServiceBase, createServiceInbox, emptyRelease } from '../base-directory.ts';
@@ -572,9 +573,9 @@ describe('a failed trial', () => {
     await clock.pass(warmUpMs);
     await answer('', 3_000);
     await world.commit();
-    const begin = () =>
+    const begin = (fields: Partial<ServiceSpec> = {}) =>
       world.activate(
-        addServiceRelease(world.host.baseOf('shop'), { version: '2', port: 3000, health: { kind: 'tcp' } }),
+        addServiceRelease(world.host.baseOf('shop'), { version: '2', port: 3000, health: { kind: 'tcp' }, ...fields }),
       );
     return { ...world, answer, begin, rollBack: () => node.call('shop', 'rollback', fenced('shop')) };
   }
@@ -613,6 +614,16 @@ describe('a failed trial', () => {
     await answer('', 1_000);
     const outageIn = isOutage ? 'd-shop' : undefined;
     expect([(await report()).outageIn, node.summaries().shop?.outageIn]).toEqual([outageIn, outageIn]);
+  });
+
+  it('of a member is no outage, although the old release fails in the same way while it catches up', async () => {
+    const { answer, begin, rollBack, report } = await secondTrial();
+    await begin({ v: 2, hosts: { names: ['n1'], roles: [] }, quorum: { status: ['status'] } });
+    await answer(unavailable, 2_000);
+    await rollBack();
+    await answer(unavailable, 2_000);
+    await answer('', 1_000);
+    expect((await report()).outageIn).toBeUndefined();
   });
 
   it('has the response to its last check among its log lines, masked also where it was cut', async () => {
