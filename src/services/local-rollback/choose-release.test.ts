@@ -1,7 +1,7 @@
 import { chmodSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it } from 'vitest';
-import { createHost, type Host } from '../../../test/support/service-guard.ts';
+import { addServiceRelease, createHost, type Host } from '../../../test/support/service-guard.ts';
 import { readServiceVersion } from '../../release/service-tree.ts';
 import { serviceStampFile } from '../../release/tree-hash.js';
 import { planLocalRollback } from './choose-release.ts';
@@ -38,6 +38,13 @@ it('a local rollback chooses a later release that was reverted only by its name'
   await commit(host, host.v1, 'd-3');
   await expect(planOf(host)).rejects.toMatchObject({ detail: { next: expect.stringContaining('one of 2.0.0') } });
   expect((await planOf(host, host.v2.slice(0, 8))).target.version).toBe('2.0.0');
+});
+
+it('a local rollback of a member warns that it checks no quorum', async () => {
+  const host = await createHost();
+  const spec = { version: '3.0.0', hosts: { names: ['n1'], roles: [] }, quorum: { status: ['status'] } };
+  await commit(host, addServiceRelease(host.base, spec), 'd-3');
+  expect((await planOf(host)).notes.join()).toContain('shop loses its quorum unless');
 });
 
 it('a local rollback ends the open trial of a deployment, and repeats one of its own', async () => {

@@ -1,0 +1,339 @@
+import { describe, expect, it } from 'vitest';
+import { fakeServices, intercept } from '../../../test/support/fake-services.ts';
+import type { UpdateRecord } from '../../cluster/update/record.ts';
+import type { MemberStatus } from '../../ports/quorum.ts';
+import type { ServiceSpec } from '../../ports/services.ts';
+import type { MemberReport } from '../../services/messages.ts';
+import { awaitsApproval } from '../plan-one-way.ts';
+import type { DeployRequest } from '../service-api.ts';
+import { waitCode } from '../waits.ts';
+
+const names = ['h1', 'h2', 'h3'];
+const placed = (...hosts: string[]): Partial<ServiceSpec> => ({ hosts: { names: hosts, roles: [] } });
+const clustered = { ...placed(...names), quorum: { status: ['status'], stepDown: ['step-down'] } };
+
+/** Makes "shop" a Raft group whose leader is h1. */
+function cluster(members = names) {
+  const world = fakeServices();
+  const raft = {
+    leader: 'h1',
+    /** Each start or stop of a process, and each `stepDown`. */
+    log: [] as string[],
+    /** The members whose stop ended the quorum. */
+    losses: [] as string[],
+    /** The versions that never catch up. */
+    lagging: new Set<string>(),
+    /** What `status` prints on a host instead. With null it gives no answer. */
+    says: new Map<string, Partial<MemberStatus> | null>(),
+    stepDownProblem: '',
+  };
+  const reports = new Map(members.map((nodeId) => [nodeId, world.host(nodeId).report.bind(world.host(nodeId))]));
+  const votes = (nodeId: string): boolean => {
+    const report = reports.get(nodeId)?.('shop');
+    return world.host(nodeId).online && report?.state === 'healthy' && !raft.lagging.has(report.release.version);
+  };
+  const hasQuorum = (): boolean => members.filter(votes).length > members.length / 2;
+  for (const [nodeId, report] of reports) {
+    const host = world.host(nodeId);
+    const [commands, run] = [host.commands.bind(host), host.run.bind(host)];
+    let since = { incarnation: '', caughtUp: false, atMs: 0, ever: false };
+    const member = (): MemberReport => {
+      const [{ incarnation }, says, nowMs] = [report('shop'), raft.says.get(nodeId), world.clock.nowMs()];
+      const caughtUp = says !== null && (says?.caughtUp ?? (votes(nodeId) && hasQuorum()));
+      const isSame = since.incarnation === incarnation;
+      if (!isSame || since.caughtUp !== caughtUp)
+        since = { incarnation, caughtUp, atMs: nowMs, ever: caughtUp || (isSame && since.ever) };
+      return {
+        status: says === null ? null : { leader: caughtUp && raft.leader === nodeId, caughtUp, ...says },
+        problem: says === null ? 'timed out' : '',
+        caughtUpForMs: caughtUp ? nowMs - since.atMs : 0,
+        behindForMs: caughtUp ? 0 : nowMs - since.atMs,
+        ...(!since.ever && { neverCaughtUp: true }),
+      };
+    };
+    host.report = (service) => ({ ...report(service), member: member() });
+    host.commands = (service) => ({
+      ...commands(service),
+      member,
+      stepDown: ({ to }) => {
+        raft.log.push(`${nodeId}>${to}`);
+        if (raft.stepDownProblem === '') raft.leader = to;
+        return { problem: raft.stepDownProblem };
+      },
+    });
+    host.run = (...given) => {
+      const [instance] = given;
+      const { trial } = instance;
+      // A report would roll the trial back for the state of the process before it.
+      instance.trial = null;
+      const had = hasQuorum();
+      instance.trial = trial;
+      run(...given);
+      raft.log.push(nodeId);
+      if (had && !hasQuorum()) raft.losses.push(nodeId);
+      if (raft.leader === nodeId) raft.leader = members.find(votes) ?? nodeId;
+    };
+  }
+  const upload = (version: string, spec: Partial<ServiceSpec> = {}): DeployRequest =>
+    world.upload(version, { ...clustered, ...placed(...members), ...spec });
+  return {
+    world,
+    raft,
+    upload,
+    deploy: (version: string, spec?: Partial<ServiceSpec>) => world.run(upload(version, spec)),
+    blocked: async (version: string) =>
+      (await world.plan(upload(version))).refusals.some(({ code }) => code === 'quarantined'),
+  };
+}
+
+async function running(members = names, spec: Partial<ServiceSpec> = {}) {
+  const made = cluster(members);
+  await made.deploy('1.0.0', spec);
+  made.raft.log.length = 0;
+  made.raft.leader = 'h1';
+  return made;
+}
+
+const waitsFor =
+  (code: string) =>
+  ({ waiting }: UpdateRecord): boolean =>
+    waiting !== null && waitCode(waiting) === code;
+const committed = { outcome: 'committed' };
+
+describe('a deployment of a service with a quorum', () => {
+  it('changes the followers first, and its leader after one hand-over to an updated member', async () => {
+    const { world, raft, upload } = await running();
+    const { order, quorum } = await world.plan(upload('2.0.0'));
+    expect(order.map(({ nodeId, member }) => `${nodeId} ${member}`)).toEqual([
+      'h2 follower',
+      'h3 follower',
+      'h1 leader',
+    ]);
+    expect(quorum).toEqual({ members: 3, needed: 2, stepDown: true, together: [] });
+    expect(await world.run(upload('2.0.0'))).toMatchObject(committed);
+    expect([raft.log, raft.losses]).toEqual([['h2', 'h3', 'h1>h2', 'h1'], []]);
+  });
+
+  it('follows a change of the roles', async () => {
+    const { world, raft, deploy } = await running();
+    intercept(world, 'h2', 'commit', () => Object.assign(raft, { leader: 'h3' }));
+    await deploy('2.0.0');
+    expect(raft.log).toEqual(['h2', 'h1', 'h3>h1', 'h3']);
+  });
+
+  it('changes a member that is down first', async () => {
+    const { world, raft, deploy } = await running();
+    world.host('h3').broken.add('1.0.0');
+    expect(await deploy('2.0.0')).toMatchObject(committed);
+    expect([raft.log, raft.losses]).toEqual([['h3', 'h2', 'h1>h2', 'h1'], []]);
+  });
+
+  it('continues after a stepDown that fails, and says so', async () => {
+    const { raft, deploy } = await running();
+    raft.stepDownProblem = 'exit code 1';
+    const record = await deploy('2.0.0');
+    expect(record).toMatchObject(committed);
+    expect(record.tasks.at(-1)).toMatchObject({
+      handOver: { problem: 'stepDown failed: exit code 1', result: 'stayed' },
+    });
+    expect(raft.log).toEqual(['h2', 'h3', 'h1>h2', 'h1']);
+  });
+
+  it('asks the running members with the commands of the first release that has a quorum', async () => {
+    const { world, raft, deploy } = cluster();
+    await world.deploy('1.0.0', placed(...names));
+    Object.assign(raft, { log: [], leader: 'h1' });
+    expect(await deploy('2.0.0')).toMatchObject(committed);
+    expect(raft.log).toEqual(['h2', 'h3', 'h1>h2', 'h1']);
+  });
+
+  it.each([
+    ['h2', 'hold'],
+    ['h2', 'activate'],
+    ['h3', 'commit'],
+    ['h1', 'stepDown'],
+    ['h1', 'activate'],
+  ] as const)("keeps the order if the cluster's leader changes when %s gets %s", async (nodeId, command) => {
+    const { world, raft, deploy } = await running();
+    let epoch = 1;
+    intercept(world, nodeId, command, () => epoch++ === 1 && world.elect('h3', 2));
+    expect(await deploy('2.0.0')).toMatchObject({ ...committed, leaderMoves: 1 });
+    expect([raft.log, raft.losses]).toEqual([['h2', 'h3', 'h1>h2', 'h1'], []]);
+  });
+});
+
+describe('preflight for a service with a quorum', () => {
+  it.each(['deploy', 'rollback', 'restart'] as const)('refuses a %s with a host down, and names it', async (action) => {
+    const { world, upload, deploy } = await running();
+    await deploy('2.0.0');
+    world.host('h3').online = false;
+    const request = action === 'deploy' ? upload('3.0.0') : { action };
+    const { refusals } = await world.plan(request);
+    expect(refusals).toMatchObject([{ code: 'quorum-unsafe', nodeId: 'h3' }]);
+    expect(refusals[0]?.seen).toContain('1 of 3 members are up, and 2 are needed (h3: offline)');
+    expect(await world.run({ ...request, options: { acceptDowntime: true } })).toMatchObject(committed);
+  });
+
+  it.each([
+    [null, 'h3: its status command gave no answer (timed out)'],
+    [{ mayStop: false }, 'h3: its status command says mayStop: false'],
+  ])('refuses if a status is %j', async (says, seen) => {
+    const { world, raft, upload } = await running();
+    raft.says.set('h3', says);
+    const { refusals } = await world.plan(upload('2.0.0'));
+    expect(refusals).toMatchObject([{ code: 'quorum-unsafe', nodeId: 'h3' }]);
+    expect(refusals[0]?.seen).toContain(seen);
+  });
+
+  it('allows one member with a note, and two only with --accept-downtime', async () => {
+    const one = await running(['h1']);
+    const { refusals, notes } = await one.world.plan(one.upload('2.0.0'));
+    expect([refusals, notes?.join()]).toEqual([[], expect.stringContaining('one member')]);
+    const two = await running(['h1', 'h2']);
+    expect((await two.world.plan(two.upload('2.0.0'))).refusals[0]?.next).toContain('add a third one');
+    expect(await two.world.run({ ...two.upload('2.0.0'), options: { acceptDowntime: true } })).toMatchObject(committed);
+  });
+
+  it('refuses other members unless an operator passes --members-changed', async () => {
+    const { world, upload } = await running();
+    world.host('h4');
+    const request = upload('2.0.0', placed(...names, 'h4'));
+    const codes = async (more: Partial<DeployRequest>) =>
+      (await world.plan({ ...request, ...more })).refusals.map(({ code }) => code);
+    expect(await codes({ options: { acceptDowntime: true } })).toEqual(['members-changed']);
+    expect(await codes({ options: { membersChanged: true }, isOperator: false })).toContain('denied');
+    expect(await codes({ options: { membersChanged: true } })).toEqual([]);
+  });
+});
+
+describe('the gate before a member stops', () => {
+  it('closes between the hold and the stop, and opens when the member returns', async () => {
+    const { world, raft, upload } = await running();
+    let holds = 0;
+    intercept(world, 'h2', 'hold', () => holds++ === 0 && Object.assign(world.host('h3'), { online: false }));
+    const record = await world.until(await world.control.start(upload('2.0.0')), waitsFor('member-quorum'));
+    await world.clock.pass(10_000);
+    expect(raft.log).toEqual([]);
+    world.host('h3').online = true;
+    expect(await world.until(record)).toMatchObject(committed);
+    expect(raft.losses).toEqual([]);
+  });
+
+  it('ends the deployment without a revert or a block if it stays closed', async () => {
+    const { world, raft, deploy, blocked } = await running();
+    intercept(world, 'h2', 'commit', () => Object.assign(world.host('h3'), { online: false }));
+    const record = await deploy('2.0.0');
+    expect(record).toMatchObject({ outcome: 'failed', revertBegun: false, failure: { kind: 'quorum' } });
+    expect(record.failure?.seen).toContain('h3: offline');
+    expect([raft.log, await blocked('2.0.0')]).toEqual([['h2'], false]);
+  });
+
+  it('keeps the order in a revert', async () => {
+    const { world, raft, deploy } = await running();
+    world.host('h1').broken.add('2.0.0');
+    expect(await deploy('2.0.0')).toMatchObject({ outcome: 'reverted' });
+    expect(raft.log.join(' ')).toMatch(/^h2 h3 h1>h2 h1 h1 h3 h2>h[13] h2$/);
+    expect([world.runs(), raft.losses]).toEqual(['1.0.0 1.0.0 1.0.0', []]);
+  });
+
+  it('holds back a host that catches up', async () => {
+    const { world, raft, upload } = await running();
+    world.host('h3').online = false;
+    await world.run({ ...upload('2.0.0'), options: { acceptDowntime: true } });
+    world.host('h3').online = true;
+    world.host('h2').online = false;
+    await world.clock.pass(30_000);
+    expect(world.runs()).toBe('2.0.0 2.0.0 1.0.0');
+    raft.losses.length = 0;
+    world.host('h2').online = true;
+    await world.clock.pass(30_000);
+    expect([world.runs(), raft.losses]).toEqual(['2.0.0 2.0.0 2.0.0', []]);
+  });
+});
+
+describe('a member that does not catch up', () => {
+  it('is rolled back, and its release is blocked', async () => {
+    const { world, raft, deploy, blocked } = await running();
+    raft.lagging.add('2.0.0');
+    expect(await deploy('2.0.0')).toMatchObject({ outcome: 'rolled-back', failure: { kind: 'join', nodeId: 'h2' } });
+    expect([world.runs(), raft.log, await blocked('2.0.0')]).toEqual(['1.0.0 1.0.0 1.0.0', ['h2', 'h2'], true]);
+  });
+
+  it('blocks no release while the others have no quorum', async () => {
+    const { world, raft, deploy, blocked } = await running();
+    raft.lagging.add('2.0.0');
+    intercept(world, 'h2', 'activate', () => Object.assign(world.host('h3'), { online: false }));
+    expect((await deploy('2.0.0')).failure?.seen).toContain('the other members had no quorum (');
+    expect(await blocked('2.0.0')).toBe(false);
+  });
+});
+
+describe('without a quorum', () => {
+  const changes = (calls: string[]): string[] => calls.filter((call) => /^(hold|activate|operate)/.test(call));
+
+  it('a first deployment holds all hosts in order of name, and then starts all members', async () => {
+    const { world, deploy } = cluster();
+    expect(await deploy('1.0.0')).toMatchObject(committed);
+    expect(changes(world.calls).slice(0, 6).join()).toBe('hold h1,hold h2,hold h3,activate h1,activate h2,activate h3');
+    const members = names.map((nodeId) => ({ nodeId, host: nodeId }));
+    expect(names.map((nodeId) => world.host(nodeId).instance('shop').assignment?.members)).toEqual(
+      names.map(() => members),
+    );
+  });
+
+  it('no member starts, and no later host is held, while another service holds a host', async () => {
+    const { world, raft, upload } = cluster();
+    world.host('h2').heldBy = { service: 'other', updateId: 'x' };
+    const record = await world.control.start(upload('1.0.0'));
+    await world.clock.pass(20_000);
+    expect([raft.log, world.host('h3').heldBy]).toEqual([[], null]);
+    world.host('h2').heldBy = null;
+    expect(await world.until(record)).toMatchObject(committed);
+  });
+
+  it("stop ends with the service's leader, and start begins with all members", async () => {
+    const { world, raft } = await running();
+    expect(await world.run({ action: 'stop' })).toMatchObject(committed);
+    expect(raft.log).toEqual(['h2', 'h3', 'h1']);
+    expect(await world.run({ action: 'start' })).toMatchObject(committed);
+    expect(world.runs()).toBe('1.0.0 1.0.0 1.0.0');
+  });
+
+  it('a fix changes all members together, but only after an election would have ended', async () => {
+    const { world, raft, upload } = await running();
+    raft.lagging.add('1.0.0');
+    const record = await world.control.start(upload('2.0.0'));
+    await world.clock.pass(25_000);
+    expect(raft.log).toEqual([]);
+    expect(await world.until(record)).toMatchObject(committed);
+    expect(raft.log).toEqual(names);
+  });
+
+  it('a fix does not wait for the status of members that hang', async () => {
+    const { world, raft, upload } = await running();
+    for (const nodeId of names) {
+      world.host(nodeId).broken.add('1.0.0');
+      raft.says.set(nodeId, null);
+      intercept(world, nodeId, 'member', () => raft.says.has(nodeId) && world.clock.sleep(11_000));
+      intercept(world, nodeId, 'activate', () => raft.says.delete(nodeId));
+    }
+    world.runs();
+    await world.clock.pass(30_000);
+    const starting = world.control.start(upload('2.0.0'));
+    await world.clock.pass(10_000);
+    expect(raft.log).toEqual(names);
+    expect(await world.until(await starting)).toMatchObject(committed);
+  });
+
+  it('a one-way fix pauses before the first member of the group', async () => {
+    const { world, raft, upload } = await running();
+    raft.lagging.add('1.0.0');
+    world.runs();
+    await world.clock.pass(30_000);
+    await world.until(
+      await world.control.start(upload('2.0.0', { oneWay: { below: '2', at: 'last-member' } })),
+      awaitsApproval,
+    );
+    expect([raft.log, names.map((nodeId) => world.host(nodeId).heldBy)]).toEqual([[], [null, null, null]]);
+  });
+});
