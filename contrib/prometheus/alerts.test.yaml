@@ -528,3 +528,72 @@ tests:
             exp_annotations:
               summary: shop has been in maintenance for an hour.
               runbook_url: file:///usr/share/doc/claudecluster/troubleshooting.md#maintenance-still-on
+  - name: ServiceQuorumLost fires for a lost quorum and for silent members, but not for an election or a stopped service
+    interval: 15s
+    input_series:
+      - series: 'claudecluster_service_has_quorum{instance="n1",service="kv"}'
+        values: "0x20"
+      - series: 'claudecluster_service_members_up{instance="n1",service="kv"}'
+        values: "1x20"
+      - series: 'claudecluster_service_enabled{instance="n1",service="kv"}'
+        values: "1x20"
+      - series: 'claudecluster_service_members_up{instance="n1",service="silent"}'
+        values: "0x20"
+      - series: 'claudecluster_service_enabled{instance="n1",service="silent"}'
+        values: "1x20"
+      - series: 'claudecluster_service_has_quorum{instance="n1",service="electing"}'
+        values: "1x5 0 0 0 1x10"
+      - series: 'claudecluster_service_enabled{instance="n1",service="electing"}'
+        values: "1x20"
+      - series: 'claudecluster_service_has_quorum{instance="n1",service="stopped"}'
+        values: "0x20"
+      - series: 'claudecluster_service_enabled{instance="n1",service="stopped"}'
+        values: "0x20"
+    alert_rule_test:
+      - eval_time: 2m
+        alertname: ClaudeclusterServiceQuorumLost
+        exp_alerts:
+          - exp_labels: { severity: critical, service: kv }
+            exp_annotations:
+              summary: kv has lost its quorum, or none of its members is known to be up.
+              runbook_url: file:///usr/share/doc/claudecluster/troubleshooting.md#quorum-of-a-service
+          - exp_labels: { severity: critical, service: silent }
+            exp_annotations:
+              summary: silent has lost its quorum, or none of its members is known to be up.
+              runbook_url: file:///usr/share/doc/claudecluster/troubleshooting.md#quorum-of-a-service
+  - name: ServiceMemberMissing fires after ten minutes, but not during a deployment
+    interval: 1m
+    input_series:
+      - series: 'claudecluster_service_members{instance="n1",service="kv"}'
+        values: "3x12"
+      - series: 'claudecluster_service_members_up{instance="n1",service="kv"}'
+        values: "2x12"
+      - series: 'claudecluster_service_enabled{instance="n1",service="kv"}'
+        values: "1x12"
+      - series: 'claudecluster_service_deployment_running{instance="n1",service="kv"}'
+        values: "0x12"
+      - series: 'claudecluster_service_members{instance="n1",service="deploying"}'
+        values: "3x12"
+      - series: 'claudecluster_service_members_up{instance="n1",service="deploying"}'
+        values: "2x12"
+      - series: 'claudecluster_service_enabled{instance="n1",service="deploying"}'
+        values: "1x12"
+      - series: 'claudecluster_service_deployment_running{instance="n1",service="deploying"}'
+        values: "1x12"
+      - series: 'claudecluster_service_members{instance="n1",service="complete"}'
+        values: "3x12"
+      - series: 'claudecluster_service_members_up{instance="n1",service="complete"}'
+        values: "3x12"
+      - series: 'claudecluster_service_enabled{instance="n1",service="complete"}'
+        values: "1x12"
+      - series: 'claudecluster_service_deployment_running{instance="n1",service="complete"}'
+        values: "0x12"
+    alert_rule_test:
+      - { eval_time: 9m, alertname: ClaudeclusterServiceMemberMissing, exp_alerts: [] }
+      - eval_time: 11m
+        alertname: ClaudeclusterServiceMemberMissing
+        exp_alerts:
+          - exp_labels: { severity: warning, service: kv }
+            exp_annotations:
+              summary: A member of kv is down, is not caught up, or gives no answer.
+              runbook_url: file:///usr/share/doc/claudecluster/troubleshooting.md#quorum-of-a-service

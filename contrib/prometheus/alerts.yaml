@@ -158,6 +158,26 @@ groups:
         annotations:
           summary: "The singleton {{ $labels.process }} of {{ $labels.service }} is not healthy, or its state is unknown."
           runbook_url: '{{ or $externalLabels.claudecluster_docs "file:///usr/share/doc/claudecluster" }}/troubleshooting.md#singleton-down'
+      - alert: ClaudeclusterServiceQuorumLost
+        # The quorum is unknown while most hosts are silent. A member that is up then shows that it holds.
+        expr: >-
+          (max without (instance) (claudecluster_service_has_quorum) == 0 or max without (instance) (claudecluster_service_members_up) == 0)
+          and max without (instance) (claudecluster_service_enabled) == 1
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.service }} has lost its quorum, or none of its members is known to be up."
+          runbook_url: '{{ or $externalLabels.claudecluster_docs "file:///usr/share/doc/claudecluster" }}/troubleshooting.md#quorum-of-a-service'
+      - alert: ClaudeclusterServiceMemberMissing
+        expr: >-
+          max without (instance) (claudecluster_service_members_up) < max without (instance) (claudecluster_service_members)
+          and max without (instance) (claudecluster_service_enabled) == 1
+          and max without (instance) (claudecluster_service_deployment_running) == 0
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "A member of {{ $labels.service }} is down, is not caught up, or gives no answer."
+          runbook_url: '{{ or $externalLabels.claudecluster_docs "file:///usr/share/doc/claudecluster" }}/troubleshooting.md#quorum-of-a-service'
       - alert: ClaudeclusterScheduledRunFailed
         # The totals are stored, so they continue on the next leader. The first half covers a schedule that is younger
         # than 15 minutes, and the second half the runs that were missed while no leader reported.

@@ -154,6 +154,17 @@ describe('a deployment', () => {
     expect([(await world.until(record)).outcome, world.runs()]).toEqual([outcome, runs]);
   });
 
+  it('shows how long a canary has waited by now, although its record does not change', async () => {
+    const world = await runningShop();
+    const { id } = await world.control.start({ ...world.upload('2'), options: { canaryMs: 60_000 } });
+    await world.clock.pass(10_000);
+    const before = await world.updates.getUpdate(id);
+    await world.clock.pass(20_000);
+    const after = await world.updates.getUpdate(id);
+    expect(after).toMatchObject({ lastEvent: before.lastEvent, waiting: { code: 'operator' } });
+    expect(after.waiting?.waitedMs).toBe((before.waiting?.waitedMs ?? 0) + 20_000);
+  });
+
   it.each([
     [1, 1],
     [66, 1],

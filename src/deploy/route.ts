@@ -15,7 +15,7 @@ import { allowsRevert } from './task-rules.ts';
 export function routeDeployments(deps: GatherDeps, control: Control, wake: (service: string) => void): Control {
   const get = async (service: string, id: string): Promise<DeploymentRecord & UpdateRecord> => {
     const record = await deps.journalOf(service).get(id);
-    if (record !== null) return storedForm(record);
+    if (record !== null) return storedForm(withCurrentWait(record, deps.clock.wallIso()));
     throw new ClusterError('not-found', `there is no deployment ${id}`, {
       seen: id,
       next: `\`claudecluster services show ${service}\``,
@@ -58,6 +58,14 @@ function checkResumable(record: DeploymentRecord): void {
     wanted: 'a pause or a canary',
     next: `an operator continues it with \`${approveCommand(record.service)}\``,
   });
+}
+
+/** The leader records a wait only when it changes, so a countdown must not begin at the recorded time. */
+function withCurrentWait(record: DeploymentRecord, now: string): DeploymentRecord {
+  if (record.waiting?.notedAt === undefined) return record;
+  const { notedAt, ...waiting } = record.waiting;
+  const ageMs = Math.min(Date.parse(now) - Date.parse(notedAt), waiting.atMostMs - waiting.waitedMs);
+  return { ...record, waiting: { ...waiting, waitedMs: waiting.waitedMs + (ageMs > 0 ? ageMs : 0) } };
 }
 
 function checkRevertible(record: DeploymentRecord): void {

@@ -126,3 +126,11 @@ it('1,000 hosts that hang are not all asked at once, and the answer comes before
   await clock.pass(6_000);
   expect(done).toHaveBeenCalledWith(1_000);
 });
+
+it('the lags of members are listed by host, also in the list of all services', async () => {
+  const { traffic } = setUp(3, async (nodeId) => [{ ...reportOf(0), ...(nodeId !== 'h2' && { lag: 0 }) }]);
+  expect((await traffic()).find(({ service }) => service === 'shop')?.lags).toEqual([
+    { nodeId: 'h1', lag: 0 },
+    { nodeId: 'h3', lag: 0 },
+  ]);
+});

@@ -10,6 +10,7 @@ import {
   fakeDomainsDetail,
   fakeDomainsView,
   fakeProcessesDetail,
+  fakeQuorumDetail,
   fakeServices,
   fakeServiceView,
   fakeTrafficView,
@@ -291,4 +292,44 @@ it('wait_update names approve_upgrade during the pause of a one-way upgrade, and
   const approve = vi.spyOn(session.services, 'approve');
   expect(await call('approve_upgrade', input)).toMatchObject({ isError: false, output: { id: record.id } });
   expect(approve).toHaveBeenCalledWith({ ...input, by: expect.stringMatching(/^mcp:/) });
+});
+
+it('set_maintenance passes the message and the user, and reports a refusal as an error', async () => {
+  const { session, call } = await connect();
+  const change = vi.spyOn(session.services, 'changeMaintenance');
+  const on = await call('set_maintenance', { service: 'shop', on: true, message: 'Back at 14:00' });
+  expect(on).toMatchObject({ isError: false, output: await change.mock.results[0]?.value });
+  await call('set_maintenance', { service: 'shop', on: false });
+  const by = expect.stringMatching(/^mcp:./);
+  expect(change.mock.calls.flat()).toEqual([
+    { service: 'shop', on: true, message: 'Back at 14:00', by },
+    { service: 'shop', on: false, by },
+  ]);
+  change.mockRejectedValue(new ClusterError('denied', 'read-only access'));
+  const refused = await call('set_maintenance', { service: 'shop', on: true });
+  expect(refused).toMatchObject({ isError: true, text: expect.stringContaining('read-only access') });
+});
+
+it.each([
+  ['deploy', { release: target.buildHash, acceptDowntime: true, membersChanged: true }],
+  ['rollback', { release: target.buildHash, acceptDowntime: true }],
+  ['restart', { acceptDowntime: true }],
+])('the %s tool keeps the overrides of a quorum from its plan to its start', async (tool, input) => {
+  const { start, call } = await connect();
+  const next = { service: 'shop', ...input, plan: planHash };
+  expect((await call(tool, { ...next, plan: undefined })).text).toContain(`${tool} ${JSON.stringify(next)}`);
+  await call(tool, next);
+  const { release: _, ...options } = { release: '', ...input };
+  expect(start.mock.calls[0]?.[0].options).toEqual(options);
+});
+
+it.each([{}, { service: 'kv' }])('list_services %j has the leader, the quorum and the lag', async (input) => {
+  const { session, call } = await connect();
+  session.services.list = async () => [fakeQuorumDetail()];
+  session.services.show = async () => fakeQuorumDetail();
+  session.services.traffic = async () => [fakeTrafficView({ service: 'kv', lags: [{ nodeId: 'n3', lag: 412 }] })];
+  const { text, output } = await call('list_services', input);
+  expect(text).toContain('leader n2, 2 of 3 members up');
+  const nodes = [{}, {}, { member: { role: 'behind', lag: 412 } }];
+  expect(output).toMatchObject({ services: [{ quorum: { leader: 'n2', hasQuorum: true }, nodes }] });
 });

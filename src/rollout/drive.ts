@@ -308,7 +308,8 @@ export class Drive<R extends Rollout, O extends RolloutObservation, S extends An
     const nowMs = this.deps.clock.nowMs();
     if (same && (old.seen === waiting.seen || nowMs - this.notedMs < noteEveryMs)) return record;
     this.notedMs = nowMs;
-    return this.deps.journal.change(record.id, epoch, (now) => this.changes.noteWaiting(now, waiting));
+    const noted = { ...waiting, ...(waiting.atMostMs > 0 && { notedAt: this.deps.clock.wallIso() }) };
+    return this.deps.journal.change(record.id, epoch, (now) => this.changes.noteWaiting(now, noted));
   }
 
   /** Takes over the record from the previous leader. */

@@ -250,6 +250,8 @@ export interface Waiting {
   seen: string;
   waitedMs: number;
   atMostMs: number;
+  /** In the record of a wait with a limit: when it had lasted `waitedMs`, ISO 8601. */
+  notedAt?: string;
 }
 
 /** The result of an executor. `retry` decides nothing: the error may be transient, so the leader observes again. */

@@ -1,7 +1,7 @@
 import { readFileSync } from 'node:fs';
 import { describe, expect, it } from 'vitest';
 import { fakeRecord, fakeStatus, fakeTask, newVersion } from '../client/testing/documents.ts';
-import { fakeDeployment, fakeDomainsDetail, fakeProcessesDetail, fakeServiceView } from '../client/testing/services.ts';
+import { fakeDeployment, fakeDomainsDetail, fakeProcessesDetail, fakeQuorumDetail, fakeServiceView } from '../client/testing/services.ts';
 import type { UpdateRecord } from '../cluster/update/record.ts';
 import { ClusterError } from '../errors.ts';
 import { createMetrics, type MetricsDeps, type NodeFacts } from './metrics.ts';
@@ -26,7 +26,7 @@ const trafficOf = (digit: string): LocalTraffic => {
   const responses = [2, 0, 0, 0, 3, ...Array(19).fill(0), 1];
   const releases = [{ buildHash, version, requests: 6, failures: 1, responses, responseSumMs: 70_020 }];
   return {
-    totals: [{ service: 'shop', memoryBytes: 1_024, releases }],
+    totals: [{ service: 'shop', memoryBytes: 1_024, lag: 7, releases }],
     instances: { shop: { release: buildHash, version } },
   };
 };
@@ -239,6 +239,17 @@ describe('/metrics', () => {
   });
 });
 
+it("/metrics has a service's leader, quorum and lag, and leaves out what is unknown", async () => {
+  const quorum = { leader: null, members: 3, up: 1, needed: 2, hasQuorum: null, canLose: 0 };
+  const services = async () => [shop, fakeQuorumDetail(), fakeQuorumDetail({ name: 'bus', quorum })];
+  const of = await scrape({ services, traffic: async () => trafficOf('8') });
+  const values = (name: string): string[] => of(`service_${name}{`).map((line) => line.slice(line.indexOf('{')));
+  expect(values('members_up')).toEqual(['{service="kv"} 2', '{service="bus"} 1']);
+  expect(values('has_quorum')).toEqual(['{service="kv"} 1']);
+  expect(values('leader_info')).toEqual(['{service="kv",node="n2"} 1']);
+  expect(values('member_lag')).toEqual([expect.stringMatching(/service="shop".* 7$/)]);
+});
+
 it.each(['grafana/claudecluster.json', 'prometheus/alerts.yaml'])('%s uses only metrics that exist', async (file) => {
   const text = readFileSync(new URL(`../../contrib/${file}`, import.meta.url), 'utf8');
   const asked = new Set(text.match(/(?<!externalLabels\.)\bclaudecluster_[a-z_]+\b(?!:)/g));
@@ -252,7 +263,7 @@ it.each(['grafana/claudecluster.json', 'prometheus/alerts.yaml'])('%s uses only 
   const of = await scrape({
     status: async () => status,
     ended: async () => [fakeRecord({ tasks: [failed] })],
-    services: async () => [fakeProcessesDetail(), fakeDomainsDetail()],
+    services: async () => [fakeProcessesDetail(), fakeDomainsDetail(), fakeQuorumDetail()],
     traffic: async () => trafficOf('8'),
   });
   const other = await scrape(

@@ -124,6 +124,16 @@ describe('deploy', () => {
       expect((await run(['deploy', '--canary-share', share, '--yes'], cluster())).code).toBe(2);
   });
 
+  it.each([
+    ['deploy --members-changed', { membersChanged: true }],
+    ['rollback shop', {}],
+    ['restart shop', {}],
+  ])('passes --accept-downtime with %s', async (command, others) => {
+    const world = cluster();
+    await run(`${command} --accept-downtime --yes`.split(' '), world);
+    expect(world.start.mock.calls[0]?.[0].options).toEqual({ acceptDowntime: true, ...others });
+  });
+
   it('explains that an older leader has no canary share', async () => {
     const seen = 'options: Unrecognized key: "canaryShare"';
     const plan = () => Promise.reject(new ClusterError('usage', 'invalid deployment request', { seen }));

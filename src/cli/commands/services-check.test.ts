@@ -1,10 +1,12 @@
 import { existsSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
-import { afterAll, expect, it } from 'vitest';
+import { afterAll, expect, it, vi } from 'vitest';
 import { writeProject } from '../../../test/support/project.ts';
 import { removeDir, tempDir } from '../../../test/support/temp.ts';
 import { loadClientConfig } from '../../daemon/config.ts';
-import { fakeWorld, run } from '../testing/fakes.ts';
+import { fakeServices } from '../../client/testing/services.ts';
+import type { MemberAnswer } from '../../deploy/service-api.ts';
+import { fakeSession, fakeWorld, run } from '../testing/fakes.ts';
 
 const root = tempDir('check');
 afterAll(() => removeDir(root));
@@ -61,4 +63,21 @@ it('a manifest in --config is explained', async () => {
   const cwd = writeProject(root);
   expect((await check(cwd, '--config', 'claudecluster.yaml')).err()).toMatch(/manifest of a service.*--manifest/s);
   expect(() => loadClientConfig(join(cwd, 'claudecluster.yaml'))).toThrow('is the manifest of a service');
+});
+
+it('services check --live shows what `status` printed on each member, and fails if one gave no answer', async () => {
+  const cwd = writeProject(root, { 'a.js': '' });
+  const answer = { version: '1.0.0', status: { leader: true, caughtUp: true, lag: 0 }, problem: '' };
+  const answers: MemberAnswer[] = [{ ...answer, nodeId: 'n1', output: ['{"leader":true,"caughtUp":true,"lag":0}'] }];
+  const askMembers = vi.fn(async () => answers);
+  const session = fakeSession({}, { services: fakeServices({ askMembers }) });
+  const live = (...args: string[]) => run(['services', 'check', '--live', ...args], fakeWorld(session, { cwd }));
+  const good = await live('--json');
+  expect([good.code, askMembers.mock.calls]).toEqual([0, [['shop']]]);
+  expect(good.json()).toMatchObject([{ service: 'shop', members: answers }]);
+  answers.push({ ...answer, nodeId: 'n2', status: null, problem: 'exit code 7', output: ['\u001b[2Jcurl: refused'] });
+  const { code, out } = await live();
+  expect([code, out().includes('\u001b')]).toEqual([1, false]);
+  expect(out()).toContain('n1  leader, caught up, lag 0  1.0.0\n    | {"leader":true');
+  expect(out()).toMatch(/n2 {2}no valid answer: exit code 7 .*\n {4}\| .*curl: refused\nNo valid answer from n2\./);
 });

@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import { fakeServices, fakeServiceView, fakeTrafficView } from '../../client/testing/services.ts';
+import { fakeQuorumDetail, fakeServices, fakeServiceView, fakeTrafficView } from '../../client/testing/services.ts';
 import type { ServiceControl } from '../../deploy/service-api.ts';
 import { ClusterError } from '../../errors.ts';
 import type { TrafficView } from '../../ports/traffic.ts';
@@ -49,4 +49,14 @@ it.each([
 ])('services are listed without figures if %s', async (_, error, remark) => {
   const { code, json, err } = await services(['--json'], () => Promise.reject(error));
   expect([code, json(), err()]).toEqual([0, [{ services: [fakeServiceView()] }], remark]);
+});
+
+it("a service with a quorum shows its leader, and each member's role and lag", async () => {
+  const traffic = async () => [fakeTrafficView({ service: 'kv', lags: [{ nodeId: 'n3', lag: 412 }] })];
+  const session = fakeSession({}, { services: fakeServices({ list: async () => [fakeQuorumDetail()], traffic }) });
+  expect((await run(['services'], fakeWorld(session))).out()).toMatchInlineSnapshot();
+  const nodes = [{ member: { role: 'follower', up: true } }, {}, { member: { role: 'behind', up: false, lag: 412 } }];
+  expect((await run(['services', '--json'], fakeWorld(session))).json()).toMatchObject([
+    { services: [{ quorum: { leader: 'n2' }, nodes }] },
+  ]);
 });

@@ -224,3 +224,38 @@ it.each([
   await leadFor(60_000);
   expect(await sent()).toMatchObject([{ text: expect.stringContaining(`(w0: ${shown})`), data: { process: name } }]);
 });
+
+const quorumOf = (up: number, hasQuorum: boolean | null) => ({
+  release: { version: '1.0.0' },
+  quorum: { leader: null, members: 3, up, needed: 2, hasQuorum, canLose: 0 },
+  nodes: instances(3, 'healthy').map((node, at) => ({ ...node, member: { role: 'unknown', up: at < up } })),
+});
+
+it.each([
+  [false, 'has'],
+  [null, 'may have'],
+])('a quorum that is %s without a member up is notified once across leaders, and so is its return', async (has, verb) => {
+  const { shop, leadFor, sent } = await setUp();
+  for (const state of [quorumOf(0, has), quorumOf(1, null), quorumOf(0, has), quorumOf(2, true), quorumOf(3, true)]) {
+    Object.assign(shop, state);
+    await leadFor(30_000);
+  }
+  expect(await sent()).toMatchObject([
+    { type: 'service.quorum-lost', text: expect.stringMatching(`^shop ${verb} lost its quorum: 0 of 3 .*Missing: w0`) },
+    { type: 'service.quorum-back', text: 'shop has its quorum again: 2 of 3 members are up' },
+  ]);
+});
+
+it.each([
+  ['an election', quorumOf(0, false), 29_000],
+  ['a stopped service', { ...quorumOf(0, false), stopped: true }, 60_000],
+  ['a first deployment', { ...quorumOf(0, false), release: null }, 60_000],
+  ['a start', { ...quorumOf(0, false), records: [recordOf('d-1', { action: 'start' })] }, 60_000],
+  ['a deployment that adds `quorum`', { ...quorumOf(0, null), records: [recordOf('d-1')] }, 60_000],
+  ['a silent majority beside a member that is up', quorumOf(1, null), 60_000],
+])('%s is not notified as a lost quorum', async (_, state, forMs) => {
+  const { shop, leadFor, types } = await setUp();
+  Object.assign(shop, state);
+  await leadFor(forMs);
+  expect(await types()).not.toContain('service.quorum-lost');
+});

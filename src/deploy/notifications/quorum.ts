@@ -14,17 +14,20 @@ export function readQuorum(
 ): { isLost: true | undefined; drafts: NotificationDraft[] } {
   if (quorum === undefined) return { isLost: undefined, drafts: [] };
   const { leader, members, up, needed, hasQuorum } = quorum;
-  const about = { subject: service, data: { service, leader, members, up, needed } };
+  const about = { subject: service, data: { service, leader, members, up, needed, hasQuorum } };
   if (wasLost && hasQuorum && hasLasted('back')) {
     const text = `${service} has its quorum again: ${up} of ${members} members are up`;
     return { isLost: undefined, drafts: [{ type: 'service.quorum-back', ...about, text }] };
   }
   const isChanging = deployment?.outcome === null && ['stop', 'start', 'remove'].includes(deployment.action);
   const isMeantToRun = release !== null && !stopped && !isChanging;
-  if (wasLost || hasQuorum !== false || !isMeantToRun || !hasLasted('lost')) return { isLost: wasLost, drafts: [] };
+  // Hosts that have died look the same as silent ones, but a member that is up shows that the quorum holds.
+  const isInDoubt = up === 0 && deployment?.outcome !== null;
+  const isLost = isMeantToRun && (hasQuorum === false || isInDoubt);
+  if (wasLost || !isLost || !hasLasted('lost')) return { isLost: wasLost, drafts: [] };
   const missing = nameSome(
     nodes.flatMap(({ nodeId, member }) => (member?.up === false ? `${nodeId} (${member.role})` : [])),
   );
-  const text = `${service} has lost its quorum: ${up} of ${members} members are up, and it needs ${needed}. Missing: ${missing}. Check: claudecluster services show ${service}`;
+  const text = `${service} ${hasQuorum === null ? 'may have' : 'has'} lost its quorum: ${up} of ${members} members are up, and it needs ${needed}. Missing: ${missing}. Check: claudecluster services show ${service}`;
   return { isLost: true, drafts: [{ type: 'service.quorum-lost', ...about, text }] };
 }
