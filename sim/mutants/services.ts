@@ -249,6 +249,45 @@ const errorMutants: Mutant[] = [
   ]),
 ];
 
+const gate = 'deploy/quorum/gate.ts';
+const members = 'deploy/quorum/members.ts';
+
+const quorumMutants: Mutant[] = [
+  mutant('a member stops although the others have no quorum', 'quorum', [
+    members,
+    'if (!safe) return',
+    'if (false) return',
+  ]),
+  mutant('the quorum is not checked again before the stop', 'quorum', [
+    gate,
+    'waitAtGate(observation, record, task, members) ??',
+    "(step.kind === 'drain' ? waitAtGate(observation, record, task, members) : null) ??",
+  ]),
+  mutant('mayStop is ignored', 'quorum', [members, 'objects: mayStop === false', 'objects: false']),
+  mutant('an election counts as an outage', 'quorum', [members, 'neverCaughtUp || behindForMs >= electionMs', 'true']),
+  mutant("the service's leader does not go last", 'one change of leader', [
+    members,
+    'return turns.leader;',
+    'return turns.follower;',
+  ]),
+  mutant("the service's leader stops without a hand-over", 'hand-over', [
+    gate,
+    'planStepDown(observation, record, task, members) ??',
+    '',
+  ]),
+  mutant('members without a quorum change one at a time', 'progress', [
+    'deploy/quorum/together.ts',
+    'members === undefined || record',
+    'true || record',
+  ]),
+  mutant(
+    'a member is committed before it has caught up',
+    'caught up',
+    ['deploy/quorum/verdict.ts', 'if (!mustCatchUp(record, task)) return null;', 'return null;'],
+    [commands, 'requireCaughtUp(nodeId, service, now);', ''],
+  ),
+];
+
 const planOneWay = 'deploy/plan-one-way.ts';
 
 const oneWayMutants: Mutant[] = [
@@ -280,5 +319,6 @@ export const serviceMutants: Mutant[] = [
   ...scheduleMutants.map((one) => ({ ...one, feature: 'schedules' as const })),
   ...domainMutants.map((one) => ({ ...one, feature: 'domains' as const })),
   ...errorMutants.map((one) => ({ ...one, feature: 'errors' as const })),
+  ...quorumMutants.map((one) => ({ ...one, feature: 'quorum' as const })),
   ...oneWayMutants.map((one) => ({ ...one, feature: 'oneWay' as const })),
 ];

@@ -49,7 +49,19 @@ export function featuresOf(seed: number): Features {
   // With this name, it changes no seed in sim/mutants/caught-by.json that an older mutant needs.
   const stateful = random.fork('stateful 1520');
   const share = stateful.next();
-  return { ...noFeatures, ...pickOrdinary(random), oneWay: share >= 0.06 && share < 0.11 };
+  if (share < 0.06) return pickWithQuorum(stateful);
+  return { ...noFeatures, ...pickOrdinary(random), oneWay: share < 0.11 };
+}
+
+function pickWithQuorum(random: Random): Features {
+  return {
+    ...noFeatures,
+    quorum: random.chance(0.7) ? 3 : random.pick([1, 1, 2, 5, 5, 5]),
+    balancer: random.chance(0.08) ? { drainMs: 800, settleMs: 0 } : null,
+    jobs: random.chance(0.08),
+    secrets: random.chance(0.2),
+    oneWay: random.chance(0.2),
+  };
 }
 
 function pickOrdinary(random: Random): Partial<Features> {
