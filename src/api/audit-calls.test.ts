@@ -118,7 +118,7 @@ it("an unwritable audit log blocks changes, except stops, rollbacks and the lead
 
 it('every gRPC method is classified as audited or read-only', () => {
   const readOnlyMethods =
-    /Health|ServerReflection|\/(Get|List|Watch|Plan|Check|Read|Report|Survey)[A-Z]\w+$|\/(Tunnel|Attach)$/;
+    /Health|ServerReflection|\/(Get|List|Watch|Plan|Check|Read|Report|Survey|Ask)[A-Z]\w+$|\/(Tunnel|Attach)$/;
   const changes = new Map([...methodRules].filter(([, { audit }]) => audit !== 'read-only'));
   const unknown = [...methodRoles.keys()].filter((path) => !readOnlyMethods.test(path) && !changes.has(path));
   expect(unknown).toEqual([]);
