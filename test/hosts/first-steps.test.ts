@@ -65,9 +65,11 @@ describe('a cluster of hosts', () => {
     const page = 'http://127.0.0.1:7425';
     const curl = (...words: string[]): Promise<string> =>
       voter.ok(['curl', '-sL', '--max-time', '10', '-b', '/tmp/jar', '-c', '/tmp/jar', ...words]);
-    expect(await curl(page)).not.toContain(at(2).name);
+    expect(await curl(`${page}/cluster`)).toContain('To log in');
+    expect(await curl(`${page}/cluster`)).not.toContain(at(2).name);
     const { url } = JSON.parse(await voter.ok(['claudecluster', 'ui', '--at', page, '--json'])) as { url: string };
-    expect(await curl('--data', `code=${new URL(url).hash.slice(1)}`, `${page}/login`)).toContain(at(2).name);
+    expect(await curl('--data', `code=${new URL(url).hash.slice(1)}`, `${page}/login`)).toContain('No services yet');
+    expect(await curl(`${page}/cluster`)).toContain(at(2).name);
     const elsewhere = await at(0).run(['curl', '-s', '--max-time', '2', `http://${voter.address}:7425`]);
     expect(elsewhere.code).not.toBe(0);
   });
