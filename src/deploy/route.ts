@@ -65,7 +65,7 @@ function withCurrentWait(record: DeploymentRecord, now: string): DeploymentRecor
   if (record.waiting?.notedAt === undefined) return record;
   const { notedAt, ...waiting } = record.waiting;
   const ageMs = Math.min(Date.parse(now) - Date.parse(notedAt), waiting.atMostMs - waiting.waitedMs);
-  return { ...record, waiting: { ...waiting, waitedMs: waiting.waitedMs + (ageMs > 0 ? ageMs : 0) } };
+  return { ...record, waiting: { ...waiting, waitedMs: waiting.waitedMs + Math.max(0, ageMs) } };
 }
 
 function checkRevertible(record: DeploymentRecord): void {

@@ -1,7 +1,13 @@
 import { readFileSync } from 'node:fs';
 import { describe, expect, it } from 'vitest';
 import { fakeRecord, fakeStatus, fakeTask, newVersion } from '../client/testing/documents.ts';
-import { fakeDeployment, fakeDomainsDetail, fakeProcessesDetail, fakeQuorumDetail, fakeServiceView } from '../client/testing/services.ts';
+import {
+  fakeDeployment,
+  fakeDomainsDetail,
+  fakeProcessesDetail,
+  fakeQuorumDetail,
+  fakeServiceView,
+} from '../client/testing/services.ts';
 import type { UpdateRecord } from '../cluster/update/record.ts';
 import { ClusterError } from '../errors.ts';
 import { createMetrics, type MetricsDeps, type NodeFacts } from './metrics.ts';

@@ -3,8 +3,8 @@ import { join } from 'node:path';
 import { afterAll, expect, it, vi } from 'vitest';
 import { writeProject } from '../../../test/support/project.ts';
 import { removeDir, tempDir } from '../../../test/support/temp.ts';
-import { loadClientConfig } from '../../daemon/config.ts';
 import { fakeServices } from '../../client/testing/services.ts';
+import { loadClientConfig } from '../../daemon/config.ts';
 import type { MemberAnswer } from '../../deploy/service-api.ts';
 import { fakeSession, fakeWorld, run } from '../testing/fakes.ts';
 

@@ -234,17 +234,23 @@ const quorumOf = (up: number, hasQuorum: boolean | null) => ({
 it.each([
   [false, 'has'],
   [null, 'may have'],
-])('a quorum that is %s without a member up is notified once across leaders, and so is its return', async (has, verb) => {
-  const { shop, leadFor, sent } = await setUp();
-  for (const state of [quorumOf(0, has), quorumOf(1, null), quorumOf(0, has), quorumOf(2, true), quorumOf(3, true)]) {
-    Object.assign(shop, state);
-    await leadFor(30_000);
-  }
-  expect(await sent()).toMatchObject([
-    { type: 'service.quorum-lost', text: expect.stringMatching(`^shop ${verb} lost its quorum: 0 of 3 .*Missing: w0`) },
-    { type: 'service.quorum-back', text: 'shop has its quorum again: 2 of 3 members are up' },
-  ]);
-});
+])(
+  'a quorum that is %s without a member up is notified once across leaders, and so is its return',
+  async (has, verb) => {
+    const { shop, leadFor, sent } = await setUp();
+    for (const state of [quorumOf(0, has), quorumOf(1, null), quorumOf(0, has), quorumOf(2, true), quorumOf(3, true)]) {
+      Object.assign(shop, state);
+      await leadFor(30_000);
+    }
+    expect(await sent()).toMatchObject([
+      {
+        type: 'service.quorum-lost',
+        text: expect.stringMatching(`^shop ${verb} lost its quorum: 0 of 3 .*Missing: w0`),
+      },
+      { type: 'service.quorum-back', text: 'shop has its quorum again: 2 of 3 members are up' },
+    ]);
+  },
+);
 
 it.each([
   ['an election', quorumOf(0, false), 29_000],

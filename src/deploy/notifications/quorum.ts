@@ -14,7 +14,7 @@ export function readQuorum(
 ): { isLost: true | undefined; drafts: NotificationDraft[] } {
   if (quorum === undefined) return { isLost: undefined, drafts: [] };
   const { leader, members, up, needed, hasQuorum } = quorum;
-  const about = { subject: service, data: { service, leader, members, up, needed, hasQuorum } };
+  const about = { subject: service, data: { service, leader, members, up, needed } };
   if (wasLost && hasQuorum && hasLasted('back')) {
     const text = `${service} has its quorum again: ${up} of ${members} members are up`;
     return { isLost: undefined, drafts: [{ type: 'service.quorum-back', ...about, text }] };

@@ -18,6 +18,8 @@ export interface MemberMonitor {
   ask(release?: string): Promise<MemberReport & { output: string[] }>;
   /** Call `ask` first. Returns '' or why the command failed. Callers share a running command. */
   stepDown(to: string): Promise<string>;
+  /** From the latest answer. It changes too often for the summary, so it travels with the figures. */
+  lag(): number | undefined;
   /** Polls until `signal` aborts. */
   start(signal: AbortSignal): void;
 }
@@ -169,6 +171,7 @@ export function createMemberMonitor(
       });
       return steppingDown;
     },
+    lag: () => report().status?.lag,
     start(signal) {
       life = signal;
       signal.addEventListener('abort', () => wake?.abort(), { once: true });

@@ -742,6 +742,11 @@ describe('a member of a quorum', () => {
     expect(shown[2]).toEqual({ leader: true, caughtUp: true });
   });
 
+  it('reports its lag with the figures of the service', async () => {
+    const { node } = await start(saying(false, true));
+    expect(await node.totals()).toMatchObject([{ service: 'shop', lag: 7 }]);
+  });
+
   it('steps down only while it leads, and only for the current leader of the cluster', async () => {
     const { node, host, stepDowns } = await start(saying(true, true));
     const stepDown = (epoch = 2) => node.call('shop', 'stepDown', { ...fenced('shop'), epoch, to: 'n2' });

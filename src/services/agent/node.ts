@@ -89,7 +89,7 @@ export function createServiceNode(given: ServiceNodeDeps): ServiceNode {
   const traffic: TrafficRecorder = createTrafficRecorder({
     ...given,
     summaries: () => monitors.summaries(),
-    lagOf: (service) => monitors.get(service)?.member.lag(),
+    lagOf: (service) => monitorOf(service)?.member.lag(),
     describe: (service, release) => describeRelease(given.host.baseOf(service), release),
   });
   const deps = { traffic, ...given };

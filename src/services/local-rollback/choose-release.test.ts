@@ -1,9 +1,10 @@
 import { chmodSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it } from 'vitest';
-import { addServiceRelease, createHost, type Host } from '../../../test/support/service-guard.ts';
+import { createHost, type Host } from '../../../test/support/service-guard.ts';
 import { readServiceVersion } from '../../release/service-tree.ts';
 import { serviceStampFile } from '../../release/tree-hash.js';
+import { addServiceRelease } from '../testing/service-tree.ts';
 import { planLocalRollback } from './choose-release.ts';
 import { markLocalRollback, readLocalRollback } from './mark.ts';
 
