@@ -5,6 +5,8 @@ import { parseArgs } from 'node:util';
 import { startFleet } from '../../test/hosts/support/fleet.ts';
 import type { Host } from '../../test/hosts/support/host.ts';
 import { etcd } from '../../test/hosts/support/quorum-etcd.ts';
+import { nats } from '../../test/hosts/support/quorum-nats.ts';
+import { patroni } from '../../test/hosts/support/quorum-patroni.ts';
 import {
   assertCommitted,
   createRig,
@@ -21,7 +23,7 @@ import { type Comparison, measuredOn, packageInto } from './comparison.ts';
 import { formCluster, installPackage } from './hosts.ts';
 import { writeInto } from './table.ts';
 
-const products: QuorumProduct[] = [etcd];
+const products: QuorumProduct[] = [etcd, nats, patroni];
 /** The most that a deployment's gap may be, as a multiple of the manual one. */
 const goal = 1.5;
 
