@@ -23,6 +23,7 @@ import { refuseQuorum } from './quorum/preflight.ts';
 import { refuseOldSecrets } from './secrets/recovered.ts';
 import type { PlannedHost } from './service-api.ts';
 import { answerAdvice, nameSome } from './task-rules.ts';
+import { watchedUntil } from './watch/state.ts';
 
 /** The first contract of the host package that runs services. */
 const servicesContract = 2;
@@ -98,7 +99,9 @@ export function refuseDeployment(input: DeployInput, order: PlannedHost[]): Refu
     ...(input.definition?.stopped === true ? [] : refuseRestart(input, order)),
     ...ofHosts,
   ];
-  const hasWork = jobsOf(input, order).length > 0 || request.options?.answer !== undefined || changesDomains(input);
+  const { answer, ignoreErrors } = request.options ?? {};
+  const endsWatch = ignoreErrors === true && input.definition !== null && watchedUntil(input.definition) !== undefined;
+  const hasWork = jobsOf(input, order).length > 0 || answer !== undefined || endsWatch || changesDomains(input);
   return found.length > 0 || hasWork ? found : refuseNoChange(input, order);
 }
 

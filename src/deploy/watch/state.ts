@@ -87,12 +87,14 @@ export function watchAfter({ watch, current }: Watched, record: DeploymentRecord
   const { action, automatic, ignoreErrors, jobs = {}, settings } = record.deployment;
   if (record.kind === 'straggler' || action === 'restart' || action === 'start') return watch;
   if (automatic !== undefined) return afterRollback(watch, record);
+  // After new secrets, a failure may not be the fault of the release. The requests of their trial count for it too.
+  if (action === 'secrets') return undefined;
   if (record.outcome !== 'committed') {
     // The watch continues only if every host has the watched release again, and no migration has run.
-    const keptSome = record.tasks.some(({ direction, phase }) => (direction === 'forward') === (phase === 'committed'));
+    const latest = [...new Map(record.tasks.map((task) => [task.nodeId, task])).values()];
+    const keptSome = latest.some(({ direction, phase }) => (direction === 'forward') === (phase === 'committed'));
     return keptSome || Object.keys(jobs).length > 0 ? undefined : watch;
   }
-  // After new secrets, a failure may not be the fault of the release.
   if (action !== 'deploy' || ignoreErrors) return undefined;
   const release = record.target.buildHash;
   if (release === current) return watch;

@@ -166,7 +166,22 @@ describe('a watched release', () => {
     expect(world.runs()).toBe('1 1 1');
   });
 
+  it.each([
+    ['revert', '2 2 2', true],
+    ['abort', '3 2 2', false],
+  ] as const)('after a failure with %s, which leaves %s, is watched: %s', async (onFailure, runs, isWatched) => {
+    const world = await watched();
+    world.host('h2').broken.add('3');
+    await world.until(await world.control.start({ ...world.upload('3', { v: 2 }), options: { onFailure } }));
+    const { watchedUntil } = await world.control.show('shop');
+    expect([world.runs(), watchedUntil !== undefined]).toEqual([runs, isWatched]);
+  });
+
   it.each<[string, (world: World) => Promise<unknown>]>([
+    [
+      'a deployment of the same release with --ignore-errors',
+      (world) => world.run({ action: 'deploy', release: hashOf(world, '2'), options: { ignoreErrors: true } }),
+    ],
     ['a stop', (world) => world.run({ action: 'stop' })],
     ['a rollback', (world) => world.run({ action: 'rollback' })],
     [
@@ -178,6 +193,17 @@ describe('a watched release', () => {
     const world = await watched();
     expect(await change(world)).toMatchObject({ outcome: 'committed' });
     expect((await world.control.show('shop')).watchedUntil).toBeUndefined();
+  });
+
+  it('is not rolled back for the requests that wrong secrets have failed on their trial', async () => {
+    const world = await watched();
+    const secrets = { set: [await secretFor(world)], remove: [] };
+    const record = await world.control.start({ service: 'shop', action: 'secrets', secrets, by: '', isOperator: true });
+    world.host('h1').broken.add(record.deployment?.secrets?.revision ?? '');
+    fail(world, [hashOf(world, '2')]);
+    expect((await world.until(record)).outcome).not.toBe('committed');
+    await world.clock.pass(30_000);
+    expect([world.runs(), await blocked(world)]).toEqual(['2 2 2', []]);
   });
 
   it('cannot be rolled back twice, or for the verdict on another deployment', async () => {
