@@ -50,6 +50,18 @@ export function createControlClient(options: ControlClientOptions): ControlClien
       if (row.ifLost && error.code === 'unavailable') {
         throw new ClusterError('unavailable', error.message, { ...error.detail, next: row.ifLost(...args) }, error);
       }
+      if (row.since !== undefined && isUnknownCall(error)) {
+        const detail = {
+          wanted: `${row.since} or newer`,
+          next: 'upgrade with `claudecluster setup` or `claudecluster update`',
+        };
+        throw new ClusterError(
+          'refused',
+          "the cluster's release of claudecluster lacks this feature",
+          detail,
+          error.cause,
+        );
+      }
       if (!row.needsServices || !isUnknownCall(error)) throw error;
       const older = findOlderNodes({ ...options, proto, status: own.status }, olderReleases);
       throw olderNodesError(await older.catch(() => []), error);

@@ -48,6 +48,8 @@ export interface Sent<Args extends unknown[] = unknown[], Input = object, Result
   ifLost?(...args: Args): string;
   /** If a node does not know the method, the error names the nodes whose release has no services. */
   needsServices?: true;
+  /** The first version with the method, if that came after services. An older cluster then refuses the call. */
+  since?: string;
 }
 
 type SentBy<Ports, Input> = {

@@ -447,6 +447,30 @@ describe('the start of a deployment', () => {
   });
 });
 
+it('a release with services, but without figures or maintenance, asks for an update', async () => {
+  const { GetTraffic: _traffic, ChangeMaintenance: _maintenance, ...cluster } = proto.cluster;
+  const { services } = await as('operator', await serve({ proto: { ...proto, cluster } as typeof proto }));
+  const detail = { wanted: '0.5.0 or newer', next: expect.stringContaining('claudecluster update') };
+  for (const call of [services.traffic, () => services.changeMaintenance({ service: 'shop', on: true, by: '' })])
+    await expect(call()).rejects.toMatchObject({ code: 'refused', detail });
+});
+
+it.each([
+  ['operator', 'allowed'],
+  ['deployer', 'denied'],
+  ['app-deployer', 'denied'],
+] as const)('maintenance of a service that runs as root by role %s is %s', async (role, expected) => {
+  const adopted = { unit: 'shop.service', code: '/srv', user: 'root', asRoot: true, original: hash };
+  const nodes = fakeServiceDetail().nodes.map((node) => ({ ...node, adopted }));
+  const address = await serve({ services: fakeServices({ show: async () => fakeServiceDetail({ nodes }) }) });
+  const changed = (await as(role, address)).services.changeMaintenance({ service: 'shop', on: true, by: '' });
+  const outcome = await changed.then(
+    () => 'allowed',
+    (error: ClusterError) => error.code,
+  );
+  expect(outcome).toBe(expected);
+});
+
 it('a release without services is named in a refusal, and receives no push', async () => {
   const older = <Methods extends object>(methods: Methods) =>
     Object.fromEntries(

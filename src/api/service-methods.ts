@@ -24,7 +24,7 @@ import {
 import type { Proto } from './proto.ts';
 import { parseRequest } from './request-checks.ts';
 import * as requests from './requests.ts';
-import { domainsFor, mayUseService, needService } from './service-rights.ts';
+import { domainsFor, mayUseService, needChange, needService } from './service-rights.ts';
 
 export type ServicePorts = { [P in keyof ServiceControl as `services.${P}`]: ServiceControl[P] };
 
@@ -60,7 +60,7 @@ export const serviceMethods = {
     page: true,
     audit: 'read-only',
     timeoutMs: queryMs,
-    // Without `needsServices`: callers go on without the figures, so nobody needs the names of the older nodes.
+    since: '0.5.0',
     send: (service = '') => ({ service }),
     async serve({ service }, { services, caller }) {
       const views = await services.traffic(service ? needService(caller, checkServiceName(service)) : undefined);
@@ -189,7 +189,7 @@ export const serviceMethods = {
     page: true,
     audit: 'read-only',
     timeoutMs: queryMs,
-    needsServices: true,
+    since: '0.5.0',
     send: noFields,
     serve: async (_, { services, caller }) => domainsFor(caller, await services.domains()),
     reply: documents.readDomains,
@@ -201,7 +201,7 @@ export const serviceMethods = {
     timeoutMs: preflightMs,
     delivery: 'once',
     ifLost: () => 'check with `claudecluster domains` whether the change was made before you try again',
-    needsServices: true,
+    since: '0.5.0',
     send: asJson,
     serve: ({ json }, { services }) =>
       services.changeDomains(parseRequest(json, domainsChangeSchema, 'domains', requests.maxLength)),
@@ -212,7 +212,7 @@ export const serviceMethods = {
     roles: everyone,
     audit: 'read-only',
     timeoutMs: queryMs,
-    needsServices: true,
+    since: '0.5.0',
     send: (service) => ({ service }),
     serve: ({ service }, { services, caller }) => services.schedules(needService(caller, checkServiceName(service))),
     reply: documents.readScheduleViews,
@@ -222,7 +222,7 @@ export const serviceMethods = {
     roles: deployers,
     audit: describe.scheduleChange,
     timeoutMs: preflightMs,
-    needsServices: true,
+    since: '0.5.0',
     send: asJson,
     serve({ json }, { services, caller }) {
       const request = parseRequest(json, scheduleRequestSchema, 'schedule');
@@ -235,11 +235,11 @@ export const serviceMethods = {
     roles: serviceDeployers,
     audit: describe.maintenanceChange,
     timeoutMs: preflightMs,
-    needsServices: true,
+    since: '0.5.0',
     send: asJson,
-    serve({ json }, { services, caller }) {
+    async serve({ json }, { services, caller }) {
       const request = parseRequest(json, maintenanceRequestSchema, 'maintenance');
-      needService(caller, request.service);
+      await needChange(services, caller, request.service);
       return services.changeMaintenance({ ...request, by: requests.recordedBy(caller, request.by) });
     },
     reply: documents.readMaintenance,
@@ -249,7 +249,7 @@ export const serviceMethods = {
     roles: operators,
     audit: describe.approval,
     timeoutMs: queryMs,
-    needsServices: true,
+    since: '0.5.0',
     send: asJson,
     serve({ json }, { services, caller }) {
       const request = parseRequest(json, approvalSchema, 'approval');
@@ -263,7 +263,7 @@ export const serviceMethods = {
     roles: serviceDeployers,
     audit: 'read-only',
     timeoutMs: preflightMs,
-    needsServices: true,
+    since: '0.5.0',
     send: (service) => ({ service }),
     serve: ({ service }, { services, caller }) => services.askMembers(needService(caller, checkServiceName(service))),
     reply: documents.readMemberAnswers,

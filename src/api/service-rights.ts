@@ -74,6 +74,23 @@ export function needAction(caller: Identity, { service, action, options }: Deplo
   });
 }
 
+/** Checks the right to change a service outside a plan. Only operators change one that runs as root. */
+export async function needChange(
+  services: Pick<ServiceControl, 'show'>,
+  caller: Identity,
+  service: string,
+): Promise<void> {
+  if (caller.role === 'operator') return;
+  const asRoot = (await services.show(needService(caller, service))).nodes.find(({ adopted }) => adopted?.asRoot);
+  if (asRoot === undefined) return;
+  const detail = {
+    seen: `${service} runs as root on ${asRoot.nodeId}`,
+    wanted: 'role operator',
+    next: 'ask an operator',
+  };
+  throw new ClusterError('denied', `${caller.role} ${caller.name} may not change ${service}`, detail);
+}
+
 /** Checks the right to pause, resume, abort or revert. */
 export async function needControl(
   control: Pick<Control, 'getUpdate'>,
@@ -84,15 +101,8 @@ export async function needControl(
 ): Promise<void> {
   needRecord(caller, id);
   const service = serviceOfId(id);
-  if (service === null || caller.role === 'operator') return;
-  const asRoot = (await services.show(service)).nodes.find(({ adopted }) => adopted?.asRoot);
-  if (asRoot !== undefined) {
-    throw new ClusterError('denied', `${caller.role} ${caller.name} may not ${action} ${id}`, {
-      seen: `${service} runs as root on ${asRoot.nodeId}`,
-      wanted: 'role operator',
-      next: `as an operator, run \`claudecluster updates ${action} ${id}\``,
-    });
-  }
+  if (service === null) return;
+  await needChange(services, caller, service);
   if (caller.role !== 'app-deployer') return;
   // It only aborts what it could have started. So it cannot block a change of secrets, or end a pause.
   if (action === 'abort') {
