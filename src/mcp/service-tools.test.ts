@@ -16,6 +16,7 @@ import {
   fakeTrafficView,
 } from '../client/testing/services.ts';
 import { fakeSession, fakeWorld } from '../client/testing/world.ts';
+import type { DeploymentSummary } from '../deploy/service-api.ts';
 import { waitReason } from '../deploy/waits.ts';
 import { ClusterError } from '../errors.ts';
 import { endedResult } from './rollout-tool.ts';
@@ -249,6 +250,8 @@ const withRequests = (digit: string, requests: number, failures: number) => {
 it.each([
   ['committed', [5_000, 100], [9_000, 9], 'more-errors'],
   ['rolled back', [212, 41], [9_000, 9], 'more-errors'],
+  ['watched', [212, 41], [9_000, 9], 'more-errors'],
+  ['since restarted', [212, 41], [9_000, 9], 'more-errors'],
   ['committed', [5_000, 510], [9_000, 900], 'no-rise'],
   ['committed', [20, 1], [9_000, 9], 'too-few-requests'],
   ['committed', [500, 1], [0, 0], 'no-baseline'],
@@ -256,11 +259,19 @@ it.each([
   const { session, call } = await connect();
   const [deployed, previous] = [withRequests('9', seen[0], seen[1]), withRequests('8', before[0], before[1])];
   const [current, earlier] = end === 'committed' ? [deployed, previous] : [previous, withRequests('7', 50, 50)];
+  const own: DeploymentSummary = { ...fakeDeployment(), target: deployed, action: 'deploy', nodes: 3 };
+  const automatic = { updateId: own.id, why: '', cause: 'errors', nodeId: null } as const;
+  const later: Record<string, DeploymentSummary> = {
+    watched: { ...own, target: previous, action: 'rollback', automatic },
+    'since restarted': { ...own, target: previous, action: 'restart' },
+  };
+  const deployments = [later[end] ?? [], own].flat();
   vi.spyOn(session.services, 'show').mockResolvedValue({
     ...fakeDomainsDetail(),
     release: current,
     releases: [{ ...earlier, role: 'previous', blocked: null, failure: null }],
-    deployment: { ...fakeDeployment(), target: deployed, action: 'deploy', nodes: 3 },
+    deployment: deployments[0] ?? null,
+    deployments,
   });
   vi.spyOn(session.services, 'traffic').mockResolvedValue([
     fakeTrafficView({ releases: [earlier, deployed, previous] }),

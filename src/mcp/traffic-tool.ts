@@ -3,7 +3,7 @@ import type { CallToolResult, McpServer } from '@modelcontextprotocol/server';
 import { z } from 'zod';
 import type { Context } from '../client/context.ts';
 import { type Line, line } from '../client/render/text.ts';
-import { versionText } from '../client/services/words.ts';
+import { listText, versionText } from '../client/services/words.ts';
 import type { ServiceDetail } from '../deploy/service-api.ts';
 import { defaultErrorLimits, type Figures, type ReleaseTraffic, type TrafficView } from '../ports/traffic.ts';
 import { addTallies, failsTooOften, noRequests, percentOf } from '../services/errors.ts';
@@ -91,13 +91,20 @@ function resultOf(views: TrafficView[], detail: ServiceDetail | null): CallToolR
       : detail
         ? [line('It has no domain, so no requests are counted.')]
         : []),
-    ...(silent.length > 0 ? [line(`Without the figures of ${silent.join(', ')}, which did not respond.`)] : []),
+    ...(silent.length > 0 ? [line(`Without the figures of ${listText(silent)}, which did not respond.`)] : []),
   ]);
+  const { automatic } = detail?.deployment ?? {};
+  if (automatic) rows.push(line(`The leader began an automatic rollback: ${automatic.why}.`));
   return toolResult(rows.length > 0 ? rows : [line('No services.')], { services });
 }
 
-function compare({ release: current, deployment, releases }: ServiceDetail, traffic: ReleaseTraffic[]) {
-  const target = (deployment?.target ?? current)?.buildHash;
+function compare({ release: current, deployments, releases }: ServiceDetail, traffic: ReleaseTraffic[]) {
+  // A later restart, catch-up or automatic rollback must not hide the release that did the harm.
+  const latest = deployments.find(
+    ({ kind, action, automatic }) =>
+      kind === 'update' && (action === 'deploy' || (action === 'rollback' && !automatic)),
+  );
+  const target = (latest?.target ?? current)?.buildHash;
   // While a deployment runs, and after it has failed, the current release is still the old one.
   const replaced = target === current?.buildHash ? releases.find(({ role }) => role === 'previous') : current;
   const [deployed = null, previous = null] = [target, replaced?.buildHash].map((hash) =>
