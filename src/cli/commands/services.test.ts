@@ -54,7 +54,16 @@ it.each([
 it("a service with a quorum shows its leader, and each member's role and lag", async () => {
   const traffic = async () => [fakeTrafficView({ service: 'kv', lags: [{ nodeId: 'n3', lag: 412 }] })];
   const session = fakeSession({}, { services: fakeServices({ list: async () => [fakeQuorumDetail()], traffic }) });
-  expect((await run(['services'], fakeWorld(session))).out()).toMatchInlineSnapshot();
+  expect((await run(['services'], fakeWorld(session))).out()).toMatchInlineSnapshot(`
+    "kv 1.8.0  3 of 3 healthy, n3 not caught up
+      leader n2, 2 of 3 members up, can lose none
+      600 requests/min, 0.5 % errors, median 12ms, p95 48ms, 188.7 MB memory
+      HOST  RELEASE           STATE    ROLE      LAG  URL
+      n1    1.8.0 8888888888  healthy  follower  -    http://n1:3000
+      n2    1.8.0 8888888888  healthy  leader    -    http://n2:3000
+      n3    1.8.0 8888888888  healthy  behind    412  http://n3:3000
+    "
+  `);
   const nodes = [{ member: { role: 'follower', up: true } }, {}, { member: { role: 'behind', up: false, lag: 412 } }];
   expect((await run(['services', '--json'], fakeWorld(session))).json()).toMatchObject([
     { services: [{ quorum: { leader: 'n2' }, nodes }] },

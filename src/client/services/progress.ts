@@ -1,7 +1,7 @@
 /** Shows a deployment host by host. A terminal and a pipe get the same lines; a terminal also shows the busy hosts. */
 
 import type { NodeTask, UpdateEvent, UpdateRecord } from '../../cluster/update/record.ts';
-import { isSharing, withVersions } from '../../deploy/task-rules.ts';
+import { withVersions } from '../../deploy/task-rules.ts';
 import { inFlightPhases, type TaskPhase, type Waiting } from '../../rollout/record.ts';
 import { type Context, printLines, printRemark, wantsColor } from '../context.ts';
 import { type Followed, followUpdate } from '../follow.ts';
@@ -13,7 +13,7 @@ import { type Line, line, paint, span } from '../render/text.ts';
 import type { Session } from '../session.ts';
 import { describeWait, waitCode } from '../waits.ts';
 import { isJobOpen, jobStateLine, jobsOf, outputLines } from './job-text.ts';
-import { liveShareLines } from './requests-text.ts';
+import { liveShareLines, liveShareOf } from './requests-text.ts';
 import {
   deployResultLines,
   hasResult,
@@ -86,9 +86,6 @@ const readPauseMsPerHost = 5;
 /** How often the figures of a canary share are renewed on a terminal, and printed without one, ms. */
 const figuresMs = { live: 2_000, printed: 30_000 };
 
-const hasShare = ({ deployment, canaryPassed, state }: UpdateRecord): boolean =>
-  deployment !== undefined && state === 'running' && isSharing({ deployment, canaryPassed });
-
 /** Prints the result of each task and job when it has one. */
 async function showHosts(
   ctx: Context,
@@ -157,7 +154,7 @@ async function showHosts(
       const isLost = lost !== null && clock.nowMs() - lost.sinceMs >= disconnectWarningMs;
       const warning = isLost ? [line(`no response from the cluster: ${lost?.why}`, 'warn')] : [];
       const bar = view.staging === null ? [] : [readingLine(view.staging, stdout.columns())];
-      const below = [...bar, ...(hasShare(record) ? figures : [])];
+      const below = [...bar, ...(liveShareOf(record) ? figures : [])];
       await screen?.draw([...busyLines(record, ageMs, stdout.rows() - 4 - below.length), ...below, ...warning]);
       await clock.sleep(redrawMs, ended.signal);
     }
@@ -171,7 +168,7 @@ async function showHosts(
   const readFigures = async (): Promise<void> => {
     while (!ended.signal.aborted) {
       await clock.sleep(screen === null ? figuresMs.printed : figuresMs.live, ended.signal);
-      if (!hasShare(record) || ended.signal.aborted) continue;
+      if (!liveShareOf(record) || ended.signal.aborted) continue;
       const [traffic] = await session.services.traffic(record.service).catch(() => []);
       figures = traffic === undefined || ended.signal.aborted ? [] : liveShareLines(record, traffic);
       if (screen === null) for (const row of figures) await printRemark(ctx, paint(row, false));

@@ -2,6 +2,7 @@
 
 import type { UpdateRecord } from '../../cluster/update/record.ts';
 import { addComparisons } from '../../deploy/plan-errors.ts';
+import { isSharing } from '../../deploy/task-rules.ts';
 import type { ReleaseRef } from '../../ports/release-info.ts';
 import type { Comparison, Figures, Tally, TrafficView } from '../../ports/traffic.ts';
 import { errorLimitsOf, noRequests, percentOf } from '../../services/errors.ts';
@@ -21,7 +22,11 @@ export function hadTooFew({ tasks, deployment }: UpdateRecord): boolean {
   return counts.every((one) => (one?.seen.requests ?? 0) < count);
 }
 
-function previousOf({ tasks, target }: UpdateRecord): ReleaseRef | undefined {
+/** The percentage of clients that the new release gets now, during a canary share. */
+export const liveShareOf = ({ deployment, canaryPassed, state }: UpdateRecord): number | undefined =>
+  deployment && state === 'running' && isSharing({ deployment, canaryPassed }) ? deployment.canaryShare : undefined;
+
+export function previousOf({ tasks, target }: UpdateRecord): ReleaseRef | undefined {
   return tasks.flatMap(({ from }) => realRelease(from) ?? []).find(({ buildHash }) => buildHash !== target.buildHash);
 }
 

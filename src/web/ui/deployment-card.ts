@@ -1,7 +1,8 @@
 /** One deployment on the page of its service or in its report: how far it is, what its requests say, and why it failed. */
 import { html } from '../../client/render/html.ts';
 import type { Tree } from '../../client/render/tree.ts';
-import { realRelease, versionText } from '../../client/services/words.ts';
+import { liveShareOf, previousOf } from '../../client/services/requests-text.ts';
+import { versionText } from '../../client/services/words.ts';
 import { jobsSection } from '../../client/timeline/report-page.ts';
 import type { NodeTask, UpdateRecord } from '../../cluster/update/record.ts';
 import type { ReleaseRef } from '../../ports/release-info.ts';
@@ -15,7 +16,6 @@ import {
   phaseOf,
   progressOf,
   requiredAction,
-  shareOf,
   waitOf,
 } from './rollout.ts';
 import { changeText, countText, errorShare, hasFailed, responseText, whoAndWhen } from './service-state.ts';
@@ -56,9 +56,9 @@ function hostsOf(record: UpdateRecord): Tree {
 
 /** The last minute of the old and the new release, while both get requests. */
 function sideBySide(record: UpdateRecord, traffic?: TrafficView): Tree {
-  const { target, tasks } = record;
-  const old = tasks.map(({ from }) => realRelease(from)).find((one) => one && one.buildHash !== target.buildHash);
-  const share = shareOf(record);
+  const { target } = record;
+  const old = previousOf(record);
+  const share = liveShareOf(record);
   const minuteOf = ({ buildHash }: ReleaseRef) =>
     traffic?.releases.find((one) => one.buildHash === buildHash)?.lastMinute;
   if (!old || (share === undefined && !minuteOf(target)?.requests)) return null;

@@ -9,7 +9,7 @@ import { describeWait, waitCode } from '../../client/waits.ts';
 import type { ControlAction } from '../../cluster/control/control-api.ts';
 import type { NodeTask, UpdateRecord } from '../../cluster/update/record.ts';
 import { awaitsApproval, crossesFloor } from '../../deploy/plan-one-way.ts';
-import { allowsRevert, isSharing, withVersions } from '../../deploy/task-rules.ts';
+import { allowsRevert, withVersions } from '../../deploy/task-rules.ts';
 import type { Outcome, TaskPhase } from '../../rollout/record.ts';
 import { countDown, folded, form, notice, type Tone, whenOf, withCode } from './elements.ts';
 
@@ -19,10 +19,6 @@ const isHeld = ({ waiting }: UpdateRecord): boolean => waiting !== null && waitC
 /** A canary with a duration continues by itself. */
 export const awaitsOperator = (record: UpdateRecord): boolean =>
   awaitsApproval(record) || (isHeld(record) && record.waiting?.atMostMs === 0);
-
-/** The percentage of clients that the new release gets now, during a canary share. */
-export const shareOf = ({ deployment, canaryPassed, state }: UpdateRecord): number | undefined =>
-  deployment && state === 'running' && isSharing({ deployment, canaryPassed }) ? deployment.canaryShare : undefined;
 
 const activities = {
   deploy: 'Deploying',

@@ -4,6 +4,7 @@ import { html } from '../../client/render/html.ts';
 import { userOf } from '../../client/render/report.ts';
 import type { Tree } from '../../client/render/tree.ts';
 import { expectedQuorum, quorumText } from '../../client/services/quorum-text.ts';
+import { liveShareOf } from '../../client/services/requests-text.ts';
 import { allProblemsOf, isWell } from '../../client/services/service-text.ts';
 import {
   crashLoopText,
@@ -18,7 +19,7 @@ import type { DeploymentSummary, ServiceView } from '../../deploy/service-api.ts
 import { defaultErrorLimits, type Figures, type Tally, type TrafficView } from '../../ports/traffic.ts';
 import { percentOf } from '../../services/errors.ts';
 import { agoOf, type Tone } from './elements.ts';
-import { activityOf, awaitsOperator, outcomeText, shareOf } from './rollout.ts';
+import { activityOf, awaitsOperator, outcomeText } from './rollout.ts';
 
 export interface ServiceState {
   tone: Tone;
@@ -73,7 +74,7 @@ export function stateOf(service: ServiceView, traffic?: TrafficView, running?: U
     return nodes.every(isWell) ? ['good', 'Healthy'] : ['busy', 'Starting'];
   };
   const [tone, label] = headline();
-  const share = running && shareOf(running);
+  const share = running && liveShareOf(running);
   const remarks = [
     ...(share === undefined ? [] : [`${running?.target.version} has ${share} % of clients`]),
     ...(maintenance && label !== 'Maintenance' ? ['in maintenance'] : []),
