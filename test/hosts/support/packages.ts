@@ -56,6 +56,17 @@ export async function setup({ provide }: TestProject): Promise<() => void> {
   if (process.getuid?.() !== 0) throw new Error('test:hosts boots hosts, which takes root');
   const out = tempDir('packages');
   const arch = execFileSync('dpkg', ['--print-architecture'], { encoding: 'utf8' }).trim();
+  if (process.env.HOSTS_DEB_ONLY === '1') {
+    const [deb = ''] = await makePackages({ out, archs: [arch], debOnly: true, level: 1 });
+    renameSync(deb, join(out, 'this.deb'));
+  } else await packAll(out, arch);
+  // Create the tree during setup, because it takes a minute and two test files may start at once.
+  await hostTree();
+  provide('packages', out);
+  return () => removeDir(out);
+}
+
+async function packAll(out: string, arch: string): Promise<void> {
   const scratch = join(out, 'scratch');
   mkdirSync(scratch);
   const [archive = '', deb = '', tarball = ''] = await makePackages({ out, archs: [arch], level: 1 });
@@ -120,10 +131,6 @@ export async function setup({ provide }: TestProject): Promise<() => void> {
     renameSync(nextDeb, join(out, 'next.deb'));
     packBrokenGuard(out, scratch);
   }
-  // Create the tree during setup, because it takes a minute and two test files may start at once.
-  await hostTree();
-  provide('packages', out);
-  return () => removeDir(out);
 }
 
 /** An even newer package with a broken guard. */
