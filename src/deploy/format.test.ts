@@ -90,6 +90,17 @@ describe('a return to a release that reads only format 1', () => {
     await beginReturn(world);
   });
 
+  it('is refused while a service has a minimum version, which that release would ignore', async () => {
+    const world = fakeServices();
+    await world.deploy('2.0.0', { ...v2, oneWay: { below: '2', at: 'first-start' } });
+    await world.deploy('2.0.1');
+    expect(await refusedReturn(world)).toEqual([
+      'the service shop has the minimum version 2, which claudecluster 0.4.0 does not enforce',
+    ]);
+    await world.run({ action: 'remove' });
+    expect(await refusedReturn(world)).toEqual([]);
+  });
+
   it('is refused while format 2 is being deployed, and after an abort that left it on a host', async () => {
     const world = await runningShop();
     const record = await world.control.start({ ...world.upload('2', v2), options: { canary: true } });

@@ -1,4 +1,4 @@
-/** Keeps a release of format 2 away from nodes and packages that cannot read it (P11). Pure. */
+/** Keeps a service away from nodes and packages that cannot read its format 2, or would ignore its floor (P11). Pure. */
 
 import { deployCommand } from '../base/service-names.ts';
 import { outdatedPart } from '../cluster/control/targets.ts';
@@ -32,13 +32,15 @@ export function protocolNeededBy(action: Deployment['action'], settings: Release
 export function refuseFormat(input: DeployInput, order: PlannedHost[]): Refusal[] {
   const { request, target, members } = input;
   const hasDomain = input.domains !== undefined;
-  if ((target.settings.format !== 2 && !hasDomain) || request.action === 'stop') return [];
+  const needsFormat2 = target.settings.format === 2 || hasDomain;
+  const hasFloor = input.definition?.floor !== undefined && request.action !== 'remove';
+  if ((!needsFormat2 && !hasFloor) || request.action === 'stop') return [];
   const changed = new Set(order.filter(({ does }) => does === 'change').map(({ nodeId }) => nodeId));
   return members.flatMap((node) => {
     const { nodeId } = node;
-    const part = isUsersDeploy(input) || changed.has(nodeId) ? outdatedPart(node) : undefined;
+    const part = (needsFormat2 && isUsersDeploy(input)) || changed.has(nodeId) ? outdatedPart(node) : undefined;
     if (part === undefined) return [];
-    const { seen, next } = describe(part, nodeId, request.service, target, hasDomain);
+    const { seen, next } = describe(part, nodeId, request.service, target, reasonOf(hasDomain, hasFloor));
     return refusal(part === 'release' ? 'protocol' : 'package', nodeId, seen, '0.5.0 or newer', next);
   });
 }
@@ -47,21 +49,26 @@ export function refuseFormat(input: DeployInput, order: PlannedHost[]): Refusal[
 export function formatNotes(definition: Definition, members: NodeInfo[]): string[] {
   const { name, current, hosts } = definition;
   const release = findRelease(definition, current);
-  if (release?.settings.format !== 2) return [];
+  const hasFloor = definition.floor !== undefined;
+  if (release === undefined || (release.settings.format !== 2 && !hasFloor)) return [];
   const own = members.filter((node) => hasInstance(node, name) || matchesPlacement(hosts, node));
   return (['release', 'package', 'supervisor'] as const).flatMap((part) => {
     const nodes = nameSome(own.filter((node) => outdatedPart(node) === part).map(({ nodeId }) => nodeId));
-    const { seen, next } = describe(part, nodes, name, release, definition.domains !== undefined);
+    const { seen, next } = describe(part, nodes, name, release, reasonOf(definition.domains !== undefined, hasFloor));
     return nodes === '' ? [] : `${seen}; ${next}`;
   });
 }
+
+/** Returns what needs a newer host whatever the format of the release is, or null. */
+const reasonOf = (hasDomain: boolean, hasFloor: boolean): string | null =>
+  hasDomain ? 'a domain' : hasFloor ? 'a minimum version' : null;
 
 function describe(
   part: NonNullable<TargetNode['outdated']>,
   nodes: string,
   service: string,
   { version: { version }, settings }: KnownRelease,
-  hasDomain: boolean,
+  reason: string | null,
 ): Pick<Refusal, 'seen' | 'next'> {
   const [what, remedy = ''] = {
     release: ['claudecluster', 'run `claudecluster update`'],
@@ -72,7 +79,7 @@ function describe(
     ],
   }[part];
   const isTooOld = `${what} on ${nodes} is too old for ${service} ${version}`;
-  if (hasDomain) return { seen: `${isTooOld}, which has a domain`, next: remedy };
+  if (reason !== null) return { seen: `${isTooOld}, which has ${reason}`, next: remedy };
   if (settings.arch !== undefined || settings.packages !== undefined) {
     // The setup also updates the release, and these fields need both.
     const next = part === 'release' ? 'run `claudecluster setup`' : remedy;

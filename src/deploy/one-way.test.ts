@@ -1,11 +1,14 @@
 import { describe, expect, it } from 'vitest';
 import { fakeServices, intercept, type World } from '../../test/support/fake-services.ts';
+import { paint } from '../client/render/text.ts';
+import { deployResultLines } from '../client/services/result-text.ts';
 import type { UpdateRecord } from '../cluster/update/record.ts';
 import { ClusterError } from '../errors.ts';
 import type { OneWay } from '../ports/quorum.ts';
 import type { ServiceSpec } from '../ports/services.ts';
 import { withoutEvents } from '../rollout/change.ts';
 import { definitionOp, readDefinition } from './definition.ts';
+import { findCorrection } from './drift.ts';
 import { deploymentEnded, deploymentPaused } from './notifications/service-drafts.ts';
 import { awaitsApproval } from './plan-one-way.ts';
 import type { DeploymentRecord } from './record.ts';
@@ -168,6 +171,30 @@ describe('the floor', () => {
     expect(world.runs()).toBe('1.0.0 1.0.0 1.0.0');
   });
 
+  it('must also be on that host before the deployment is repeated, which does not pause again', async () => {
+    const world = await oldShop();
+    let isFull = true;
+    intercept(world, 'h3', 'floor', () => isFull && Promise.reject(new ClusterError('refused', 'the disk is full')));
+    await world.until(await approve(world, await pause(world, oneWay('first-start'))));
+    const again = world.upload('2.0.0', oneWay('first-start'));
+    expect((await world.plan(again)).refusals).toMatchObject([{ code: 'minimum-version', nodeId: 'h3' }]);
+    isFull = false;
+    await world.clock.pass(10_000);
+    expect(await world.run(again)).toMatchObject({ outcome: 'committed' });
+  });
+
+  it('keeps every release away from a host that is too old to enforce it, and `services` names that host', async () => {
+    const world = await upgraded();
+    await world.deploy('2.0.1');
+    world.host('h2').info = { protocol: { min: 1, max: 3 } };
+    world.host('h4').info = { protocol: { min: 1, max: 3 } };
+    const { refusals } = await world.plan(world.upload('2.0.2'));
+    expect(refusals.map(({ code, nodeId }) => `${code} ${nodeId}`)).toEqual(['protocol h2', 'protocol h4']);
+    expect((await world.control.show('shop')).notes).toEqual([
+      'claudecluster on h2, h4 is too old for shop 2.0.1, which has a minimum version; run `claudecluster update`',
+    ]);
+  });
+
   it.each(['floor', 'activate'] as const)(
     'is completed by a leader that takes over at the command %s',
     async (command) => {
@@ -244,7 +271,22 @@ describe('the floor', () => {
     const { services } = world.host('h1').node('h1');
     world.host('h1').info = { services: { shop: { ...services?.shop, restarts: 9 } as never } };
     await world.clock.pass(10_000);
-    expect((await world.control.show('shop')).notes?.join()).toContain('1.0.0 is below the minimum version 2');
+    expect((await world.control.show('shop')).notes?.join()).toMatch(
+      /1.0.0 is below the minimum version 2. Deploy a fixed release$/,
+    );
+  });
+
+  it('is known to the texts about a watch, also after a fix that replaces no version below', async () => {
+    const world = await oldShop();
+    world.host('h3').broken.add('2.0.0');
+    await world.until(await approve(world, await pause(world, oneWay('last-member'))));
+    const effectOf = async (version: string) => {
+      const record = await world.deploy(version, { watchMs: 60_000 });
+      const now = await world.control.show('shop');
+      return [now.watchOnlyNotifies, paint(deployResultLines(record, { now }).at(-1) ?? [], false)];
+    };
+    expect(await effectOf('2.0.1')).toEqual([true, expect.stringContaining('a failure sends a notification')]);
+    expect(await effectOf('2.0.2')).toEqual([undefined, expect.stringContaining('a failure rolls it back')]);
   });
 
   it.each([
@@ -305,6 +347,20 @@ describe('a release that fails', () => {
     const set = [{ name: 'A', box: 'b'.repeat(64), keys }];
     const secrets = await world.plan({ action: 'secrets', secrets: { set, remove: [] } });
     expect(secrets.order.map(({ does }) => does)).toEqual(['change', 'nothing', 'nothing']);
+  });
+
+  it('warns in the plan of a stop that the old processes do not start again', async () => {
+    const { world } = await stranded();
+    expect((await world.plan({ action: 'stop' })).notes).toEqual([
+      'the release on h2, h3 is below the minimum version, so it does not start again',
+    ]);
+  });
+
+  it('makes the leader try no catch-up, because the committed release cannot start', async () => {
+    const { world } = await stranded();
+    const { definition } = await readDefinition(world.memory.store, 'shop');
+    const members = ['h1', 'h2', 'h3'].map((nodeId) => world.host(nodeId).node(nodeId));
+    expect(definition && [findCorrection({ definition, members, generation: 0, mayTry: () => true })]).toEqual([null]);
   });
 
   it('is replaced by its fix without a second approval', async () => {

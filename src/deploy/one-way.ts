@@ -88,10 +88,29 @@ export function refuseBelowFloor(input: DeployInput, order: PlannedHost[]): Refu
   if (installsTarget(input) && isBelowFloor(target.version, definition?.floor))
     return refuse(null, target.version, definition?.floor);
   if (!installsTarget(input) && request.action !== 'restart') return [];
-  return order.flatMap(({ nodeId, from, does }) => {
+  const ofHosts = order.flatMap(({ nodeId, from, does }) => {
     const [release, floor] = [installsTarget(input) ? target.version : from, floorOn(input, nodeId)];
     return does === 'change' && isBelowFloor(release, floor) ? refuse(nodeId, release, floor) : [];
   });
+  return [...ofHosts, ...refuseUnrecordedFloor(input, order)];
+}
+
+/** The deployment that completes an unfinished upgrade has no step 'floor', but its data may not have changed yet. */
+function refuseUnrecordedFloor(input: DeployInput, order: PlannedHost[]): Refusal[] {
+  const { definition, reports } = input;
+  if (definition?.floor === undefined || !isStranded(definition) || !installsTarget(input)) return [];
+  const { floor } = definition;
+  return order
+    .filter(({ nodeId, from }) => isBelowFloor(from, floor) && raisesFloor(reports.get(nodeId)?.floor, floor))
+    .map(({ nodeId }) =>
+      refusal(
+        'minimum-version',
+        nodeId,
+        `${nodeId} has not recorded the minimum version ${floor}, so it could start its old release`,
+        'the minimum version on every responding host',
+        `check the disk of ${nodeId}, and try again in a few seconds. To continue without that host, shut it down`,
+      ),
+    );
 }
 
 export const approveCommand = (service: string): string => `claudecluster services approve ${service}`;
@@ -105,9 +124,9 @@ export function momentOf({ at }: OneWay, hasJob: boolean, overlap = false): stri
 export function oneWayNotes(input: DeployInput, plan: DeployPlan): string[] {
   const { service, action, oneWay, order, jobs, overlap } = plan;
   if (plan.refusals.length > 0) return [];
-  if (action === 'secrets') {
+  if (action === 'secrets' || action === 'stop') {
     const old = order.flatMap(({ nodeId, from }) => (isBelowFloor(from, floorOn(input, nodeId)) ? nodeId : []));
-    const then = 'the secrets arrive there with the next deployment';
+    const then = action === 'stop' ? 'it does not start again' : 'the secrets arrive there with the next deployment';
     return old.length === 0 ? [] : [`the release on ${nameSome(old)} is below the minimum version, so ${then}`];
   }
   if (!installsTarget(input)) return [];

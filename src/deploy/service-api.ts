@@ -288,6 +288,8 @@ export interface ServiceView {
   minimumVersion?: string;
   /** Until this time, ISO 8601, the leader rolls the committed release back if it fails. */
   watchedUntil?: string;
+  /** It sends a notification instead, because of the minimum version or an `afterCommand`. */
+  watchOnlyNotifies?: true;
   /** With `quorum`, by the latest heartbeats. */
   quorum?: QuorumView;
   /** The nodes that run it or should. */

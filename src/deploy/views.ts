@@ -28,6 +28,7 @@ import type { InstanceView, ServiceDetail, ServiceReleaseRow, ServiceView } from
 import { answerAdvice, nameSome } from './task-rules.ts';
 import { reportedOutages } from './unblock.ts';
 import { watchedUntil } from './watch/state.ts';
+import { whyNoRollback } from './watch/watcher.ts';
 
 export async function listServices(deps: GatherDeps): Promise<ServiceView[]> {
   const definitions = (await deps.definitions()).filter(({ removedAt }) => removedAt === null);
@@ -116,6 +117,7 @@ export function viewOf(
     ...(maintenance && { maintenance }),
     ...(definition.floor && { minimumVersion: definition.floor }),
     ...(until && { watchedUntil: until }),
+    ...(until && whyNoRollback(definition) && { watchOnlyNotifies: true }),
     ...(quorum && { quorum }),
     nodes: members
       .filter((node) => hasInstance(node, name) || isPlaced(node))

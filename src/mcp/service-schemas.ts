@@ -200,6 +200,7 @@ export const servicesOutput = z.looseObject({
       maintenance: z.looseObject({ message: z.string() }).optional().describe('present while its clients get 503'),
       minimumVersion: z.string().optional().describe('set by a one-way upgrade: no version below it starts'),
       watchedUntil: z.string().optional().describe('until then, the release is rolled back automatically if it fails'),
+      watchOnlyNotifies: z.boolean().optional().describe('a failure causes a notification instead of that rollback'),
       notes: z.array(z.string()).optional().describe('what an operator should know, such as a bypassed guard'),
       quorum: z
         .looseObject({

@@ -2,7 +2,6 @@
 
 import { shellWord } from '../../base/shell.ts';
 import type { NodeTask, UpdateRecord } from '../../cluster/update/record.ts';
-import { isBelowFloor } from '../../deploy/one-way.ts';
 import type { ServiceView } from '../../deploy/service-api.ts';
 import type { RecordedJob } from '../../ports/deployment.ts';
 import { checkResponseMark } from '../../ports/services.ts';
@@ -245,9 +244,7 @@ function summaryLines(record: UpdateRecord, now: ServiceView | null, commandMs: 
   const took = span(`  Took ${secondsText(commandMs)}${share}`, 'dim');
   const rows = outcome === 'committed' ? [[span(successText(record, now), 'good'), took]] : [];
   if (outcome === 'committed' && now?.watchedUntil !== undefined && record.deployment?.action === 'deploy') {
-    const isOneWay = record.tasks.some(({ from }) => isBelowFloor(from, record.deployment?.floor));
-    const effect =
-      isOneWay || record.deployment.settings?.jobs?.includes('afterCommand') ? 'sends a notification' : 'rolls it back';
+    const effect = now.watchOnlyNotifies ? 'sends a notification' : 'rolls it back';
     rows.push(line(`It is watched until ${minuteOf(now.watchedUntil)}. Until then, a failure ${effect}.`));
   }
   if (record.failure?.kind === 'job') rows.push(...jobFailureLines(record, record.failure));

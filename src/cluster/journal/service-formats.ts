@@ -1,4 +1,4 @@
-/** Finds the services that an older release of claudecluster could not read, because they run format 2 (P11). */
+/** Finds the services that an older release of claudecluster could not manage: format 2, or a minimum version (P11). */
 import { z } from 'zod';
 import { parseOrNull } from '../../base/parse-as.ts';
 import { deployCommand } from '../../base/service-names.ts';
@@ -14,6 +14,7 @@ const definitionSchema = z.object({
   name: z.string(),
   current: z.string().nullable(),
   running: z.object({}).nullable(),
+  floor: z.string().optional(),
   releases: z.array(
     z.object({
       version: z.object({ buildHash: z.string(), version: z.string() }),
@@ -23,14 +24,23 @@ const definitionSchema = z.object({
 });
 
 /**
- * Returns one refusal for each service that runs format 2, which `target` cannot read. Throws 'unavailable'.
+ * Returns one refusal for each such service. Throws 'unavailable'.
  * @param nodes their instances count too, because an aborted deployment leaves hosts on its release
  */
 export async function refuseServiceFormats(store: Store, target: VersionInfo, nodes: NodeInfo[]): Promise<Refusal[]> {
   return (await store.list(keys.definitions)).flatMap(({ value }) => {
     const definition = parseOrNull(value, definitionSchema);
     if (definition === null) return [];
-    const { name, current, running, releases } = definition;
+    const { name, current, running, releases, floor } = definition;
+    if (floor !== undefined) {
+      return refusal(
+        'format',
+        null,
+        `the service ${name} has the minimum version ${floor}, which claudecluster ${target.version} does not enforce`,
+        'no service with a minimum version',
+        `run \`claudecluster services remove ${name} --keep-data\`, update, then deploy ${name} again`,
+      );
+    }
     // The first release is the target of the latest deployment.
     const deploying = running === null ? null : releases[0]?.version.buildHash;
     const inUse = new Set([current, deploying, ...nodes.map(({ services }) => services?.[name]?.release)]);

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { fakeServices, intercept } from '../../../test/support/fake-services.ts';
+import { fakeServices, intercept, type World } from '../../../test/support/fake-services.ts';
 import type { UpdateRecord } from '../../cluster/update/record.ts';
 import type { MemberStatus } from '../../ports/quorum.ts';
 import type { ServiceSpec } from '../../ports/services.ts';
@@ -324,16 +324,72 @@ describe('without a quorum', () => {
     expect(raft.log).toEqual(names);
     expect(await world.until(await starting)).toMatchObject(committed);
   });
+});
 
-  it('a one-way fix pauses before the first member of the group', async () => {
-    const { world, raft, upload } = await running();
+describe('a one-way upgrade at the last member', () => {
+  const lastMember = { oneWay: { below: '2', at: 'last-member' } } as const;
+  const floors = (world: World): string =>
+    [...world.hosts.values()].map((host) => host.instance('shop').floor ?? '-').join(' ');
+  const pause = async ({ world, upload }: ReturnType<typeof cluster>): Promise<UpdateRecord> =>
+    world.until(await world.control.start(upload('2.0.0', lastMember)), awaitsApproval);
+  const approve = async (world: World, { id }: UpdateRecord): Promise<UpdateRecord> =>
+    world.until(await world.control.approve({ service: 'shop', updateId: id, by: 'bob' }));
+
+  it.each([
+    ['all members up', [], ['h2', 'h3']],
+    ['a member down', ['h3'], ['h3', 'h2']],
+  ])("pauses before the hand-over of the service's leader, with %s", async (_, down, first) => {
+    const made = await running();
+    const { world, raft } = made;
+    for (const nodeId of down) world.host(nodeId).broken.add('1.0.0');
+    const record = await pause(made);
+    expect([raft.log, floors(world)]).toEqual([first, '- - -']);
+    const seen: string[] = [];
+    intercept(world, 'h1', 'activate', () => seen.push(floors(world)));
+    expect(await approve(world, record)).toMatchObject(committed);
+    expect([raft.log, raft.losses, seen]).toEqual([[...first, 'h1>h2', 'h1'], [], ['2 2 2']]);
+  });
+
+  it('pauses before the last member that responds, and an offline one catches up later', async () => {
+    const made = await running([...names, 'h4', 'h5']);
+    const { world, raft } = made;
+    world.host('h5').online = false;
+    const record = await pause(made);
+    expect(raft.log).toEqual(['h2', 'h3', 'h4']);
+    expect(await approve(world, record)).toMatchObject(committed);
+    world.host('h5').online = true;
+    await world.clock.pass(30_000);
+    expect([raft.log.at(-1), raft.losses, floors(world)]).toEqual(['h5', [], '2 2 2 2 2']);
+  });
+
+  it('sets no floor while the gate of the last member is closed, so that the old release can still restart', async () => {
+    const made = await running();
+    const record = await pause(made);
+    made.world.host('h3').online = false;
+    expect(await approve(made.world, record)).toMatchObject({ outcome: 'failed', failure: { kind: 'quorum' } });
+    expect([made.raft.log, floors(made.world)]).toEqual([['h2', 'h3'], '- - -']);
+  });
+
+  it('pauses before the first member of a group, which then changes together', async () => {
+    const made = await running();
+    const { world, raft } = made;
     raft.lagging.add('1.0.0');
     world.runs();
     await world.clock.pass(30_000);
-    await world.until(
-      await world.control.start(upload('2.0.0', { oneWay: { below: '2', at: 'last-member' } })),
-      awaitsApproval,
-    );
+    const record = await pause(made);
     expect([raft.log, names.map((nodeId) => world.host(nodeId).heldBy)]).toEqual([[], [null, null, null]]);
+    expect(await approve(world, record)).toMatchObject(committed);
+    expect([raft.log, floors(world)]).toEqual([names, '2 2 2']);
+  });
+
+  it('does not start the last member without the approval if it goes down while another one is held', async () => {
+    const { world, raft, upload } = await running();
+    let holds = 0;
+    intercept(world, 'h3', 'hold', () => {
+      if (holds++ === 0) for (const nodeId of ['h1', 'h2']) world.host(nodeId).instance('shop').stopped = true;
+    });
+    await world.control.start(upload('2.0.0', lastMember));
+    await world.clock.pass(60_000);
+    expect([holds > 0, raft.log.includes('h1')]).toEqual([true, false]);
   });
 });

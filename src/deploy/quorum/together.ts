@@ -29,9 +29,10 @@ function groupOf(observation: ServiceObservation, record: DeploymentRecord): Hos
   const group = membersInOutage(members, record.deployment.quorum?.acceptDowntime === true).flatMap(({ nodeId }) =>
     record.tasks.filter((task) => task.nodeId === nodeId && ['staged', 'draining'].includes(task.phase)),
   );
-  const held = group.filter((task) => !isOpen(task));
   // A member that has gone down since the first hold must not pass a one-way moment without its approval.
-  return held.length > 0 && isAtMoment(observation, record, group) ? held : group;
+  // That hold may belong to a member outside the group.
+  const holdsAny = record.tasks.some(({ phase }) => phase === 'draining');
+  return holdsAny && isAtMoment(observation, record, group) ? group.filter((task) => !isOpen(task)) : group;
 }
 
 /** Returns the tasks that begin if `next` does. */

@@ -51,6 +51,16 @@ const lengthMs = ({ since, until }: Watch): number => Date.parse(until) - Date.p
 const versionOf = (definition: Definition, hash: string): string =>
   findRelease(definition, hash)?.version.version ?? hash.slice(0, 12);
 
+/** Returns why a failure of the watched release only causes a notification, or null if it causes a rollback. */
+export function whyNoRollback(definition: Definition): { reason: string; next?: string } | null {
+  const { watch, floor } = definition;
+  const previous = findRelease(definition, watch?.previous)?.version;
+  if (isBelowFloor(previous, floor))
+    return { reason: `${previous?.version} is below the minimum version ${floor}`, next: 'Deploy a fixed release' };
+  const hasJob = findRelease(definition, watch?.release)?.settings.jobs?.includes('afterCommand');
+  return hasJob ? { reason: 'it has an afterCommand' } : null;
+}
+
 /** Only the placement makes a node a host, so no other node can cause a rollback (P9). */
 function hostsRunning(definition: Definition, release: string, members: NodeInfo[]): NodeInfo[] {
   return manageable(scopeOf(definition), members).filter((node) => {
@@ -115,14 +125,12 @@ export function createWatcher(
     verdict: Verdict,
     isLast: boolean,
   ): Promise<Ending | null> => {
-    const notRolledBack = (reason: string): Ending => ({
+    const notRolledBack = (reason: string, next = `Check: claudecluster rollback ${service} --dry-run`): Ending => ({
       type: 'deployment.watch-failed',
-      text: `${service} ${versionOf(definition, watch.release)} failed after its deployment: ${verdict.why}. It was not rolled back, because ${reason}. Check: claudecluster rollback ${service} --dry-run`,
+      text: `${service} ${versionOf(definition, watch.release)} failed after its deployment: ${verdict.why}. It was not rolled back, because ${reason}. ${next}`,
     });
-    if (findRelease(definition, watch.release)?.settings.jobs?.includes('afterCommand'))
-      return notRolledBack('it has an afterCommand');
-    if (isBelowFloor(findRelease(definition, watch.previous)?.version, definition.floor))
-      return notRolledBack(`${versionOf(definition, watch.previous)} is below the minimum version ${definition.floor}`);
+    const obstacle = whyNoRollback(definition);
+    if (obstacle !== null) return notRolledBack(obstacle.reason, obstacle.next);
     const by = 'the leader, automatically';
     const request = { service, action: 'rollback', release: watch.previous, by, isOperator: true } as const;
     try {

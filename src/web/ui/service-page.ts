@@ -47,11 +47,14 @@ function headOf({ service, record, traffic }: ServiceReading): Tree {
     record?.endedAt === '' ? record : undefined,
   );
   const floor = service.minimumVersion && `minimum version ${service.minimumVersion}`;
+  const onFailure = service.watchOnlyNotifies
+    ? 'If this release fails, the leader sends a notification and does not roll back.'
+    : 'This release rolls back automatically if it fails.';
   const about = [runningVersion(service), floor, ...remarks, ...urls.map(urlOf)].filter(Boolean);
   return html`<div class="title"><h1>${name}</h1>${badge(tone, label)}<p class="about">${about.map((one) => html`<span>${one}</span>`)}</p></div>
     ${problems.length > 0 && notice(tone === 'bad' ? 'bad' : 'warn', problems.map(sentence).join(' '))}
     ${maintenance && notice('warn', html`<strong>In maintenance:</strong> clients get 503${maintenance.message && ` with "${maintenance.message}"`}. Turned on by ${userOf(maintenance.by)}, ${agoOf(maintenance.since)}. To end it, run <code>claudecluster maintenance off ${name}</code>`)}
-    ${watchedUntil && notice('busy', html`This release rolls back automatically if it fails. The watch ends ${agoOf(watchedUntil)}.`)}
+    ${watchedUntil && notice('busy', html`${onFailure} The watch ends ${agoOf(watchedUntil)}.`)}
     ${notes.map((note) => notice('idle', html`<strong>Note:</strong> ${note}`))}`;
 }
 

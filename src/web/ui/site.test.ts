@@ -185,12 +185,16 @@ describe('the page of a service', () => {
   });
 
   const canary = { nodeId: null, code: 'operator', what: 'an operator to resume', seen: '', waitedMs: 0, atMostMs: 0 };
+  const seen = 'Continue with: claudecluster services approve shop';
+  const approval = { ...canary, code: 'approval', what: 'an operator to approve the one-way upgrade', seen };
   const asRoot = withNodes({ adopted: { ...adopted, asRoot: true } });
   it.each([
     ['while it runs', deploying(), 'pause abort revert'],
     ['in a pause', deploying({ requested: 'pause' }), 'resume abort revert'],
     ['in a canary', deploying({ waiting: canary }), 'resume abort revert'],
     ['in a timed canary', deploying({ waiting: { ...canary, atMostMs: 9_000 } }), 'pause resume abort revert'],
+    ['before an approval', deploying({ waiting: approval }), 'abort revert'],
+    ['past a minimum version', deploying({ deployment: { ...plain, floor: '1.9' } }), 'pause abort'],
     ['of a restart', deploying({ deployment: { ...plain, action: 'restart' } }), 'pause abort'],
     ['in a revert', deploying({ state: 'reverting', revertBegun: true }), 'abort'],
     ['for a viewer', deploying({}, 'viewer'), ''],
@@ -198,6 +202,23 @@ describe('the page of a service', () => {
   ])('offers the actions of a deployment that apply %s', async (_, { markup }, wanted) => {
     const offered = [...(await markup(shopPath)).matchAll(/name="action" value="(\w+)"/g)].map(([, name]) => name);
     expect(offered.join(' ')).toBe(wanted);
+  });
+
+  it('names the command that approves a one-way upgrade, and cannot approve it', async () => {
+    const { text, ask, services } = deploying({ waiting: approval });
+    expect(await text()).toContain('Awaiting approval');
+    expect(await text(shopPath)).toContain(`Waiting for an operator to approve the one-way upgrade: ${seen}`);
+    const approve = vi.spyOn(services, 'approve');
+    await expect(ask('/steer', { token: 'csrf', update: fakeDeployment().id, action: 'approve' })).rejects.toThrow();
+    expect(approve).not.toHaveBeenCalled();
+  });
+
+  it.each([
+    [{}, 'This release rolls back automatically if it fails.'],
+    [{ watchOnlyNotifies: true } as const, 'If this release fails, the leader sends a notification and does not roll'],
+  ])('says what a watch does with %j', async (change, wanted) => {
+    const shop = fakeServiceDetail({ watchedUntil: '2030-01-01T00:00:00.000Z', ...change });
+    expect(await siteOf([shop]).text(shopPath)).toContain(wanted);
   });
 });
 
@@ -234,10 +255,11 @@ describe('a rollback from the page', () => {
     expect(await markup(question)).not.toContain('<button');
   });
 
-  it('is not offered for a blocked release, during a deployment, or to a viewer', async () => {
+  it('is not offered for a blocked release, below the minimum version, during a deployment, or to a viewer', async () => {
     const blocked = shopWith({ blocked: { why: 'it crashed', at: '' } });
     for (const { markup } of [
       siteOf([blocked]),
+      siteOf([{ ...shopWith(), minimumVersion: '1.8' }]),
       deploying({}, 'operator', shopWith()),
       siteOf([shopWith()], { user: 'viewer' }),
     ])
