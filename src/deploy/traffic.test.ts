@@ -99,6 +99,8 @@ it.each([
   ['a negative count', reportOf(-1, -1)],
   ['a count that would overflow the sum', reportOf(2 ** 50)],
   ['too many buckets', reportOf(1, 0, Array(100).fill(1))],
+  ['a bucket that is no count', reportOf(1, 0, [0.5])],
+  ['a minute that is no object', { ...reportOf(1), minutes: ['1'] }],
   ['too many minutes', { ...reportOf(1), minutes: Array(61).fill(null) }],
 ])("a host's figures with %s are refused", (_, report) => {
   expect([reportOf(1), report].map((one) => nodeTrafficSchema.safeParse([one]).success)).toEqual([true, false]);

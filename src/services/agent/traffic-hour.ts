@@ -6,8 +6,8 @@ import { parseOrNull } from '../../base/parse-as.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Counts } from '../../ports/traffic.ts';
 import { addTo, noCounts } from '../counts.ts';
-import { hashOrNone } from '../messages/fields.ts';
-import { countsSchema, minuteMs, minutesKept } from '../messages/traffic.ts';
+import { count, hashOrNone } from '../messages/fields.ts';
+import { minuteMs, minutesKept } from '../messages/traffic.ts';
 
 export const hourMs = minutesKept * minuteMs;
 /** Samples are joined into periods of at most this length, which bounds the memory however often they are taken. */
@@ -44,12 +44,18 @@ export function sumOf(hour: Period[], fromMs: number, toMs: number, release?: st
   return { requests, failures: Math.min(requests, Math.round(sum.failures)), responses: sum.responses.map(Math.round) };
 }
 
+const periodSchema = z.object({
+  requests: count,
+  failures: count,
+  responses: z.array(count),
+  release: hashOrNone,
+  fromMs: z.number(),
+  toMs: z.number(),
+});
 const savedSchema = z.object({
   /** The wall clock minus the monotonic one, which starts again with each boot. */
   offsetMs: z.number(),
-  hours: z.array(
-    z.tuple([z.string(), z.array(countsSchema.extend({ release: hashOrNone, fromMs: z.number(), toMs: z.number() }))]),
-  ),
+  hours: z.array(z.tuple([z.string(), z.array(periodSchema)])),
 });
 
 const offsetOf = (clock: Clock): number => Date.parse(clock.wallIso()) - clock.nowMs();

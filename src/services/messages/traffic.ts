@@ -1,7 +1,8 @@
 /** What a voter asks a node about its last hour. Times are ages, so the clocks of the two may differ. */
 import { z } from 'zod';
+import { isCount } from '../../host/trial/trial-file.ts';
 import { type Counts, responseBoundsMs } from '../../ports/traffic.ts';
-import { amount, count, releaseRef, serviceNameSchema } from './fields.ts';
+import { amount, releaseRef, serviceNameSchema } from './fields.ts';
 
 export const minuteMs = 60_000;
 export const minutesKept = 60;
@@ -9,16 +10,15 @@ export const minutesKept = 60;
 export const releasesMax = 10;
 
 /** Beyond any real host, and so small that the sum of all hosts stays exact. */
-const bounded = count.max(1e11);
-export const countsSchema = z.object({
-  requests: bounded,
-  failures: bounded,
-  responses: z.array(bounded).max(responseBoundsMs.length + 1),
-});
-const counts: z.ZodType<Counts> = countsSchema.refine(
-  ({ requests, failures }) => failures <= requests,
-  'more failures than requests',
-);
+const isBounded = (value: unknown): value is number => isCount(value) && value <= 1e11;
+
+/** A voter checks 3,000 of these for each host with 50 services. As a zod object, that would take most of its time. */
+const counts = z.custom<Counts>((value) => {
+  const { requests, failures, responses } = (value ?? {}) as Record<string, unknown>;
+  const isHistogram =
+    Array.isArray(responses) && responses.length <= responseBoundsMs.length + 1 && responses.every(isBounded);
+  return isBounded(requests) && isBounded(failures) && failures <= requests && isHistogram;
+}, 'invalid counts');
 
 /** Without `service`, the node reports all services, and leaves the response times out of `minutes`. */
 export const trafficQuerySchema = z.object({ service: serviceNameSchema.exactOptional() });
