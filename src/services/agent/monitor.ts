@@ -50,7 +50,7 @@ export interface MonitorDeps extends RotationDeps {
 export interface Monitor {
   /** Each `status` updates it. */
   rotation: InstanceRotation;
-  member: Pick<MemberMonitor, 'ask' | 'stepDown'>;
+  member: Pick<MemberMonitor, 'ask' | 'stepDown' | 'lag'>;
   /** Combines the disk as it is now with the checks so far. */
   status(): InstanceStatus;
   lastNote(): CheckNote | null;
