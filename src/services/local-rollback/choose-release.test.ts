@@ -43,7 +43,7 @@ it('a local rollback chooses a later release that was reverted only by its name'
 
 it('a local rollback of a member warns that it checks no quorum', async () => {
   const host = await createHost();
-  const spec = { version: '3.0.0', hosts: { names: ['n1'], roles: [] }, quorum: { status: ['status'] } };
+  const spec = { v: 2 as const, version: '3.0.0', hosts: { names: ['n1'], roles: [] }, quorum: { status: ['status'] } };
   await commit(host, addServiceRelease(host.base, spec), 'd-3');
   expect((await planOf(host)).notes.join()).toContain('shop loses its quorum unless');
 });

@@ -103,6 +103,9 @@ export async function planLocalRollback(base: string, service: string, given?: s
       ...(endsTrial === null ? [] : [`this ends the open trial of ${endsTrial}`]),
       ...(hasMigrated ? [`a rollback does not undo the releaseCommand of ${from.version}`] : []),
       `${service} restarts here without a drain`,
+      ...(specOf(base, from.buildHash)?.quorum
+        ? [`${service} loses its quorum unless most members are up elsewhere`]
+        : []),
     ],
   };
 }
