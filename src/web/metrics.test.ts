@@ -120,6 +120,7 @@ describe('/metrics', () => {
       'requests_total{} 6',
       'request_failures_total{} 1',
       'memory_bytes{} 1024',
+      'member_lag{} 7',
       'response_duration_seconds_bucket{le="0.005"} 2',
       'response_duration_seconds_bucket{le="0.01"} 5',
       'response_duration_seconds_bucket{le="30"} 5',
