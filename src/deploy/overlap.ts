@@ -54,6 +54,7 @@ export function overlapNotes(input: DeployInput, { service, action, order, overl
 
 function whyInPlace({ target: { settings }, definition }: DeployInput): string {
   if (settings.unit !== undefined || definition?.adopted !== undefined) return 'it runs under an adopted unit';
+  if (settings.quorum !== undefined) return 'it has `quorum`';
   return settings.port === null ? 'it has `overlap: false`' : 'it has a fixed `port`';
 }
 

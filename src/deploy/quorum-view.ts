@@ -4,6 +4,7 @@ import { asClusterError, ClusterError } from '../errors.ts';
 import type { NodeInfo } from '../ports/membership.ts';
 import type { MemberView, QuorumView } from '../ports/quorum.ts';
 import type { InstanceSummary } from '../ports/services.ts';
+import { quorumOf } from '../rollout/quorum.ts';
 import { type Definition, findRelease } from './definition.ts';
 import { concurrency, type DeploymentsDeps, hasInstance, isOnline, readNodes, summaryOf } from './hosts.ts';
 import { summarisedWeb } from './processes.ts';
@@ -26,10 +27,10 @@ function memberOf(summary: InstanceSummary | undefined): MemberView {
   return { role, up: caughtUp && web === 'healthy', ...(mayStop === false && { mayStop }) };
 }
 
-function quorumOf(members: Map<string, MemberView>): QuorumView {
+function viewQuorum(members: Map<string, MemberView>): QuorumView {
   const all = [...members.values()];
   const count = (...roles: MemberView['role'][]): number => all.filter(({ role }) => roles.includes(role)).length;
-  const [up, needed] = [all.filter((one) => one.up).length, Math.floor(all.length / 2) + 1];
+  const [up, needed] = [all.filter((one) => one.up).length, quorumOf(all.length)];
   // A member that is behind still votes, and one that is up shows that there is a vote. A silent one proves nothing.
   const atMost = count('leader', 'follower', 'unknown') + (up > 0 ? count('behind') : 0);
   const hasQuorum = up >= needed ? true : atMost < needed ? false : null;
@@ -57,7 +58,7 @@ export function viewMembers(
   const members = new Map<string, MemberView>(names?.map((nodeId) => [nodeId, { role: 'unknown', up: false }]));
   for (const node of listed.filter(isOnline))
     members.set(node.nodeId, memberOf(hasInstance(node, name) ? summaryOf(node, name) : undefined));
-  return { members, ...(names !== null && { quorum: quorumOf(members) }) };
+  return { members, ...(names !== null && { quorum: viewQuorum(members) }) };
 }
 
 /** Runs `status` on all members now. Only the leader may. Throws ClusterError 'refused' without `quorum`. */

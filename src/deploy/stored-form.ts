@@ -9,12 +9,12 @@ import type { DeploymentRecord } from './record.ts';
 import { defaultTiming, limitsOf } from './task-rules.ts';
 
 /** Released versions show a task of any role, but their leaders refuse to act on one that they do not know (P11). */
-const overlapRole = 'overlap';
+const newRoles = { overlap: 'overlap', quorum: 'member' };
 
 /** Returns the record with the role that `refuseNewerRecord` knows. */
 export function withKnownRoles(record: DeploymentRecord): DeploymentRecord {
   const tasks = record.tasks.map((task) =>
-    'role' in task && task.role === overlapRole ? { ...task, role: 'worker' } : task,
+    'role' in task && Object.values<unknown>(newRoles).includes(task.role) ? { ...task, role: 'worker' } : task,
   );
   return { ...record, tasks };
 }
@@ -23,7 +23,8 @@ export function withKnownRoles(record: DeploymentRecord): DeploymentRecord {
 export function storedForm(record: DeploymentRecord): DeploymentRecord & UpdateRecord {
   const { settings = defaultTiming, timingBefore = defaultTiming } = record.deployment;
   const limits = limitsOf({ ...settings, stopMs: Math.max(settings.stopMs, timingBefore.stopMs) });
-  const role = record.deployment.overlap ? overlapRole : 'worker';
+  const { overlap, quorum } = record.deployment;
+  const role = quorum ? newRoles.quorum : overlap ? newRoles.overlap : 'worker';
   return {
     partial: false,
     reservation: null,

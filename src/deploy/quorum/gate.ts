@@ -93,9 +93,12 @@ function waitsForOther(
   task: HostTask,
   members: Member[],
 ): string | null {
-  if (findMember(members, task.nodeId)?.state !== 'up' || task.phase === 'activating') return null;
+  if (findMember(members, task.nodeId)?.state !== 'up') return null;
   const busy = busyNodes(observation);
-  const other = record.tasks.find((one) => one !== task && (hasBegun(one) || busy.has(one.nodeId)));
+  // Activations that were lost are repeated in order of name.
+  const follows = (one: HostTask): boolean =>
+    task.phase === 'activating' && one.phase === 'activating' && one.nodeId > task.nodeId;
+  const other = record.tasks.find((one) => one !== task && (busy.has(one.nodeId) || (hasBegun(one) && !follows(one))));
   return other === undefined ? null : `${other.nodeId} is being changed`;
 }
 

@@ -147,10 +147,14 @@ function refuseStops(input: DeployInput, order: PlannedHost[]): Refusal[] {
   for (const { nodeId, from, member } of order.filter(changes)) {
     const isOut = member === 'down' || from === null;
     const seen = isOut || action === 'start' ? null : objectionTo(members, nodeId);
-    if (seen !== null) found.push(refuseStop(input, members, nodeId, seen));
-    else recover((one) => one.nodeId === nodeId);
+    if (seen !== null) {
+      found.push(refuseStop(input, members, nodeId, seen));
+      continue;
+    }
     // The others may only be waiting for this one.
-    if (isOut) recover((one) => one.state === 'up' || (isOutage && isRunning(input, one)));
+    if (isOut || findMember(members, nodeId)?.state === 'behind')
+      recover((one) => one.state === 'up' || (isOut && isOutage && isRunning(input, one)));
+    recover((one) => one.nodeId === nodeId);
   }
   const responding = members.filter(({ nodeId }) => input.reports.has(nodeId));
   if (input.definition?.current == null && responding.length < quorumOf(members.length)) {

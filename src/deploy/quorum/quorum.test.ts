@@ -1,6 +1,8 @@
 import { describe, expect, it } from 'vitest';
 import { fakeServices, intercept, type World } from '../../../test/support/fake-services.ts';
+import { refuseNewerRecord } from '../../cluster/update/features.ts';
 import type { UpdateRecord } from '../../cluster/update/record.ts';
+import { ClusterError } from '../../errors.ts';
 import type { MemberStatus } from '../../ports/quorum.ts';
 import type { ServiceSpec } from '../../ports/services.ts';
 import type { MemberReport } from '../../services/messages.ts';
@@ -114,6 +116,17 @@ describe('a deployment of a service with a quorum', () => {
     expect([raft.log, raft.losses]).toEqual([['h2', 'h3', 'h1>h2', 'h1'], []]);
   });
 
+  it('counts the soak of a member from when it has caught up', async () => {
+    const { world, raft, upload } = await running();
+    raft.lagging.add('2.0.0');
+    const started = await world.control.start(upload('2.0.0', { soakMs: 5_000, readyMs: 10_000 }));
+    await world.clock.pass(7_000);
+    raft.lagging.clear();
+    await world.clock.pass(4_000);
+    expect(raft.log).toEqual(['h2']);
+    expect(await world.until(started)).toMatchObject(committed);
+  });
+
   it('follows a change of the roles', async () => {
     const { world, raft, deploy } = await running();
     intercept(world, 'h2', 'commit', () => Object.assign(raft, { leader: 'h3' }));
@@ -147,6 +160,18 @@ describe('a deployment of a service with a quorum', () => {
     expect(raft.log).toEqual(['h2', 'h3', 'h1>h2', 'h1']);
   });
 
+  it('has a record on which the leaders of released versions refuse to act', async () => {
+    const { world, upload } = await running();
+    const record = await world.control.start(upload('2.0.0'));
+    expect(() => refuseNewerRecord(record, 'h2')).toThrow('newer build');
+  });
+
+  it('says that the quorum is why a service with a domain restarts in place', async () => {
+    const { world, upload } = await running();
+    const { notes } = await world.plan(upload('2.0.0', { v: 2, domain: ['shop.test'] }));
+    expect(notes).toContainEqual(expect.stringContaining('restarts in place, because it has `quorum`'));
+  });
+
   it.each([
     ['h2', 'hold'],
     ['h2', 'activate'],
@@ -163,16 +188,21 @@ describe('a deployment of a service with a quorum', () => {
 });
 
 describe('preflight for a service with a quorum', () => {
-  it.each(['deploy', 'rollback', 'restart'] as const)('refuses a %s with a host down, and names it', async (action) => {
-    const { world, upload, deploy } = await running();
-    await deploy('2.0.0');
-    world.host('h3').online = false;
-    const request = action === 'deploy' ? upload('3.0.0') : { action };
-    const { refusals } = await world.plan(request);
-    expect(refusals).toMatchObject([{ code: 'quorum-unsafe', nodeId: 'h3' }]);
-    expect(refusals[0]?.seen).toContain('1 of 3 members are up, and 2 are needed (h3: offline)');
-    expect(await world.run({ ...request, options: { acceptDowntime: true } })).toMatchObject(committed);
-  });
+  it.each(['deploy', 'rollback', 'restart', 'secrets'] as const)(
+    'refuses %s with a host down, and names it',
+    async (action) => {
+      const { world, upload, deploy } = await running();
+      await deploy('2.0.0');
+      world.host('h3').online = false;
+      const keys = (await world.control.recipients('shop')).map(({ publicKey }) => [publicKey, 'k'.repeat(107)]);
+      const secrets = { set: [{ name: 'A', box: 'b'.repeat(64), keys: Object.fromEntries(keys) }], remove: [] };
+      const request = action === 'deploy' ? upload('3.0.0') : { action, ...(action === 'secrets' && { secrets }) };
+      const { refusals } = await world.plan(request);
+      expect(refusals).toMatchObject([{ code: 'quorum-unsafe', nodeId: 'h3' }]);
+      expect(refusals[0]?.seen).toContain('1 of 3 members are up, and 2 are needed (h3: offline)');
+      expect(await world.run({ ...request, options: { acceptDowntime: true } })).toMatchObject(committed);
+    },
+  );
 
   it.each([
     [null, 'h3: its status command gave no answer (timed out)'],
@@ -183,6 +213,14 @@ describe('preflight for a service with a quorum', () => {
     const { refusals } = await world.plan(upload('2.0.0'));
     expect(refusals).toMatchObject([{ code: 'quorum-unsafe', nodeId: 'h3' }]);
     expect(refusals[0]?.seen).toContain(seen);
+  });
+
+  it('allows a fix for a member that is behind, although the others object until it has caught up', async () => {
+    const { world, raft, deploy } = await running();
+    raft.says.set('h3', { caughtUp: false }).set('h1', { mayStop: false }).set('h2', { mayStop: false });
+    intercept(world, 'h3', 'activate', () => raft.says.clear());
+    expect(await deploy('2.0.0')).toMatchObject(committed);
+    expect(raft.log).toEqual(['h3', 'h2', 'h1>h2', 'h1']);
   });
 
   it('allows one member with a note, and two only with --accept-downtime', async () => {
@@ -234,6 +272,39 @@ describe('the gate before a member stops', () => {
     expect(await deploy('2.0.0')).toMatchObject({ outcome: 'reverted' });
     expect(raft.log.join(' ')).toMatch(/^h2 h3 h1>h2 h1 h1 h3 h2>h[13] h2$/);
     expect([world.runs(), raft.losses]).toEqual(['1.0.0 1.0.0 1.0.0', []]);
+  });
+
+  it.each([
+    ['the quorum depends on it', 'h3', null],
+    ['it says mayStop: false', 'h2', { mayStop: false }],
+  ])('lets an abort leave the member on trial running if %s', async (_, nodeId, says) => {
+    const { world, raft, upload } = await running();
+    const started = await world.control.start(upload('2.0.0', { soakMs: 5_000 }));
+    await world.until(started, waitsFor('member-catch-up'));
+    raft.says.set(nodeId, says);
+    await world.updates.controlUpdate(started.id, 'abort', 'ann', '');
+    await world.until(started);
+    expect([raft.log, world.runs()]).toEqual([['h2'], '1.0.0 2.0.0 1.0.0']);
+  });
+
+  it.each([
+    ['rolls a watched release back if it opens after 20 s', 20_000, '1.0.0 1.0.0 1.0.0'],
+    ['ends the watch without a rollback if it is closed for 70 s', 70_000, '2.0.0 2.0.0 2.0.0'],
+  ])('%s', async (_, closedMs, runs) => {
+    const { world, raft, deploy } = await running();
+    await deploy('2.0.0', { v: 2, watchMs: 600_000 });
+    world.host('h3').online = false;
+    const node = world.host('h2').node.bind(world.host('h2'));
+    world.host('h2').node = (nodeId) => {
+      const info = node(nodeId);
+      if (info.services?.shop?.version === '2.0.0') info.services.shop.restarts = 3;
+      return info;
+    };
+    await world.clock.pass(closedMs);
+    expect(world.runs()).toBe('2.0.0 2.0.0 2.0.0');
+    world.host('h3').online = true;
+    await world.clock.pass(20_000);
+    expect([world.runs(), raft.losses]).toEqual([runs, []]);
   });
 
   it('holds back a host that catches up', async () => {
@@ -289,6 +360,60 @@ describe('without a quorum', () => {
     expect([raft.log, world.host('h3').heldBy]).toEqual([[], null]);
     world.host('h2').heldBy = null;
     expect(await world.until(record)).toMatchObject(committed);
+  });
+
+  it('a hold is renewed only while all earlier hosts are held, so that two services never wait for each other', async () => {
+    const { world, upload } = cluster();
+    const holds = async (): Promise<string[]> => {
+      world.calls.length = 0;
+      await world.clock.pass(15_000);
+      return ['hold h1', 'hold h2'].filter((call) => world.calls.includes(call));
+    };
+    world.host('h3').heldBy = { service: 'other', updateId: 'x' };
+    await world.control.start(upload('1.0.0'));
+    await world.clock.pass(2_000);
+    expect(await holds()).toEqual(['hold h1', 'hold h2']);
+    world.host('h1').heldBy = { service: 'other', updateId: 'x' };
+    expect(await holds()).toEqual([]);
+  });
+
+  it('a host that stays held ends the deployment, which frees the other hosts', async () => {
+    const { world, upload } = cluster();
+    world.host('h2').heldBy = { service: 'claudecluster', updateId: '' };
+    const started = await world.control.start(upload('1.0.0'));
+    // Slow answers save rounds of the leader's loop.
+    for (const nodeId of names) intercept(world, nodeId, 'member', () => world.clock.sleep(10_000));
+    await world.clock.pass(600_000);
+    const { outcome, failure } = await world.until(started);
+    expect([outcome, failure?.seen, world.host('h1').heldBy]).toEqual(['failed', expect.stringContaining('h2'), null]);
+  });
+
+  it('members that recover before their repeated activation go one at a time', async () => {
+    const { world, raft, upload } = await running();
+    raft.lagging.add('1.0.0');
+    for (const nodeId of names)
+      intercept(world, nodeId, 'activate', () => {
+        if (raft.lagging.size > 0) throw new ClusterError('unavailable', 'lost');
+      });
+    const started = await world.control.start(upload('2.0.0'));
+    await world.until(started, ({ tasks }) => tasks.every(({ phase }) => phase === 'activating'));
+    raft.lagging.clear();
+    world.elect('h3', 2);
+    expect(await world.until(started)).toMatchObject(committed);
+    expect(raft.losses).toEqual([]);
+  });
+
+  it('a fix for members that pass their health check but give no status works after a stop', async () => {
+    const { world, raft, upload, deploy } = await running();
+    for (const nodeId of names) {
+      raft.says.set(nodeId, null);
+      intercept(world, nodeId, 'activate', () => raft.says.delete(nodeId));
+    }
+    world.runs();
+    await world.clock.pass(30_000);
+    expect((await world.plan(upload('2.0.0'))).refusals).toMatchObject([{ code: 'quorum-unsafe' }]);
+    await world.run({ action: 'stop' });
+    expect([(await deploy('2.0.0')).outcome, world.runs()]).toEqual(['committed', '2.0.0 2.0.0 2.0.0']);
   });
 
   it("stop ends with the service's leader, and start begins with all members", async () => {

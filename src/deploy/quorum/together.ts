@@ -5,17 +5,20 @@
  */
 
 import { busyNodes, findNode, waited } from '../../rollout/observation.ts';
+import { failedStep, failureOf } from '../../rollout/plan.ts';
 import { isOpen, nodeOf } from '../../rollout/record.ts';
 import { waitFor } from '../../rollout/waits.ts';
 import { isAtMoment } from '../plan-one-way.ts';
 import { drainStep } from '../plan-rotation.ts';
 import type { DeploymentRecord, DeploymentStep, HostTask, ServiceObservation } from '../record.ts';
-import { isDue, retires } from '../task-rules.ts';
+import { commandOf, isDue, retires } from '../task-rules.ts';
 import { waitReason } from '../waits.ts';
 import { findMember, type Member, membersInOutage, preventQuorum } from './members.ts';
 
 /** An unused hold expires after 30 s, ms. */
 const renewMs = 10_000;
+/** An incomplete group keeps its hosts from all other deployments, so it waits no longer than this, ms. */
+const groupMs = 600_000;
 
 /** Whether the task has changed its host, and has not ended. */
 export const hasBegun = ({ phase }: HostTask): boolean =>
@@ -60,22 +63,21 @@ export function waitForGroup(
 ): DeploymentStep | null {
   const { nodeId } = task;
   if (task.phase !== 'draining') return null;
-  // This wait counts against no limit, like any other wait for a hold.
+  const key = `group:${nodeId}`;
   const waitOn = (other: string): DeploymentStep =>
-    waitFor(
-      observation,
-      `host-hold:${nodeId}`,
-      nodeId,
-      waitReason('member-holds', record.service),
-      `next: ${other}`,
-      0,
-    );
+    waitFor(observation, key, nodeId, waitReason('member-holds', record.service), `next: ${other}`, groupMs);
   // A host that is running a command has not been asked, so the group is not known.
   const taking = observation.underWay?.find((one) => one.kind === 'drain');
   if (taking !== undefined) return waitOn(nodeOf(taking) ?? '');
   const group = groupOf(observation, record);
   const missing = group.includes(task) ? group.find((one) => !isHeld(observation, record, one)) : undefined;
   if (missing === undefined || missing === task) return null;
+  if (waited(observation, key) >= groupMs) {
+    const holder = findNode(observation, missing.nodeId)?.instance?.heldBy?.service ?? 'another service';
+    const next = `wait until ${holder} has finished its change, then run ${commandOf(record)} again`;
+    const wanted = 'the host holds of all members that are down';
+    return failedStep(failureOf(task, 'quorum', `${missing.nodeId} is still busy with ${holder}`, wanted, next));
+  }
   const lastMs = waited(observation, `last:drain:${nodeId}`);
   const renews = nodeId < missing.nodeId && step.kind === 'activate' && isDue(lastMs, renewMs);
   return renews ? drainStep(observation, record, task) : waitOn(missing.nodeId);

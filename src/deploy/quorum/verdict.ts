@@ -42,8 +42,8 @@ export function planMember(
   if (isAbort && record.requested === 'abort' && isGated(record) && !record.deployment.quorum.acceptDowntime) {
     const { members } = observation;
     if (members === undefined) return waitForMembers(observation);
-    // The quorum depends on this member, so its trial ends as if the abort had come later.
-    if (findMember(members, task.nodeId)?.state === 'up' && !othersHaveQuorum(members, task.nodeId))
+    // The service depends on this member, so its trial ends as if the abort had come later.
+    if (findMember(members, task.nodeId)?.state === 'up' && objectionTo(members, task.nodeId) !== null)
       return planMember(observation, { ...record, requested: null }, task, plan);
   }
   if (!releaseFailureKinds.includes(failure.kind)) return step;

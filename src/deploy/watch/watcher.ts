@@ -11,6 +11,7 @@ import type { NodeInfo } from '../../ports/membership.ts';
 import { crashCounting } from '../../ports/services.ts';
 import type { Op } from '../../ports/store.ts';
 import type { Tally } from '../../ports/traffic.ts';
+import { defaultRolloutOptions } from '../../rollout/record.ts';
 import { describeErrors, errorLimitsOf } from '../../services/errors.ts';
 import { matchesPlacement } from '../../services/spec.ts';
 import { manageable, scopeOf } from '../adopted.ts';
@@ -89,6 +90,8 @@ export function createWatcher(
   const { clock } = deps;
   const journal = deps.journalOf(service);
   let nextMs = Number.NEGATIVE_INFINITY;
+  /** When the rollback of a watched deployment first failed to begin. */
+  let refused = { updateId: '', sinceMs: 0 };
   /** The previous release's last hour by nodeId, from the record of the watched deployment. */
   let hours = { updateId: '', byHost: new Map<string, Tally | undefined>() };
 
@@ -138,9 +141,13 @@ export function createWatcher(
       return null;
     } catch (thrown) {
       const { code, detail } = asClusterError(thrown);
-      if (code !== 'refused' && !isLast) throw thrown;
       // The text of a refusal may quote the application, so only its code goes into a notification.
-      return notRolledBack(`the rollback was refused (${code === 'refused' ? detail.seen?.split(':')[0] : code})`);
+      const why = code === 'refused' ? detail.seen?.split(':')[0] : code;
+      if (refused.updateId !== watch.updateId) refused = { updateId: watch.updateId, sinceMs: clock.nowMs() };
+      // The failure itself may have caused an election, or a gap in a member's answers.
+      const mayOpen = why === 'quorum-unsafe' && clock.nowMs() - refused.sinceMs < defaultRolloutOptions.gateTimeoutMs;
+      if ((code !== 'refused' || mayOpen) && !isLast) throw thrown;
+      return notRolledBack(`the rollback was refused (${why})`);
     }
   };
 
