@@ -150,7 +150,7 @@ longer('with --ignore-errors, a release that fails requests stays', async () => 
   await expectServing(app);
 });
 
-const worker = ['sh', '-c', 'cp package.json $STATE_DIRECTORY/worker && exec sleep 3600'];
+const worker = ['sh', '-c', 'cat package.json > $STATE_DIRECTORY/worker && exec sleep 3600'];
 const withWorker = { processes: { worker: { run: worker } } };
 const workerVersions = (): string[] =>
   hosts.map((host) => JSON.parse(readFileSync(dataOf(host, 'shop', 'worker'), 'utf8')).version);
