@@ -33,6 +33,16 @@ describe('the instances in a heartbeat', () => {
     });
   });
 
+  it("keep a member's role and the minimum version, and drop invalid ones", () => {
+    const given = {
+      leads: { ...shop, member: { leader: true, caughtUp: true, mayStop: false }, floor: '3.5' },
+      behind: { ...shop, member: { leader: false, caughtUp: false } },
+      mute: { ...shop, member: { problem: 'timed out' } },
+    };
+    const odd = { ...shop, member: { leader: 'yes' }, floor: 'latest' };
+    expect(instancesSchema.parse({ ...given, odd })).toEqual({ ...given, odd: shop });
+  });
+
   it('fit the limit of the voter, and lose their reasons first', () => {
     expect(servicesField({}, maxReportBytes)).toEqual({});
     expect(servicesField(failing(200), maxReportBytes).services).toEqual(failing(200));

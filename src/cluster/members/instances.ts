@@ -4,6 +4,7 @@ import { isBuildHash } from '../../base/build-hash.ts';
 import { deployCommand, isPartName, isServiceName } from '../../base/service-names.ts';
 import { ClusterError } from '../../errors.ts';
 import { crashCounting, type InstanceSummary, instanceStates, webProcess } from '../../ports/services.ts';
+import { isFloor } from '../../release/floor.ts';
 import { domainsMax, isDomain } from '../../release/service-spec.ts';
 
 type Instances = Record<string, InstanceSummary>;
@@ -65,6 +66,11 @@ const siteSchema = z
   })
   .transform(({ digest, ...more }) => ({ digest, ...withoutEmpty(more) }));
 
+const memberSchema = z.union([
+  z.object({ leader: z.boolean(), caughtUp: z.boolean(), mayStop: z.boolean().exactOptional() }),
+  z.object({ problem: text(120) }),
+]);
+
 const summarySchema = z.object({
   release: text(64),
   version: text(128).catch(''),
@@ -86,7 +92,9 @@ const summarySchema = z.object({
     .catch(undefined),
   exposed: z.literal(true).optional().catch(undefined),
   site: siteSchema.optional().catch(undefined),
-});
+  member: memberSchema.optional().catch(undefined),
+  floor: z.string().refine(isFloor).optional().catch(undefined),
+} satisfies Record<keyof InstanceSummary, z.ZodType>);
 
 /** It never fails: an invalid entry must hide neither the node nor its other instances (P11). */
 export const instancesSchema = z.unknown().transform((value): Instances => {
