@@ -26,6 +26,7 @@ import { writeInto } from './table.ts';
 const products: QuorumProduct[] = [etcd, nats, patroni];
 /** The most that a deployment's gap may be, as a multiple of the manual one. */
 const goal = 1.5;
+const pauseMs = 20;
 
 const help = `Usage: npm run bench:hosts -- --quorum [--only PRODUCT]… [--rounds N] [--write]
 
@@ -64,7 +65,7 @@ export const quorum: Comparison = {
         defer(stop);
         await Promise.all(fleet.hosts.map(installPackage));
         await formCluster(fleet.hosts);
-        rows.push(asRow(product, await measure(createRig(product, fleet), Number(rounds))));
+        rows.push(asRow(product, await measure(createRig(product, fleet, pauseMs), Number(rounds))));
         await stop();
       }
       const table = `${rows.join('\n')}\n\nMedians of ${rounds} rounds, with their range. ${measuredOn()}`;

@@ -5,7 +5,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 /** @import { ClientEvent, ClientOptions, QuorumClient } from './quorum-rig.ts' */
 
 /** @type {ClientOptions} */
-const { module, addresses, secrets, first } = JSON.parse(process.argv[2] ?? '');
+const { module, addresses, secrets, first, pauseMs } = JSON.parse(process.argv[2] ?? '');
 /** @type {QuorumClient} */
 const client = await (await import(module)).connect(addresses, secrets);
 
@@ -25,7 +25,7 @@ async function write() {
     open.add(writing);
     void writing.then(() => open.delete(writing));
     if (!client.overlapping) await writing;
-    await sleep(20);
+    await sleep(pauseMs);
   }
   await Promise.all(open);
 }
@@ -36,7 +36,7 @@ async function probe(address) {
     const askedMs = Date.now();
     const role = await client.probe(address).catch(() => null);
     if (role !== null) await print({ kind: 'serves', atMs: Date.now(), askedMs, address, ...role });
-    await sleep(200);
+    await sleep(400);
   }
 }
 

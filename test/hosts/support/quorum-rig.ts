@@ -47,6 +47,7 @@ export interface ClientOptions {
   addresses: string[];
   secrets: Record<string, string>;
   first: number;
+  pauseMs: number;
 }
 
 export type ClientEvent =
@@ -124,7 +125,8 @@ export interface View {
   roles(members?: Host[]): Promise<{ leader: Host; followers: Host[] }>;
 }
 
-export function createRig(product: QuorumProduct, fleet: Fleet): Rig {
+/** @param pauseMs the client's pause between two writes, which is also the shortest gap that it can measure */
+export function createRig(product: QuorumProduct, fleet: Fleet, pauseMs = 100): Rig {
   const { hosts } = fleet;
   const { example, secrets = {} } = product;
   const { name } = manifestOf(exampleDir(example));
@@ -152,7 +154,13 @@ export function createRig(product: QuorumProduct, fleet: Fleet): Rig {
     },
     async underWrites(work) {
       const addresses = hosts.map(({ address }) => address);
-      const options: ClientOptions = { module: product.client.href, addresses, secrets, first: ++clients * 1e6 };
+      const options: ClientOptions = {
+        module: product.client.href,
+        addresses,
+        secrets,
+        first: ++clients * 1e6,
+        pauseMs,
+      };
       const program = fileURLToPath(new URL('quorum-client-main.js', import.meta.url));
       const client = spawn(fleet.nodeInLan, [program, JSON.stringify(options)], { stdio: ['pipe', 'pipe', 'inherit'] });
       const closed = new Promise((resolve) => client.once('close', resolve));

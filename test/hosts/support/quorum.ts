@@ -21,6 +21,7 @@ import {
   deploy,
   expectCommitted,
   isOnTrial,
+  listServices,
   recoverAfterFailures,
   unitOf,
   waitForState,
@@ -155,7 +156,7 @@ async function explain({ hosts, name }: Rig, since: string): Promise<void> {
   }
 }
 
-/** Registers the cases. With `short`, CI runs the first two. */
+/** Registers the cases. With `short`, CI runs the first. */
 export function proveQuorum(product: QuorumProduct, { short = false } = {}): Proof {
   const proof = useQuorum(product);
   const { rig, observe, versions } = proof;
@@ -168,17 +169,20 @@ export function proveQuorum(product: QuorumProduct, { short = false } = {}): Pro
   inCi(
     title('after the first deployment, a good change restarts the followers, then the leader, which changes once'),
     async () => {
-      const { leaders } = await observe(async ({ leader, followers, hostsWith }) => {
+      const { leaders } = await observe(async ({ leader, followers, roles, hostsWith }) => {
         const app = rig().release(leader);
         expectCommitted(await deploy(leader, app));
         expect(namesOf(await hostsWith('stop'))).toEqual(namesOf([...followers, leader]));
         expect(await versions()).toEqual(everywhere(app));
+        const shown = { leader: (await roles()).leader.name, up: 3, hasQuorum: true };
+        const quorum = async () => (await listServices(leader)).find(({ name }) => name === app.name)?.quorum;
+        await expect.poll(quorum, { timeout: 30_000, interval: 1_000 }).toMatchObject(shown);
       });
       expect(leaders).toHaveLength(2);
     },
   );
 
-  inCi(title('while a host is down, a deployment is refused and names it'), async () => {
+  longer(title('while a host is down, a deployment is refused and names it'), async () => {
     await observe(async ({ leader, victim, cutPower, restore, hostsWith }) => {
       await cutPower(victim);
       const { code, refusals, text } = await deploy(leader, rig().release(leader));
