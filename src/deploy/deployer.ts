@@ -22,7 +22,7 @@ import { createLeftoverStopper } from './leftover-processes.ts';
 import { createInstanceObserver, idlePollMs, untilDueMs } from './observe.ts';
 import { deploymentRules } from './plan-deployment.ts';
 import { newDeployment, preflight } from './preflight.ts';
-import { withMembers } from './quorum/ask.ts';
+import { createMemberObserver } from './quorum/ask.ts';
 import { createReconciler, type Snapshot } from './reconcile.ts';
 import type { DeploymentRecord, DeploymentStep, DeploymentStrategy } from './record.ts';
 import { createRepairer } from './repair.ts';
@@ -81,7 +81,7 @@ export function createDeployer(deps: GatherDeps, service: string, onChange: () =
     changes: deploymentChangeRules,
     admit: (record) => refuseNewerRecord(withKnownRoles(record), deps.selfNodeId),
     observe: createInstanceObserver(deps, service),
-    askFurther: (observation, record) => withMembers(deps, deploymentRules, observation, record),
+    askFurther: createMemberObserver(deps, deploymentRules),
     execute: staging.following(floors.ahead(createInstanceExecutor(deps, assigner))),
     runsConcurrently,
     watchedHosts: besideHosts,

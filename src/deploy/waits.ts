@@ -21,8 +21,8 @@ export const { waitReason, waitCode } = createWaits(deploymentWaitTexts);
 export function noteDeploymentWait(timers: Timers, key: string, nowMs: number): void {
   noteAwait(timers, key, nowMs);
   const [kind, nodeId] = key.split(':');
-  // These waits count against their own limits alone. That of a closed gate begins anew after any progress.
-  if (kind === 'quorum' || kind === 'hand-over' || kind === 'group')
+  // The time at a closed gate counts against its own limit alone, and that begins anew after any progress.
+  if (kind === 'quorum' || kind === 'hand-over')
     for (const timer of ['first:drain', 'first:activate', 'health']) timers.delete(`${timer}:${nodeId}`);
   if (!['quorum', 'members', 'answer'].includes(kind ?? '')) dropTimers(timers, (one) => one.startsWith('quorum:'));
   // A drain that is repeated after a lost activation does not count as time to become healthy.

@@ -10,13 +10,16 @@ import type { DeployInput } from '../input.ts';
 import { reportedWeb } from '../processes.ts';
 import type { DeploymentRecord, DeploymentStrategy, ServiceObservation } from '../record.ts';
 import { asksMembers } from './gate.ts';
-import { judgeMembers } from './members.ts';
+import { judgeMembers, type Member } from './members.ts';
 import { canAnswer, quorumOfInput } from './preflight.ts';
+import { onlyHoldsGroup } from './together.ts';
 
 /** `status` has 5 s, and may have to wait for a run that began before the request, ms. */
 const statusTimeoutMs = 12_000;
 /** An answer that has waited longer than this for a slower member is out of date, ms. */
 const freshMs = 1_000;
+/** Answers of this age still suffice for a hold, which stops nothing, ms. */
+const reuseMs = 10_000;
 
 type Node = { nodeId: string; address: string };
 
@@ -82,27 +85,31 @@ export async function withFreshMembers(deps: DeploymentsDeps, input: DeployInput
   return { ...input, reports };
 }
 
-/** Adds `members` to an observation if the planner waits for them. A `status` that hangs delays no other poll. */
-export async function withMembers(
-  deps: DeploymentsDeps,
-  rules: DeploymentStrategy['rules'],
-  observation: ServiceObservation,
-  record: DeploymentRecord,
-): Promise<ServiceObservation> {
-  const { quorum } = record.deployment;
-  if (quorum === undefined) return observation;
-  const step = planStep(rules, observation, record);
-  if (step.kind !== 'await' || ![step.key, ...awaited(rules, observation, record)].includes(asksMembers))
-    return observation;
-  const busy = busyNodes(observation);
-  const asked = observation.nodes.filter(
-    ({ nodeId, status }) => quorum.members.includes(nodeId) && status !== 'offline' && !busy.has(nodeId),
-  );
-  const answers = await askMembers(deps, record.service, asked, quorum.release);
-  const whySilent = (nodeId: string): string => {
-    if (busy.has(nodeId)) return 'it is being changed';
-    return findNode(observation, nodeId) === undefined ? 'no node of the cluster' : 'offline';
+/** Returns a function that adds `members` if the planner waits for them. A `status` that hangs delays no other poll. */
+export function createMemberObserver(deps: DeploymentsDeps, rules: DeploymentStrategy['rules']) {
+  let last: { id: string; atMs: number; members: Member[] } | null = null;
+  return async (observation: ServiceObservation, record: DeploymentRecord): Promise<ServiceObservation> => {
+    const { quorum } = record.deployment;
+    if (quorum === undefined) return observation;
+    const step = planStep(rules, observation, record);
+    if (step.kind !== 'await' || ![step.key, ...awaited(rules, observation, record)].includes(asksMembers))
+      return observation;
+    // With a slow `status` before each hold, a group's holds would expire faster than they are taken.
+    if (last?.id === record.id && deps.clock.nowMs() - last.atMs < reuseMs) {
+      const known = { ...observation, members: last.members };
+      if (onlyHoldsGroup(known, record, planStep(rules, known, record))) return known;
+    }
+    const busy = busyNodes(observation);
+    const asked = observation.nodes.filter(
+      ({ nodeId, status }) => quorum.members.includes(nodeId) && status !== 'offline' && !busy.has(nodeId),
+    );
+    const answers = await askMembers(deps, record.service, asked, quorum.release);
+    const whySilent = (nodeId: string): string => {
+      if (busy.has(nodeId)) return 'it is being changed';
+      return findNode(observation, nodeId) === undefined ? 'no node of the cluster' : 'offline';
+    };
+    const members = judgeMembers(record, quorum.members, (nodeId) => answers.get(nodeId) ?? whySilent(nodeId));
+    if (busy.size === 0) last = { id: record.id, atMs: deps.clock.nowMs(), members };
+    return { ...observation, members };
   };
-  const members = judgeMembers(record, quorum.members, (nodeId) => answers.get(nodeId) ?? whySilent(nodeId));
-  return { ...observation, members };
 }

@@ -377,6 +377,19 @@ describe('without a quorum', () => {
     expect(await holds()).toEqual([]);
   });
 
+  it('five members whose status takes 4 s are held in time, and start together', async () => {
+    const members = [...names, 'h4', 'h5'];
+    const { world, raft, upload } = await running(members);
+    raft.lagging.add('1.0.0');
+    for (const nodeId of members) world.host(nodeId).report('shop');
+    await world.clock.pass(30_000);
+    const started = await world.control.start(upload('2.0.0'));
+    for (const nodeId of members) intercept(world, nodeId, 'member', () => world.clock.sleep(4_000));
+    await world.clock.pass(25_000);
+    expect(raft.log).toEqual(members);
+    expect(await world.until(started)).toMatchObject(committed);
+  });
+
   it('a host that stays held ends the deployment, which frees the other hosts', async () => {
     const { world, upload } = cluster();
     world.host('h2').heldBy = { service: 'claudecluster', updateId: '' };

@@ -44,6 +44,16 @@ export function startsNext(observation: ServiceObservation, record: DeploymentRe
   return group.includes(next) ? group : [next];
 }
 
+/** Whether the step takes a hold of the group, and neither drains nor stops a member. */
+export function onlyHoldsGroup(
+  observation: ServiceObservation,
+  record: DeploymentRecord,
+  step: DeploymentStep,
+): boolean {
+  if (step.kind !== 'drain' || step.drainMs !== undefined) return false;
+  return groupOf(observation, record).some(({ nodeId }) => nodeId === step.nodeId);
+}
+
 const isHeld = (observation: ServiceObservation, record: DeploymentRecord, { nodeId, phase }: HostTask): boolean =>
   phase === 'draining' && findNode(observation, nodeId)?.instance?.heldBy?.updateId === record.id;
 
@@ -63,7 +73,7 @@ export function waitForGroup(
 ): DeploymentStep | null {
   const { nodeId } = task;
   if (task.phase !== 'draining') return null;
-  const key = `group:${nodeId}`;
+  const key = `host-hold:${nodeId}`;
   const waitOn = (other: string): DeploymentStep =>
     waitFor(observation, key, nodeId, waitReason('member-holds', record.service), `next: ${other}`, groupMs);
   // A host that is running a command has not been asked, so the group is not known.
@@ -72,7 +82,7 @@ export function waitForGroup(
   const group = groupOf(observation, record);
   const missing = group.includes(task) ? group.find((one) => !isHeld(observation, record, one)) : undefined;
   if (missing === undefined || missing === task) return null;
-  if (waited(observation, key) >= groupMs) {
+  if (waited(observation, `host-hold:${missing.nodeId}`) >= groupMs) {
     const holder = findNode(observation, missing.nodeId)?.instance?.heldBy?.service ?? 'another service';
     const next = `wait until ${holder} has finished its change, then run ${commandOf(record)} again`;
     const wanted = 'the host holds of all members that are down';
