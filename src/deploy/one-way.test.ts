@@ -2,6 +2,7 @@ import { describe, expect, it } from 'vitest';
 import { fakeServices, intercept, type World } from '../../test/support/fake-services.ts';
 import { paint } from '../client/render/text.ts';
 import { deployResultLines } from '../client/services/result-text.ts';
+import { refuseNewerRecord } from '../cluster/update/features.ts';
 import type { UpdateRecord } from '../cluster/update/record.ts';
 import { ClusterError } from '../errors.ts';
 import type { OneWay } from '../ports/quorum.ts';
@@ -153,6 +154,13 @@ describe('the pause of a one-way upgrade', () => {
     await world.until(record);
     await world.clock.pass(15_000);
     expect([world.runs(), floors(world)]).toEqual([runs, '- - -']);
+  });
+
+  it('cannot be passed by the leader of a released version, which also reverts nothing past the floor', async () => {
+    const { world, record } = await stranded();
+    const fix = await world.control.start(world.upload('2.0.1'));
+    const paused = await pause(await oldShop(), oneWay('last-member'));
+    for (const one of [paused, record, fix]) expect(() => refuseNewerRecord(one, 'h2')).toThrow('newer build');
   });
 
   it('is left out if no version below runs', async () => {

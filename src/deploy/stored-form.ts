@@ -9,7 +9,7 @@ import type { DeploymentRecord } from './record.ts';
 import { defaultTiming, limitsOf } from './task-rules.ts';
 
 /** Released versions show a task of any role, but their leaders refuse to act on one that they do not know (P11). */
-const newRoles = { overlap: 'overlap', quorum: 'member' };
+const newRoles = { overlap: 'overlap', quorum: 'member', oneWay: 'one-way' };
 
 /** Returns the record with the role that `refuseNewerRecord` knows. */
 export function withKnownRoles(record: DeploymentRecord): DeploymentRecord {
@@ -23,8 +23,9 @@ export function withKnownRoles(record: DeploymentRecord): DeploymentRecord {
 export function storedForm(record: DeploymentRecord): DeploymentRecord & UpdateRecord {
   const { settings = defaultTiming, timingBefore = defaultTiming } = record.deployment;
   const limits = limitsOf({ ...settings, stopMs: Math.max(settings.stopMs, timingBefore.stopMs) });
-  const { overlap, quorum } = record.deployment;
-  const role = quorum ? newRoles.quorum : overlap ? newRoles.overlap : 'worker';
+  const { overlap, quorum, oneWay, floor } = record.deployment;
+  const inPlace = oneWay || floor ? newRoles.oneWay : 'worker';
+  const role = quorum ? newRoles.quorum : overlap ? newRoles.overlap : inPlace;
   return {
     partial: false,
     reservation: null,
