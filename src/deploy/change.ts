@@ -8,6 +8,7 @@ import type { ChangeRules } from '../rollout/strategy.ts';
 import { notStarted, recordJob } from './change-job.ts';
 import { errorLimitsFor, errorsReported, sumOfShares } from './plan-errors.ts';
 import { afterFloor, beforeFloor } from './plan-one-way.ts';
+import { handOverOf } from './quorum/gate.ts';
 import { noteHandOver } from './quorum/hand-over.ts';
 import {
   type DeploymentRecord,
@@ -146,13 +147,19 @@ function noteInstances(
     const unbroken = deployment.passingSince.filter(([nodeId, since]) => reportOf(nodeId)?.passingSince === since);
     return { ...record, deployment: { ...deployment, served: unbroken.map(([nodeId]) => nodeId) } };
   }
-  if (step.kind !== 'activate') return record;
+  if (step.kind !== 'activate' && step.kind !== 'stepDown') return record;
   const { instance, instanceState, installed } = findNode(observation, step.nodeId) ?? {};
+  const before = instanceState && {
+    stateBefore: instanceState,
+    ...(instance?.web !== undefined && { webBefore: instance.web }),
+  };
+  if (step.kind === 'stepDown') return changeTask(record, step.nodeId, { ...before });
+  // A hand-over may restart the former leader, as Patroni's does. That must not excuse the new release.
+  const hasHandedOver = handOverOf(currentTask(record, step.nodeId)) !== undefined;
   const isFirstAttempt = phaseOf(record, step.nodeId) === 'draining' && instanceState !== undefined;
   return changeTask(record, step.nodeId, {
     ...(instance && installed && { incarnationBefore: instance.incarnation, from: installed }),
-    ...(isFirstAttempt && { stateBefore: instanceState }),
-    ...(isFirstAttempt && instance?.web !== undefined && { webBefore: instance.web }),
+    ...(isFirstAttempt && !hasHandedOver && before),
     ...(isFirstAttempt && deployment.secrets && { secretsBefore: instance?.secrets?.committed ?? '' }),
   });
 }

@@ -103,7 +103,7 @@ function waitsForOther(
 }
 
 /** A revert's task begins as a copy of the forward one, and has a hand-over of its own. */
-const handOverOf = ({ handOver, direction }: HostTask): HostTask['handOver'] =>
+export const handOverOf = ({ handOver, direction }: HostTask): HostTask['handOver'] =>
   handOver?.direction === direction ? handOver : undefined;
 
 /** The wait is bounded, because a broken `stepDown` must not block its own fix. */

@@ -152,6 +152,15 @@ describe('a deployment of a service with a quorum', () => {
     expect(raft.log).toEqual(['h2', 'h3', 'h1>h2', 'h1']);
   });
 
+  it('is reverted if it fails on a former leader that the hand-over made unhealthy for a moment', async () => {
+    const { world, raft, deploy } = await running();
+    const { broken } = world.host('h1');
+    intercept(world, 'h1', 'stepDown', () => broken.add('1.0.0').add('2.0.0'));
+    intercept(world, 'h1', 'activate', () => broken.delete('1.0.0'));
+    expect(await deploy('2.0.0')).toMatchObject({ outcome: 'reverted', failure: { nodeId: 'h1' } });
+    expect(raft.losses).toEqual([]);
+  });
+
   it('asks the running members with the commands of the first release that has a quorum', async () => {
     const { world, raft, deploy } = cluster();
     await world.deploy('1.0.0', placed(...names));
