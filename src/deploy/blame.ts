@@ -14,7 +14,8 @@ const evidenceLimits = { failures: 5, lines: 30, lineLength: 400 };
 export const seconds = (ms: number): string => `${ms / 1000}s`;
 
 export function failureFor({ record, task }: Host, kind: FailureKind, seen: string): Failure {
-  const wanted = `${record.service} to ${shouldServe(record, task) ? 'be healthy' : 'stop'} on ${task.nodeId}`;
+  const goal = kind === 'join' ? 'catch up' : 'be healthy';
+  const wanted = `${record.service} to ${shouldServe(record, task) ? goal : 'stop'} on ${task.nodeId}`;
   let next = checkLogAdvice(record, task.nodeId);
   if (kind === 'operator') next = `run ${commandOf(record)} when you are ready`;
   else if (releaseFailureKinds.includes(kind) && task.from?.buildHash !== task.to && !retires(task)) {

@@ -335,7 +335,8 @@ describe('a member that does not catch up', () => {
   it('is rolled back, and its release is blocked', async () => {
     const { world, raft, deploy, blocked } = await running();
     raft.lagging.add('2.0.0');
-    expect(await deploy('2.0.0')).toMatchObject({ outcome: 'rolled-back', failure: { kind: 'join', nodeId: 'h2' } });
+    const failure = { kind: 'join', nodeId: 'h2', wanted: 'shop to catch up on h2' };
+    expect(await deploy('2.0.0')).toMatchObject({ outcome: 'rolled-back', failure });
     expect([world.runs(), raft.log, await blocked('2.0.0')]).toEqual(['1.0.0 1.0.0 1.0.0', ['h2', 'h2'], true]);
   });
 
