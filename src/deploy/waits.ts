@@ -9,7 +9,7 @@ export const deploymentWaitTexts = {
   beside: { what: '$1 to be healthy beside the old process' },
   'beside-stop': { what: 'the processes that do not serve to stop' },
   approval: { what: 'an operator to approve the one-way upgrade' },
-  'member-quorum': { what: '$1 to have a quorum without $2' },
+  'member-quorum': { what: 'a safe moment to stop $1 on $2' },
   'member-leader': { what: 'another member of $1 to take over from $2' },
   'member-catch-up': { what: '$1 to be caught up' },
   'member-holds': { what: 'the host holds of all members of $1 that are down' },

@@ -17,7 +17,7 @@ export function waitForCatchUp({ observation, record, task, report, timer }: Hos
   const { status = null, problem = '', caughtUpForMs = 0, behindForMs = timer('stable') } = report.member ?? {};
   if (status?.caughtUp && caughtUpForMs >= timing.soakMs) return null;
   const limitMs = limitsOf(timing).stabilizeTimeoutMs;
-  const behind = status === null ? problem || 'its status command has not answered' : 'not caught up';
+  const behind = status === null ? `its status command has not answered${problem && ` (${problem})`}` : 'not caught up';
   if (!status?.caughtUp && Math.min(timer('stable'), behindForMs) >= timing.readyMs)
     return `did not catch up within ${seconds(timing.readyMs)} (last: ${behind})`;
   if (timer('stable') >= limitMs) return `did not stay caught up for ${seconds(timing.soakMs)}`;
