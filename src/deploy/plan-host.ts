@@ -248,7 +248,7 @@ function planRollingBack(host: Host): DeploymentStep {
       host,
       'rollback',
       waitReason('rollback', nodeId),
-      'rolled back; hashing the release that failed',
+      `${failure.kept ? 'the minimum version forbids it' : 'rolled back'}; hashing the release that failed`,
       hashMs,
     );
   }
