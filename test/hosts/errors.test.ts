@@ -1,6 +1,6 @@
-/** Real requests decide about a release on three hosts, and people can see them. */
+/** Real requests decide about a release on three hosts, and people can see them. domains.test.ts has the case for CI. */
 import { readFileSync } from 'node:fs';
-import { beforeAll, expect, it } from 'vitest';
+import { beforeAll, expect } from 'vitest';
 import type { TrafficView } from '../../src/ports/traffic.ts';
 import { waitFor } from '../support/wait.ts';
 import { useHosts, waitUntilHealthy } from './support/cluster.ts';
@@ -66,16 +66,19 @@ beforeAll(async () => {
   await expectServing(app);
 });
 
-it('a release that fails a fifth of its requests leaves the traffic within 10 s, on one host, and is blocked', async () => {
-  const app = badRelease();
-  const { failed } = await afterGood(async (old) => {
-    expectOutOfTraffic(hosts, app, await deploy(at(0), app));
-    await expectServing(old);
-  });
-  expect(failed).toBe(hosts.flatMap((host) => requestsOf(host, app)).filter((one) => one.failed).length);
-  const again = await deploy(at(0), app);
-  expect([again.code, again.text]).toEqual([3, expect.stringMatching(/blocked/)]);
-});
+longer(
+  'a release that fails a fifth of its requests leaves the traffic within 10 s, on one host, and is blocked',
+  async () => {
+    const app = badRelease();
+    const { failed } = await afterGood(async (old) => {
+      expectOutOfTraffic(hosts, app, await deploy(at(0), app));
+      await expectServing(old);
+    });
+    expect(failed).toBe(hosts.flatMap((host) => requestsOf(host, app)).filter((one) => one.failed).length);
+    const again = await deploy(at(0), app);
+    expect([again.code, again.text]).toEqual([3, expect.stringMatching(/blocked/)]);
+  },
+);
 
 longer("the guard does the same while its host's daemon is stopped", async () => {
   const app = release();
