@@ -77,7 +77,7 @@ it('services check --live shows what `status` printed on each member, and fails 
   expect(good.json()).toMatchObject([{ service: 'shop', members: answers }]);
   answers.push({ ...answer, nodeId: 'n2', status: null, problem: 'exit code 7', output: ['\u001b[2Jcurl: refused'] });
   const { code, out } = await live();
-  expect([code, out().includes('\u001b')]).toEqual([1, false]);
+  expect([code, out().includes('\u001b')]).toEqual([4, false]);
   expect(out()).toContain('n1  leader, caught up, lag 0  1.0.0\n    | {"leader":true');
   expect(out()).toMatch(/n2 {2}no valid answer: exit code 7 .*\n {4}\| .*curl: refused\nNo valid answer from n2\./);
 });

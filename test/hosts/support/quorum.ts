@@ -1,6 +1,7 @@
 /** The cases that every clustered service must pass, on one cluster of three hosts. */
 import { rmSync, writeFileSync } from 'node:fs';
 import { beforeEach, expect, it } from 'vitest';
+import { patience } from '../../support/patience.ts';
 import { waitFor } from '../../support/wait.ts';
 import { statusOf, useHosts, waitUntilHealthy } from './cluster.ts';
 import type { Host } from './host.ts';
@@ -239,7 +240,7 @@ export function proveQuorum(product: QuorumProduct, { short = false } = {}): Pro
         expect(await versions()).toEqual(everywhere(next));
       });
     },
-    400_000,
+    400_000 * patience,
   );
 
   longer(title("a deployment is committed although the cluster's leader is killed during a trial"), async () => {
@@ -280,7 +281,7 @@ export function proveQuorum(product: QuorumProduct, { short = false } = {}): Pro
         expect(await versions()).toEqual(before);
       });
     },
-    400_000,
+    400_000 * patience,
   );
 
   longer(title('after `stop`, `start` starts all members together with their data'), async () => {
