@@ -12,8 +12,9 @@ import { definitionOp, readDefinition } from './definition.ts';
 import { findCorrection } from './drift.ts';
 import { deploymentEnded, deploymentPaused } from './notifications/service-drafts.ts';
 import { awaitsApproval } from './plan-one-way.ts';
-import type { DeploymentRecord } from './record.ts';
+import type { DeploymentRecord, DeploymentStep } from './record.ts';
 import type { DeployOptions } from './service-api.ts';
+import { deploymentWords } from './words.ts';
 
 const oneWay = (at: OneWay['at']): Partial<ServiceSpec> => ({ oneWay: { below: '2', at } });
 const beside = { domain: ['shop.example'] };
@@ -332,6 +333,12 @@ describe('a release that fails', () => {
     world.calls.length = 0;
     await world.clock.pass(30_000);
     expect([world.runs(), world.calls]).toEqual(['2.0.0 2.0.0 unhealthy', []]);
+  });
+
+  it('is not announced as a rollback after the moment', async () => {
+    const record = (await stranded()).record as DeploymentRecord;
+    const step = { kind: 'rollback', nodeId: 'h1', failure: { seen: 'exit code 1' } } as DeploymentStep;
+    expect(deploymentWords.stepEvent?.(record, step, 'trial')).toBe('end the trial of h1: exit code 1');
   });
 
   it('stops the deployment after the moment even on a host that was down before', async () => {

@@ -4,6 +4,7 @@ import { currentTask, describeStep, type TaskPhase } from '../rollout/record.ts'
 import type { Words } from '../rollout/strategy.ts';
 import { commonWaits, stepWaitReason, type WaitReason } from '../rollout/waits.ts';
 import { emptyRelease } from '../services/base-directory.ts';
+import { isBelowFloor } from './one-way.ts';
 import type { DeploymentRecord, DeploymentStep, HostTask } from './record.ts';
 import { operationOf, retires, shouldServe } from './task-rules.ts';
 
@@ -92,7 +93,10 @@ function stepEvent(record: DeploymentRecord, step: DeploymentStep, phase: TaskPh
       return secrets === null ? describeStep(step) : `restart ${record.service} on ${step.nodeId} with ${secrets}`;
     }
     case 'rollback':
-      return phase === 'rolling-back' ? null : describeStep(step);
+      if (phase === 'rolling-back') return null;
+      return isBelowFloor(currentTask(record, step.nodeId).from, record.deployment.floor)
+        ? `end the trial of ${step.nodeId}: ${step.failure.seen}`
+        : describeStep(step);
     case 'canaryPassed':
     case 'stepDown':
     case 'handedOver':
