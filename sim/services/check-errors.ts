@@ -92,6 +92,11 @@ export class SimErrorChecker implements ErrorChecker {
   }
 
   requested(instance: Instance, { verb }: HostRequest): void {
+    if (verb === 'activate' && instance.checker.trial === null) {
+      // A rollback helps only if the previous release serves, so a host that has lost it meanwhile is not judged.
+      const previous = this.previous.get(instance)?.release;
+      if (![...instance.web.apps.values()].some(({ release }) => release === previous)) this.previous.delete(instance);
+    }
     if (verb !== 'commit') return;
     instance.load.advance();
     const exposure = this.exposures.get(instance);
