@@ -1,7 +1,7 @@
 /** A deployment's part in the changes of its record: what the hosts report, what a revert restores, and blame. Pure. */
 
 import type { OverlapStep } from '../ports/deployment.ts';
-import { addDurations, changeTask, phaseOf, withoutEvents } from '../rollout/change.ts';
+import { addDurations, changeTask, phaseOf, stopFor, withoutEvents } from '../rollout/change.ts';
 import { findNode } from '../rollout/observation.ts';
 import { currentTask, type Failure, isOpen, releaseFailureKinds } from '../rollout/record.ts';
 import type { ChangeRules } from '../rollout/strategy.ts';
@@ -25,6 +25,8 @@ export const deploymentChangeRules: ChangeRules<DeploymentRecord, ServiceObserva
   stepWaitReason: deploymentStepWaitReason,
   beforeStep(record, step, observation) {
     if (step.kind === 'floor') return withoutEvents(beforeFloor(record, step));
+    if (step.kind === 'overlap' && step.failure !== undefined)
+      return record.state === 'running' ? stopFor(record, step.failure) : withoutEvents(record);
     if (step.kind === 'overlap') return withoutEvents(noteOverlap(record, step, observation));
     if (step.kind !== 'job')
       return withoutEvents(noteInstances(noteRequests(record, step, observation), step, observation));

@@ -294,7 +294,9 @@ const canRevert = (record: DeploymentRecord): boolean =>
 function planStop(record: DeploymentRecord, failure?: Failure): DeploymentStep {
   const reason = failure === undefined ? {} : { failure };
   if (revertsOnStop(record) && canRevert(record)) return { kind: 'revert', ...reason };
-  const { isFirst, action } = record.deployment;
+  const { isFirst, action, beside } = record.deployment;
+  // The host may recover while the processes beside stop, and the deployment must not continue without them.
+  if (failure !== undefined && beside !== undefined && record.state === 'running') return { kind: 'overlap', failure };
   const isRolledBack = !isFirst && action !== 'restart' && record.tasks.some(isBackOnOldRelease);
   return { kind: 'finish', outcome: isRolledBack ? 'rolled-back' : 'failed', operatorMust: null, ...reason };
 }

@@ -134,6 +134,20 @@ describe('a deployment that overlaps', () => {
     expect([(await world.until(record)).outcome, world.runs()]).toEqual(['committed', '2 2 2']);
   });
 
+  it('still ends if the canary that failed recovers while the processes beside stop', async () => {
+    const world = await shop();
+    const options = { canary: true, onFailure: 'abort' } as const;
+    const record = await world.control.start({ ...world.upload('2', site), options });
+    await world.until(record, inPhase('h1', 'committed'));
+    intercept(world, 'h1', 'stopBeside', () => world.host('h1').broken.clear());
+    world.host('h1').broken.add('2');
+    expect(await world.until(record)).toMatchObject({
+      outcome: 'failed',
+      failure: { nodeId: 'h1', kind: 'stability' },
+    });
+    expect([world.runs(), besides(world)]).toEqual(['2 1 1', []]);
+  });
+
   it('starts the old release beside for a revert if its process has gone', async () => {
     const world = await shop();
     const record = await world.control.start({ ...world.upload('2', site), options: { canary: true } });

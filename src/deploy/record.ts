@@ -14,7 +14,7 @@ import type { ReleaseRef } from '../ports/release-info.ts';
 import type { InstanceState } from '../ports/services.ts';
 import type { Comparison } from '../ports/traffic.ts';
 import type { HostObservation, RolloutObservation } from '../rollout/observation.ts';
-import type { Rollout, Step, Task } from '../rollout/record.ts';
+import type { Failure, Rollout, Step, Task } from '../rollout/record.ts';
 import type { Strategy } from '../rollout/strategy.ts';
 import type { InstanceReport, JobStatus } from '../services/messages.ts';
 import type { Member } from './quorum/members.ts';
@@ -26,7 +26,14 @@ export interface DeploymentRecord extends Rollout {
 
 export interface HostTask extends Task, InstanceNotes {}
 
-export type DeploymentStep = (Step & RotationOrders) | HandOverStep | JobStep | FloorStep | OverlapStep | BesideStep;
+/** An `overlap` step with `failure` records that the deployment stops, before the processes beside do. */
+export type DeploymentStep =
+  | (Step & RotationOrders)
+  | HandOverStep
+  | JobStep
+  | FloorStep
+  | (OverlapStep & { failure?: Failure })
+  | BesideStep;
 
 export type DeploymentStrategy = Strategy<DeploymentRecord, ServiceObservation, DeploymentStep>;
 

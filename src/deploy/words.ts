@@ -23,6 +23,7 @@ function describeDeploymentStep(step: DeploymentStep): string {
     case 'job':
       return `${step.does} ${step.job} on ${step.nodeId}`;
     case 'overlap':
+      if (step.failure !== undefined) return 'stop the processes that do not serve';
       return step.healthyAfterMs === undefined
         ? 'start the new process beside the old one on all hosts'
         : 'the new process is healthy beside the old one';

@@ -233,6 +233,11 @@ function stopping<R extends Rollout>(rules: Rules<R>, record: R, failure: Failur
   return record.state === 'running' ? withState(next, 'stopping') : next;
 }
 
+/** Stops a running rollout because of a failure that changes no task. */
+export function stopFor<R extends Rollout>(record: R, failure: Failure): Change<R> {
+  return afterFailure(record, failure, (failed) => withoutEvents(withState(failed, 'stopping')));
+}
+
 /** Applies `change` after recording a failure that changes no task, if there is one. */
 function afterFailure<R extends Rollout>(
   record: R,
