@@ -7,6 +7,8 @@ import type { App, Daemon, Instance, Member, Quorum, QuorumChecker, World } from
 
 /** The oldest answer that the leader may act on: a `status` that hangs twice, and a call that times out. */
 const staleMs = 15_000;
+/** The leader asks a member again if its answer has waited longer than this for the others. */
+const freshMs = 1_000;
 
 /** The first command that tells a host to stop its process. */
 interface Order {
@@ -14,6 +16,7 @@ interface Order {
   app: App | null;
   /** The leader must know of everything that had happened by then. */
   knownUntilMs: number;
+  sentAtMs: number;
 }
 
 export class SimQuorumChecker implements QuorumChecker {
@@ -39,7 +42,8 @@ export class SimQuorumChecker implements QuorumChecker {
     const before = this.orders.get(instance);
     if (before?.updateId === updateId && before.app === app) return;
     const oldestMs = by.proc.frozenUntil > nowMs - staleMs ? -Infinity : nowMs - staleMs;
-    this.orders.set(instance, { updateId, app, knownUntilMs: Math.max(holds.get(instance) ?? 0, oldestMs) });
+    const knownUntilMs = Math.max(holds.get(instance) ?? 0, oldestMs);
+    this.orders.set(instance, { updateId, app, knownUntilMs, sentAtMs: nowMs });
   }
 
   started(instance: Instance, app: App): void {
@@ -59,7 +63,12 @@ export class SimQuorumChecker implements QuorumChecker {
     const member = quorum?.memberOf(instance);
     if (quorum === undefined || member === undefined) return;
     quorum.update();
-    if (quorum.exists() && quorum.counts(member) && !this.isExempt(quorum, instance, app))
+    if (
+      quorum.exists() &&
+      quorum.counts(member) &&
+      !this.isExempt(quorum, instance, app) &&
+      !this.caughtUpLate(member, app)
+    )
       this.requirePermission(quorum, member);
     member.fitAtMs = -Infinity;
   }
@@ -119,6 +128,13 @@ export class SimQuorumChecker implements QuorumChecker {
       return true;
     const releases = [world.releases.get(record?.target.buildHash ?? ''), app.release];
     return releases.every((release) => release?.spec.quorum === undefined);
+  }
+
+  /** A process that first caught up after the leader's last check was down then, so its stop needed no permission. */
+  private caughtUpLate({ instance, caughtUpAtMs }: Member, app: App): boolean {
+    const order = this.orders.get(instance);
+    if (order?.app !== app || caughtUpAtMs === Infinity) return false;
+    return caughtUpAtMs > Math.max(order.knownUntilMs, order.sentAtMs - freshMs);
   }
 
   /** A member that has failed since the leader's last check still counts, unless we have stopped it. */
