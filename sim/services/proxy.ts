@@ -116,10 +116,11 @@ export class SimProxy implements InstanceProxy {
     this.instance.load.advance();
     const isNewShare = share?.upstream !== this.route?.share?.upstream;
     const isNew = serves !== this.route?.serves;
+    const isReplaced = route.version !== this.route?.version;
     this.route = route;
     if (serves !== null && isChecked)
       this.health.set(serves, { failures: 0, dueAtMs: world.sched.now() + checks.upMs });
-    else if (serves !== null && isNew) this.markDown(serves);
+    else if (serves !== null && (isNew || isReplaced)) this.markDown(serves);
     if (isNewShare) world.trace.line(`${name} gives ${share ? `${share.percent} % to ${share.upstream}` : 'no share'}`);
     if (isNewShare && share !== undefined) {
       this.health.set(share.upstream, { failures: 0, dueAtMs: world.sched.now() + checks.upMs });

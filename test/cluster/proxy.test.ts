@@ -243,6 +243,25 @@ describe('a request through the proxy', () => {
     expect(second.checks.at(-1)?.headers).toMatchObject({ host: shop, 'x-forwarded-proto': 'https' });
   });
 
+  longer('holds the requests for another version on the same port until it has passed a check', async () => {
+    const { proxy, first, service } = await startShop();
+    const route = {
+      serves: 'web',
+      isChecked: false,
+      upstreams: { web: { port: first.port, health: healthz } },
+    } as const;
+    await service.route({ ...route, version: 'a.' });
+    expect((await proxy.ask(shop)).status).toBe(200);
+    first.isHealthy = false;
+    await service.route({ ...route, version: 'b.' });
+    const [requests, checks] = [first.requests.length, first.checks.length];
+    const answer = proxy.ask(shop);
+    await eventually(() => first.checks.length).toBeGreaterThan(checks + 2);
+    expect(first.requests).toHaveLength(requests);
+    first.isHealthy = true;
+    expect((await answer).status).toBe(200);
+  });
+
   it('does not wait for a stopped service, whose stop needs no reload', async () => {
     const { proxy, service } = await startShop();
     const worker = await proxy.workerPid();

@@ -92,6 +92,8 @@ export interface Route {
   serves: Upstream | null;
   /** The process has just passed a check. Otherwise it gets requests once the proxy's own check has passed. */
   isChecked: boolean;
+  /** The release and the secrets of `web` in place. After a change, the proxy's earlier checks no longer count. */
+  version?: string;
   /** This percentage of the clients, chosen by a hash of their address, goes to another upstream while it is up. */
   share?: { upstream: Upstream; percent: number };
   /** All listen on 127.0.0.1. A change here may reload the proxy, so a release that overlaps always lists both slots. */

@@ -54,10 +54,12 @@ export function deriveRoute(deps: ServiceGuardDeps): Route | null {
   return { ...main, ...(isShared && { share }), upstreams };
 }
 
+type Serving = Pick<Route, 'isChecked' | 'version'> & { serves: Upstream };
+
 const nobody = { serves: null, isChecked: false };
 
 /** A process that is about to stop gets no request, so a route may be derived before `beforeStart` has run. */
-function findServing(deps: ServiceGuardDeps, target: Target): { serves: Upstream; isChecked: boolean } | null {
+function findServing(deps: ServiceGuardDeps, target: Target): Serving | null {
   if (target.spec === null) return null;
   const choice = chooseSlot(deps, target);
   if (choice !== null) {
@@ -68,7 +70,9 @@ function findServing(deps: ServiceGuardDeps, target: Target): { serves: Upstream
   }
   const web = readProcess(deps);
   const isReplaced = web !== null && (!isSameVersion(web, target) || web.isLeaving || isOutgoing(deps, web));
-  return isReplaced || awaitsCheck(deps, target) ? null : { serves: 'web', isChecked: false };
+  if (isReplaced || awaitsCheck(deps, target)) return null;
+  // The proxy applies only the latest route, so it may never see the one without `web` between two versions.
+  return { serves: 'web', isChecked: false, version: `${target.release}.${target.secrets ?? ''}` };
 }
 
 /** The proxy cannot run an `exec` check, so a process on trial must pass the daemon's first. */

@@ -35,12 +35,12 @@ export function checked<T>(value: T, isValid: RegExp | ((value: T) => boolean)):
 export function routeEntries(name: string, route: RouteRecord | null): [key: string, value: string][] {
   const backend = (upstream: Upstream): string => backendOf(name, checked(upstream, /^web(\.[12])?$/));
   const serves = route?.serves ? backend(route.serves) : route?.isIdle ? 'idle' : 'none';
-  if (route?.share === undefined) return [[name, serves]];
-  const share = `${backend(route.share.upstream)}/${checked(route.share.percent, /^(\d\d?|100)$/)}`;
-  return [
-    [name, serves],
-    [`${name}/share`, share],
-  ];
+  const entries: [string, string][] = [[name, serves]];
+  const { share, version } = route ?? {};
+  if (share !== undefined)
+    entries.push([`${name}/share`, `${backend(share.upstream)}/${checked(share.percent, /^(\d\d?|100)$/)}`]);
+  if (version !== undefined) entries.push([`${name}/version`, checked(version, /^[\w.-]+$/)]);
+  return entries;
 }
 
 export function siteMaps(services: ServedService[]): Record<'sites' | 'certificates', ProxyMap> {

@@ -26,12 +26,18 @@ export function createServiceProxy(host: ProxyHost, name: string): ServiceProxy 
 async function changeRoute(
   host: ProxyHost,
   name: string,
-  { serves, isChecked, share, upstreams: given }: Route,
+  { serves, isChecked, version, share, upstreams: given }: Route,
 ): Promise<void> {
   const before = readRecord(host, `${name}.route`)?.upstreams ?? {};
   const isIdle = Object.keys(given).length === 0;
   // A stopped service keeps its backends, so that neither the stop nor the next start reloads the proxy.
-  const route = { serves, isIdle, upstreams: isIdle ? before : given, ...(share && { share }) };
+  const route = {
+    serves,
+    isIdle,
+    upstreams: isIdle ? before : given,
+    ...(share && { share }),
+    ...(version && { version }),
+  };
   checkRoute(name, route);
   let refusal: ClusterError | null;
   try {

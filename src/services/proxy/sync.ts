@@ -190,12 +190,17 @@ async function applyAtRuntime(host: ProxyHost, rendered: Rendered, checked?: str
     routes.delete(mark);
     isDone = false;
   }
-  const { before, after } = checkChanges(await askWorker(host, 'show servers state'), routes, checked);
+  const { before, after } = checkChanges(await askWorker(host, 'show servers state'), has, routes, checked);
   return (await runAll(host, [...before, ...mapChanges('routes.map', has, routes), ...after])) && isDone;
 }
 
 /** Only an upstream that gets traffic is checked, and all others are down. */
-function checkChanges(serversState: string, routes: ProxyMap, checked?: string): { before: string[]; after: string[] } {
+function checkChanges(
+  serversState: string,
+  has: ProxyMap,
+  routes: ProxyMap,
+  checked?: string,
+): { before: string[]; after: string[] } {
   const before: string[] = [];
   const after: string[] = [];
   for (const row of rowsOf(serversState)) {
@@ -212,8 +217,10 @@ function checkChanges(serversState: string, routes: ProxyMap, checked?: string):
       if (isUp) after.push(setHealth('down'));
       continue;
     }
+    const version = `${service}/version`;
+    const isReplaced = serves && has.has(version) && has.get(version) !== routes.get(version);
     // Once a canary has its share, only the proxy's own check brings it back.
-    if (service === checked && (serves || !isEnabled) ? !isUp : isUp && !isEnabled)
+    if (service === checked && (serves || !isEnabled) ? !isUp : isUp && (!isEnabled || isReplaced))
       before.push(setHealth(isUp ? 'down' : 'up'));
     if (!isEnabled) before.push(`enable health ${backend}/app`);
   }
