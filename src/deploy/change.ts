@@ -178,9 +178,10 @@ function reasonToBlock(record: DeploymentRecord): Failure | null {
   const { blocked, isCurrent, isOriginal } = record.deployment;
   if (blocked === true || isCurrent === true || isOriginal === true || record.failure === null) return null;
   for (const task of record.tasks) {
-    const { nodeId, direction, failure, stateBefore } = task;
-    if (!(isBackOnOldRelease(task) || failure?.kept) || direction !== 'forward' || failure === null || retires(task))
-      continue;
+    const { nodeId, phase, direction, failure, stateBefore } = task;
+    // Until the task has failed, the hash of a kept release may still show damage.
+    const isKept = phase === 'failed' && failure?.kept;
+    if (!(isBackOnOldRelease(task) || isKept) || direction !== 'forward' || failure === null || retires(task)) continue;
     const counts = !isDown(stateBefore) || nodeId === record.failure.nodeId;
     if (counts && releaseFailureKinds.includes(failure.kind)) return failure;
   }

@@ -335,6 +335,21 @@ describe('a release that fails', () => {
     expect([world.runs(), world.calls]).toEqual(['2.0.0 2.0.0 unhealthy', []]);
   });
 
+  it.each([
+    ['damaged', { damage: 'a file has different content' }, undefined],
+    ['intact', {}, true],
+  ])('waits for the hash of a kept release that turns out %s before it blames it', async (_, verdict, blocked) => {
+    const world = await oldShop();
+    const host = world.host('h1');
+    host.broken.add('2.0.0');
+    host.verdict = { verifying: true };
+    const record = await approve(world, await pause(world, oneWay('first-start')));
+    const hashing = await world.until(record, ({ waiting }) => waiting?.seen.includes('hashing') === true);
+    expect(hashing.deployment?.blocked).toBeUndefined();
+    host.verdict = verdict;
+    expect((await world.until(record)).deployment?.blocked).toBe(blocked);
+  });
+
   it('is not announced as a rollback after the moment', async () => {
     const record = (await stranded()).record as DeploymentRecord;
     const step = { kind: 'rollback', nodeId: 'h1', failure: { seen: 'exit code 1' } } as DeploymentStep;
