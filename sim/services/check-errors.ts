@@ -3,6 +3,7 @@ import { keys } from '../../src/base/store-keys.ts';
 import type { UpdateRecord } from '../../src/cluster/update/record.ts';
 import type { Trial } from '../../src/host/trial/trial-file.ts';
 import type { HostRequest } from '../../src/services/service-host.ts';
+import { matchesPlacement } from '../../src/services/spec.ts';
 import { createRandom } from '../world/random.ts';
 import { type Release, watchMs } from './applications.ts';
 import type { App, ErrorChecker, Instance, World } from './types.ts';
@@ -152,7 +153,10 @@ export class SimErrorChecker implements ErrorChecker {
     const watched = this.watched.get(service);
     if (watched === undefined) return '';
     if (this.nowMs < watched.untilMs) return `${service} is still watched`;
-    if (watched.mustRollBack && world.hasNoFaults)
+    // A node that has lost its label may still serve, but only a host of the placement can cause a rollback.
+    const hosts = world.definition(service)?.hosts;
+    const hasHost = world.instancesOf(service).some(({ host }) => hosts && matchesPlacement(hosts, host.asMember()));
+    if (watched.mustRollBack && hasHost && world.hasNoFaults)
       world.violate('watch', `${watched.record.id} has failed throughout its watch, but is not rolled back`);
     return '';
   }
