@@ -1,5 +1,5 @@
 /** Debian's own etcd unit is adopted on three hosts. Its `status` and `stepDown` are programs of the hosts. */
-import { existsSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect } from 'vitest';
 import { repoRoot } from '../support/cli.ts';
@@ -137,10 +137,10 @@ longer(
     expectCommitted(await change(at(0), 'stop', unit.name));
     expectCommitted(await change(at(0), 'start', unit.name));
 
-    const dropIns = join(host.root, '/run/systemd/system/claudecluster-check@etcd.service.d');
-    expect(existsSync(dropIns)).toBe(true);
+    const dropIns = (): Promise<string> => host.ok(['find', '/run/systemd/system', '-path', '*check@etcd.service.d/*']);
+    expect(await dropIns()).not.toBe('');
     const { code, text } = await services(host, 'release-to-host', unit.name, '--yes');
-    expect([code, existsSync(dropIns)], text).toEqual([0, false]);
+    expect([code, await dropIns()], text).toEqual([0, '']);
   },
   600_000,
 );
