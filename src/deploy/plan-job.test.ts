@@ -1,5 +1,6 @@
 import { describe, expect, it } from 'vitest';
-import { intercept, runningShop, type World } from '../../test/support/fake-services.ts';
+import { fakeServices, intercept, runningShop, type World } from '../../test/support/fake-services.ts';
+import { keys } from '../base/store-keys.ts';
 import type { UpdateRecord } from '../cluster/update/record.ts';
 import { ClusterError } from '../errors.ts';
 import type { ServiceSpec } from '../ports/services.ts';
@@ -152,6 +153,30 @@ describe('an afterCommand', () => {
     world.host('h3').online = false;
     expect((await succeed(world, await world.control.start(world.upload('3', fewer)))).failure).toBeNull();
     expect(jobsOf(world)).toHaveLength(1);
+  });
+
+  it.each([
+    ['is on trial there', 'commit', false],
+    ['has left its trial to the guard', 'commit', true],
+    ['may still start the old release there', 'activate', false],
+  ] as const)('does not run if a new host has lost its label, and its catch-up %s', async (_, lost, hasEnded) => {
+    const hosts = { names: [], roles: [], labels: [{ zone: 'a' }] };
+    const world = fakeServices();
+    for (const nodeId of ['h1', 'h2']) world.memory.put(keys.member(nodeId), '{}');
+    await world.control.label('h1', { zone: 'a' });
+    await world.deploy('1', { hosts });
+    let isLost = false;
+    intercept(world, 'h2', lost, () => {
+      isLost = true;
+      return Promise.reject(new ClusterError('unavailable', 'no response'));
+    });
+    await world.control.label('h2', { zone: 'a' });
+    for (let step = 0; step < 200 && !isLost; step += 1) await world.clock.pass(100);
+    await world.control.label('h2', { zone: null });
+    if (hasEnded) await world.deploy('2', { hosts });
+    const record = await succeed(world, await world.control.start(world.upload('3', { hosts, ...cleans })));
+    expect(record.failure?.seen).toBe('afterCommand did not run: not committed on h2');
+    expect(jobsOf(world)).toEqual([]);
   });
 
   it('is stopped before a revert', async () => {

@@ -348,7 +348,7 @@ function optionalPartsOf(input: DeployInput, plan: DeployPlan): Partial<Deployme
   });
   if (passing.length > 0) parts.passingSince = passing.slice(-maxServing);
   if (jobs !== undefined) parts.jobsDue = jobs;
-  if (jobs?.includes('afterCommand')) parts.behind = offlineHosts(input, order);
+  if (jobs?.includes('afterCommand')) parts.behind = [...offlineHosts(input, order), ...abandonedHosts(input, order)];
   // A restart has no trial, so it keeps the secrets of the host.
   if (input.secrets !== null && action !== 'restart')
     parts.secrets = { revision: input.secrets.revision, before: revisionBefore(input) };
@@ -362,6 +362,23 @@ function offlineHosts({ members, definition }: DeployInput, order: PlannedHost[]
   const installedOn = new Set(definition?.installedOn);
   const unseen = members.filter((node) => installedOn.has(node.nodeId) && !isOnline(node));
   return [...new Set([...order.filter(({ does }) => does === 'later'), ...unseen].map(({ nodeId }) => nodeId))];
+}
+
+/**
+ * Returns the online nodes that may run a release of an unfinished deployment. They get no task, because they have no
+ * committed release and `hosts` does not match them. A catch-up continues until this deployment replaces it.
+ */
+function abandonedHosts({ members, reports, running, request }: DeployInput, order: PlannedHost[]): string[] {
+  const planned = new Set(order.map(({ nodeId }) => nodeId));
+  const catchingUp = new Set(running?.tasks.filter(({ to }) => to !== emptyRelease).map(({ nodeId }) => nodeId));
+  const mayRun = (node: NodeInfo): boolean => {
+    const report = reports.get(node.nodeId);
+    const { beside } = report ?? summaryOf(node, request.service) ?? {};
+    return catchingUp.has(node.nodeId) || beside !== undefined || (report?.installed ?? emptyRelease) !== emptyRelease;
+  };
+  return members
+    .filter((node) => isOnline(node) && !planned.has(node.nodeId) && mayRun(node))
+    .map(({ nodeId }) => nodeId);
 }
 
 function servingBeside(input: DeployInput, order: PlannedHost[]): string[] {

@@ -32,7 +32,7 @@ export interface Deployment {
   migratedBy?: string;
   /** The jobs that this deployment has to run. */
   jobsDue?: JobKind[];
-  /** The offline hosts of the service, if an `afterCommand` is due. */
+  /** The nodes without a task that may run an older release, if an `afterCommand` is due. */
   behind?: string[];
   /** Present behind a load balancer. */
   rotation?: RotationTiming;
