@@ -154,10 +154,12 @@ export class SimErrorChecker implements ErrorChecker {
     if (watched === undefined) return '';
     if (this.nowMs < watched.untilMs) return `${service} is still watched`;
     // A node that has lost its label may still serve, but only a host of the placement can cause a rollback.
-    const hosts = world.definition(service)?.hosts;
+    const { hosts, watch } = world.definition(service) ?? {};
     const hasHost = world.instancesOf(service).some(({ host }) => hosts && matchesPlacement(hosts, host.asMember()));
-    if (watched.mustRollBack && hasHost && world.hasNoFaults)
-      world.violate('watch', `${watched.record.id} has failed throughout its watch, but is not rolled back`);
+    if (!watched.mustRollBack || !hasHost || !world.hasNoFaults) return '';
+    const failed = `${watched.record.id} has failed throughout its watch`;
+    if (!world.oneWay.forbidsRollback(service)) world.violate('watch', `${failed}, but is not rolled back`);
+    else if (watch?.note === undefined) world.violate('watch', `${failed}, but the operator is not told`);
     return '';
   }
 

@@ -72,6 +72,11 @@ export class SimOneWayChecker implements OneWayChecker {
     return definition?.floor !== undefined && isOld(this.world.releases.get(definition.current ?? ''));
   }
 
+  forbidsRollback(service: string): boolean {
+    const definition = this.world.definition(service);
+    return definition?.floor !== undefined && isOld(this.world.releases.get(definition.previous ?? ''));
+  }
+
   ends({ id, service, kind, outcome, deployment, operatorMust, tasks }: UpdateRecord): void {
     const { world } = this;
     if (deployment?.action === 'remove' && outcome === 'committed') this.upgrades.delete(service);

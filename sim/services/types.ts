@@ -517,6 +517,8 @@ export interface OneWayChecker extends DeploymentListener {
   isBarred(instance: Instance, hash: string): boolean;
   /** The committed release is below the floor, so only an operator can help. */
   isStranded(service: string): boolean;
+  /** The release before the committed one is below the floor. */
+  forbidsRollback(service: string): boolean;
   /** Returns which host still lacks the floor, or ''. */
   findUnsettled(service: string): string;
 }
