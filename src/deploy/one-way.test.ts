@@ -350,6 +350,31 @@ describe('a release that fails', () => {
     expect((await world.until(record)).deployment?.blocked).toBe(blocked);
   });
 
+  it('is repeated with --again if it is blocked, as the advice says', async () => {
+    const { record } = await stranded();
+    expect(record.operatorMust).toMatch(/the same one once more with `claudecluster deploy --again`$/);
+  });
+
+  it('is repeated without --again if its copy was damaged, as the advice says', async () => {
+    const world = await oldShop();
+    const host = world.host('h1');
+    host.broken.add('2.0.0');
+    host.verdict = { verifying: true };
+    const record = await approve(world, await pause(world, oneWay('first-start')));
+    await world.until(record, ({ waiting }) => waiting?.seen.includes('hashing') === true);
+    host.verdict = { damage: 'a file has different content' };
+    expect((await world.until(record)).operatorMust).toMatch(
+      /Next: run `claudecluster deploy` again, and check the disk of that host$/,
+    );
+    expect((await world.control.show('shop')).notes?.[0]).toMatch(
+      /once more with `claudecluster deploy`. A blocked release needs `--again`$/,
+    );
+    host.broken.clear();
+    host.verdict = {};
+    expect(await world.deploy('2.0.0', oneWay('first-start'))).toMatchObject({ outcome: 'committed' });
+    expect(world.runs()).toBe('2.0.0 2.0.0 2.0.0');
+  });
+
   it('is not announced as a rollback after the moment', async () => {
     const record = (await stranded()).record as DeploymentRecord;
     const step = { kind: 'rollback', nodeId: 'h1', failure: { seen: 'exit code 1' } } as DeploymentStep;

@@ -70,9 +70,8 @@ export function hostsWithoutRollback(input: DeployInput, order: PlannedHost[]): 
     .map(({ nodeId }) => nodeId);
 }
 
-/** A release that has failed is blocked, so repeating it needs `--again`. */
-export const fixAdvice = (service: string, floor: string): string =>
-  `deploy a fixed release of ${floor} or higher, or the same one once more with ${deployCommand(service, '--again')}`;
+export const fixAdvice = (service: string, floor: string, isBlocked = false): string =>
+  `deploy a fixed release of ${floor} or higher, or the same one once more with ${deployCommand(service, isBlocked ? '--again' : undefined)}`;
 
 export function refuseBelowFloor(input: DeployInput, order: PlannedHost[]): Refusal[] {
   const { request, definition, target } = input;
@@ -149,7 +148,8 @@ export function floorNotes(definition: Definition, members: NodeInfo[]): string[
   const { name, floor } = definition;
   if (floor === undefined) return [];
   const old = members.filter((node) => hasOldRelease(definition, node)).map(({ nodeId }) => nodeId);
-  const unfinished = `a one-way upgrade has set the minimum version ${floor}, and has not finished: ${fixAdvice(name, floor)}`;
+  // The definition does not say which releases are blocked.
+  const unfinished = `a one-way upgrade has set the minimum version ${floor}, and has not finished: ${fixAdvice(name, floor)}. A blocked release needs \`--again\``;
   return [
     ...(isStranded(definition) ? [unfinished] : []),
     ...(old.length > 0 ? [`the release on ${nameSome(old)} is below ${floor}, and does not start again`] : []),

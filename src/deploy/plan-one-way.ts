@@ -140,7 +140,10 @@ export function withFloorAdvice(record: DeploymentRecord, step: DeploymentStep):
     hosts.set(has, [...(hosts.get(has) ?? []), nodeId]);
   }
   const states = [...hosts].map(([has, names]) => `${nameSome(names)} ${names.length === 1 ? 'has' : 'have'} ${has}`);
-  const next = step.operatorMust ?? fixAdvice(record.service, floor);
+  const { blocked } = record.deployment;
+  // A new release does not help against a cause outside the release, such as a damaged copy.
+  const remedy = !blocked && record.failure?.excused ? record.failure.next : undefined;
+  const next = step.operatorMust ?? remedy ?? fixAdvice(record.service, floor, blocked);
   const operatorMust = `the minimum version is ${floor}, so nothing was reverted: ${states.join('; ')}. Next: ${next}`;
   return { ...step, operatorMust };
 }
