@@ -1,6 +1,7 @@
 /**
  * The services of one node, as its daemon sees them. A failing service never affects the node's own health.
  * - commands.ts: the leader's commands that change an instance
+ * - unheld-commands.ts: its other commands, such as those for jobs, secrets and the proxy
  * - hold.ts: one disruption at a time
  * - monitor.ts, disk-facts.ts, instance-status.ts, checks.ts, probe.ts, watch-files.ts: the health of each instance
  * - beside-monitor.ts: that of the process beside `web`
@@ -47,12 +48,13 @@ import type { InstanceCommand, InstanceReport, ServiceAgent } from '../messages.
 import { digestsOf } from '../secrets/revisions.ts';
 import type { HostRequest } from '../service-host.ts';
 import { createAnnouncer } from './announce.ts';
-import { type CommandDeps, createChangeCommands, createUnheldCommands, type Handlers } from './commands.ts';
+import { type CommandDeps, createChangeCommands, type Handlers } from './commands.ts';
 import { createHostHold, type Holder, openTrialOf, ownUpdateOf } from './hold.ts';
 import type { InstanceStatus } from './instance-status.ts';
 import { createMonitor, filesOf, type Monitor, type MonitorDeps } from './monitor.ts';
 import { describeRotation } from './rotation.ts';
 import { createTrafficRecorder, type RecorderDeps, type TrafficRecorder } from './traffic.ts';
+import { createUnheldCommands } from './unheld-commands.ts';
 
 export interface ServiceNodeDeps
   extends CommandDeps,
