@@ -65,6 +65,10 @@ export function passGate(
   );
 }
 
+/** A member that has restarted or rolled back needs up to `ready` to return, and may run either release. */
+const gateLimitOf = ({ options, deployment: { settings, timingBefore } }: DeploymentRecord): number =>
+  Math.max(options.gateTimeoutMs, settings?.readyMs ?? 0, timingBefore?.readyMs ?? 0);
+
 function waitAtGate(
   observation: ServiceObservation,
   record: DeploymentRecord,
@@ -74,14 +78,14 @@ function waitAtGate(
   const { nodeId } = task;
   const { service, options } = record;
   const key = `quorum:${nodeId}`;
-  const isOverdue = waited(observation, key) >= options.gateTimeoutMs;
+  const [waitedMs, limitMs] = [waited(observation, key), gateLimitOf(record)];
   const wait = (seen: string): Wait =>
-    waitFor(observation, key, nodeId, waitReason('member-quorum', service, nodeId), seen, options.gateTimeoutMs);
-  if (!isOverdue && holdsUpOutage(members, record, task))
+    waitFor(observation, key, nodeId, waitReason('member-quorum', service, nodeId), seen, limitMs);
+  if (waitedMs < options.gateTimeoutMs && holdsUpOutage(members, record, task))
     return wait('no member is caught up; checking whether this is an election or an outage');
   const seen = objectionToTask(members, record, task) ?? waitsForOther(observation, record, task, members);
   if (seen === null) return null;
-  if (!isOverdue) return wait(seen);
+  if (waitedMs < limitMs) return wait(seen);
   const next = `check \`claudecluster services show ${service}\`, restore the member, then run ${commandOf(record)} again`;
   return failedStep(failureOf(task, 'quorum', seen, `${service} to keep its quorum without ${nodeId}`, next));
 }

@@ -96,6 +96,12 @@ async function running(members = names, spec: Partial<ServiceSpec> = {}) {
   return made;
 }
 
+async function requestOf(world: World, action: 'rollback' | 'restart' | 'secrets') {
+  const keys = (await world.control.recipients('shop')).map(({ publicKey }) => [publicKey, 'k'.repeat(107)]);
+  const secrets = { set: [{ name: 'A', box: 'b'.repeat(64), keys: Object.fromEntries(keys) }], remove: [] };
+  return { action, ...(action === 'secrets' && { secrets }) };
+}
+
 const waitsFor =
   (code: string) =>
   ({ waiting }: UpdateRecord): boolean =>
@@ -114,6 +120,31 @@ describe('a deployment of a service with a quorum', () => {
     expect(quorum).toEqual({ members: 3, needed: 2, stepDown: true, together: [] });
     expect(await world.run(upload('2.0.0'))).toMatchObject(committed);
     expect([raft.log, raft.losses]).toEqual([['h2', 'h3', 'h1>h2', 'h1'], []]);
+  });
+
+  it.each(['rollback', 'restart', 'secrets'] as const)('keeps that order for %s', async (action) => {
+    const { world, raft, deploy } = await running();
+    await deploy('2.0.0');
+    Object.assign(raft, { log: [], leader: 'h1' });
+    expect(await world.run(await requestOf(world, action))).toMatchObject(committed);
+    expect([raft.log, raft.losses]).toEqual([['h2', 'h3', 'h1>h2', 'h1'], []]);
+  });
+
+  it.each([
+    ['', ["h2 is now the service's leader"]],
+    [
+      'exit code 1',
+      ['h1: stepDown failed: exit code 1', 'no other member has taken over, so h1 stops without a hand-over'],
+    ],
+  ])('reports the hand-over and its result if the problem of stepDown is "%s"', async (problem, result) => {
+    const { world, raft, deploy } = await running();
+    raft.stepDownProblem = problem;
+    const { id } = await deploy('2.0.0');
+    const texts = (await world.deployments.journalOf('shop').events(id, 0)).map(({ text }) => text);
+    expect(texts.filter((text) => /leader|hand-over|^h1: stepDown/.test(text))).toEqual([
+      "ask the service's leader h1 to hand over to h2",
+      ...result,
+    ]);
   });
 
   it('counts the soak of a member from when it has caught up', async () => {
@@ -203,9 +234,7 @@ describe('preflight for a service with a quorum', () => {
       const { world, upload, deploy } = await running();
       await deploy('2.0.0');
       world.host('h3').online = false;
-      const keys = (await world.control.recipients('shop')).map(({ publicKey }) => [publicKey, 'k'.repeat(107)]);
-      const secrets = { set: [{ name: 'A', box: 'b'.repeat(64), keys: Object.fromEntries(keys) }], remove: [] };
-      const request = action === 'deploy' ? upload('3.0.0') : { action, ...(action === 'secrets' && { secrets }) };
+      const request = action === 'deploy' ? upload('3.0.0') : await requestOf(world, action);
       const { refusals } = await world.plan(request);
       expect(refusals).toMatchObject([{ code: 'quorum-unsafe', nodeId: 'h3' }]);
       expect(refusals[0]?.seen).toContain('1 of 3 members are up, and 2 are needed (h3: offline)');
@@ -275,6 +304,19 @@ describe('the gate before a member stops', () => {
     expect([raft.log, await blocked('2.0.0')]).toEqual([['h2'], false]);
   });
 
+  it.each([
+    ['the running release', { readyMs: 120_000 }, {}],
+    ['the new release', {}, { readyMs: 120_000 }],
+  ])('waits for a member as long as the `ready` of %s, if that is more than 60 s', async (_, before, after) => {
+    const { world, raft, upload } = await running(names, before);
+    intercept(world, 'h2', 'commit', () => raft.says.set('h3', { mayStop: false }));
+    const record = await world.until(await world.control.start(upload('2.0.0', after)), waitsFor('member-quorum'));
+    expect(record.waiting?.atMostMs).toBe(120_000);
+    await world.clock.pass(70_000);
+    raft.says.clear();
+    expect(await world.until(record)).toMatchObject(committed);
+  });
+
   it('keeps the order in a revert', async () => {
     const { world, raft, deploy } = await running();
     world.host('h1').broken.add('2.0.0');
@@ -340,12 +382,12 @@ describe('a member that does not catch up', () => {
     expect([world.runs(), raft.log, await blocked('2.0.0')]).toEqual(['1.0.0 1.0.0 1.0.0', ['h2', 'h2'], true]);
   });
 
-  it('blocks no release while the others have no quorum', async () => {
+  it('is rolled back without permission, and blocks no release, while the others have no quorum', async () => {
     const { world, raft, deploy, blocked } = await running();
     raft.lagging.add('2.0.0');
     intercept(world, 'h2', 'activate', () => Object.assign(world.host('h3'), { online: false }));
     expect((await deploy('2.0.0')).failure?.seen).toContain('the other members had no quorum (');
-    expect(await blocked('2.0.0')).toBe(false);
+    expect([world.host('h2').report('shop').release.version, await blocked('2.0.0')]).toEqual(['1.0.0', false]);
   });
 });
 
@@ -508,6 +550,16 @@ describe('a one-way upgrade at the last member', () => {
     world.host('h5').online = true;
     await world.clock.pass(30_000);
     expect([raft.log.at(-1), raft.losses, floors(world)]).toEqual(['h5', [], '2 2 2 2 2']);
+  });
+
+  it('says that it records the minimum version while a host is slow to do so', async () => {
+    const made = await running();
+    const { world } = made;
+    const { id } = await pause(made);
+    intercept(world, 'h3', 'floor', () => Promise.reject(new ClusterError('unavailable', 'lost')));
+    const record = await world.control.approve({ service: 'shop', updateId: id, by: 'bob' });
+    const { waiting } = await world.until(record, (now) => now.waiting?.seen.includes('lost') === true);
+    expect(waiting?.what).toContain('record the minimum version 2 on all hosts');
   });
 
   it('sets no floor while the gate of the last member is closed, so that the old release can still restart', async () => {
