@@ -19,6 +19,7 @@ import type { ServiceGuardDeps } from '../guard/ports.ts';
 import { applyRequest } from '../guard/requests.ts';
 import { applySecretCommand } from '../guard/secret-commands.ts';
 import { afterExit, beforeStart } from '../guard/start.ts';
+import { nodeTrafficSchema } from '../messages/traffic.ts';
 import { createAnswer } from '../readiness/answers.ts';
 import { createRotationFiles } from '../readiness/files.ts';
 import { sealSecret } from '../secrets/seal.ts';
@@ -744,7 +745,8 @@ describe('a member of a quorum', () => {
 
   it('reports its lag with the figures of the service', async () => {
     const { node } = await start(saying(false, true));
-    expect(await node.totals()).toMatchObject([{ service: 'shop', lag: 7 }]);
+    for (const figures of [await node.totals(), nodeTrafficSchema.parse(await node.traffic({}))])
+      expect(figures).toMatchObject([{ service: 'shop', lag: 7 }]);
   });
 
   it('steps down only while it leads, and only for the current leader of the cluster', async () => {

@@ -8,6 +8,7 @@ import {
   fakeDeployPlan,
   fakeDomainsDetail,
   fakeProcessesDetail,
+  fakeQuorumDetail,
   fakeServiceDetail,
   fakeServices,
   fakeTrafficView,
@@ -101,6 +102,11 @@ describe('the first screen', () => {
     ['Crash loop crash loop on 1 host', withNodes({}, { crashLoop: true })],
     ['Stopped', { ...withNodes({ state: 'stopped', healthy: false }), stopped: true }],
     ['Maintenance', fakeServiceDetail({ maintenance: { message: '', by: 'ann', since: '' } })],
+    ['Needs attention n3 not caught up', fakeQuorumDetail()],
+    [
+      'No quorum quorum lost',
+      fakeQuorumDetail({ quorum: { leader: null, members: 3, up: 0, needed: 2, hasQuorum: false, canLose: 0 } }),
+    ],
     ['Not deployed', fakeServiceDetail({ release: null, nodes: [] })],
     ['0.9.0 on 3 hosts', withNodes({ release: { version: '0.9.0', buildHash: 'c'.repeat(64), gitCommit: '' } })],
     ['Needs attention singleton beat unknown +1 more', fakeProcessesDetail({ nodes: fakeServiceDetail().nodes })],
@@ -154,6 +160,12 @@ describe('the page of a service', () => {
     expect(page).toMatch(/✓ web 1\/1 ✗ worker 1\/2 worker.2: exit code 1 2 restarts.*✗ unknown: n3 is silent/);
     expect(page).toMatch(/Jobs.*Europe\/Berlin 2026-02-18 02:00 UTC ✗ failed on n1.*Recent runs.*✓ succeeded on n1/);
     expect(await siteOf([fakeServiceDetail()]).text(shopPath)).not.toMatch(/Processes|Singleton|Jobs|Domains/);
+  });
+
+  it("shows the leader and the quorum, and each member's role and lag", async () => {
+    const { services, text } = siteOf([fakeQuorumDetail()]);
+    services.traffic = async () => [fakeTrafficView({ service: 'kv', lags: [{ nodeId: 'n3', lag: 412 }] })];
+    expect(await text('/services/kv')).toMatch(/leader n2, 2 of 3 .* Role Lag .* follower .* leader .* behind 412 /);
   });
 
   it('shows certificates, and asks for the missing DNS records', async () => {
