@@ -2,7 +2,7 @@
  * Deploys services on the leader. One deployment runs through these files, in this order:
  *    1. deployments.ts          accepts the request
  *    2. gather.ts               asks the store and the hosts for everything that the plan needs
- *    3. preflight.ts            computes the plan and the initial record (pure)
+ *    3. preflight.ts            computes the plan, and new-deployment.ts the initial record (pure)
  *    4. refusals.ts             finds every reason not to begin (pure)
  *    5. service-journal.ts      creates the record in etcd, together with the service's definition
  *    6. deployer.ts             drives any record that `lead` finds, also a former leader's, with the strategy below

@@ -1,50 +1,34 @@
-/** Computes the plan of a deployment before any host is touched, and the initial record from that plan. Pure. */
+/** Computes the plan of a deployment before any host is touched. Pure. */
 
 import { createHash } from 'node:crypto';
-import { deploymentId } from '../base/service-names.ts';
-import { servicesProtocol } from '../cluster/update/features.ts';
 import { refusal } from '../cluster/update/refusals.ts';
-import type { Deployment, ReleaseTiming, RotationTiming } from '../ports/deployment.ts';
+import type { RotationTiming } from '../ports/deployment.ts';
 import type { NodeInfo } from '../ports/membership.ts';
 import { webProcess } from '../ports/services.ts';
-import { commitMarginMs, defaultRolloutOptions, newRollout, newTask, type RolloutOptions } from '../rollout/record.ts';
-import { emptyRelease, emptyReleaseRef } from '../services/base-directory.ts';
+import { emptyRelease } from '../services/base-directory.ts';
 import type { InstanceReport } from '../services/messages.ts';
 import { matchesPlacement } from '../services/spec.ts';
 import { manageable } from './adopted.ts';
-import { usesAssignments } from './assignments/stored.ts';
 import { findRelease, refOf } from './definition.ts';
 import { urlsOf } from './domains/addresses.ts';
 import { bytesToSend, expectedMsOf } from './estimate.ts';
 import { isForeign } from './host-system.ts';
-import { hasInstance, isOnline, summaryOf } from './hosts.ts';
-import {
-  type DeployInput,
-  jobsOf,
-  judgesRequests,
-  lacksSecrets,
-  migratedByOf,
-  releaseFor,
-  scopeOfInput,
-} from './input.ts';
-import { plannedRollbacks } from './local-rollbacks.ts';
+import { hasInstance, isOnline } from './hosts.ts';
+import { type DeployInput, jobsOf, lacksSecrets, releaseFor, scopeOfInput } from './input.ts';
 import { notesOf } from './notes.ts';
-import { floorOn, hostsWithoutRollback, isBelowFloor, oneWayPartsOf, plannedOneWay } from './one-way.ts';
-import { besideNotesOf, isBehindProxy, overlapsIn } from './overlap.ts';
+import { floorOn, isBelowFloor, plannedOneWay } from './one-way.ts';
+import { isBehindProxy, overlapsIn } from './overlap.ts';
 import { sum } from './pace.ts';
 import { plannedProcesses, plannedWeb, runsProcess, sparesWeb } from './plan-processes.ts';
-import { hasWeb, needsAssignment, reportedWeb, selects, summarisedWeb } from './processes.ts';
+import { hasWeb, reportedWeb, selects } from './processes.ts';
 import { orderMembers, plannedQuorum, quorumOfInput } from './quorum/preflight.ts';
-import { type DeploymentRecord, type HostTask, isDown } from './record.ts';
+import { isDown } from './record.ts';
 import { refuseDeployment } from './refusals.ts';
-import { revisionBefore } from './secrets/recovered.ts';
 import type { DeployPlan, PlannedHost } from './service-api.ts';
-import { allowsRevert, defaultTiming, staysStopped } from './task-rules.ts';
+import { staysStopped } from './task-rules.ts';
 
 /** The defaults if a load balancer asks for readiness. */
 const balanced: RotationTiming = { drainMs: 5_000, settleMs: 10_000 };
-/** Bounds `Deployment.serving` and `passingSince`. */
-const maxServing = 8;
 
 export function preflight(input: DeployInput): DeployPlan {
   const { request, target, definition, stragglers } = input;
@@ -183,11 +167,11 @@ const placedOnline = ({ hosts }: DeployInput, nodes: NodeInfo[]): NodeInfo[] =>
   nodes.filter((node) => isOnline(node) && matchesPlacement(hosts, node));
 
 /** The nodes that run the target's `web` if they are hosts of the service. */
-const webHostsOf = ({ members, target }: DeployInput): Set<string> =>
+export const webHostsOf = ({ members, target }: DeployInput): Set<string> =>
   new Set(members.filter((node) => selects(target.settings, webProcess, node)).map(({ nodeId }) => nodeId));
 
 /** Returns undefined unless `web` has `hosts` of its own. */
-function webAtOnceOf(input: DeployInput, rotation: RotationTiming | undefined): number | undefined {
+export function webAtOnceOf(input: DeployInput, rotation: RotationTiming | undefined): number | undefined {
   const { settings } = input.target;
   if (settings.processes?.[webProcess]?.hosts === undefined) return undefined;
   const withWeb = placedOnline(input, input.members).filter((node) => selects(settings, webProcess, node));
@@ -195,7 +179,7 @@ function webAtOnceOf(input: DeployInput, rotation: RotationTiming | undefined): 
 }
 
 /** Returns undefined if no `web` stops, or if neither the hosts nor the manifest suggest a load balancer. */
-function rotationOf(input: DeployInput): RotationTiming | undefined {
+export function rotationOf(input: DeployInput): RotationTiming | undefined {
   const { request, target, definition, reports } = input;
   const anyWeb = hasWeb(target.settings) || [...reports.values()].some((report) => reportedWeb(report) !== 'absent');
   if (!anyWeb || sparesWeb(input)) return undefined;
@@ -270,168 +254,4 @@ function changeOf(input: DeployInput, report: InstanceReport, isPlaced: boolean)
   // Some of its processes may have been stopped manually. The host starts only those that do not run.
   if (action === 'start' && report.state === 'unhealthy' && report.web !== undefined) return 'change';
   return isAtTarget && (report.state !== 'stopped' || action === 'rollback') ? 'nothing' : 'change';
-}
-
-export function newDeployment(
-  input: DeployInput,
-  plan: DeployPlan,
-  start: { startedAt: string; suffix: string; epoch: number },
-): DeploymentRecord {
-  const {
-    request: { service, action, by },
-    target: { version, settings },
-    definition,
-    hosts,
-    sources,
-    members,
-  } = input;
-  const replaced = plan.order.flatMap(({ from }) =>
-    from === null ? [] : [findRelease(definition, from.buildHash)?.settings ?? defaultTiming],
-  );
-  const longest = (time: keyof ReleaseTiming): number =>
-    Math.max(...(replaced.length > 0 ? replaced : [settings]).map((one) => one[time]));
-  const timingBefore = { readyMs: longest('readyMs'), soakMs: longest('soakMs'), stopMs: longest('stopMs') };
-  const kind = input.stragglers === null ? 'update' : 'straggler';
-  const { startedAt, suffix, epoch } = start;
-  const id = deploymentId(service, startedAt, suffix);
-  const head = { service, id, target: version, protocol: servicesProtocol, planHash: plan.planHash };
-  // An offline node may run the service without matching `hosts`.
-  const later = [...members.filter((node) => !isOnline(node)), ...plan.order.filter(({ does }) => does === 'later')];
-  return {
-    ...newRollout({ ...head, kind, startedBy: by, startedAt, leader: input.self, epoch }),
-    options: {
-      ...optionsOf(input, plan, timingBefore),
-      ...(hostsWithoutRollback(input, plan.order).length > 0 && { onFailure: 'abort' }),
-    },
-    tasks: tasksOf(input, plan),
-    deployment: {
-      action,
-      isFirst: plan.isNew,
-      hosts,
-      soakMs: settings.soakMs,
-      settings,
-      timingBefore,
-      sources,
-      later: [...new Set(later.map(({ nodeId }) => nodeId))],
-      ...(definition?.current === version.buildHash ? { isCurrent: true } : {}),
-      ...optionalPartsOf(input, plan),
-    },
-  };
-}
-
-function optionalPartsOf(input: DeployInput, plan: DeployPlan): Partial<Deployment> {
-  const { action, jobs, order, sendBytes } = plan;
-  // The plan may not show it, but a revert to a release that does not overlap drains its hosts.
-  const rotation = rotationOf(input);
-  const parts: Partial<Deployment> = { ...plannedRollbacks(input.reports), ...oneWayPartsOf(input, plan) };
-  if (input.domains !== undefined) parts.domains = input.domains;
-  if (plan.urls !== undefined) parts.urls = plan.urls;
-  if (plan.overlap) parts.overlap = true;
-  const quorum = quorumOfInput(input);
-  if (quorum !== undefined) parts.quorum = quorum;
-  const { canaryShare, ignoreErrors } = input.request.options ?? {};
-  if (judgesRequests(input)) parts.judged = true;
-  if (ignoreErrors) parts.ignoreErrors = true;
-  if (canaryShare !== undefined) parts.canaryShare = canaryShare;
-  if (sendBytes) parts.sendBytes = sendBytes;
-  if (plan.process !== undefined) parts.process = plan.process;
-  if (needsAssignment(input.target.settings) || usesAssignments(input.definition)) parts.assigns = true;
-  const webAtOnce = webAtOnceOf(input, rotation);
-  if (webAtOnce !== undefined) parts.webAtOnce = webAtOnce;
-  const migratedBy = migratedByOf(input);
-  if (migratedBy !== undefined) parts.migratedBy = migratedBy;
-  if (rotation !== undefined) parts.rotation = rotation;
-  if (rotation !== undefined) parts.serving = servingBeside(input, order);
-  const passing = order.flatMap(({ nodeId }): [string, number][] => {
-    const { passingSince: since, web } = input.reports.get(nodeId) ?? {};
-    return since === undefined || web === 'absent' ? [] : [[nodeId, since]];
-  });
-  if (passing.length > 0) parts.passingSince = passing.slice(-maxServing);
-  if (jobs !== undefined) parts.jobsDue = jobs;
-  if (jobs?.includes('afterCommand')) parts.behind = [...offlineHosts(input, order), ...abandonedHosts(input, order)];
-  // A restart has no trial, so it keeps the secrets of the host.
-  if (input.secrets !== null && action !== 'restart')
-    parts.secrets = { revision: input.secrets.revision, before: revisionBefore(input) };
-  if (input.target.isOriginal === true) parts.isOriginal = true;
-  if (action === 'remove' && input.request.options?.keepData === true) parts.keepData = true;
-  return parts;
-}
-
-/** Returns the hosts that do not respond and may run the service, also those that `hosts` no longer matches. */
-function offlineHosts({ members, definition }: DeployInput, order: PlannedHost[]): string[] {
-  const installedOn = new Set(definition?.installedOn);
-  const unseen = members.filter((node) => installedOn.has(node.nodeId) && !isOnline(node));
-  return [...new Set([...order.filter(({ does }) => does === 'later'), ...unseen].map(({ nodeId }) => nodeId))];
-}
-
-/**
- * Returns the online nodes that may run a release of an unfinished deployment. They get no task, because they have no
- * committed release and `hosts` does not match them. A catch-up continues until this deployment replaces it.
- */
-function abandonedHosts({ members, reports, running, request }: DeployInput, order: PlannedHost[]): string[] {
-  const planned = new Set(order.map(({ nodeId }) => nodeId));
-  const catchingUp = new Set(running?.tasks.filter(({ to }) => to !== emptyRelease).map(({ nodeId }) => nodeId));
-  const mayRun = (node: NodeInfo): boolean => {
-    const report = reports.get(node.nodeId);
-    const { beside } = report ?? summaryOf(node, request.service) ?? {};
-    return catchingUp.has(node.nodeId) || beside !== undefined || (report?.installed ?? emptyRelease) !== emptyRelease;
-  };
-  return members
-    .filter((node) => isOnline(node) && !planned.has(node.nodeId) && mayRun(node))
-    .map(({ nodeId }) => nodeId);
-}
-
-function servingBeside(input: DeployInput, order: PlannedHost[]): string[] {
-  const { members, stragglers, request } = input;
-  if (stragglers === null) {
-    const withWeb = webHostsOf(input);
-    return offlineHosts(input, order)
-      .filter((nodeId) => withWeb.has(nodeId))
-      .slice(0, maxServing);
-  }
-  return members
-    .filter((node) => !stragglers.has(node.nodeId) && summarisedWeb(summaryOf(node, request.service)) === 'healthy')
-    .slice(0, maxServing)
-    .map(({ nodeId }) => nodeId);
-}
-
-function optionsOf(
-  { request: { action, options = {} }, target: { settings }, stragglers }: DeployInput,
-  plan: DeployPlan,
-  before: ReleaseTiming,
-): RolloutOptions {
-  const stopMs = Math.max(settings.stopMs, before.stopMs);
-  const canRevert = stragglers === null && allowsRevert(action);
-  const { canaryMs = 0, canary = canaryMs > 0, onFailure = 'revert' } = options;
-  return {
-    ...defaultRolloutOptions,
-    rollbackTimeoutMs:
-      stopMs + Math.max(settings.readyMs, before.readyMs) + (plan.rotation?.drainMs ?? 0) + commitMarginMs,
-    // A first release that fails is always stopped everywhere.
-    onFailure: canRevert && (plan.isNew || onFailure === 'revert') ? 'revert' : 'abort',
-    canary: canary || options.canaryShare !== undefined,
-    canaryMs,
-    maxUnavailableWorkers: plan.atOnce,
-  };
-}
-
-function tasksOf(input: DeployInput, { order, action }: DeployPlan): HostTask[] {
-  const nodes = new Map(input.members.map((node) => [node.nodeId, node]));
-  return order.flatMap(({ nodeId, state, does, from: installed }) => {
-    if (state === 'offline') return [];
-    const from = installed ?? emptyReleaseRef;
-    const report = input.reports.get(nodeId);
-    const release = ['restart', 'stop', 'secrets'].includes(action) ? from.buildHash : releaseFor(input, report);
-    const to = does === 'retire' ? emptyRelease : release;
-    // A start or a restart delivers the secrets again, which repairs a damaged copy.
-    const isIntact = state !== 'stopped' || !input.secrets?.revision;
-    const hasSecrets = action === 'restart' ? report?.secrets === undefined : isIntact && !lacksSecrets(input, report);
-    const isOnDisk = to === emptyRelease || (to === from.buildHash && hasSecrets);
-    const secrets = report?.secrets === undefined ? {} : { secretsBefore: report.secrets.committed };
-    const phase = does === 'nothing' ? 'skipped' : isOnDisk ? 'staged' : 'pending';
-    const node = nodes.get(nodeId);
-    const task = newTask({ nodeId, address: node?.address ?? '', from, to, phase });
-    const beside = node && besideNotesOf(input, node, from.buildHash, to);
-    return [{ ...task, ...secrets, ...beside, stateBefore: state, ...(report?.web && { webBefore: report.web }) }];
-  });
 }
