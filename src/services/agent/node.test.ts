@@ -745,7 +745,7 @@ describe('a member of a quorum', () => {
 
   it('reports its lag with the figures of the service', async () => {
     const { node } = await start(saying(false, true));
-    for (const figures of [await node.totals(), nodeTrafficSchema.parse(await node.traffic({}))])
+    for (const figures of [await node.totals(), nodeTrafficSchema.parse(await node.traffic?.({}))])
       expect(figures).toMatchObject([{ service: 'shop', lag: 7 }]);
   });
 
