@@ -12,6 +12,8 @@ import type { App, ErrorChecker, Instance, World } from './types.ts';
 const clearRequests = 100;
 /** From that moment until it has lost its traffic. A fault may stop the watcher for half of this time. */
 const reactMs = 2_000;
+/** Without its daemon, a host counts a process that restarts in place only after this time. */
+const noticedMs = 3_000;
 /** The guard has not read the counts of this last period when a worker of the proxy ends. */
 const unreadMs = 600;
 /** From the end of a deployment until its share has ended, while the leader reaches the host. */
@@ -94,9 +96,9 @@ export class SimErrorChecker implements ErrorChecker {
 
   requested(instance: Instance, { verb }: HostRequest): void {
     if (verb === 'activate' && instance.checker.trial === null) {
-      // A rollback helps only if the previous release serves, so a host that has lost it meanwhile is not judged.
-      const previous = this.previous.get(instance)?.release;
-      if (![...instance.web.apps.values()].some(({ release }) => release === previous)) this.previous.delete(instance);
+      // A rollback helps only if the previous release serves, and a process that has started again may not be healthy.
+      const previous = this.previous.get(instance);
+      if (![...instance.web.apps.values()].some((app) => app === previous)) this.previous.delete(instance);
     }
     if (verb !== 'commit') return;
     instance.load.advance();
@@ -182,7 +184,7 @@ export class SimErrorChecker implements ErrorChecker {
 
   private expose(instance: Instance, app: App, requests: number): void {
     const { world, nowMs } = this;
-    const { service, checker, proxy, name } = instance;
+    const { service, checker, host, proxy, name } = instance;
     const record = world.checker.running.get(service);
     const previous = this.previous.get(instance);
     const isShared = proxy.route?.share?.upstream === app.unit;
@@ -193,6 +195,9 @@ export class SimErrorChecker implements ErrorChecker {
     // The new release stands out only against a previous one that works.
     const isComparable = previous !== undefined && !this.failed.has(previous.release.hash);
     if (!isComparable || checker.committed === app.release.hash) return void this.exposures.delete(instance);
+    const isStarting = app.unit === 'web' && nowMs < app.listensAtMs + noticedMs;
+    if (isStarting && (host.daemon === null || host.daemon.proc.frozenUntil > nowMs))
+      return void this.exposures.delete(instance);
     if (!isKnown && (of === undefined || !isNew || !this.isJudged(record, app.release))) return;
     const exposure = isKnown ? known : { of: of ?? '', app, requests: 0, clearSinceMs: Infinity };
     this.exposures.set(instance, exposure);
