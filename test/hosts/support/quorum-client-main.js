@@ -1,6 +1,5 @@
 // The client of quorum-rig.ts. It writes ascending numbers and probes every member, and prints what it sees as JSON lines.
 // After standard input closes, it reads all numbers back.
-import { spawnSync } from 'node:child_process';
 import { setTimeout as sleep } from 'node:timers/promises';
 
 /** @import { ClientEvent, ClientOptions, QuorumClient } from './quorum-rig.ts' */
@@ -9,9 +8,6 @@ import { setTimeout as sleep } from 'node:timers/promises';
 const { module, addresses, secrets, first, pauseMs } = JSON.parse(process.argv[2] ?? '');
 /** @type {QuorumClient} */
 const client = await (await import(module)).connect(addresses, secrets);
-
-// It stands for a client on another machine, so the hosts' work must not delay it.
-spawnSync('chrt', ['--rr', '--pid', '10', String(process.pid)], { stdio: 'ignore' });
 
 /** @param {ClientEvent} event */
 const print = (event) => new Promise((resolve) => process.stdout.write(`${JSON.stringify(event)}\n`, resolve));
