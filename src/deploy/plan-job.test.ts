@@ -179,6 +179,17 @@ describe('an afterCommand', () => {
     expect(jobsOf(world)).toEqual([]);
   });
 
+  it('does not run while a node that is no host still has a process beside', async () => {
+    const hosts = { names: ['h1'], roles: [] };
+    const world = fakeServices();
+    await world.deploy('1', { hosts });
+    const release = world.host('h1').report('shop').release.buildHash;
+    world.host('h2').instance('shop').beside = { release, secrets: '', updateId: '', incarnation: '@0', startedMs: 0 };
+    const record = await succeed(world, await world.control.start(world.upload('2', { hosts, ...cleans })));
+    expect(record.failure?.seen).toBe('afterCommand did not run: not committed on h2');
+    expect(jobsOf(world)).toEqual([]);
+  });
+
   it('is stopped before a revert', async () => {
     const { world, record } = await untilJob(cleans);
     await world.updates.controlUpdate(record.id, 'revert', 'ann', '');
