@@ -77,8 +77,8 @@ const deploymentMutants: Mutant[] = [
   ]),
   mutant('atOnce begins a host before the releaseCommand', 'job order', [
     'deploy/plan-deployment.ts',
-    "jobsDue?.includes('releaseCommand') &&",
-    'false &&',
+    'if (awaitsFirstJob(record))',
+    'if (false)',
   ]),
   mutant('a change of labels retires the last host', 'last host', [
     'deploy/drift.ts',

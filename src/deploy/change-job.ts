@@ -2,6 +2,7 @@
 import type { JobProgress, JobRecord, JobStep } from '../ports/deployment.ts';
 import type { Change } from '../rollout/strategy.ts';
 import type { JobStatus } from '../services/messages.ts';
+import { isUnfinished, migration } from './jobs.ts';
 import type { DeploymentRecord } from './record.ts';
 
 const limits = { recordLines: 30, eventLines: 50, lineLength: 400, shown: 500_000 };
@@ -17,8 +18,6 @@ const stateTexts: Record<JobStatus['state'], string> = {
 };
 
 export const notStarted: JobStatus = { state: 'none', why: '', lines: [], lineCount: 0 };
-
-export const isUnfinished = ({ state }: JobStatus): boolean => state === 'none' || state === 'running';
 
 /** Whether a status is worth a write. Beyond the limit of the output, only the result is. */
 export function hasProgress({ state, lineCount, shown = 0 }: JobRecord, status: JobStatus): boolean {
@@ -51,7 +50,7 @@ export function recordJob(
     lineCount: lineCount + added,
     shown: shown + eventSize + lines.join('').length,
   };
-  const migrated = kind === 'releaseCommand' && state === 'succeeded' ? { migratedBy: record.target.version } : {};
+  const migrated = kind === migration && state === 'succeeded' ? { migratedBy: record.target.version } : {};
   const text = `${kind} ${stateTexts[state]} on ${nodeId}${why === '' ? '' : `: ${why}`}`;
   const progress: JobProgress = { kind, state, why, lines, omitted: added - lines.length };
   const event = { kind: 'step', nodeId, text, job: progress } as const;

@@ -20,6 +20,7 @@ import { releaseFailureKinds } from '../rollout/record.ts';
 import { emptyRelease, emptyReleaseRef } from '../services/base-directory.ts';
 import type { ServiceRelease } from '../services/messages.ts';
 import { overlaps } from '../services/spec.ts';
+import { jobAt, migration } from './jobs.ts';
 import { type LocalRollback, withRollbacks } from './local-rollbacks.ts';
 import { type Pace, paceAfter, paceSchema } from './pace.ts';
 import { hasWeb, partsOf } from './processes.ts';
@@ -319,15 +320,17 @@ function installedAfter({ installedOn = [] }: Definition, record: DeploymentReco
 
 /** Keeps what later deployments must know about the jobs, however this one has ended. */
 function afterJobs(before: Definition, record: DeploymentRecord): Definition {
-  const { action, hosts, jobs = {}, jobsDue = [], migratedBy } = record.deployment;
+  const { action, hosts, jobs = {}, jobsDue, migratedBy } = record.deployment;
   const release = record.target.buildHash;
   const next = { ...before };
-  const { nodeId = '', state = 'failed' } = jobs.releaseCommand ?? {};
+  const { nodeId = '', state = 'failed' } = jobs[migration] ?? {};
   if (state !== 'succeeded' && state !== 'failed') next.unanswered = { updateId: record.id, nodeId, release, hosts };
   if (action === 'deploy' && migratedBy !== undefined)
     next.releases = before.releases.map((one) => (one.version.buildHash === release ? one : { ...one, migratedBy }));
-  if (jobs.afterCommand?.state === 'succeeded') delete next.afterCommandDue;
-  else if (jobsDue.includes('afterCommand') && record.outcome === 'committed') next.afterCommandDue = release;
+  const lastJob = jobAt('after-hosts', jobsDue);
+  if (lastJob === undefined) return next;
+  if (jobs[lastJob]?.state === 'succeeded') delete next.afterCommandDue;
+  else if (record.outcome === 'committed') next.afterCommandDue = release;
   return next;
 }
 

@@ -33,10 +33,11 @@
  *
  * After the end, watch/watcher.ts may still roll the service back.
  *
- * Some deployments also use plan-job.ts and change-job.ts (jobs), plan-processes.ts and assignments/, secrets/, and
- * adopted.ts. Between deployments, reconcile.ts, repair.ts, unblock.ts and last-resort.ts tend the hosts. Clients get
- * views.ts, route.ts and staging.ts through service-api.ts. The same loop runs schedules/scheduler.ts and
- * domains/sites.ts.
+ * A release with jobs, which jobs.ts describes, adds plan-job.ts to step 10 and change-job.ts to step 13.
+ *
+ * Some deployments also use plan-processes.ts and assignments/, secrets/, and adopted.ts. Between deployments,
+ * reconcile.ts, repair.ts, unblock.ts and last-resort.ts tend the hosts. Clients get views.ts, route.ts and staging.ts
+ * through service-api.ts. The same loop runs schedules/scheduler.ts and domains/sites.ts.
  */
 
 import { createPrefixReader } from '../base/prefix-reader.ts';

@@ -34,6 +34,7 @@ import {
   summaryOf,
 } from './hosts.ts';
 import { type DeployInput, isUsersDeploy, judgesRequests } from './input.ts';
+import { migration } from './jobs.ts';
 import { findBusyHosts } from './observe-requests.ts';
 import { singletonsOf } from './processes.ts';
 import { withFreshMembers } from './quorum/ask.ts';
@@ -143,7 +144,7 @@ async function askAboutJob(deps: GatherDeps, { definition, members }: DeployInpu
   if (definition === null || node === undefined) return null;
   return deps
     .agents(node)
-    .call(definition.name, 'job', { updateId, kind: 'releaseCommand' }, { timeoutMs: factsTimeoutMs })
+    .call(definition.name, 'job', { updateId, kind: migration }, { timeoutMs: factsTimeoutMs })
     .catch(() => null);
 }
 

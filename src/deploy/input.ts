@@ -2,7 +2,7 @@
 
 import type { Refusal } from '../cluster/update/request.ts';
 import type { NodeInfo } from '../ports/membership.ts';
-import type { JobKind, Placement } from '../ports/services.ts';
+import { type JobKind, jobKinds, type Placement } from '../ports/services.ts';
 import type { QuarantineEntry } from '../rollout/journal/quarantine.ts';
 import { errorLimitsOf } from '../services/errors.ts';
 import type { HostFacts, InstanceReport, JobStatus, ReleaseChange, ServiceRelease } from '../services/messages.ts';
@@ -10,6 +10,7 @@ import type { Scope } from './adopted.ts';
 import type { Assignments } from './assignments/stored.ts';
 import type { Definition, KnownRelease } from './definition.ts';
 import { summaryOf } from './hosts.ts';
+import { jobRules } from './jobs.ts';
 import { keepsRelease } from './local-rollbacks.ts';
 import type { DeploymentRecord } from './record.ts';
 import type { SecretSet } from './secrets/sets.ts';
@@ -95,16 +96,17 @@ function answerFor({ request, definition, target }: DeployInput): 'done' | 'agai
   return definition?.unanswered?.release === target.version.buildHash ? request.options?.answer : undefined;
 }
 
-/** The current release has been migrated already. It only makes up for an `afterCommand` that has not succeeded. */
+/** Returns the jobs that the deployment has to run. */
 export function jobsOf(input: DeployInput, order: PlannedHost[]): JobKind[] {
   const { definition, target } = input;
   if (!isUsersDeploy(input)) return [];
-  const isCurrent = definition?.current === target.version.buildHash;
-  return (target.settings.jobs ?? []).filter((kind) =>
-    kind === 'afterCommand'
-      ? !isCurrent || definition?.afterCommandDue === target.version.buildHash
-      : !isCurrent && answerFor(input) !== 'done' && order.some(({ does }) => does === 'change'),
-  );
+  const occasion = {
+    isCurrent: definition?.current === target.version.buildHash,
+    isIncomplete: definition?.afterCommandDue === target.version.buildHash,
+    isMigrated: answerFor(input) === 'done',
+    changesHosts: order.some(({ does }) => does === 'change'),
+  };
+  return jobKinds.filter((kind) => target.settings.jobs?.includes(kind) && jobRules[kind].isDue(occasion));
 }
 
 /** Returns the version whose `releaseCommand` has run before this deployment, if that matters to it. */

@@ -10,6 +10,7 @@ import { usesAssignments } from './assignments/stored.ts';
 import { findRelease } from './definition.ts';
 import { isOnline, summaryOf } from './hosts.ts';
 import { type DeployInput, judgesRequests, lacksSecrets, migratedByOf, releaseFor } from './input.ts';
+import { breaksOlderReleases } from './jobs.ts';
 import { plannedRollbacks } from './local-rollbacks.ts';
 import { hostsWithoutRollback, oneWayPartsOf } from './one-way.ts';
 import { besideNotesOf } from './overlap.ts';
@@ -100,7 +101,7 @@ function optionalPartsOf(input: DeployInput, plan: DeployPlan): Partial<Deployme
   });
   if (passing.length > 0) parts.passingSince = passing.slice(-maxServing);
   if (jobs !== undefined) parts.jobsDue = jobs;
-  if (jobs?.includes('afterCommand')) parts.behind = [...offlineHosts(input, order), ...abandonedHosts(input, order)];
+  if (breaksOlderReleases(jobs)) parts.behind = [...offlineHosts(input, order), ...abandonedHosts(input, order)];
   // A restart has no trial, so it keeps the secrets of the host.
   if (input.secrets !== null && action !== 'restart')
     parts.secrets = { revision: input.secrets.revision, before: revisionBefore(input) };

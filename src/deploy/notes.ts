@@ -4,6 +4,7 @@ import { adoptionNotes } from './adopted.ts';
 import { findRelease } from './definition.ts';
 import { systemPlanNotes } from './host-system.ts';
 import { type DeployInput, lacksSecrets, migratedByOf, scopeOfInput } from './input.ts';
+import { breaksOlderReleases } from './jobs.ts';
 import { isBelowFloor, oneWayNotes } from './one-way.ts';
 import { overlapNotes } from './overlap.ts';
 import { plannedWeb, processPlanNotes, sparesWeb } from './plan-processes.ts';
@@ -20,7 +21,7 @@ export function notesOf(input: DeployInput, plan: DeployPlan): string[] {
     notes.push(
       `offline, and ${action === 'restart' ? 'not restarted' : 'brought up to date later'}: ${later.join(', ')}`,
     );
-    if (plan.jobs?.includes('afterCommand')) notes.push('the afterCommand does not run while a host is offline');
+    if (breaksOlderReleases(plan.jobs)) notes.push('the afterCommand does not run while a host is offline');
   }
   if (input.definition?.stopped === true) {
     if (action === 'deploy') notes.push(`${service} is stopped, and this deployment starts it`);
@@ -71,7 +72,7 @@ function watchNotes(
   if (watchMs === undefined || !isChange || request.options?.ignoreErrors) return notes;
   const time = watchMs % 60_000 === 0 ? `${watchMs / 60_000}m` : `${watchMs / 1_000}s`;
   let effect = 'rolls back if it fails';
-  if (jobs?.includes('afterCommand')) effect = 'only notifies if it fails, because it has an afterCommand';
+  if (breaksOlderReleases(jobs)) effect = 'only notifies if it fails, because it has an afterCommand';
   if (isBelowFloor(findRelease(definition, definition?.current)?.version, oneWay?.below ?? definition?.floor))
     effect = 'only notifies if it fails, because the upgrade is one-way';
   return [...notes, `the leader watches this release for ${time} after the deployment, and ${effect}`];

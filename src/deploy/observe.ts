@@ -8,10 +8,10 @@ import { inFlightPhases, isOpen } from '../rollout/record.ts';
 import { noteAwait, type Timers, waitsAt } from '../rollout/timers.ts';
 import { emptyRelease, emptyReleaseRef } from '../services/base-directory.ts';
 import type { InstanceReport, JobStatus } from '../services/messages.ts';
-import { isUnfinished } from './change-job.ts';
 import { type DeploymentsDeps, isOnline, pollReports, readNodes, reportTimeoutMs, summaryOf } from './hosts.ts';
+import { isUnfinished, jobMoments } from './jobs.ts';
 import { createBystanderObserver } from './observe-requests.ts';
-import { asksToStop, endsWithAfterCommand, jobCandidates, latestJob } from './plan-job.ts';
+import { asksToStop, endsWithJob, jobCandidates, latestJob } from './plan-job.ts';
 import { reportedWeb, summarisedWeb } from './processes.ts';
 import {
   type DeploymentRecord,
@@ -52,7 +52,7 @@ export function createInstanceObserver(deps: DeploymentsDeps, service: string): 
   return async (timers, record, busy) => {
     const [members, leadership] = await Promise.all([readNodes(deps), raft.leadership()]);
     const wanted = hostsToPoll(record, members, timers);
-    const watched = new Set(endsWithAfterCommand(record) ? [] : besideHosts(record));
+    const watched = new Set(endsWithJob(record) ? [] : besideHosts(record));
     const needed = members.filter(
       (node) => isOnline(node) && !busy.has(node.nodeId) && (wanted.has(node.nodeId) || watched.has(node.nodeId)),
     );
@@ -156,8 +156,8 @@ function hostsToPoll(record: DeploymentRecord, members: NodeInfo[], timers: Time
   );
   // A heartbeat may be seconds old, so the latest hosts are asked before the next one begins and before the end.
   const recent = inFlight.length === 0 ? deployed.slice(-maxRechecked) : [];
-  const forJobs = (inFlight.length === 0 ? (record.deployment.jobsDue ?? []) : []).flatMap((kind) =>
-    jobCandidates(record, kind)
+  const forJobs = (inFlight.length === 0 ? jobMoments : []).flatMap((moment) =>
+    jobCandidates(record, moment)
       .map(({ nodeId }) => nodeId)
       .filter((nodeId) => states.has(nodeId))
       .slice(0, witnesses),

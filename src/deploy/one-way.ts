@@ -10,11 +10,13 @@ import type { Deployment } from '../ports/deployment.ts';
 import type { NodeInfo } from '../ports/membership.ts';
 import type { OneWay } from '../ports/quorum.ts';
 import type { ReleaseRef } from '../ports/release-info.ts';
+import type { JobKind } from '../ports/services.ts';
 import { higherFloor, isBelow } from '../release/floor.ts';
 import { emptyRelease } from '../services/base-directory.ts';
 import { type Definition, findRelease } from './definition.ts';
 import { summaryOf } from './hosts.ts';
 import type { DeployInput } from './input.ts';
+import { jobAt } from './jobs.ts';
 import type { DeployPlan, PlannedHost } from './service-api.ts';
 import { nameSome } from './task-rules.ts';
 
@@ -115,8 +117,9 @@ function refuseUnrecordedFloor(input: DeployInput, order: PlannedHost[]): Refusa
 export const approveCommand = (service: string): string => `claudecluster services approve ${service}`;
 
 /** Names the step before which the deployment pauses. */
-export function momentOf({ at }: OneWay, hasJob: boolean, overlap = false): string {
-  if (at === 'release-command' && hasJob) return 'the releaseCommand';
+export function momentOf({ at }: OneWay, jobs: JobKind[] | undefined, overlap = false): string {
+  const job = jobAt('before-hosts', jobs);
+  if (at === 'release-command' && job !== undefined) return `the ${job}`;
   return at === 'last-member' && !overlap ? 'the last host' : 'the first start';
 }
 
@@ -132,7 +135,7 @@ export function oneWayNotes(input: DeployInput, plan: DeployPlan): string[] {
   const notes: string[] = [];
   const below = raiseOf(input)?.below;
   if (oneWay !== undefined) {
-    const moment = momentOf(oneWay, jobs?.includes('releaseCommand') ?? false, overlap);
+    const moment = momentOf(oneWay, jobs, overlap);
     notes.push(
       `this is a one-way upgrade. It pauses before ${moment} until an operator runs \`${approveCommand(service)}\`. From then on, no version below ${below} starts, and nothing rolls back to one`,
     );

@@ -9,11 +9,12 @@ import { isSteady } from './observe.ts';
 import { planUnreachable, stopAt } from './plan-host.ts';
 import {
   asksToStop,
-  endsWithAfterCommand,
+  awaitsFirstJob,
+  endsWithJob,
   jobCandidates,
-  planAfterCommand,
   planJob,
   planJobStart,
+  planLastJob,
 } from './plan-job.ts';
 import { isAtMoment, planFloorAtEnd, planOneWay, withFloorAdvice } from './plan-one-way.ts';
 import { isBesideStep, planFirstSwitch, planNextSwitch, planOverlappingHost, planStopBeside } from './plan-overlap.ts';
@@ -61,13 +62,13 @@ export const deploymentRules: DeploymentStrategy['rules'] = {
   stepWaitReason: deploymentStepWaitReason,
 };
 
-/** However a deployment ends, it first stops the processes that do not serve. An `afterCommand` has done that already. */
+/** However a deployment ends, it first stops the processes that do not serve. Before a last job, it has done so. */
 function stopBesideFirst(
   observation: ServiceObservation,
   record: DeploymentRecord,
   step: DeploymentStep,
 ): DeploymentStep {
-  if (step.kind !== 'finish' || endsWithAfterCommand(record)) return step;
+  if (step.kind !== 'finish' || endsWithJob(record)) return step;
   const stopping = planStopBeside(observation, record, false);
   return 'left' in stopping ? step : stopping;
 }
@@ -99,10 +100,10 @@ function planTogether(
 
 /** Plans a further host while others are in flight (`atOnce`). */
 function planAnother(observation: ServiceObservation, record: DeploymentRecord, task: HostTask): DeploymentStep | null {
-  const { jobs, jobsDue, overlap, quorum } = record.deployment;
+  const { overlap, quorum } = record.deployment;
   if (overlap || quorum || isAtMoment(observation, record, [task])) return null;
   // A host also counts as in flight while its staging step returns, which is before the migration.
-  if (jobsDue?.includes('releaseCommand') && jobs?.releaseCommand?.state !== 'succeeded') return null;
+  if (awaitsFirstJob(record)) return null;
   const comesFirst = (other: HostTask): boolean =>
     other.phase === 'pending' ||
     (retires(task) && !retires(other) && (isOpen(other) || inFlightPhases.includes(other.phase)));
@@ -182,12 +183,12 @@ function planOpen(observation: ServiceObservation, record: DeploymentRecord, ope
     const stopping = planStopBeside(
       observation,
       record,
-      jobCandidates(record, 'afterCommand').length > 0 && !asksToStop(record),
+      jobCandidates(record, 'after-hosts').length > 0 && !asksToStop(record),
     );
     if (!('left' in stopping)) return stopping;
     return (
       planFloorAtEnd(observation, record) ??
-      planAfterCommand(observation, record, stopping.left) ?? {
+      planLastJob(observation, record, stopping.left) ?? {
         kind: 'finish',
         outcome: 'committed',
         operatorMust: null,
@@ -198,10 +199,10 @@ function planOpen(observation: ServiceObservation, record: DeploymentRecord, ope
   if (share !== null) return share;
   if (record.requested === 'pause')
     return waitFor(observation, 'pause', null, waitReason('operator'), `paused, ${open.length} hosts to go`, 0);
-  const [jobHost] = jobCandidates(record, 'releaseCommand');
+  const [jobHost] = jobCandidates(record, 'before-hosts');
   if (jobHost !== undefined) {
     const start = (): DeploymentStep =>
-      planJobStart(observation, record, 'releaseCommand') ?? planUnreachable(observation, record, jobHost);
+      planJobStart(observation, record, 'before-hosts') ?? planUnreachable(observation, record, jobHost);
     return record.deployment.oneWay?.at === 'release-command' ? planOneWay(observation, record, open, start) : start();
   }
   return (

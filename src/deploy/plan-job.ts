@@ -1,44 +1,44 @@
 /**
- * Plans the `releaseCommand` and the `afterCommand`. Pure. The record names one host before a job starts, and that host
- * starts it at most once. Any leader may therefore repeat the command, but none may choose another host.
+ * Plans the jobs that jobs.ts describes. Pure. The record names one host before a job starts, and that host starts it at
+ * most once. Any leader may therefore repeat the command, but none may choose another host.
  */
 
-import { deployCommand } from '../base/service-names.ts';
 import type { RecordedJob } from '../ports/deployment.ts';
-import type { JobKind } from '../ports/services.ts';
 import { findNode, noAnswer, waited } from '../rollout/observation.ts';
 import { failureOf } from '../rollout/plan.ts';
 import { currentTask } from '../rollout/record.ts';
 import { waitFor } from '../rollout/waits.ts';
 import type { JobStatus } from '../services/messages.ts';
-import { hasProgress, isUnfinished, notStarted } from './change-job.ts';
+import { hasProgress, notStarted } from './change-job.ts';
+import { isUnfinished, type JobMoment, jobAt, jobRules, recordedJobs, runsAt } from './jobs.ts';
 import type { DeploymentRecord, DeploymentStep, HostTask, ServiceObservation } from './record.ts';
-import { answerAdvice, isDone, isDue, nameSome, retires, timingOf } from './task-rules.ts';
+import { isDone, isDue, nameSome, retires, timingOf } from './task-rules.ts';
 import { waitReason } from './waits.ts';
 
 /** After an abort, a silent host gets only this long, ms. */
 const abortSilenceMs = 5_000;
 
 /** Returns the job that was given a host last. */
-export function latestJob(record: DeploymentRecord): RecordedJob | null {
-  const { jobs = {} } = record.deployment;
-  const kind = jobs.afterCommand === undefined ? 'releaseCommand' : 'afterCommand';
-  const job = jobs[kind];
-  return job === undefined ? null : { ...job, kind };
-}
+export const latestJob = (record: DeploymentRecord): RecordedJob | null => recordedJobs(record).at(-1) ?? null;
 
 /** Returns the tasks whose hosts have the release and the secrets for a job, or none if the job is not waiting to start. */
-export function jobCandidates(record: DeploymentRecord, kind: JobKind): HostTask[] {
-  const { jobs = {}, jobsDue = [] } = record.deployment;
-  if (!jobsDue.includes(kind) || jobs[kind] !== undefined || record.revertBegun) return [];
-  return record.tasks.filter(
-    (task) => !retires(task) && (kind === 'releaseCommand' ? task.phase === 'staged' : isDone(task)),
-  );
+export function jobCandidates(record: DeploymentRecord, moment: JobMoment): HostTask[] {
+  const { jobs = {}, jobsDue } = record.deployment;
+  const kind = jobAt(moment, jobsDue);
+  if (kind === undefined || jobs[kind] !== undefined || record.revertBegun) return [];
+  return record.tasks.filter((task) => !retires(task) && jobRules[kind].hostPhases.includes(task.phase));
 }
 
-/** Whether the `afterCommand` has a host, and no revert follows it. */
-export const endsWithAfterCommand = (record: DeploymentRecord): boolean =>
-  latestJob(record)?.kind === 'afterCommand' && !record.revertBegun;
+/** Whether a job has to succeed before any host may change. */
+export function awaitsFirstJob({ deployment: { jobs, jobsDue } }: DeploymentRecord): boolean {
+  const kind = jobAt('before-hosts', jobsDue);
+  return kind !== undefined && jobs?.[kind]?.state !== 'succeeded';
+}
+
+/** Whether the job after the hosts has a host, and no revert follows it. */
+export function endsWithJob(record: DeploymentRecord): boolean {
+  return !record.revertBegun && recordedJobs(record).some(({ kind }) => runsAt('after-hosts', kind));
+}
 
 export const asksToStop = ({ requested }: DeploymentRecord): boolean => requested === 'abort' || requested === 'revert';
 
@@ -46,9 +46,11 @@ export const asksToStop = ({ requested }: DeploymentRecord): boolean => requeste
 export function planJobStart(
   observation: ServiceObservation,
   record: DeploymentRecord,
-  job: JobKind,
+  moment: JobMoment,
 ): DeploymentStep | null {
-  const ranked = jobCandidates(record, job).flatMap(({ nodeId }) => {
+  const job = jobAt(moment, record.deployment.jobsDue);
+  if (job === undefined) return null;
+  const ranked = jobCandidates(record, moment).flatMap(({ nodeId }) => {
     const report = findNode(observation, nodeId)?.instance;
     if (report === undefined) return [];
     const isTroubled = report.heldBy !== null || report.state === 'unhealthy';
@@ -63,7 +65,7 @@ export function planJob(observation: ServiceObservation, record: DeploymentRecor
   const job = latestJob(record);
   if (job === null || record.revertBegun) return null;
   if (isUnfinished(job)) return planUnfinished(observation, record, job);
-  if (job.kind === 'releaseCommand' && job.state === 'succeeded') return null;
+  if (runsAt('before-hosts', job.kind) && job.state === 'succeeded') return null;
   return finishAfter(record, job);
 }
 
@@ -96,31 +98,27 @@ function planUnfinished(observation: ServiceObservation, record: DeploymentRecor
 
 function finishAfter(record: DeploymentRecord, { kind, nodeId, state, why, lines }: RecordedJob): DeploymentStep {
   if (state === 'succeeded') return { kind: 'finish', outcome: 'committed', operatorMust: null };
-  const isBefore = kind === 'releaseCommand';
-  const isUnknown = state === 'unknown';
-  const isAborted = !isUnknown && asksToStop(record);
-  let seen = isAborted ? `${kind} was stopped by an operator` : `${kind} failed: ${why}`;
-  let next = isBefore
-    ? `check what it has changed, fix the cause, then run ${deployCommand(record.service)} again`
-    : 'fix the cause, then deploy the same release again: that runs only its afterCommand';
-  if (isUnknown) {
-    seen = `the result of ${kind} is unknown: ${why}`;
-    next = isBefore
-      ? answerAdvice(record.service, nodeId)
-      : `check whether the afterCommand completed on ${nodeId}; deploying the same release again repeats it`;
-  }
-  const task = currentTask(record, nodeId);
-  const failure = failureOf(task, isAborted && isBefore ? 'operator' : 'job', seen, `${kind} to succeed`, next, lines);
-  return { kind: 'finish', outcome: isBefore ? 'failed' : 'committed', operatorMust: isUnknown ? next : null, failure };
+  const { outcomeOnFailure: outcome, adviceOnFailure, adviceOnUnknownResult } = jobRules[kind];
+  const finish = (cause: 'operator' | 'job', seen: string, next: string): DeploymentStep => {
+    const failure = failureOf(currentTask(record, nodeId), cause, seen, `${kind} to succeed`, next, lines);
+    return { kind: 'finish', outcome, operatorMust: state === 'unknown' ? next : null, failure };
+  };
+  const { service } = record;
+  if (state === 'unknown')
+    return finish('job', `the result of ${kind} is unknown: ${why}`, adviceOnUnknownResult(service, nodeId));
+  if (!asksToStop(record)) return finish('job', `${kind} failed: ${why}`, adviceOnFailure(service));
+  // A committed deployment was not aborted. It only lacks its job.
+  const cause = outcome === 'committed' ? 'job' : 'operator';
+  return finish(cause, `${kind} was stopped by an operator`, adviceOnFailure(service));
 }
 
-/** An `afterCommand` may remove what older releases need, so it runs only if no host can still run one. */
-export function planAfterCommand(
+/** The job after the hosts may remove what older releases need, so it runs only if no host can still run one. */
+export function planLastJob(
   observation: ServiceObservation,
   record: DeploymentRecord,
   withOldProcess: string[],
 ): DeploymentStep | null {
-  const [first] = jobCandidates(record, 'afterCommand');
+  const [first] = jobCandidates(record, 'after-hosts');
   if (first === undefined) return null;
   const omit = (why: string): DeploymentStep => {
     const next = 'when all hosts run this release, deploy it again: that runs only its afterCommand';
@@ -137,7 +135,7 @@ export function planAfterCommand(
   const { gateTimeoutMs } = record.options;
   const reason = waitReason('reachable', first.nodeId);
   return (
-    planJobStart(observation, record, 'afterCommand') ??
+    planJobStart(observation, record, 'after-hosts') ??
     (waited(observation, 'job-host') < gateTimeoutMs
       ? waitFor(observation, 'job-host', first.nodeId, reason, 'no host responds', gateTimeoutMs)
       : omit('no host responds'))

@@ -57,11 +57,11 @@ export function planOneWay(
   tasks: HostTask[],
   plan: () => DeploymentStep,
 ): DeploymentStep {
-  const { oneWay, jobsDue = [], overlap } = record.deployment;
+  const { oneWay, jobsDue, overlap } = record.deployment;
   const [first] = tasks;
   if (oneWay === undefined || first === undefined || !isAtMoment(observation, record, tasks)) return plan();
   if (oneWay.approvedBy === undefined)
-    return waitForApproval(observation, record, oneWay, momentOf(oneWay, jobsDue.includes('releaseCommand'), overlap));
+    return waitForApproval(observation, record, oneWay, momentOf(oneWay, jobsDue, overlap));
   const step = plan();
   return startingSteps.includes(step.kind) ? planFloor(observation, record, oneWay, first) : step;
 }

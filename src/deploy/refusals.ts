@@ -15,6 +15,7 @@ import { packageAdvice, refuseFormat } from './format.ts';
 import { refuseSystem } from './host-system.ts';
 import { hasInstance, summaryOf } from './hosts.ts';
 import { changeOn, type DeployInput, isUsersDeploy, jobsOf, releaseFor, scopeOfInput } from './input.ts';
+import { answerAdvice } from './jobs.ts';
 import { refuseBelowFloor } from './one-way.ts';
 import { refuseShare } from './overlap.ts';
 import { refuseProcessHosts, refuseRestart } from './plan-processes.ts';
@@ -22,7 +23,7 @@ import { selects, summarisedWeb } from './processes.ts';
 import { refuseQuorum } from './quorum/preflight.ts';
 import { refuseOldSecrets } from './secrets/recovered.ts';
 import type { PlannedHost } from './service-api.ts';
-import { answerAdvice, nameSome } from './task-rules.ts';
+import { nameSome } from './task-rules.ts';
 import { watchedUntil } from './watch/state.ts';
 
 /** The first contract of the host package that runs services. */

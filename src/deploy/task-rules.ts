@@ -163,12 +163,10 @@ export function checkLogAdvice(record: DeploymentRecord, nodeId: string): string
   return `check \`claudecluster logs ${record.service} --node ${nodeId}\`, fix the cause, then run ${commandOf(record)} again`;
 }
 
-export function answerAdvice(service: string, nodeId: string): string {
-  const answer = `claudecluster services answer ${service}`;
-  return `check whether the releaseCommand completed on ${nodeId}, then run \`${answer} done\` to continue without it, or \`${answer} again\` to repeat it`;
-}
-
-/** Replaces the short hashes in a text of the engine by the versions that the plan showed. Updates keep their hashes. */
+/**
+ * Replaces short hashes by the versions that the plan showed. It works on finished texts, because hosts and stored waits
+ * name releases by hash. Updates keep their hashes.
+ */
 export function withVersions(
   { deployment, target, tasks }: Rollout & Partial<Pick<DeploymentRecord, 'deployment'>>,
   text: string,

@@ -4,9 +4,10 @@ import { errorLines } from '../client/render/error.ts';
 import { reportLines } from '../client/render/report.ts';
 import { type Line, line, paintAll, span } from '../client/render/text.ts';
 import { durationMs, reportOf } from '../client/report.ts';
-import { jobStateLine, jobsOf, outputLines } from '../client/services/job-text.ts';
+import { jobStateLine, outputLines } from '../client/services/job-text.ts';
 import { deployResultLines } from '../client/services/result-text.ts';
 import type { UpdateRecord } from '../cluster/update/record.ts';
+import { recordedJobs } from '../deploy/jobs.ts';
 import { asClusterError, type ClusterError } from '../errors.ts';
 
 function textOf(rows: Line[]): string {
@@ -22,7 +23,10 @@ export function recordLines(record: UpdateRecord): Line[] {
   if (deployment === undefined) return reportLines(reportOf(record, 0, endedAt ? durationMs(record) : 0));
   if (outcome !== null) return deployResultLines(record);
   return [
-    ...jobsOf(record).flatMap((job) => [[span(`${job.nodeId}: `), ...jobStateLine(job)], ...outputLines(job.lines)]),
+    ...recordedJobs(record).flatMap((job) => [
+      [span(`${job.nodeId}: `), ...jobStateLine(job)],
+      ...outputLines(job.lines),
+    ]),
     ...tasks.map(({ nodeId, phase }) => line(`${nodeId}: ${phase}`)),
   ];
 }

@@ -2,23 +2,12 @@
 
 import { stripVTControlCharacters } from 'node:util';
 import type { UpdateRecord } from '../../cluster/update/record.ts';
+import { isUnfinished } from '../../deploy/jobs.ts';
 import type { RecordedJob } from '../../ports/deployment.ts';
-import { jobKinds } from '../../ports/services.ts';
-import type { JobStatus } from '../../services/messages.ts';
 import { type Line, line, span } from '../render/text.ts';
 
-/** The jobs that have a host, in the order in which they run. */
-export function jobsOf({ deployment }: UpdateRecord): RecordedJob[] {
-  return jobKinds.flatMap((kind) => {
-    const job = deployment?.jobs?.[kind];
-    return job === undefined ? [] : { ...job, kind };
-  });
-}
-
-export const isJobOpen = ({ state }: Pick<JobStatus, 'state'>): boolean => state === 'none' || state === 'running';
-
 export function jobStateLine({ kind, state, why }: Pick<RecordedJob, 'kind' | 'state' | 'why'>): Line {
-  if (isJobOpen({ state })) return line(`▸ running ${kind}`, 'warn');
+  if (isUnfinished({ state })) return line(`▸ running ${kind}`, 'warn');
   if (state === 'succeeded') return [span('✓ ', 'good'), span(`${kind} succeeded`)];
   return [
     span(state === 'failed' ? `${kind} failed` : `the result of ${kind} is unknown`, 'bad'),

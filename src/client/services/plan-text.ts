@@ -1,4 +1,6 @@
 /** Renders the plan of a deployment: one sentence, then its warnings and refusals. */
+
+import { jobAt } from '../../deploy/jobs.ts';
 import type { DeployOptions, DeployPlan, PlannedHost } from '../../deploy/service-api.ts';
 import { webProcess } from '../../ports/services.ts';
 import { formatBytes } from '../duration.ts';
@@ -87,10 +89,11 @@ function overlapText({ isNew, atOnce, order }: DeployPlan): string {
 }
 
 function stepLines(plan: DeployPlan, { canary, canaryMs, canaryShare }: DeployOptions): Line[] {
-  const { jobs = [], rotation, order } = plan;
+  const { jobs, rotation, order } = plan;
   const [first, second] = order.filter(({ does }) => does === 'change');
+  const [firstJob, lastJob] = [jobAt('before-hosts', jobs), jobAt('after-hosts', jobs)];
   const texts: string[] = [];
-  if (jobs.includes('releaseCommand')) texts.push('releaseCommand runs once, before the first host changes.');
+  if (firstJob) texts.push(`${firstJob} runs once, before the first host changes.`);
   const until = canaryMs ? `after ${secondsText(canaryMs)}` : 'when you resume';
   if (canaryShare && first)
     texts.push(
@@ -102,7 +105,7 @@ function stepLines(plan: DeployPlan, { canary, canaryMs, canaryShare }: DeployOp
     texts.push(`Load balancer: drain ${time(rotation.drainMs)}, settle ${time(rotation.settleMs)}.`);
   }
   if (canary && first && second) texts.push(`${first.nodeId} is the canary. The others follow ${until}.`);
-  if (jobs.includes('afterCommand')) texts.push('afterCommand runs once, after all hosts are committed.');
+  if (lastJob) texts.push(`${lastJob} runs once, after all hosts are committed.`);
   return texts.map((text) => line(text));
 }
 

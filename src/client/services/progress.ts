@@ -1,7 +1,9 @@
 /** Shows a deployment host by host. A terminal and a pipe get the same lines; a terminal also shows the busy hosts. */
 
 import type { NodeTask, UpdateEvent, UpdateRecord } from '../../cluster/update/record.ts';
+import { isUnfinished, recordedJobs, runsAt } from '../../deploy/jobs.ts';
 import { withVersions } from '../../deploy/task-rules.ts';
+import type { RecordedJob } from '../../ports/deployment.ts';
 import { inFlightPhases, type TaskPhase, type Waiting } from '../../rollout/record.ts';
 import { type Context, printLines, printRemark, wantsColor } from '../context.ts';
 import { type Followed, followUpdate } from '../follow.ts';
@@ -12,7 +14,7 @@ import { type Reading, readingLine } from '../render/meter.ts';
 import { type Line, line, paint, span } from '../render/text.ts';
 import type { Session } from '../session.ts';
 import { describeWait, waitCode } from '../waits.ts';
-import { isJobOpen, jobStateLine, jobsOf, outputLines } from './job-text.ts';
+import { jobStateLine, outputLines } from './job-text.ts';
 import { liveShareLines, liveShareOf } from './requests-text.ts';
 import {
   deployResultLines,
@@ -54,7 +56,7 @@ export function createHostsView(ctx: Context, session: Session, request: ViewReq
     },
     remainingLines(ended, options) {
       const tasks = ended.tasks.filter((task) => !view.printed.has(keyOf(task)));
-      const jobs = request.verbose ? [] : jobsOf(ended).filter(({ kind }) => !view.printed.has(kind));
+      const jobs = request.verbose ? [] : recordedJobs(ended).filter(({ kind }) => !view.printed.has(kind));
       return deployResultLines(ended, { ...options, tasks, jobs, withStart: !view.printed.has('start') });
     },
   };
@@ -125,7 +127,8 @@ async function showHosts(
     const shown = record;
     // While earlier events are replayed, the migration belongs above the hosts.
     const isReplaying = Math.max(lastEvent, request.after) < request.record.lastEvent;
-    if (isReplaying && shown.deployment?.jobs?.releaseCommand && !printed.has('releaseCommand')) return;
+    const comesFirst = ({ kind }: RecordedJob): boolean => runsAt('before-hosts', kind) && !printed.has(kind);
+    if (isReplaying && recordedJobs(shown).some(comesFirst)) return;
     const width = labelWidth(shown);
     const start = printed.has('start') ? [] : startLines(shown, width);
     if (start.length > 0) printed.add('start');
@@ -140,9 +143,9 @@ async function showHosts(
       printed.add(`${job.kind} started`);
       rows.unshift(labelled(nodeId, width, jobStateLine({ ...job, state: 'running' })));
       // The result of the last host belongs above it.
-      if (job.kind === 'afterCommand') await readRecord().then(printResults);
+      if (runsAt('after-hosts', job.kind)) await readRecord().then(printResults);
     }
-    if (!isJobOpen(job)) {
+    if (!isUnfinished(job)) {
       printed.add(job.kind);
       rows.push(labelled(nodeId, width, jobStateLine(job)));
     }

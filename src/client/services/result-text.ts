@@ -2,6 +2,7 @@
 
 import { shellWord } from '../../base/shell.ts';
 import type { NodeTask, UpdateRecord } from '../../cluster/update/record.ts';
+import { isUnfinished, type JobMoment, recordedJobs, runsAt } from '../../deploy/jobs.ts';
 import type { ServiceView } from '../../deploy/service-api.ts';
 import type { RecordedJob } from '../../ports/deployment.ts';
 import { checkResponseMark } from '../../ports/services.ts';
@@ -11,7 +12,7 @@ import { minuteOf } from '../render/report.ts';
 import { type Line, line, short, span } from '../render/text.ts';
 import { durationMs } from '../report.ts';
 import { errorLine, plainOutput } from './error-line.ts';
-import { isJobOpen, jobStateLine, jobsOf, outputLines, schemaNote } from './job-text.ts';
+import { jobStateLine, outputLines, schemaNote } from './job-text.ts';
 import { noteLine } from './plan-text.ts';
 import { shareLines, trialLines } from './requests-text.ts';
 import { deployReportOf, droppedHosts } from './result.ts';
@@ -32,15 +33,15 @@ export interface ResultOptions {
 }
 
 export function deployResultLines(record: UpdateRecord, options: ResultOptions = {}): Line[] {
-  const { now = null, tasks = record.tasks, jobs = jobsOf(record), commandMs = durationMs(record) } = options;
+  const { now = null, tasks = record.tasks, jobs = recordedJobs(record), commandMs = durationMs(record) } = options;
   const width = labelWidth(record);
-  const linesOf = (kind: RecordedJob['kind']): Line[] =>
-    jobs.flatMap((job) => (job.kind === kind ? jobLines(job, width) : []));
+  const jobLinesAt = (moment: JobMoment): Line[] =>
+    jobs.flatMap((job) => (runsAt(moment, job.kind) ? jobLines(job, width) : []));
   return [
-    ...linesOf('releaseCommand'),
+    ...jobLinesAt('before-hosts'),
     ...(options.withStart === false ? [] : startLines(record, width)),
     ...taskLines(record, tasks, width),
-    ...linesOf('afterCommand'),
+    ...jobLinesAt('after-hosts'),
     ...(record.outcome === null ? [] : untouchedLines(record, width)),
     ...shareLines(record),
     ...(record.outcome === 'committed' ? trialLines(record) : []),
@@ -271,7 +272,7 @@ function summaryLines(record: UpdateRecord, now: ServiceView | null, commandMs: 
 function jobFailureLines(record: UpdateRecord, { seen, next }: Failure): Line[] {
   const version = versionText(record.target);
   // A job that has ended has a line of its own.
-  const isShown = jobsOf(record).some((job) => !isJobOpen(job) && job.state !== 'succeeded');
+  const isShown = recordedJobs(record).some((job) => !isUnfinished(job) && job.state !== 'succeeded');
   const verdict =
     record.outcome === 'committed'
       ? `${version} stays committed, but its afterCommand has not succeeded.`

@@ -4,11 +4,12 @@
  */
 
 import type { UpdateRecord } from '../../cluster/update/record.ts';
+import { recordedJobs } from '../../deploy/jobs.ts';
 import type { ClusterError } from '../../errors.ts';
 import type { Deployment } from '../../ports/deployment.ts';
 import { errorLines } from '../render/error.ts';
 import { fit, type Line, line, paint } from '../render/text.ts';
-import { jobsOf, outputLines } from './job-text.ts';
+import { outputLines } from './job-text.ts';
 import type { ShownPlan } from './plan-text.ts';
 import { deployPlanLines, noteLine } from './plan-text.ts';
 import type { BuildReport } from './result.ts';
@@ -65,7 +66,7 @@ function recordParts(record: UpdateRecord, notes: string[], { commandMs, build }
   const { id, failure, tasks, operatorMust } = record;
   if (record.outcome === null) return [`Watch it: ${code(`claudecluster deployments watch ${id}`)}`];
   const listed = tasks.length > maxListedHosts ? tasks.filter((task) => task.failure !== null) : tasks;
-  const jobs = jobsOf(record);
+  const jobs = recordedJobs(record);
   const withoutOutput = jobs.map((job) => ({ ...job, lines: [], lineCount: 0 }));
   return [
     // A code span wraps, so the cause and the remedy are readable without scrolling.

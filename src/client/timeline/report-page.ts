@@ -1,6 +1,7 @@
 /** Renders an update as a self-contained HTML report, for a ticket or a post-mortem. */
 
 import type { UpdateEvent, UpdateRecord } from '../../cluster/update/record.ts';
+import { recordedJobs } from '../../deploy/jobs.ts';
 import type { Failure } from '../../rollout/record.ts';
 import { formatBytes, formatDuration } from '../duration.ts';
 import { eventText } from '../live-view.ts';
@@ -9,7 +10,7 @@ import { stepsText } from '../render/report.ts';
 import { paint, paintAll, releaseText } from '../render/text.ts';
 import type { Tree } from '../render/tree.ts';
 import type { UpdateReport } from '../report.ts';
-import { jobStateLine, jobsOf, outputLines, schemaNote } from '../services/job-text.ts';
+import { jobStateLine, outputLines, schemaNote } from '../services/job-text.ts';
 import { timelineChart } from './chart.ts';
 import type { Timeline } from './timeline.ts';
 
@@ -55,7 +56,7 @@ ${record.failure === null ? null : failureOf(record.failure)}${jobsSection(recor
 
 /** The jobs of a deployment with their last output. An update has none. */
 export function jobsSection(record: UpdateRecord): Tree {
-  const jobs = jobsOf(record).map((job) => {
+  const jobs = recordedJobs(record).map((job) => {
     const text = paintAll(outputLines(job.lines, job.lineCount - job.lines.length), false);
     const output = job.lines.length === 0 ? null : html`<p>Its output (untrusted text):</p><pre>${text}</pre>`;
     return html`<p><strong>${job.nodeId}</strong> ${paint(jobStateLine(job), false)}</p>${output}`;

@@ -19,6 +19,7 @@ import { amendDefinition } from '../amend-definition.ts';
 import { type Definition, findRelease } from '../definition.ts';
 import type { GatherDeps } from '../gather.ts';
 import { concurrency, isOnline, reportTimeoutMs, summaryOf } from '../hosts.ts';
+import { breaksOlderReleases } from '../jobs.ts';
 import { isBelowFloor } from '../one-way.ts';
 import type { Snapshot } from '../reconcile.ts';
 import type { DeployRequest } from '../service-api.ts';
@@ -58,8 +59,8 @@ export function whyNoRollback(definition: Definition): { reason: string; next?: 
   const previous = findRelease(definition, watch?.previous)?.version;
   if (isBelowFloor(previous, floor))
     return { reason: `${previous?.version} is below the minimum version ${floor}`, next: 'Deploy a fixed release' };
-  const hasJob = findRelease(definition, watch?.release)?.settings.jobs?.includes('afterCommand');
-  return hasJob ? { reason: 'it has an afterCommand' } : null;
+  const jobs = findRelease(definition, watch?.release)?.settings.jobs;
+  return breaksOlderReleases(jobs) ? { reason: 'it has an afterCommand' } : null;
 }
 
 /** Only the placement makes a node a host, so no other node can cause a rollback (P9). */
