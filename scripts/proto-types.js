@@ -15,7 +15,8 @@ const generatedDir = join(repo, 'src', 'api', 'generated');
 const reading = ['--longs=Number', '--enums=String', '--defaults', '--oneofs'];
 /** `XMessage` is what arrives, with every field; `XInput` is what may be sent. */
 const names = ['--inputTemplate=%sInput', '--outputTemplate=%sMessage'];
-const modules = ['--grpcLib=@grpc/grpc-js', '--targetFileExtension=.ts', '--importFileExtension=.ts'];
+/** Without `--grpcLib` there are no interfaces of clients and handlers. The table of methods derives both. */
+const modules = ['--targetFileExtension=.ts', '--importFileExtension=.ts'];
 
 /** @param {string} outDir */
 function generate(outDir) {

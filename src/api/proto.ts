@@ -39,9 +39,9 @@ export type { WatchRequestMessage } from './generated/claudecluster/v1/WatchRequ
 
 /** The services with their methods, and the whole file for reflection. */
 export interface Proto {
-  agent: AgentServiceDefinition;
-  cluster: ClusterServiceDefinition;
-  worker: WorkerServiceDefinition;
+  agent: AgentServiceDefinition & ServiceDefinition;
+  cluster: ClusterServiceDefinition & ServiceDefinition;
+  worker: WorkerServiceDefinition & ServiceDefinition;
   definition: PackageDefinition;
 }
 
@@ -74,9 +74,9 @@ function serviceOf<Service extends ServiceDefinition>(definition: PackageDefinit
 export function loadProto(): Proto {
   const definition = readDefinition();
   return {
-    agent: serviceOf<AgentServiceDefinition>(definition, agentServiceName),
-    cluster: serviceOf<ClusterServiceDefinition>(definition, clusterServiceName),
-    worker: serviceOf<WorkerServiceDefinition>(definition, workerServiceName),
+    agent: serviceOf(definition, agentServiceName),
+    cluster: serviceOf(definition, clusterServiceName),
+    worker: serviceOf(definition, workerServiceName),
     definition,
   };
 }
