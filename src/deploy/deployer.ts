@@ -225,6 +225,6 @@ export function createDeployer(deps: GatherDeps, service: string, onChange: () =
     },
     isIdle,
     wake: () => drive.wake(),
-    hear: (nodeIds) => drive.hearHostsInFlight(nodeIds),
+    hear: (nodeIds) => drive.hear(nodeIds),
   };
 }

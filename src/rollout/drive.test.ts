@@ -89,13 +89,13 @@ it('during a trial only the heartbeats of that node wake the loop, which still p
 });
 
 it('a strategy that hears only its hosts in flight polls at its own pace between their heartbeats', async () => {
-  const { clock, polls, drive } = waitingDrive(() => false, { heardPollMs: 1_000 });
+  const { clock, polls, drive } = waitingDrive(() => false, { heardPollMs: 1_000, watchedHosts: () => [] });
   await clock.pass(3_000);
   expect(polls).toHaveLength(4);
-  drive.hearHostsInFlight(['another']);
+  drive.hear(['another']);
   await clock.pass(0);
   expect(polls).toHaveLength(4);
-  drive.hearHostsInFlight([aRecord().tasks[0]?.nodeId ?? '']);
+  drive.hear([aRecord().tasks[0]?.nodeId ?? '']);
   await clock.pass(0);
   expect(polls).toHaveLength(5);
 });

@@ -79,6 +79,7 @@ export class Drive<R extends Rollout, O extends RolloutObservation, S extends An
   private events = 0;
   /** The nodes whose heartbeats can end the current wait. Null stands for all nodes. */
   private awaitedNodes: ReadonlySet<string> | null = null;
+  /** The nodes in flight, and those that the strategy watches. */
   private inFlight: ReadonlySet<string> = new Set();
   private wakeUp = new AbortController();
   private readonly calls = createQueue();
@@ -114,16 +115,9 @@ export class Drive<R extends Rollout, O extends RolloutObservation, S extends An
    * with a step relies on them, and polls slowly.
    */
   hear(nodeIds?: string[]): void {
-    const { awaitedNodes } = this;
-    if (this.hasHeard && awaitedNodes !== null && nodeIds?.some((one) => awaitedNodes.has(one)) === false) return;
+    const relevant = this.relevantNodes();
     this.hasHeard = true;
-    this.noteEvent();
-  }
-
-  /** Like `hear`, for a strategy whose waits never end with the heartbeat of a host that is not in flight. */
-  hearHostsInFlight(nodeIds?: string[]): void {
-    this.hasHeard = true;
-    if (nodeIds?.some((one) => this.inFlight.has(one)) ?? this.inFlight.size > 0) this.noteEvent();
+    if (relevant === null || nodeIds === undefined || nodeIds.some((one) => relevant.has(one))) this.noteEvent();
   }
 
   /** Sleeps for `ms`, or until `wake` is called. */
@@ -152,6 +146,12 @@ export class Drive<R extends Rollout, O extends RolloutObservation, S extends An
     if (askFurther !== undefined) return askFurther(observation, record);
     if (observation.isPartlyOld !== true || planStep(rules, observation, record).kind === 'await') return observation;
     return { ...(await observe(this.timers, record, busy)), underWay };
+  }
+
+  /** Returns the nodes whose heartbeats wake the loop. Null stands for all nodes. */
+  private relevantNodes(): ReadonlySet<string> | null {
+    if (this.deps.strategy.watchedHosts !== undefined) return this.inFlight;
+    return this.hasHeard ? this.awaitedNodes : null;
   }
 
   private noteEvent(): void {

@@ -28,7 +28,7 @@ export interface Strategy<R extends Rollout, O extends RolloutObservation, S ext
   dueInMs(observation: O, record: R): number;
   /** Returns the interval below which polls of this wait learn nothing, unless its end is due, in ms. Default: 0. */
   idlePollMs?(waitKey: string): number;
-  /** The hosts whose heartbeats wake the loop although they are not in flight. Default: none. */
+  /** Only heartbeats of these hosts and of those in flight wake the loop. Default: any heartbeat may end a wait. */
   watchedHosts?(record: R): string[];
   /** The interval of polls while heartbeats wake the loop, in ms. Default: 500. */
   heardPollMs?: number;
