@@ -2,9 +2,9 @@
 import { asClusterError } from '../../errors.ts';
 import type { NodeInfo } from '../../ports/membership.ts';
 import type { SealedCertificate } from '../../ports/proxy.ts';
-import { maxRecipients } from '../../services/secrets/format.ts';
 import { type DeploymentsDeps, isOnline, summaryOf } from '../hosts.ts';
 import { ownersOf, pinHostKey } from '../secrets/pins.ts';
+import { maxAsked, orderSources } from '../secrets/sources.ts';
 
 export interface Sharing {
   service: string;
@@ -26,7 +26,6 @@ export interface Unshared {
   isCertain: boolean;
 }
 
-const askedMax = 3 * maxRecipients;
 const limits = { timeoutMs: 30_000 };
 
 /** Throws ClusterError if the node does not respond, or has another key than the pinned one. */
@@ -35,7 +34,7 @@ export async function shareKeys(deps: Pick<DeploymentsDeps, 'store' | 'agents'>,
   const { publicKey } = await deps.agents(node).call(service, 'hostKey', {}, limits);
   await pinHostKey(deps.store, node.nodeId, publicKey, epoch);
   const sources = await findSources(deps, sharing);
-  const asked = sources.filter(isOnline).slice(0, askedMax);
+  const asked = sources.filter(isOnline).slice(0, maxAsked);
   let isCertain = asked.length === sources.length;
   let { missing } = sharing;
   const shared = new Map<string, SealedCertificate>();
@@ -67,13 +66,11 @@ async function findSources({ store }: Pick<DeploymentsDeps, 'store'>, sharing: S
   const { service, node, members, missing } = sharing;
   const publicKeys = missing.flatMap(({ key }) => Object.keys(key.keys));
   const owners = await ownersOf(store, publicKeys);
-  const others = members.filter(({ nodeId }) => nodeId !== node.nodeId);
-  const recipients = others.filter((one) => owners.has(one.nodeId) && (!isOnline(one) || summaryOf(one, service)));
-  const holders = others.filter((one) => {
-    const site = summaryOf(one, service)?.site;
-    return site !== undefined && missing.some(({ domain }) => !site.missing?.includes(domain));
+  return orderSources(members, node.nodeId, {
+    isLikely: (one) => owners.has(one.nodeId) && (!isOnline(one) || summaryOf(one, service) !== undefined),
+    isPossible(one) {
+      const site = summaryOf(one, service)?.site;
+      return site !== undefined && missing.some(({ domain }) => !site.missing?.includes(domain));
+    },
   });
-  // Each host begins with another source, which spreads the load.
-  const first = members.findIndex(({ nodeId }) => nodeId === node.nodeId) % Math.max(1, recipients.length);
-  return [...new Set([...recipients.slice(first), ...recipients, ...holders])];
 }

@@ -14,11 +14,10 @@ import type { Recipient } from '../service-api.ts';
 import { nameSome } from '../task-rules.ts';
 import { ownersOf, pinHostKey } from './pins.ts';
 import { findSecrets } from './sets.ts';
+import { maxAsked, orderSources } from './sources.ts';
 
 type Deps = Pick<DeploymentsDeps, 'store' | 'agents'>;
 
-/** How many hosts are asked in one attempt. */
-const maxAsked = 3 * maxRecipients;
 const recipientTimeoutMs = 10_000;
 /** A command may wait in the host's queue behind the import of a release. */
 const commandTimeoutMs = 30_000;
@@ -123,12 +122,11 @@ async function findSources({ store }: Deps, delivery: Delivery, missing: SealedS
   const { service, revision, node } = delivery;
   const publicKeys = missing.flatMap((secret) => Object.keys(secret.keys));
   const [members, recipients] = await Promise.all([delivery.members(), ownersOf(store, publicKeys)]);
-  const others = members.filter(({ nodeId }) => nodeId !== node.nodeId);
   const revisionOn = (one: NodeInfo): string => summaryOf(one, service)?.secrets ?? '';
-  const best = others.filter((one) => recipients.has(one.nodeId) || revisionOn(one) === revision);
-  // Each host begins with another source, which spreads the load.
-  const first = members.findIndex(({ nodeId }) => nodeId === node.nodeId) % Math.max(1, best.length);
-  return [...new Set([...best.slice(first), ...best, ...others.filter((one) => revisionOn(one) !== '')])];
+  return orderSources(members, node.nodeId, {
+    isLikely: (one) => recipients.has(one.nodeId) || revisionOn(one) === revision,
+    isPossible: (one) => revisionOn(one) !== '',
+  });
 }
 
 function undeliverable({ service, node }: Delivery, missing: SealedSecret[], silent: NodeInfo[]): ClusterError {

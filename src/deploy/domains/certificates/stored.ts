@@ -2,6 +2,7 @@
 import { z } from 'zod';
 import { parseAs, parseOrNull } from '../../../base/parse-as.ts';
 import { createPrefixReader } from '../../../base/prefix-reader.ts';
+import { createQueue } from '../../../base/queue.ts';
 import { keys } from '../../../base/store-keys.ts';
 import type { NotificationDraft } from '../../../cluster/notifications/notification.ts';
 import { append, readState } from '../../../cluster/notifications/outbox.ts';
@@ -106,7 +107,7 @@ export interface Stored {
 export function createStoredReader(store: Store): () => Promise<Stored> {
   const schema = z.discriminatedUnion('kind', [settingsSchema, voterKeySchema, recordSchema]);
   const readChanges = createPrefixReader(store, keys.domains.all, schema);
-  let last: Promise<unknown> = Promise.resolve();
+  const reads = createQueue();
   let next: Promise<Stored> | null = null;
   const read = async (): Promise<Stored> => {
     next = null;
@@ -120,8 +121,7 @@ export function createStoredReader(store: Store): () => Promise<Stored> {
     return { ...stored, voterKey: (name) => voterKeys.get(keys.domains.voterKey(name)) };
   };
   return () => {
-    next ??= last.then(read, read);
-    last = next;
+    next ??= reads.run(read);
     return next;
   };
 }
