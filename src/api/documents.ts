@@ -3,6 +3,7 @@
  * others, including those of newer builds, pass through unchanged.
  */
 import { z } from 'zod';
+import { releaseRefSchema } from '../base/release-ref.ts';
 import type { ReleaseRow, UpdateSummary } from '../cluster/control/control-api.ts';
 import type { Endpoints, StatusEndpoints } from '../cluster/control/endpoints.ts';
 import type { ClusterStatus } from '../cluster/control/status.ts';
@@ -42,7 +43,6 @@ import {
 } from '../services/messages.ts';
 import type { TargetNode } from '../services/pack/pack.ts';
 
-const releaseRef = z.looseObject({ buildHash: z.string(), version: z.string(), gitCommit: z.string() });
 const textOrNull = z.string().nullable();
 
 const nodeHealth = z.looseObject({
@@ -50,7 +50,7 @@ const nodeHealth = z.looseObject({
   incarnation: z.string(),
   healthy: z.boolean(),
   reasons: z.array(z.string()),
-  release: releaseRef,
+  release: releaseRefSchema,
   installed: z.string(),
   trial: z.looseObject({ updateId: z.string(), release: z.string(), epoch: z.number() }).nullable(),
   lastRollback: z.looseObject({ updateId: z.string(), release: z.string(), cause: z.string() }).nullable(),
@@ -65,7 +65,7 @@ const nodeHealth = z.looseObject({
 const updateRecord = z.looseObject({
   id: z.string(),
   state: z.string(),
-  target: releaseRef,
+  target: releaseRefSchema,
   startedBy: z.string(),
   tasks: z.array(z.looseObject({ nodeId: z.string(), phase: z.string() })),
   outcome: textOrNull,
@@ -85,7 +85,7 @@ const clusterStatus = z.looseObject({
 });
 
 const updatePlan = z.looseObject({
-  target: releaseRef,
+  target: releaseRefSchema,
   planHash: z.string(),
   order: z.array(z.looseObject({ nodeId: z.string(), skip: z.boolean() })),
   refusals: z.array(z.looseObject({ code: z.string(), seen: z.string(), wanted: z.string(), next: z.string() })),
@@ -101,7 +101,7 @@ const updateEvent = z.looseObject({
 });
 
 const updateSummaries = z.array(
-  z.looseObject({ id: z.string(), state: z.string(), outcome: textOrNull, target: releaseRef }),
+  z.looseObject({ id: z.string(), state: z.string(), outcome: textOrNull, target: releaseRefSchema }),
 );
 const releaseRows = z.array(
   z.looseObject({ buildHash: z.string(), onNodes: z.array(z.string()), committed: z.boolean() }),
@@ -110,12 +110,12 @@ const releaseRows = z.array(
 const deployPlan = updatePlan.extend({
   service: z.string(),
   action: z.string(),
-  order: z.array(z.looseObject({ nodeId: z.string(), from: releaseRef.nullable(), does: z.string() })),
+  order: z.array(z.looseObject({ nodeId: z.string(), from: releaseRefSchema.nullable(), does: z.string() })),
 });
 
 const serviceView = z.looseObject({
   name: z.string(),
-  release: releaseRef.nullable(),
+  release: releaseRefSchema.nullable(),
   hosts: z.looseObject({ names: z.array(z.string()), roles: z.array(z.string()) }),
   nodes: z.array(
     z.looseObject({
@@ -123,12 +123,12 @@ const serviceView = z.looseObject({
       healthy: z.boolean(),
       url: textOrNull,
       reason: z.string(),
-      release: releaseRef.nullable(),
+      release: releaseRefSchema.nullable(),
     }),
   ),
   deployment: updateSummaries.element.nullable(),
 });
-const serviceDetail = serviceView.extend({ releases: z.array(releaseRef), deployments: updateSummaries });
+const serviceDetail = serviceView.extend({ releases: z.array(releaseRefSchema), deployments: updateSummaries });
 const scheduleView = z.looseObject({
   name: z.string(),
   at: z.string(),
@@ -151,7 +151,7 @@ const trafficView = z.looseObject({
   lastMinute: figures,
   lastHour: figures,
   memoryBytes: z.number().nullable(),
-  releases: z.array(releaseRef),
+  releases: z.array(releaseRefSchema),
   silent: z.array(z.string()),
 });
 const labels = z.record(z.string(), z.string());
@@ -185,21 +185,34 @@ function parseDocument<T>(
   });
 }
 
-function reader<T>(schema: z.ZodType, what: string): (json: string, address: string) => T {
+type Reader<T> = (json: string, address: string) => T;
+
+/** The fields that a schema names, without the index signatures of loose objects. */
+type Checked<T> = T extends readonly (infer Item)[]
+  ? readonly Checked<Item>[]
+  : T extends object
+    ? { [K in keyof T as string extends K ? never : K]: Checked<T[K]> }
+    : T;
+
+/** The type defines the document. The compiler rejects a schema that requires something else. */
+function reader<Schema extends z.ZodType, T extends Checked<z.input<Schema>>>(schema: Schema, what: string): Reader<T> {
   return (json, address) => parseDocument(schema, what, json, address).sent as T;
 }
 
-export const readNodeHealth = reader<NodeHealth>(nodeHealth, "a node's health");
-export const readClusterStatus = reader<ClusterStatus>(clusterStatus, "the cluster's status");
-export const readUpdatePlan = reader<UpdatePlan>(updatePlan, 'a plan');
-export const readUpdateRecord = reader<UpdateRecord>(updateRecord, "an update's record");
-export const readUpdateEvent = reader<UpdateEvent>(updateEvent, 'an event');
-export const readUpdateSummaries = reader<UpdateSummary[]>(updateSummaries, 'a list of updates');
-export const readNotifications = reader<ClusterNotification[]>(z.array(notificationSchema), 'a list of notifications');
-export const readAuditLines = reader<AuditLine[]>(z.array(auditLineSchema), 'an audit log excerpt');
-export const readReleaseRows = reader<ReleaseRow[]>(releaseRows, 'a list of releases');
-export const readDeployPlan = reader<DeployPlan>(deployPlan, "a deployment's plan");
-export const readBuildAdmission = reader<BuildAdmission>(
+export const readNodeHealth: Reader<NodeHealth> = reader(nodeHealth, "a node's health");
+export const readClusterStatus: Reader<ClusterStatus> = reader(clusterStatus, "the cluster's status");
+export const readUpdatePlan: Reader<UpdatePlan> = reader(updatePlan, 'a plan');
+export const readUpdateRecord: Reader<UpdateRecord> = reader(updateRecord, "an update's record");
+export const readUpdateEvent: Reader<UpdateEvent> = reader(updateEvent, 'an event');
+export const readUpdateSummaries: Reader<UpdateSummary[]> = reader(updateSummaries, 'a list of updates');
+export const readNotifications: Reader<ClusterNotification[]> = reader(
+  z.array(notificationSchema),
+  'a list of notifications',
+);
+export const readAuditLines: Reader<AuditLine[]> = reader(z.array(auditLineSchema), 'an audit log excerpt');
+export const readReleaseRows: Reader<ReleaseRow[]> = reader(releaseRows, 'a list of releases');
+export const readDeployPlan: Reader<DeployPlan> = reader(deployPlan, "a deployment's plan");
+export const readBuildAdmission: Reader<BuildAdmission> = reader(
   z.union([
     z.looseObject({ reuse: z.looseObject({ release: z.string(), builtAt: z.string() }) }),
     z.looseObject({
@@ -208,11 +221,14 @@ export const readBuildAdmission = reader<BuildAdmission>(
   ]),
   'the admission of a build',
 );
-export const readBuiltRelease = reader<{ release: string }>(z.looseObject({ release: z.string() }), 'a built release');
-export const readServiceViews = reader<ServiceView[]>(z.array(serviceView), 'a list of services');
-export const readServiceDetail = reader<ServiceDetail>(serviceDetail, 'a service');
-export const readTrafficViews = reader<TrafficView[]>(z.array(trafficView), 'the figures of services');
-export const readMemberAnswers = reader<MemberAnswer[]>(
+export const readBuiltRelease: Reader<{ release: string }> = reader(
+  z.looseObject({ release: z.string() }),
+  'a built release',
+);
+export const readServiceViews: Reader<ServiceView[]> = reader(z.array(serviceView), 'a list of services');
+export const readServiceDetail: Reader<ServiceDetail> = reader(serviceDetail, 'a service');
+export const readTrafficViews: Reader<TrafficView[]> = reader(z.array(trafficView), 'the figures of services');
+export const readMemberAnswers: Reader<MemberAnswer[]> = reader(
   z.array(
     z.looseObject({
       nodeId: z.string(),
@@ -224,10 +240,13 @@ export const readMemberAnswers = reader<MemberAnswer[]>(
   ),
   'the answers of the members',
 );
-export const readScheduleView = reader<ScheduleView>(scheduleView, 'a schedule');
-export const readMaintenance = reader<MaintenanceResult>(maintenanceResultSchema.loose(), 'the state of a maintenance');
-export const readScheduleViews = reader<ScheduleView[]>(z.array(scheduleView), 'a list of schedules');
-export const readDomains = reader<DomainsView>(
+export const readScheduleView: Reader<ScheduleView> = reader(scheduleView, 'a schedule');
+export const readMaintenance: Reader<MaintenanceResult> = reader(
+  maintenanceResultSchema.loose(),
+  'the state of a maintenance',
+);
+export const readScheduleViews: Reader<ScheduleView[]> = reader(z.array(scheduleView), 'a list of schedules');
+export const readDomains: Reader<DomainsView> = reader(
   z.looseObject({
     settings: z.looseObject({}),
     localCa: textOrNull,
@@ -237,16 +256,19 @@ export const readDomains = reader<DomainsView>(
   }),
   'a list of domains',
 );
-export const readStaging = reader<StagingView | null>(stagingViewSchema.nullable(), 'the progress of staging');
-export const readSecretsView = reader<SecretsView>(secretsViewSchema, 'a list of secrets');
-export const readRecipients = reader<Recipient[]>(z.array(recipientSchema), 'a list of host keys');
-export const readLabels = reader<Labels>(labels, "a node's labels");
-export const readLabelsByNode = reader<Record<string, Labels>>(z.record(z.string(), labels), 'a list of labels');
-export const readStatusEndpoints = reader<StatusEndpoints>(
+export const readStaging: Reader<StagingView | null> = reader(stagingViewSchema.nullable(), 'the progress of staging');
+export const readSecretsView: Reader<SecretsView> = reader(secretsViewSchema, 'a list of secrets');
+export const readRecipients: Reader<Recipient[]> = reader(z.array(recipientSchema), 'a list of host keys');
+export const readLabels: Reader<Labels> = reader(labels, "a node's labels");
+export const readLabelsByNode: Reader<Record<string, Labels>> = reader(
+  z.record(z.string(), labels),
+  'a list of labels',
+);
+export const readStatusEndpoints: Reader<StatusEndpoints> = reader(
   z.looseObject({ cluster: z.looseObject({ leader: textOrNull }), nodes: endpoints.shape.nodes }),
   "the cluster's status",
 );
-export const readTargets = reader<TargetNode[]>(
+export const readTargets: Reader<TargetNode[]> = reader(
   z.array(
     z.looseObject({
       nodeId: z.string(),
@@ -259,11 +281,11 @@ export const readTargets = reader<TargetNode[]>(
   ),
   'a list of nodes',
 );
-export const readSurvey = reader<Survey>(
+export const readSurvey: Reader<Survey> = reader(
   z.looseObject({ nodes: endpoints.shape.nodes, services: z.array(serviceView) }),
   'a survey of the hosts',
 );
-export const readEndpoints = reader<Endpoints>(endpoints, 'a list of nodes');
+export const readEndpoints: Reader<Endpoints> = reader(endpoints, 'a list of nodes');
 
 /** Reads a node's answer to a command. Texts are cut, and unknown fields are dropped. */
 export function readInstanceResult<C extends InstanceCommand>(

@@ -1,11 +1,10 @@
 /** The input and output schemas of the tools. Documents passed on from the cluster may have additional fields. */
 import { z } from 'zod';
 import { isHashPrefix } from '../base/build-hash.ts';
+import { releaseRefSchema } from '../base/release-ref.ts';
 import { defaultWaitSeconds, maxWaitSeconds } from './wait-tool.ts';
 
-export const release = z
-  .looseObject({ buildHash: z.string(), version: z.string(), gitCommit: z.string() })
-  .describe('a build: buildHash is the SHA-256 of its tree');
+export const release = releaseRefSchema.describe('a build: buildHash is the SHA-256 of its tree');
 
 export const refusal = z.looseObject({
   code: z.string(),

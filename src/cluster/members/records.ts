@@ -5,6 +5,7 @@
  */
 import { isIP } from 'node:net';
 import { z } from 'zod';
+import { releaseRefSchema } from '../../base/release-ref.ts';
 import type { NodeRole } from '../../ports/membership.ts';
 import { instancesSchema } from './instances.ts';
 
@@ -12,7 +13,6 @@ import { instancesSchema } from './instances.ts';
 export const maxReportBytes = 64 * 1024;
 export const olderReportBytes = 8 * 1024;
 
-const releaseRef = z.looseObject({ buildHash: z.string(), version: z.string(), gitCommit: z.string() });
 const protocol = z.looseObject({ min: z.int(), max: z.int() });
 /** An unknown role counts as voter. That is the safer choice: voters are updated one at a time, with a reservation. */
 const role = z.string().transform((value): NodeRole => (value === 'worker' ? 'worker' : 'voter'));
@@ -60,7 +60,7 @@ export const nodeRecordSchema = z.looseObject({
   incarnation: z.string().min(1),
   /** Grows with every heartbeat of this incarnation. */
   seq: z.int().nonnegative(),
-  release: releaseRef.nullable(),
+  release: releaseRefSchema.nullable(),
   /** buildHash on trial. */
   trial: z.string().nullable().default(null),
   /** The node's own health assessment. Older builds omit it. */
@@ -105,7 +105,7 @@ export const memberRecordSchema = z.looseObject({
   approved: z.boolean(),
   protocol,
   /** The release of the node's last start. */
-  release: releaseRef.nullable().default(null),
+  release: releaseRefSchema.nullable().default(null),
   /** Copied from the live record, so that it is also known for an offline node. */
   needsVoter: z.boolean().optional(),
   /** `host.contract`, copied for the same reason. */

@@ -9,18 +9,18 @@
 
 import { z } from 'zod';
 import { parseAs } from '../../base/parse-as.ts';
+import { releaseRefSchema } from '../../base/release-ref.ts';
 import type { JournalKeys } from '../../base/store-keys.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
 import type { KeyValue, Op, Store } from '../../ports/store.ts';
 import type { Rollout, RolloutEvent, Task } from '../record.ts';
 
-const releaseRef = z.looseObject({ buildHash: z.string(), version: z.string(), gitCommit: z.string() });
 const failureSchema = z.looseObject({ nodeId: z.string(), kind: z.string(), seen: z.string(), wanted: z.string() });
 const taskSchema = z.looseObject({
   nodeId: z.string(),
   address: z.string(),
   role: z.string(),
-  from: releaseRef.nullable(),
+  from: releaseRefSchema.nullable(),
   to: z.string(),
   direction: z.string(),
   phase: z.string(),
@@ -33,7 +33,7 @@ const common = {
   service: z.string(),
   id: z.string(),
   state: z.string(),
-  target: z.looseObject({ buildHash: z.string(), version: z.string(), gitCommit: z.string() }),
+  target: releaseRefSchema,
   options: z.looseObject({ healthTimeoutMs: z.number() }),
   lastEvent: z.int(),
   epoch: z.number(),
