@@ -1,9 +1,9 @@
 /** Safeguards of deployments, processes, schedules, domains, quorums and one-way upgrades. These mutants run in the simulation of services. */
 import type { Mutant } from './list.ts';
 
-type Change = [file: string, old: string, fresh: string];
+type Edit = [file: string, old: string, fresh: string];
 
-const mutant = (name: string, promise: string, ...changes: Change[]): Mutant => ({
+const mutant = (name: string, promise: string, ...changes: Edit[]): Mutant => ({
   name: `services: ${name}`,
   promise,
   services: true,
@@ -109,7 +109,7 @@ const replicas = 'services/guard/replicas.ts';
 
 const processMutants: Mutant[] = [
   mutant('a singleton moves before its stop is confirmed', 'one singleton', [
-    'deploy/assignments/plan.ts',
+    'deploy/assignments/plan-assignments.ts',
     'if (rivals.some(mayHold)) continue;',
     '',
   ]),
@@ -140,7 +140,7 @@ const processMutants: Mutant[] = [
   ]),
 ];
 
-const planSchedule = 'deploy/schedules/plan.ts';
+const planSchedule = 'deploy/schedules/plan-schedule.ts';
 const scheduler = 'deploy/schedules/scheduler.ts';
 const runs = 'services/guard/runs.ts';
 

@@ -73,7 +73,7 @@ export class SimInstanceChecker implements InstanceChecker {
     this.changedAtMs = this.nowMs;
   }
 
-  touchedByHand(): void {
+  touchedManually(): void {
     this.limits.sinceMs = this.nowMs;
     this.limits.starts -= 1;
     this.restart = null;

@@ -40,8 +40,8 @@ export class SimOverlapChecker implements OverlapChecker {
   begins({ id, service, target, deployment, kind }: UpdateRecord): void {
     const { world } = this;
     const replacesWeb = ['deploy', 'rollback', 'restart', 'secrets'].includes(deployment?.action ?? '');
-    const isWhole = kind === 'update' && (deployment?.process ?? 'web') === 'web';
-    if (!replacesWeb || !isWhole || !isOverlapping(world.releases.get(target.buildHash))) return;
+    const coversWeb = kind === 'update' && (deployment?.process ?? 'web') === 'web';
+    if (!replacesWeb || !coversWeb || !isOverlapping(world.releases.get(target.buildHash))) return;
     const all = world.instancesOf(service);
     const old = new Map(all.flatMap((one) => (one.app === null ? [] : [[one, one.app] as const])));
     const steady = new Set(all.filter((one) => this.isSteady(one) && isAnnouncedHealthy(one)));
@@ -190,12 +190,12 @@ function isInReach({
   world,
   portWanted,
   lacksVariable,
-  stoppedByHand,
+  stoppedManually,
   disk,
   copies,
   service,
 }: Instance): boolean {
-  const isHindered = portWanted || lacksVariable || stoppedByHand || disk.full || copies.everDamaged.size > 0;
+  const isHindered = portWanted || lacksVariable || stoppedManually || disk.full || copies.everDamaged.size > 0;
   const isConnected = host.daemon?.isConnected() === true && world.net.loss === 0 && host.ownUpdate === null;
   return isConnected && !isHindered && !world.outages.has(service);
 }

@@ -184,7 +184,7 @@ const endsService = ({ deployment, revertBegun }: Omit<UpdateRecord, 'tasks'>): 
 const isVisible = ({ host, world }: Instance): boolean => host.daemon?.isConnected() === true && world.net.loss === 0;
 
 /** Whether waiting for the instance would not help. */
-function cannotReturn({ world, service, app, checker, portWanted, stoppedByHand }: Instance): boolean {
-  if (portWanted || stoppedByHand || app?.stopping === 'by-hand' || world.outages.has(service)) return true;
+function cannotReturn({ world, service, app, checker, portWanted, stoppedManually }: Instance): boolean {
+  if (portWanted || stoppedManually || app?.stopping === 'by-hand' || world.outages.has(service)) return true;
   return checker.trial === null && (checker.committed === emptyRelease || Boolean(app?.flaw));
 }

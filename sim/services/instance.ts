@@ -54,7 +54,7 @@ export class SimInstance implements Instance {
   note: CheckNote | null = null;
   portWanted = false;
   lacksVariable = false;
-  stoppedByHand = false;
+  stoppedManually = false;
   private readonly tmpfs: SimDisk;
   private proc: Proc = nobody;
   private deps: ServiceGuardDeps | undefined;
@@ -109,7 +109,7 @@ export class SimInstance implements Instance {
     this.tmpfs.version += 1;
     this.queue = this.watching = Promise.resolve();
     this.note = null;
-    this.stoppedByHand = false;
+    this.stoppedManually = false;
     this.load.boot();
     this.checker.booted();
     if (!this.exists()) return;
@@ -119,7 +119,7 @@ export class SimInstance implements Instance {
   }
 
   shutDown(isOrderly: boolean): void {
-    if (isOrderly) this.checker.touchedByHand();
+    if (isOrderly) this.checker.touchedManually();
     this.world.sched.as(this.proc, () => this.web.shutDown(isOrderly));
     if (isOrderly) this.world.sched.as(this.proc, () => this.jobs?.shutDown());
     this.world.sched.as(this.proc, () => {
@@ -152,9 +152,9 @@ export class SimInstance implements Instance {
   }
 
   manually(action: 'stop' | 'start' | 'restart'): void {
-    if (!this.host.isUp || !this.exists() || (action === 'start' && !this.stoppedByHand)) return;
-    this.stoppedByHand = action === 'stop';
-    this.checker.touchedByHand();
+    if (!this.host.isUp || !this.exists() || (action === 'start' && !this.stoppedManually)) return;
+    this.stoppedManually = action === 'stop';
+    this.checker.touchedManually();
     for (const unit of new Set(['web', this.web.current, ...this.web.apps.keys()] as const))
       this.web.restart(unit, 'by-hand');
   }
@@ -255,7 +255,7 @@ export class SimInstance implements Instance {
         }),
         restart: async () => {
           if (proc.dead) return;
-          this.stoppedByHand = false;
+          this.stoppedManually = false;
           this.checker.restartAsked();
           web.restart('web', 'requested');
         },

@@ -294,7 +294,7 @@ export interface Instance {
   /** Another program takes the port as soon as it is free. */
   portWanted: boolean;
   lacksVariable: boolean;
-  stoppedByHand: boolean;
+  stoppedManually: boolean;
   exists(): boolean;
   has(hash: string): boolean;
   /** Prepares the state after deployments of these releases. */
@@ -373,7 +373,7 @@ export interface InstanceChecker {
   begins(request: HostRequest): void;
   diskChanged(change: string, path: string): void;
   booted(): void;
-  touchedByHand(): void;
+  touchedManually(): void;
   restartAsked(): void;
   started(release: string): void;
   slotStarted(app: App): void;

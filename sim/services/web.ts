@@ -40,7 +40,7 @@ export class SimWeb implements Web {
     this.backoffsMs.delete(unit);
     this.schedule(unit, app?.release.slowToStop ? app.release.spec.stopMs : world.random.int(1, 30), () => {
       this.exit(unit, how);
-      if (!this.instance.stoppedByHand || (unit !== 'web' && how === 'requested'))
+      if (!this.instance.stoppedManually || (unit !== 'web' && how === 'requested'))
         this.startAfter(world.random.int(1, 20), unit);
     });
   }

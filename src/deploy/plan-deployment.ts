@@ -73,7 +73,7 @@ function stopBesideFirst(
   return 'left' in stopping ? step : stopping;
 }
 
-/** Plans a further host in a deployment that overlaps. Its revert does not wait until the hosts in flight have settled. */
+/** Plans a further host in a deployment that overlaps. Its revert does not wait until the hosts in flight are done. */
 function planTogether(
   observation: ServiceObservation,
   record: DeploymentRecord,

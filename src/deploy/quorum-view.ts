@@ -19,10 +19,10 @@ function memberNames(definition: Definition, running: DeploymentRecord | null): 
 
 function memberOf(summary: InstanceSummary | undefined): MemberView {
   const web = summarisedWeb(summary);
-  const said = summary?.member ?? { problem: '`status` has not run yet' };
+  const status = summary?.member ?? { problem: '`status` has not run yet' };
   if (web === 'absent' || web === 'stopped') return { role: 'down', up: false };
-  if ('problem' in said) return { role: web === 'healthy' ? 'unknown' : 'down', up: false, problem: said.problem };
-  const { leader, caughtUp, mayStop } = said;
+  if ('problem' in status) return { role: web === 'healthy' ? 'unknown' : 'down', up: false, problem: status.problem };
+  const { leader, caughtUp, mayStop } = status;
   const role = leader ? 'leader' : caughtUp ? 'follower' : web === 'healthy' ? 'behind' : 'down';
   return { role, up: caughtUp && web === 'healthy', ...(mayStop === false && { mayStop }) };
 }

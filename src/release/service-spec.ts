@@ -142,7 +142,7 @@ const listOf =
   (check: Check): Check =>
   (value) =>
     Array.isArray(value) && value.every(check);
-const within =
+const inRange =
   ([min, max]: readonly [number, number]): Check =>
   (value) =>
     typeof value === 'number' && Number.isInteger(value) && value >= min && value <= max;
@@ -160,13 +160,13 @@ function invalidField(fields: Record<string, Check>, value: unknown): string | n
 
 const isText: Check = (value) => typeof value === 'string' && !value.includes('\0');
 const isArgv: Check = (value) => Array.isArray(value) && value.every(isText) && Boolean(value[0]);
-const isPort = either(oneOf(null), within(specRanges.port));
+const isPort = either(oneOf(null), inRange(specRanges.port));
 const isVariable = matches(specPatterns.variable);
 const isEmpty: Check = (value) =>
   value === undefined || (typeof value === 'object' && Object.keys(value ?? {}).length === 0);
 const isLabels: Check = (value) =>
   isRecord(value) &&
-  within([1, labelsMax])(Object.keys(value).length) &&
+  inRange([1, labelsMax])(Object.keys(value).length) &&
   Object.keys(value).every(matches(specPatterns.labelKey)) &&
   Object.values(value).every(matches(specPatterns.labelValue));
 const isData: Check = (value) =>
@@ -200,10 +200,10 @@ const isPlacement = shaped({
   labels: optional(listOf(isLabels)),
 });
 const isLimits = shaped({
-  memoryBytes: optional(within(specRanges.memoryBytes)),
-  cpuPercent: optional(within(specRanges.cpuPercent)),
-  tasks: optional(within(specRanges.tasks)),
-  openFiles: optional(within(specRanges.openFiles)),
+  memoryBytes: optional(inRange(specRanges.memoryBytes)),
+  cpuPercent: optional(inRange(specRanges.cpuPercent)),
+  tasks: optional(inRange(specRanges.tasks)),
+  openFiles: optional(inRange(specRanges.openFiles)),
 });
 
 /** Logs call one-off commands `run`, so no process or schedule has that name. */
@@ -211,20 +211,20 @@ const byName =
   (fields: Record<string, Check>, max: number): Check =>
   (value) =>
     isRecord(value) &&
-    within([1, max])(Object.keys(value).length) &&
+    inRange([1, max])(Object.keys(value).length) &&
     Object.keys(value).every((name) => isPartName(name) && name !== 'web' && name !== 'run') &&
     Object.values(value).every(shaped(fields));
 
 const processFields: Record<keyof ProcessSpec, Check> = {
   run: isArgv,
-  count: within(specRanges.count),
+  count: inRange(specRanges.count),
   hosts: optional(isPlacement),
   singleton: optional(oneOf(true)),
   env: isVariables,
   expand: optional(isVariables),
   health: isHealth,
   limits: isLimits,
-  stopMs: within(specRanges.stopMs),
+  stopMs: inRange(specRanges.stopMs),
   stopSignal: optional(oneOf(...stopSignals)),
 };
 
@@ -232,21 +232,21 @@ const scheduleFields: Record<keyof ScheduleSpec, Check> = {
   at: matches(specPatterns.cron),
   timeZone: optional(matches(specPatterns.timeZone)),
   run: isArgv,
-  timeoutMs: within(specRanges.timeoutMs),
+  timeoutMs: inRange(specRanges.timeoutMs),
   overlap: optional(oneOf(true)),
 };
 
 export const isDomain = (value: unknown): value is string => matches(specPatterns.domain)(value);
 const isDomains: Check = (value) =>
   Array.isArray(value) &&
-  within([1, domainsMax])(new Set(value).size) &&
+  inRange([1, domainsMax])(new Set(value).size) &&
   value.length <= domainsMax &&
   value.every(isDomain);
 
 const between = ([min, max]: readonly [number, number]): Check =>
   optional((value) => typeof value === 'number' && value >= min && value <= max);
 const isErrorLimits = shaped({
-  count: optional(within(specRanges.errorCount)),
+  count: optional(inRange(specRanges.errorCount)),
   percent: between(specRanges.errorPercent),
   factor: between(specRanges.errorFactor),
   standardErrors: between(specRanges.standardErrors),
@@ -262,14 +262,14 @@ const specFields: Record<keyof ServiceSpec, Check> = {
   hosts: isPlacement,
   env: isVariables,
   requires: listOf(isVariable),
-  readyMs: within(specRanges.readyMs),
-  soakMs: within(specRanges.soakMs),
-  stopMs: within(specRanges.stopMs),
-  atOnce: within(specRanges.atOnce),
+  readyMs: inRange(specRanges.readyMs),
+  soakMs: inRange(specRanges.soakMs),
+  stopMs: inRange(specRanges.stopMs),
+  atOnce: inRange(specRanges.atOnce),
   limits: isLimits,
-  atOncePercent: optional(within(specRanges.atOncePercent)),
-  drainMs: optional(within(specRanges.drainMs)),
-  settleMs: optional(within(specRanges.settleMs)),
+  atOncePercent: optional(inRange(specRanges.atOncePercent)),
+  drainMs: optional(inRange(specRanges.drainMs)),
+  settleMs: optional(inRange(specRanges.settleMs)),
   socket: optional(oneOf(true)),
   data: optional(isData),
   releaseCommand: optional(isArgv),
@@ -290,7 +290,7 @@ const specFields: Record<keyof ServiceSpec, Check> = {
   quorum: optional(shaped({ status: isArgv, stepDown: optional(isArgv) })),
   oneWay: optional(shaped({ below: isFloor, at: oneOf(...oneWayMoments) })),
   errors: optional((value) => value === false || isErrorLimits(value)),
-  watchMs: optional(within(specRanges.watchMs)),
+  watchMs: optional(inRange(specRanges.watchMs)),
   packages: optional(
     (value) => Array.isArray(value) && value.length <= packagesMax && value.every(matches(specPatterns.debianPackage)),
   ),
@@ -302,7 +302,7 @@ const usesOwnPort = (health: ServiceSpec['health']): boolean =>
 
 /** Every host is a member, has a name and changes alone. */
 const suitsQuorum = ({ hosts, web, run, unit, atOnce, atOncePercent }: ServiceSpec): boolean =>
-  within([1, membersMax])(hosts.names.length) &&
+  inRange([1, membersMax])(hosts.names.length) &&
   new Set(hosts.names).size === hosts.names.length &&
   [hosts.roles, hosts.labels, web?.hosts].every(isEmpty) &&
   (run.length > 0 || unit !== undefined) &&

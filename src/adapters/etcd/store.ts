@@ -113,7 +113,7 @@ function toKeyValue(kv: IKeyValue): KeyValue {
 export function withPrefix(store: Store, prefix: string): Store {
   if (prefix === '') return store;
   const inner = <T extends ChangedKey>(kv: T): T => ({ ...kv, key: kv.key.slice(prefix.length) });
-  const within = (changes: Changes): Changes => ({ ...changes, changed: changes.changed.map(inner) });
+  const innerChanges = (changes: Changes): Changes => ({ ...changes, changed: changes.changed.map(inner) });
   const outer = (op: Op): Op => {
     if ('put' in op) return { ...op, put: prefix + op.put };
     return 'remove' in op ? { remove: prefix + op.remove } : { removeAll: prefix + op.removeAll };
@@ -130,10 +130,10 @@ export function withPrefix(store: Store, prefix: string): Store {
       });
       return all.map(inner);
     },
-    changes: async (below, since) => within(await store.changes(prefix + below, since)),
+    changes: async (below, since) => innerChanges(await store.changes(prefix + below, since)),
     async changesOf(asked) {
       const outside = asked.map(({ prefix: below, since }) => ({ prefix: prefix + below, since }));
-      return (await store.changesOf(outside)).map(within);
+      return (await store.changesOf(outside)).map(innerChanges);
     },
     put: (key, value, leaseId) => store.put(prefix + key, value, leaseId),
     txn: (compares, then) =>

@@ -12,16 +12,16 @@ const candidatesMax = 4;
 /** In a large cluster, a worker is tried against all voters and this many workers on each side. */
 const neighboursMax = 8;
 
-function within(...ranges: string[]): (address: string) => boolean {
+function inRanges(...ranges: string[]): (address: string) => boolean {
   const list = new BlockList();
   const familyOf = (address: string): 'ipv4' | 'ipv6' => (isIP(address) === 6 ? 'ipv6' : 'ipv4');
   for (const [net = '', bits] of ranges.map((one) => one.split('/'))) list.addSubnet(net, Number(bits), familyOf(net));
   return (address) => isIP(address) !== 0 && list.check(address, familyOf(address));
 }
 
-export const isPrivate = within('10.0.0.0/8', '172.16.0.0/12', '192.168.0.0/16', '100.64.0.0/10', 'fc00::/7');
+export const isPrivate = inRanges('10.0.0.0/8', '172.16.0.0/12', '192.168.0.0/16', '100.64.0.0/10', 'fc00::/7');
 /** Some VPN clients answer every name with an address of 198.18.0.0/15. */
-const isSpecial = within('0.0.0.0/8', '127.0.0.0/8', '169.254.0.0/16', '198.18.0.0/15', '::/127', 'fe80::/10');
+const isSpecial = inRanges('0.0.0.0/8', '127.0.0.0/8', '169.254.0.0/16', '198.18.0.0/15', '::/127', 'fe80::/10');
 const isPublic = (address: string): boolean => !isPrivate(address) && !isSpecial(address);
 
 const ownAddresses = ({ interfaces }: HostFacts): string[] =>

@@ -33,7 +33,7 @@ let world: ReturnType<typeof memoryStore>;
 let before: (call: string, key: string) => void;
 let status: ClusterStatus;
 /** Whether the nodes' own records say that they are healthy. */
-let isCalm: boolean;
+let areNodesHealthy: boolean;
 let statusReads: number;
 let timelines: Record<string, UpdateEvent[]>;
 let running: string | null;
@@ -48,7 +48,7 @@ beforeEach(() => {
   before = () => undefined;
   world = memoryStore({}, (call, key) => before(call, key));
   status = healthy;
-  isCalm = false;
+  areNodesHealthy = false;
   statusReads = 0;
   timelines = {};
   running = null;
@@ -98,7 +98,7 @@ function lead(
     },
   };
   const deps = { store: world.store, journal, clock, logger, status: readStatus, hook, send, everyMs };
-  const knownNodes = () => status.nodes.map((node) => ({ ...node, healthy: isCalm }));
+  const knownNodes = () => status.nodes.map((node) => ({ ...node, healthy: areNodesHealthy }));
   const createServiceGatherer = () => async () => {};
   void runNotifications(
     { ...deps, knownNodes, createServiceGatherer, leads: () => !ending.signal.aborted },
@@ -496,7 +496,7 @@ it('a calm leader reads the status a quarter as often, until a node changes or a
     return statusReads;
   };
   const withLast = (...last: object[]) => ({ ...healthy, nodes: [...healthy.nodes.slice(0, 2), ...last] }) as never;
-  isCalm = true;
+  areNodesHealthy = true;
   const stop = lead();
   await clock.pass(12_000);
   expect(await readsIn12Polls()).toBe(1);
@@ -511,9 +511,9 @@ it('a calm leader reads the status a quarter as often, until a node changes or a
     await clock.pass(3_000);
     expect(statusReads).toBe(1);
   }
-  isCalm = false;
+  areNodesHealthy = false;
   expect(await readsIn12Polls()).toBe(4);
-  isCalm = true;
+  areNodesHealthy = true;
   emit('u-1', { kind: 'started' });
   statusReads = 0;
   for (let polls = 0; polls < 12; polls += 1) {
@@ -535,7 +535,7 @@ it('a node that an update restarts causes no extra read of the status, unless it
     }
     return statusReads;
   };
-  isCalm = true;
+  areNodesHealthy = true;
   lead();
   await clock.pass(14_000);
   emit('u-1', { kind: 'started' });

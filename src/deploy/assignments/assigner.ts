@@ -1,4 +1,4 @@
-/** Records the assignments that plan.ts decides, and then sends them to the hosts. It decides nothing. */
+/** Records the assignments that plan-assignments.ts decides, and then sends them to the hosts. It decides nothing. */
 
 import pMap from 'p-map';
 import { parseOrNull } from '../../base/parse-as.ts';
@@ -16,7 +16,7 @@ import type { Snapshot } from '../reconcile.ts';
 import type { DeploymentRecord, HostTask } from '../record.ts';
 import { timingOf } from '../task-rules.ts';
 import type { Answer, AssignmentInput } from './hosts.ts';
-import { type AssignmentPlan, type Delivery, planAssignments } from './plan.ts';
+import { type AssignmentPlan, type Delivery, planAssignments } from './plan-assignments.ts';
 import { type Assignments, assignmentsSchema, usesAssignments } from './stored.ts';
 
 export interface Assigner {

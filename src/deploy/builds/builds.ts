@@ -60,12 +60,12 @@ export async function finishBuild(deps: GatherDeps, build: FinishedBuild): Promi
 
   // An equal build that finished first has a release that plans and blocks may name already.
   const known = results.find(({ key }) => key === ticket.key);
-  const settled = ticket.release ?? (ticket.rebuild ? undefined : known?.release);
+  const existing = ticket.release ?? (ticket.rebuild ? undefined : known?.release);
   if (
-    settled !== undefined &&
-    (await bringToLeader(deps, service, { release: settled, nodeId: known?.nodeId ?? nodeId }))
+    existing !== undefined &&
+    (await bringToLeader(deps, service, { release: existing, nodeId: known?.nodeId ?? nodeId }))
   )
-    return { release: settled };
+    return { release: existing };
 
   const { version } = await fetchResult(deps, build, ticket);
   const own = { key: ticket.key, release: version.buildHash, builtAt: deps.clock.wallIso(), nodeId };

@@ -8,7 +8,7 @@ import { type Definition, findRelease } from '../definition.ts';
 import { type DeploymentsDeps, isOnline, pollReports, summaryOf } from '../hosts.ts';
 import { isRolledBackLocally } from '../local-rollbacks.ts';
 import { summarisedWeb } from '../processes.ts';
-import type { RunObservation } from './plan.ts';
+import type { RunObservation } from './plan-schedule.ts';
 import type { ActiveRun, ScheduleName } from './record.ts';
 
 /** Maximum number of hosts that are asked, one after another, for one run. */

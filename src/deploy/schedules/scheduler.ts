@@ -1,11 +1,11 @@
 /**
  * Runs the schedules of all services on the leader (ADR 59). One step of a schedule goes through these files:
- *   1. record.ts   reads its record
- *   2. hosts.ts    asks the hosts of its runs, and finds a healthy host if a run may begin
- *   3. plan.ts     decides (pure)
- *   4. record.ts   stores the decision, fenced by the epoch
- *   5. hosts.ts    starts and stops runs
- *   6. notify.ts   words the problems (pure), which then go to the outbox
+ *   1. record.ts          reads its record
+ *   2. hosts.ts           asks the hosts of its runs, and finds a healthy host if a run may begin
+ *   3. plan-schedule.ts   decides (pure)
+ *   4. record.ts          stores the decision, fenced by the epoch
+ *   5. hosts.ts           starts and stops runs
+ *   6. notify.ts          words the problems (pure), which then go to the outbox
  *
  * Clients get views.ts, and send the requests of api.ts.
  */
@@ -24,7 +24,7 @@ import type { ScheduleView } from '../service-api.ts';
 import type { ScheduleRequest } from './api.ts';
 import { createRunTracker, findHost, type RunTracker } from './hosts.ts';
 import { dueNotifications } from './notify.ts';
-import { isDue, planSchedule, type ScheduleInput } from './plan.ts';
+import { isDue, planSchedule, type ScheduleInput } from './plan-schedule.ts';
 import { readHistory, readSchedule, type ScheduleName, type ScheduleRecord, scheduleOps } from './record.ts';
 import { schedulesOf, viewHistories } from './views.ts';
 

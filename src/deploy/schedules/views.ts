@@ -4,7 +4,7 @@ import type { ScheduleSpec } from '../../ports/services.ts';
 import { type Definition, findRelease } from '../definition.ts';
 import type { GatherDeps } from '../gather.ts';
 import type { RunView, ScheduleView, ServiceView } from '../service-api.ts';
-import { isChanged, nextDueMs } from './plan.ts';
+import { isChanged, nextDueMs } from './plan-schedule.ts';
 import { type HistoryEntry, noTotals, readHistory, type ScheduleRecord } from './record.ts';
 
 type Deps = Pick<GatherDeps, 'store' | 'clock' | 'schedules'>;

@@ -75,9 +75,9 @@ it('a release that is stopped externally until its deadline rolls back without b
 });
 
 it('an external restart on probation does not count as a start', () => {
-  const settled = { trialText: null, progressText: null, distBak: null, marker: null };
+  const withoutTrial = { trialText: null, progressText: null, distBak: null, marker: null };
   const count = { v: 1, probation: 't1', starts: 3, runs: 3 };
-  const on = { ...settled, probationText: JSON.stringify(probation), probationCountText: JSON.stringify(count) };
+  const on = { ...withoutTrial, probationText: JSON.stringify(probation), probationCountText: JSON.stringify(count) };
   const decision = decide(input(on));
   expect(written(decision)).toMatchObject({ starts: 3, runs: 3, exitSeen: 'exit-1' });
   const seen = JSON.stringify({ ...count, exitSeen: 'exit-1' });

@@ -36,7 +36,7 @@ const last = counted(startsPerVerification - 1);
 const marker = { incarnation: 'i1', release: good, bootId: 'boot-0', atMs: 1 };
 
 /** Verifies on demand, like the guard. Returns the decision and the verified releases in order. */
-function settle(input: TrialInput, damaged: string[] = []): { decision: Decision; hashed: string[] } {
+function decideVerified(input: TrialInput, damaged: string[] = []): { decision: Decision; hashed: string[] } {
   const verified: Record<string, string> = {};
   for (;;) {
     const decision = decide({ ...input, verified });
@@ -49,24 +49,24 @@ const written = ({ effects }: Decision): unknown =>
   effects.find((one): one is Effect & { do: 'write' } => one.do === 'write' && one.name === startsFile)?.value;
 
 it('a start after a healthy run verifies nothing and resets the start count', () => {
-  const fresh = settle(committed({ marker }));
+  const fresh = decideVerified(committed({ marker }));
   expect(fresh.hashed).toEqual([]);
   expect(fresh.decision.effects).toEqual([{ do: 'remove', name: 'run/healthy.json', bestEffort: true }]);
-  const after = settle(committed({ marker, startsText: last }), [good]);
+  const after = decideVerified(committed({ marker, startsText: last }), [good]);
   expect([after.hashed, after.decision.kind, after.decision.run]).toEqual([[], 'start', good]);
   expect(after.decision.effects).toContainEqual({ do: 'remove', name: startsFile, bestEffort: true });
 });
 
 it('unhealthy starts are counted per release, and a corrupt count restarts at zero', () => {
-  expect(written(settle(committed()).decision)).toEqual({ v: 1, release: good, starts: 1 });
-  expect(written(settle(committed({ startsText: counted(1) })).decision)).toMatchObject({ starts: 2 });
+  expect(written(decideVerified(committed()).decision)).toEqual({ v: 1, release: good, starts: 1 });
+  expect(written(decideVerified(committed({ startsText: counted(1) })).decision)).toMatchObject({ starts: 2 });
   for (const startsText of [counted(2, old), 'garbage', '{"v":2}']) {
-    expect(written(settle(committed({ startsText })).decision)).toMatchObject({ starts: 1 });
+    expect(written(decideVerified(committed({ startsText })).decision)).toMatchObject({ starts: 1 });
   }
 });
 
 it('a damaged release that fails to start is replaced, under the lock, by the newest intact committed one (P2, P7)', () => {
-  const { decision, hashed } = settle(committed({ startsText: last }), [good]);
+  const { decision, hashed } = decideVerified(committed({ startsText: last }), [good]);
   expect(hashed).toEqual([good, old]);
   expect(decision).toMatchObject({ kind: 'repair', run: old, fallback: old, again: true, needsLock: true });
   expect(decision.effects).toEqual([
@@ -80,7 +80,7 @@ it('an intact release that fails to start is started again and verified at every
   let startsText = last;
   const verifications: number[] = [];
   for (let start = startsPerVerification; start <= 3 * startsPerVerification; start += 1) {
-    const { decision, hashed } = settle(committed({ startsText }));
+    const { decision, hashed } = decideVerified(committed({ startsText }));
     expect([decision.run, decision.again]).toEqual([good, false]);
     if (hashed.length > 0) verifications.push(start);
     startsText = JSON.stringify(written(decision));
@@ -89,7 +89,7 @@ it('an intact release that fails to start is started again and verified at every
 });
 
 it('a damaged release is marked and runs if no committed release is intact', () => {
-  const { decision } = settle(committed({ startsText: last, committed: [good] }), [good]);
+  const { decision } = decideVerified(committed({ startsText: last, committed: [good] }), [good]);
   expect(decision).toMatchObject({ run: good, again: false });
   expect(decision.why).toContain('runs anyway');
   expect(decision.effects).toContainEqual({ do: 'mark', release: good, why: 'rot', bestEffort: true });
@@ -98,7 +98,7 @@ it('a damaged release is marked and runs if no committed release is intact', () 
 
 it('ticks and node commands verify nothing and keep the start count', () => {
   for (const changes of [{ commandRunning: true }, { reason: 'tick' }, { reason: 'verb' }] as const) {
-    const { decision, hashed } = settle(committed({ startsText: last, ...changes }), [good]);
+    const { decision, hashed } = decideVerified(committed({ startsText: last, ...changes }), [good]);
     expect([hashed, decision.run, written(decision)]).toEqual([[], good, undefined]);
   }
 });

@@ -74,7 +74,7 @@ function onTrial(changes: Partial<TrialInput> = {}, counted: Partial<TrialProgre
   };
 }
 
-function settled(changes: Partial<TrialInput> = {}): TrialInput {
+function withoutTrial(changes: Partial<TrialInput> = {}): TrialInput {
   const dist = { kind: 'link', hash: good, foreign: false } as const;
   return onTrial({ trialText: null, progressText: null, distBak: null, dist, ...changes });
 }
@@ -261,13 +261,13 @@ describe('a trial that never switched', () => {
 
 describe('a node without a trial', () => {
   it('starts its installed release', () => {
-    expect(decide(settled())).toMatchObject({ kind: 'start', run: good });
-    expect(decide(settled({ dist: { kind: 'directory' } })).run).toBe('dist');
-    expect(decide(settled({ dist: { kind: 'link', hash: null, foreign: true } })).run).toBe('dist');
+    expect(decide(withoutTrial())).toMatchObject({ kind: 'start', run: good });
+    expect(decide(withoutTrial({ dist: { kind: 'directory' } })).run).toBe('dist');
+    expect(decide(withoutTrial({ dist: { kind: 'link', hash: null, foreign: true } })).run).toBe('dist');
   });
 
   it('clears the leftovers of an interrupted commit', () => {
-    const decision = decide(settled({ distBak: { hash: old } }));
+    const decision = decide(withoutTrial({ distBak: { hash: old } }));
     expect(decision).toMatchObject({ kind: 'clear', run: good, needsLock: true });
   });
 
@@ -278,18 +278,21 @@ describe('a node without a trial', () => {
     ['a release that did not fail here', { avoid: [good] }, old],
   ])('repairs a broken dist with %s', (_, changes, wanted) => {
     for (const dist of [{ kind: 'missing' }, { kind: 'link', hash: 'e'.repeat(64), foreign: false }] as const) {
-      const decision = decide(settled({ dist, complete: [good, old], ...changes }));
+      const decision = decide(withoutTrial({ dist, complete: [good, old], ...changes }));
       expect(decision).toMatchObject({ kind: 'repair', run: wanted, again: true });
     }
   });
 
   it('restores the plain directory after an interrupted conversion', () => {
-    const decision = decide(settled({ dist: { kind: 'missing' }, complete: [], convertingDir: true }));
+    const decision = decide(withoutTrial({ dist: { kind: 'missing' }, complete: [], convertingDir: true }));
     expect(decision.effects).toEqual([{ do: 'rename', from: 'dist.converting', to: 'dist' }]);
   });
 
   it('reports that it is stuck if no release is on disk', () => {
-    expect(decide(settled({ dist: { kind: 'missing' }, complete: [] }))).toMatchObject({ kind: 'stuck', run: null });
+    expect(decide(withoutTrial({ dist: { kind: 'missing' }, complete: [] }))).toMatchObject({
+      kind: 'stuck',
+      run: null,
+    });
   });
 });
 

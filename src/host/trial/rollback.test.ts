@@ -66,7 +66,7 @@ function spent(changes: Partial<TrialInput> = {}): TrialInput {
 }
 
 /** Verifies on demand, like the guard. Returns the decision and the verified releases in order. */
-function settle(input: TrialInput, damaged: string[]): { decision: Decision; hashed: string[] } {
+function decideVerified(input: TrialInput, damaged: string[]): { decision: Decision; hashed: string[] } {
   const hashed: string[] = [];
   const verified: Record<string, string> = {};
   for (;;) {
@@ -89,12 +89,12 @@ const leadsTo = (decision: Decision): string => {
 
 describe('the rollback target', () => {
   it('is the known-good release if it is intact, and no other release is verified', () => {
-    const { decision, hashed } = settle(claimed(), []);
+    const { decision, hashed } = decideVerified(claimed(), []);
     expect([decision.run, leadsTo(decision), hashed, marks(decision)]).toEqual([good, 'dist.bak', ['good'], []]);
   });
 
   it('is the previously committed release if the known-good release is damaged (P7)', () => {
-    const { decision, hashed } = settle(claimed(), [good]);
+    const { decision, hashed } = decideVerified(claimed(), [good]);
     expect([decision.run, leadsTo(decision), hashed, marks(decision)]).toEqual([old, 'old', ['good', 'old'], ['good']]);
     expect(decision.rollback?.why).toContain(`releases/${good} is damaged (rot); releases/${old} takes its place`);
     expect(decision.effects.find((effect) => effect.do === 'evidence')).toMatchObject({
@@ -104,41 +104,41 @@ describe('the rollback target', () => {
   });
 
   it('is an older committed release if the newer ones are damaged', () => {
-    expect(settle(claimed(), [good, old]).decision.run).toBe(older);
+    expect(decideVerified(claimed(), [good, old]).decision.run).toBe(older);
   });
 
   it('is the damaged known-good release, not a staged one, if no committed release is intact', () => {
-    const { decision } = settle(claimed(), [good, old, older]);
+    const { decision } = decideVerified(claimed(), [good, old, older]);
     expect([decision.run, leadsTo(decision), marks(decision)]).toEqual([good, 'dist.bak', ['good']]);
     expect(decision.rollback?.why).toContain('is damaged (rot) but runs anyway');
   });
 
   it('is the damaged target of dist.bak on a node without a list of commits', () => {
-    expect(settle(claimed({ committed: [] }), [good]).decision.run).toBe(good);
+    expect(decideVerified(claimed({ committed: [] }), [good]).decision.run).toBe(good);
   });
 
   it('is another committed release if the known-good release is incomplete', () => {
-    const { decision } = settle(claimed({ complete: [bad, staged, old] }), []);
+    const { decision } = decideVerified(claimed({ complete: [bad, staged, old] }), []);
     expect([decision.run, leadsTo(decision)]).toEqual([old, 'old']);
   });
 
   it('is a release that was never committed only if no other is complete', () => {
-    const { decision } = settle(claimed({ complete: [bad, staged] }), []);
+    const { decision } = decideVerified(claimed({ complete: [bad, staged] }), []);
     expect(decision.run).toBe(staged);
     expect(decision.why).toContain('was never committed here');
   });
 
   it('avoids a committed release that has failed since', () => {
-    expect(settle(claimed({ avoid: [old] }), [good]).decision.run).toBe(older);
+    expect(decideVerified(claimed({ avoid: [old] }), [good]).decision.run).toBe(older);
   });
 
   it('prefers a committed release that has failed to a damaged one', () => {
-    const { decision } = settle(claimed({ avoid: [old] }), [good, older]);
+    const { decision } = decideVerified(claimed({ avoid: [old] }), [good, older]);
     expect([decision.run, leadsTo(decision), marks(decision)]).toEqual([old, 'old', ['good', 'older']]);
   });
 
   it('is verified before it becomes the fallback for a read-only disk', () => {
-    const { decision, hashed } = settle(spent(), [good]);
+    const { decision, hashed } = decideVerified(spent(), [good]);
     expect(decision).toMatchObject({ kind: 'roll-back', run: old, fallback: old });
     expect(hashed).toEqual(['good', 'old']);
   });
@@ -167,12 +167,12 @@ describe('the rollback target', () => {
       committed: [bad, good, old],
       probationEndingText: JSON.stringify(probation),
     });
-    const { decision } = settle(failedProbation, [good]);
+    const { decision } = decideVerified(failedProbation, [good]);
     expect([decision.run, marks(decision)]).toEqual([old, ['good']]);
     expect(decision.effects).toContainEqual({ do: 'forget', hash: bad, bestEffort: true });
     const counted = JSON.stringify({ v: 1, probation: 't1', starts: 3 });
     const alone = { complete: [bad, staged], probationText: JSON.stringify(probation), probationCountText: counted };
-    expect(settle({ ...failedProbation, probationEndingText: null, ...alone }, []).decision).toMatchObject({
+    expect(decideVerified({ ...failedProbation, probationEndingText: null, ...alone }, []).decision).toMatchObject({
       kind: 'keep',
       run: bad,
     });
@@ -180,7 +180,7 @@ describe('the rollback target', () => {
 });
 
 describe('a start without a trial', () => {
-  const settled = (changes: Partial<TrialInput> = {}): TrialInput =>
+  const withoutTrial = (changes: Partial<TrialInput> = {}): TrialInput =>
     spent({
       trialText: null,
       progressText: null,
@@ -190,20 +190,23 @@ describe('a start without a trial', () => {
     });
 
   it('verifies nothing, which is left to the supervisor and the hourly verification', () => {
-    expect(settle(settled(), [good])).toMatchObject({ decision: { kind: 'start', run: good }, hashed: [] });
+    expect(decideVerified(withoutTrial(), [good])).toMatchObject({
+      decision: { kind: 'start', run: good },
+      hashed: [],
+    });
   });
 
   it('repairs a broken dist with the last intact committed release', () => {
-    const lost = settled({ complete: [staged, old, older] });
-    expect(settle(lost, []).decision).toMatchObject({ kind: 'repair', run: old });
-    expect(settle(lost, [old]).decision).toMatchObject({ kind: 'repair', run: older });
-    expect(settle(lost, [old, older]).decision).toMatchObject({ kind: 'repair', run: old });
+    const lost = withoutTrial({ complete: [staged, old, older] });
+    expect(decideVerified(lost, []).decision).toMatchObject({ kind: 'repair', run: old });
+    expect(decideVerified(lost, [old]).decision).toMatchObject({ kind: 'repair', run: older });
+    expect(decideVerified(lost, [old, older]).decision).toMatchObject({ kind: 'repair', run: old });
   });
 
   it('undoes an interrupted conversion if the release is damaged', () => {
-    const half = settled({ dist: { kind: 'missing' }, convertingTo: good, convertingDir: true, committed: [] });
-    expect(settle(half, []).decision).toMatchObject({ kind: 'repair', run: good });
-    expect(settle(half, [good]).decision).toMatchObject({ kind: 'repair', run: 'dist' });
+    const half = withoutTrial({ dist: { kind: 'missing' }, convertingTo: good, convertingDir: true, committed: [] });
+    expect(decideVerified(half, []).decision).toMatchObject({ kind: 'repair', run: good });
+    expect(decideVerified(half, [good]).decision).toMatchObject({ kind: 'repair', run: 'dist' });
   });
 
   it('names a node from which to copy a damaged or missing release (P8)', () => {
@@ -213,14 +216,14 @@ describe('a start without a trial', () => {
     ];
     const words = ['from n3 (host-3:7000)', `node stage ${good} --from n3`, `rsync -a host-3:BASE/releases/${good}/`];
     const texts = [
-      settle(settled({ complete: [], holders }), []).decision.why,
-      settle(claimed({ complete: [bad, good], committed: [good], holders }), [good]).decision.why,
+      decideVerified(withoutTrial({ complete: [], holders }), []).decision.why,
+      decideVerified(claimed({ complete: [bad, good], committed: [good], holders }), [good]).decision.why,
     ];
     for (const text of texts) for (const word of words) expect(text).toContain(word);
   });
 
   it('is stuck without a complete release, and explains how to copy one (P8)', () => {
-    const { decision } = settle(settled({ complete: [] }), []);
+    const { decision } = decideVerified(withoutTrial({ complete: [] }), []);
     expect(decision).toMatchObject({ kind: 'stuck', run: null });
     expect(decision.why).toContain(`claudecluster node stage ${good} --from NODE`);
     expect(decision.why).toContain(`BASE/releases/${good}/`);
@@ -243,7 +246,7 @@ describe('with any combination of damaged releases', () => {
         const complete = [bad, ...all].filter((hash) => !missing.includes(hash));
         const distBak = bak === null ? null : { hash: bak };
         const input = (isClaimed ? claimed : spent)({ complete, committed, distBak });
-        const { decision, hashed } = settle(input, damaged);
+        const { decision, hashed } = decideVerified(input, damaged);
         expect(new Set(hashed).size).toBe(hashed.length);
         const trusted = new Set([good, bak, ...committed].filter((hash) => hash !== null && complete.includes(hash)));
         const intact = [...trusted].filter((hash) => !damaged.includes(String(hash)));

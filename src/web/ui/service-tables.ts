@@ -56,8 +56,8 @@ export function hostsCard(service: ServiceView, traffic: TrafficView | undefined
   const { nodes, stopped, singletons = [], urls = [] } = withLags(service, traffic ? [traffic] : []);
   const figures = new Map(traffic?.hosts?.map((host) => [host.nodeId, host]));
   const minuteOf = ({ nodeId }: InstanceView) => (urls.length === 0 ? undefined : figures.get(nodeId)?.lastMinute);
-  const isCalm = (node: InstanceView): number => Number(isWell(node) && !node.onTrial);
-  const sorted = nodes.length > hostsShown ? nodes.toSorted((one, other) => isCalm(one) - isCalm(other)) : nodes;
+  const rankOf = (node: InstanceView): number => Number(isWell(node) && !node.onTrial);
+  const sorted = nodes.length > hostsShown ? nodes.toSorted((one, other) => rankOf(one) - rankOf(other)) : nodes;
   const hosts = longTable(sorted, hostsShown, {
     Host: ({ nodeId }) => nodeId,
     State: (node) => instanceState(node, stopped),

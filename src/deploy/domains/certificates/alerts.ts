@@ -44,7 +44,7 @@ export function dueAlert(
     ];
   };
   const [type, text] = describe();
-  const isNews = level > alerted || level === levels.none;
-  const drafts = isNews ? [{ type, subject: service, text, data: { service, domain, expiresAt } }] : [];
+  const notifies = level > alerted || level === levels.none;
+  const drafts = notifies ? [{ type, subject: service, text, data: { service, domain, expiresAt } }] : [];
   return { record: { ...record, alerted: level || undefined }, drafts };
 }

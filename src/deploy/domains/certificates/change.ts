@@ -9,7 +9,7 @@ import { importAgain, isLocalName, renewalTime } from './plan-certificate.ts';
 import { type CertificateRecord, newRecord, noSettings, readRecord, readSettings, recordOp } from './stored.ts';
 import type { CertificateDeps } from './voter-keys.ts';
 
-type Change<D> = Extract<DomainsChange, { do: D }>;
+type ChangeTo<D> = Extract<DomainsChange, { do: D }>;
 
 /** Throws ClusterError. */
 export async function applyChange(deps: CertificateDeps, change: DomainsChange, fence: () => Promise<Compare>) {
@@ -33,7 +33,7 @@ async function operationOf(deps: CertificateDeps, change: DomainsChange): Promis
   return { unchanged: [unchanged], op: recordOp(after) };
 }
 
-async function configure({ store }: CertificateDeps, { settings: changes }: Change<'configure'>) {
+async function configure({ store }: CertificateDeps, { settings: changes }: ChangeTo<'configure'>) {
   const key = keys.domains.settings;
   const modRevision = (await store.get(key))?.modRevision ?? 0;
   const before = await readSettings(store).catch((thrown: unknown) => {
@@ -58,7 +58,7 @@ function onlyCertificates(pem: string): string {
   throw new ClusterError('usage', 'the CA bundle must have one or more certificates as PEM');
 }
 
-async function withOwn(deps: CertificateDeps, record: CertificateRecord, change: Change<'import'>, nowMs: number) {
+async function withOwn(deps: CertificateDeps, record: CertificateRecord, change: ChangeTo<'import'>, nowMs: number) {
   const { service, domain, chain, key } = change;
   const facts = await deps.certificatePorts.pki.inspect(chain, domain);
   if (facts.untilMs <= nowMs)

@@ -136,7 +136,7 @@ function planRun(plan: Draft, run: ActiveRun, input: ScheduleInput): void {
     record.running.push(run);
     if (isOverdue || input.service !== 'running') plan.stop.push(run);
   } else if (status.state === 'none') {
-    // An earlier request may still arrive, so only a stop settles that the host never starts it.
+    // An earlier request may still arrive, so only a stop ensures that the host never starts it.
     (mayStart && knownForMs < repeatMs ? plan.start : plan.stop).push(run);
     if (isOverdue) end('lost', `${nodeId} has confirmed neither its start nor its stop`, {});
     else record.running.push(run);
