@@ -32,6 +32,9 @@ const layerOrder = [
 const belowAdapters = ['adapters', 'base', 'ports', 'errors.ts'];
 /** The engine gets these only through a strategy. */
 const unknownToRollout = /^src\/(release\/|ports\/(raft|services|deployment|agent)\.ts)/;
+/** Of the update's strategy, a deployment shares only the stored form and the protocol numbers. */
+const unknownToDeploy =
+  /^src\/cluster\/((updater|strategy|observe|execute)\.ts|update\/(?!(record|options|features)\.ts))/;
 /** The composition roots. Only they may import adapters and combine the front ends. */
 const roots = [/^src\/daemon\/compose\//, /^src\/cli\/compose\//];
 /** The guard's entry point. It may depend only on our own files and Node.js builtins. */
@@ -102,6 +105,7 @@ function violatedRule(from, to) {
   if (layerOf(other) < 0) return `${other}/ has no layer in scripts/check-layers.js`;
   if (folder === other) return null;
   if (folder === 'rollout' && unknownToRollout.test(to)) return 'rollout knows neither Raft nor services';
+  if (folder === 'deploy' && unknownToDeploy.test(to)) return "deploy may not use the update's strategy";
   // The daemon itself serves the HTTP front end.
   if (composes && other === 'web') return null;
   if (layerOf(other) < layerOf(folder)) return `${folder} may not import upwards`;

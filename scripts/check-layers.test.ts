@@ -59,6 +59,11 @@ describe('the layer check', () => {
       says: /rollout knows neither Raft nor services/,
     },
     {
+      rule: "a deployment that uses the update's planner",
+      files: { 'src/deploy/a.ts': "import '../cluster/update/gates.ts';\n", 'src/cluster/update/gates.ts': empty },
+      says: /deploy may not use the update's strategy/,
+    },
+    {
       rule: 'a clock in the engine',
       files: { 'src/rollout/plan.ts': 'export const now = Date.now();\n' },
       says: /time and randomness must come from a port here/,

@@ -2,7 +2,7 @@
  * The messages of src/ that the simulation must recognise, because no code or field carries the same fact in every version.
  * A stale text would silently disable a check, so a test looks for each one in src/.
  */
-import type { Refusal } from '../../src/cluster/update/request.ts';
+import type { Refusal } from '../../src/base/refusal.ts';
 
 /** `text` is the current wording. `released` is that of the released versions, where it differs. */
 export const productMessages = {

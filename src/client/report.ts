@@ -1,7 +1,7 @@
 /** The final report of an update: the last line of `update --json`, and the source of the summary for people. */
 
+import type { Refusal } from '../base/refusal.ts';
 import type { UpdateRecord } from '../cluster/update/record.ts';
-import type { Refusal } from '../cluster/update/request.ts';
 import type { ReleaseRef } from '../ports/release-info.ts';
 import type { Failure, Outcome } from '../rollout/record.ts';
 

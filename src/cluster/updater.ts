@@ -29,6 +29,7 @@
  * Other subsystems are only consulted (voter-hold.ts, backups.ts, members/, voters/) or run between updates (reconcilers/).
  */
 
+import { refusedBy } from '../base/refusal.ts';
 import { asClusterError, ClusterError } from '../errors.ts';
 import type { ClientPool, LiveWait } from '../ports/agent.ts';
 import type { Clock } from '../ports/clock.ts';
@@ -50,7 +51,7 @@ import { createUpdateStrategy } from './strategy.ts';
 import { servicesProtocol, updateProtocol } from './update/features.ts';
 import type { Observation } from './update/observation.ts';
 import { defaultOptions, resolveUpdateOptions } from './update/options.ts';
-import { newRecord, preflight, refusedBy } from './update/preflight.ts';
+import { newRecord, preflight } from './update/preflight.ts';
 import type { NodeTask, UpdateRecord, UpdateStep } from './update/record.ts';
 import type { UpdatePlan, UpdateRequest, UpdateResult } from './update/request.ts';
 import { judgeNode } from './update/stability.ts';

@@ -1,10 +1,10 @@
 /** The leader's work for one service: it begins deployments, drives them, and reconciles between them. */
 
 import { createQueue } from '../base/queue.ts';
+import { refusedBy } from '../base/refusal.ts';
 import { generationOfEpoch } from '../cluster/complete-recovery.ts';
 import { agreeOn } from '../cluster/journal/agreed-protocol.ts';
 import { lowestProtocol, refuseNewerRecord } from '../cluster/update/features.ts';
-import { refusedBy } from '../cluster/update/preflight.ts';
 import { asClusterError, ClusterError } from '../errors.ts';
 import { createChanges } from '../rollout/change.ts';
 import { Drive } from '../rollout/drive.ts';

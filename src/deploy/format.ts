@@ -1,10 +1,9 @@
 /** Keeps a service away from nodes and packages that cannot read its format 2, or would ignore its floor (P11). Pure. */
 
+import { type Refusal, refusal } from '../base/refusal.ts';
 import { deployCommand } from '../base/service-names.ts';
 import { outdatedPart } from '../cluster/control/targets.ts';
 import { servicesProtocol } from '../cluster/update/features.ts';
-import { refusal } from '../cluster/update/refusals.ts';
-import type { Refusal } from '../cluster/update/request.ts';
 import type { Deployment, ReleaseSettings } from '../ports/deployment.ts';
 import type { NodeInfo } from '../ports/membership.ts';
 import { format2Needs } from '../release/service-spec.ts';

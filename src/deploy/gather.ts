@@ -2,9 +2,8 @@
 
 import pMap from 'p-map';
 import { isBuildHash } from '../base/build-hash.ts';
+import { type Refusal, refusal } from '../base/refusal.ts';
 import { deployCommand } from '../base/service-names.ts';
-import { refusal } from '../cluster/update/refusals.ts';
-import type { Refusal } from '../cluster/update/request.ts';
 import { asClusterError, isTransient } from '../errors.ts';
 import type { NodeInfo } from '../ports/membership.ts';
 import type { Labels } from '../ports/services.ts';

@@ -1,7 +1,6 @@
 /** What a release needs of a host's system: the architecture that it was built for, and its Debian packages. Pure. */
 
-import { refusal } from '../cluster/update/refusals.ts';
-import type { Refusal } from '../cluster/update/request.ts';
+import { type Refusal, refusal } from '../base/refusal.ts';
 import type { NodeInfo } from '../ports/membership.ts';
 import { matchesPlacement } from '../services/spec.ts';
 import { type Definition, findRelease, type KnownRelease } from './definition.ts';

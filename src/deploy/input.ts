@@ -1,6 +1,6 @@
 /** The input of preflight, and the conclusions from it that the plan, its notes and its refusals share. Pure. */
 
-import type { Refusal } from '../cluster/update/request.ts';
+import type { Refusal } from '../base/refusal.ts';
 import type { NodeInfo } from '../ports/membership.ts';
 import { type JobKind, jobKinds, type Placement } from '../ports/services.ts';
 import type { QuarantineEntry } from '../rollout/journal/quarantine.ts';

@@ -3,9 +3,8 @@
  * plan-one-way.ts has the rules of a running deployment, and floors.ts brings the floor to the hosts.
  */
 
+import { type Refusal, refusal } from '../base/refusal.ts';
 import { deployCommand } from '../base/service-names.ts';
-import { refusal } from '../cluster/update/refusals.ts';
-import type { Refusal } from '../cluster/update/request.ts';
 import type { Deployment } from '../ports/deployment.ts';
 import type { NodeInfo } from '../ports/membership.ts';
 import type { OneWay } from '../ports/quorum.ts';

@@ -1,7 +1,6 @@
 /** The part of a deployment's plan that says where `web` starts beside the old process, with its notes and refusals. Pure. */
 
-import { refusal } from '../cluster/update/refusals.ts';
-import type { Refusal } from '../cluster/update/request.ts';
+import { type Refusal, refusal } from '../base/refusal.ts';
 import type { InstanceNotes } from '../ports/deployment.ts';
 import type { NodeInfo } from '../ports/membership.ts';
 import { webProcess } from '../ports/services.ts';

@@ -1,7 +1,6 @@
 /** The part of a deployment's plan that concerns single processes: where they run, with its refusals and notes. Pure. */
 
-import { refusal } from '../cluster/update/refusals.ts';
-import type { Refusal } from '../cluster/update/request.ts';
+import { type Refusal, refusal } from '../base/refusal.ts';
 import type { NodeInfo } from '../ports/membership.ts';
 import { type InstanceState, webProcess } from '../ports/services.ts';
 import type { InstanceReport } from '../services/messages.ts';

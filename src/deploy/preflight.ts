@@ -1,7 +1,7 @@
 /** Computes the plan of a deployment before any host is touched. Pure. */
 
 import { createHash } from 'node:crypto';
-import { refusal } from '../cluster/update/refusals.ts';
+import { refusal } from '../base/refusal.ts';
 import type { RotationTiming } from '../ports/deployment.ts';
 import type { NodeInfo } from '../ports/membership.ts';
 import { webProcess } from '../ports/services.ts';

@@ -1,10 +1,9 @@
 /** Every reason why a deployment cannot begin, each with its remedy (P8). Pure. */
 
+import { type Refusal, refusal } from '../base/refusal.ts';
 import { deployCommand } from '../base/service-names.ts';
 import { outdatedPart } from '../cluster/control/targets.ts';
 import { servicesProtocol } from '../cluster/update/features.ts';
-import { refusal } from '../cluster/update/refusals.ts';
-import type { Refusal } from '../cluster/update/request.ts';
 import type { NodeInfo } from '../ports/membership.ts';
 import { webProcess } from '../ports/services.ts';
 import { emptyRelease } from '../services/base-directory.ts';

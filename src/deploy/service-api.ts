@@ -5,9 +5,9 @@
 
 import { z } from 'zod';
 import { isBuildHash, isHashPrefix } from '../base/build-hash.ts';
+import type { Refusal } from '../base/refusal.ts';
 import type { UpdateSummary } from '../cluster/control/control-api.ts';
 import type { UpdateRecord } from '../cluster/update/record.ts';
-import type { Refusal } from '../cluster/update/request.ts';
 import type { BuildAdmission } from '../ports/builds.ts';
 import type { Deployment, RotationTiming } from '../ports/deployment.ts';
 import type { MemberStatus, MemberView, OneWay, QuorumView } from '../ports/quorum.ts';

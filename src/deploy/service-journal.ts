@@ -1,10 +1,9 @@
 /** The journal of one service. Its transactions also maintain the definition, the secrets, builds and blocks. */
 
+import { type Refusal, refusal } from '../base/refusal.ts';
 import { keys } from '../base/store-keys.ts';
 import { assertSupported, servicesProtocol } from '../cluster/update/features.ts';
 import type { UpdateEvent } from '../cluster/update/record.ts';
-import { refusal } from '../cluster/update/refusals.ts';
-import type { Refusal } from '../cluster/update/request.ts';
 import { ClusterError } from '../errors.ts';
 import type { Compare, Op, Store } from '../ports/store.ts';
 import { createRolloutJournal, type RolloutJournal } from '../rollout/journal/journal.ts';

@@ -1,8 +1,9 @@
 /** Formats the output of a scenario: steps, waits and changes of the record. */
 
+import type { Refusal } from '../../src/base/refusal.ts';
 import type { UpdateRecord, UpdateStep } from '../../src/cluster/update/record.ts';
 import { describeUpdateStep } from '../../src/cluster/update/record.ts';
-import type { Refusal, UpdatePlan } from '../../src/cluster/update/request.ts';
+import type { UpdatePlan } from '../../src/cluster/update/request.ts';
 import { describeWait } from '../../src/cluster/update/waits.ts';
 import { describeFailure, type Failure } from '../../src/rollout/record.ts';
 import { formatTime } from './language.ts';

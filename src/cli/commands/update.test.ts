@@ -2,9 +2,9 @@ import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, it } from 'vitest';
 import { removeDir, tempDir } from '../../../test/support/temp.ts';
+import { refusedBy } from '../../base/refusal.ts';
 import type { Session } from '../../client/session.ts';
 import type { Control, StartRequest } from '../../cluster/control/control-api.ts';
-import { refusedBy } from '../../cluster/update/preflight.ts';
 import { refuseNeeds } from '../../cluster/update/refusals.ts';
 import { ClusterError } from '../../errors.ts';
 import {

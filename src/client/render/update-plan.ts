@@ -1,5 +1,7 @@
 /** Renders an update plan: the order of the nodes, and every refusal. */
-import type { Refusal, UpdatePlan } from '../../cluster/update/request.ts';
+
+import type { Refusal } from '../../base/refusal.ts';
+import type { UpdatePlan } from '../../cluster/update/request.ts';
 import { formatBytes, formatDuration } from '../duration.ts';
 import { votersText } from './status.ts';
 import { type Line, line, releaseText, short, span, table } from './text.ts';

@@ -1,5 +1,6 @@
 /** The journal of updates. Its transactions also maintain the cluster's release, the agreed protocol and the voter hold. */
 
+import { type Refusal, refusedBy } from '../../base/refusal.ts';
 import { keys } from '../../base/store-keys.ts';
 import { ClusterError } from '../../errors.ts';
 import type { Clock } from '../../ports/clock.ts';
@@ -13,9 +14,7 @@ import type { QuarantineEntry } from '../../rollout/journal/quarantine.ts';
 import type { Companion } from '../../rollout/journal/write-queue.ts';
 import { readCaProgress } from '../members/ca-steps.ts';
 import { assertSupported, servicesProtocol, speaks } from '../update/features.ts';
-import { refusedBy } from '../update/preflight.ts';
 import type { UpdateEvent, UpdateRecord } from '../update/record.ts';
-import type { Refusal } from '../update/request.ts';
 import { holdForUnfinishedTrial, readVoterHold, type VoterHold, voterHoldError } from '../voter-hold.ts';
 import { agreeOn, lowerAgreed } from './agreed-protocol.ts';
 import { type CommittedRelease, readCommittedRelease, releaseOps } from './committed-release.ts';

@@ -1,13 +1,12 @@
 /** Finds the services that an older release of claudecluster could not manage: format 2, or a minimum version (P11). */
 import { z } from 'zod';
 import { parseOrNull } from '../../base/parse-as.ts';
+import { type Refusal, refusal } from '../../base/refusal.ts';
 import { deployCommand } from '../../base/service-names.ts';
 import { keys } from '../../base/store-keys.ts';
 import type { NodeInfo } from '../../ports/membership.ts';
 import type { VersionInfo } from '../../ports/release-info.ts';
 import type { Store } from '../../ports/store.ts';
-import { refusal } from '../update/refusals.ts';
-import type { Refusal } from '../update/request.ts';
 
 /** A part of deploy/definition.ts. */
 const definitionSchema = z.object({

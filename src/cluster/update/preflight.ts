@@ -1,7 +1,7 @@
 /** Phase 0: computes the plan of an update before any node is touched, and the initial record from that plan. Pure. */
 
 import { createHash } from 'node:crypto';
-import { ClusterError } from '../../errors.ts';
+import { refusal } from '../../base/refusal.ts';
 import type { VersionInfo } from '../../ports/release-info.ts';
 import { turns } from '../../rollout/quorum.ts';
 import { newRollout, newTask } from '../../rollout/record.ts';
@@ -13,7 +13,6 @@ import {
   noteCertificates,
   noteClocks,
   noteEtcdVersions,
-  refusal,
   refuseCertificate,
   refuseClock,
   refuseCluster,
@@ -145,18 +144,6 @@ function selectNodes({ observation, options }: PreflightInput, target: string | 
     else if (!skip && options.max > 0 && taken >= options.max) left = `beyond the first ${options.max}`;
     if (left === '' && !skip) taken += 1;
     return { nodeId: node.nodeId, role: node.role, from, skip, left, address: node.address };
-  });
-}
-
-/**
- * Converts a plan's refusals into one error. The message lists all of them, and the details are the first one's (P8).
- */
-export function refusedBy(plan: Pick<UpdatePlan, 'refusals'>): ClusterError {
-  const lines = plan.refusals.map((one) => `${one.nodeId ?? 'cluster'}: ${one.code}: ${one.seen}`);
-  const [first] = plan.refusals;
-  return new ClusterError('refused', `preflight refused: ${lines.join('; ')}`, {
-    ...(first?.nodeId == null ? {} : { nodeId: first.nodeId }),
-    ...(first === undefined ? {} : { seen: `${first.code}: ${first.seen}`, wanted: first.wanted, next: first.next }),
   });
 }
 

@@ -5,6 +5,7 @@
  */
 
 import satisfies from 'semver/functions/satisfies.js';
+import { type Refusal, refusal } from '../../base/refusal.ts';
 import { quotaBytes, requestBytes } from '../../base/store-limits.ts';
 import type { NodeHealth } from '../../ports/agent.ts';
 import type { ReleaseNeeds, VersionInfo } from '../../ports/release-info.ts';
@@ -15,11 +16,7 @@ import { canLoseData, dataLossWarning, refuseNextStart } from '../voters/etcd-ve
 import { features, speaks } from './features.ts';
 import { describeQuorum, type NodeObservation, type Observation, quorumWithout, reasonsOf } from './observation.ts';
 import type { UpdateOptions } from './options.ts';
-import type { PreflightInput, Refusal, RefusalCode, UpdatePlan } from './request.ts';
-
-export function refusal(code: RefusalCode, nodeId: string | null, seen: string, wanted: string, next: string): Refusal {
-  return { code, nodeId, seen, wanted, next };
-}
+import type { PreflightInput, UpdatePlan } from './request.ts';
 
 export function refuseCluster(input: PreflightInput, target: VersionInfo): Refusal[] {
   const found: Refusal[] = [];

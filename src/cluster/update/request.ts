@@ -1,4 +1,6 @@
 /** The types of an update request and of its result: the plan with its refusals (P8). */
+
+import type { Refusal } from '../../base/refusal.ts';
 import type { NodeRole } from '../../ports/membership.ts';
 import type { ReleaseRef, VersionInfo } from '../../ports/release-info.ts';
 import type { Observation } from './observation.ts';
@@ -48,70 +50,6 @@ export interface UpdatePlan {
   /** Warnings that do not prevent the update. */
   notes: string[];
 }
-
-/** One reason why an update may not begin (P8). */
-export interface Refusal {
-  code: RefusalCode;
-  nodeId: string | null;
-  seen: string;
-  wanted: string;
-  next: string;
-}
-
-export type RefusalCode =
-  | 'not-leader'
-  | 'quorum-unsafe'
-  | 'node-offline'
-  | 'node-draining'
-  | 'node-pending'
-  | 'node-stale'
-  | 'node-unhealthy'
-  | 'node-on-trial'
-  | 'voter-lagging'
-  | 'learner-in-group'
-  | 'new-cas'
-  | 'no-raft-leader'
-  | 'update-running'
-  | 'by-hand'
-  | 'already-at-target'
-  | 'release-invalid'
-  | 'protocol'
-  | 'needs'
-  | 'package'
-  | 'format'
-  | 'disk'
-  | 'certificate'
-  | 'clock'
-  | 'etcd'
-  | 'quarantined'
-  | 'timing'
-  | 'limits'
-  | 'unknown-node'
-  | 'no-way-back'
-  | 'plan-changed'
-  // Only for deployments.
-  | 'no-hosts'
-  | 'unknown-process'
-  | 'port'
-  | 'domain'
-  | 'proxy'
-  | 'canary-share'
-  | 'minimum-version'
-  | 'members-changed'
-  | 'requires'
-  | 'env-file'
-  | 'architecture'
-  | 'missing-packages'
-  | 'build-secrets'
-  | 'not-created'
-  | 'denied'
-  | 'stopped'
-  | 'unanswered'
-  | 'no-question'
-  | 'old-secrets'
-  | 'job-running'
-  | 'adopted'
-  | 'not-adopted';
 
 /** Everything that preflight checks. */
 export interface PreflightInput {

@@ -4,9 +4,8 @@
  * and records it (stored.ts), so that an ordinary deployment can follow.
  */
 
+import { refusal, refusedBy } from '../../base/refusal.ts';
 import { deployCommand } from '../../base/service-names.ts';
-import { refusedBy } from '../../cluster/update/preflight.ts';
-import { refusal } from '../../cluster/update/refusals.ts';
 import { asClusterError, ClusterError, isTransient } from '../../errors.ts';
 import type { BuildAdmission, BuildTicket } from '../../ports/builds.ts';
 import type { NodeInfo } from '../../ports/membership.ts';

@@ -1,8 +1,7 @@
 /** Decides what a build needs, when two builds are equal, and which hosts may run it. Pure. */
 
 import { createHash } from 'node:crypto';
-import { refusal } from '../../cluster/update/refusals.ts';
-import type { Refusal } from '../../cluster/update/request.ts';
+import { type Refusal, refusal } from '../../base/refusal.ts';
 import type { BuildOrder, BuildRequest } from '../../ports/builds.ts';
 import type { NodeInfo } from '../../ports/membership.ts';
 import type { ServiceSpec } from '../../ports/services.ts';

@@ -1,7 +1,7 @@
 /** Which service has which domain, and why a deployment may not change that. Pure. */
+
+import { type Refusal, refusal } from '../../base/refusal.ts';
 import { deployCommand } from '../../base/service-names.ts';
-import { refusal } from '../../cluster/update/refusals.ts';
-import type { Refusal } from '../../cluster/update/request.ts';
 import type { Definition } from '../definition.ts';
 import { type DeployInput, isUsersDeploy } from '../input.ts';
 import { hasWeb } from '../processes.ts';

@@ -1,8 +1,7 @@
 /** The part of a deployment's plan that concerns a quorum: the order, its refusals and its notes. Pure. */
 
+import { type Refusal, refusal } from '../../base/refusal.ts';
 import { deployCommand } from '../../base/service-names.ts';
-import { refusal } from '../../cluster/update/refusals.ts';
-import type { Refusal } from '../../cluster/update/request.ts';
 import type { Deployment } from '../../ports/deployment.ts';
 import { quorumOf } from '../../rollout/quorum.ts';
 import type { InstanceReport, MemberReport } from '../../services/messages.ts';

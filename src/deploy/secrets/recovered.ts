@@ -3,9 +3,8 @@
  * rotated, so it is refused until an operator has set that secret again or accepted the stored value.
  */
 
+import { type Refusal, refusal } from '../../base/refusal.ts';
 import { generationOfEpoch } from '../../cluster/complete-recovery.ts';
-import { refusal } from '../../cluster/update/refusals.ts';
-import type { Refusal } from '../../cluster/update/request.ts';
 import { secretDigest } from '../../services/secrets/revisions.ts';
 import { type DeploymentsDeps, summaryOf } from '../hosts.ts';
 import type { DeployInput } from '../input.ts';

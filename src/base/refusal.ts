@@ -1,0 +1,82 @@
+/** The reasons why a deployment or an update may not begin. Programs read their codes. */
+
+import { ClusterError } from '../errors.ts';
+
+export interface Refusal {
+  code: RefusalCode;
+  nodeId: string | null;
+  seen: string;
+  wanted: string;
+  next: string;
+}
+
+export type RefusalCode =
+  | 'not-leader'
+  | 'quorum-unsafe'
+  | 'node-offline'
+  | 'node-draining'
+  | 'node-pending'
+  | 'node-stale'
+  | 'node-unhealthy'
+  | 'node-on-trial'
+  | 'voter-lagging'
+  | 'learner-in-group'
+  | 'new-cas'
+  | 'no-raft-leader'
+  | 'update-running'
+  | 'by-hand'
+  | 'already-at-target'
+  | 'release-invalid'
+  | 'protocol'
+  | 'needs'
+  | 'package'
+  | 'format'
+  | 'disk'
+  | 'certificate'
+  | 'clock'
+  | 'etcd'
+  | 'quarantined'
+  | 'timing'
+  | 'limits'
+  | 'unknown-node'
+  | 'no-way-back'
+  | 'plan-changed'
+  // Only for deployments.
+  | 'no-hosts'
+  | 'unknown-process'
+  | 'port'
+  | 'domain'
+  | 'proxy'
+  | 'canary-share'
+  | 'minimum-version'
+  | 'members-changed'
+  | 'requires'
+  | 'env-file'
+  | 'architecture'
+  | 'missing-packages'
+  | 'build-secrets'
+  | 'not-created'
+  | 'denied'
+  | 'stopped'
+  | 'unanswered'
+  | 'no-question'
+  | 'old-secrets'
+  | 'job-running'
+  | 'adopted'
+  | 'not-adopted';
+
+export function refusal(code: RefusalCode, nodeId: string | null, seen: string, wanted: string, next: string): Refusal {
+  return { code, nodeId, seen, wanted, next };
+}
+
+/**
+ * Converts a plan's refusals into one error. The message lists all of them, and the details are the first one's (P8).
+ */
+export function refusedBy(plan: { refusals: Refusal[] }): ClusterError {
+  const lines = plan.refusals.map((one) => `${one.nodeId ?? 'cluster'}: ${one.code}: ${one.seen}`);
+  const [first] = plan.refusals;
+  return new ClusterError('refused', `preflight refused: ${lines.join('; ')}`, {
+    ...(first?.nodeId == null ? {} : { nodeId: first.nodeId }),
+    ...(first === undefined ? {} : { seen: `${first.code}: ${first.seen}`, wanted: first.wanted, next: first.next }),
+  });
+}
