@@ -1,11 +1,11 @@
 /** Turns a host's evidence into a failure, and decides whether that counts against the release (P10). Pure. */
 
 import { failureOf, kindOfCause } from '../rollout/plan.ts';
-import { type Failure, type FailureKind, isOpen, releaseFailureKinds } from '../rollout/record.ts';
+import { type FailureKind, isOpen, releaseFailureKinds } from '../rollout/record.ts';
 import { failsTooOften } from '../services/errors.ts';
 import type { ServiceRollback } from '../services/messages.ts';
 import { describeRequests, errorLimitsFor, findDependencyFailure, sumOfShares } from './plan-errors.ts';
-import { type DeploymentRecord, type Host, isDown } from './record.ts';
+import { type DeploymentRecord, type Host, type HostFailure, isDown } from './record.ts';
 import { checkLogAdvice, commandOf, retires, shouldServe, startsBeside, timingOf } from './task-rules.ts';
 
 /** The record is one value in the store, so only the first failures keep the application's output. */
@@ -13,7 +13,7 @@ const evidenceLimits = { failures: 5, lines: 30, lineLength: 400 };
 
 export const seconds = (ms: number): string => `${ms / 1000}s`;
 
-export function failureFor({ record, task }: Host, kind: FailureKind, seen: string): Failure {
+export function failureFor({ record, task }: Host, kind: FailureKind, seen: string): HostFailure {
   const goal = kind === 'join' ? 'catch up' : 'be healthy';
   const wanted = `${record.service} to ${shouldServe(record, task) ? goal : 'stop'} on ${task.nodeId}`;
   let next = checkLogAdvice(record, task.nodeId);
@@ -33,12 +33,12 @@ function keepsOutput({ record, task }: Host): boolean {
 }
 
 /** Returns the failure that the host's evidence shows. */
-export function failureOfRollback(host: Host, last: ServiceRollback): Failure {
+export function failureOfRollback(host: Host, last: ServiceRollback): HostFailure {
   const { record, task, report } = host;
   const asked = last.cause === 'leader' ? task.failure : null;
   const kind = asked?.kind ?? kindOfCause[last.cause] ?? 'unknown';
   const lines = keepsOutput(host) ? last.logTail.slice(-evidenceLimits.lines) : [];
-  const failure: Failure = {
+  const failure: HostFailure = {
     ...failureFor(host, kind, asked?.seen ?? describeFailure(host, last)),
     phase: task.failure?.phase ?? task.phase,
     evidence: lines.map((line) => line.slice(0, evidenceLimits.lineLength)),
@@ -57,14 +57,18 @@ export function failureOfRollback(host: Host, last: ServiceRollback): Failure {
   return report.outageIn === record.id ? causedByOutage(record, failure, sign) : failure;
 }
 
-function causedByOutage(record: DeploymentRecord, failure: Failure, sign: string): Failure {
+function causedByOutage(record: DeploymentRecord, failure: HostFailure, sign: string): HostFailure {
   const seen = `${failure.seen}; ${sign}`;
   const next = `check what ${record.service} depends on, such as its database, then run ${commandOf(record)} again`;
   return { ...failure, kind: 'unknown', seen, next, excused: true };
 }
 
 /** @param damage undefined if the host has not hashed its copy */
-export function causedByDamage(record: DeploymentRecord, failure: Failure, damage: string | undefined): Failure {
+export function causedByDamage(
+  record: DeploymentRecord,
+  failure: HostFailure,
+  damage: string | undefined,
+): HostFailure {
   const finding = damage === undefined ? 'was not verified afterwards' : `was damaged: ${damage.slice(0, 300)}`;
   const seen = `${failure.seen}; this host's copy of the release ${finding}`;
   const next = `run ${commandOf(record)} again${damage === undefined ? '' : ', and check the disk of that host'}`;

@@ -3,7 +3,7 @@
 import type { OverlapStep } from '../ports/deployment.ts';
 import { addDurations, changeTask, phaseOf, stopFor, withoutEvents } from '../rollout/change.ts';
 import { findNode } from '../rollout/observation.ts';
-import { currentTask, type Failure, isOpen, releaseFailureKinds } from '../rollout/record.ts';
+import { currentTask, isOpen, releaseFailureKinds } from '../rollout/record.ts';
 import type { ChangeRules } from '../rollout/strategy.ts';
 import { notStarted, recordJob } from './change-job.ts';
 import { errorLimitsFor, errorsReported, sumOfShares } from './plan-errors.ts';
@@ -13,6 +13,7 @@ import { noteHandOver } from './quorum/hand-over.ts';
 import {
   type DeploymentRecord,
   type DeploymentStep,
+  type HostFailure,
   type HostTask,
   isDown,
   type ServiceObservation,
@@ -68,7 +69,7 @@ export const deploymentChangeRules: ChangeRules<DeploymentRecord, ServiceObserva
 };
 
 /** An instance that did not serve before must not block the release that fixes the others. */
-function tolerates(record: DeploymentRecord, { nodeId, kind, postponed, kept }: Failure): boolean {
+function tolerates(record: DeploymentRecord, { nodeId, kind, postponed, kept }: HostFailure): boolean {
   // The next host could not roll back either.
   if (kept) return false;
   return (
@@ -174,7 +175,7 @@ function noteRevert(before: DeploymentRecord, record: DeploymentRecord): Deploym
 }
 
 /** Only a rollback that a node reported without an external cause blocks a release, and only if it stopped the deployment (P10). */
-function reasonToBlock(record: DeploymentRecord): Failure | null {
+function reasonToBlock(record: DeploymentRecord): HostFailure | null {
   const { blocked, isCurrent, isOriginal } = record.deployment;
   if (blocked === true || isCurrent === true || isOriginal === true || record.failure === null) return null;
   for (const task of record.tasks) {

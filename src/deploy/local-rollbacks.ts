@@ -6,10 +6,9 @@
 import type { Deployment } from '../ports/deployment.ts';
 import type { NodeInfo } from '../ports/membership.ts';
 import { failureOf } from '../rollout/plan.ts';
-import type { Failure } from '../rollout/record.ts';
 import type { InstanceReport } from '../services/messages.ts';
 import { summaryOf } from './hosts.ts';
-import type { DeploymentRecord, HostTask } from './record.ts';
+import type { DeploymentRecord, HostFailure, HostTask } from './record.ts';
 import { nameSome } from './task-rules.ts';
 
 /** The latest local rollback of a node. */
@@ -57,7 +56,11 @@ export function plannedRollbacks(reports: Map<string, InstanceReport>): Pick<Dep
 }
 
 /** Returns a failure if the task would undo a local rollback that is newer than its deployment. */
-export function yieldToLocalRollback(record: DeploymentRecord, task: HostTask, report: InstanceReport): Failure | null {
+export function yieldToLocalRollback(
+  record: DeploymentRecord,
+  task: HostTask,
+  report: InstanceReport,
+): HostFailure | null {
   const { localRollback: id, installed } = report;
   const isPlanned = record.deployment.localRollbacks?.some((one) => one.id === id) === true;
   // A host reports an old local rollback again if this deployment has installed the same release.

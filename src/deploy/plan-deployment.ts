@@ -2,7 +2,7 @@
 
 import { busyNodes, findNode, waited } from '../rollout/observation.ts';
 import { failureOf, planCanary, waitForAnswer } from '../rollout/plan.ts';
-import { type Failure, inFlightPhases, isOpen, releaseFailureKinds } from '../rollout/record.ts';
+import { inFlightPhases, isOpen, releaseFailureKinds } from '../rollout/record.ts';
 import { planStaging } from '../rollout/staging.ts';
 import { waitFor } from '../rollout/waits.ts';
 import { isSteady } from './observe.ts';
@@ -28,6 +28,7 @@ import {
   type DeploymentRecord,
   type DeploymentStep,
   type DeploymentStrategy,
+  type HostFailure,
   type HostTask,
   hostResponds,
   isDown,
@@ -292,7 +293,7 @@ const canRevert = (record: DeploymentRecord): boolean =>
   record.tasks.some((task) => task.phase === 'committed' && isRevertible(record, task));
 
 /** @param failure the reason, if the record does not have it yet */
-function planStop(record: DeploymentRecord, failure?: Failure): DeploymentStep {
+function planStop(record: DeploymentRecord, failure?: HostFailure): DeploymentStep {
   const reason = failure === undefined ? {} : { failure };
   if (revertsOnStop(record) && canRevert(record)) return { kind: 'revert', ...reason };
   const { isFirst, action, beside } = record.deployment;

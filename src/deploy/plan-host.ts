@@ -6,7 +6,7 @@
 
 import { findNode, noAnswer, waited } from '../rollout/observation.ts';
 import { failedStep, failureOf, rollbackStep } from '../rollout/plan.ts';
-import type { Failure, FailureKind } from '../rollout/record.ts';
+import type { FailureKind } from '../rollout/record.ts';
 import { type WaitReason, waitFor, waitForHost } from '../rollout/waits.ts';
 import { causedByDamage, failureFor, failureOfRollback, seconds } from './blame.ts';
 import { yieldToLocalRollback } from './local-rollbacks.ts';
@@ -18,6 +18,7 @@ import {
   type DeploymentRecord,
   type DeploymentStep,
   type Host,
+  type HostFailure,
   type HostTask,
   isDown,
   type ServiceObservation,
@@ -271,7 +272,7 @@ function planRollingBack(host: Host): DeploymentStep {
 }
 
 /** Returns the failure if the host reports that it rolled this task back. */
-function reportedFailure(host: Host): Failure | null {
+function reportedFailure(host: Host): HostFailure | null {
   const { record, task, report } = host;
   const last = report.lastRollback;
   if (isOnTrial(host) || last?.updateId !== record.id || last.release !== task.to) return null;
@@ -308,7 +309,7 @@ export function giveUp(host: Host, kind: FailureKind, seen: string): DeploymentS
 }
 
 /** An instance that serves leaves the rotation first. */
-function drainAndRollBack({ observation, record, task }: Host, failure: Failure): DeploymentStep {
+function drainAndRollBack({ observation, record, task }: Host, failure: HostFailure): DeploymentStep {
   const drainMs = drainMsOf(observation, record, task);
   return { ...rollbackStep(task, failure), ...(drainMs > 0 ? { drainMs } : {}) };
 }

@@ -3,6 +3,7 @@
 import type {
   BesideStep,
   Deployment,
+  FailureNotes,
   FloorStep,
   HandOverStep,
   InstanceNotes,
@@ -21,18 +22,23 @@ import type { Member } from './quorum/members.ts';
 
 export interface DeploymentRecord extends Rollout {
   tasks: HostTask[];
+  failure: HostFailure | null;
   deployment: Deployment;
 }
 
-export interface HostTask extends Task, InstanceNotes {}
+export interface HostTask extends Task, InstanceNotes {
+  failure: HostFailure | null;
+}
+
+export type HostFailure = Failure & FailureNotes;
 
 /** An `overlap` step with `failure` records that the deployment stops, before the processes beside do. */
 export type DeploymentStep =
-  | (Step & RotationOrders)
+  | (Step<HostFailure> & RotationOrders)
   | HandOverStep
   | JobStep
   | FloorStep
-  | (OverlapStep & { failure?: Failure })
+  | (OverlapStep & { failure?: HostFailure })
   | BesideStep;
 
 export type DeploymentStrategy = Strategy<DeploymentRecord, ServiceObservation, DeploymentStep>;

@@ -23,12 +23,12 @@ import type {
   SealedSecret,
 } from '../ports/services.ts';
 import type { TrafficView } from '../ports/traffic.ts';
-import type { Failure } from '../rollout/record.ts';
 import { partNameSchema, progressSchema, secretNameSchema, serviceNameSchema } from '../services/messages.ts';
 import { isSealedSecret, maxSecrets } from '../services/secrets/format.ts';
 import type { AdmitRequest, FinishedBuild } from './builds/api.ts';
 import type { CertificateView, DomainsChange, DomainsView } from './domains/certificates/api.ts';
 import type { MaintenanceRequest, MaintenanceResult } from './domains/maintenance-api.ts';
+import type { HostFailure } from './record.ts';
 import type { ScheduleRequest } from './schedules/api.ts';
 
 const count = z.int().nonnegative();
@@ -311,7 +311,7 @@ export interface ServiceReleaseRow extends ReleaseRef {
   role: 'current' | 'previous' | 'other';
   blocked: { why: string; at: string } | null;
   /** How its last deployment failed, with the application's last lines as evidence. */
-  failure: Failure | null;
+  failure: HostFailure | null;
 }
 
 export interface ServiceDetail extends ServiceView {

@@ -163,6 +163,22 @@ export interface InstanceNotes {
   handOver?: { direction: 'forward' | 'back'; successor: string; problem: string; result?: 'moved' | 'stayed' };
 }
 
+/** What a deployment knows about a failure beyond its kind. */
+export interface FailureNotes {
+  /** The host named a cause that does not count against the release. */
+  excused?: true;
+  /** It is excused because the other members of the service had no quorum. */
+  lackedQuorum?: true;
+  /** The host went offline before it was changed, and follows when it returns. */
+  postponed?: true;
+  /** The release failed beside the old process. On this host it had no request, or only a canary share. */
+  beside?: true;
+  /** The host stays on the release, because the one before it is below the service's minimum version. */
+  kept?: true;
+  /** Too many requests failed, because of the release or probably because of something that it depends on. */
+  errors?: 'release' | 'dependency';
+}
+
 /** What steps have in addition behind a load balancer or the proxy. */
 export interface RotationOrders {
   /** In a 'drain', the instance leaves the rotation. A 'rollback' does only that, and a later step rolls it back. */

@@ -128,8 +128,12 @@ export function failureOf(
 }
 
 /** Ends the task of the failure's host, which has nothing to roll back. */
-export const failedStep = (failure: Failure): Step => ({ kind: 'failed', nodeId: failure.nodeId, failure });
+export const failedStep = <F extends Failure>(failure: F): Step<F> => ({
+  kind: 'failed',
+  nodeId: failure.nodeId,
+  failure,
+});
 
-export function rollbackStep({ nodeId, address }: Task, failure: Failure): Step {
+export function rollbackStep<F extends Failure>({ nodeId, address }: Task, failure: F): Step<F> {
   return { kind: 'rollback', nodeId, address, failure };
 }

@@ -202,8 +202,8 @@ export const inFlightPhases: readonly TaskPhase[] = ['draining', 'activating', '
 
 export const endedStates: readonly RolloutState[] = ['done', 'refused', 'aborted', 'reverted'];
 
-/** The steps of every rollout. A strategy executes them, and may have further kinds. */
-export type Step =
+/** The steps of every rollout. A strategy executes them, and may have further kinds and a richer failure `F`. */
+export type Step<F extends Failure = Failure> =
   /**
    * `nodes` has one entry, because nodes are staged concurrently; 0.1.0 listed several. `attempt` is 1 for the first
    * source. With `patient`, the leader keeps retrying a node that does not respond.
@@ -222,12 +222,12 @@ export type Step =
   | { kind: 'trial'; nodeId: string; incarnation: string }
   /** With `done`, the node already runs the wanted release and has no trial, so only the record is written. */
   | { kind: 'commit'; nodeId: string; address: string; done?: true }
-  | { kind: 'rollback'; nodeId: string; address: string; failure: Failure }
-  | { kind: 'rolledBack'; nodeId: string; failure: Failure }
-  | { kind: 'failed'; nodeId: string; failure: Failure }
+  | { kind: 'rollback'; nodeId: string; address: string; failure: F }
+  | { kind: 'rolledBack'; nodeId: string; failure: F }
+  | { kind: 'failed'; nodeId: string; failure: F }
   /** `failure` is given here and in 'finish' if no task has stopped the rollout. */
-  | { kind: 'revert'; failure?: Failure }
-  | { kind: 'finish'; outcome: Outcome; operatorMust: string | null; failure?: Failure }
+  | { kind: 'revert'; failure?: F }
+  | { kind: 'finish'; outcome: Outcome; operatorMust: string | null; failure?: F }
   | Wait;
 
 /** `key` names the timer of the wait. */
@@ -299,18 +299,6 @@ export interface Failure {
   next: string;
   /** Available details, such as the last lines of output, exit codes and deadlines. */
   evidence: string[];
-  /** The host named a cause that does not count against the release. */
-  excused?: true;
-  /** It is excused because the other members of the service had no quorum. */
-  lackedQuorum?: true;
-  /** The host went offline before it was changed, and follows when it returns. */
-  postponed?: true;
-  /** The release failed beside the old process. On this host it had no request, or only a canary share. */
-  beside?: true;
-  /** The host stays on the release, because the one before it is below the service's minimum version. */
-  kept?: true;
-  /** Too many requests failed, because of the release or probably because of something that it depends on. */
-  errors?: 'release' | 'dependency';
 }
 
 /** One numbered entry in the timeline of a rollout. */

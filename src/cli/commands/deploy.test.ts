@@ -11,11 +11,11 @@ import {
   fakeServiceView,
 } from '../../client/testing/services.ts';
 import type { NodeTask, UpdateRecord } from '../../cluster/update/record.ts';
+import type { HostFailure } from '../../deploy/record.ts';
 import type { ServiceControl } from '../../deploy/service-api.ts';
 import { waitReason } from '../../deploy/waits.ts';
 import { ClusterError } from '../../errors.ts';
 import type { Deployment, JobRecord } from '../../ports/deployment.ts';
-import type { Failure } from '../../rollout/record.ts';
 import { emptyRelease, emptyReleaseRef } from '../../services/base-directory.ts';
 import { fakeEvent, fakeEvents, fakeSession, fakeTask, fakeWorld, run, unavailable } from '../testing/fakes.ts';
 
@@ -38,7 +38,7 @@ const staged = hosts.map((name) => task(name, { phase: 'staged' }));
 const begun = fakeDeployment({ state: 'running', outcome: null, endedAt: '', lastEvent: 0, tasks: staged });
 const committed = fakeDeployment({ tasks: hosts.map((name) => task(name)) });
 const deployment: Deployment = { action: 'deploy', isFirst: false, hosts: { names: [], roles: [] }, soakMs: 10_000 };
-const failure: Failure = {
+const failure: HostFailure = {
   nodeId: 'n1',
   kind: 'start',
   phase: 'activating',
@@ -374,7 +374,7 @@ const job: JobRecord = {
   lines: ['\u001b[31mno table'],
   lineCount: 3,
 };
-const jobFailure: Failure = { ...failure, kind: 'job', seen: 'exit code 1', next: 'fix it', evidence: job.lines };
+const jobFailure: HostFailure = { ...failure, kind: 'job', seen: 'exit code 1', next: 'fix it', evidence: job.lines };
 const migrationFailed = fakeDeployment({
   outcome: 'failed',
   tasks: staged,

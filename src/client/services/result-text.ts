@@ -3,10 +3,10 @@
 import { shellWord } from '../../base/shell.ts';
 import type { NodeTask, UpdateRecord } from '../../cluster/update/record.ts';
 import { isUnfinished, type JobMoment, recordedJobs, runsAt } from '../../deploy/jobs.ts';
+import type { HostFailure } from '../../deploy/record.ts';
 import type { ServiceView } from '../../deploy/service-api.ts';
 import type { RecordedJob } from '../../ports/deployment.ts';
 import { checkResponseMark } from '../../ports/services.ts';
-import type { Failure } from '../../rollout/record.ts';
 import { emptyRelease } from '../../services/base-directory.ts';
 import { minuteOf } from '../render/report.ts';
 import { type Line, line, short, span } from '../render/text.ts';
@@ -204,14 +204,14 @@ function rolledBackText(record: UpdateRecord, task: NodeTask): string {
 
 const isResponse = (text: string): boolean => text.startsWith(checkResponseMark);
 
-const responseLines = ({ evidence }: Failure): Line[] =>
+const responseLines = ({ evidence }: HostFailure): Line[] =>
   evidence
     .filter(isResponse)
     .slice(-2)
     .map((text) => line(plainOutput(text), 'dim'));
 
 /** "failed: started 3 times, exit code 1: Cannot find module 'pg'" */
-export function failureLine({ kind, seen, evidence, excused, errors }: Failure): Line {
+export function failureLine({ kind, seen, evidence, excused, errors }: HostFailure): Line {
   if (kind === 'operator') return [span('interrupted: ', 'warn'), span(seen)];
   const output = evidence.filter((one) => !isResponse(one));
   const cause = excused || errors || kind === 'internal' ? '' : errorLine(output, seen);
@@ -269,7 +269,7 @@ function summaryLines(record: UpdateRecord, now: ServiceView | null, commandMs: 
   return operatorMust === null ? rows : [...rows, [span('Action required: ', 'bad'), span(operatorMust)]];
 }
 
-function jobFailureLines(record: UpdateRecord, { seen, next }: Failure): Line[] {
+function jobFailureLines(record: UpdateRecord, { seen, next }: HostFailure): Line[] {
   const version = versionText(record.target);
   // A job that has ended has a line of its own.
   const isShown = recordedJobs(record).some((job) => !isUnfinished(job) && job.state !== 'succeeded');

@@ -1,12 +1,27 @@
 /** The record and the steps of an update. Programs get this form for deployments too (deploy/stored-form.ts). */
-import type { Deployment, InstanceNotes, JobProgress, JobStep, RotationOrders } from '../../ports/deployment.ts';
+import type {
+  Deployment,
+  FailureNotes,
+  InstanceNotes,
+  JobProgress,
+  JobStep,
+  RotationOrders,
+} from '../../ports/deployment.ts';
 import type { NodeRole } from '../../ports/membership.ts';
-import { describeStep, type Rollout, type RolloutEvent, type Step, type Task } from '../../rollout/record.ts';
+import {
+  describeStep,
+  type Failure,
+  type Rollout,
+  type RolloutEvent,
+  type Step,
+  type Task,
+} from '../../rollout/record.ts';
 import type { UpdateOptions } from './options.ts';
 
 export interface UpdateRecord extends Rollout {
   options: UpdateOptions;
   tasks: NodeTask[];
+  failure: (Failure & FailureNotes) | null;
   /** Whether nodes were excluded on purpose. Such an update does not change the cluster's release. */
   partial: boolean;
   /** The voter that is, or may be, out of service for this update. No other voter stops meanwhile (P1). */
@@ -24,6 +39,7 @@ export interface UpdateRecord extends Rollout {
 
 export interface NodeTask extends Task, InstanceNotes {
   role: NodeRole;
+  failure: UpdateRecord['failure'];
 }
 
 /** The longest gap between store writes that any voter's probe measured during the update. */

@@ -1,10 +1,10 @@
 /** What the quorum means for a member's trial, for blame (P10), and for a revert. Pure. */
 
 import { countWithout } from '../../rollout/quorum.ts';
-import { type Failure, releaseFailureKinds } from '../../rollout/record.ts';
+import { releaseFailureKinds } from '../../rollout/record.ts';
 import { waitFor } from '../../rollout/waits.ts';
 import { seconds } from '../blame.ts';
-import type { DeploymentRecord, DeploymentStep, Host, HostTask, ServiceObservation } from '../record.ts';
+import type { DeploymentRecord, DeploymentStep, Host, HostFailure, HostTask, ServiceObservation } from '../record.ts';
 import { checkLogAdvice, isGated, isRevertible, limitsOf, mustCatchUp, timingOf } from '../task-rules.ts';
 import { waitReason } from '../waits.ts';
 import { passGate, waitForMembers } from './gate.ts';
@@ -59,7 +59,7 @@ export function planMember(
 const excuse = { kind: 'unknown', excused: true, lackedQuorum: true } as const;
 
 /** A member cannot be expected to work while the others have no quorum. */
-function withBlame({ members = [] }: ServiceObservation, record: DeploymentRecord, failure: Failure): Failure {
+function withBlame({ members = [] }: ServiceObservation, record: DeploymentRecord, failure: HostFailure): HostFailure {
   if (othersHaveQuorum(members, failure.nodeId)) return failure;
   const { missing } = countWithout(members, failure.nodeId);
   const seen = `${failure.seen}; the other members had no quorum${missing.length > 0 ? ` (${missing.join('; ')})` : ''}`;
