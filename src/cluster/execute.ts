@@ -38,6 +38,9 @@ type Executor<K extends Kind> = (
 
 const nothing = async (): Promise<StepOutcome> => ({ kind: 'ok', ms: 0 });
 
+const checkLogAdvice = (nodeId: string): string =>
+  `check the log of ${nodeId}, fix the cause, then start the update again`;
+
 const endDrain = ({ clientPool }: ExecuteDeps, { nodeId, address }: NodeAddress, record: UpdateRecord): Promise<void> =>
   bestEffort(() => clientPool.getConnection(address, nodeId).drain(false, record.id, record.epoch));
 
@@ -59,7 +62,7 @@ const executors: { [K in Kind]: Executor<K> } = {
     // A refusal from one node takes precedence over a missing response from another.
     for (const { node, outcome } of answers) {
       if (outcome.kind !== 'refused') continue;
-      const failure = failureFrom(node.nodeId, 'staged', outcome.error, 'rehearsal');
+      const failure = failureFrom(node.nodeId, 'staged', outcome.error, 'rehearsal', checkLogAdvice(node.nodeId));
       return { kind: 'refused', ms, failure: { ...failure, kind: 'rehearsal' } };
     }
     const retry = answers.map(({ outcome }) => outcome).find((outcome) => outcome.kind === 'retry');
@@ -87,7 +90,7 @@ const executors: { [K in Kind]: Executor<K> } = {
       await executeNodeCommand(deps, step, argv, activateTimeoutMs);
     });
     if (outcome.kind === 'refused') {
-      const failure = failureFrom(step.nodeId, 'activating', outcome.error, 'activate');
+      const failure = failureFrom(step.nodeId, 'activating', outcome.error, 'activate', checkLogAdvice(step.nodeId));
       await endDrain(deps, step, record);
       return { kind: 'refused', ms: outcome.ms, failure };
     }
@@ -168,10 +171,11 @@ export async function stageNode(
   // To look up a name, the node would request the status of the whole cluster. A retry does, in case the source has moved.
   const address = step.attempt === 1 ? record.tasks.find(({ nodeId }) => nodeId === step.from)?.address : undefined;
   const argv = ['claudecluster', 'node', 'stage', step.release, '--from', address || step.from, ...limit, '--json'];
-  return outcomeOfStaging(step, deps, async () => {
+  const fetch = async (): Promise<number> => {
     const answer = await executeNodeCommand(deps, node, argv, timeoutMs, deps.signal);
     return Number(answer.bytesTransferred ?? 0);
-  });
+  };
+  return outcomeOfStaging(step, deps, fetch, checkLogAdvice(node.nodeId));
 }
 
 /**

@@ -98,7 +98,7 @@ export class RollingUpdater {
     this.deps = deps;
     this.observer = createObserver(deps);
     this.drive = new Drive({ ...deps, leadership: deps.raft, strategy: createUpdateStrategy(deps, this.observer) });
-    this.stallLogger = createStallLogger(deps.logger);
+    this.stallLogger = createStallLogger(deps.logger, 'update');
     this.leftDrained = createDrainReconciler(deps);
     this.agreement = createProtocolReconciler(deps);
     this.stragglers = createStragglerReconciler({ ...deps, start: (request) => this.start(request) });

@@ -105,7 +105,7 @@ export function createDeployer(deps: GatherDeps, service: string, onChange: () =
   const unblocker = createUnblocker(deps, service);
   const repairer = createRepairer(deps, service);
   const leftovers = createLeftoverStopper(deps, service);
-  const stalls = createStallLogger(logger);
+  const stalls = createStallLogger(logger, 'deployment');
   const background = new Set<Work>();
   /** Deployments begin one after another, so that no plan is older than the deployment before it. */
   const beginnings = createQueue();

@@ -182,7 +182,7 @@ export function createDeployments(ports: DeploymentsDeps & { certificatePorts: C
   return {
     control: createServiceControl(deps, { deployerOf, scheduler, certificates, wake }),
     async lead(signal) {
-      const stalls = createStallLogger(deps.logger);
+      const stalls = createStallLogger(deps.logger, 'deployment');
       signal.addEventListener('abort', wake, { once: true });
       while (!signal.aborted) {
         const kind = wakeUp.signal.aborted ? undefined : 'poll';

@@ -231,7 +231,8 @@ async function controlJob(deps: DeploymentsDeps, host: Host, { job: kind, does }
   const status = await agent.call(service, 'job', { updateId, kind }, limits).catch(() => null);
   if (status?.state !== 'none') return asRetry(outcome);
   await bestEffort(stop);
-  return { kind: 'refused', ms: outcome.ms, failure: failureFrom(task.nodeId, task.phase, outcome.error, 'job') };
+  const failure = failureFrom(task.nodeId, task.phase, outcome.error, 'job', checkLogAdvice(record, task.nodeId));
+  return { kind: 'refused', ms: outcome.ms, failure };
 }
 
 async function failIfRefused(

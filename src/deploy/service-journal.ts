@@ -89,6 +89,12 @@ export function createServiceJournal(
     logger,
     keys: own,
     kept,
+    noun: 'deployment',
+    quarantinedError: ({ version }) =>
+      new ClusterError('quarantined', `${name} ${version} has just been blocked`, {
+        wanted: 'a release that is not blocked',
+        next: `\`claudecluster services show ${name}\` shows the reason; deploy a fixed release, or repeat the command with --again`,
+      }),
     encode: storedForm,
     check: assertSupported,
     isStoredInParts: () => true,

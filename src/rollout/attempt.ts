@@ -24,7 +24,7 @@ export function failureFrom(
   phase: TaskPhase,
   error: ClusterError,
   otherwise: FailureKind,
-  advice = `check the log of ${nodeId}, fix the cause, then start the update again`,
+  advice: string,
 ): Failure {
   const { seen, wanted, next, evidence = [] } = error.detail;
   return {

@@ -98,7 +98,8 @@ export function createChanges<R extends Rollout, O extends RolloutObservation, S
       const next = { ...record, leader, epoch, leaderMoves: record.leaderMoves + 1, waiting: null };
       return complete(record, { record: next, events: [{ kind: 'leader', nodeId: leader, text }], quarantine: null });
     },
-    recordInternalError: (record, seen, evidence) => complete(record, endWithInternalError(record, seen, evidence)),
+    recordInternalError: (record, seen, evidence) =>
+      complete(record, endWithInternalError(words.noun, record, seen, evidence)),
     finish: (record, outcome, action) => complete(record, end(record, outcome, action)),
   };
 }
@@ -261,15 +262,14 @@ function describeRecovery({ nodeId, phase }: Task): string {
   return `${nodeId} is in phase ${phase}, and its guard will roll it back`;
 }
 
-function endWithInternalError<R extends Rollout>(record: R, seen: string, evidence: string[]): Change<R> {
+function endWithInternalError<R extends Rollout>(noun: string, record: R, seen: string, evidence: string[]): Change<R> {
   const nodeId = (record.intent === null ? null : nodeOf(record.intent)) ?? record.waiting?.nodeId ?? record.leader;
   const phase = record.tasks.findLast((one) => one.nodeId === nodeId)?.phase ?? 'pending';
   const inFlight = record.tasks.filter((task) => inFlightPhases.includes(task.phase)).map(describeRecovery);
   const check = ['check with `claudecluster status` that every node is healthy', ...inFlight].join('; ');
   const report = `report the error with \`claudecluster updates show ${record.id} --json\` and the log of ${record.leader}`;
-  const next = `${check}. Then ${report}, and start the update again with another node as leader`;
-  const wanted =
-    'a valid update step; this is an internal error in claudecluster, not a problem with the target release';
+  const next = `${check}. Then ${report}, and start the ${noun} again with another node as leader`;
+  const wanted = `a valid ${noun} step; this is an internal error in claudecluster, not a problem with the target release`;
   const failure: Failure = { nodeId, kind: 'internal', phase, seen, wanted, next, evidence };
   return withFailureEvent(
     failure,

@@ -63,6 +63,7 @@ export interface DriveDeps<R extends Rollout, O extends RolloutObservation, S ex
 
 export class Drive<R extends Rollout, O extends RolloutObservation, S extends AnyStep> {
   private readonly deps: DriveDeps<R, O, S>;
+  private readonly noun: string;
   private readonly changes: Changes<R, O, S>;
   private readonly timers: Timers = new Map();
   /** Steps that run concurrently with the loop. */
@@ -87,6 +88,7 @@ export class Drive<R extends Rollout, O extends RolloutObservation, S extends An
   constructor(deps: DriveDeps<R, O, S>) {
     this.deps = deps;
     this.changes = createChanges(deps.strategy.changes);
+    this.noun = deps.strategy.changes.words.noun;
   }
 
   /**
@@ -181,7 +183,8 @@ export class Drive<R extends Rollout, O extends RolloutObservation, S extends An
         const about = { updateId: now.id, epoch, err: error.toJSON() };
         const meaning = errorMeanings[error.code];
         if (meaning === 'passing' || meaning === 'held-up') {
-          if (message !== lastLogged) logger.warn(about, 'update is waiting: the store or a peer did not respond');
+          if (message !== lastLogged)
+            logger.warn(about, `${this.noun} is waiting: the store or a peer did not respond`);
           lastLogged = message;
           if (!leadership.isLeader() || done(now)) return now;
         } else {
@@ -333,7 +336,7 @@ export class Drive<R extends Rollout, O extends RolloutObservation, S extends An
   private async endWithInternalError(record: R, epoch: number, error: ClusterError): Promise<R> {
     const { journal, logger } = this.deps;
     const stack = (error.cause instanceof Error ? error.cause : error).stack ?? '';
-    logger.error({ updateId: record.id, epoch, err: error.toJSON(), stack }, 'internal error, ending the update');
+    logger.error({ updateId: record.id, epoch, err: error.toJSON(), stack }, `internal error, ending the ${this.noun}`);
     const evidence = stack.split('\n').slice(0, 6);
     const ended = await journal.change(record.id, epoch, (now) =>
       this.changes.recordInternalError(now, error.message, evidence),

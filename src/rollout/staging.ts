@@ -138,7 +138,7 @@ export async function outcomeOfStaging(
   step: Extract<Step, { kind: 'stage' }>,
   deps: { clock: Clock },
   fetch: () => Promise<number>,
-  advice?: string,
+  advice: string,
 ): Promise<StepOutcome> {
   const nodeId = step.nodes[0]?.nodeId ?? '';
   const startMs = deps.clock.nowMs();

@@ -9,19 +9,20 @@ export interface StallLogger {
   reset(): void;
 }
 
-export function createStallLogger(logger: Logger): StallLogger {
+/** @param noun what people call the rollout */
+export function createStallLogger(logger: Logger, noun: string): StallLogger {
   let lastLogged = '';
   return {
     report(error) {
       const err = error.toJSON();
       const meaning = errorMeanings[error.code];
       if (meaning === 'superseded') {
-        logger.info({ err }, 'another node is now the leader; this node stops driving the update');
+        logger.info({ err }, `another node is now the leader; this node stops driving the ${noun}`);
       } else if (meaning === 'passing') {
-        logger.warn({ err }, 'update is waiting: the store or a peer did not respond');
+        logger.warn({ err }, `${noun} is waiting: the store or a peer did not respond`);
       } else if (JSON.stringify(err) !== lastLogged) {
         lastLogged = JSON.stringify(err);
-        if (meaning === 'held-up') logger.warn({ err }, 'update is blocked until this error is resolved');
+        if (meaning === 'held-up') logger.warn({ err }, `${noun} is blocked until this error is resolved`);
         else logger.error({ err }, 'the leader cannot continue; operator action required');
       }
     },

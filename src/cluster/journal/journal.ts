@@ -6,7 +6,7 @@ import { ClusterError } from '../../errors.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Logger } from '../../ports/logger.ts';
 import type { NodeInfo } from '../../ports/membership.ts';
-import type { VersionInfo } from '../../ports/release-info.ts';
+import type { ReleaseRef, VersionInfo } from '../../ports/release-info.ts';
 import type { Compare, Store } from '../../ports/store.ts';
 import { format2Needs } from '../../release/service-spec.ts';
 import { createRolloutJournal, type RolloutJournal } from '../../rollout/journal/journal.ts';
@@ -49,6 +49,8 @@ export function createJournal(store: Store, clock: Clock, selfNodeId: string, lo
     logger,
     keys,
     kept: { records: keep, events: keptEvents },
+    noun: 'update',
+    quarantinedError,
     check: assertSupported,
     isStoredInParts: (record) => speaks(record, 'record in parts'),
     async atBegin(record) {
@@ -103,5 +105,12 @@ async function beginUpdate(store: Store, clock: Clock, record: UpdateRecord): Re
   throw new ClusterError('update-running', `deployment ${id} is running`, {
     wanted: `no running deployment, because ${record.target.version} cannot manage services`,
     next: `\`claudecluster updates watch ${id}\``,
+  });
+}
+
+function quarantinedError({ buildHash }: ReleaseRef): ClusterError {
+  return new ClusterError('quarantined', `${buildHash.slice(0, 12)} has just been quarantined`, {
+    wanted: 'a release that is not quarantined',
+    next: `\`claudecluster releases list\` shows the reason; update to a fixed release, or run \`claudecluster releases unquarantine ${buildHash}\``,
   });
 }

@@ -8,6 +8,7 @@
 
 import { asClusterError, ClusterError } from '../../errors.ts';
 import type { Logger } from '../../ports/logger.ts';
+import type { ReleaseRef } from '../../ports/release-info.ts';
 import type { Compare, Op } from '../../ports/store.ts';
 import type { Rollout, RolloutEvent } from '../record.ts';
 import type { Change } from '../strategy.ts';
@@ -58,6 +59,10 @@ export interface RolloutJournal<R extends Rollout, E extends RolloutEvent = Roll
 export interface JournalDeps<R extends Rollout> extends WriteDeps<R> {
   logger: Logger;
   kept: Kept;
+  /** What people call such a rollout. */
+  noun: string;
+  /** Returns the error 'quarantined' for a target that was quarantined after its preflight. */
+  quarantinedError(target: ReleaseRef): ClusterError;
   /** Returns a new record with the further fields that its stored form has. Every change keeps them. */
   encode?(record: R): R;
   /** Runs when a rollout could not begin although no other one is running. It throws the reason, if it finds one. */
@@ -67,7 +72,7 @@ export interface JournalDeps<R extends Rollout> extends WriteDeps<R> {
 export function createRolloutJournal<R extends Rollout, E extends RolloutEvent>(
   deps: JournalDeps<R>,
 ): RolloutJournal<R, E> {
-  const { store, clock, selfNodeId, logger, keys } = deps;
+  const { store, clock, selfNodeId, logger, keys, noun } = deps;
   const fence = createFence(store, selfNodeId);
   const running = createRunningRecord<R>(deps);
   const enqueue = createWriteQueue(deps, running, fence);
@@ -102,7 +107,7 @@ export function createRolloutJournal<R extends Rollout, E extends RolloutEvent>(
         running.note({ record: started.record, modRevision, set: tasks.set });
         // The rollout has begun even if pruning fails. The next one prunes again.
         await pruneRecords(deps, deps.kept).catch((thrown) => {
-          logger.warn({ err: asClusterError(thrown).toJSON() }, 'could not remove old updates');
+          logger.warn({ err: asClusterError(thrown).toJSON() }, `could not remove old ${noun}s`);
         });
         return started.record;
       }
@@ -110,9 +115,9 @@ export function createRolloutJournal<R extends Rollout, E extends RolloutEvent>(
       const other = (await running.read())?.record;
       if (other === undefined) await deps.explainConflict?.();
       if (other === undefined && !liftsQuarantine && (await store.get(keys.quarantined(buildHash))) !== null) {
-        throw quarantinedError(buildHash);
+        throw deps.quarantinedError(record.target);
       }
-      throw updateRunningError(other);
+      throw alreadyRunningError(noun, other);
     },
 
     change: async (id, epoch, change) => {
@@ -143,17 +148,11 @@ export function createRolloutJournal<R extends Rollout, E extends RolloutEvent>(
   };
 }
 
-function quarantinedError(buildHash: string): ClusterError {
-  return new ClusterError('quarantined', `${buildHash.slice(0, 12)} has just been quarantined`, {
-    wanted: 'a release that is not quarantined',
-    next: `\`claudecluster releases list\` shows the reason; update to a fixed release, or run \`claudecluster releases unquarantine ${buildHash}\``,
-  });
-}
-
-function updateRunningError(running: Rollout | undefined): ClusterError {
-  return new ClusterError('update-running', `update ${running?.id ?? ''} is already running`, {
-    seen: running === undefined ? 'an update' : `${running.id}, by ${running.startedBy}, since ${running.startedAt}`,
-    wanted: 'no other update',
+function alreadyRunningError(noun: string, running: Rollout | undefined): ClusterError {
+  return new ClusterError('update-running', `${noun} ${running?.id ?? ''} is already running`, {
+    seen:
+      running === undefined ? `another ${noun}` : `${running.id}, by ${running.startedBy}, since ${running.startedAt}`,
+    wanted: `no other ${noun}`,
     next: `\`claudecluster updates watch ${running?.id ?? ''}\``,
   });
 }
