@@ -1,5 +1,5 @@
 import { type Benchmark, benchCluster } from './harness.ts';
-import { untilSettled, type VoterCosts, voterCosts } from './voters.ts';
+import { untilIdle, type VoterCosts, voterCosts } from './voters.ts';
 
 const idleMs = 60_000;
 /** Workers of each cluster, one cluster after the other. */
@@ -32,7 +32,7 @@ export const crowdIdle: Benchmark = {
       const costs = new Map<number, VoterCosts>();
       for (const workers of crowds) {
         const cluster = await benchCluster(bench, 5000, { workers });
-        await untilSettled(cluster, bench.signal);
+        await untilIdle(cluster, bench.signal);
         costs.set(workers, await voterCosts(cluster, idleMs, bench.signal));
         await cluster.stop();
       }

@@ -4,7 +4,7 @@ import { etcdOf } from '../test/support/processes.ts';
 import { type Benchmark, benchCluster } from './harness.ts';
 import { traceNode } from './trace.ts';
 import { floorsMs, mustUpdate, timesOf } from './updates.ts';
-import { untilSettled } from './voters.ts';
+import { untilIdle } from './voters.ts';
 
 /** The product's default, because the minimum time depends on the heartbeat interval. */
 const heartbeatMs = 5000;
@@ -31,7 +31,7 @@ export const crowdUpdate: Benchmark = {
   },
   async open(bench) {
     const cluster = await benchCluster(bench, heartbeatMs, { workers });
-    await untilSettled(cluster, bench.signal);
+    await untilIdle(cluster, bench.signal);
     return async (n) => {
       const build = await makeBuild({ to: join(bench.dir, `build-${n}`), note: `crowd-update run ${n}` });
       const atOnceOf = cluster.nodes.map(({ base }) => (etcdOf(base) === undefined ? atOnce : 1));

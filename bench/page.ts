@@ -14,7 +14,7 @@ import { type BenchContext, type Benchmark, benchCluster, median } from './harne
 import { admitWorkers, startLoad } from './streams.ts';
 import type { Counts } from './streams-main.ts';
 import { eventsOf, mustUpdate } from './updates.ts';
-import { untilSettled, voterCosts } from './voters.ts';
+import { untilIdle, voterCosts } from './voters.ts';
 
 const heartbeatMs = 1_000;
 const measureMs = 60_000;
@@ -62,7 +62,7 @@ export const page: Benchmark = {
       (at) =>
         `http: { listen: "127.0.0.1:${ports[at]}", anonymous: true }\nmetrics: { listen: "127.0.0.1:${ports[at + 3]}" }`,
     );
-    await untilSettled(cluster, bench.signal);
+    await untilIdle(cluster, bench.signal);
     // Measure this first, because the synthetic workers cannot be updated.
     const event = await eventDelay(
       bench,

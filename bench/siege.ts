@@ -13,7 +13,7 @@ import { type BenchContext, type Benchmark, benchCluster } from './harness.ts';
 import type { SiegeCounts, SiegeOptions } from './siege-main.ts';
 import { admitWorkers, startLoad } from './streams.ts';
 import type { Counts } from './streams-main.ts';
-import { untilSettled } from './voters.ts';
+import { untilIdle } from './voters.ts';
 
 const heartbeatMs = 1_000;
 const measureMs = 30_000;
@@ -46,7 +46,7 @@ export const siege: Benchmark = {
   },
   async open(bench) {
     const cluster = await benchCluster(bench, heartbeatMs);
-    await untilSettled(cluster, bench.signal);
+    await untilIdle(cluster, bench.signal);
     admitWorkers(cluster, workers);
     const load = await startLoad(bench, cluster, workers, { heartbeatMs, leaseMs: 5_000 });
     return async () => {

@@ -10,14 +10,14 @@ import type { DevCluster } from '../test/support/dev-cluster.ts';
 import { answer, forkMain } from './fork.ts';
 import { type BenchContext, type Benchmark, benchCluster } from './harness.ts';
 import type { Counts, StreamsOptions } from './streams-main.ts';
-import { untilSettled, voterCosts } from './voters.ts';
+import { untilIdle, voterCosts } from './voters.ts';
 
 /** The product's defaults. */
 const [heartbeatMs, leaseMs] = [5000, 5000];
 const streamsCount = 1_000;
 const idleMs = 60_000;
 /** Settling time after all workers have attached, while their records are first written and read. */
-const calmMs = 15_000;
+const warmUpMs = 15_000;
 
 /** Measures voters under more workers than one machine can run. One process opens all the streams. */
 export const streams: Benchmark = {
@@ -45,13 +45,13 @@ export const streams: Benchmark = {
   async open(bench) {
     checkDescriptors();
     const cluster = await benchCluster(bench, heartbeatMs);
-    await untilSettled(cluster, bench.signal);
+    await untilIdle(cluster, bench.signal);
     const workers = Array.from({ length: streamsCount }, (_, index) => `s${index + 1}`);
     admitWorkers(cluster, workers);
     return async () => {
       const idle = await voterCosts(cluster, idleMs, bench.signal);
       const load = await startLoad(bench, cluster, workers, { heartbeatMs, leaseMs });
-      await sleep(calmMs, undefined, { signal: bench.signal });
+      await sleep(warmUpMs, undefined, { signal: bench.signal });
       load.send('count');
       const busy = await voterCosts(cluster, idleMs, bench.signal);
       load.send('tell');

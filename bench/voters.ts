@@ -13,7 +13,7 @@ import { votersOf } from '../test/support/write-probe.ts';
 /** From this protocol on a worker's record is written only when something in it changed. */
 const quietProtocol = 2;
 /** Warm-up time after the processes start. */
-const calmMs = 20_000;
+const idleMs = 20_000;
 
 /** CPU in % of one core. */
 export interface VoterCosts {
@@ -27,7 +27,7 @@ export interface VoterCosts {
 }
 
 /** Waits until the cluster has finished its startup work. */
-export async function untilSettled(cluster: DevCluster, signal: AbortSignal): Promise<void> {
+export async function untilIdle(cluster: DevCluster, signal: AbortSignal): Promise<void> {
   const { endpoints, tls } = votersOf(cluster);
   const store = createEtcdStore({ endpoints, tls: loadTls(tls), clock: systemClock });
   try {
@@ -36,7 +36,7 @@ export async function untilSettled(cluster: DevCluster, signal: AbortSignal): Pr
   } finally {
     await store.close();
   }
-  await sleep(calmMs, undefined, { signal });
+  await sleep(idleMs, undefined, { signal });
 }
 
 /** Measures for `ms`. Throws if the leader changes or a voter exits, which invalidates the measurement. */

@@ -7,7 +7,7 @@ import { rollMembers } from './bare-roll.ts';
 import { type Benchmark, benchCluster } from './harness.ts';
 import { mustUpdate, timesOf } from './updates.ts';
 
-const calmMs = 3_000;
+const idleMs = 3_000;
 
 interface Variant {
   name: string;
@@ -61,7 +61,7 @@ function benchmark(variant: Variant): Benchmark {
         // The client's first failover compiles its error handling, which would lengthen the gap of the bare restart.
         await rollMembers(cluster, cluster.nodes.slice(0, 1));
         probe.resetGap();
-        await sleep(calmMs, undefined, { signal: bench.signal });
+        await sleep(idleMs, undefined, { signal: bench.signal });
         const calm = (await probe.report()).longestGapMs;
         probe.resetGap();
         await rollMembers(cluster);

@@ -99,7 +99,7 @@ export interface FaultResult {
 /** How long the hosts are left unattended, s. */
 export const limitSeconds = 90;
 /** The scenario ends once all hosts have been healthy for this long. */
-const calmSeconds = 12;
+const healthySeconds = 12;
 /** A host counts as recovered once it has worked for this long, s. */
 const blinkSeconds = 2.5;
 
@@ -136,7 +136,7 @@ export async function measureFault(
         downSince = null;
       }
     }
-    if (ended && healthySince !== null && now - healthySince > calmSeconds * 1_000) break;
+    if (ended && healthySince !== null && now - healthySince > healthySeconds * 1_000) break;
     if (now - began > limitSeconds * 1_000) break;
     await sleep(200);
   }

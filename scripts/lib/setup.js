@@ -237,7 +237,7 @@ export function checkEtcd(output) {
  * Returns the command that installs the packages manually.
  * @param {string[]} packages
  */
-export function commandByHand(packages) {
+export function manualCommand(packages) {
   return `sudo apt-get update && sudo apt-get install -y --no-install-recommends ${packages.join(' ')}`;
 }
 
@@ -254,14 +254,14 @@ function installPrograms(wanted, { optional }) {
   if (apt !== null) {
     logStep(`apt-get install ${packages.join(' ')} (${names} missing)`);
     if (!aptInstall(apt, packages) && !optional) {
-      throw new SetupProblem(`apt-get could not install ${packages.join(' ')}. Try: ${commandByHand(packages)}`);
+      throw new SetupProblem(`apt-get could not install ${packages.join(' ')}. Try: ${manualCommand(packages)}`);
     }
     for (const { program } of missing) stopPackagedService(apt, program);
     return;
   }
   if (optional) return logStep(`${names} not found: dependent tests will be skipped`);
   const how = findProgram('apt-get')
-    ? `run this once, then try again:\n\n  ${commandByHand(packages)}\n`
+    ? `run this once, then try again:\n\n  ${manualCommand(packages)}\n`
     : `install ${packages.join(' and ')} with this system's package manager, then try again`;
   throw new SetupProblem(`${names} not found. ${how.charAt(0).toUpperCase()}${how.slice(1)}`);
 }

@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
-import { checkEtcd, checkNode, commandByHand, findProgram, modulesAreCurrent } from './setup.js';
+import { checkEtcd, checkNode, findProgram, manualCommand, modulesAreCurrent } from './setup.js';
 
 const scripts = fileURLToPath(new URL('..', import.meta.url));
 
@@ -142,6 +142,6 @@ describe('setup checks', () => {
   });
 
   it('suggest one install command for all packages', () => {
-    expect(commandByHand(['etcd-server', 'rsync'])).toMatch(/install .* etcd-server rsync$/);
+    expect(manualCommand(['etcd-server', 'rsync'])).toMatch(/install .* etcd-server rsync$/);
   });
 });

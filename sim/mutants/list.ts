@@ -28,7 +28,7 @@ const drive = 'src/rollout/drive.ts';
 const mayFetch = 'src/cluster/may-fetch.ts';
 const runningRecord = 'src/rollout/journal/stored-record.ts';
 const observe = 'src/cluster/observe.ts';
-const stability = 'src/cluster/update/stability.ts';
+const soak = 'src/cluster/update/soak.ts';
 const planActive = 'src/cluster/update/plan-node.ts';
 const gates = 'src/cluster/update/gates.ts';
 const activate = 'src/host/commands/activate.ts';
@@ -177,7 +177,7 @@ export const mutants: Mutant[] = [
         new: "(incarnation === undefined || marker.incarnation !== '')",
       },
       {
-        file: stability,
+        file: soak,
         old: "if (incarnation !== '' && health.incarnation !== incarnation) {",
         new: "if (incarnation === 'none') {",
       },
@@ -191,18 +191,12 @@ export const mutants: Mutant[] = [
   one(
     'stability does not count heartbeats',
     'P4',
-    stability,
+    soak,
     'if (node.heartbeats < options.heartbeats) {',
     'if (node.heartbeats < 0) {',
   ),
   one('heartbeats from before it was healthy count', 'P4', observe, 'Math.max(0, seq - seen.baseSeq)', 'seq'),
-  one(
-    'stability does not check the lag',
-    'P4',
-    stability,
-    'if (node.lag > options.maxLagEntries) {',
-    'if (node.lag < 0) {',
-  ),
+  one('stability does not check the lag', 'P4', soak, 'if (node.lag > options.maxLagEntries) {', 'if (node.lag < 0) {'),
   one(
     'the boots of a trial are not limited',
     'P3',

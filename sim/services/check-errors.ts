@@ -147,7 +147,7 @@ export class SimErrorChecker implements ErrorChecker {
     return this.failed.has(hash);
   }
 
-  findUnsettled(service: string): string {
+  findPending(service: string): string {
     const { world } = this;
     for (const { hash, spec } of this.mustBeUnblocked)
       if (spec.name === service && world.store.get(keys.journalOf(service).quarantined(hash)) !== null)

@@ -86,7 +86,7 @@ export class SimOneWayChecker implements OneWayChecker {
       world.violate('operator told', `${id} ends ${outcome} after the point of no return, and asks for no action`);
   }
 
-  findUnsettled(service: string): string {
+  findPending(service: string): string {
     const { world } = this;
     if (!this.upgrades.get(service)?.missed || world.definition(service)?.removedAt !== null) return '';
     const lacks = ({ checker, base }: Instance): boolean => checker.committed !== emptyRelease && !readFloor(base);

@@ -94,7 +94,7 @@ export class SimRotationChecker implements RotationChecker {
     if (this.serves(instance)) this.takeOut(instance);
   }
 
-  findUnsettled(service: string): string {
+  findPending(service: string): string {
     if (this.world.features.balancer === null) return '';
     const all = this.world.instancesOf(service);
     const isIn = (one: Instance): boolean => this.backendOf(one).state === 'in';

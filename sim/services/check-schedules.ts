@@ -96,7 +96,7 @@ export class SimScheduleChecker implements ScheduleChecker {
     };
   }
 
-  findUnsettled(service: string): string {
+  findPending(service: string): string {
     const live = this.liveRuns(service);
     const definition = this.world.definition(service);
     if (live.length > 0 && (definition?.stopped || definition?.removedAt !== null))

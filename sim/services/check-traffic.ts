@@ -66,7 +66,7 @@ export class SimTrafficChecker implements TrafficChecker {
     world.reach('gets requests', instance);
   }
 
-  findUnsettled(service: string): string {
+  findPending(service: string): string {
     const { world } = this;
     if (!world.features.domains) return '';
     const definition = world.definition(service);

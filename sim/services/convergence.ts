@@ -9,7 +9,7 @@ import { findUnrepaired, hasLostRelease } from './damage.ts';
 import type { Instance, World } from './types.ts';
 
 /** Returns the first thing that is not at rest, or ''. */
-export function findUnsettled(world: World): string {
+export function findPending(world: World): string {
   for (const { id, waiting } of world.checker.running.values()) return `${id} still runs: ${waiting?.what}`;
   if (world.unfinished > 0) return 'a user or an update of claudecluster still waits';
   for (const host of world.hosts) {
@@ -22,7 +22,7 @@ export function findUnsettled(world: World): string {
   const checkers = world.features.schedules
     ? [world.rotation, world.oneWay, world.schedules]
     : [world.rotation, world.oneWay, world.traffic, world.errors];
-  return world.services.flatMap((service) => checkers.map((one) => one.findUnsettled(service))).find(Boolean) ?? '';
+  return world.services.flatMap((service) => checkers.map((one) => one.findPending(service))).find(Boolean) ?? '';
 }
 
 const processesOf = ({ app, replicas }: Instance) => [...(app === null ? [] : [app]), ...replicas.running.values()];

@@ -6,7 +6,7 @@
  */
 import '../world/abort.ts';
 import { type Release, releaseFiles } from './applications.ts';
-import { findUnsettled } from './convergence.ts';
+import { findPending } from './convergence.ts';
 import { noFeatures } from './features.ts';
 import { everywhere, provision } from './story.ts';
 import { required, type World } from './types.ts';
@@ -38,7 +38,7 @@ function measure(hosts: number, soakMs: number, printsTrace: boolean): Deploymen
     sched.run(sched.now() + longestMs, () => isDone() || world.violation !== null);
     if (world.violation === null && isDone()) return;
     if (printsTrace) process.stdout.write(`${world.trace.lines().join('\n')}\n`);
-    throw new Error(`${what}: ${world.violation?.text ?? findUnsettled(world)}`);
+    throw new Error(`${what}: ${world.violation?.text ?? findPending(world)}`);
   };
   provision(world, addRelease(world, 'v1', soakMs), addRelease(world, 'v2', soakMs));
   const { hash } = addRelease(world, 'v3', soakMs);
@@ -50,7 +50,7 @@ function measure(hosts: number, soakMs: number, printsTrace: boolean): Deploymen
   let isAtRest = false;
   const tick = (): void => {
     world.tick();
-    isAtRest = findUnsettled(world) === '';
+    isAtRest = findPending(world) === '';
     world.after(1_000, tick);
   };
   world.after(1_000, tick);

@@ -2,7 +2,7 @@
 import '../world/abort.ts';
 import { runSeeds } from '../seeds.ts';
 import type { RunResult } from '../world/world.ts';
-import { findUnsettled } from './convergence.ts';
+import { findPending } from './convergence.ts';
 import { planDamage } from './damage.ts';
 import { planFaults } from './faults.ts';
 import { featureNames, featuresOf } from './features.ts';
@@ -26,7 +26,7 @@ function runSeed(seed: number, keepLines: boolean): RunResult {
   let unsettled = 'nothing has run';
   const tick = (): void => {
     world.tick();
-    unsettled = findUnsettled(world);
+    unsettled = findPending(world);
     world.after(1_000, tick);
   };
   world.after(1_000, tick);

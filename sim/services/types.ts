@@ -406,7 +406,7 @@ export interface RotationChecker {
   /** The leader has the process stopped. */
   plannedStop(instance: Instance): void;
   /** Returns how the rotation differs from the health of the instances, or ''. */
-  findUnsettled(service: string): string;
+  findPending(service: string): string;
 }
 
 export interface JobRun {
@@ -449,7 +449,7 @@ export interface ScheduleChecker {
   /** Returns the function that takes the checker back to this moment, together with the store. */
   backUp(): (restoreStore: () => void) => void;
   /** Returns what the schedules still have to do, or ''. */
-  findUnsettled(service: string): string;
+  findPending(service: string): string;
 }
 
 export interface TrafficChecker {
@@ -461,7 +461,7 @@ export interface TrafficChecker {
   routed(instance: Instance): void;
   shared(instance: Instance, upstream: Upstream): void;
   /** Returns what still runs beside, or how a site or a route differs from the definition, or ''. */
-  findUnsettled(service: string): string;
+  findPending(service: string): string;
 }
 
 export interface OverlapChecker extends DeploymentListener {
@@ -492,7 +492,7 @@ export interface ErrorChecker extends DeploymentListener {
   /** The release has failed more requests than usual. */
   mayFail(release: string): boolean;
   /** Returns what `watch` or the leader still has to do, or ''. */
-  findUnsettled(service: string): string;
+  findPending(service: string): string;
 }
 
 export interface QuorumChecker extends DeploymentListener {
@@ -520,7 +520,7 @@ export interface OneWayChecker extends DeploymentListener {
   /** The release before the committed one is below the floor. */
   forbidsRollback(service: string): boolean;
   /** Returns which host still lacks the floor, or ''. */
-  findUnsettled(service: string): string;
+  findPending(service: string): string;
 }
 
 export interface SecretChecker extends DeploymentListener {

@@ -12,7 +12,7 @@
  *    7. update/plan-update.ts           chooses the next step: staging, the next node, or the end (pure)
  *    8. update/gates.ts                 decides whether that node may stop now (pure)
  *    9. update/plan-node.ts             chooses the next step of that node (pure)
- *   10. update/stability.ts             decides whether it may be committed (pure)
+ *   10. update/soak.ts                  decides whether it may be committed (pure)
  *   11. update/change.ts                adds the reserved voter and the blame to the record (pure)
  *   12. execute.ts                      runs the step on a node
  *   13. quorum-check.ts                 checks the quorum again, on the node that is about to stop
@@ -54,13 +54,13 @@ import { defaultOptions, resolveUpdateOptions } from './update/options.ts';
 import { newRecord, preflight } from './update/preflight.ts';
 import type { NodeTask, UpdateRecord, UpdateStep } from './update/record.ts';
 import type { UpdatePlan, UpdateRequest, UpdateResult } from './update/request.ts';
-import { judgeNode } from './update/stability.ts';
+import { judgeNode } from './update/soak.ts';
 import { describeVoterHold, voterHoldRemedy } from './voter-hold.ts';
 
 /** The shortest pause between two rounds of `lead`, ms. A request or a change of the leader ends it immediately. */
 const pauseMs = 1_000;
 /** Polling interval for a node that is not stable yet, ms. */
-const stabilityPollMs = 500;
+const soakPollMs = 500;
 
 const unmanagedNote =
   'this release cannot manage services: they keep running unmanaged, and are managed again after the next update';
@@ -250,7 +250,7 @@ export class RollingUpdater {
           next: `see the log of ${nodeId}`,
         });
       }
-      await this.drive.sleep(stabilityPollMs);
+      await this.drive.sleep(soakPollMs);
     }
   }
 

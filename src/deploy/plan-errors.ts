@@ -14,7 +14,7 @@ import { retires } from './task-rules.ts';
 /** The previous release gets twice the time in which the new one failed to show the same, within these bounds, ms. */
 const dependencyWaitMs = { least: 3_000, most: 15_000 };
 /** It is clearly fine once the new release would have had this many failures, and it has at most a quarter of them. */
-const tellingFailures = 10;
+const conclusiveFailures = 10;
 
 /** Returns null if failed requests cannot fail this task. A rollback helps only if the previous release serves. */
 export function errorLimitsFor({ deployment }: DeploymentRecord, task: HostTask): ErrorLimits | null {
@@ -70,6 +70,6 @@ export function dependencyLimitMs({ lastRollback, requestsAfter = noRequests }: 
   const { requests, servedMs = 0 } = lastRollback ?? {};
   if (requests === undefined) return 0;
   const expected = (requestsAfter.requests * requests.seen.failures) / Math.max(1, requests.seen.requests);
-  if (expected >= tellingFailures && requestsAfter.failures <= expected / 4) return 0;
+  if (expected >= conclusiveFailures && requestsAfter.failures <= expected / 4) return 0;
   return Math.round(Math.min(dependencyWaitMs.most, Math.max(dependencyWaitMs.least, 2 * servedMs)));
 }

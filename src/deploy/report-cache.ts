@@ -15,7 +15,7 @@ import { besideStepKinds, isSharing, timingOf } from './task-rules.ts';
 /** Up to this many hosts are polled in every round, because a poll is faster than a heartbeat. */
 const fewHosts = 16;
 /** A heartbeat does not count crashes, so a process that is not healthy is polled this often, ms. */
-const unsettledMs = 2_000;
+const unhealthyPollMs = 2_000;
 /** Nor does it count requests. During a canary share, the leader polls about one host in this time, ms. */
 const shareMsPerHost = 20;
 
@@ -62,7 +62,7 @@ export function createReportCache(): ReportCache {
       // A waiting host that hangs would delay every poll of the hosts in flight.
       if (areFew && !record.tasks.some(({ phase }) => inFlightPhases.includes(phase))) return found;
       const keptMs = isSharing(record)
-        ? Math.max(unsettledMs, shareMsPerHost * nodes.length)
+        ? Math.max(unhealthyPollMs, shareMsPerHost * nodes.length)
         : Number.POSITIVE_INFINITY;
       for (const node of nodes) {
         const { nodeId } = node;
@@ -73,10 +73,10 @@ export function createReportCache(): ReportCache {
         const hadCommand = besideStepKinds.some(
           (kind) => (timers.get(`last:${kind}:${nodeId}`) ?? Number.NEGATIVE_INFINITY) >= atMs,
         );
-        const isSettled =
+        const isSteady =
           report.beside?.state === 'healthy' || (report.beside === undefined && !report.lastBeside?.verifying);
         const isLate = task && nowMs - (timers.get(`beside:${nodeId}`) ?? nowMs) >= timingOf(record, task).readyMs;
-        if (hadCommand || isLate || ageMs >= keptMs || (!isSettled && (areFew || ageMs >= unsettledMs))) continue;
+        if (hadCommand || isLate || ageMs >= keptMs || (!isSteady && (areFew || ageMs >= unhealthyPollMs))) continue;
         const soakLeftMs = (report.soakLeftMs ?? 0) - ageMs;
         if (!wanted.has(nodeId)) found.set(nodeId, report);
         else if (!areFew && task?.phase === 'trial' && soakLeftMs > 0) found.set(nodeId, { ...report, soakLeftMs });

@@ -36,7 +36,7 @@ afterAll(async () => {
 const last = (result: CliResult): Record<string, unknown> => result.json.at(-1) as Record<string, unknown>;
 
 /** Waits until all nodes are healthy on this release, with no trial and no update. */
-async function settledOn(buildHash: string): Promise<ClusterStatus> {
+async function healthyOn(buildHash: string): Promise<ClusterStatus> {
   return waitFor(
     `every node to be healthy on ${buildHash.slice(0, 10)}`,
     async () => {
@@ -227,7 +227,7 @@ describe.skipIf(isShortRun)('update', () => {
       expect(node).toMatchObject({ after: { buildHash: second.version.buildHash }, phase: 'committed' });
       expect(node.durationsMs).toMatchObject({ health: expect.any(Number), stability: expect.any(Number) });
     }
-    expect((await settledOn(second.version.buildHash)).release).toBe(second.version.buildHash);
+    expect((await healthyOn(second.version.buildHash)).release).toBe(second.version.buildHash);
   });
 
   it('does not start without a terminal unless --yes or --plan is given', async () => {
@@ -280,7 +280,7 @@ describe.skipIf(isShortRun)('update', () => {
     const watched = await cluster.cli(['updates', 'watch'], { timeoutMs: 180_000 });
     expect(watched.code).toBe(0);
     expect(watched.stdout).toContain('committed: every node runs the new release');
-    await settledOn(third.version.buildHash);
+    await healthyOn(third.version.buildHash);
   });
 
   it('every release that the nodes have is listed', async () => {
@@ -316,7 +316,7 @@ describe('dev', () => {
     const up = await cli(['dev', 'up', '--dir', cluster.dir, '--detach', '--json'], { timeoutMs: 90_000 });
     expect(up.code).toBe(0);
     expect(up.json).toEqual([{ dir: cluster.dir, config: cluster.config, nodes: cluster.nodes }]);
-    const after = await settledOn(third.version.buildHash);
+    const after = await healthyOn(third.version.buildHash);
     expect(after.cluster.id).toBe(before.cluster.id);
     expect(last(await cluster.cli(['updates', 'list', '--json']))).toHaveLength(2);
   });

@@ -26,7 +26,7 @@ type Judged = { judge?: true; before?: Tally };
 
 const ports: Record<Upstream, number> = { web: 9000, 'web.1': 9001, 'web.2': 9002 };
 
-/** A host that serves version a in a slot. Restarts are queued until `settle`. */
+/** A host that serves version a in a slot. Restarts are queued until `runRestarts`. */
 export async function createSlotHost(first: Partial<ServiceSpec> = {}) {
   const host = await createHost();
   const { deps, base } = host;
@@ -91,7 +91,7 @@ export async function createSlotHost(first: Partial<ServiceSpec> = {}) {
     if (name === 'web') await followWeb(deps);
     else if (isSlot(name)) await followSlot(deps);
   };
-  const settle = async (): Promise<void> => {
+  const runRestarts = async (): Promise<void> => {
     for (const name of due) await step(name);
   };
   const fenced = (updateId: string) => ({ updateId, epoch: 1 });
@@ -102,7 +102,7 @@ export async function createSlotHost(first: Partial<ServiceSpec> = {}) {
     events,
     proxy,
     step,
-    settle,
+    runRestarts,
     add: (version: string, changes: Partial<ServiceSpec> = {}): string =>
       addServiceRelease(base, { v: 2, version, domain: ['shop.test'], ...changes }),
     setNote(fields: Partial<CheckNote>): void {
@@ -117,7 +117,7 @@ export async function createSlotHost(first: Partial<ServiceSpec> = {}) {
       const all = proxy.counters[worker] ?? {};
       proxy.counters[worker] = { ...all, [upstream]: addTallies(all[upstream] ?? noRequests, { requests, failures }) };
     },
-    stopByHand: (name: string): void => end(name, 'by-hand'),
+    stopManually: (name: string): void => end(name, 'by-hand'),
     reboot(): void {
       apps.clear();
       due.clear();
@@ -159,17 +159,17 @@ export async function createSlotHost(first: Partial<ServiceSpec> = {}) {
       deps.unit.refresh = () => {
         if (++done >= polls) stop.abort();
         beforePoll();
-        return settle();
+        return runRestarts();
       };
       await watchTrial(deps, { signal: stop.signal });
       await new Promise((resolve) => setImmediate(resolve));
       delete deps.unit.refresh;
-      await settle();
+      await runRestarts();
     },
   };
   const a = own.add('a', first);
   await host.activate(a, 'd-a');
-  await settle();
+  await runRestarts();
   await host.commit('d-a');
   events.length = 0;
   return { ...host, ...own, a, b: own.add('b') };

@@ -23,7 +23,7 @@ export interface Aftermath {
 }
 
 /** The time that systemd and HAProxy get after a deployment, before the state is read. */
-const calmMs = 3_000;
+const idleMs = 3_000;
 
 function hasStarted({ hosts }: Site, version: number): boolean {
   const states = ['var/lib/private/shop', 'var/lib/private/claudecluster-services/shop'];
@@ -82,7 +82,7 @@ async function measure(site: Site, method: DeployMethod, scenario: Scenario): Pr
   const traffic = { address: site.desk.address, ports: [80], slowMs: 1_000 };
   const [tally] = (await underTraffic(site.fleet, traffic, async () => {
     seconds = await deploy(site, method, scenario);
-    await sleep(calmMs);
+    await sleep(idleMs);
   })) as [Tally];
   const state = describe(await readInstances(site), scenario.version);
   if (scenario.kills) await method.repair?.(site);

@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 import { createNode, observe, restart, type World } from '../../../test/scenarios/world.ts';
 import type { NodeObservation } from './observation.ts';
-import { judgeStability, type Stability } from './stability.ts';
+import { judgeSoak, type SoakVerdict } from './soak.ts';
 
 const options = { heartbeats: 3, maxLagEntries: 1_000 };
 const incarnation = 'n2#2';
@@ -10,7 +10,7 @@ const incarnation = 'n2#2';
 function judge(
   change: (node: NodeObservation) => NodeObservation,
   withPeer: 'healthy' | 'unhealthy' | 'none' = 'healthy',
-): Stability {
+): SoakVerdict {
   const node = createNode('n2', 'voter', 'A');
   restart(node);
   node.beatingMs = 3_000;
@@ -20,7 +20,7 @@ function judge(
   const { nodes, peers } = observe(world);
   const [seen] = nodes;
   if (seen === undefined) throw new Error('no node');
-  return judgeStability(change(seen), withPeer === 'none' ? undefined : peers[0], incarnation, 'A', options);
+  return judgeSoak(change(seen), withPeer === 'none' ? undefined : peers[0], incarnation, 'A', options);
 }
 
 const withHealth =

@@ -15,7 +15,7 @@ import {
   wasStoppedExternally,
 } from './plan-rollback.ts';
 import type { NodeTask, UpdateRecord, UpdateStep } from './record.ts';
-import { catchesUpForMs, judgeNode } from './stability.ts';
+import { catchesUpForMs, judgeNode } from './soak.ts';
 import { describeWait, waitCode, waitReason } from './waits.ts';
 
 /** The activation is repeated if a switched node has not restarted after this long, ms. A clean stop takes less. */
@@ -195,7 +195,7 @@ function planTrial(
   const { health } = node;
   const interrupted = wasStoppedExternally(task, health);
   if (health !== null && health.incarnation !== task.incarnationTrial) {
-    // Stability applies to one incarnation: a process that had to be restarted has failed its trial (P4). After an
+    // The soak applies to one incarnation: a process that had to be restarted has failed its trial (P4). After an
     // external stop or a reboot it has not failed, and the checks start again with the next process.
     if (!interrupted) return rollBack(task, 'stability', verdict.seen, what);
     if (health.healthy) return { kind: 'trial', nodeId: task.nodeId, incarnation: health.incarnation };

@@ -9,7 +9,7 @@ import { recordIntent, recordOutcome } from './change.ts';
 import { type Observation, quorumWithout } from './observation.ts';
 import { plan } from './plan-update.ts';
 import type { UpdateRecord, UpdateStep } from './record.ts';
-import { judgeStability } from './stability.ts';
+import { judgeSoak } from './soak.ts';
 import { waitCode } from './waits.ts';
 
 function freeze<T>(value: T): T {
@@ -128,7 +128,7 @@ describe('the planner, for any observation,', { timeout: propertyTimeoutMs }, ()
       if (node === undefined) throw new Error('committed a node that is not there');
       if (node.health?.trial === null && node.health.installed === task.to) return;
       const peer = observation.peers.find((one) => one.nodeId === step.nodeId);
-      expect(judgeStability(node, peer, task.incarnationTrial, task.to, record.options)).toEqual({ stable: true });
+      expect(judgeSoak(node, peer, task.incarnationTrial, task.to, record.options)).toEqual({ stable: true });
     });
   });
 

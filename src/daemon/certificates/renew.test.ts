@@ -204,17 +204,17 @@ it('a failed renewal is logged once, and as a warning in the last quarter of the
   } as unknown as Logger;
   const over = new AbortController();
   const running = createRenewal({ config, tls, issue, clock, logger: recordingLogger }).run(over.signal);
-  await settledUntil(() => info.length > 0);
+  await yieldUntil(() => info.length > 0);
   for (let turn = 0; turn < 3; turn += 1) await clock.pass(60_000);
   expect([info.length, warn.length]).toEqual([1, 0]);
   days = 25;
   await clock.pass(60_000);
-  await settledUntil(() => warn.length > 0);
+  await yieldUntil(() => warn.length > 0);
   over.abort();
   await running;
 });
 
-async function settledUntil(done: () => boolean): Promise<void> {
+async function yieldUntil(done: () => boolean): Promise<void> {
   await expect.poll(() => settled().then(done)).toBe(true);
 }
 

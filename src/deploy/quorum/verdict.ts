@@ -50,20 +50,20 @@ export function planMember(
   // The state of the others at the time of the failure decides, and not that after the rollback.
   if (task.failure !== null) {
     const { seen, next, lackedQuorum } = task.failure;
-    return lackedQuorum ? { ...step, failure: { ...failure, ...excuse, seen, next } } : step;
+    return lackedQuorum ? { ...step, failure: { ...failure, ...externalCause, seen, next } } : step;
   }
   if (observation.members === undefined) return waitForMembers(observation);
   return { ...step, failure: withBlame(observation, record, failure) };
 }
 
-const excuse = { kind: 'unknown', excused: true, lackedQuorum: true } as const;
+const externalCause = { kind: 'unknown', excused: true, lackedQuorum: true } as const;
 
 /** A member cannot be expected to work while the others have no quorum. */
 function withBlame({ members = [] }: ServiceObservation, record: DeploymentRecord, failure: HostFailure): HostFailure {
   if (othersHaveQuorum(members, failure.nodeId)) return failure;
   const { missing } = countWithout(members, failure.nodeId);
   const seen = `${failure.seen}; the other members had no quorum${missing.length > 0 ? ` (${missing.join('; ')})` : ''}`;
-  return { ...failure, ...excuse, seen, next: checkLogAdvice(record, failure.nodeId) };
+  return { ...failure, ...externalCause, seen, next: checkLogAdvice(record, failure.nodeId) };
 }
 
 /** Applies the rules of a quorum to a step that stops the deployment. */

@@ -268,8 +268,8 @@ export function createMonitor(deps: MonitorDeps, name: string): Monitor {
         noticeGap();
         const { web, all } = observe();
         const everyMs = Math.min(intervalOf(web, checks), replicas.intervalMs(), beside.intervalMs());
-        const isSettled = all.state !== 'unhealthy' && all.outdated === undefined;
-        roundMs = watch.keep(everyMs >= watchedPollMs && isSettled) ? watchedPollMs : pollMs;
+        const isSteady = all.state !== 'unhealthy' && all.outdated === undefined;
+        roundMs = watch.keep(everyMs >= watchedPollMs && isSteady) ? watchedPollMs : pollMs;
         // The loop goes on while a check hangs. The last check ended a little after the last round began.
         const maxAgeMs = (intervalMs: number): number => intervalMs - Math.min(everyMs, roundMs) / 2;
         void checkWeb(maxAgeMs(intervalOf(web, checks)), web);

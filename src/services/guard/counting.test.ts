@@ -17,9 +17,9 @@ async function switched(more: Parameters<SlotHost['switchTo']>[2] = judged, spec
   await host.deps.clock.sleep(60_000);
   host.serve('web.2', 500, 500);
   await host.startBeside(b, 'd-b');
-  await host.settle();
+  await host.runRestarts();
   await host.switchTo(b, 'd-b', more);
-  await host.settle();
+  await host.runRestarts();
   host.events.length = 0;
   return host;
 }
@@ -125,7 +125,7 @@ it('a proxy that has no counters at the switch does not blame the release for ea
   const host = await createSlotHost();
   host.proxy.counters = {};
   await host.startBeside(host.b, 'd-b');
-  await host.settle();
+  await host.runRestarts();
   await host.switchTo(host.b, 'd-b', judged);
   host.serve('web.2', 500, 500, 'w1');
   await host.watch(5);
@@ -165,7 +165,7 @@ it('a restart in place counts neither the old process nor the start of the new o
 
 it('a release that restarts in place is judged without the daemon, and after a reboot', async () => {
   const host = await inPlace();
-  await host.settle();
+  await host.runRestarts();
   host.reboot();
   host.deps.unit.readNote = () => null;
   await host.watch(20, () => host.serve('web', 10, readProcess(host.deps)?.release === host.a ? 0 : 5));

@@ -86,8 +86,8 @@ const enoughDuring = 100;
 /** A dependency that fails during a share hits both releases, so the present counts as soon as it looks worse. */
 function compare({ order, counts }: Counted): Comparison {
   const during = tallyOf(counts?.during);
-  const isTelling = during.requests >= enoughDuring || shareOf(during) > shareOf(order.lastHour);
-  return { seen: tallyOf(counts?.seen), before: isTelling ? during : order.lastHour };
+  const isConclusive = during.requests >= enoughDuring || shareOf(during) > shareOf(order.lastHour);
+  return { seen: tallyOf(counts?.seen), before: isConclusive ? during : order.lastHour };
 }
 
 export const hasFailed = (counted: Counted): boolean =>

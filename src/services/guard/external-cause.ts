@@ -31,7 +31,7 @@ export const diskFullCause: ExternalCause = {
   next: 'free up disk space on the host, then deploy again',
 };
 
-export const byHandCause: ExternalCause = {
+export const manualStopCause: ExternalCause = {
   code: 'by-hand',
   seen: 'the service was stopped or restarted by hand during the trial',
   next: 'deploy again',
@@ -69,7 +69,7 @@ export function findExternalCause(input: TrialFacts): ExternalCause | null {
   if (input.crashes > 0) return null;
   const next = 'deploy again';
   if (input.rebooted) return { code: 'reboot', seen: 'the host rebooted during the trial', next };
-  if (input.stoppedManually) return byHandCause;
+  if (input.stoppedManually) return manualStopCause;
   if (daemonWasAway(input)) {
     const seen = 'the daemon did not check the service throughout the trial';
     return { code: 'daemon-away', seen, next: 'check that claudecluster runs on the host, then deploy again' };

@@ -248,16 +248,16 @@ it('a local rollback is refused below the floor, during the trial and after it',
 it('a slot and a replica below the floor keep running, and do not start again once they end', async () => {
   const host = await createSlotHost({ processes: { worker } });
   await host.startBeside(host.b, 'd-b');
-  await host.settle();
+  await host.runRestarts();
   await raise(host);
   await expect(host.share('d-b', 10)).rejects.toMatchObject(refused);
   await expect(host.switchTo(host.b, 'd-b')).rejects.toMatchObject(refused);
   await expect(host.startBeside(host.b, 'd-c')).rejects.toMatchObject(refused);
   await host.step('web');
-  await host.settle();
+  await host.runRestarts();
   expect([host.answer(), host.running()]).toEqual(['a', ['web.1 a', 'web.2 b', 'worker.1 a']]);
   for (const name of ['web.1', 'web.2', 'worker.1']) host.crash(name);
-  await host.settle();
+  await host.runRestarts();
   expect(host.running()).toEqual([]);
   for (const name of [undefined, 'worker.1']) expect(readProcess(host.deps, name)?.why).toContain('minimum version 2');
 });
@@ -270,18 +270,18 @@ it.each([
   const release = host.add('2.0.0');
   await raise(host);
   await host.startBeside(release, 'd-b');
-  await host.settle();
+  await host.runRestarts();
   host.serve('web.2', 0);
   await host.switchTo(release, 'd-b', { judge: true, before: { requests: 1000, failures: 0 } });
-  await host.settle();
+  await host.runRestarts();
   host.events.length = 0;
   if (cause === 'boots') host.crash('web.2');
-  await host.settle();
+  await host.runRestarts();
   await host.watch(Infinity, () => cause === 'errors' && host.serve('web.2', 100, 100));
   expect(host.view()).toMatchObject({ installed: release, trial: null, lastRollback: { kept: true, cause } });
   expect(host.events.filter((one) => !one.startsWith('log'))).toEqual(cause === 'boots' ? ['start web.2 2.0.0'] : []);
   await host.stopBeside('d-b');
-  await host.settle();
+  await host.runRestarts();
   expect([host.answer(), host.running()]).toEqual(['2.0.0', ['web.2 2.0.0']]);
 });
 
@@ -292,10 +292,10 @@ it.each([false, true])(
     await raise(host);
     await host.activate(host.add('2.0.0', { overlap: false, processes: { worker } }), 'd-b');
     for (let crash = 0; crash < 4; crash++) {
-      await host.settle();
+      await host.runRestarts();
       host.crash('worker.1');
     }
-    await host.settle();
+    await host.runRestarts();
     host.events.length = 0;
     if (dies) runServiceGuard(host.deps, 'tick');
     await host.watch();

@@ -121,9 +121,9 @@ it('a repeated restart leaves the new process alone if the old one ends while th
   await host.ask('restart');
   const { proxy } = host.deps.unit;
   if (proxy === undefined) throw new Error('no proxy');
-  proxy.openRequests = () => host.settle().then(() => 0);
+  proxy.openRequests = () => host.runRestarts().then(() => 0);
   await host.ask('restart');
-  await host.settle();
+  await host.runRestarts();
   expect(host.events.filter((event) => event.startsWith('start'))).toEqual(['start web a']);
   expect(host.answer()).toBe('a');
 });

@@ -17,7 +17,13 @@ import type { CheckNote, ServiceProcess } from '../service-host.ts';
 import { overlaps } from '../spec.ts';
 import { errorEvidence, findErrors } from './counts.ts';
 import { unverifiedFile } from './damage.ts';
-import { byHandCause, diskFullCause, findErrorsCause, findExternalCause, findStartCause } from './external-cause.ts';
+import {
+  diskFullCause,
+  findErrorsCause,
+  findExternalCause,
+  findStartCause,
+  manualStopCause,
+} from './external-cause.ts';
 import {
   hasInstalledSecrets,
   type ProcessRecord,
@@ -244,11 +250,11 @@ export async function recordBesideFailure(
   const facts = factsOf(deps, release, secrets, slot);
   const modified = !deps.readOnlyReleases && readDamage(base).some((one) => one.release === release);
   const seen = { modified, facts, port, portWasTaken, crashes, note: null, logTail };
-  const isByHand = cause === 'operator' || (record?.state === 'stopped' && record.byHand && crashes === 0);
+  const isManual = cause === 'operator' || (record?.state === 'stopped' && record.byHand && crashes === 0);
   const counts = cause === 'errors' ? errorEvidence(deps, order) : null;
   const external = counts
     ? findErrorsCause(seen)
-    : (findStartCause(seen) ?? (isByHand && !modified ? byHandCause : null));
+    : (findStartCause(seen) ?? (isManual && !modified ? manualStopCause : null));
   const excuse = external ?? requestHash(deps, order);
   const late = `not healthy after ${clock.nowMs() - order.askedAtMs} ms`;
   const why =

@@ -12,7 +12,7 @@ const hasShareFile = ({ deps }: SlotHost): boolean => existsSync(runFile(deps, '
 async function shared(more: Parameters<SlotHost['share']>[2] = { judge: true, before }): Promise<SlotHost> {
   const host = await createSlotHost();
   await host.startBeside(host.b, 'd-b');
-  await host.settle();
+  await host.runRestarts();
   await host.share('d-b', 10, more);
   host.events.length = 0;
   host.proxy.onRoute = ({ share }) => {
@@ -42,7 +42,7 @@ it('a share of 0 ends the share and the watcher, and keeps the process', async (
 it('only the process that the leader has checked gets a share', async () => {
   const host = await createSlotHost();
   await host.startBeside(host.b, 'd-b');
-  await host.settle();
+  await host.runRestarts();
   await expect(host.share('d-b', 10, { incarnation: 'earlier' })).rejects.toMatchObject({ code: 'refused' });
   await expect(host.share('d-other', 10)).rejects.toMatchObject({ code: 'refused' });
   expect(host.proxy.route.share).toBeUndefined();
@@ -55,7 +55,7 @@ it('the clients of a share never return to the old release at the switch', async
   host.proxy.onRoute = ({ serves, share }) => upstreams.add(share?.upstream ?? serves);
   host.deps.unit.watch = () => routeTraffic(host.deps);
   await host.switchTo(host.b, 'd-b');
-  await host.settle();
+  await host.runRestarts();
   await host.share('d-b', 10, { incarnation });
   await host.commit('d-b');
   await host.watch();
@@ -81,7 +81,7 @@ it.each<[string, (host: SlotHost) => void, object]>([
     (host) => host.setNote({ incarnation: host.beside()?.incarnation ?? '', turnedUnhealthy: true }),
     { cause: 'unhealthy', excuse: null },
   ],
-  ['is stopped by hand', (host) => host.stopByHand('web.2'), { cause: 'operator', excuse: { code: 'by-hand' } }],
+  ['is stopped by hand', (host) => host.stopManually('web.2'), { cause: 'operator', excuse: { code: 'by-hand' } }],
 ])('the watcher takes the share from a process that %s, and stops it', async (_, fail, evidence) => {
   const host = await shared();
   fail(host);
@@ -94,7 +94,7 @@ it.each<[string, (host: SlotHost) => void, object]>([
 it('a process that was restarted gets neither the share nor the traffic', async () => {
   const host = await shared();
   host.crash('web.2');
-  await host.settle();
+  await host.runRestarts();
   await host.share('d-b', 10);
   await expect(host.switchTo(host.b, 'd-b')).rejects.toMatchObject({ code: 'refused' });
   expect([host.answer(), host.proxy.route.share]).toEqual(['a', undefined]);
@@ -117,12 +117,12 @@ it('a process that had a share finishes its requests before it stops', async () 
   await host.watch(2);
   host.proxy.open['web.2'] = 1;
   await host.stopBeside('d-b', { cause: 'errors' });
-  await host.settle();
+  await host.runRestarts();
   expect(host.events).toEqual(['no share', 'log web.2']);
   expect(host.view().lastBeside).toMatchObject({ cause: 'errors', requests: { seen: { requests: 8, failures: 4 } } });
   host.proxy.open = {};
   await host.stopBeside('d-b');
-  await host.settle();
+  await host.runRestarts();
   expect(host.running()).toEqual(['web.1 a']);
 });
 

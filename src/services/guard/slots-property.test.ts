@@ -94,10 +94,10 @@ it.each(cases)(
     // The leader repeats an operation that was cut short, and cleans up.
     await host.watch();
     if (floorRound !== null) {
-      await host.settle();
+      await host.runRestarts();
       const fix = host.add('3.0.0');
       await host.activate(fix, 'fix');
-      await host.settle();
+      await host.runRestarts();
       await host.commit('fix');
       const starts = events.slice(events.indexOf('> floor')).filter((one) => one.startsWith('start '));
       expect(
@@ -106,11 +106,11 @@ it.each(cases)(
       ).toEqual([]);
     }
     await host.ask('start', 'last');
-    await host.settle();
+    await host.runRestarts();
     await host.ask('rollback', 'last');
-    await host.settle();
+    await host.runRestarts();
     await host.stopBeside('last');
-    await host.settle();
+    await host.runRestarts();
     const { installed, trial } = host.view();
     const version = specOf(host.base, installed)?.version;
     expect([trial, host.answer(), apps.size, host.beside(), faults], events.join('\n')).toEqual([

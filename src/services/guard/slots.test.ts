@@ -11,14 +11,14 @@ const withWorker = { processes: { worker: { ...worker, run: [...worker.run] } } 
 async function withBeside(first = {}): Promise<SlotHost> {
   const host = await createSlotHost(first);
   await host.startBeside(host.b, 'd-b');
-  await host.settle();
+  await host.runRestarts();
   return host;
 }
 
 async function switched(): Promise<SlotHost> {
   const host = await withBeside();
   await host.switchTo(host.b, 'd-b');
-  await host.settle();
+  await host.runRestarts();
   host.events.length = 0;
   return host;
 }
@@ -35,13 +35,13 @@ it('a release starts beside, gets the traffic without a restart, and the old one
   });
   await host.switchTo(host.b, 'd-b');
   expect([host.answer(), host.proxy.route.isChecked]).toEqual(['b', true]);
-  await host.settle();
+  await host.runRestarts();
   await host.stopBeside('d-b');
   await host.commit('d-b');
   expect(host.beside()).toMatchObject({ slot: 'web.1', release: host.a, updateId: '' });
   expect(host.prune.mock.lastCall).toEqual([expect.arrayContaining([host.a, host.b])]);
   await host.stopBeside('d-b');
-  await host.settle();
+  await host.runRestarts();
   expect(host.events).toEqual(['start web.2 b', 'route web.2', 'stop web.1']);
   expect([host.beside(), host.running()]).toEqual([null, ['web.2 b']]);
 });
@@ -53,11 +53,11 @@ it('repeated requests and restarts neither restart a slot nor use up the starts 
   for (let round = 0; round < 5; round += 1) {
     await host.switchTo(host.b, 'd-b', { beside });
     await host.step('web');
-    await host.settle();
+    await host.runRestarts();
   }
   await host.commit('d-b');
   await host.startBeside(host.b, 'd-b');
-  await host.settle();
+  await host.runRestarts();
   expect(host.events).toEqual(['start web.2 b', 'route web.2']);
 });
 
@@ -66,13 +66,13 @@ it('a release that crashes at its start gets no request, starts three times, and
   host.world.log = ['bad token s3cret-value'];
   await host.startBeside(host.b, 'd-b', { secrets: host.store('s3cret-value') });
   for (let round = 0; round < 5; round += 1) {
-    await host.settle();
+    await host.runRestarts();
     host.crash('web.2');
   }
   expect(host.beside()).toMatchObject({ crashes: 3, state: 'exited' });
   await expect(host.switchTo(host.b, 'd-b')).rejects.toMatchObject({ code: 'refused' });
   await host.stopBeside('d-b', { cause: 'boots' });
-  await host.settle();
+  await host.runRestarts();
   expect(host.events).toEqual([...Array(3).fill('start web.2 b'), 'log web.2']);
   const { lastBeside, lastRollback, installed } = host.view();
   expect(lastBeside).toMatchObject({ updateId: 'd-b', release: host.b, starts: 3, exitCode: 7, excuse: null });
@@ -89,7 +89,7 @@ it.each([
   Object.assign(host.world.facts, facts);
   host.world.log = ['address in use'];
   await host.startBeside(host.b, 'd-b');
-  await host.settle();
+  await host.runRestarts();
   host.crash('web.2');
   await host.stopBeside('d-b', { cause: 'boots' });
   expect(host.view().lastBeside?.excuse?.code).toBe(code);
@@ -97,7 +97,7 @@ it.each([
 
 it('a process beside that was stopped by hand is not blamed', async () => {
   const host = await withBeside();
-  host.stopByHand('web.2');
+  host.stopManually('web.2');
   await host.stopBeside('d-b', { cause: 'healthy-deadline' });
   expect(host.view().lastBeside?.excuse?.code).toBe('by-hand');
 });
@@ -125,23 +125,23 @@ it('a first deployment starts beside nothing, and a failed one can be removed', 
   const host = await createSlotHost();
   await host.activate(emptyRelease, 'd-0');
   await expect(host.commit('d-0')).rejects.toMatchObject({ code: 'refused' });
-  await host.settle();
+  await host.runRestarts();
   await host.commit('d-0');
   expect([host.running(), host.proxy.route.upstreams]).toEqual([[], {}]);
   await host.startBeside(host.b, 'd-b');
   await host.step('web');
-  await host.settle();
+  await host.runRestarts();
   expect([host.running(), host.answer()]).toEqual([['web.2 b'], undefined]);
   const remove = () => applyRequest(host.deps, { verb: 'remove' });
   await expect(remove()).rejects.toMatchObject({ code: 'refused' });
-  await host.settle();
+  await host.runRestarts();
   await remove();
   expect(host.running()).toEqual([]);
 });
 
 it.each<[string, (host: SlotHost) => unknown, object]>([
   ['exits', (host) => host.crash('web.2'), { cause: 'boots', exitCode: 7, starts: 1, excuse: null }],
-  ['is stopped by hand', (host) => host.stopByHand('web.2'), { excuse: { code: 'by-hand' } }],
+  ['is stopped by hand', (host) => host.stopManually('web.2'), { excuse: { code: 'by-hand' } }],
   ['turns unhealthy', (host) => host.setNote({ turnedUnhealthy: true }), { cause: 'unhealthy' }],
   ['is not committed', (host) => host.setNote({ healthy: true }), { cause: 'commit-deadline' }],
   ['is rolled back by the leader', (host) => host.ask('rollback', 'd-b'), { cause: 'leader' }],
@@ -167,9 +167,9 @@ it('a rollback to a process that was healthy at its own switch waits for no chec
   await host.commit('d-b');
   const c = host.add('c');
   await host.startBeside(c, 'd-c');
-  await host.settle();
+  await host.runRestarts();
   await host.switchTo(c, 'd-c');
-  await host.settle();
+  await host.runRestarts();
   host.crash('web.1');
   await host.watch();
   expect([host.answer(), host.proxy.route.isChecked]).toEqual(['b', true]);
@@ -187,9 +187,9 @@ it('a process that dies just before its switch is rolled back, and the old one n
 it('a rollback starts the old release in place if its process has died', async () => {
   const host = await switched();
   host.crash('web.1');
-  await host.settle();
+  await host.runRestarts();
   await host.ask('rollback', 'd-b');
-  await host.settle();
+  await host.runRestarts();
   expect([host.answer(), host.proxy.route.isChecked, host.running()]).toEqual(['a', false, ['web.2 a']]);
 });
 
@@ -204,7 +204,7 @@ it('a request that overtakes the restart of a rollback does not stop the process
 it('a host that reboots during a trial returns with the known-good release', async () => {
   const host = await switched();
   host.reboot();
-  await host.settle();
+  await host.runRestarts();
   expect([host.running(), host.answer()]).toEqual([['web.1 a'], 'a']);
   expect(host.view().lastRollback?.excuse?.code).toBe('reboot');
 });
@@ -217,7 +217,7 @@ it.each(['reboot', 'no reboot'])(
       host.world.changesLeft = writes;
       await host
         .switchTo(host.b, 'd-b')
-        .then(host.settle)
+        .then(host.runRestarts)
         .then(() => host.commit('d-b'))
         .catch(() => {});
       isCut = host.world.changesLeft < 0;
@@ -227,7 +227,7 @@ it.each(['reboot', 'no reboot'])(
       if (then === 'reboot') host.reboot();
       await host.watch();
       await host.stopBeside('d-b');
-      await host.settle();
+      await host.runRestarts();
       expect([host.answer(), host.apps.size, host.view().trial], `${writes} writes`).toEqual([version, 1, null]);
       if (then !== 'reboot') expect(host.events).not.toContain('route null');
     }
@@ -239,7 +239,7 @@ it('a process that starts during a switch does not count as checked at the rollb
   const host = await withBeside();
   host.crash('web.1');
   await host.switchTo(host.b, 'd-b');
-  await host.settle();
+  await host.runRestarts();
   await host.ask('rollback', 'd-b');
   expect([host.answer(), host.proxy.route.isChecked]).toEqual(['a', false]);
 });
@@ -252,7 +252,7 @@ it('after its commit a process that crashes starts again, and a revert only move
   expect([host.answer(), host.proxy.route.isChecked]).toEqual(['b', false]);
   await host.startBeside(host.a, 'd-r');
   await host.switchTo(host.a, 'd-r');
-  await host.settle();
+  await host.runRestarts();
   await host.commit('d-r');
   expect(host.events).toEqual(['start web.2 b', 'route web.1']);
 });
@@ -261,19 +261,19 @@ it('a local rollback moves the traffic to the old process if that still runs', a
   const host = await switched();
   await host.commit('d-b');
   await host.activate(host.a, 'local');
-  await host.settle();
+  await host.runRestarts();
   expect(host.events).toEqual(['route web.1']);
 });
 
 it('a restart switches to a fresh process, and its rollback moves the traffic back once', async () => {
   const host = await createSlotHost();
   await host.startBeside(host.a, 'r', { fresh: true });
-  await host.settle();
+  await host.runRestarts();
   await host.restartTo('r');
-  await host.settle();
+  await host.runRestarts();
   for (const _ of [1, 2]) {
     await host.ask('rollback', 'r');
-    await host.settle();
+    await host.runRestarts();
   }
   expect(host.events).toEqual(['start web.2 a', 'route web.2', 'route web.1']);
 });
@@ -283,9 +283,9 @@ it('changed secrets start beside, survive the pruning of revisions, and roll bac
   const secrets = host.store('new');
   await host.startBeside(host.a, 's', { secrets });
   for (let count = 0; count < 7; count += 1) host.store(`other ${count}`);
-  await host.settle();
+  await host.runRestarts();
   await host.switchTo(host.a, 's', { secrets });
-  await host.settle();
+  await host.runRestarts();
   expect(host.apps.get(host.proxy.route.serves ?? '')?.token).toBe('new');
   await host.ask('rollback', 's');
   await host.watch();
@@ -302,7 +302,7 @@ it('the old process finishes its requests for at most `stop`, and no call waits 
     const callMs = nowMs();
     await host.stopBeside('d-b');
     expect(nowMs() - callMs).toBeLessThan(2_100);
-    await host.settle();
+    await host.runRestarts();
   }
   expect(Math.round((nowMs() - sinceMs) / 1000)).toBe(30);
 });
@@ -311,10 +311,10 @@ it('a failing proxy prevents the commit and the stop of the old process, but no 
   const host = await withBeside();
   host.proxy.fails = true;
   await host.switchTo(host.b, 'd-b');
-  await host.settle();
+  await host.runRestarts();
   await expect(host.commit('d-b')).rejects.toThrow();
   await host.ask('rollback', 'd-b');
-  await host.settle();
+  await host.runRestarts();
   expect([host.view().installed, host.slot()]).toEqual([host.a, 'web.1']);
   await expect(host.stopBeside('d-b')).rejects.toThrow();
 });
@@ -323,9 +323,9 @@ it('workers restart after the switch, never beside', async () => {
   const host = await createSlotHost(withWorker);
   const next = host.add('c', withWorker);
   await host.startBeside(next, 'd-c');
-  await host.settle();
+  await host.runRestarts();
   await host.switchTo(next, 'd-c');
-  await host.settle();
+  await host.runRestarts();
   expect(host.events).toEqual(['start web.2 c', 'route web.2', 'stop worker.1', 'start worker.1 c']);
 });
 
@@ -335,14 +335,14 @@ it('an assignment that takes web away ends both slots', async () => {
   const assign = async (sequence: number, nodeId: string): Promise<void> => {
     const node = { nodeId, role: 'worker' as const, labels: {} };
     await applyRequest(host.deps, { verb: 'assign', epoch: 1, sequence, node, singletons: [] });
-    await host.settle();
+    await host.runRestarts();
   };
   const next = host.add('c', onWeb);
   await host.startBeside(next, 'd-c');
   expect(host.beside()).toBeNull();
   await assign(1, 'n1');
   await host.startBeside(next, 'd-c');
-  await host.settle();
+  await host.runRestarts();
   expect(host.running()).toEqual(['web.1 a', 'web.2 c']);
   await assign(2, 'n2');
   expect([host.running(), host.beside(), host.proxy.route.serves]).toEqual([[], null, null]);
@@ -351,15 +351,15 @@ it('an assignment that takes web away ends both slots', async () => {
 it('a stop ends both slots, and a release can start beside a stopped service', async () => {
   const host = await withBeside();
   await host.ask('stop', 'stop');
-  await host.settle();
+  await host.runRestarts();
   expect([host.running(), readProcess(host.deps)?.state]).toEqual([[], 'stopped']);
   await host.startBeside(host.b, 'd-c');
-  await host.settle();
+  await host.runRestarts();
   await host.switchTo(host.b, 'd-c');
-  await host.settle();
+  await host.runRestarts();
   expect(host.answer()).toBe('b');
   await host.ask('rollback', 'd-c');
-  await host.settle();
+  await host.runRestarts();
   expect([host.running(), host.answer()]).toEqual([[], undefined]);
 });
 
@@ -369,7 +369,7 @@ it('a release that does not overlap starts after the slots have ended, and uses 
   await host.activate(host.add('c', { overlap: false }), 'd-c');
   await host.step('web');
   await host.step('web');
-  await host.settle();
+  await host.runRestarts();
   expect(host.events).toEqual(['route null', 'stop web.2', 'stop web.1', 'start web c', 'route web']);
   expect(host.view().trial?.bootsUsed).toBe(1);
 });
@@ -377,10 +377,10 @@ it('a release that does not overlap starts after the slots have ended, and uses 
 it('a release that ran in place serves until the switch, and stops after it', async () => {
   const host = await withBeside({ overlap: false });
   await host.switchTo(host.b, 'd-b');
-  await host.settle();
+  await host.runRestarts();
   expect(host.events).toEqual(['start web.2 b', 'route web.2', 'stop web']);
   await host.ask('rollback', 'd-b');
-  await host.settle();
+  await host.runRestarts();
   expect([host.running(), host.answer()]).toEqual([['web a'], 'a']);
 });
 
@@ -393,7 +393,7 @@ it.each([
   const sinceMs = host.deps.clock.nowMs();
   await host.ask('restart', 'r');
   expect(host.deps.clock.nowMs() - sinceMs).toBe(5_000);
-  await host.settle();
+  await host.runRestarts();
   expect(host.events).toEqual(['route null', `stop ${name}`, `start ${name} a`, `route ${name}`]);
   expect(host.proxy.route.isChecked).toBe(false);
 });
@@ -404,7 +404,7 @@ it('a trial in place in a slot has three starts, and its deadline waits for the 
   await host.step('web');
   await host.deps.clock.sleep(20_000);
   for (const _ of [1, 2, 3, 4]) {
-    await host.settle();
+    await host.runRestarts();
     expect(host.view().trial?.healthyInMs).toBe(5_000);
     host.crash('web.1');
   }
@@ -429,7 +429,7 @@ it.each([
     ['uncommitted', true],
   ] as const) {
     await host.activate(next, id);
-    await host.settle();
+    await host.runRestarts();
     expect(host.answer()).toBeUndefined();
     host.setNote({ healthy });
     await host.watch();
@@ -437,7 +437,7 @@ it.each([
     host.setNote({});
   }
   await host.activate(next, 'd-c');
-  await host.settle();
+  await host.runRestarts();
   await host.commit('d-c');
   expect(host.answer()).toBe('c');
 });
@@ -445,6 +445,6 @@ it.each([
 it('a service without a domain never calls the proxy', async () => {
   const host = await createSlotHost({ domain: undefined as never, port: 8080 });
   await host.ask('restart', 'r');
-  await host.settle();
+  await host.runRestarts();
   expect([host.events, host.proxy.route.upstreams]).toEqual([['stop web', 'start web a'], {}]);
 });

@@ -1,4 +1,4 @@
-/** What proves a node: the stability that a commit requires (P4). Unlike a service's soak, it is no length of time. Pure. */
+/** What proves a node: the soak that a commit requires (P4). It counts heartbeats, where a service's counts time. Pure. */
 
 import type { RaftPeer } from '../../ports/raft.ts';
 import { commitMarginMs, type FailureKind } from '../../rollout/record.ts';
@@ -19,7 +19,7 @@ export function catchesUpForMs(node: NodeObservation): number {
   return Math.max(0, health.trial.commitInMs - commitMarginMs);
 }
 
-export type Stability = { stable: true } | { stable: false; kind: FailureKind; seen: string };
+export type SoakVerdict = { stable: true } | { stable: false; kind: FailureKind; seen: string };
 
 /**
  * Checks whether this incarnation of the node is stable (P4). A heartbeat counts only if the current incarnation wrote
@@ -28,14 +28,14 @@ export type Stability = { stable: true } | { stable: false; kind: FailureKind; s
  * @param incarnation the incarnation on trial; '' accepts the current one
  * @param buildHash the release that must be running
  */
-export function judgeStability(
+export function judgeSoak(
   node: NodeObservation,
   peer: RaftPeer | undefined,
   incarnation: string,
   buildHash: string,
   options: Pick<UpdateOptions, 'heartbeats' | 'maxLagEntries'>,
-): Stability {
-  const no = (kind: FailureKind, seen: string): Stability => ({ stable: false, kind, seen });
+): SoakVerdict {
+  const no = (kind: FailureKind, seen: string): SoakVerdict => ({ stable: false, kind, seen });
   const { health } = node;
   if (health === null) return no('stability', `no answer: ${node.healthError}`);
   if (incarnation !== '' && health.incarnation !== incarnation) {
@@ -57,16 +57,16 @@ export function judgeStability(
   return { stable: true };
 }
 
-/** Like `judgeStability`, but a voter must also have a member in the Raft group. */
+/** Like `judgeSoak`, but a voter must also have a member in the Raft group. */
 export function judgeNode(
   observation: Observation,
   node: NodeObservation,
   incarnation: string,
   buildHash: string,
   options: Pick<UpdateOptions, 'heartbeats' | 'maxLagEntries'>,
-): Stability {
+): SoakVerdict {
   const peer = observation.peers.find((one) => one.nodeId === node.nodeId);
-  const verdict = judgeStability(node, peer, incarnation, buildHash, options);
+  const verdict = judgeSoak(node, peer, incarnation, buildHash, options);
   if (!verdict.stable || peer !== undefined || !lacksRaftMember(observation, node)) return verdict;
   return { stable: false, kind: 'join', seen: `it has no Raft member: ${describePeers(observation)}` };
 }
