@@ -95,11 +95,11 @@ describe('--help', () => {
     expect(help).not.toContain(`\n  ${former} `);
   });
 
-  it('begins with the commands for applications, and its first examples are setup and deploy', async () => {
+  it('begins with the commands for applications, and its first example is deploy', async () => {
     const [commandList, examples] = (await run(['--help'])).out().split('Examples:');
     expect(commandList).toMatch(/--help .*\n\nDeploy and run applications:\n {2}setup .*\n(?: {3}.*\n)* {2}deploy /);
-    expect(examples).toMatch(/^\s*claudecluster setup .*\n\s*claudecluster deploy /);
-    expect(examples).toMatch(/claudecluster init .*\n\s*claudecluster join /);
+    expect(examples).toMatch(/^\s*claudecluster deploy /);
+    expect(examples).toMatch(/claudecluster setup .*\n\s*claudecluster init .*\n\s*claudecluster join /);
   });
 
   it('is printed as a usage error when no command is given', async () => {

@@ -162,11 +162,11 @@ function createProgram(invocation: Invocation): CliCommand {
     })
     .showSuggestionAfterError(true)
     .examples(
-      'claudecluster setup root@my-server            prepare one server, or several, over ssh',
       'claudecluster deploy                          deploy the application in this directory',
       'claudecluster logs shop -f                    follow its log on all hosts',
       'claudecluster deployments list shop           see what was deployed, when and by whom',
       'claudecluster rollback shop                   return to the previous release',
+      'claudecluster setup root@my-server            prepare one server, or several, over ssh',
       'claudecluster init --advertise 10.0.0.1       or create a cluster by hand, on a host',
       'claudecluster join 10.0.0.1 --token-file -    join it from another host',
       'claudecluster dev up --nodes 3 --detach       or start a local development cluster',
