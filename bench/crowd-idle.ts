@@ -20,7 +20,6 @@ export const crowdIdle: Benchmark = {
     ),
     atLeader: {
       what: 'processor use that each idle worker adds on the leader',
-      published: true,
       unit: '% of one core',
       target: { atMost: 0.1 },
     },

@@ -24,7 +24,6 @@ export const crowdUpdate: Benchmark = {
     },
     took: {
       what: `update of claudecluster on 3 voters and ${workers} workers, ${atOnce} workers at once`,
-      published: true,
       unit: 's',
     },
     staging: { what: 'staging before the first node is drained', unit: 's' },

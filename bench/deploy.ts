@@ -54,13 +54,11 @@ export const deploy: Benchmark = {
     interruptionRatio: { what: 'the same, as a multiple of a bare start', unit: 'x' },
     bytes: {
       what: 'data sent to each host when two small files of a 2 MB application change',
-      published: true,
       unit: 'bytes',
     },
     bytesRatio: { what: 'the same, relative to the first deployment', unit: '%' },
     cpu: {
       what: 'processor time per host for a deployment with a soak of 1 s, all processes above idle',
-      published: true,
       unit: 'ms',
     },
     cpuRatio: { what: 'the same, as a multiple of the CPU time of a bare start', unit: 'x' },
@@ -73,7 +71,6 @@ export const deploy: Benchmark = {
     residentRatio: { what: 'the same, as a multiple of that with 1 service', unit: 'x' },
     idle: {
       what: "processor use of the leader's daemon with 20 idle services",
-      published: true,
       unit: '% of one core',
       target: { atMost: 3 },
     },

@@ -17,7 +17,6 @@ export const hang: Benchmark = {
   figures: {
     back: {
       what: 'rollback of a claudecluster release that hangs, from its deadline until the node is healthy again',
-      published: true,
       unit: 's',
       target: { atMost: 5 },
     },

@@ -33,7 +33,6 @@ export const idle: Benchmark = {
     },
     ready: {
       what: "time until a restarted voter's daemon is ready",
-      published: true,
       unit: 's',
       target: { atMost: 2 },
     },

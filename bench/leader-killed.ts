@@ -17,7 +17,6 @@ export const leaderKilled: Benchmark = {
   figures: {
     killed: {
       what: 'time until an update continues after the leader is killed and restarted',
-      published: true,
       unit: 's',
       target: { atMost: 8 },
     },

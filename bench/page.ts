@@ -32,7 +32,6 @@ export const page: Benchmark = {
   figures: {
     paint: {
       what: 'first paint of the page for 100 nodes, with a cold cache',
-      published: true,
       unit: 'ms',
       target: { atMost: 1_000 },
     },

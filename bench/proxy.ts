@@ -31,8 +31,18 @@ export const proxy: Benchmark = {
     POST: { what: "the proxy's processor time for a POST of 1 kB", unit: 'µs' },
     caddyGET: { what: "Caddy's processor time for a GET", unit: 'µs' },
     caddyPOST: { what: "Caddy's processor time for a POST of 1 kB", unit: 'µs' },
-    ratioGET: { what: 'a GET against Caddy', unit: 'x', target: { atMost: 1 } },
-    ratioPOST: { what: 'a POST against Caddy', unit: 'x', target: { atMost: 1 } },
+    ratioGET: {
+      what: "the proxy's processor time for a GET, as a multiple of Caddy's",
+      published: true,
+      unit: 'x',
+      target: { atMost: 1 },
+    },
+    ratioPOST: {
+      what: "the proxy's processor time for a POST of 1 kB, as a multiple of Caddy's",
+      published: true,
+      unit: 'x',
+      target: { atMost: 1 },
+    },
   },
   async open(bench) {
     const ca = createTestCa();

@@ -47,7 +47,6 @@ function benchmark(variant: Variant): Benchmark {
       staging: { what: 'staging a small change on three nodes under that client', unit: 's', ...target('staging') },
       lost: {
         what: `acknowledged writes lost during an update, with ${variant.what}`,
-        published: true,
         unit: 'writes',
         target: { atMost: 0 },
       },

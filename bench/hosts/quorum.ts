@@ -32,7 +32,7 @@ const help = `Usage: npm run bench:hosts -- --quorum [--only PRODUCT]… [--roun
 
   --only PRODUCT   one of: ${products.map(({ example }) => example).join(', ')}
   --rounds N       how often each procedure runs (default 5)
-  --write          put the table into docs/internals/figures.md
+  --write          put the table into docs/internals/comparisons.md
 
 It takes about five minutes for each product.
 Exit codes: 0 measured · 1 measurement failed, or a write was lost · 2 usage
@@ -70,7 +70,7 @@ export const quorum: Comparison = {
       }
       const table = `${rows.join('\n')}\n\nMedians of ${rounds} rounds, with their range. ${measuredOn()}`;
       console.log(table);
-      if (write) writeInto(join(repoRoot, 'docs/internals/figures.md'), '--quorum --write', table);
+      if (write) writeInto(join(repoRoot, 'docs/internals/comparisons.md'), '--quorum --write', table);
     };
   },
 };

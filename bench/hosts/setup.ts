@@ -51,6 +51,7 @@ export const setup: Comparison = {
       const [one, three] = [await measure(1, packages, defer, verbose), await measure(3, packages, defer, verbose)];
       const table = `${asTable(one, three)}\n\n${measuredOn()}`;
       console.log(table);
+      console.log(`\`setup\` alone: ${one.setupS.toFixed(0)} s for one host, ${three.setupS.toFixed(0)} s for three.`);
       if (write) writeInto(join(repoRoot, 'docs/internals/figures.md'), '--setup --write', table);
     };
   },
@@ -126,11 +127,17 @@ function asTable(one: Measured, three: Measured): string {
   return [
     '| | one host | three hosts |',
     '|---|---|---|',
-    row('`setup`', ({ setupS }) => seconds(setupS)),
-    row('`deploy` until HTTPS answers, without the build', ({ deployS }) => seconds(deployS)),
-    row('both commands', (it) => against(it.setupS + it.deployS, it === one ? 60 : 120, 's')),
-    row('the first build', ({ buildS, downloads }) => `${seconds(buildS)}, ${downloads[0]} downloads`),
-    row('the next build', ({ secondBuildS, downloads }) => `${seconds(secondBuildS)}, ${downloads[1]} downloads`),
+    row('`setup` and `deploy` until HTTPS answers, without the build', (it) =>
+      against(it.setupS + it.deployS, it === one ? 60 : 120, 's'),
+    ),
+    row(
+      'first build of Node-RED on a host',
+      ({ buildS, downloads }) => `${seconds(buildS)}, ${downloads[0]} downloads`,
+    ),
+    row(
+      'next build of Node-RED, with its cache',
+      ({ secondBuildS, downloads }) => `${seconds(secondBuildS)}, ${downloads[1]} downloads`,
+    ),
     row('memory of claudecluster, etcd and the proxy on a host, a minute after the second deployment (PSS)', (it) =>
       it === one ? against(it.memoryMb, 250, 'MB') : `at most ${it.memoryMb.toFixed(0)} MB`,
     ),

@@ -1,4 +1,4 @@
-/** Formats the comparison table of docs/internals/figures.md. */
+/** Formats the comparison table of docs/internals/comparisons.md. */
 import { readFileSync, writeFileSync } from 'node:fs';
 import type { FaultResult, FaultScenario, GoodUpdateResult } from './measure.ts';
 import type { UpdateMethod } from './way.ts';

@@ -23,7 +23,7 @@ const help = `Usage: npm run bench:hosts -- [--only METHOD]… [--quick] [--trac
   --only METHOD   one of: ${methods.map(({ name }) => `"${name}"`).join(', ')}
   --quick         measure only good updates and the build that crashes; not with --write
   --trace         print the processes of each good update, which slows it down; not with --write
-  --write         put the table into docs/internals/figures.md
+  --write         put the table into docs/internals/comparisons.md
 Takes about half an hour. Exit codes: 0 measured · 1 measurement failed · 2 usage
 `;
 
@@ -106,7 +106,7 @@ export const updates: Comparison = {
       defer(testbed.stop);
       const table = `${await compareUpdates(testbed, make, values)}\n\n${measuredOn()}`;
       console.log(table);
-      if (values.write) writeInto(join(repoRoot, 'docs/internals/figures.md'), '--write', table);
+      if (values.write) writeInto(join(repoRoot, 'docs/internals/comparisons.md'), '--write', table);
     };
   },
 };

@@ -1,6 +1,6 @@
 /**
  * Counts lost requests behind all files of contrib/load-balancers at once. It prints the table of
- * docs/internals/figures.md.
+ * docs/internals/comparisons.md.
  * Two services change together on the same three hosts. Only cart has `socket: true`, because a held port would hide
  * a drain that does not work.
  */

@@ -24,7 +24,7 @@ const help = `Usage: npm run bench:hosts -- --deploy [--only METHOD]… [--part 
   --files N       the larger application of "files" (default 100000). The smaller one has a tenth
   --verbose       print each deployment's processor time by machine and unit, and its events
   --trace         print each deployment's processes with their memory, which slows it down
-  --write         put the table into docs/internals/figures.md and README.md; takes no option but --verbose
+  --write         put the table into docs/internals/comparisons.md and README.md; takes no option but --verbose
 
 Example: --deploy --only script --only claudecluster --part node-red --verbose
 The hosts run Debian 13, unless HOSTS_DEBIAN=12. Everything takes about half an hour; the first run also installs
@@ -63,7 +63,7 @@ export const deployments: Comparison = {
       const table = `${deploymentTable(columns, data.files, 'figures')}\n\n${measuredOn()}`;
       console.log(table);
       if (!write) return;
-      writeInto(join(repoRoot, 'docs/internals/figures.md'), '--deploy --write', table);
+      writeInto(join(repoRoot, 'docs/internals/comparisons.md'), '--deploy --write', table);
       writeInto(join(repoRoot, 'README.md'), '--deploy --write', deploymentTable(columns, data.files, 'readme'));
     };
   },
