@@ -6,6 +6,7 @@ import { type Browser, chromium, type Page } from 'playwright-core';
 import { afterAll, beforeAll, onTestFinished } from 'vitest';
 import { findProgram } from '../../scripts/lib/setup.js';
 import { systemClock } from '../../src/adapters/system-clock.ts';
+import { within } from '../../src/base/within.ts';
 import type { Session } from '../../src/client/session.ts';
 import { serveUi, type Ui } from '../../src/web/ui/serve.ts';
 
@@ -25,17 +26,32 @@ export interface TestBrowser {
   visit(session: Session, options?: { path?: string; steers?: boolean; zone?: string }): Promise<Tab & { ui: Ui }>;
 }
 
+export function launchChromium(...args: string[]): Promise<Browser> {
+  return chromium.launch({
+    executablePath: findProgram('chromium') ?? 'chromium',
+    args: ['--disable-background-networking', '--disable-sync', '--disable-gpu', '--disable-quic', ...args],
+  });
+}
+
+/** A profile normally closes in a fraction of a second. */
+const closeMs = 10_000;
+
 export function useBrowser(): TestBrowser {
   let browser: Browser;
   beforeAll(async () => {
     mkdirSync(screenshots, { recursive: true });
-    const executablePath = findProgram('chromium') ?? 'chromium';
-    browser = await chromium.launch({ executablePath, args: ['--disable-background-networking', '--disable-sync'] });
+    browser = await launchChromium();
   });
   afterAll(() => browser?.close());
   const open: TestBrowser['open'] = async (url, zone = 'UTC') => {
     const context = await browser.newContext({ timezoneId: zone });
-    onTestFinished(() => context.close());
+    onTestFinished(async () => {
+      if ((await within(systemClock, closeMs, context.close())) !== null) return;
+      // That says nothing about the page, and must not fail the next tests. Playwright kills a browser that hangs.
+      console.warn('Chromium hangs while closing a profile; starting it again');
+      await browser.close();
+      browser = await launchChromium();
+    });
     const page = await context.newPage();
     const problems: string[] = [];
     page.on('pageerror', ({ message }) => problems.push(message));

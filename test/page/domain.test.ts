@@ -2,12 +2,11 @@
 import { createHash, X509Certificate } from 'node:crypto';
 import { once } from 'node:events';
 import { connect } from 'node:tls';
-import { chromium } from 'playwright-core';
 import { expect, it, onTestFinished } from 'vitest';
-import { findProgram } from '../../scripts/lib/setup.js';
 import { application, clientOf } from '../support/applications.ts';
 import { startDevCluster } from '../support/dev-cluster.ts';
 import { exportCa, hostsOfDomain, proxyPort } from '../support/domains.ts';
+import { launchChromium } from './browser.ts';
 
 const domain = 'shop.localhost';
 const script =
@@ -36,8 +35,7 @@ it("Chromium follows the redirect to HTTPS, and loads an application's page over
   const [host] = await hostsOfDomain(cluster, domain);
   const base = cluster.nodes[0]?.base ?? '';
   const key = await verifiedKeyHash(proxyPort(base), await exportCa(cluster));
-  const args = ['--disable-background-networking', '--disable-sync', `--ignore-certificate-errors-spki-list=${key}`];
-  const browser = await chromium.launch({ executablePath: findProgram('chromium') ?? 'chromium', args });
+  const browser = await launchChromium(`--ignore-certificate-errors-spki-list=${key}`);
   onTestFinished(() => browser.close());
   const tab = await browser.newPage();
 

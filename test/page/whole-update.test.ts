@@ -6,10 +6,8 @@ import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { fileURLToPath } from 'node:url';
-import { type Browser, chromium, type Page } from 'playwright-core';
+import type { Browser, Page } from 'playwright-core';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import { findProgram } from '../../scripts/lib/setup.js';
 import { systemClock } from '../../src/adapters/system-clock.ts';
 import { freePorts } from '../../src/cli/dev/create.ts';
 import { longer } from '../cluster/support/longer.ts';
@@ -20,8 +18,8 @@ import { daemonOf, processesUsing } from '../support/processes.ts';
 import { reconfigure } from '../support/reconfigure.ts';
 import { removeDir, tempDir } from '../support/temp.ts';
 import { waitFor } from '../support/wait.ts';
+import { launchChromium, screenshots } from './browser.ts';
 
-const screenshots = fileURLToPath(new URL('../../.cache/page/', import.meta.url));
 const work = tempDir('page');
 /** Alerts that fired at any time so far. */
 const fired = new Set<string>();
@@ -51,8 +49,7 @@ beforeAll(async () => {
   watching = setInterval(() => void alerts().catch(() => undefined), 1_000);
   ui = spawnCli(['ui', '--json'], { config: cluster.config });
   const [line] = (await once(ui.stdout as NodeJS.ReadableStream, 'data')) as [Buffer];
-  const executablePath = findProgram('chromium') ?? 'chromium';
-  browser = await chromium.launch({ executablePath, args: ['--disable-background-networking', '--disable-sync'] });
+  browser = await launchChromium();
   page = await browser.newPage();
   await page.goto((JSON.parse(line.toString()) as { url: string }).url);
   await page.getByRole('link', { name: 'Cluster', exact: true }).click();
