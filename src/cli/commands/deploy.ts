@@ -1,4 +1,14 @@
-/** `claudecluster deploy` */
+/**
+ * `claudecluster deploy`. In the client, a deployment continues through these files, in this order:
+ *   1. ../services/change.ts              calls `upload` below, and turns its result into a request
+ *   2. ../../client/services/upload.ts    packs the project with ../../services/pack/pack.ts
+ *   3. ../../client/push.ts               sends the leader the files that it lacks
+ *   4. ../../client/rollout-flow.ts       plans and starts; ../rollout.ts connects, and asks the user
+ *   5. ../../api/service-methods.ts       defines both calls, for the client and for the leader
+ *   6. ../../client/show-progress.ts      follows the events until the end
+ *
+ * The header of ../../deploy/deployments.ts continues on the leader.
+ */
 import { Option } from 'commander';
 import { type Context, printLines, printRemark, wantsColor } from '../../client/context.ts';
 import { clean, paintAll, span } from '../../client/render/text.ts';
