@@ -174,6 +174,19 @@ it('the leader hides a built release that it has fetched, as it hides an upload'
   expect(leader.transfers.withoutUploads(instances)).toEqual({});
 });
 
+it("a host hides what it has built also after the leader's fetch, until a deployment stages it", async () => {
+  const { leader, addNode } = createCluster();
+  const builder = addNode('n2');
+  const endBuild = builder.transfers.reserve('shop', Number.POSITIVE_INFINITY);
+  const { hash } = await builder.deploy();
+  endBuild();
+  const instances = { shop: { state: 'absent' } as InstanceSummary };
+  await leader.stage(hash, 'n2', { asUpload: true });
+  expect(builder.transfers.withoutUploads(instances)).toEqual({});
+  await builder.stage(hash, 'n2');
+  expect(builder.transfers.withoutUploads(instances)).toEqual(instances);
+});
+
 describe('a deployment of a changed file', () => {
   it('uploads, fetches and stores only that file', async () => {
     const { leader, addNode } = createCluster();

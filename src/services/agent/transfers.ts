@@ -111,7 +111,11 @@ export function createServiceTransfers(deps: ServiceTransfersDeps): ServiceTrans
   const { nodeId, host, transfer, clock, logger, reserveBytes, pushBytesMax } = deps;
   const startedMs = clock.nowMs();
   const usedMs = new Map<string, number>();
-  const uploads = new Set<string>();
+  /**
+   * The services whose release waits here for its deployment. A fetch of a pushed release shows that this has begun. The
+   * leader fetches a built one before that, so only its `stage` does.
+   */
+  const uploads = new Map<string, 'pushed' | 'built'>();
   // One import must not delete the inbox copy of another.
   const { run: inTurn } = createKeyedQueue();
   const reservations = new Set<{ service: string; untilMs: number }>();
@@ -195,9 +199,9 @@ export function createServiceTransfers(deps: ServiceTransfersDeps): ServiceTrans
       const isReadOnly = hasSeparateInbox(service) && host.adoption?.(service)?.asRoot !== true;
       const verify = builtAt === undefined && isReadOnly && !isMarked ? compareRelease : verifyRelease;
       if (asUpload) {
-        uploads.add(service);
+        uploads.set(service, 'pushed');
         usedMs.set(service, clock.nowMs());
-      }
+      } else if (uploads.get(service) === 'built') uploads.delete(service);
       if (from.nodeId === nodeId) {
         if (!isFresh(service, hash) || !existsSync(releasePath(store, hash))) await verify(store, hash);
         else if (!asUpload) imported.delete(service);
@@ -288,8 +292,8 @@ export function createServiceTransfers(deps: ServiceTransfersDeps): ServiceTrans
     async serve(service, request) {
       request.input.on('error', () => {});
       request.output.on('error', () => {});
-      if (request.direction === 'pull') uploads.delete(service);
-      else uploads.add(service);
+      if (request.direction === 'push') uploads.set(service, isReserved(service) ? 'built' : 'pushed');
+      else if (uploads.get(service) === 'pushed') uploads.delete(service);
       if (request.capabilities === listCapability) return serveList(request, () => serveAsList(service, request));
       try {
         const where = request.direction === 'pull' ? { base: host.baseOf(service) } : openInbox(service);
@@ -314,7 +318,8 @@ export function createServiceTransfers(deps: ServiceTransfersDeps): ServiceTrans
       };
     },
     withoutUploads(instances) {
-      for (const service of uploads) if ((instances[service]?.state ?? 'absent') !== 'absent') uploads.delete(service);
+      for (const service of uploads.keys())
+        if ((instances[service]?.state ?? 'absent') !== 'absent') uploads.delete(service);
       // After a first deployment that failed, the leader must see the site and the process beside to end them.
       const shown = Object.entries(instances).filter(
         ([name, { state, site, beside }]) =>
