@@ -1,6 +1,8 @@
-import { GRPCResourceExhastedError, GRPCUnknownError } from 'etcd3';
-import { describe, expect, it } from 'vitest';
-import { isUnanswered, storeError } from './failover.ts';
+import { GRPCResourceExhastedError, GRPCUnavailableError, GRPCUnknownError } from 'etcd3';
+import { describe, expect, it, vi } from 'vitest';
+import { steppedClock } from '../../../test/support/stepped-clock.ts';
+import type { Endpoint } from './connect.ts';
+import { createEtcdFailover, isUnanswered, storeError } from './failover.ts';
 
 describe('an error from an etcd member', () => {
   it.each(['2 UNKNOWN: context deadline exceeded', '2 UNKNOWN: context canceled'])(
@@ -28,4 +30,19 @@ describe('an error from an etcd member', () => {
     expect(classify('Bandwidth exhausted or memory limit exceeded')).toEqual([true, 'unavailable']);
     expect(classify('Received message larger than max (9 vs. 8)')).toEqual([false, 'internal']);
   });
+});
+
+it.each([
+  ['Channel closed before call started', 'written'],
+  ['Connection dropped', 'unavailable'],
+])('a write is repeated only if it never left this process: %s', async (words, expected) => {
+  const clock = steppedClock();
+  const failover = createEtcdFailover([{ address: '127.0.0.1:2379' } as Endpoint], clock, 1_000);
+  const write = vi
+    .fn()
+    .mockRejectedValueOnce(new GRPCUnavailableError(`14 UNAVAILABLE: ${words}`))
+    .mockResolvedValue('written');
+  const result = failover.request('write', write).catch(({ code }) => code);
+  await clock.pass(500);
+  expect(await result).toBe(expected);
 });

@@ -110,7 +110,8 @@ export const isFull = (error: unknown): boolean =>
 
 /** True if the request never left this process or was not proposed. No gRPC status makes this distinction. */
 function neverProposed(error: unknown): boolean {
-  return /No connection established|Waiting for LB pick|raft proposal dropped|etcdserver: too many requests/.test(
+  // etcd3 closes all channels of an endpoint when one of its calls fails or a stream is cancelled.
+  return /No connection established|Waiting for LB pick|Channel closed before call started|raft proposal dropped|etcdserver: too many requests/.test(
     messageOf(error),
   );
 }
