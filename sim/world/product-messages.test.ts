@@ -11,7 +11,7 @@ const code = readdirSync(src, { recursive: true, encoding: 'utf8' })
 /** Regular expressions for the code around each text, so that the same words in another message do not count. */
 const contexts: Record<keyof typeof productMessages, string[]> = {
   probationRollback: ['`\\$\\{nodeId\\} TEXT after '],
-  internalError: ["'TEXT, retrying'", '`TEXT, ending the '],
+  internalError: ["'TEXT, retrying'", '`TEXT, ending the \\$\\{this\\.noun\\}`'],
   substitute: ['`releases/\\S+ TEXT`'],
   stragglerUpdate: ["by: 'the leader, TEXT'"],
   damagedRelease: ['`releases/[^`]+ TEXT \\(\\S+\\): the leader '],
