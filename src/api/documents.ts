@@ -277,6 +277,7 @@ export const readTargets: Reader<TargetNode[]> = reader(
       platform: platformSchema.optional(),
       pushBytesMax: z.number().optional(),
       outdated: z.string().optional(),
+      outdatedFor5: z.string().nullish(),
     }),
   ),
   'a list of nodes',

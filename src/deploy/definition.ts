@@ -201,6 +201,7 @@ export function asKnownRelease({ version, spec, sizeBytes }: ServiceRelease): Kn
     ...behindProxy,
     ...ofHosts,
     errors: spec.errors,
+    smoke: spec.smoke,
     watchMs: spec.watchMs,
     oneWay: spec.oneWay,
     quorum: spec.quorum && { ...(spec.quorum.stepDown && { stepDown: true }) },

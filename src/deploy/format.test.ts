@@ -68,7 +68,7 @@ describe('a release of format 2', () => {
   it('is refused if such an update begins while the deployment is planned', async () => {
     const world = await runningShop();
     intercept(world, 'h2', 'facts', () => beginReturn(world));
-    await expect(world.deploy('2', v2)).rejects.toThrow('cannot read format 2');
+    await expect(world.deploy('2', v2)).rejects.toThrow('cannot read the settings');
   });
 
   it('needs no required variable from the hosts that `expand` sets', async () => {
@@ -110,5 +110,44 @@ describe('a return to a release that reads only format 1', () => {
     await world.until(record);
     expect(world.runs()).toBe('2 1 1');
     expect(await refusedReturn(world)).toHaveLength(1);
+  });
+});
+
+describe('a release with a field of protocol 5', () => {
+  const plain = { ...v2, domain: ['shop.localhost'] };
+  const withSmoke = { ...plain, smoke: ['/login'] };
+  const release05 = { protocol: { min: 1, max: 4 } };
+  const target = { ...anUpdate().target, ...release05, version: '0.5.0' };
+
+  it('is refused by the name of the field while a node, a package or a supervisor is 0.5.0', async () => {
+    const world = fakeServices();
+    world.host('h1').info = { supervisorContract: 3 };
+    world.host('h2').info = release05;
+    world.host('h3').info = { host: { ...olderPackage.host, contract: 3 } };
+    const { refusals } = await world.control.plan(world.upload('1', withSmoke));
+    expect(refusals.map(({ seen, wanted }) => `${seen}: ${wanted}`)).toEqual(
+      ['the service supervisor on h1', 'claudecluster on h2', 'the package on h3'].map(
+        (part) => `${part} is too old for shop 1, which has \`smoke\`: 0.6.0 or newer`,
+      ),
+    );
+    expect((await targetsOf(world)).map(({ outdated, outdatedFor5 }) => outdated ?? outdatedFor5)).toEqual([
+      'supervisor',
+      'release',
+      'package',
+    ]);
+    expect((await world.control.plan(world.upload('2', plain))).refusals).toEqual([]);
+  });
+
+  it('prevents a return to 0.5.0 only while it is in use', async () => {
+    const world = await runningShop({ ...plain, smoke: false });
+    const begin = () =>
+      journalOf(world).create({ ...anUpdate({ n2: 'pending' }), epoch: 1, protocol: 4, target }, 'return');
+    expect(await journalOf(world).refuseFormats(target, nodesOf(world))).toMatchObject([
+      { seen: 'the service shop runs 1 with `smoke`, which claudecluster 0.5.0 cannot read' },
+    ]);
+    await expect(begin()).rejects.toMatchObject({ code: 'refused' });
+    await world.deploy('2', plain);
+    await begin();
+    expect((await world.plan({ action: 'rollback' })).refusals).toMatchObject([{ code: 'update-running' }]);
   });
 });

@@ -1,4 +1,4 @@
-/** Keeps a service away from nodes and packages that cannot read its format 2, or would ignore its floor (P11). Pure. */
+/** Keeps a service away from nodes and packages that cannot read its format or its fields, or would ignore its floor (P11). Pure. */
 
 import { type Refusal, refusal } from '../base/refusal.ts';
 import { deployCommand } from '../base/service-names.ts';
@@ -6,7 +6,7 @@ import { outdatedPart } from '../cluster/control/targets.ts';
 import { servicesProtocol } from '../cluster/update/features.ts';
 import type { Deployment, ReleaseSettings } from '../ports/deployment.ts';
 import type { NodeInfo } from '../ports/membership.ts';
-import { format2Needs } from '../release/service-spec.ts';
+import { fieldsOfProtocol5, format2Needs, type NodeNeeds, protocol5Needs } from '../release/service-spec.ts';
 import type { TargetNode } from '../services/pack/pack.ts';
 import { matchesPlacement } from '../services/spec.ts';
 import { type Definition, findRelease, type KnownRelease } from './definition.ts';
@@ -18,10 +18,13 @@ import { nameSome } from './task-rules.ts';
 export const packageAdvice = (nodes: string): string =>
   `run \`claudecluster setup\` to install the current package on ${nodes}`;
 
+const needsOf = (settings: ReleaseSettings): NodeNeeds =>
+  fieldsOfProtocol5(settings).length > 0 ? protocol5Needs : format2Needs;
+
 /** Returns the protocol that a running update of claudecluster must have, because its nodes may roll back. */
 export function protocolNeededBy(action: Deployment['action'], settings: ReleaseSettings | undefined): number {
   const bringsFormat2 = (action === 'deploy' || action === 'rollback') && settings?.format === 2;
-  return bringsFormat2 ? format2Needs.protocol : servicesProtocol;
+  return bringsFormat2 ? needsOf(settings).protocol : servicesProtocol;
 }
 
 /**
@@ -35,12 +38,13 @@ export function refuseFormat(input: DeployInput, order: PlannedHost[]): Refusal[
   const hasFloor = input.definition?.floor !== undefined && request.action !== 'remove';
   if ((!needsFormat2 && !hasFloor) || request.action === 'stop') return [];
   const changed = new Set(order.filter(({ does }) => does === 'change').map(({ nodeId }) => nodeId));
+  const needs = needsOf(target.settings);
   return members.flatMap((node) => {
     const { nodeId } = node;
-    const part = (needsFormat2 && isUsersDeploy(input)) || changed.has(nodeId) ? outdatedPart(node) : undefined;
+    const part = (needsFormat2 && isUsersDeploy(input)) || changed.has(nodeId) ? outdatedPart(node, needs) : undefined;
     if (part === undefined) return [];
     const { seen, next } = describe(part, nodeId, request.service, target, reasonOf(hasDomain, hasFloor));
-    return refusal(part === 'release' ? 'protocol' : 'package', nodeId, seen, '0.5.0 or newer', next);
+    return refusal(part === 'release' ? 'protocol' : 'package', nodeId, seen, `${needs.version} or newer`, next);
   });
 }
 
@@ -52,7 +56,9 @@ export function formatNotes(definition: Definition, members: NodeInfo[]): string
   if (release === undefined || (release.settings.format !== 2 && !hasFloor)) return [];
   const own = members.filter((node) => hasInstance(node, name) || matchesPlacement(hosts, node));
   return (['release', 'package', 'supervisor'] as const).flatMap((part) => {
-    const nodes = nameSome(own.filter((node) => outdatedPart(node) === part).map(({ nodeId }) => nodeId));
+    const nodes = nameSome(
+      own.filter((node) => outdatedPart(node, needsOf(release.settings)) === part).map(({ nodeId }) => nodeId),
+    );
     const { seen, next } = describe(part, nodes, name, release, reasonOf(definition.domains !== undefined, hasFloor));
     return nodes === '' ? [] : `${seen}; ${next}`;
   });
@@ -78,11 +84,15 @@ function describe(
     ],
   }[part];
   const isTooOld = `${what} on ${nodes} is too old for ${service} ${version}`;
-  if (reason !== null) return { seen: `${isTooOld}, which has ${reason}`, next: remedy };
-  if (settings.arch !== undefined || settings.packages !== undefined) {
+  const [field] = fieldsOfProtocol5(settings);
+  if (field === undefined && reason !== null) return { seen: `${isTooOld}, which has ${reason}`, next: remedy };
+  if (field !== undefined || settings.arch !== undefined || settings.packages !== undefined) {
     // The setup also updates the release, and these fields need both.
     const next = part === 'release' ? 'run `claudecluster setup`' : remedy;
-    return { seen: `${isTooOld}, which has \`${settings.arch === undefined ? 'packages' : 'build'}\``, next };
+    return {
+      seen: `${isTooOld}, which has \`${field ?? (settings.arch === undefined ? 'packages' : 'build')}\``,
+      next,
+    };
   }
   return {
     seen: `${isTooOld}, which has format 2`,

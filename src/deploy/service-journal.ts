@@ -32,7 +32,7 @@ export async function checkOwnUpdate(
   const kv = await store.get(keys.update);
   if (kv === null) return { refusals: [], unchanged: { key: keys.update, modRevision: 0 } };
   const { id, protocol = 1 } = parseRunningRecord(kv.value);
-  const lack = protocol < servicesProtocol ? 'manage services' : 'read format 2 of this release';
+  const lack = protocol < servicesProtocol ? 'manage services' : 'read the settings of this release';
   const seen = `update ${id} involves a build of claudecluster that cannot ${lack}`;
   const refused = refusal('update-running', null, seen, `protocol ${needed}`, `\`claudecluster updates watch ${id}\``);
   return {

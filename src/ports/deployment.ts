@@ -116,6 +116,7 @@ export type ReleaseSettings = ReleaseTiming &
     quorum?: { stepDown?: true };
     oneWay?: OneWay;
     errors?: NonNullable<ServiceSpec['errors']>;
+    smoke?: NonNullable<ServiceSpec['smoke']>;
     watchMs?: number;
     /** Its `web` runs in a slot. */
     overlaps?: true;

@@ -66,6 +66,8 @@ export interface NodeInfo {
   host?: HostPackage;
   /** Without systemd: its service supervisor has outlived an update, and reads only format 1. Absent otherwise. */
   olderSupervisor?: boolean;
+  /** The contract that such a supervisor keeps, whichever format it reads. Absent if it is current, and below protocol 5. */
+  supervisorContract?: number;
   /** The contract of its package when it was last online. Only for an offline node on an installed host. */
   lastContract?: number;
   /** Absent if the node is offline, and in older releases. */

@@ -139,6 +139,8 @@ export interface ServiceSpec {
   atOnceGiven?: true;
   /** Format 2, only with `domain`. What differs from `defaultErrorLimits`. With false, failed requests never fail it. */
   errors?: Partial<ErrorLimits> | false;
+  /** Protocol 5, only with `domain`. The pages that a new release must answer below 400. False turns off the request of `/`. */
+  smoke?: string[] | false;
   /** Format 2. For this long after its deployment, failed requests and crash loops still roll the service back. */
   watchMs?: number;
   /** Format 2. Its instances form a quorum. `hosts` then has only names, and `web` restarts in place. */

@@ -63,8 +63,21 @@ export const stopSignals: readonly StopSignal[] = [
   'SIGWINCH',
 ];
 
-/** Readers of format 1 refuse format 2, so it needs this protocol on all nodes and this contract on installed hosts. */
-export const format2Needs = { protocol: 4, contract: 3 } as const;
+/** A protocol for all nodes, a contract for their packages, and the first version of claudecluster that has both. */
+export interface NodeNeeds {
+  protocol: number;
+  contract: number;
+  version: string;
+}
+
+/** Readers of format 1 refuse format 2. */
+export const format2Needs: NodeNeeds = { protocol: 4, contract: 3, version: '0.5.0' };
+/** The first readers of format 2 refuse the fields that it has got since. */
+export const protocol5Needs: NodeNeeds = { protocol: 5, contract: 4, version: '0.6.0' };
+
+/** The fields that need protocol 5. Each has one name in the manifest, in the spec and in the leader's settings. */
+export const fieldsOfProtocol5 = (release: object): string[] =>
+  ['smoke'].filter((field) => Reflect.get(release, field) !== undefined);
 
 /** The fields of the manifest that format 1 cannot express. */
 export function fieldsOfFormat2(spec: Omit<ServiceSpec, 'v' | 'version'>): string[] {
@@ -77,6 +90,7 @@ export function fieldsOfFormat2(spec: Omit<ServiceSpec, 'v' | 'version'>): strin
     schedule: spec.schedule,
     domain: spec.domain,
     errors: spec.errors,
+    smoke: spec.smoke,
     watch: spec.watchMs,
     quorum: spec.quorum,
     oneWay: spec.oneWay,
@@ -98,6 +112,7 @@ export const processesMax = 16;
 export const schedulesMax = 64;
 /** Each has a certificate, and one request to root carries them all. */
 export const domainsMax = 20;
+export const smokePagesMax = 20;
 export const packagesMax = 100;
 /** Of a service with `quorum`. One request to root carries them all. */
 export const membersMax = 100;
@@ -252,6 +267,9 @@ const isErrorLimits = shaped({
   standardErrors: between(specRanges.standardErrors),
 });
 
+const isPages: Check = (value) =>
+  Array.isArray(value) && inRange([1, smokePagesMax])(value.length) && value.every(matches(specPatterns.path));
+
 const specFields: Record<keyof ServiceSpec, Check> = {
   v: oneOf(1, 2),
   name: isServiceName,
@@ -290,6 +308,7 @@ const specFields: Record<keyof ServiceSpec, Check> = {
   quorum: optional(shaped({ status: isArgv, stepDown: optional(isArgv) })),
   oneWay: optional(shaped({ below: isFloor, at: oneOf(...oneWayMoments) })),
   errors: optional((value) => value === false || isErrorLimits(value)),
+  smoke: optional(either(oneOf(false), isPages)),
   watchMs: optional(inRange(specRanges.watchMs)),
   packages: optional(
     (value) => Array.isArray(value) && value.length <= packagesMax && value.every(matches(specPatterns.debianPackage)),
@@ -322,7 +341,8 @@ export function invalidSpecField(value: unknown): string | null {
   if (spec.v === 1 && (fieldsOfFormat2(spec).length > 0 || dataDirectories !== undefined)) return 'v';
   if (findNestedPath([...data, ...writable]) !== undefined) return 'writable';
   if (dataDirectories?.some((path) => !data.some((top) => path.startsWith(`${top}/`)))) return 'dataDirectories';
-  if (spec.domain === undefined && (spec.overlap ?? spec.atOnceGiven ?? spec.errors) !== undefined) return 'domain';
+  if (spec.domain === undefined && (spec.overlap ?? spec.atOnceGiven ?? spec.errors ?? spec.smoke) !== undefined)
+    return 'domain';
   if (spec.domain !== undefined && spec.run.length === 0 && port === null) return 'domain';
   if (usesOwnPort(health) && port === null && spec.domain === undefined) return 'port';
   if (spec.socket && (port === null || health.kind !== 'http')) return 'socket';

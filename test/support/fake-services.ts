@@ -383,7 +383,7 @@ class FakeHost {
       heartbeatSeq: 1,
       release: null,
       trial: null,
-      protocol: { min: 1, max: 4 },
+      protocol: { min: 1, max: 5 },
       ...(this.online && { platform: { arch: 'x64' } }),
       services: Object.fromEntries(this.online ? services : []),
       ...this.info,

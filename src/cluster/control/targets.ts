@@ -2,18 +2,21 @@
 import { keys } from '../../base/store-keys.ts';
 import type { Membership, NodeInfo } from '../../ports/membership.ts';
 import type { Store } from '../../ports/store.ts';
-import { format2Needs } from '../../release/service-spec.ts';
+import { format2Needs, type NodeNeeds, protocol5Needs } from '../../release/service-spec.ts';
 import { parseRunningRecord } from '../../rollout/journal/stored-record.ts';
 import type { TargetNode } from '../../services/pack/pack.ts';
 import { createLabelReader, withLabels } from '../members/labels.ts';
 
-/** Returns what the node must update before it reads format 2. An offline node counts with what it last reported. */
-export function outdatedPart({ protocol, host, lastContract, olderSupervisor }: NodeInfo): TargetNode['outdated'] {
+/** Returns what the node must update before it meets `needs`. An offline node counts with what it last reported. */
+export function outdatedPart(
+  { protocol, host, lastContract, olderSupervisor, supervisorContract }: NodeInfo,
+  needs: NodeNeeds = format2Needs,
+): TargetNode['outdated'] {
   // A node that has never started has reported no protocol.
-  if (protocol.max > 0 && protocol.max < format2Needs.protocol) return 'release';
-  if (olderSupervisor === true) return 'supervisor';
+  if (protocol.max > 0 && protocol.max < needs.protocol) return 'release';
+  if (olderSupervisor === true || (supervisorContract ?? needs.contract) < needs.contract) return 'supervisor';
   const contract = host?.contract ?? lastContract;
-  return contract !== undefined && contract < format2Needs.contract ? 'package' : undefined;
+  return contract !== undefined && contract < needs.contract ? 'package' : undefined;
 }
 
 /** Returns all approved nodes. It reads the store and asks no node. Throws ClusterError 'unavailable'. */
@@ -30,11 +33,13 @@ export async function readTargets({
     store.get(keys.update),
   ]);
   // Until an update from or to an older release has ended, any node may end up on that release.
-  const mayReturn = update !== null && (parseRunningRecord(update.value).protocol ?? 1) < format2Needs.protocol;
+  const agreed = update === null ? Number.POSITIVE_INFINITY : (parseRunningRecord(update.value).protocol ?? 1);
+  const lackOf = (node: NodeInfo, needs: NodeNeeds): TargetNode['outdated'] =>
+    agreed < needs.protocol ? 'release' : outdatedPart(node, needs);
   const approved = nodes.filter(({ status }) => status !== 'pending_approval');
   return withLabels(approved, labels).map((node) => {
     const { nodeId, role, labels, platform, pushBytesMax } = node;
-    const outdated = mayReturn ? 'release' : outdatedPart(node);
+    const outdated = lackOf(node, format2Needs);
     return {
       nodeId,
       role,
@@ -42,6 +47,7 @@ export async function readTargets({
       ...(platform && { platform }),
       ...(pushBytesMax && { pushBytesMax }),
       ...(outdated && { outdated }),
+      outdatedFor5: lackOf(node, protocol5Needs) ?? null,
     };
   });
 }

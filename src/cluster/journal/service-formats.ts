@@ -1,4 +1,4 @@
-/** Finds the services that an older release of claudecluster could not manage: format 2, or a minimum version (P11). */
+/** Finds the services that an older release of claudecluster could not manage: newer fields, format 2, or a minimum version (P11). */
 import { z } from 'zod';
 import { parseOrNull } from '../../base/parse-as.ts';
 import { type Refusal, refusal } from '../../base/refusal.ts';
@@ -7,6 +7,7 @@ import { keys } from '../../base/store-keys.ts';
 import type { NodeInfo } from '../../ports/membership.ts';
 import type { VersionInfo } from '../../ports/release-info.ts';
 import type { Store } from '../../ports/store.ts';
+import { fieldsOfProtocol5, format2Needs } from '../../release/service-spec.ts';
 
 /** A part of deploy/definition.ts. */
 const definitionSchema = z.object({
@@ -17,21 +18,22 @@ const definitionSchema = z.object({
   releases: z.array(
     z.object({
       version: z.object({ buildHash: z.string(), version: z.string() }),
-      settings: z.object({ format: z.number().optional() }),
+      settings: z.looseObject({ format: z.number().optional() }),
     }),
   ),
 });
 
 /**
- * Returns one refusal for each such service. Throws 'unavailable'.
+ * Returns one refusal for each such service, for a target below protocol 5. Throws 'unavailable'.
  * @param nodes their instances count too, because an aborted deployment leaves hosts on its release
  */
 export async function refuseServiceFormats(store: Store, target: VersionInfo, nodes: NodeInfo[]): Promise<Refusal[]> {
+  const readsFormat2 = target.protocol.max >= format2Needs.protocol;
   return (await store.list(keys.definitions)).flatMap(({ value }) => {
     const definition = parseOrNull(value, definitionSchema);
     if (definition === null) return [];
     const { name, current, running, releases, floor } = definition;
-    if (floor !== undefined) {
+    if (floor !== undefined && !readsFormat2) {
       return refusal(
         'format',
         null,
@@ -44,9 +46,23 @@ export async function refuseServiceFormats(store: Store, target: VersionInfo, no
     const deploying = running === null ? null : releases[0]?.version.buildHash;
     const inUse = new Set([current, deploying, ...nodes.map(({ services }) => services?.[name]?.release)]);
     const found = releases.find(
-      ({ version, settings }) => settings.format !== undefined && inUse.has(version.buildHash),
+      ({ version, settings }) =>
+        inUse.has(version.buildHash) &&
+        (readsFormat2 ? fieldsOfProtocol5(settings).length > 0 : settings.format !== undefined),
     );
     if (found === undefined) return [];
+    if (readsFormat2) {
+      const fields = fieldsOfProtocol5(found.settings)
+        .map((field) => `\`${field}\``)
+        .join(', ');
+      return refusal(
+        'format',
+        null,
+        `the service ${name} runs ${found.version.version} with ${fields}, which claudecluster ${target.version} cannot read`,
+        `no service with ${fields}`,
+        `remove ${fields} from the manifest of ${name} and run ${deployCommand(name)}; then update again`,
+      );
+    }
     return refusal(
       'format',
       null,

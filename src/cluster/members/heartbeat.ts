@@ -24,6 +24,7 @@ export type HeartbeatFields = Pick<
   | 'damaged'
   | 'host'
   | 'olderSupervisor'
+  | 'supervisorContract'
   | 'platform'
   | 'pushBytesMax'
   | 'ingress'

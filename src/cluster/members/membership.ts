@@ -323,6 +323,7 @@ function nodeInfoOf(of: NodeFacts, nowMs: number): NodeInfo {
   if (live.services !== undefined) info.services = live.services;
   if (live.host !== undefined) info.host = live.host;
   if (live.olderSupervisor === true) info.olderSupervisor = true;
+  if (live.supervisorContract !== undefined) info.supervisorContract = live.supervisorContract;
   if (live.platform !== undefined) info.platform = live.platform;
   if (live.pushBytesMax !== undefined) info.pushBytesMax = live.pushBytesMax;
   if (live.certificate !== undefined) info.certificate = live.certificate;

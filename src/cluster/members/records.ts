@@ -75,6 +75,7 @@ export const nodeRecordSchema = z.looseObject({
   host: z.looseObject({ package: z.string(), helper: z.string(), guard: z.string(), contract: z.int() }).optional(),
   /** Without systemd: its service supervisor reads only format 1. */
   olderSupervisor: z.boolean().optional(),
+  supervisorContract: z.int().optional(),
   /** What the host offers to services, and its limit for an upload. Older builds omit both. */
   platform: platformSchema.optional().catch(undefined),
   pushBytesMax: z.int().positive().optional().catch(undefined),

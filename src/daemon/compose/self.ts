@@ -7,7 +7,7 @@ import { readHostPackage } from '../../host/managers/systemd/host-package.ts';
 import { hostPaths } from '../../host/managers/systemd/host-paths.ts';
 import { readTrial } from '../../host/trial/trial-view.ts';
 import type { CertificateLife } from '../../ports/membership.ts';
-import { hasOlderSupervisor } from '../../services/supervisor/control.ts';
+import { olderSupervisorContract } from '../../services/supervisor/control.ts';
 import { isInstalled } from '../config.ts';
 import type { EtcdMember } from '../etcd/member.ts';
 import { followIngress } from '../ingress.ts';
@@ -70,8 +70,14 @@ export function composeSelfStatus(
     heartbeatMs,
     damaged: verifier.damaged(),
   });
-  const hostPart = (): Pick<HeartbeatFields, 'host' | 'olderSupervisor'> => {
-    if (!isInstalled(config)) return hasOlderSupervisor(base) ? { olderSupervisor: true } : {};
+  const hostPart = (): Pick<HeartbeatFields, 'host' | 'olderSupervisor' | 'supervisorContract'> => {
+    if (!isInstalled(config)) {
+      const supervisorContract = olderSupervisorContract(base);
+      return {
+        ...(supervisorContract && { supervisorContract }),
+        ...(supervisorContract === 2 && { olderSupervisor: true }),
+      };
+    }
     const host = readHostPackage(hostPaths().package);
     return host === null ? {} : { host: { ...host } };
   };

@@ -23,7 +23,7 @@ export function applyEnvironment(base: Written, section: Written, at: Place): Wr
   // A name belongs to one service, so an environment has only its own `domain`.
   const { domain: _inherited, ...inherited } = base;
   const { domain, ...changes } = section;
-  if (!domain) for (const field of ['overlap', 'errors']) if (section[field] !== null) delete inherited[field];
+  if (!domain) for (const field of ['overlap', 'errors', 'smoke']) if (section[field] !== null) delete inherited[field];
   const merged: Written = { ...mergeMapping(inherited, changes, at), ...(domain ? { domain } : {}) };
   // An environment that removes the build does not inherit its settings.
   for (const field of section.build === null ? Object.keys(inherited) : [])

@@ -1,8 +1,8 @@
-/** Reads `errors`: the limits for failed requests, or `off`. */
+/** Reads the fields that say which failed requests fail a release: `errors` and `smoke`. */
 import { isRecord } from '../../base/strict-fields.ts';
 import type { ErrorLimits } from '../../ports/traffic.ts';
-import { specRanges } from '../../release/service-spec.ts';
-import { described, type Field, mapping, refuse, wholeNumber } from './field-types.ts';
+import { smokePagesMax, specPatterns, specRanges } from '../../release/service-spec.ts';
+import { described, type Field, listOf, mapping, refuse, wholeNumber } from './field-types.ts';
 
 /** A number that may have decimals. `unit` is a pattern for what follows it. */
 function decimal([min, max]: readonly [number, number], unit: string, expected: string): Field<number> {
@@ -67,5 +67,28 @@ export const errors: Field<Partial<ErrorLimits> | false> = {
     const { share, ...others } = limits.read(value, at) ?? {};
     const given = { ...others, ...(share !== undefined && { percent: share }) };
     return Object.keys(given).length > 0 ? given : undefined;
+  },
+};
+
+/** A path is read as a browser sends it: percent-encoded, and without its fragment. */
+const pages = listOf<string>({
+  schema: { type: 'string', pattern: '^/' },
+  read(value, at) {
+    const url = typeof value === 'string' && /^\/\S*$/.test(value) ? new URL(`http://localhost${value}`) : null;
+    const path = url === null ? '' : url.pathname + url.search;
+    return specPatterns.path.test(path) ? path : refuse(value, at, 'paths such as [/, /login], or `off`');
+  },
+});
+
+/** Its reader returns undefined for the default, which is a request of `/`. */
+export const smoke: Field<string[] | false> = {
+  schema: { anyOf: [{ enum: [true, false, ...on, ...off] }, pages.schema] },
+  read(value, at) {
+    const word = typeof value === 'string' ? value.toLowerCase() : '';
+    if (off.includes(word)) return false;
+    if (on.includes(word)) return undefined;
+    const paths = pages.read(value, at);
+    if (paths === undefined || (paths.length > 0 && paths.length <= smokePagesMax)) return paths;
+    return refuse(value, at, `1 to ${smokePagesMax} paths, or \`off\``);
   },
 };

@@ -5,7 +5,7 @@ import { notWithUnit, processesMax, schedulesMax, specPatterns, specRanges } fro
 import { cronProblem, timeZoneProblem } from '../cron.ts';
 import { buildFields } from './build-fields.ts';
 import { environmentPattern, environmentRule } from './environments.ts';
-import { errors } from './errors-field.ts';
+import { errors, smoke } from './errors-field.ts';
 import {
   described,
   entriesOf,
@@ -180,6 +180,10 @@ const settings = {
     'With `domain`: the failed requests that roll a new release back, or `off`. All limits must be reached.',
     orEmpty(errors),
   ),
+  smoke: described(
+    'With `domain`: pages that a new release must answer below 400, or `off`. Default: `/` must not begin to fail.',
+    orEmpty(smoke),
+  ),
   watch: described(
     'Time after a deployment in which failed requests and crash loops still roll it back. Default: off.',
     watch,
@@ -313,6 +317,8 @@ export const manifestFields = mapping(
       apt: 'packages',
       context: 'cluster',
       errorRate: 'errors',
+      smokeTest: 'smoke',
+      smokeTests: 'smoke',
       monitor: 'watch',
       autoRollback: 'watch',
       auto_revert: 'watch',

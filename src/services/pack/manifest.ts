@@ -267,14 +267,16 @@ function toManifest(fields: ManifestFields, value: Record<string, unknown>, at: 
 }
 
 function resolveDomain(
-  { domain, overlap, atOnce, errors }: ManifestFields,
+  { domain, overlap, atOnce, errors, smoke }: ManifestFields,
   written: Record<string, unknown>,
   at: Place,
-): Pick<Manifest, 'domain' | 'overlap' | 'atOnceGiven' | 'errors'> {
+): Pick<Manifest, 'domain' | 'overlap' | 'atOnceGiven' | 'errors' | 'smoke'> {
   if (overlap === true && (!written.domain || 'port' in written))
     refuse(written.overlap, inside(at, 'overlap'), '`domain` and no `port`, because each release needs its own PORT');
   if (errors && !written.domain)
     refuse(written.errors, inside(at, 'errors'), '`domain` as well, because only its proxy counts requests');
+  if (smoke && !written.domain)
+    refuse(written.smoke, inside(at, 'smoke'), '`domain` as well; without one, use `health`');
   if (domain === undefined) return {};
   if ('unit' in written && !('port' in written))
     refuse(written.domain, inside(at, 'domain'), 'the field `port` as well, because an adopted unit chooses its own');
@@ -283,6 +285,7 @@ function resolveDomain(
     ...(overlap === false && { overlap }),
     ...(atOnce && { atOnceGiven: true as const }),
     ...(errors !== undefined && { errors }),
+    ...(smoke !== undefined && { smoke }),
   };
 }
 

@@ -30,10 +30,15 @@ export const childArgv = (base: string, program: readonly string[]): string[] =>
 export const hasNodeSupervisor = (base: string): boolean => lockHolder(supervisorLock(base)) !== null;
 export const hasServiceSupervisor = (base: string): boolean => lockHolder(supervisorPaths(base).lock) !== null;
 
-/** The text in its lock. A supervisor that wrote 'supervise services' has outlived an update, and reads only format 1. */
-export const supervisorActivity = 'supervise services of format 2';
-export const hasOlderSupervisor = (base: string): boolean =>
-  lockHolder(supervisorPaths(base).lock)?.what === 'supervise services';
+/** The text in its lock. Older supervisors wrote the other texts, and stand for a package of that contract. */
+export const supervisorActivity = 'supervise services with contract 4';
+const olderContracts = new Map([
+  ['supervise services', 2],
+  ['supervise services of format 2', 3],
+]);
+/** Returns the contract of a supervisor that has outlived an update, and undefined for a current one. */
+export const olderSupervisorContract = (base: string): number | undefined =>
+  olderContracts.get(lockHolder(supervisorPaths(base).lock)?.what ?? '');
 
 /** Starts it in a new session, so that it outlives the daemon. If two start at once, one exits. Never throws. */
 export function startServiceSupervisor(base: string, program: readonly string[]): void {

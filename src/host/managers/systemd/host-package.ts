@@ -12,10 +12,10 @@ import type { HostPackage } from '../../../ports/membership.ts';
 import { fieldsOf, readFields } from '../../trial/trial-file.ts';
 
 /**
- * The contract version that this package provides, as in packaging/package.json. Contract 2 adds services, and contract 3
- * format 2 of their releases and their lists.
+ * The contract version that this package provides, as in packaging/package.json. Contract 2 adds services, contract 3
+ * format 2 of their releases and their lists, and contract 4 the fields and requests of protocol 5.
  */
-export const hostContract = 3;
+export const hostContract = 4;
 
 /** Throws ClusterError 'refused' if the release in `dir` needs a newer contract, or declares none. */
 export function requireHostContract(dir: string, ours = hostContract): void {
