@@ -244,6 +244,7 @@ it("the leader's commands and their results lose no field, and the audit log get
     report: [
       {},
       {
+        smoke: { updateId: 'd', state: 'running' },
         ...fakeReport,
         web: 'healthy',
         member: { status: { leader: true, caughtUp: true }, problem: '', caughtUpForMs: 5, behindForMs: 0 },
@@ -339,10 +340,11 @@ it("the leader's commands and their results lose no field, and the audit log get
         secrets: revision,
         beside: 'i',
         judge: true,
+        smoke: 'all',
       },
       null,
     ],
-    startBeside: [{ ...fence, release: hash, bootsMax: 3, secrets: revision, fresh: true }, null],
+    startBeside: [{ ...fence, release: hash, bootsMax: 3, secrets: revision, fresh: true, smoke: 'listed' }, null],
     stopBeside: [{ ...fence, cause: 'boots' }, null],
     share: [{ ...fence, incarnation: 'i', percent: 10, judge: true }, null],
     site: [

@@ -5,6 +5,7 @@ import { type FailureKind, isOpen, releaseFailureKinds } from '../rollout/record
 import { failsTooOften } from '../services/errors.ts';
 import type { ServiceRollback } from '../services/messages.ts';
 import { describeRequests, errorLimitsFor, findDependencyFailure, sumOfShares } from './plan-errors.ts';
+import { describeSmoke, smokeOf } from './plan-smoke.ts';
 import { type DeploymentRecord, type Host, type HostFailure, isDown } from './record.ts';
 import { checkLogAdvice, commandOf, retires, shouldServe, startsBeside, timingOf } from './task-rules.ts';
 
@@ -48,6 +49,12 @@ export function failureOfRollback(host: Host, last: ServiceRollback): HostFailur
   if (last.verifying && last === report.lastBeside) return causedByDamage(record, failure, undefined);
   if (last.excuse !== null)
     return { ...failure, kind: 'unknown', seen: last.excuse.seen, next: last.excuse.next, excused: true };
+  const { failure: smoke, previous } = smokeOf(host) ?? {};
+  if (smoke !== undefined) {
+    const ofPage = { ...failure, seen: describeSmoke(host, smoke), smoke };
+    const sign = 'the previous release now fails this page too, so a dependency is probably down';
+    return previous === 'fails' ? causedByOutage(record, ofPage, sign) : ofPage;
+  }
   if (last.cause === 'errors') {
     const sign = findDependencyFailure(host.observation, record, task);
     if (sign === null) return { ...failure, errors: 'release' };

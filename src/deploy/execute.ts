@@ -15,6 +15,7 @@ import { readDefinition } from './definition.ts';
 import type { GatherDeps } from './gather.ts';
 import { type DeploymentsDeps, readNodes } from './hosts.ts';
 import { errorLimitsFor } from './plan-errors.ts';
+import { smokeOrderOf } from './plan-smoke.ts';
 import { stepDown } from './quorum/hand-over.ts';
 import type { DeploymentRecord, DeploymentStep, DeploymentStrategy, HostTask } from './record.ts';
 import { deliverSecrets } from './secrets/hosts.ts';
@@ -193,7 +194,7 @@ async function startBeside(
   // This revert has skipped its staging, and its old process has gone since.
   if (task.direction === 'back' && task.keptOld && secrets) await stageSecrets(deps, host, secrets);
   await deliverSite(deps, host);
-  const request = { ...fenced, release: task.to, bootsMax: record.options.bootsMax };
+  const request = { ...fenced, release: task.to, bootsMax: record.options.bootsMax, ...smokeOrderOf(record, task) };
   const optional = { ...(secrets !== undefined && { secrets }), ...(step.fresh && { fresh: true }) };
   await agent.call(record.service, 'startBeside', { ...request, ...optional }, limits).catch((thrown: unknown) => {
     throw step.endsTrial === undefined ? thrown : asTransient(thrown);
@@ -308,6 +309,7 @@ async function sendActivation(
       bootsMax: record.options.bootsMax,
       ...(secrets === undefined ? {} : { secrets }),
       ...beside,
+      ...(beside.beside === undefined && smokeOrderOf(record, task)),
       ...judgeOf(record, task),
     };
     await agent.call(record.service, 'activate', request, limits);

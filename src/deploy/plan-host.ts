@@ -13,6 +13,7 @@ import { yieldToLocalRollback } from './local-rollbacks.ts';
 import { hasStarted } from './observe.ts';
 import { dependencyLimitMs } from './plan-errors.ts';
 import { drainMsOf, drainStep, needsLastResort, waitForDrain } from './plan-rotation.ts';
+import { describeSmoke, smokeLimitMs, smokeOf } from './plan-smoke.ts';
 import { waitForCatchUp } from './quorum/verdict.ts';
 import {
   type DeploymentRecord,
@@ -174,7 +175,10 @@ function planStarting(host: Host): DeploymentStep {
   const isLost = operation === null ? report.installed !== task.to || !hasSecrets : !isNew || missedStop;
   if (isLost && isDue(timer('last:activate'))) return planActivation(host);
 
-  const { readyMs, stopMs } = timingOf(record, task);
+  const failedPage = smokeOf(host)?.failure;
+  if (failedPage !== undefined) return giveUp(host, 'health', describeSmoke(host, failedPage));
+  const { stopMs, ...timing } = timingOf(record, task);
+  const readyMs = timing.readyMs + smokeLimitMs(host);
   const seen = hasChanged ? report.reason || report.state : 'not started yet';
   // A stop changes the incarnation too, so without a switch the start cannot be told from it.
   const isLate = operation === null && !retires(task) && timer('ready') >= readyMs + guardFirstMs;
@@ -257,8 +261,9 @@ function planRollingBack(host: Host): DeploymentStep {
   const isBack = report.state === 'stopped' || (!runsTarget(record, task, report) && !isDown(report.state));
   // The next host must not stop its `web` before this one serves again, even if a worker was down before.
   const servesAgain = task.webBefore !== 'healthy' || (!runsTarget(record, task, report) && report.web === 'healthy');
-  const dependencyMs = failure.errors === 'release' && record.requested !== 'abort' ? dependencyLimitMs(report) : 0;
-  if (isBack && timer('back') < dependencyMs) {
+  const pageMs = smokeOf(host)?.previous === 'awaited' && report.state !== 'stopped' ? smokeLimitMs(host) : 0;
+  const dependencyMs = failure.errors === 'release' ? dependencyLimitMs(report) : pageMs;
+  if (isBack && record.requested !== 'abort' && timer('back') < dependencyMs) {
     const seen = 'rolled back; checking whether the previous release fails requests too';
     return wait(host, 'back', waitReason('rollback', nodeId), seen, dependencyMs);
   }

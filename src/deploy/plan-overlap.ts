@@ -13,6 +13,7 @@ import { waitFor } from '../rollout/waits.ts';
 import type { BesideReport, InstanceReport } from '../services/messages.ts';
 import { failureOfRollback } from './blame.ts';
 import { giveUp, hasCommitted, hostOf, planHost, planUnreachable } from './plan-host.ts';
+import { smokeLimitMs, smokeOf } from './plan-smoke.ts';
 import {
   type DeploymentRecord,
   type DeploymentStep,
@@ -117,7 +118,8 @@ function planBeside(host: Host): DeploymentStep | null {
   const isFailing = timer('first:failBeside') > 0;
   if (beside !== undefined && isTargetBeside(record, task, report) && (isFailing || !beside.ending)) {
     const hasCrashed = beside.crashes >= record.options.bootsMax;
-    if (!hasCrashed && !isFailing && timer('beside') < readyMs) return wait(`${nodeId}: ${beside.reason}`);
+    const mayPass = smokeOf(host)?.state !== 'failed' && timer('beside') < readyMs + smokeLimitMs(host);
+    if (!hasCrashed && !isFailing && mayPass) return wait(`${nodeId}: ${beside.reason}`);
     if (timer('first:failBeside') >= limitMs) return fail(`failed to start, and did not stop (${beside.reason})`);
     if (!isDue(timer('last:failBeside'))) return wait(`it failed on ${nodeId}, and stops`);
     return { kind: 'failBeside', nodeId, address, cause: hasCrashed ? 'boots' : 'healthy-deadline' };

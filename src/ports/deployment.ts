@@ -1,6 +1,8 @@
 /** What the record of a deployment has beyond that of any rollout. Programs read it, so its names never change. */
+
 import type { OneWay } from './quorum.ts';
 import type { InstanceState, JobKind, Placement, ProcessSpec, ScheduleSpec, ServiceSpec } from './services.ts';
+import type { SmokeFailure } from './smoke.ts';
 import type { Comparison } from './traffic.ts';
 
 export interface Deployment {
@@ -178,6 +180,8 @@ export interface FailureNotes {
   kept?: true;
   /** Too many requests failed, because of the release or probably because of something that it depends on. */
   errors?: 'release' | 'dependency';
+  /** The page that failed the smoke test. */
+  smoke?: SmokeFailure;
 }
 
 /** What steps have in addition behind a load balancer or the proxy. */

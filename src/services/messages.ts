@@ -6,11 +6,13 @@
  * Unknown fields are dropped, so that a newer node may add some. A worker may be hostile, and the leader copies its
  * words into the store, so every field of a result is validated, and texts and lists are cut to a limit.
  */
+
 import { z } from 'zod';
 import { addressPattern, nodeIdPattern } from '../base/address.ts';
 import type { PeerCertificate, Site } from '../ports/proxy.ts';
 import type { MemberAddress } from '../ports/quorum.ts';
 import { jobKinds, type SealedSecrets } from '../ports/services.ts';
+import { smokeScopes } from '../ports/smoke.ts';
 import { isFloor } from '../release/floor.ts';
 import { domainsMax, isDomain, specPatterns } from '../release/service-spec.ts';
 import { isMemberList } from './guard/assignment.ts';
@@ -60,6 +62,8 @@ export {
 
 const noArguments: z.ZodType<object> = z.object({});
 const kind = z.enum(jobKinds);
+/** The process that the command starts is not healthy until it has passed this smoke test. */
+const smoke = z.enum(smokeScopes).exactOptional();
 const publicKey = z.custom<string>(isPublicKey, "a host's public key");
 const sealed = z.custom<SealedSecrets>(isSealedSecrets, 'encrypted secrets');
 
@@ -218,6 +222,7 @@ export const instanceCommands = {
       bootsMax: z.int().min(1).max(100),
       secrets: revision.exactOptional(),
       fresh: z.boolean().exactOptional(),
+      smoke,
     }),
     result: z.null(),
     timeoutMs: 120_000,
@@ -259,6 +264,7 @@ export const instanceCommands = {
       bootsMax: z.int().min(1).max(100),
       secrets: revision.exactOptional(),
       beside: z.string().max(200).exactOptional(),
+      smoke,
       /** Failed requests may fail the trial, by the limits of the release. */
       judge: z.literal(true).exactOptional(),
     }),

@@ -2,9 +2,11 @@
  * The boundary between the daemon and the program that runs services: systemd with the package's root programs
  * (systemd/), or the service supervisor of `dev up` (supervisor/). Services run and roll back without the daemon.
  */
+
 import type { ProxySettings } from '../ports/proxy.ts';
 import type { MemberStatus } from '../ports/quorum.ts';
 import type { Adoption, JobKind, SiteSummary, Slot } from '../ports/services.ts';
+import type { SmokeState } from '../ports/smoke.ts';
 import type { Tally } from '../ports/traffic.ts';
 import type { Counters, Upstream } from './guard/ports.ts';
 import type {
@@ -18,8 +20,11 @@ import type {
   SiteCommands,
 } from './messages.ts';
 
-/** A request with the fields of the leader's command. */
-type Forwarded<Verb, Command extends keyof InstanceCommands> = { verb: Verb } & InstanceCommands[Command]['request'];
+/** A request with the fields of the leader's command. The daemon runs the smoke test itself. */
+type Forwarded<Verb, Command extends keyof InstanceCommands> = { verb: Verb } & Omit<
+  InstanceCommands[Command]['request'],
+  'smoke'
+>;
 
 /** With `judge`: the last hour of the release that serves. Default: it had no requests. */
 type Judged = { before?: Tally };
@@ -93,6 +98,8 @@ export interface CheckNote {
   webHealthy?: true;
   replica?: string;
   late?: true;
+  /** The smoke test of a trial in place. */
+  smoke?: { updateId: string; state: SmokeState };
 }
 
 /** The latest start of `web`, which stands for the instance, or of a replica. */

@@ -204,11 +204,11 @@ function rolledBackText(record: UpdateRecord, task: NodeTask): string {
 
 const isResponse = (text: string): boolean => text.startsWith(checkResponseMark);
 
-const responseLines = ({ evidence }: HostFailure): Line[] =>
+const responseLines = ({ evidence, smoke }: HostFailure): Line[] =>
   evidence
     .filter(isResponse)
     .slice(-2)
-    .map((text) => line(plainOutput(text), 'dim'));
+    .map((text) => line(plainOutput(smoke ? text.slice(checkResponseMark.length) : text), 'dim'));
 
 /** "failed: started 3 times, exit code 1: Cannot find module 'pg'" */
 export function failureLine({ kind, seen, evidence, excused, errors }: HostFailure): Line {
@@ -334,9 +334,15 @@ function setbackLines(record: UpdateRecord): Line[] {
   const hasLog = blocked || (failure !== null && failure.kind !== 'internal' && failure.evidence.length > 0);
   const log = `  Log: claudecluster logs ${service}${switches ? ` --release ${release}` : ''}`;
   rows.push([span(verdict, 'bad'), span(hasLog ? log : '')]);
+  const flags = `${blocked ? '--again ' : ''}--ignore-errors`;
   if (failure?.errors === 'release') {
-    const flags = `${blocked ? '--again ' : ''}--ignore-errors`;
     rows.push(line(`If clients provoke these errors and the change must stay, repeat it with ${flags}.`, 'dim'));
+  }
+  if (failure?.smoke && !failure.excused) {
+    const remedy = failure.smoke.listed
+      ? 'remove it from `smoke`'
+      : `set \`smoke: off\`, or repeat the change with ${flags}`;
+    rows.push(line(`Fix the page ${failure.smoke.page}. If it may fail, ${remedy}.`, 'dim'));
   }
   if (!blocked && failure?.next && record.operatorMust === null) rows.push([span('Next: ', 'dim'), span(failure.next)]);
   return rows;

@@ -1,4 +1,5 @@
 /** Assembles the services of a voter or worker: the host that runs them, their agent, and their transfers. */
+
 import { join } from 'node:path';
 import type { NodeServices } from '../../api/node-services.ts';
 import { transfersWith } from '../../api/transfer-client.ts';
@@ -14,6 +15,7 @@ import { createBuilds } from '../../services/agent/builds.ts';
 import { heldError } from '../../services/agent/hold.ts';
 import { createServiceNode, type ServiceNode } from '../../services/agent/node.ts';
 import { createOneOffs } from '../../services/agent/one-off.ts';
+import { requestLoopbackPage } from '../../services/agent/page-request.ts';
 import { probeLoopback } from '../../services/agent/probe.ts';
 import { createRequestLog } from '../../services/agent/request-log.ts';
 import { createServiceTransfers, type ServiceTransfersDeps } from '../../services/agent/transfers.ts';
@@ -105,6 +107,7 @@ export function composeServices(
     releases,
     builds,
     probe: probeLoopback,
+    requestPage: requestLoopbackPage,
     reachOf,
     bootId: readBootId(),
     trafficFile: join(nodePaths(own).data, 'traffic.json'),

@@ -2,11 +2,13 @@
  * One health check of one instance. It connects to loopback addresses only. Its reason never contains anything that the
  * application sent except an HTTP status code.
  */
+
 import { asClusterError } from '../../errors.ts';
 import type { HealthCheckSpec, ServiceSpec } from '../../ports/services.ts';
 import type { ServiceHost } from '../service-host.ts';
 import type { InstanceStatus } from './instance-status.ts';
 import { type Probe, refused } from './probe.ts';
+import type { SmokeTests } from './smoke.ts';
 
 export interface CheckResult {
   /** Why the check failed; '' if it passed. */
@@ -14,6 +16,8 @@ export interface CheckResult {
   portTaken: boolean;
   /** Parts of the response, which may contain secrets. */
   excerpt?: string[];
+  /** The process is healthy, but its smoke test has not ended. */
+  webHealthy?: true;
 }
 
 export interface CheckRequest {
@@ -32,6 +36,7 @@ export interface CheckRequest {
 interface Checker {
   host: Pick<ServiceHost, 'listener' | 'execCheck'>;
   probe: Probe;
+  smoke?: SmokeTests | undefined;
 }
 
 const checkTimeoutMs = 5_000;
@@ -61,7 +66,11 @@ export async function examine(
   if (idle === 'web') return { seen: '', portTaken: false };
   try {
     const request = { name, replica: slot, port, ownsSocket, isProxied: spec.domain !== undefined };
-    if (state === 'running') return await checkHealth(deps, { ...request, health: healthOf(spec, now.site?.domains) });
+    if (state === 'running') {
+      const result = await checkHealth(deps, { ...request, health: healthOf(spec, now.site?.domains) });
+      const objection = deps.smoke && (await deps.smoke.afterCheck(name, process, spec, result.seen === ''));
+      return objection ? { ...objection, portTaken: result.portTaken } : result;
+    }
     if (!now.onTrial || port === null) return failed;
     // Most applications exit at once if their port is taken.
     return { ...failed, portTaken: (await deps.host.listener(name, port, slot)).owner === 'other' };

@@ -18,6 +18,7 @@ import { type HostHold, heldError, openTrialOf } from './hold.ts';
 import type { InstanceStatus } from './instance-status.ts';
 import { filesOf, type Monitor } from './monitor.ts';
 import type { InstanceRotation } from './rotation.ts';
+import type { SmokeTests } from './smoke.ts';
 
 export type Handlers<C extends InstanceCommand = InstanceCommand> = {
   [K in C]: (
@@ -49,6 +50,7 @@ export interface CommandDeps {
   updateEnded(updateId: string): Promise<boolean>;
   /** Default: this host does not build. */
   builds?: BuildOrders;
+  smoke?: SmokeTests | undefined;
   /** Default: no release has had a request. */
   traffic?: { lastHour(service: string, release: string): Tally };
 }
@@ -194,8 +196,10 @@ export function createChangeCommands(
       });
       return null;
     },
-    async startBeside(service, asked) {
+    async startBeside(service, { smoke: scope, ...asked }) {
+      const beginSmoke = await deps.smoke?.prepare(service, { ...asked, scope, inPlace: false });
       await fence(asked);
+      beginSmoke?.();
       await announced(service, host.request(service, { verb: 'start-beside', ...asked }));
       return null;
     },
@@ -213,9 +217,11 @@ export function createChangeCommands(
       await announced(service, host.request(service, { verb: 'share', ...asked, ...lastHour(service, asked) }));
       return null;
     },
-    async activate(service, trial) {
+    async activate(service, { smoke: scope, ...trial }) {
       if (trial.beside !== undefined) await requireHealthyBeside(service, trial.updateId, trial.beside);
+      const beginSmoke = await deps.smoke?.prepare(service, { ...trial, scope, inPlace: true });
       await fence(trial);
+      beginSmoke?.();
       return disrupt(service, { verb: 'activate', ...trial, ...lastHour(service, trial) });
     },
     async commit(service, { updateId, epoch, incarnation }) {
@@ -281,6 +287,7 @@ export function createChangeCommands(
       operations.delete(service);
       usedBy.delete(service);
       switchedBy.delete(service);
+      deps.smoke?.forget(service);
       return null;
     },
   };

@@ -27,14 +27,14 @@ import {
   untilSwitched,
 } from './instance-status.ts';
 import { createMemberMonitor, type MemberMonitor } from './member-monitor.ts';
-import { createNotes } from './notes.ts';
+import { createNotes, type NoteDeps } from './notes.ts';
 import { createOutageDetector } from './outage.ts';
 import type { Probe } from './probe.ts';
 import { createReplicaMonitor } from './replica-monitor.ts';
 import { InstanceRotation, type RotationDeps } from './rotation.ts';
 import type { WatchFiles } from './watch-files.ts';
 
-export interface MonitorDeps extends RotationDeps {
+export interface MonitorDeps extends RotationDeps, Pick<NoteDeps, 'smoke'> {
   host: ServiceHost;
   probe: Probe;
   /** Without it, no release is taken to listen only on loopback. */

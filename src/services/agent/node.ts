@@ -5,6 +5,7 @@
  * - hold.ts: one disruption at a time
  * - monitor.ts, disk-facts.ts, instance-status.ts, checks.ts, probe.ts, watch-files.ts: the health of each instance
  * - beside-monitor.ts: that of the process beside `web`
+ * - smoke.ts, smoke-page.ts, page-request.ts: the pages that a new process must answer first
  * - member-monitor.ts: its role in the service's quorum
  * - notes.ts: what the guard hears about it
  * - replica-monitor.ts, replica-status.ts: that of its processes other than `web`
@@ -52,7 +53,9 @@ import { type CommandDeps, createChangeCommands, type Handlers } from './command
 import { createHostHold, type Holder, openTrialOf, ownUpdateOf } from './hold.ts';
 import type { InstanceStatus } from './instance-status.ts';
 import { createMonitor, filesOf, type Monitor, type MonitorDeps } from './monitor.ts';
+import type { RequestPage } from './page-request.ts';
 import { describeRotation } from './rotation.ts';
+import { createSmokeTests } from './smoke.ts';
 import { createTrafficRecorder, type RecorderDeps, type TrafficRecorder } from './traffic.ts';
 import { createUnheldCommands } from './unheld-commands.ts';
 
@@ -63,6 +66,8 @@ export interface ServiceNodeDeps
   /** The base directory of claudecluster itself. */
   base: string;
   releases: Handlers<'inspect' | 'stage'> & { progress?(service: string): Progress | null };
+  /** Without it, this host runs no smoke test. */
+  requestPage?: RequestPage;
   draining(): boolean;
   /** Resolves when a heartbeat that began after the call is recorded. */
   touch(): Promise<void>;
@@ -94,7 +99,8 @@ export function createServiceNode(given: ServiceNodeDeps): ServiceNode {
     lagOf: (service) => monitorOf(service)?.member.lag(),
     describe: (service, release) => describeRelease(given.host.baseOf(service), release),
   });
-  const deps = { traffic, ...given };
+  const { requestPage } = given;
+  const deps = { traffic, smoke: requestPage && createSmokeTests({ ...given, requestPage }), ...given };
   const { nodeId, host, clock, releases } = deps;
   const announcer = createAnnouncer(clock, deps.touch);
   const monitors = createMonitors({
@@ -263,6 +269,7 @@ function readReport(
     findings: {},
   };
   const localRollback = readLocalRollback(base, onDisk.installed);
+  const smoke = deps.smoke?.report(service);
   // The leader counts `ready` from when the last old process has ended.
   const outdated = now?.outdated;
   const release = describeRelease(base, (outdated ?? process)?.release ?? onDisk.installed);
@@ -279,6 +286,7 @@ function readReport(
     rotation: monitor?.rotation.report() ?? describeRotation(deps, service),
     ...(adopted !== null && { adopted }),
     ...(localRollback && { localRollback }),
+    ...(smoke && { smoke }),
     ...(leftMs !== null && { soakLeftMs: leftMs }),
     ...(state === 'stopped' && !stopped && { startsAtBoot: true }),
   };

@@ -1,20 +1,23 @@
 /** Passes the checks of a new release on to the guard, which reads an old note as a daemon that is away. */
+
 import type { Clock } from '../../ports/clock.ts';
 import type { CheckNote, ServiceHost, ServiceProcess } from '../service-host.ts';
 import type { CheckResult } from './checks.ts';
 import type { InstanceStatus } from './instance-status.ts';
+import type { SmokeTests } from './smoke.ts';
 
 export interface NoteDeps {
   host: ServiceHost;
   clock: Clock;
   bootId: string;
+  smoke?: SmokeTests | undefined;
 }
 
 const noteMs = 250;
 /** A check hangs if it takes this much longer than the one before it. */
 const hangMs = 1_000;
 
-export function createNotes({ host, clock, bootId }: NoteDeps, name: string) {
+export function createNotes({ host, clock, bootId, smoke }: NoteDeps, name: string) {
   type Result = CheckResult & { healthy: boolean };
   let last: CheckNote | null = null;
   let ofWeb: { incarnation: string; result: Result } | null = null;
@@ -24,11 +27,11 @@ export function createNotes({ host, clock, bootId }: NoteDeps, name: string) {
   const write = (web: ServiceProcess, all: InstanceStatus, watchingSinceMs: number, result: Result): void => {
     ofWeb = { incarnation: web.incarnation, result };
     const isCombined = all.processes !== undefined && result.healthy;
-    const incarnation = (isCombined ? all.process : web)?.incarnation ?? '';
+    const incarnation = (isCombined || result.webHealthy ? all.process : web)?.incarnation ?? '';
     const others = isCombined &&
       all.state !== 'healthy' && { healthy: false, webHealthy: true as const, seen: all.reason, ...all.failing };
     last = { ...result, ...others, incarnation, release: web.release, bootId, atMs: clock.nowMs(), watchingSinceMs };
-    host.note(name, last);
+    host.note(name, { ...last, ...smoke?.note(name) });
   };
   /** A hanging check replaces the reason of an earlier failure. */
   const repeat = (web: ServiceProcess, all: InstanceStatus, watchingSinceMs: number): void => {

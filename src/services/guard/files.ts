@@ -1,4 +1,5 @@
 /** The files that a service has in addition to those of a trial, with their parsers. */
+
 import { existsSync, renameSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { isBuildHash } from '../../base/build-hash.ts';
@@ -20,6 +21,7 @@ import {
 } from '../../host/trial/trial-file.ts';
 import { readInstalled } from '../../host/trial/trial-view.ts';
 import type { ServiceSpec } from '../../ports/services.ts';
+import { smokeStates } from '../../ports/smoke.ts';
 import { readSpec } from '../../release/service-tree.ts';
 import type { CheckNote, ServiceProcess } from '../service-host.ts';
 import { isSlot } from '../spec.ts';
@@ -161,9 +163,16 @@ export function parseNote(text: string | null): CheckNote | null {
     ...(isText(replica) && { replica }),
     ...(fields.turnedUnhealthy === true && ({ turnedUnhealthy: true } as const)),
     ...(fields.late === true && ({ late: true } as const)),
+    ...parseSmoke(fields.smoke),
   };
   const lines = Array.isArray(excerpt) ? excerpt.filter((line) => typeof line === 'string').slice(0, 2) : [];
   return { incarnation, release, bootId, atMs, watchingSinceMs, ...check, ...(lines[0] && { excerpt: lines }) };
+}
+
+function parseSmoke(value: unknown): Pick<CheckNote, 'smoke'> {
+  const { updateId, state: given } = (value ?? {}) as Record<string, unknown>;
+  const state = smokeStates.find((one) => one === given);
+  return isText(updateId) && state !== undefined ? { smoke: { updateId, state } } : {};
 }
 
 const trialIn = (path: string): Trial | null => (existsSync(path) ? parseTrial(readOrEmpty(path) ?? '') : null);

@@ -56,6 +56,7 @@ import {
   vouch,
 } from './slot-requests.ts';
 import { isOutgoing, readBeside, readSlots, readTarget, versionsInSlots } from './slots.ts';
+import { readSmokeState } from './smoke.ts';
 import { drainMs, hasExecTrial, markOutgoing, restartInstance, routeTraffic } from './traffic.ts';
 import { hashBeforeImport, isMismatch, verifiesQuickly, verifyForUse, verifyRollbackTargets } from './verify.ts';
 
@@ -240,7 +241,7 @@ async function commitRelease(
   const healthy = checked();
   if (healthy !== null) markHealthy(deps, healthy);
   // A trial whose requests never reached the new process has proved nothing.
-  if (isSwitched(deps) || hasExecTrial(deps)) await routeTraffic(deps);
+  if (isSwitched(deps) || hasExecTrial(deps) || readSmokeState(deps) !== null) await routeTraffic(deps);
   try {
     const { changed } = await commitTrial({ ...commands, beforeCommit, verifyRelease }, request);
     if (!changed) refuseIfRolledBack(deps, request.updateId);

@@ -1,4 +1,5 @@
 /** One run of the guard on a service's base directory. It never hashes a release, so it takes milliseconds. */
+
 import { existsSync } from 'node:fs';
 import { type Disk, errno, orElse, quietly, readLinkHash, writeJsonAtomic } from '../../base/files.ts';
 import { nodePaths } from '../../base/paths.ts';
@@ -39,6 +40,7 @@ import { noFacts, observeTrial, readRollbackRecords, type ServiceRollbackRecord,
 import type { ServiceGuardDeps, UnitFacts } from './ports.ts';
 import { readInstanceStart, replicasOnTrial } from './replicas.ts';
 import { type BesideOrder, readSwitch, readTrialProcess, readVouched, recordOf } from './slots.ts';
+import { readSmokeState } from './smoke.ts';
 import { shortenStackTraces } from './stack-traces.ts';
 import { tryRouting } from './traffic.ts';
 
@@ -126,7 +128,11 @@ function hasLostReason(deps: ServiceGuardDeps): boolean {
 
 /** Why a trial must end although its own count and deadlines allow it to go on. Never throws. */
 export const findFailure = (deps: ServiceGuardDeps): GuardDeps['rollback'] =>
-  findSlotFailure(deps) ?? findReplicaFailure(deps) ?? findTrialErrors(deps);
+  findSlotFailure(deps) ?? findReplicaFailure(deps) ?? findTrialErrors(deps) ?? findSmokeFailure(deps);
+
+/** Every leader knows this cause, and the daemon's report has the page. */
+const findSmokeFailure = (deps: ServiceGuardDeps): GuardDeps['rollback'] =>
+  readSmokeState(deps) === 'failed' ? { cause: 'healthy-deadline', why: 'it failed its smoke test' } : undefined;
 
 export function findTrialErrors(deps: ServiceGuardDeps): GuardDeps['rollback'] {
   const trial = openTrial(deps.base);

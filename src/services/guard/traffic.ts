@@ -1,4 +1,5 @@
 /** Tells the proxy which process of `web` gets the requests. The route is derived from the files alone (ADR 61). */
+
 import { orElse } from '../../base/files.ts';
 import { within } from '../../base/within.ts';
 import { ClusterError } from '../../errors.ts';
@@ -17,6 +18,7 @@ import {
   readTarget,
   type Target,
 } from './slots.ts';
+import { awaitsSmoke } from './smoke.ts';
 
 /** A start waits at most this long for an answer of the proxy, ms. */
 const proxyWaitMs = 3_000;
@@ -75,8 +77,9 @@ function findServing(deps: ServiceGuardDeps, target: Target): Serving | null {
   return { serves: 'web', isChecked: false, version: `${target.release}.${target.secrets ?? ''}` };
 }
 
-/** The proxy cannot run an `exec` check, so a process on trial must pass the daemon's first. */
+/** The proxy cannot run an `exec` check or a smoke test, so a process on trial must pass the daemon's first. */
 function awaitsCheck(deps: ServiceGuardDeps, target: Target): boolean {
+  if (awaitsSmoke(deps) && isOnTrial(deps, target)) return true;
   if (target.spec?.health.kind !== 'exec' || !isOnTrial(deps, target)) return false;
   const marker = orElse(() => readHealthyMarker(deps.base), null);
   const web = readProcess(deps);

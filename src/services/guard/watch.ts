@@ -2,6 +2,7 @@
  * Applies the deadline watcher to a service. Each poll also counts the requests of a new release, follows a share, and
  * verifies the releases that a trial may need or blame.
  */
+
 import { asClusterError } from '../../errors.ts';
 import type { GuardResult } from '../../host/trial/guard.ts';
 import type { Trial } from '../../host/trial/trial-file.ts';
@@ -16,6 +17,7 @@ import { replicasOnTrial } from './replicas.ts';
 import { acceptNote, findFailure, isSwitched, moveTrafficBack, runServiceGuard } from './run.ts';
 import { followShare } from './share.ts';
 import { isSameVersion, readRejected, readTarget, readTrialProcess } from './slots.ts';
+import { awaitsSmoke, readSmokeState } from './smoke.ts';
 import { drain, hasExecTrial, routeTraffic } from './traffic.ts';
 import { hashFailedRelease, hasUnverifiedTrial, verifiesQuickly, verifyRollbackTargets } from './verify.ts';
 
@@ -27,7 +29,7 @@ export interface WatchOptions {
   log?(line: string): void;
 }
 
-/** The longest pause while a process that fails would take requests with it, ms. */
+/** The longest pause while a process that fails would take requests with it, or while they wait for it, ms. */
 const switchedPollMs = 100;
 /** How long the watcher waits for the start that follows a rollback, ms. */
 const startWaitMs = 10_000;
@@ -115,7 +117,8 @@ export async function watchTrial(
       return false;
     },
     isStopped: () => signal?.aborted === true,
-    sleep: (ms) => deps.clock.sleep(isEnding || isSwitched(deps) ? Math.min(ms, switchedPollMs) : ms, signal),
+    sleep: (ms) =>
+      deps.clock.sleep(isEnding || isSwitched(deps) || awaitsSmoke(deps) ? Math.min(ms, switchedPollMs) : ms, signal),
     onError: retry,
   });
 }
@@ -169,14 +172,15 @@ function createRestarter(deps: ServiceGuardDeps): (dueInMs: number | null, check
   };
 }
 
-/** Routes once for each healthy marker of a trial whose route waits for it. The function throws ClusterError. */
+/** Routes whenever a check or a smoke test that the route waits for has advanced. The function throws ClusterError. */
 function createHealthyRouter(deps: ServiceGuardDeps): () => Promise<void> {
-  let routed: string | undefined;
+  let routed = '';
   return async () => {
     const marker = hasExecTrial(deps) ? readHealthyMarker(deps.base) : null;
-    if (marker === null || marker.incarnation === routed) return;
+    const progress = `${marker?.incarnation ?? ''}${readSmokeState(deps) ?? ''}`;
+    if (progress === routed) return;
     await routeTraffic(deps);
-    routed = marker.incarnation;
+    routed = progress;
   };
 }
 

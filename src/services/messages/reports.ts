@@ -1,7 +1,9 @@
 /** What a node tells the leader about an instance, its host, a release and a job. */
+
 import { z } from 'zod';
 import type { TrialView } from '../../ports/agent.ts';
 import { type Adoption, instanceStates } from '../../ports/services.ts';
+import { smokeStates } from '../../ports/smoke.ts';
 import { maxSecrets } from '../secrets/format.ts';
 
 import {
@@ -146,6 +148,19 @@ export const memberReport = z.object({
 });
 export type MemberReport = z.infer<typeof memberReport>;
 
+/** The latest smoke test on a host, also after its end. */
+export const smokeReport = z.object({
+  updateId: word,
+  state: z.enum(smokeStates),
+  /** A `SmokeFailure`. */
+  failure: z
+    .object({ page: clipped(150), listed: z.boolean(), attempts: count, got: clipped(50), gotBefore: clipped(50) })
+    .exactOptional(),
+  /** The previous release fails that page too, or will be asked when it runs again. */
+  previous: z.enum(['fails', 'awaited']).exactOptional(),
+});
+export type SmokeReport = z.infer<typeof smokeReport>;
+
 /** A node's own, current view of its instance of one service. */
 export const report = z.object({
   /** This field, `reason`, `incarnation` and `healthyForMs` cover all processes of the instance. */
@@ -198,6 +213,7 @@ export const report = z.object({
   /** After a failure with the cause 'errors': the requests of the previous release since it has all traffic again. */
   requestsAfter: tally.exactOptional(),
   member: memberReport.exactOptional(),
+  smoke: smokeReport.exactOptional(),
   /** As in `InstanceSummary`. */
   floor: word.exactOptional(),
   /** Absent once that process has ended for good. */

@@ -1,0 +1,69 @@
+/** Requests one page from a process on loopback, as the proxy would for a visitor. It follows no redirect. */
+import { request } from 'node:http';
+
+export interface PageRequest {
+  port: number;
+  page: string;
+  domain: string;
+  timeoutMs: number;
+}
+
+export interface PageResponse {
+  /** null without a response. */
+  status: number | null;
+  /** 'whole' includes a body that still flows. 'stalled': the time ran out. 'cut': the connection failed or ended early. */
+  end: 'whole' | 'stalled' | 'cut';
+  /** The start of an error page, as in a health check. It may contain secrets. */
+  excerpt?: string[];
+}
+
+/** Never rejects. */
+export type RequestPage = (request: PageRequest) => Promise<PageResponse>;
+
+/** A body that still flows after this share of the time, or after this many bytes, is a stream or a download. */
+const flowing = { share: 0.3, bytes: 16 << 20 };
+const streamTypes = /^(?:text\/event-stream|multipart\/x-mixed-replace)/i;
+const excerptBytes = 800;
+
+export const requestLoopbackPage: RequestPage = ({ port, page, domain, timeoutMs }) =>
+  new Promise((resolve) => {
+    const headers = {
+      host: domain,
+      'user-agent': 'claudecluster-smoke',
+      accept: 'text/html,*/*;q=0.8',
+      // With `close`, a server may omit the length, and a cut response would look whole.
+      connection: 'keep-alive',
+      'x-forwarded-for': '127.0.0.1',
+      'x-real-ip': '127.0.0.1',
+      'x-forwarded-proto': 'https',
+      'x-forwarded-host': domain,
+    };
+    // The parser must accept whatever the proxy does.
+    const lenient = { insecureHTTPParser: true, maxHeaderSize: 1 << 17 };
+    const asked = request({ host: '127.0.0.1', port, path: page, headers, agent: false, ...lenient });
+    let status: number | null = null;
+    let start = Buffer.alloc(0);
+    let bytes = 0;
+    const finish = (end: PageResponse['end'], isComplete = false): void => {
+      clearTimeout(timer);
+      const text = (status ?? 0) < 400 ? '' : start.toString().replace(/[^\P{Cc}\t\n]/gu, '');
+      const excerpt = [`body: ${text}${isComplete && bytes === start.length ? '' : '…'}`];
+      resolve({ status, end, ...(text.trim() !== '' && { excerpt }) });
+      asked.destroy();
+    };
+    const timer = setTimeout(finish, timeoutMs, 'stalled');
+    asked.on('error', () => finish('cut'));
+    asked.on('response', (response) => {
+      const flowsAtMs = performance.now() + flowing.share * timeoutMs;
+      status = response.statusCode ?? null;
+      response.on('error', () => finish('cut'));
+      response.on('end', () => finish('whole', true));
+      response.on('data', (chunk: Buffer) => {
+        start = Buffer.concat([start, chunk.subarray(0, excerptBytes - start.length)]);
+        bytes += chunk.length;
+        if (bytes > flowing.bytes || performance.now() >= flowsAtMs) finish('whole');
+      });
+      if (streamTypes.test(response.headers['content-type'] ?? '')) finish('whole');
+    });
+    asked.end();
+  });
