@@ -1,7 +1,7 @@
-/** Reads the kernel's list of listening TCP sockets. */
+/** Reads the kernel's lists of listening sockets. */
 import { closeSync, openSync, readSync } from 'node:fs';
 import { join } from 'node:path';
-import { errno } from '../base/files.ts';
+import { errno, readOrEmpty } from '../base/files.ts';
 
 export interface ListeningSocket {
   /** In the kernel's hexadecimal form. */
@@ -14,12 +14,18 @@ export interface ListeningSocket {
 
 /** `net` is a directory like /proc/net. Throws errno errors. */
 export function listeningSockets(net = '/proc/net'): ListeningSocket[] {
-  return ['tcp', 'tcp6']
-    .flatMap((table) => listeningRows(join(net, table)))
-    .map(({ 1: local = '', 7: uid, 9: inode = '' }) => {
-      const [address = '', hexPort = ''] = local.split(':');
-      return { address, port: Number.parseInt(hexPort, 16), uid: Number(uid), inode };
-    });
+  return ['tcp', 'tcp6'].flatMap((table) => listeningRows(join(net, table))).map(parseRow);
+}
+
+/** The UDP sockets that have no peer. */
+export function boundUdpSockets(net = '/proc/net'): ListeningSocket[] {
+  const lines = ['udp', 'udp6'].flatMap((table) => (readOrEmpty(join(net, table)) ?? '').split('\n'));
+  return lines.map((line) => line.trim().split(/\s+/)).flatMap((row) => (row[3] === '07' ? parseRow(row) : []));
+}
+
+function parseRow({ 1: local = '', 7: uid, 9: inode = '' }: string[]): ListeningSocket {
+  const [address = '', hexPort = ''] = local.split(':');
+  return { address, port: Number.parseInt(hexPort, 16), uid: Number(uid), inode };
 }
 
 /** As /proc/net prints them on a little-endian host. */

@@ -32,6 +32,12 @@ export interface UnitFacts extends Pick<HostFacts, 'missing' | 'envFile' | 'envP
   portTaken?: boolean;
 }
 
+/** What a process has for itself alone: its ports, and the inodes of the files that it has locked exclusively. */
+export interface Holdings {
+  ports: number[];
+  locks: string[];
+}
+
 export interface JobPlan {
   /** 16 hex digits. */
   id: string;
@@ -144,6 +150,10 @@ export interface ServiceUnit {
   readNote(): string | null;
   /** With `slot`, `portTaken` is about the port of that slot. */
   facts(spec: ServiceSpec, slot?: Slot): UnitFacts;
+  /** Of `web` in place, or of a slot. The ports may include those of the service's other processes. Default: none. */
+  holdings?(slot?: Slot): Holdings;
+  /** The paths of the locks that lie in the state directory, or in this writable copy of a release. Never throws. */
+  lockedFiles?(locks: string[], copy?: string): string[];
   /** The value of PORT for `web`, or for a slot. It stays the same, and throws if none is free. Default: the manifest's. */
   portOf?(spec: ServiceSpec, slot?: Slot): number | null;
   /** Default: the host has no proxy. */

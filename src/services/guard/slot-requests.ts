@@ -1,5 +1,5 @@
 /** Starts and stops the process beside, vouches for it, and makes the slots follow a start of the instance (ADR 61). */
-import { quietly, removeDurable } from '../../base/files.ts';
+import { orElse, quietly, removeDurable } from '../../base/files.ts';
 import { ClusterError } from '../../errors.ts';
 import { requireBuildHash } from '../../host/commands/context.ts';
 import { saveEpoch } from '../../host/epoch.ts';
@@ -85,7 +85,8 @@ export async function startBeside(deps: ServiceGuardDeps, request: Request<'star
   const slot = start?.slot === undefined ? (readOpenOrder(deps)?.slot ?? 'web.2') : otherSlot(start.slot);
   const kept = findKept(deps, request, version);
   const order = { ...newOrder(deps, kept ?? { ...version, slot, series: clock.randomId(8) }), updateId, bootsMax };
-  if (kept === null || kept.series !== last?.series || last.updateId !== updateId) writeOrder(deps, order);
+  if (kept === null || kept.series !== last?.series || last.updateId !== updateId)
+    writeOrder(deps, { ...order, heldBefore: orElse(() => deps.unit.holdings?.(start?.slot), undefined) });
   // If the proxy needs a reload for this release, it happens now and not at the switch.
   await tryRouting(deps);
   if (recordOf(deps, order) === null) await deps.unit.restartReplicas?.([slot]);

@@ -30,7 +30,7 @@ import {
   specOf,
 } from './files.ts';
 import { isBarred } from './floor.ts';
-import type { InstanceFiles } from './ports.ts';
+import type { Holdings, InstanceFiles } from './ports.ts';
 
 /** A release with a revision of the secrets. */
 export type Version = Pick<ServiceProcess, 'release' | 'secrets'>;
@@ -50,6 +50,8 @@ export interface BesideOrder extends SlotOrder {
   askedAtMs: number;
   /** The crashes that a process had when this order took it over. */
   crashesBefore: number;
+  /** What the process that serves held before this one started. */
+  heldBefore?: Holdings | undefined;
   /** This incarnation is healthy, and gets the traffic once its version is installed. `replaces` served until then. */
   vouched?: { updateId: string; incarnation: string; crashes: number; replaces: string; replacesChecked?: boolean };
   /** Since then it finishes its requests. With `isStopping`, it has been told to stop. */

@@ -5,6 +5,7 @@ import { isSameProcess } from '../../base/boot.ts';
 import { orElse, readOrEmpty } from '../../base/files.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { ProxySettings } from '../../ports/proxy.ts';
+import type { Holder } from '../holdings.ts';
 import { claimedPort, claimPort } from '../port-claims.ts';
 import type { ServiceHost } from '../service-host.ts';
 import { listeningSockets } from '../sockets.ts';
@@ -53,9 +54,7 @@ export function findListener(
   const heldInode = readOrEmpty(paths.socket);
   const family = recordedFamily(paths, replica);
   const socketsOf = (members: { pid: number }[]) => {
-    const open = new Set(
-      members.flatMap(({ pid }) => namesIn(`/proc/${pid}/fd`).map((fd) => targetOf(`/proc/${pid}/fd/${fd}`))),
-    );
+    const open = openFilesOf(members);
     return before.filter((one) => one.inode === heldInode || open.has(`socket:[${one.inode}]`));
   };
   // The main process usually has the port, which saves a scan of all processes.
@@ -71,6 +70,17 @@ export function findListener(
   return { owner: ownPorts.includes(port) ? 'service' : 'nobody', ownPorts };
 }
 
-function targetOf(link: string): string {
-  return orElse(() => readlinkSync(link), '');
+/** Of `web` in place, or of a slot. */
+export function holderOf(paths: ServicePaths, slot?: string): Holder {
+  const members = membersOf(recordedFamily(paths, slot), scanProcesses());
+  const open = openFilesOf(members);
+  return {
+    ownsSocket: ({ inode }) => open.has(`socket:[${inode}]`),
+    ownsProcess: (pid) => members.some((one) => one.pid === pid),
+  };
+}
+
+function openFilesOf(members: { pid: number }[]): Set<string> {
+  const links = members.flatMap(({ pid }) => namesIn(`/proc/${pid}/fd`).map((fd) => `/proc/${pid}/fd/${fd}`));
+  return new Set(links.map((link) => orElse(() => readlinkSync(link), '')));
 }

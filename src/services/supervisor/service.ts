@@ -23,6 +23,7 @@ import { recordedSlots } from '../guard/slots.ts';
 import { afterExit } from '../guard/start.ts';
 import { tryRouting } from '../guard/traffic.ts';
 import { watchTrial } from '../guard/watch.ts';
+import { findLockedFiles, readHoldings } from '../holdings.ts';
 import { deploymentJob } from '../job.ts';
 import type { SiteCommands } from '../messages.ts';
 import { createServiceProxy } from '../proxy/route.ts';
@@ -35,7 +36,7 @@ import { createJobs } from './jobs.ts';
 import type { LaunchOptions } from './launch.ts';
 import { servicePaths, supervisorPaths } from './layout.ts';
 import { createLogWriter } from './log-files.ts';
-import { assignPort, findListener } from './ports.ts';
+import { assignPort, findListener, holderOf } from './ports.ts';
 import type { Message } from './protocol.ts';
 import type { SupervisedProxy } from './proxy.ts';
 import { type Planned, Runner } from './runner.ts';
@@ -119,6 +120,8 @@ export function createSupervisedService(deps: ServiceDeps, service: string): Sup
       if (!hasPort(spec)) return null;
       return slot === undefined ? (ports.get(undefined) ?? null) : claimPort(slot);
     },
+    holdings: (slot) => readHoldings(holderOf(paths, slot)),
+    lockedFiles: (locks, copy) => findLockedFiles(locks, { state: paths.state, copy }, clock),
     facts(spec, slot) {
       const port = hasPort(spec) ? ports.get(slot) : undefined;
       return {

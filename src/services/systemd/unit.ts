@@ -2,7 +2,7 @@
 import { rmSync, statfsSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { readBootId } from '../../base/boot.ts';
-import { quietly, writeTextAtomic } from '../../base/files.ts';
+import { quietly, readOrEmpty, writeTextAtomic } from '../../base/files.ts';
 import { takeCommandLock } from '../../base/lock.ts';
 import { ClusterError } from '../../errors.ts';
 import { readSmall } from '../../host/managers/systemd/as-owner.ts';
@@ -20,6 +20,7 @@ import { followWeb } from '../guard/replica-requests.ts';
 import { usesSlots } from '../guard/slots.ts';
 import { logTailLines } from '../guard/stack-traces.ts';
 import { afterExit, beforeReplicaStart, beforeStart, type StartPlan } from '../guard/start.ts';
+import { findLockedFiles, type Holder, readHoldings } from '../holdings.ts';
 import { claimedPort, claimPort } from '../port-claims.ts';
 import { createServiceProxy } from '../proxy/route.ts';
 import { childrenStopMs, hasPort } from '../spec.ts';
@@ -37,6 +38,7 @@ import {
   placeholderUnit,
   portClaims,
   portUnit,
+  replicaUnit,
   type ServicePaths,
   serviceUnit,
   startUnit,
@@ -111,6 +113,8 @@ export function createSystemdGuard(
       // The owner of the daemon's directory is the daemon's user. Looking it up by name would start a process.
       readNote: () => readSmall(paths.note, statSync(host.own), noteBytesMax),
       facts: (spec, slot) => readFacts(paths, spec, slot, spec.port ?? claimedPort(claims, ownerOf(slot))),
+      holdings: (slot) => readHoldings(holderOf(paths, slot), hostNet),
+      lockedFiles: (locks, copy) => findLockedFiles(locks, { state: paths.state, copy }, rootClock),
       portOf(spec, slot) {
         if (spec.port !== null || spec.domain === undefined) return spec.port;
         return claimPort(claims, ownerOf(slot), rootClock, hostNet);
@@ -139,6 +143,16 @@ function readFacts(paths: ServicePaths, spec: ServiceSpec, slot: Slot | undefine
       facts.portTaken = findListener(hostNet, uid, port, readHeldPort(events)).owner === 'other';
   });
   return facts;
+}
+
+/** The kernel lists only the user of a socket, and all processes of a service have the same. */
+function holderOf(paths: ServicePaths, slot: Slot | undefined): Holder {
+  const unit = slot === undefined ? serviceUnit(paths.name) : replicaUnit(paths.name, slot);
+  const user = readUnitStart(eventsOf(paths, slot))?.uid;
+  return {
+    ownsSocket: ({ uid }) => uid === user,
+    ownsProcess: (pid) => (readOrEmpty(`/proc/${pid}/cgroup`) ?? '').includes(`/${unit}`),
+  };
 }
 
 const stateOf = async (guard: SystemdGuard, unit: string): Promise<string> =>
