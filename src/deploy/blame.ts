@@ -1,5 +1,6 @@
 /** Turns a host's evidence into a failure, and decides whether that counts against the release (P10). Pure. */
 
+import { deployCommand } from '../base/service-names.ts';
 import { failureOf, kindOfCause } from '../rollout/plan.ts';
 import { type FailureKind, isOpen, releaseFailureKinds } from '../rollout/record.ts';
 import { failsTooOften } from '../services/errors.ts';
@@ -53,8 +54,9 @@ export function failureOfRollback(host: Host, last: ServiceRollback): HostFailur
   if (smoke !== undefined) {
     const ofPage = { ...failure, seen: describeSmoke(host, smoke), smoke };
     const sign = 'the previous release now fails this page too, so a dependency is probably down';
-    return previous === 'fails' ? causedByOutage(record, ofPage, sign) : ofPage;
+    return previous === 'fails' ? causedByOutage(record, ofPage, sign) : withOldProcess(record, ofPage, last);
   }
+  if (last.held !== undefined) return withOldProcess(record, failure, last);
   if (last.cause === 'errors') {
     const sign = findDependencyFailure(host.observation, record, task);
     if (sign === null) return { ...failure, errors: 'release' };
@@ -62,6 +64,29 @@ export function failureOfRollback(host: Host, last: ServiceRollback): HostFailur
   }
   const sign = 'the previous release failed in the same way and then recovered, so a dependency was probably down';
   return report.outageIn === record.id ? causedByOutage(record, failure, sign) : failure;
+}
+
+/** A lock always excuses a release. A further port may be a random one, so the release's output can rule it out. */
+function withOldProcess(
+  { service, deployment }: DeploymentRecord,
+  failure: HostFailure,
+  { held, cause, logTail }: ServiceRollback,
+): HostFailure {
+  if (held === undefined) return failure;
+  const { ports, files } = held;
+  const names = [...files.map((file) => `a lock on ${file}`), ...ports.map((port) => `port ${port}`)].join(' and ');
+  const seen = `${failure.seen}, while the old process holds ${names}`;
+  const mayBePort =
+    logTail.length === 0
+      ? cause === 'boots'
+      : logTail.some(
+          (line) => /in ?use|\b(bind|listen)\b/i.test(line) || ports.some((port) => line.includes(String(port))),
+        );
+  if (files.length === 0 && !mayBePort)
+    return { ...failure, seen: `${seen} (if both need it, set \`overlap: false\`)` };
+  const then = deployment.action === 'deploy' ? 'again' : 'before you repeat this command';
+  const next = `add the line \`overlap: false\` to the manifest, so that the old process stops first, and run ${deployCommand(service)} ${then}`;
+  return { ...failure, kind: 'unknown', seen, next };
 }
 
 function causedByOutage(record: DeploymentRecord, failure: HostFailure, sign: string): HostFailure {

@@ -1,13 +1,15 @@
-/** Services across an update from the last release that reads only format 1, and back (P11). */
+/** Services across an update from each release with an older format of services, and back (P11). */
 import { readFileSync, readlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
+import { ask } from '../../scripts/lib/web-client.ts';
 import { lockHolder } from '../../src/base/lock.ts';
 import { supervisorPaths } from '../../src/services/supervisor/layout.ts';
 import { type Application, application, clientOf, deployArgs, eventually, get } from '../support/applications.ts';
 import { makeBuild } from '../support/builds.ts';
 import { dist } from '../support/cli.ts';
 import { type DevCluster, startDevCluster, stopDevCluster } from '../support/dev-cluster.ts';
+import { hostsOfDomain } from '../support/domains.ts';
 import { daemonOf } from '../support/processes.ts';
 import { tempDir } from '../support/temp.ts';
 import { buildOf } from './support/build.ts';
@@ -16,8 +18,8 @@ import { releaseNamed } from './support/select-releases.ts';
 const longer = it.skipIf(process.env.VERSIONS_SHORT === '1');
 const updateTo = (dir: string, ...flags: string[]): string[] => ['update', dir, '--yes', '--accept-downtime', ...flags];
 
-async function olderCluster(nodes: number) {
-  const old = await buildOf(releaseNamed('0.4.0-5aa8a9fa'));
+async function olderCluster(nodes: number, name = '0.4.0-5aa8a9fa') {
+  const old = await buildOf(releaseNamed(name));
   const cluster = await startDevCluster({ nodes, bundle: join(old.dir, 'index.js') });
   onTestFinished(() => stopDevCluster(cluster.dir));
   return { old, cluster, oldClient: clientOf(cluster), client: clientOf(cluster.through(undefined)) };
@@ -78,6 +80,45 @@ it('a service that 5aa8a9fa deployed keeps its secret, data, migrations and bloc
   expect(lines.filter((line) => !line.endsWith(' hunter2'))).toEqual([]);
   expect(lines.flatMap((line) => /^migrate (\S+)/.exec(line)?.[1] ?? [])).toEqual(['1.0.0', '1.1.0', '2.0.0', '3.0.0']);
   expect(lines.slice(-2)).toEqual(['start 1.0.0 hunter2', 'start 2.0.0 hunter2']);
+});
+
+it('a service that 0.5.0 built keeps its domain, schedule, secret and data through an update and the return', {
+  timeout: 600_000,
+}, async () => {
+  const { old, cluster, oldClient, client } = await olderCluster(1, '0.5.0-0c338abc');
+  const schedule = { tidy: { at: '@yearly', run: 'test -s built' } };
+  const site = { port: undefined, domain: 'shop.localhost', build: 'date +%N > built', runtime: 'none', schedule };
+  const [first, second] = [shop('1.0.0', site), shop('2.0.0', site)];
+  const withSmoke = shop('3.0.0', { ...site, smoke: ['/'] });
+  const installed = () => readlinkSync(join(cluster.dir, 'n1/services/shop/dist'));
+  await cluster.cli(['secrets', 'set', 'shop', 'TOKEN', '--yes'], { stdin: 'hunter2' });
+  await oldClient.deploy(first);
+  const builtByOld = installed();
+  await oldClient.run(['jobs', 'run', 'shop', 'tidy']);
+  const [{ url = '', agent } = {}] = await hostsOfDomain(cluster, site.domain);
+  expect((await client.run(deployArgs(withSmoke), 3)).stderr).toMatch(/`smoke`.*older than 0\.6\.0/s);
+
+  await oldClient.run(updateTo(dist));
+  expect((await client.run(['jobs', 'shop'])).stdout).toMatch(/tidy.*succeeded/s);
+  // The service supervisor has outlived the update.
+  await oldClient.deploy(second);
+  expect(await ask(url, agent)).toBe('shop 2.0.0');
+  expect((await client.run(deployArgs(withSmoke), 3)).stderr).toMatch(/`smoke`.*supervisor is older.* on n1/s);
+  process.kill(lockHolder(supervisorPaths(join(cluster.dir, 'n1')).lock)?.pid ?? Number.NaN);
+  await eventually('`smoke` to be accepted', () => client.run([...deployArgs(withSmoke), '--dry-run']));
+  await client.runsOn(second, ['n1']);
+  await client.deploy(withSmoke);
+  expect((await client.run(updateTo(old.dir), 3)).stdout).toContain('the service shop runs 3.0.0 with `smoke`');
+
+  await client.deploy(first);
+  expect(installed()).toBe(builtByOld);
+  await client.run(updateTo(old.dir));
+  await oldClient.runsOn(first, ['n1']);
+  await oldClient.deploy(second);
+  await oldClient.run(['jobs', 'run', 'shop', 'tidy']);
+  expect(await ask(url, agent)).toBe('shop 2.0.0');
+  const log = readFileSync(join(cluster.dir, 'n1/service-state/shop/.claudecluster-data/uploads/log'), 'utf8');
+  expect(log).toMatch(/^migrate 1.0.0 hunter2\n(.* hunter2\n)+start 2.0.0 hunter2\n$/);
 });
 
 longer(

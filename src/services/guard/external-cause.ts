@@ -91,12 +91,9 @@ export function environmentCause({ missing, envFile, envProblem }: UnitFacts): E
 /** A release's output can rule out the port as the cause of a crash. It can never establish an external cause. */
 function failedOnPort({ facts, note, portWasTaken, crashes, logTail }: StartFacts): boolean {
   if (!facts.portTaken && !note?.portTaken && !(portWasTaken && crashes > 0)) return false;
-  return crashes === 0 || suitsTakenPort(logTail);
+  const mentionsPort = (line: string): boolean => /in ?use|\bbind|\blisten|\bport\b/i.test(line);
+  return crashes === 0 || logTail.length === 0 || logTail.some(mentionsPort);
 }
-
-/** False if the output of a process shows that it failed for another reason than a port. */
-export const suitsTakenPort = (logTail: string[]): boolean =>
-  logTail.length === 0 || logTail.some((line) => /in ?use|\bbind|\blisten|\bport\b/i.test(line));
 
 function daemonWasAway({ cause, note, nowMs, startedAtMs, healthTimeoutMs }: TrialFacts): boolean {
   if (note === null || startedAtMs === null) return true;

@@ -16,6 +16,7 @@ import { createMask } from '../secrets/mask.ts';
 import { readRevision, storedValues } from '../secrets/revisions.ts';
 import type { CheckNote, ServiceProcess } from '../service-host.ts';
 import { overlaps } from '../spec.ts';
+import { copyOf } from '../writable.ts';
 import { errorEvidence, findErrors } from './counts.ts';
 import { unverifiedFile } from './damage.ts';
 import {
@@ -272,9 +273,30 @@ export async function recordBesideFailure(
   const [lastCheck = ''] = maskedTail(deps, [own?.seen ?? ''], 1);
   const lines = [...logTail, ...maskedExcerpt(deps, own?.excerpt ?? [])].slice(-30);
   const evidence = { cause, why, ...exit, logTail: lines, at: clock.wallIso(), excuse, starts, lastCheck };
-  writeRunFile(deps, 'last-beside.json', { ...names, ...evidence, ...counts } satisfies ServiceRollback);
+  const held = excuse === null && !order.wasShared && orElse(() => findHeld(deps, order, port), null);
+  writeRunFile(deps, 'last-beside.json', {
+    ...names,
+    ...evidence,
+    ...counts,
+    ...(held && { held }),
+  } satisfies ServiceRollback);
   // The watcher hashes the release, and counts the requests of the one that serves.
   if (counts !== null || (excuse === null && deps.readOnlyReleases)) await unit.watch().catch(() => {});
+}
+
+/** The further ports and the locked files that the serving process has had since before the start beside it, or null. */
+function findHeld(deps: ServiceGuardDeps, order: BesideOrder, ownPort: number | null): ServiceRollback['held'] | null {
+  const { heldBefore, release } = order;
+  const web = readProcess(deps);
+  const now = web?.state === 'running' ? deps.unit.holdings?.(web.slot) : undefined;
+  if (web === null || now === undefined || heldBefore === undefined) return null;
+  const ports = now.ports.filter((port) => heldBefore.ports.includes(port) && port !== web.port && port !== ownPort);
+  const locks = now.locks.filter((inode) => heldBefore.locks.includes(inode));
+  // Two processes share a writable copy only if they have the same release.
+  const files = deps.unit.lockedFiles?.(locks, web.release === release ? copyOf(deps.base, release) : undefined) ?? [];
+  return ports.length + files.length === 0
+    ? null
+    : { ports: ports.slice(0, 3), files: maskedTail(deps, files.slice(0, 3), 3) };
 }
 
 /**
