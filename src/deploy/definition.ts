@@ -65,6 +65,8 @@ export interface Definition {
   missed: string[];
   /** The nodes that may have an instance. An offline node does not report its instances, and may no longer match. */
   installedOn?: string[];
+  /** The nodes to which the leader last deployed a release with `data`. A removal that keeps the data keeps them. */
+  dataOn?: string[];
   /** Failed attempts to bring a node up to date, as pairs of nodeId and count. */
   attempts: [string, number][];
   /** The cluster generation in which a deployment confirmed this definition. In any other one, the hosts know better. */
@@ -133,6 +135,7 @@ const schema = z.looseObject({
   removedAt: z.string().nullable(),
   missed: z.array(z.string()),
   installedOn: z.array(z.string()).optional(),
+  dataOn: z.array(z.string()).optional(),
   attempts: z.array(z.tuple([z.string(), z.number()])),
   generation: z.number().nullable(),
   running: z.looseObject({ id: z.string(), hosts: placement, domains: domains.optional() }).nullable(),
@@ -169,6 +172,7 @@ export function newDefinition(name: string, createdBy: string, tombstone: Defini
     running: null,
     last: null,
     installedOn: tombstone?.installedOn ?? [],
+    ...(tombstone?.dataOn && { dataOn: tombstone.dataOn }),
     ...(tombstone?.secrets === undefined ? {} : { secrets: tombstone.secrets }),
   };
 }
@@ -196,6 +200,7 @@ export function asKnownRelease({ version, spec, sizeBytes }: ServiceRelease): Kn
   const ofHosts = { arch: spec.built?.arch, packages: spec.packages?.length ? spec.packages : undefined };
   const traits = {
     format,
+    hasData: (spec.data ?? []).length > 0,
     socket: spec.socket,
     checksProcessOnly,
     ...behindProxy,
@@ -254,7 +259,11 @@ export function definitionAtBegin(stored: Definition | null, record: DeploymentR
 }
 
 export function definitionAtEnd(before: Definition, record: DeploymentRecord): Definition {
-  const { watch: _, maintenance, ...next } = afterOutcome(withFloorOf(record, before), record);
+  const {
+    watch: _,
+    maintenance,
+    ...next
+  } = withDataHosts(before, afterOutcome(withFloorOf(record, before), record), record);
   if (next.removedAt !== null) delete next.floor;
   const watch = watchAfter(before, record);
   return { ...next, ...(watch && { watch }), ...(maintenance && next.domains && { maintenance }) };
@@ -304,6 +313,30 @@ function afterOutcome(before: Definition, record: DeploymentRecord): Definition 
     attempts: countAttempts([], record),
     generation,
   };
+}
+
+/** Only the leader's own deployments add a node to `dataOn` (P9). */
+function withDataHosts(before: Definition, after: Definition, record: DeploymentRecord): Definition {
+  const { action, settings, later = [], keepData } = record.deployment;
+  const { dataOn = [], ...next } = after;
+  const isUsers = record.kind === 'update';
+  if (isUsers && record.outcome !== 'committed') return after;
+  if (action === 'remove') return isUsers && !keepData ? next : after;
+  // Only these actions retire the nodes that `hosts` does not match.
+  if (!['deploy', 'rollback', 'start'].includes(action) || after.stopped) return after;
+  // A rollback must still find the data of the previous release.
+  if (!settings?.hasData) return findRelease(after, after.previous)?.settings.hasData ? after : next;
+  const offline = new Set(later);
+  const nodes = new Set(isUsers ? dataOn.filter((nodeId) => offline.has(nodeId)) : dataOn);
+  for (const task of record.tasks) {
+    if (task.to !== emptyRelease && (isDone(task) || dataOn.includes(task.nodeId))) nodes.add(task.nodeId);
+    else if (isDone(task)) nodes.delete(task.nodeId);
+  }
+  // A new host that the deployment did not reach would start empty, beside hosts that have data by then.
+  const installed = new Set(before.current === null ? [] : before.installedOn);
+  const names = next.hosts.names.filter((nodeId) => nodes.has(nodeId) || installed.has(nodeId));
+  const hosts = next.hosts.byData && names.length > 0 ? { ...next.hosts, names } : next.hosts;
+  return { ...next, hosts, dataOn: [...nodes].sort() };
 }
 
 /** A node leaves the list when it has retired the service, or when a whole deployment finds that it has no instance. */

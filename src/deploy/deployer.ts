@@ -26,6 +26,7 @@ import { preflight } from './preflight.ts';
 import { createMemberObserver } from './quorum/ask.ts';
 import { createReconciler, type Snapshot } from './reconcile.ts';
 import type { DeploymentRecord, DeploymentStep, DeploymentStrategy } from './record.ts';
+import { createDataHostRecorder } from './record-data-hosts.ts';
 import { createRepairer } from './repair.ts';
 import { secretsOp } from './secrets/sets.ts';
 import type { DeployRequest, StagingView } from './service-api.ts';
@@ -67,7 +68,17 @@ function runsConcurrently(record: DeploymentRecord, step: DeploymentStep): boole
 }
 const { finish } = createChanges(deploymentChangeRules);
 
-type Work = 'drive' | 'floor' | 'reconcile' | 'last-resort' | 'unblock' | 'repair' | 'assign' | 'leftovers' | 'watch';
+type Work =
+  | 'drive'
+  | 'floor'
+  | 'reconcile'
+  | 'last-resort'
+  | 'unblock'
+  | 'repair'
+  | 'assign'
+  | 'leftovers'
+  | 'watch'
+  | 'data';
 
 /** @param onChange called when a deployment has begun or ended */
 export function createDeployer(deps: GatherDeps, service: string, onChange: () => void): Deployer {
@@ -101,6 +112,7 @@ export function createDeployer(deps: GatherDeps, service: string, onChange: () =
     });
   const drive = new Drive({ ...deps, journal: { ...journal, change }, leadership: raft, logger, strategy });
   const reconciler = createReconciler(deps, service);
+  const dataHosts = createDataHostRecorder(deps, service);
   const lastResort = createLastResortKeeper(deps, service);
   const unblocker = createUnblocker(deps, service);
   const repairer = createRepairer(deps, service);
@@ -184,7 +196,7 @@ export function createDeployer(deps: GatherDeps, service: string, onChange: () =
   /** A repair may take minutes, and the others may wait for a silent host. None must delay a straggler. */
   const mayReconcile = (): boolean =>
     beginnings.size() === 0 &&
-    [...background].every((kind) => ['repair', 'floor', 'assign', 'leftovers', 'watch'].includes(kind));
+    [...background].every((kind) => ['repair', 'floor', 'assign', 'leftovers', 'watch', 'data'].includes(kind));
 
   const start = (request: DeployRequest, automatic?: Automatic): Promise<DeploymentRecord> => {
     requests += 1;
@@ -206,6 +218,8 @@ export function createDeployer(deps: GatherDeps, service: string, onChange: () =
       if (definition?.running != null) void spawn('drive', () => run(snapshot.epoch, signal));
       else if (mayReconcile() && reconciler.isDue(definition, snapshot))
         void spawn('reconcile', () => reconcile(snapshot));
+      if (dataHosts.isDue(definition, snapshot))
+        void spawn('data', () => dataHosts.apply(definition, snapshot).then(() => false));
       if (assigner.isDue(definition, snapshot))
         void spawn('assign', () => assigner.apply(snapshot.epoch).then(() => false));
       const change = lastResort.due(definition, snapshot.members);

@@ -31,6 +31,8 @@
  * A release with `oneWay` pauses for an approval: one-way.ts extends steps 3 and 4, plan-one-way.ts step 10, and floors.ts
  * step 14.
  *
+ * A service with `domain` and `data` stays on the hosts that have its data: data-hosts.ts extends step 2.
+ *
  * After the end, watch/watcher.ts may still roll the service back.
  *
  * A release with jobs, which jobs.ts describes, adds plan-job.ts to step 10 and change-job.ts to step 13.
@@ -71,6 +73,7 @@ import { changeMaintenance } from './domains/maintenance.ts';
 import { domainsOf } from './domains/rules.ts';
 import { createSites } from './domains/sites.ts';
 import { viewDomains, withCertificates } from './domains/views.ts';
+import { withFormerHosts } from './former-hosts.ts';
 import { type GatherDeps, gather } from './gather.ts';
 import { type DeploymentsDeps, isOnline, readMembers, readNodes, summaryOf } from './hosts.ts';
 import { recordApproval } from './plan-one-way.ts';
@@ -281,13 +284,13 @@ function createServiceControl(
   return {
     async list() {
       const views = await listServices(deps);
-      if (!views.some(hasUrls)) return views;
+      if (!views.some(hasUrls)) return views.map(withFormerHosts);
       const all = await domains();
-      return views.map((view) => withCertificates(view, all));
+      return views.map((view) => withFormerHosts(withCertificates(view, all)));
     },
     async show(name) {
       const view = await showService(deps, await existing(name));
-      return hasUrls(view) ? withCertificates(view, await domains()) : view;
+      return withFormerHosts(hasUrls(view) ? withCertificates(view, await domains()) : view);
     },
     traffic: async (name) => traffic(name === undefined ? undefined : (await existing(name)).name),
     askMembers: (name) =>
@@ -318,7 +321,11 @@ function createServiceControl(
       asLeader(async () => {
         const { definition } = await readDefinition(store, checkServiceName(name));
         const placement = definition?.current == null ? hosts : definition.hosts;
-        const placed = (await readMembers(deps)).filter((node) => matchesPlacement(placement, node));
+        const members = await readMembers(deps);
+        const matching = members.filter((node) => matchesPlacement(placement, node));
+        // A service that has lost the hosts of its data starts anew, and may need its secrets for that.
+        const isLost = placement.byData && matching.length === 0;
+        const placed = isLost ? members.filter((node) => matchesPlacement(hosts, node)) : matching;
         return findRecipients(deps, name, definition === null ? placed : manageable(scopeOf(definition), placed));
       }),
     schedules: async (name) => viewHistories(deps, await existing(name)),

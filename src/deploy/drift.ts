@@ -46,7 +46,8 @@ export function findCorrection(all: DriftInput): Correction | null {
   if (!isOutdated) return correctHosts(input);
   // Without a recovery, workers alone can neither create a service nor replace its release (P9).
   if (generation === 0 && most.nodes.every(({ role }) => role === 'worker')) return null;
-  const isUnplaced = members.some((node) => hasInstance(node, name) && !matchesPlacement(hosts, node));
+  // A report never adds a host to those that have the data.
+  const isUnplaced = !hosts.byData && members.some((node) => hasInstance(node, name) && !matchesPlacement(hosts, node));
   const wasStarted = definition.stopped && most.nodes.some((node) => summaryOf(node, name)?.state !== 'stopped');
   if (most.release !== current || isUnplaced || wasStarted) return { kind: 'follow', ...most };
   return isDecided && !definition.stopped ? correctHosts(input) : null;
@@ -124,5 +125,7 @@ function correctHosts({ definition, isUnknown = false, members, generation, mayT
   const othersServe = placed.every(has) && placed.some((node) => stateOf(node) === 'healthy');
   const deploy = (which: (node: NodeInfo) => boolean): Correction | null =>
     catchUp('deploy', (node) => which(node) && !isRolledBackLocally(definition, node));
-  return deploy(isBehind) ?? deploy((node) => othersServe && has(node) && !matchesPlacement(hosts, node));
+  // A recovered store may not know all hosts that have data, so a user's deployment decides about the others.
+  const mayRetire = !hosts.byData || definition.generation === generation;
+  return deploy(isBehind) ?? deploy((node) => mayRetire && othersServe && has(node) && !matchesPlacement(hosts, node));
 }

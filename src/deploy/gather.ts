@@ -11,6 +11,7 @@ import { emptyRelease } from '../services/base-directory.ts';
 import { type HostFacts, type JobStatus, maxCompared } from '../services/messages.ts';
 import { matchesPlacement } from '../services/spec.ts';
 import type { Assignments } from './assignments/stored.ts';
+import { placementAfter } from './data-hosts.ts';
 import {
   asKnownRelease,
   type Definition,
@@ -83,6 +84,7 @@ export async function gather(
     self: deps.selfNodeId,
     members,
     definition,
+    tombstone: definition === null ? stored.definition : null,
     running,
     others: all.filter(({ name, removedAt }) => name !== service && removedAt === null),
     target: noRelease,
@@ -115,7 +117,8 @@ export async function gather(
   if (singletonsOf(found.target.settings).length > 0) input.assignments = (await deps.assignments()).get(service);
   const blocked = await journal.quarantine(found.target.version.buildHash);
   input.domains = domainsAfter({ ...input, ...found });
-  const asked = await withFreshMembers(deps, await askHosts(deps, { ...input, ...found, blocked }));
+  const hosts = placementAfter({ ...input, ...found });
+  const asked = await withFreshMembers(deps, await askHosts(deps, { ...input, ...found, hosts, blocked }));
   return { ...asked, newerSecrets: await findNewerSecrets(deps, asked) };
 }
 

@@ -25,6 +25,8 @@ export interface DeployInput {
   members: NodeInfo[];
   /** null if the service does not exist. */
   definition: Definition | null;
+  /** The definition of a removed service knows where its data was kept. */
+  tombstone?: Definition | null;
   others: Definition[];
   running: DeploymentRecord | null;
   target: KnownRelease;

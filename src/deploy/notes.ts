@@ -1,6 +1,7 @@
 /** The warnings in the plan of a deployment. Pure. */
 
 import { adoptionNotes } from './adopted.ts';
+import { dataPlanNotes } from './data-notes.ts';
 import { findRelease } from './definition.ts';
 import { systemPlanNotes } from './host-system.ts';
 import { type DeployInput, lacksSecrets, migratedByOf, scopeOfInput } from './input.ts';
@@ -50,6 +51,7 @@ export function notesOf(input: DeployInput, plan: DeployPlan): string[] {
     notes.push(`any \`data\` directories on ${nameSome(unlisted)} are deleted too, but cannot be listed now`);
   return [
     ...notes,
+    ...dataPlanNotes(input, plan),
     ...oneWayNotes(input, plan),
     ...watchNotes(input, plan),
     ...systemPlanNotes(input, plan),

@@ -9,12 +9,13 @@ import { emptyRelease } from '../services/base-directory.ts';
 import type { InstanceReport } from '../services/messages.ts';
 import { matchesPlacement } from '../services/spec.ts';
 import { manageable } from './adopted.ts';
+import { awaitsPin } from './data-hosts.ts';
 import { findRelease, refOf } from './definition.ts';
 import { urlsOf } from './domains/addresses.ts';
 import { bytesToSend, expectedMsOf } from './estimate.ts';
 import { isForeign } from './host-system.ts';
 import { hasInstance, isOnline } from './hosts.ts';
-import { type DeployInput, jobsOf, lacksSecrets, releaseFor, scopeOfInput } from './input.ts';
+import { type DeployInput, isUsersDeploy, jobsOf, lacksSecrets, releaseFor, scopeOfInput } from './input.ts';
 import { notesOf } from './notes.ts';
 import { floorOn, isBelowFloor, plannedOneWay } from './one-way.ts';
 import { isBehindProxy, overlapsIn } from './overlap.ts';
@@ -222,7 +223,8 @@ function plannedHost(input: DeployInput, node: NodeInfo): PlannedHost | null {
   const committed = report.trial?.knownGood ?? report.installed;
   // Only a deployment can change `hosts`, so a new host of another architecture must not block anything else.
   const restores = (action === 'rollback' || action === 'start') && !isForeign(input.target, node);
-  const installs = isPlaced && (action === 'deploy' || restores);
+  const mayGrow = isUsersDeploy(input) || !awaitsPin(input.definition);
+  const installs = isPlaced && mayGrow && (action === 'deploy' || restores);
   if (committed === emptyRelease && !installs) return null;
   const known = findRelease(input.definition, committed)?.version ?? { ...report.release, buildHash: committed };
   // It would not start again, and the release that replaces it may need these secrets.

@@ -7,7 +7,7 @@ import { asClusterError } from '../errors.ts';
 import type { NodeInfo } from '../ports/membership.ts';
 import type { Compare, Op } from '../ports/store.ts';
 import { createFence } from '../rollout/journal/fence.ts';
-import { matchesPlacement } from '../services/spec.ts';
+import { matchesAll, matchesPlacement } from '../services/spec.ts';
 import {
   asKnownRelease,
   type Definition,
@@ -85,9 +85,12 @@ export function createReconciler(deps: GatherDeps, name: string): Reconciler {
     return nodes === checked.nodes && clock.nowMs() - checked.atMs < (retryMs[0] ?? 0) ? null : nodes;
   };
 
-  const isExpired = ({ removedAt, missed }: Definition, { members, isSurplus }: Snapshot): boolean => {
+  const isExpired = ({ removedAt, missed, dataOn }: Definition, { members, isSurplus }: Snapshot): boolean => {
     if (removedAt === null || members.some((node) => hasInstance(node, name))) return false;
-    const isNeeded = members.some((node) => !isOnline(node) && missed.includes(node.nodeId));
+    // A later deployment must find the data that the removal has kept.
+    const isNeeded = members.some(
+      (node) => dataOn?.includes(node.nodeId) || (!isOnline(node) && missed.includes(node.nodeId)),
+    );
     return isSurplus || (!isNeeded && Date.parse(clock.wallIso()) - Date.parse(removedAt) > tombstoneMs);
   };
 
@@ -196,9 +199,11 @@ async function followHosts(
   if (known === undefined) {
     const found = await deps.agents(source).call(name, 'inspect', { release }, { timeoutMs: inspectTimeoutMs });
     known = { ...asKnownRelease(found), ...(source.role === 'voter' ? {} : { fromWorkers: true }) };
-    hosts = found.spec.hosts;
+    const { hasData, domain } = known.settings;
+    const staysPinned = hosts.byData && hasData && domain && matchesAll(found.spec.hosts);
+    if (!staysPinned || !confirmed.some((node) => matchesPlacement(hosts, node))) hosts = found.spec.hosts;
   }
-  const unplaced = members.filter((node) => hasInstance(node, name) && !matchesPlacement(hosts, node));
+  const unplaced = members.filter((node) => !hosts.byData && hasInstance(node, name) && !matchesPlacement(hosts, node));
   return {
     ...definition,
     current: release,

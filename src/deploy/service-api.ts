@@ -207,6 +207,8 @@ export interface InstanceView {
   /** The buildHashes of its damaged releases until they are repaired, and how the first of them differs. */
   damaged?: string[];
   damage?: string;
+  /** `hosts` no longer matches it, so it is not watched. With HTTPS, its certificate is not renewed; null is unknown. */
+  unplaced?: { certificateExpiresAt?: string | null };
   /** Why its proxy does not serve the domains, with the remedy. */
   proxyProblem?: string;
   /** Other machines can reach it around the proxy. */
@@ -274,6 +276,11 @@ export interface ServiceView {
   /** The committed release, or null if there is none yet. */
   release: ReleaseRef | null;
   hosts: Placement;
+  /**
+   * With `data`: the nodes that have it. `pinned`: the leader keeps the service on them, because the manifest has no
+   * `hosts`. `webHosts` are those of the process `web`. Older releases do not report it.
+   */
+  data?: { hosts: string[]; pinned: boolean; webHosts?: Placement };
   /** One for each domain. Empty without any, and absent in older releases. */
   urls?: string[];
   /** Absent if it has no domain with HTTPS. */

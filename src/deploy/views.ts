@@ -9,11 +9,13 @@ import { adoptionNotes, manageable, scopeOf } from './adopted.ts';
 import type { Assignments } from './assignments/stored.ts';
 import { processNotes, singletonViews } from './assignments/views.ts';
 import { readBuilds } from './builds/stored.ts';
+import { dataNotes, dataViewOf } from './data-notes.ts';
 import { type Definition, findRelease, refOf, summariseDeployment } from './definition.ts';
 import { urlsOf } from './domains/addresses.ts';
 import { hostsOf } from './domains/plan-sites.ts';
 import { proxyNotes } from './domains/views.ts';
 import { formatNotes } from './format.ts';
+import { unplacedOf } from './former-hosts.ts';
 import type { GatherDeps } from './gather.ts';
 import { systemNotes } from './host-system.ts';
 import { hasInstance, isOnline, readMembers, summaryOf } from './hosts.ts';
@@ -90,12 +92,15 @@ export function viewOf(
   running: DeploymentRecord | null,
   assignments?: Map<string, Assignments>,
 ): ServiceView {
-  const { name, hosts, stopped, last, maintenance } = definition;
+  const { name, stopped, last, maintenance } = definition;
+  const { byData: _, ...hosts } = definition.hosts;
+  const data = dataViewOf(definition, members);
   const until = watchedUntil(definition);
   const current = findRelease(definition, definition.current);
   const included = new Set(manageable(scopeOf(definition), members));
   const singletons = singletonViews(definition, members, assignments?.get(name));
   const notes = [
+    ...dataNotes(definition, members),
     ...processNotes(definition, members, singletons),
     ...adoptionNotes(scopeOf(definition), members),
     ...formatNotes(definition, members),
@@ -112,6 +117,7 @@ export function viewOf(
     name,
     release: current === undefined ? null : refOf(current.version),
     hosts,
+    ...(data && { data }),
     urls: definition.domains === undefined ? [] : urlsOf(definition.domains, hostsOf(definition, members)),
     ...(current?.settings.packages && { packages: current.settings.packages }),
     stopped,
@@ -124,7 +130,8 @@ export function viewOf(
       .filter((node) => hasInstance(node, name) || isPlaced(node))
       .map((node) => {
         const member = roles.get(node.nodeId);
-        return { ...instanceOf(definition, node), ...(member && { member }) };
+        const unplaced = unplacedOf(definition, node);
+        return { ...instanceOf(definition, node), ...(unplaced && { unplaced }), ...(member && { member }) };
       }),
     deployment: running === null ? last : summariseDeployment(running),
     ...(singletons.length > 0 && { singletons }),
@@ -139,7 +146,7 @@ function notesOf(definition: Definition, members: NodeInfo[]): string[] {
   if (unanswered !== undefined) notes.push(`deployments wait for an answer: ${answerAdvice(name, unanswered.nodeId)}`);
   if (afterCommandDue === current)
     notes.push('the afterCommand has not succeeded; deploy the same release again to run it');
-  if (current !== null && !members.some((node) => matchesPlacement(hosts, node)))
+  if (current !== null && !hosts.byData && !members.some((node) => matchesPlacement(hosts, node)))
     notes.push('no node matches `hosts`, so the last hosts keep the service');
   const outage = reportedOutages(name, members).find(({ updateId }) => updateId === definition.last?.id);
   if (outage !== undefined && definition.last?.outcome !== 'committed')

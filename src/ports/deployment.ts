@@ -115,6 +115,8 @@ export type ReleaseTiming = Pick<ServiceSpec, 'readyMs' | 'soakMs' | 'stopMs'>;
 export type ReleaseSettings = ReleaseTiming &
   Pick<ServiceSpec, 'port' | 'atOnce' | 'requires' | 'atOncePercent' | 'drainMs' | 'settleMs' | 'unit' | 'domain'> & {
     sizeBytes: number;
+    /** Whether it has `data`. Absent if a leader before 0.6.0 recorded it. */
+    hasData?: boolean;
     quorum?: { stepDown?: true };
     oneWay?: OneWay;
     errors?: NonNullable<ServiceSpec['errors']>;

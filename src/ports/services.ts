@@ -24,6 +24,8 @@ export interface Placement {
   names: string[];
   roles: ('voter' | 'worker')[];
   labels?: Labels[];
+  /** The manifest has no `hosts`, and the leader chose `names` because they have the data. Never in a release. */
+  byData?: true;
 }
 
 export interface ServiceLimits {
@@ -223,6 +225,8 @@ export interface SiteSummary {
   digest: string;
   /** The domains whose certificate the host lacks, or has in a damaged file. */
   missing?: string[];
+  /** The earliest end of its domains' certificates, ISO 8601. Packages before contract 4 do not report it. */
+  expiresAt?: string;
   /** The end of its `PeerCertificate`, ISO 8601, and the first 16 hex digits of the SHA-256 of that CA's PEM. */
   peer?: { until: string; ca: string };
   /** Why the proxy does not serve the site, with the remedy. */

@@ -10,7 +10,7 @@ import {
   webProcess,
 } from '../ports/services.ts';
 
-const matchesAll = ({ names, roles, labels = [] }: Placement): boolean =>
+export const matchesAll = ({ names, roles, labels = [] }: Placement): boolean =>
   names.length + roles.length + labels.length === 0;
 
 /** Whether the service belongs on this node. */

@@ -32,6 +32,7 @@ export const notificationTypes = [
   'service.crash-loop',
   'service.guard-bypassed',
   'service.damaged',
+  'service.unplaced',
   'service.singleton-unknown',
   'service.singleton-known',
   'service.quorum-lost',

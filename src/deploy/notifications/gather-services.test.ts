@@ -265,3 +265,20 @@ it.each([
   await leadFor(forMs);
   expect(await types()).not.toContain('service.quorum-lost');
 });
+
+it('a former host that still serves is notified after a minute, and again a week before its certificate expires', async () => {
+  const { shop, leadFor, sent } = await setUp();
+  const expiresAt = '2026-01-20T00:00:00.000Z';
+  Object.assign(shop, { hosts: { names: [], roles: [], labels: [{ zone: 'b' }] } });
+  Object.assign(shop.nodes[1] ?? {}, { unplaced: { certificateExpiresAt: expiresAt } });
+  await leadFor(59_000);
+  expect(await sent()).toEqual([]);
+  await leadFor(60_000);
+  await leadFor(60_000);
+  const text = expect.stringMatching(/expires at 2026-01-20.*nodes label w1 zone=b/);
+  expect(await sent()).toMatchObject([{ type: 'service.unplaced', text, data: { nodeIds: 'w1', expiresAt } }]);
+  Object.assign(shop.nodes[1] ?? {}, { unplaced: { certificateExpiresAt: '2026-01-05T00:00:00.000Z' } });
+  await leadFor(60_000);
+  await leadFor(60_000);
+  expect(await sent()).toHaveLength(2);
+});

@@ -14,6 +14,7 @@ import { asClusterError } from '../../errors.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Logger } from '../../ports/logger.ts';
 import type { KeyValue, Store } from '../../ports/store.ts';
+import { readFormerHosts } from '../former-hosts.ts';
 import { awaitsApproval } from '../plan-one-way.ts';
 import type { InstanceView, ServiceControl, ServiceView } from '../service-api.ts';
 import type { ServiceJournal } from '../service-journal.ts';
@@ -56,13 +57,15 @@ const reportedSchema = z.object({
   unknown: z.array(z.string()).optional(),
   /** The loss of its quorum was reported. */
   quorumLost: z.literal(true).optional(),
+  /** The former hosts that were reported. */
+  unplaced: z.array(z.string()).optional(),
 });
 type Reported = z.infer<typeof reportedSchema>;
 
 /** No more deployments of one service end between two polls. Their notifications fit into one transaction. */
 const recentDeployments = 8;
 /** How long a change of health must last before it is reported, ms. This hides restarts, elections and brief recoveries. */
-const holdsMs = { unhealthy: 60_000, recovered: 30_000, unknown: 30_000, lost: 30_000, back: 10_000 };
+const holdsMs = { unhealthy: 60_000, recovered: 30_000, unknown: 30_000, lost: 30_000, back: 10_000, unplaced: 60_000 };
 
 function parseReported(stored: KeyValue | undefined): Reported {
   return parseOrNull(stored?.value, reportedSchema) ?? { running: '', ended: [], unhealthy: [] };
@@ -155,7 +158,10 @@ export function createServiceGatherer({ store, deployments, clock, logger }: Ser
     const recovered = new Set(known.filter((node) => node.healthy && hasLasted('recovered', node.nodeId)));
     const singletons = readSingletons(view, before.unknown, (name) => hasLasted('unknown', name));
     const quorum = readQuorum(view, before.quorumLost, (state) => hasLasted(state, ''));
+    const wallMs = Date.parse(clock.wallIso());
+    const former = readFormerHosts(view, before.unplaced, wallMs, (nodeId) => hasLasted('unplaced', nodeId));
     return {
+      unplaced: former.reported,
       unknown: singletons.unknown,
       quorumLost: quorum.isLost,
       unhealthy: [...known.filter((node) => !recovered.has(node)), ...failing].map(({ nodeId }) => nodeId).sort(),
@@ -164,6 +170,7 @@ export function createServiceGatherer({ store, deployments, clock, logger }: Ser
         ...healthChanged('service.recovered', view, [...recovered]),
         ...singletons.drafts,
         ...quorum.drafts,
+        ...former.drafts,
       ],
     };
   };
@@ -204,6 +211,7 @@ export function createServiceGatherer({ store, deployments, clock, logger }: Ser
       damaged: damage.nodeIds,
       unknown: health.unknown,
       quorumLost: health.quorumLost,
+      unplaced: health.unplaced,
     };
     if (JSON.stringify(after) === JSON.stringify(before)) return;
     await save(view.name, stored?.modRevision ?? 0, after, [
