@@ -58,6 +58,8 @@ export interface Definition {
   hosts: Placement;
   /** Like `hosts`, they follow the latest deployment. Never empty. */
   domains?: string[];
+  /** A rollback has left a release with `overlap: false`. That line counts until the next `deploy`. */
+  inPlace?: true;
   stopped: boolean;
   /** When it was removed, ISO 8601. The definition then stays as a tombstone for the hosts in `missed`. */
   removedAt: string | null;
@@ -196,7 +198,12 @@ export function asKnownRelease({ version, spec, sizeBytes }: ServiceRelease): Kn
   const format = spec.v === 1 ? undefined : spec.v;
   const parts = partsOf(spec);
   const checksProcessOnly = (spec.health.kind === 'process' && hasWeb(parts)) || undefined;
-  const behindProxy = { domain: spec.domain, atOnceGiven, overlaps: overlaps(spec) || undefined };
+  const behindProxy = {
+    domain: spec.domain,
+    atOnceGiven,
+    overlap: spec.overlap,
+    overlaps: overlaps(spec) || undefined,
+  };
   const ofHosts = { arch: spec.built?.arch, packages: spec.packages?.length ? spec.packages : undefined };
   const traits = {
     format,
@@ -296,6 +303,8 @@ function afterOutcome(before: Definition, record: DeploymentRecord): Definition 
   else delete next.keepData;
   if (domains === undefined) delete next.domains;
   else next.domains = domains;
+  if (record.deployment.inPlace) next.inPlace = true;
+  else delete next.inPlace;
 
   const stopped = action === 'stop' || (action === 'rollback' && before.stopped);
   const notReached = [...later, ...record.tasks.filter((task) => !isDone(task)).map(({ nodeId }) => nodeId)];

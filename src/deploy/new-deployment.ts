@@ -13,7 +13,7 @@ import { type DeployInput, judgesRequests, lacksSecrets, migratedByOf, releaseFo
 import { breaksOlderReleases } from './jobs.ts';
 import { plannedRollbacks } from './local-rollbacks.ts';
 import { hostsWithoutRollback, oneWayPartsOf } from './one-way.ts';
-import { besideNotesOf } from './overlap.ts';
+import { besideNotesOf, inheritsInPlace } from './overlap.ts';
 import { rotationOf, webAtOnceOf, webHostsOf } from './preflight.ts';
 import { needsAssignment, summarisedWeb } from './processes.ts';
 import { quorumOfInput } from './quorum/preflight.ts';
@@ -80,6 +80,7 @@ function optionalPartsOf(input: DeployInput, plan: DeployPlan): Partial<Deployme
   if (input.domains !== undefined) parts.domains = input.domains;
   if (plan.urls !== undefined) parts.urls = plan.urls;
   if (plan.overlap) parts.overlap = true;
+  if (inheritsInPlace(input)) parts.inPlace = true;
   const quorum = quorumOfInput(input);
   if (quorum !== undefined) parts.quorum = quorum;
   const { canaryShare, ignoreErrors } = input.request.options ?? {};

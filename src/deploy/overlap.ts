@@ -6,7 +6,7 @@ import type { NodeInfo } from '../ports/membership.ts';
 import { webProcess } from '../ports/services.ts';
 import { emptyRelease } from '../services/base-directory.ts';
 import { findRelease } from './definition.ts';
-import type { DeployInput } from './input.ts';
+import { type DeployInput, isUsersDeploy } from './input.ts';
 import { plannedWeb, sparesWeb } from './plan-processes.ts';
 import { selects } from './processes.ts';
 import type { DeployPlan, PlannedHost } from './service-api.ts';
@@ -15,8 +15,21 @@ import { nameSome } from './task-rules.ts';
 const restartsWeb = (input: DeployInput): boolean =>
   input.request.action !== 'stop' && input.request.action !== 'remove' && !sparesWeb(input);
 
+/** Only a `deploy` takes `overlap: false` back. A lock that made it necessary is in the earlier releases too. */
+export function inheritsInPlace(input: DeployInput): boolean {
+  const { definition, reports, request } = input;
+  if (isUsersDeploy(input) || definition === null) return false;
+  if (definition.inPlace) return true;
+  if (request.action !== 'rollback') return false;
+  const running = new Set([definition.current, ...[...reports.values()].map(({ installed }) => installed)]);
+  return [...running].some((release) => {
+    const { overlap, overlaps, domain, port, quorum } = findRelease(definition, release)?.settings ?? {};
+    return overlap === false || (domain !== undefined && port === null && !quorum && !overlaps);
+  });
+}
+
 export const overlapsIn = (input: DeployInput): boolean =>
-  input.target.settings.overlaps === true && restartsWeb(input);
+  input.target.settings.overlaps === true && restartsWeb(input) && !inheritsInPlace(input);
 
 /** Whether the proxy holds or forwards the requests while `web` restarts in place. */
 export const isBehindProxy = ({ domains, target }: DeployInput): boolean =>
@@ -54,6 +67,7 @@ export function overlapNotes(input: DeployInput, { service, action, order, overl
 function whyInPlace({ target: { settings }, definition }: DeployInput): string {
   if (settings.unit !== undefined || definition?.adopted !== undefined) return 'it runs under an adopted unit';
   if (settings.quorum !== undefined) return 'it has `quorum`';
+  if (settings.overlaps) return 'its latest deployment has `overlap: false`';
   return settings.port === null ? 'it has `overlap: false`' : 'it has a fixed `port`';
 }
 

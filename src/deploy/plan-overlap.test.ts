@@ -167,6 +167,36 @@ describe('a deployment that overlaps', () => {
     expect([world.runs(), besides(world), world.host('h1').stops.length]).toEqual(['1 1 1', [], 1]);
   });
 
+  it('obeys `overlap: false` in a rollback and afterwards, until the next deploy', async () => {
+    const world = await shop();
+    await world.deploy('2', { ...site, overlap: false });
+    expect((await world.plan({ action: 'rollback' })).notes.join()).toContain('latest deployment has `overlap: false`');
+    for (const action of ['rollback', 'restart', 'stop', 'start', 'restart'] as const)
+      expect((await world.run({ action })).outcome).toBe('committed');
+    expect([world.runs(), calls(world, 'startBeside')]).toEqual(['1 1 1', []]);
+    await world.deploy('3', site);
+    await world.run({ action: 'restart' });
+    expect(calls(world, 'startBeside')).toHaveLength(6);
+  });
+
+  it.for([
+    [{ ports: [], files: ['var/LOCK'] }, 'Unable to create queue', 'a lock on var/LOCK', undefined],
+    [{ ports: [9100], files: [] }, 'listen EADDRINUSE', 'port 9100', undefined],
+    [{ ports: [9100], files: [] }, "Cannot find module 'pg'", 'port 9100', true],
+  ] as const)(
+    'names what the old process holds, %j, if the new one fails with "%s"',
+    async ([held, line, name, blocked]) => {
+      const world = await shop();
+      for (const host of hostsOf(world)) {
+        host.broken.add('2');
+        Object.assign(host.verdict, { held, logTail: [line] });
+      }
+      const record = await world.deploy('2', site);
+      expect([world.runs(), record.deployment?.blocked]).toEqual(['1 1 1', blocked]);
+      for (const part of [name, line, '`overlap: false`']) expect(textOf(record).join()).toContain(part);
+    },
+  );
+
   it('does not switch to a process that has ended since its report', async () => {
     const world = await shop();
     let times = 0;

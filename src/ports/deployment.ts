@@ -44,6 +44,8 @@ export interface Deployment {
   domains?: string[];
   /** `web` starts beside the old process on all hosts, before the first one switches (ADR 61). */
   overlap?: true;
+  /** Its release could overlap, but obeys the `overlap: false` of a later one. */
+  inPlace?: true;
   /** Present once those starts have begun. `healthyAfterMs` is the time until all of them were healthy. */
   beside?: { healthyAfterMs?: number };
   /** The host that committed first in a deployment that overlaps. */
@@ -124,6 +126,8 @@ export type ReleaseSettings = ReleaseTiming &
     watchMs?: number;
     /** Its `web` runs in a slot. */
     overlaps?: true;
+    /** As in its manifest. Leaders below protocol 5 did not record it. */
+    overlap?: false;
     /** Its manifest has a domain and names `atOnce`. */
     atOnceGiven?: true;
     jobs?: JobKind[];

@@ -141,6 +141,27 @@ describe('a domain on one node', () => {
   useCluster(1);
   changesOfShop(it);
 
+  longer('names the second port of the old process, and obeys `overlap: false` in a rollback', async () => {
+    // The first process takes any free port, and all later ones want the same.
+    const file = join(cluster.dir, 'metrics-port');
+    writeFileSync(file, '0');
+    const before = `const [fs, file] = [await import('node:fs'), ${JSON.stringify(file)}];
+      const metrics = (await import('node:net')).createServer();
+      await new Promise((done) => metrics.listen(Number(fs.readFileSync(file, 'utf8')), '127.0.0.1', done));
+      fs.writeFileSync(file, String(metrics.address().port));`;
+    await client.deploy(release('metered', '1.0.0', { before }));
+    const { stdout } = await client.run(deployArgs(release('metered', '2.0.0', { before })), 4);
+    expect(stdout).toContain(`the old process holds port ${readTextOrNull(file)}:`);
+    expect(stdout).toContain('add the line `overlap: false`');
+    expect(stdout).not.toContain('blocked');
+    const answers = await withoutFailure('metered', async () => {
+      await client.deploy(release('metered', '2.0.0', { before, manifest: { overlap: false } }));
+      for (const command of ['rollback', 'restart']) await client.run([command, 'metered', '--yes']);
+    });
+    expect(answers).toEqual(onEach('1.0.0', '2.0.0', '1.0.0'));
+    await client.run(['services', 'remove', 'metered', '--yes']);
+  });
+
   longer('redirects plain HTTP, and its proxy starts again after it was killed', async () => {
     const [node] = cluster.nodes;
     const hosts = await hostsOfDomain(cluster, 'shop.localhost');

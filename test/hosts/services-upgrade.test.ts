@@ -7,6 +7,7 @@ import { waitFor } from '../support/wait.ts';
 import { packageOf } from '../versions/support/build.ts';
 import { releaseNamed } from '../versions/support/select-releases.ts';
 import { initCluster, installedOn, journal, property, update, waitUntilHealthy } from './support/cluster.ts';
+import { behindProxy, localSite, waitForSite } from './support/domains.ts';
 import { startFleet } from './support/fleet.ts';
 import type { Host, Ran } from './support/host.ts';
 import { longer, longest } from './support/longer.ts';
@@ -28,8 +29,8 @@ import {
   writeApp,
 } from './support/services.ts';
 
-async function hostOfOlderPackage(name: string): Promise<Host> {
-  const fleet = await startFleet(1, { packages: inject('packages') });
+async function hostOfOlderPackage(name: string, also: string[] = []): Promise<Host> {
+  const fleet = await startFleet(1, { packages: inject('packages'), also });
   onTestFinished(() => fleet.stop());
   const host = fleet.hosts[0] as Host;
   const arch = (await host.ok(['dpkg', '--print-architecture'])).trim();
@@ -94,6 +95,38 @@ longer(
     await deployGood(host, { manifest, first });
     expect(await formatOn(host)).toBe(1);
     expect(readFileSync(dataOf(host, 'shop', '.claudecluster-data/uploads/starts'), 'utf8')).toBe('hunter2 '.repeat(5));
+  },
+);
+
+longer(
+  'a host with the package of 0.5.0 deploys its site with each pair of release and package, and `smoke` needs both new',
+  { timeout: 600_000 * patience },
+  async () => {
+    const host = await hostOfOlderPackage('0.5.0-0c338abc', ['haproxy']);
+    const shop = (more = {}) => behindProxy('shop.test', { manifest: { data: ['uploads'], ...more } });
+    const deploySite = async (more = {}): Promise<void> => {
+      const app = await deployGood(host, shop(more));
+      await waitForSite(host, await localSite(host, 'shop.test'), app);
+    };
+    await deploySite();
+    await updateTo(host, '/packages/good-1.tar.gz');
+    await deploySite();
+    const withSmoke = writeApp(host, shop({ smoke: ['/'] }));
+    const refused = await deployWithThisBuild(host, withSmoke);
+    expect([refused.code, refused.stderr]).toEqual([3, expect.stringMatching(/`smoke`.*package.* on host1/s)]);
+
+    await host.ok(['dpkg', '--install', '--force-confold', '/packages/this.deb']);
+    const isAccepted = async (): Promise<boolean> =>
+      (await deployWithThisBuild(host, withSmoke, '--dry-run')).code === 0;
+    await waitFor('the new package to be reported', isAccepted, { timeoutMs: 60_000, everyMs: 500 });
+    await deploySite({ smoke: ['/'] });
+    const { ran } = await update(host, '', '/root/older');
+    expect([ran.code, ran.stdout]).toEqual([3, expect.stringContaining('with `smoke`')]);
+
+    expectCommitted(await change(host, 'rollback', 'shop'));
+    await updateTo(host, '/root/older');
+    await deploySite();
+    await deploySite({ overlap: false });
   },
 );
 
