@@ -130,7 +130,7 @@ const processMutants: Mutant[] = [
   ]),
   mutant('a commit does not wait for the soak of a worker', 'one trial', [
     'services/agent/replica-status.ts',
-    '...series.map((one) => one.lastMs - one.sinceMs)',
+    '...series.map(provedMs)',
     'Infinity',
   ]),
   mutant('a rollback leaves the workers on the failed release', 'one trial', [

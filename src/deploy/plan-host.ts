@@ -201,7 +201,8 @@ function planSoak(host: Host): DeploymentStep {
   const isSame = report.incarnation === task.incarnationTrial;
   const behind = isSame && isAsWanted(host) ? waitForCatchUp(host) : null;
   if (behind !== null) return typeof behind === 'string' ? giveUp(host, 'join', behind) : behind;
-  if (isSame && isAsWanted(host) && report.healthyForMs >= timing.soakMs) {
+  const { unanswered } = report;
+  if (isSame && isAsWanted(host) && !unanswered && report.healthyForMs >= timing.soakMs) {
     // One process has stayed healthy for the whole soak (P4).
     return timer('first:commit') < record.options.gateTimeoutMs
       ? commit(host)
@@ -211,6 +212,7 @@ function planSoak(host: Host): DeploymentStep {
   const isReplaced = report.trial?.replaced?.includes(task.incarnationTrial) === true || !shouldServe(record, task);
   if (!isSame && isReplaced && isAsWanted(host)) return beginSoak(host);
   if (timer('stable') >= limitMs) return giveUp(host, 'unknown', `did not stay healthy for ${seconds(timing.soakMs)}`);
+  if (isSame && isAsWanted(host) && unanswered) return soak(`${unanswered}; waiting for a check to pass`);
   if (isSame && isAsWanted(host)) return soak(`healthy, checking for ${seconds(timing.soakMs)}`);
   const mayRecover =
     (report.state === 'starting' && (isSame || isReplaced)) ||

@@ -129,6 +129,11 @@ export interface ServiceProcess {
   idle?: 'instance' | 'web';
   /** The deployment that last restarted this replica before this start, or ''. */
   restartId?: string;
+  /** It has exited in order to be started again (guard/recycling.ts). */
+  recycled?: true;
+  /** The first start of a worker that has only recycled since. `asOneProcess` adds its latest start. */
+  first?: Pick<ServiceProcess, 'incarnation' | 'startedAtMs'>;
+  latest?: Pick<ServiceProcess, 'incarnation' | 'startedAtMs'>;
   /** The slot in which `web` runs. Pass it wherever the name of a replica selects a process. */
   slot?: Slot;
 }

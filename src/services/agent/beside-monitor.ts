@@ -7,6 +7,7 @@ import { examine } from './checks.ts';
 import {
   type Checks,
   type DiskFacts,
+  excuseRateLimit,
   type InstanceStatus,
   intervalOf,
   intervals,
@@ -32,14 +33,15 @@ export interface BesideMonitor {
   intervalMs(): number;
   /** Returns null if no check is due. */
   check(maxAgeMs: number): Promise<void> | null;
-  /** Whether the latest check of this incarnation has passed. */
-  hasPassed(incarnation: string): boolean;
+  /** Why its latest check has not passed, or ''. */
+  lastSeen(): string;
 }
 
 /** A healthy process that has waited this long for its switch is in a pause, or was left behind. */
 const closelyMs = 30_000;
 
-export function createBesideMonitor(deps: BesideDeps, name: string): BesideMonitor {
+/** @param committedLimitedMs returns when the committed release last answered 429 */
+export function createBesideMonitor(deps: BesideDeps, name: string, committedLimitedMs: () => number): BesideMonitor {
   const { clock } = deps;
   const notes = createNotes(deps, name);
   let checks = noChecks('');
@@ -53,7 +55,10 @@ export function createBesideMonitor(deps: BesideDeps, name: string): BesideMonit
     process.updateId !== '' && process.incarnation !== '' && !process.ending && !isTrialOpen;
 
   const checkOnce = async (before: NonNullable<typeof now>, mine: Checks): Promise<void> => {
-    const result = await notes.timed(examine(deps, name, before, false));
+    const isNew = before.process.updateId !== '';
+    const excuse = (seen: string): string =>
+      excuseRateLimit(mine, seen, { nowMs: clock.nowMs(), isNew, committedLimitedMs: committedLimitedMs() });
+    const result = await notes.timed(examine(deps, name, before, false, excuse));
     const { port } = before.process;
     if (result.seen === '' && port !== null) mine.reach ??= orElse(() => deps.reachOf?.(port) ?? null, null);
     recordCheck(mine, result.seen, clock.nowMs());
@@ -114,6 +119,6 @@ export function createBesideMonitor(deps: BesideDeps, name: string): BesideMonit
       if (checking?.of !== checks) checking = { of: checks, done: checkOnce(now, checks) };
       return checking.done;
     },
-    hasPassed: (incarnation) => checks.incarnation === incarnation && checks.seen === '',
+    lastSeen: () => checks.seen,
   };
 }

@@ -171,6 +171,20 @@ describe('the process beside web', () => {
     expect(host.note.mock.lastCall?.[1]).toMatchObject({ healthy: false, turnedUnhealthy: true });
   });
 
+  it('is not given up for one timeout, at the switch or on trial', async () => {
+    const { startBeside, activate, probe, host, clock, commit } = await setUp();
+    await startBeside('2.0.0');
+    probe.mockResolvedValueOnce('no response within 5s');
+    await expect(activate()).rejects.toMatchObject({ code: 'unavailable' });
+    await activate();
+    probe.mockResolvedValue('no response within 5s');
+    await clock.pass(3_000);
+    probe.mockResolvedValue('');
+    await clock.pass(3_000);
+    expect(host.note.mock.calls.filter(([, note]) => note.turnedUnhealthy)).toEqual([]);
+    await commit();
+  });
+
   it('is checked six times a minute in a long pause, and is not looked for once it has ended', async () => {
     const { startBeside, call, clock, probe, host } = await setUp();
     await startBeside('2.0.0');

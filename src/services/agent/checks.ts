@@ -7,7 +7,7 @@ import { asClusterError } from '../../errors.ts';
 import type { HealthCheckSpec, ServiceSpec } from '../../ports/services.ts';
 import type { ServiceHost } from '../service-host.ts';
 import type { InstanceStatus } from './instance-status.ts';
-import { type Probe, refused } from './probe.ts';
+import { checkTimeoutMs, type Probe, refused } from './probe.ts';
 import type { SmokeTests } from './smoke.ts';
 
 export interface CheckResult {
@@ -39,8 +39,6 @@ interface Checker {
   smoke?: SmokeTests | undefined;
 }
 
-const checkTimeoutMs = 5_000;
-
 /**
  * The check of a release, with the defaults of its format. Applications behind a proxy redirect without these headers.
  * @param domains those of the host's site. A release without `domain` may not know them, so it keeps its Host.
@@ -51,12 +49,16 @@ export function healthOf({ v, health, domain }: ServiceSpec, domains: string[] =
   return { ...health, headers: { ...(host && { Host: host }), 'X-Forwarded-Proto': 'https', ...health.headers } };
 }
 
-/** Checks a process of `web`, if it runs. Never rejects. */
+/**
+ * Checks a process of `web`, if it runs. Never rejects.
+ * @param excuse gets the reason of the health check itself, and returns the one that counts
+ */
 export async function examine(
   deps: Checker,
   name: string,
   now: InstanceStatus,
   ownsSocket: boolean,
+  excuse: (seen: string) => string = (seen) => seen,
 ): Promise<CheckResult> {
   const { process, switchingFrom, reason } = now;
   const spec = now.isPrevious ? switchingFrom : now.spec;
@@ -68,6 +70,7 @@ export async function examine(
     const request = { name, replica: slot, port, ownsSocket, isProxied: spec.domain !== undefined };
     if (state === 'running') {
       const result = await checkHealth(deps, { ...request, health: healthOf(spec, now.site?.domains) });
+      result.seen = excuse(result.seen);
       const objection = deps.smoke && (await deps.smoke.afterCheck(name, process, spec, result.seen === ''));
       return objection ? { ...objection, portTaken: result.portTaken } : result;
     }

@@ -17,6 +17,7 @@ import { instanceStopMs } from '../spec.ts';
 import { type HostHold, heldError, openTrialOf } from './hold.ts';
 import type { InstanceStatus } from './instance-status.ts';
 import { filesOf, type Monitor } from './monitor.ts';
+import { isTimeout } from './probe.ts';
 import type { InstanceRotation } from './rotation.ts';
 import type { SmokeTests } from './smoke.ts';
 
@@ -154,12 +155,17 @@ export function createChangeCommands(
     const problem = (await monitorOf(service)?.checkBeside(incarnation)) ?? 'not deployed on this node';
     if (problem === '' || openTrialOf(host.baseOf(service)) === updateId) return;
     if (host.process(service)?.incarnation === incarnation || switchedBy.get(service) === updateId) return;
-    throw new ClusterError('refused', `${service} cannot switch to its new process on ${nodeId}`, {
-      nodeId,
-      seen: problem,
-      wanted: 'a new process that passes its health check',
-      next: `the traffic has not moved; see the output of the new process: claudecluster logs ${service}`,
-    });
+    // The leader tries again, because the process may only be busy.
+    throw new ClusterError(
+      isTimeout(problem) ? 'unavailable' : 'refused',
+      `${service} cannot switch to its new process on ${nodeId}`,
+      {
+        nodeId,
+        seen: problem,
+        wanted: 'a new process that passes its health check',
+        next: `the traffic has not moved; see the output of the new process: claudecluster logs ${service}`,
+      },
+    );
   };
   /** By service: the latest restart that has moved the traffic. */
   const switchedBy = new Map<string, string>();
@@ -320,10 +326,11 @@ function requireSoaked(nodeId: string, service: string, now: InstanceStatus, inc
   const soakMs = spec?.soakMs ?? 0;
   const isProved = installed === emptyRelease ? state === 'absent' : state === 'healthy' && healthyForMs >= soakMs;
   const isSame = process?.incarnation === incarnation;
-  if (isProved && isSame) return;
+  const { unanswered } = now.findings;
+  if (isProved && isSame && unanswered === undefined) return;
   throw new ClusterError('refused', `${service} cannot be committed on ${nodeId} yet`, {
     nodeId,
-    seen: isSame ? reason || `healthy for ${healthyForMs} ms` : 'it was restarted',
+    seen: isSame ? reason || unanswered || `healthy for ${healthyForMs} ms` : 'it was restarted',
     wanted: `one process that stays healthy for ${soakMs} ms`,
     next: 'wait until the service is stable; otherwise it rolls back automatically',
   });

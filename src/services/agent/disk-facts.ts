@@ -8,6 +8,7 @@ import { releasePath } from '../../release/store.ts';
 import { emptyRelease } from '../base-directory.ts';
 import { isStopped, readRevisions, specOf } from '../guard/files.ts';
 import { readFloor } from '../guard/floor.ts';
+import { asOneProcess } from '../guard/recycling.ts';
 import { readLocalRollback } from '../local-rollback/mark.ts';
 import type { BesideProcess, ServiceHost, ServiceProcess } from '../service-host.ts';
 import { openTrialOf } from './hold.ts';
@@ -41,15 +42,19 @@ export function createFactsReader({ host, logger }: { host: ServiceHost; logger:
     if (other?.release !== release || other.spec === null) other = { release, spec: specOf(base, release) };
     return other.spec;
   };
+  const readWeb = (): ServiceProcess | null => {
+    const latest = host.process(name);
+    return latest && asOneProcess(latest);
+  };
   const readProcesses = (): ServiceProcess | null => {
-    let process = host.process(name);
+    let process = readWeb();
     const mayDiffer = isUnsure || secretsReadFor !== (process?.incarnation ?? '');
     if (mayDiffer || site !== undefined) site = host.proxy?.site(name) ?? undefined;
     if (mayDiffer || beside !== null) beside = host.beside?.(name) ?? null;
     if (mayDiffer) floor = readFloor(base);
     isUnsure = false;
     // The two have changed places between the reads.
-    if (beside !== null && beside.incarnation === process?.incarnation) process = host.process(name);
+    if (beside !== null && beside.incarnation === process?.incarnation) process = readWeb();
     // An instance without `web` needs a series of checks too, even if it has nothing to run.
     return process?.idle === 'web' ? { ...process, state: 'running', why: '' } : process;
   };

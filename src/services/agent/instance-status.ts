@@ -13,6 +13,7 @@ import { describeExit } from '../guard/start.ts';
 import type { InstanceReport } from '../messages.ts';
 import type { BesideProcess, CheckNote, ServiceProcess } from '../service-host.ts';
 import type { reachOf } from '../sockets.ts';
+import { checkTimeoutMs, isHttpStatus, isRateLimit, isRefusal, isTimeout } from './probe.ts';
 
 export interface DiskFacts {
   process: ServiceProcess | null;
@@ -42,7 +43,7 @@ export interface InstanceStatus extends DiskFacts {
   /** What the checks have shown beside the state. */
   findings: Pick<
     InstanceReport,
-    'passingSince' | 'outageIn' | 'loopbackOnly' | 'web' | 'beside' | 'exposed' | 'member'
+    'passingSince' | 'unanswered' | 'outageIn' | 'loopbackOnly' | 'web' | 'beside' | 'exposed' | 'member'
   >;
   /** The rest is absent unless the instance has other processes than `web`. `process` then has its incarnation. */
   processes?: ProcessSummary[];
@@ -57,6 +58,17 @@ export interface Checks {
   lastMs: number;
   /** The first check of the current series of passed ones; null after a failure. */
   passingSinceMs: number | null;
+  /** The latest passed check, and for a worker the start that passed it. */
+  passedMs: number;
+  passedIn?: string;
+  /** Since when all checks have timed out, and since when recycling has explained all failures. */
+  silentSinceMs: number | null;
+  recyclingSinceMs: number | null;
+  /** The latest 429, and the number of other HTTP statuses that have failed a check since the latest passed one. */
+  limitedMs: number;
+  badStatuses: number;
+  /** Its latest answer other than 429 was a good one, whatever its smoke test says. */
+  answeredWell?: boolean;
   wasHealthy: boolean;
   failuresInRow: number;
   seen: string;
@@ -73,6 +85,10 @@ export const intervals = {
   socket: { starting: 200, trial: 500, failing: 2_000, idle: 10_000 },
   exec: { starting: 500, trial: 1_000, failing: 10_000, idle: 30_000 },
 };
+/** One slow request or a burst can keep a healthy process from answering for this long. */
+const silenceMs = 15_000;
+/** The longest usual window of a rate limit. */
+const rateWindowMs = 3_600_000;
 /** After a crash, a process without a health check is healthy again when it has run this long. */
 const recoverMs = 5_000;
 /** After a boot, the daemon may start this much earlier than a service. */
@@ -82,19 +98,54 @@ export const unchecked = 'not checked yet';
 const restarting = describeExit({ how: 'requested', exitCode: null, signal: null });
 
 export function noChecks(incarnation: string): Checks {
-  const times = { lastMs: never, passingSinceMs: null, ownerSeenMs: never };
-  return { incarnation, ...times, wasHealthy: false, failuresInRow: 0, seen: unchecked, reach: null };
+  const times = { lastMs: never, passingSinceMs: null, passedMs: never, ownerSeenMs: never };
+  const excuses = { silentSinceMs: null, recyclingSinceMs: null, limitedMs: never, badStatuses: 0 };
+  return { incarnation, ...times, ...excuses, wasHealthy: false, failuresInRow: 0, seen: unchecked, reach: null };
 }
 
+/**
+ * Returns '' for a 429 that counts as a passed check, or else `seen`. Our own checks can use up a rate limit. But a limit
+ * also hides a broken release, so a new one must have passed its previous check, or share the limit of the committed one.
+ * @param committedLimitedMs when the committed release last answered 429
+ */
+export function excuseRateLimit(
+  checks: Checks,
+  seen: string,
+  { nowMs, isNew, committedLimitedMs }: { nowMs: number; isNew: boolean; committedLimitedMs: number },
+): string {
+  if (!isRateLimit(seen)) {
+    if (!isTimeout(seen)) checks.answeredWell = seen === '';
+    return seen;
+  }
+  checks.limitedMs = nowMs;
+  const isShared = checks.badStatuses === 0 && nowMs - committedLimitedMs < rateWindowMs;
+  return !isNew || isShared || checks.answeredWell ? '' : seen;
+}
+
+/** A timeout of a healthy process neither passes nor fails, until the silence has lasted too long (P4). */
 export function recordCheck(checks: Checks, seen: string, atMs: number): void {
   const passed = seen === '';
   checks.lastMs = atMs;
   checks.isDue = false;
   checks.seen = seen;
+  const isSilent = isTimeout(seen) && checks.wasHealthy && checks.failuresInRow === 0;
+  checks.silentSinceMs = isSilent ? (checks.silentSinceMs ?? atMs - checkTimeoutMs) : null;
+  if (checks.silentSinceMs !== null && atMs - checks.silentSinceMs < silenceMs) return;
+  if (passed) checks.passedMs = atMs;
+  checks.badStatuses = passed ? 0 : checks.badStatuses + Number(isHttpStatus(seen) && !isRateLimit(seen));
   checks.wasHealthy ||= passed;
-  checks.failuresInRow = passed ? 0 : checks.failuresInRow + 1;
+  // The earlier timeouts confirm this one.
+  checks.failuresInRow = passed ? 0 : checks.failuresInRow + (isSilent ? 2 : 1);
   checks.passingSinceMs = passed ? (checks.passingSinceMs ?? atMs) : null;
 }
+
+/** The time from the first to the latest check of the current series of passed ones, in ms. */
+export const provedMs = ({ passingSinceMs, passedMs }: Checks): number =>
+  passingSinceMs === null ? 0 : passedMs - passingSinceMs;
+
+/** Whether the latest check has neither passed nor failed. */
+export const isUndecided = ({ failuresInRow, silentSinceMs, recyclingSinceMs }: Checks): boolean =>
+  failuresInRow === 0 && (silentSinceMs ?? recyclingSinceMs) !== null;
 
 interface Circumstances {
   nowMs: number;
@@ -139,17 +190,23 @@ function judgeRunning(
   const isRecovering = spec.health.kind === 'process' ? upMs < recoverMs : !wasHealthy && upMs < spec.readyMs;
   if (crash !== '' && isRecovering) return ['unhealthy', crash];
   if (!wasHealthy) return [upMs < spec.readyMs || failuresInRow === 0 ? 'starting' : 'unhealthy', seen];
-  // Outside a trial, a second check must confirm a failure.
-  return failuresInRow < (onTrial ? 1 : 2) ? ['healthy', ''] : ['unhealthy', seen];
+  // Outside a trial, a second check must confirm any failure but a closed port.
+  return failuresInRow < (onTrial || isRefusal(seen) ? 1 : 2) ? ['healthy', ''] : ['unhealthy', seen];
 }
 
 export function intervalOf(
   { state, spec, onTrial, process }: Pick<InstanceStatus, 'state' | 'spec' | 'onTrial' | 'process'>,
-  { failuresInRow }: Checks,
+  checks: Checks,
 ): number {
+  const { failuresInRow, badStatuses, limitedMs, lastMs } = checks;
   const every = spec?.health.kind === 'exec' ? intervals.exec : intervals.socket;
-  if (state === 'starting') return every.starting;
-  if (onTrial) return every.trial;
+  const isLimited = lastMs - limitedMs < every.starting;
+  if (state === 'starting') {
+    // Each answer during a long warm-up may count against a rate limit.
+    const sparingMs = isLimited ? every.failing : (badStatuses * every.starting) / 2;
+    return Math.max(every.starting, Math.min(sparingMs, (spec?.readyMs ?? 0) / 20, every.failing));
+  }
+  if (onTrial || isUndecided(checks)) return isLimited ? every.failing : every.trial;
   return process?.state === 'running' && failuresInRow > 0 ? every.failing : every.idle;
 }
 

@@ -10,17 +10,20 @@ import type { InstanceFiles } from '../guard/ports.ts';
 import type { CheckNote, ServiceHost, ServiceProcess } from '../service-host.ts';
 import type { reachOf } from '../sockets.ts';
 import { createBesideMonitor } from './beside-monitor.ts';
-import { examine } from './checks.ts';
+import { type CheckResult, examine } from './checks.ts';
 import { createFactsReader } from './disk-facts.ts';
 import {
   announcedOf,
   type Checks,
+  excuseRateLimit,
   type InstanceStatus,
   intervalOf,
   intervals,
+  isUndecided,
   judge,
   never,
   noChecks,
+  provedMs,
   recordCheck,
   summarise,
   unchecked,
@@ -29,10 +32,11 @@ import {
 import { createMemberMonitor, type MemberMonitor } from './member-monitor.ts';
 import { createNotes, type NoteDeps } from './notes.ts';
 import { createOutageDetector } from './outage.ts';
-import type { Probe } from './probe.ts';
+import { isRateLimit, type Probe } from './probe.ts';
 import { createReplicaMonitor } from './replica-monitor.ts';
 import { InstanceRotation, type RotationDeps } from './rotation.ts';
 import type { WatchFiles } from './watch-files.ts';
+import { checkWorker } from './worker-checks.ts';
 
 export interface MonitorDeps extends RotationDeps, Pick<NoteDeps, 'smoke'> {
   host: ServiceHost;
@@ -69,7 +73,9 @@ export interface Monitor {
 
 /** How often the process of an idle instance is read, without and with a watch on its files. */
 const pollMs = 2_000;
-const watchedPollMs = intervals.socket.idle;
+const idleMs = intervals.socket.idle;
+/** The margin lets a check end a whole interval before the next round. */
+const watchedPollMs = idleMs + 250;
 /** How often the owner of the port is confirmed while one process passes every check. */
 const ownerMs = 300_000;
 const expectMs = 3_000;
@@ -79,7 +85,8 @@ const gapMs = 2 * pollMs;
 export function createMonitor(deps: MonitorDeps, name: string): Monitor {
   const { clock, logger } = deps;
   const files = createFactsReader(deps, name);
-  const beside = createBesideMonitor(deps, name);
+  let committedLimitedMs = never;
+  const beside = createBesideMonitor(deps, name, () => committedLimitedMs);
   const notes = createNotes(deps, name);
   const rotation = new InstanceRotation(deps, name);
   const watch = createWatch(deps, name, () => wake.abort());
@@ -129,14 +136,17 @@ export function createMonitor(deps: MonitorDeps, name: string): Monitor {
     const [state, reason] = judge(facts, checks, { nowMs, watchingSinceMs, crash: onTrial ? '' : crash, stopped });
     if (onTrial || state !== 'unhealthy') crash = '';
     else if (process?.state === 'exited') crash = reason;
-    const healthyForMs = state === 'healthy' ? checks.lastMs - (checks.passingSinceMs ?? checks.lastMs) : 0;
+    const healthyForMs = state === 'healthy' ? provedMs(checks) : 0;
     const isUnchecked = state === 'starting' && reason === unchecked;
     if (!onTrial && !facts.isPrevious)
       reach = state === 'stopped' || state === 'absent' ? null : (checks.reach ?? reach);
     const outageIn = outages.explained(process) ?? (facts.site && readOutage(filesOf(deps, name)));
     const ofMember = member.observe(facts);
     const findings = {
-      ...(state === 'healthy' && checks.passingSinceMs !== null && { passingSince: checks.passingSinceMs }),
+      ...(state === 'healthy' &&
+        !isUndecided(checks) &&
+        checks.passingSinceMs !== null && { passingSince: checks.passingSinceMs }),
+      ...(state === 'healthy' && checks.silentSinceMs !== null && { unanswered: checks.seen }),
       ...(outageIn !== undefined && { outageIn }),
       ...(hasLostReach(checks, facts) && ({ loopbackOnly: true } as const)),
       ...(isPortAssigned && checks.reach === 'outside' && ({ exposed: true } as const)),
@@ -170,11 +180,34 @@ export function createMonitor(deps: MonitorDeps, name: string): Monitor {
     awakeMs = clock.nowMs();
   };
 
+  /** Returns null if the check says nothing, because `web` is a worker that recycles. */
+  const ask = (before: InstanceStatus, mine: Checks, ownsSocket: boolean): Promise<CheckResult | null> => {
+    const { process, spec, isPrevious } = before;
+    const isNew = before.onTrial && !isPrevious;
+    const excuse = (seen: string): string => {
+      if (!isNew && isRateLimit(seen)) committedLimitedMs = clock.nowMs();
+      return excuseRateLimit(mine, seen, { nowMs: clock.nowMs(), isNew, committedLimitedMs });
+    };
+    const check = (): Promise<CheckResult> => notes.timed(examine(deps, name, before, ownsSocket, excuse));
+    if (process?.port !== null || process.state !== 'running' || spec === null || spec.quorum || isPrevious)
+      return check();
+    return checkWorker(clock, {
+      process,
+      readyMs: spec.readyMs,
+      checks: mine,
+      check,
+      read: () => deps.host.process(name),
+    });
+  };
+
   const checkOnce = async (before: InstanceStatus): Promise<void> => {
     const { process, onTrial } = before;
     const mine = checks;
     const ownsSocket = !onTrial && mine.failuresInRow === 0 && clock.nowMs() - mine.ownerSeenMs < ownerMs;
-    const result = await notes.timed(examine(deps, name, before, ownsSocket));
+    const result = await ask(before, mine, ownsSocket);
+    // A second check must follow soon.
+    if (result?.seen !== '' && mine.failuresInRow === 0 && roundMs > pollMs) wake.abort();
+    if (result === null) return;
     const port = process?.port ?? null;
     if (result.seen === '' && !ownsSocket && port !== null)
       mine.reach = orElse(() => deps.reachOf?.(port) ?? null, null);
@@ -187,15 +220,13 @@ export function createMonitor(deps: MonitorDeps, name: string): Monitor {
     const atMs = clock.nowMs();
     recordCheck(mine, seen, atMs);
     if (process?.state === 'running' && !before.isPrevious) outages.checked(process, seen, atMs);
-    // A second check must follow soon to confirm the failure.
-    if (mine.failuresInRow === 1 && roundMs > pollMs) wake.abort();
     if (!ownsSocket) mine.ownerSeenMs = atMs;
     if (seen === '' && before.state === 'healthy' && !onTrial && watch.isOn()) return;
     const { web: after, all } = observe();
     if (process === null || !after.onTrial || after.findings.beside?.incarnation === process.incarnation) return;
     // The answer may have come from a process that has ended since.
     const healthy = checks === mine && after.state === 'healthy';
-    const hasTurned = seen !== '' && mine.wasHealthy && process.state === 'running' && !before.isPrevious;
+    const hasTurned = mine.failuresInRow > 0 && mine.wasHealthy && process.state === 'running' && !before.isPrevious;
     const verdict = { healthy, seen: healthy ? '' : seen || after.reason };
     const turned = hasTurned && process.slot !== undefined && ({ turnedUnhealthy: true } as const);
     notes.write(process, all, watchingSinceMs, { ...result, ...verdict, ...turned });
@@ -235,7 +266,8 @@ export function createMonitor(deps: MonitorDeps, name: string): Monitor {
       return { ...latest, ...replicas.restarts(latest, crashes) };
     },
     async check(maxAgeMs) {
-      await Promise.all([checkWeb(maxAgeMs), checkReplicas(() => maxAgeMs), checkBeside(maxAgeMs)]);
+      const besideMs = beside.intervalMs() < idleMs ? maxAgeMs : idleMs;
+      await Promise.all([checkWeb(maxAgeMs), checkReplicas(() => maxAgeMs), checkBeside(besideMs)]);
     },
     async checkBeside(incarnation) {
       files.lookAgain();
@@ -244,7 +276,7 @@ export function createMonitor(deps: MonitorDeps, name: string): Monitor {
       const now = status().findings.beside;
       if (now === undefined || now.ending) return 'no process runs beside the one that serves';
       if (now.incarnation !== incarnation) return 'it was restarted';
-      return now.state === 'healthy' && beside.hasPassed(incarnation) ? '' : now.reason || 'its health check failed';
+      return now.state === 'healthy' ? beside.lastSeen() : now.reason || 'its health check failed';
     },
     lookAgain() {
       files.lookAgain();
@@ -269,9 +301,10 @@ export function createMonitor(deps: MonitorDeps, name: string): Monitor {
         const { web, all } = observe();
         const everyMs = Math.min(intervalOf(web, checks), replicas.intervalMs(), beside.intervalMs());
         const isSteady = all.state !== 'unhealthy' && all.outdated === undefined;
-        roundMs = watch.keep(everyMs >= watchedPollMs && isSteady) ? watchedPollMs : pollMs;
+        roundMs = watch.keep(everyMs >= idleMs && isSteady) ? watchedPollMs : pollMs;
         // The loop goes on while a check hangs. The last check ended a little after the last round began.
-        const maxAgeMs = (intervalMs: number): number => intervalMs - Math.min(everyMs, roundMs) / 2;
+        const maxAgeMs = (intervalMs: number): number =>
+          intervalMs === idleMs ? idleMs : intervalMs - Math.min(everyMs, roundMs) / 2;
         void checkWeb(maxAgeMs(intervalOf(web, checks)), web);
         void checkReplicas(maxAgeMs);
         void checkBeside(maxAgeMs(beside.intervalMs()));
@@ -279,7 +312,10 @@ export function createMonitor(deps: MonitorDeps, name: string): Monitor {
         const nowMs = clock.nowMs();
         // Idle instances wake up together, which costs less than one after the other.
         const untilPollMs = nowMs < expectUntilMs ? intervals.socket.starting : roundMs - (nowMs % roundMs);
-        const pauseMs = everyMs < pollMs ? everyMs : untilPollMs + 1;
+        // An instance that is out of step joins the others over a few rounds, and skips no check for that.
+        const dueInMs = checks.lastMs + intervalOf(web, checks) - nowMs;
+        const pauseMs =
+          everyMs < pollMs ? everyMs : Math.min(untilPollMs, dueInMs > 0 ? dueInMs + pollMs : roundMs) + 1;
         await clock.sleep(pauseMs, wake.signal);
       }
       watch.keep(false);

@@ -286,7 +286,7 @@ describe('the host hold', () => {
     await clock.pass(35_000);
     expect(node.heldBy()?.service).toBe('shop');
     probe.mockResolvedValue('');
-    await clock.pass(500);
+    await clock.pass(2_500);
     expect(node.heldBy()).toBeNull();
   });
 });
@@ -296,6 +296,77 @@ async function deployed() {
   await all.deploy();
   return all;
 }
+
+describe('an application with a rate limit', () => {
+  const limited = 'HTTP status 429 for Host shop.test';
+
+  it.each([
+    [false, false],
+    [true, false],
+    [true, true],
+  ])('is asked every 10 to 13 s after its commit (files watched: %s, reports polled: %s)', async (watched, polled) => {
+    const { deploy, clock, probe, watch, report } = setUp();
+    if (watched) watch.mockReturnValue(() => {});
+    await deploy();
+    const times = [clock.nowMs()];
+    probe.mockImplementation(async () => {
+      times.push(clock.nowMs());
+      return times.length > 5 ? limited : '';
+    });
+    for (let second = 0; second < 180; second++) {
+      await clock.pass(1_000);
+      if (polled && second > 60) expect(await report()).toMatchObject({ state: 'healthy', rotation: { state: 'in' } });
+    }
+    const gaps = times.slice(1).map((atMs, at) => atMs - (times[at] ?? 0));
+    expect(gaps.length).toBeGreaterThan(14);
+    expect(gaps.filter((ms) => ms < 10_000 || ms > 13_000)).toEqual([]);
+  });
+
+  it('returns after a crash although it answers 429, also without the daemon', async () => {
+    const { probe, crash, restart, clock, report, stopDaemon, ask } = await deployed();
+    probe.mockResolvedValue(limited);
+    crash();
+    await restart('shop');
+    await clock.pass(3_000);
+    expect((await report()).state).toBe('healthy');
+    stopDaemon();
+    crash();
+    await restart('shop');
+    await clock.pass(60_000);
+    expect(await ask()).toBe('in');
+  });
+
+  it('leaves the rotation at the first refused connection', async () => {
+    const { probe, clock, ask } = await deployed();
+    probe.mockClear().mockResolvedValue('connection refused');
+    while (probe.mock.calls.length === 0) await clock.pass(500);
+    expect(await ask()).toBe('out');
+  });
+
+  it.each([
+    ['passes a check', 'healthy', '', ''],
+    ['shares the limit of the committed release', 'healthy', limited, limited],
+    ['is the first to answer 429', 'starting', '', limited],
+    ['fails a check', 'starting', limited, 'HTTP status 500'],
+  ])('that %s, and then only answers 429 on trial, is %s', async (_what, state, ofOld, first) => {
+    const { probe, clock, activate, host, report } = await deployed();
+    probe.mockResolvedValue(ofOld);
+    await clock.pass(13_000);
+    probe.mockClear().mockResolvedValue(limited).mockResolvedValueOnce(first);
+    await activate(addServiceRelease(host.baseOf('shop'), { version: '2.0.0', port: 3000, health: { kind: 'tcp' } }));
+    await clock.pass(14_000);
+    expect((await report()).state).toBe(state);
+    expect(probe.mock.calls.length).toBeLessThan(14);
+  });
+
+  it('gets fewer than 50 checks during a warm-up of a minute', async () => {
+    const { probe, clock, activate } = setUp();
+    probe.mockResolvedValue('HTTP status 503');
+    await activate();
+    await clock.pass(59_000);
+    expect(probe.mock.calls.length).toBeLessThan(50);
+  });
+});
 
 describe('a drain', () => {
   it('keeps its age when it is repeated, and lasts until the next process is healthy', async () => {
@@ -480,8 +551,10 @@ describe('a committed service', () => {
     const { clock, watch, host, probe, crash, node, report, rotationFiles } = await deployed();
     watch.mockReturnValue(() => {});
     await clock.pass(25_000);
-    const spies = [probe.mockClear(), vi.spyOn(host, 'process'), vi.spyOn(rotationFiles, 'write')];
+    // It falls into step with the other instances first.
     await clock.pass(60_000);
+    const spies = [probe.mockClear(), vi.spyOn(host, 'process'), vi.spyOn(rotationFiles, 'write')];
+    await clock.pass(6 * 10_250);
     expect(spies.map(({ mock }) => mock.calls.length)).toEqual([6, 6, 0]);
     expect((await report()).healthyForMs).toBeGreaterThan(80_000);
     crash();

@@ -8,7 +8,7 @@
  * - smoke.ts, smoke-page.ts, page-request.ts: the pages that a new process must answer first
  * - member-monitor.ts: its role in the service's quorum
  * - notes.ts: what the guard hears about it
- * - replica-monitor.ts, replica-status.ts: that of its processes other than `web`
+ * - replica-monitor.ts, replica-status.ts, worker-checks.ts: that of its processes other than `web`
  * - outage.ts: trials that failed because of a dependency
  * - rotation.ts: what load balancers hear about it
  * - traffic.ts: its requests of the last hour, and its memory
@@ -51,7 +51,7 @@ import type { HostRequest } from '../service-host.ts';
 import { createAnnouncer } from './announce.ts';
 import { type CommandDeps, createChangeCommands, type Handlers } from './commands.ts';
 import { createHostHold, type Holder, openTrialOf, ownUpdateOf } from './hold.ts';
-import type { InstanceStatus } from './instance-status.ts';
+import { type InstanceStatus, intervals } from './instance-status.ts';
 import { createMonitor, filesOf, type Monitor, type MonitorDeps } from './monitor.ts';
 import type { RequestPage } from './page-request.ts';
 import { describeRotation } from './rotation.ts';
@@ -86,8 +86,13 @@ export interface ServiceNode extends ServiceAgent, Pick<TrafficRecorder, 'totals
   rescan(): void;
 }
 
-/** A report asks for a new check if the last one is older than this, and waits briefly for it. */
-const reportAgeMs = 2_000;
+/**
+ * A report asks for a new check if the last one is older than this, and waits briefly for it. A deployment decides from
+ * reports, so they are fresher for a while after each of its steps on this host.
+ */
+const reportAgeMs = { deploying: 2_000, idle: intervals.socket.idle };
+const deploymentSteps: InstanceCommand[] = ['stage', 'hold', 'commit', 'operate'];
+const deployingMs = 60_000;
 const reportWaitMs = 300;
 /** A switch needs them for its baseline, and so that the requests until then count for the release that served them. */
 const needFreshCounts: InstanceCommand[] = ['activate', 'share', 'requests'];
@@ -144,6 +149,10 @@ export function createServiceNode(given: ServiceNodeDeps): ServiceNode {
       return announcer.flush();
     });
 
+  const deployingUntilMs = new WeakMap<Monitor, number>();
+  const reportAgeOf = (monitor: Monitor): number =>
+    clock.nowMs() < (deployingUntilMs.get(monitor) ?? 0) ? reportAgeMs.deploying : reportAgeMs.idle;
+
   const handlers: Handlers = {
     ...createChangeCommands(deps, { hold, monitorOf, request, announced }),
     ...createUnheldCommands(deps, { announced, monitorOf }),
@@ -153,7 +162,7 @@ export function createServiceNode(given: ServiceNodeDeps): ServiceNode {
       const monitor = monitorOf(service);
       monitor?.lookAgain();
       const before = monitor?.status();
-      if (monitor && before?.onTrial === false) await within(clock, reportWaitMs, monitor.check(reportAgeMs));
+      if (monitor && before?.onTrial === false) await within(clock, reportWaitMs, monitor.check(reportAgeOf(monitor)));
       // Only a check proves the soak, and the next regular one may be half a second away.
       else if (monitor && soakLeftMs(before, clock) === 0) await within(clock, reportWaitMs, monitor.check(0));
       const staging = releases.progress?.(service);
@@ -191,6 +200,8 @@ export function createServiceNode(given: ServiceNodeDeps): ServiceNode {
       try {
         checkServiceName(service);
         if (command !== 'report') deps.requireSupport?.();
+        const deployed = deploymentSteps.includes(command) && monitorOf(service);
+        if (deployed) deployingUntilMs.set(deployed, clock.nowMs() + deployingMs);
         if (needFreshCounts.includes(command) && monitorOf(service)?.summary().site) await traffic.refresh();
         return await handlers[command](service, asked, limits?.signal);
       } catch (thrown) {

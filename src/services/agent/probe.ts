@@ -19,7 +19,15 @@ export interface ProbeRequest {
 /** Returns '' if the service answered, or why it did not. That quotes only the status code. Never rejects. */
 export type Probe = (request: ProbeRequest) => Promise<string>;
 
+export const checkTimeoutMs = 5_000;
 export const refused = 'connection refused';
+
+// A host's package reports an `exec` check only as text, so the kinds of failure are told from their reasons.
+export const isTimeout = (seen: string): boolean => /^(?:no response|the check failed: no result) within /.test(seen);
+export const isRefusal = (seen: string): boolean => seen.startsWith(refused) || seen.startsWith('nothing listens');
+export const isHttpStatus = (seen: string): boolean => seen.startsWith('HTTP status ');
+export const isRateLimit = (seen: string): boolean => seen.startsWith('HTTP status 429');
+
 const notListening = ['ECONNREFUSED', 'EADDRNOTAVAIL', 'EAFNOSUPPORT', 'ENETUNREACH'];
 /** The final status line must end within this many bytes. */
 const maxHeadBytes = 16 * 1024;
@@ -111,6 +119,7 @@ function judgeResponse(received: string, host: string): string | null {
 }
 
 function remedyFor(status: string): string {
+  if (status === '429') return '; exempt the path of the health check from the rate limit';
   if (status === '400') return '; set health.host to a name that the application allows';
   if (status === '401' || status === '403')
     return '; set health.host or health.headers, or check a path without a login';

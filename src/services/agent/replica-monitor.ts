@@ -7,13 +7,30 @@ import type { Clock } from '../../ports/clock.ts';
 import { type InstanceSummary, type ServiceSpec, webProcess } from '../../ports/services.ts';
 import { assignmentFile, readAssignment } from '../guard/assignment.ts';
 import type { InstanceFiles } from '../guard/ports.ts';
-import { incarnationOf, isCurrent, outdatedReplicas, readSelection, type SelectedReplica } from '../guard/replicas.ts';
+import {
+  incarnationOf,
+  isCurrent,
+  outdatedReplicas,
+  readSelection,
+  type SelectedReplica,
+  withoutRecycling,
+} from '../guard/replicas.ts';
 import type { ServiceHost, ServiceProcess } from '../service-host.ts';
 import { hasProcesses, specOfProcess } from '../spec.ts';
-import { checkHealth, healthOf } from './checks.ts';
-import { countRestarts, type InstanceStatus, intervalOf, intervals, noChecks, recordCheck } from './instance-status.ts';
+import { type CheckResult, checkHealth, healthOf } from './checks.ts';
+import {
+  countRestarts,
+  excuseRateLimit,
+  type InstanceStatus,
+  intervalOf,
+  intervals,
+  never,
+  noChecks,
+  recordCheck,
+} from './instance-status.ts';
 import type { Probe } from './probe.ts';
 import { combine, judgeReplica, mergeCrashes, type ReplicaStatus } from './replica-status.ts';
+import { checkWorker } from './worker-checks.ts';
 
 interface ReplicaDeps {
   host: ServiceHost;
@@ -52,13 +69,20 @@ export function createReplicaMonitor(deps: ReplicaDeps, name: string, files: Ins
     const everyMs = intervalOf({ state: one.verdict[0], spec: one.spec, process: one.record, onTrial }, one.checks);
     return runs(one) ? everyMs : Math.max(everyMs, intervals.socket.trial);
   };
-  const checkOnce = async ({ name: replica, spec, checks }: ReplicaStatus): Promise<void> => {
+  const checkOnce = async ({ name: replica, spec, checks, record }: ReplicaStatus): Promise<void> => {
     const ask = () => checkHealth(deps, { name, replica, health: healthOf(spec), port: null, ownsSocket: false });
-    const seen = await (spec.health.kind === 'exec' ? commands.run(ask) : ask()).then(
-      (result) => result.seen,
-      (thrown) => `cannot run the health check: ${asClusterError(thrown).message}`,
-    );
-    recordCheck(checks, seen, clock.nowMs());
+    const check = async (): Promise<CheckResult> => {
+      const seen = await (spec.health.kind === 'exec' ? commands.run(ask) : ask()).then(
+        (result) => result.seen,
+        (thrown) => `cannot run the health check: ${asClusterError(thrown).message}`,
+      );
+      const around = { nowMs: clock.nowMs(), isNew: onTrial, committedLimitedMs: never };
+      return { seen: excuseRateLimit(checks, seen, around), portTaken: false };
+    };
+    const read = () => host.replicas?.(name).get(replica);
+    const result = await (record &&
+      checkWorker(clock, { process: record, readyMs: spec.readyMs, checks, check, read }));
+    if (result !== null) recordCheck(checks, result.seen, clock.nowMs());
     checking.delete(replica);
   };
 
@@ -70,7 +94,7 @@ export function createReplicaMonitor(deps: ReplicaDeps, name: string, files: Ins
       onTrial = web.onTrial;
       if (process?.series === undefined) return web;
       const selection = readSelection(files, process);
-      const records = orElse(() => host.replicas?.(name), undefined) ?? new Map<string, ServiceProcess>();
+      const records = withoutRecycling(process, orElse(() => host.replicas?.(name), undefined) ?? new Map());
       const { spec } = selection;
       const nowMs = clock.nowMs();
       const judged = (one: SelectedReplica, own: ServiceSpec): ReplicaStatus => {

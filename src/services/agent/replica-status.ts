@@ -8,7 +8,7 @@ import {
 } from '../../ports/services.ts';
 import { isCurrent, type SelectedReplica } from '../guard/replicas.ts';
 import type { ServiceProcess } from '../service-host.ts';
-import { type Checks, type InstanceStatus, judge, type Verdict } from './instance-status.ts';
+import { type Checks, type InstanceStatus, isUndecided, judge, provedMs, type Verdict } from './instance-status.ts';
 
 export interface ReplicaFacts extends SelectedReplica {
   /** That of `specOfProcess`. */
@@ -75,23 +75,24 @@ export function combine({ web, hasWeb, isWebReplaced, replicas, outdated, incarn
   };
   const [state, reason] = decide();
   const { passingSince, ...findings } = web.findings;
-  const series = replicas.map(({ checks: { lastMs, passingSinceMs } }) => ({
-    lastMs,
-    sinceMs: passingSinceMs ?? lastMs,
-  }));
+  const series = replicas.map(({ checks }) => checks);
+  const silent = replicas.find(({ checks }) => checks.silentSinceMs !== null);
   const isHealthy = state === 'healthy';
-  const isPassing = isHealthy && replicas.every(({ checks }) => checks.passingSinceMs !== null);
+  const isPassing = isHealthy && series.every((one) => one.passingSinceMs !== null && !isUndecided(one));
   const failing = replicas.find(({ verdict }) => verdict[0] === 'unhealthy') ?? replicas.find(isFailingChecks);
   return {
     ...web,
     state,
     reason,
     process: { ...web.process, incarnation },
-    healthyForMs: isHealthy ? Math.min(web.healthyForMs, ...series.map((one) => one.lastMs - one.sinceMs)) : 0,
+    healthyForMs: isHealthy ? Math.min(web.healthyForMs, ...series.map(provedMs)) : 0,
     findings: {
       ...findings,
       ...(isPassing &&
-        passingSince !== undefined && { passingSince: Math.max(passingSince, ...series.map((one) => one.sinceMs)) }),
+        passingSince !== undefined && {
+          passingSince: Math.max(passingSince, ...series.map((one) => one.passingSinceMs ?? 0)),
+        }),
+      ...(isHealthy && silent && { unanswered: `${silent.name}: ${silent.checks.seen}` }),
       web: hasWeb ? web.state : 'absent',
     },
     processes: summariseProcesses(webPart, replicas),

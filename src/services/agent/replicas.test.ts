@@ -308,6 +308,148 @@ describe('the trial of several processes', () => {
   });
 });
 
+describe('a worker that exits with 0', () => {
+  const done: ServiceExit = { how: 'itself', exitCode: 0, signal: null, ranMs: 5_000 };
+  const ping: ServiceSpec['health'] = { kind: 'exec', argv: ['ping'] };
+  const alone: Partial<ServiceSpec> = { port: null, health: { kind: 'process' } };
+  const kinds: [string, Partial<ServiceSpec>][] = [
+    ['worker.1', workers],
+    ['web', alone],
+    ['web', { ...alone, ...workers }],
+  ];
+  const exit = (guard: ServiceGuardDeps, name: string, changes: Partial<ServiceExit> = {}): void =>
+    afterExit(guard, { ...done, ...changes }, name === 'web' ? undefined : name);
+
+  it.each(kinds)('after 5 s keeps its soak and its starts, and is no crash later: %s', async (name, spec) => {
+    const { activate, guard, start, clock, report, commit, summary } = setUp();
+    await activate('1', { ...spec, soakMs: 25_000 });
+    const { incarnation } = await report();
+    for (let round = 1; round <= 9; round++) {
+      await clock.pass(5_000);
+      exit(guard, name);
+      await clock.pass(600);
+      expect(await report()).toMatchObject({ state: 'healthy', incarnation });
+      if (round === 4) await refuses(commit());
+      if (round === 5) await commit();
+      await start(name);
+    }
+    expect(await report()).toMatchObject({ state: 'healthy', incarnation, trial: null, lastRollback: null });
+    expect(summary()).not.toHaveProperty('restarts');
+  });
+
+  it.each<[string, string, Partial<ServiceExit>]>([
+    ['sooner', 'worker.1', { ranMs: 4_999 }],
+    ['with another code', 'worker.1', { exitCode: 1 }],
+    ['at a limit', 'worker.1', { why: 'out of memory' }],
+    ['with a port', 'web', {}],
+  ])('differs from a process that ends %s', async (_how, name, changes) => {
+    const { activate, guard, start, clock, report } = setUp();
+    await activate('1', workers);
+    for (const _ of [1, 2, 3]) {
+      await clock.pass(1_000);
+      exit(guard, name, changes);
+      expect((await report()).state).toBe('unhealthy');
+      await start(name);
+    }
+    await clock.pass(1_000);
+    expect((await report()).lastRollback).toMatchObject({ cause: 'boots', excuse: null });
+  });
+
+  it.each(kinds)('gets a new incarnation from a restart just after its exit: %s', async (name, spec) => {
+    const { deploy, guard, operate, report } = setUp();
+    await deploy('1', spec);
+    const { incarnation } = await report();
+    exit(guard, name);
+    await operate('restart', name.replace('.1', ''));
+    expect((await report()).incarnation).not.toBe(incarnation);
+  });
+
+  it('is committed although some replica is always about to exit, down or starting', async () => {
+    const { activate, guard, start, clock, report, commit, host } = setUp();
+    const count = 8;
+    let second = -1;
+    const nameAt = (offset: number): string => (second < offset ? '' : `worker.${((second - offset) % count) + 1}`);
+    host.execCheck.mockImplementation(async (_name, _ms, replica = '') =>
+      [0, 1, 2, 3].map(nameAt).includes(replica) ? 'exit code 1' : '',
+    );
+    await activate('1', { soakMs: 10_000, processes: { worker: process({ count, health: ping }) } });
+    await clock.pass(5_000);
+    let committed: Promise<unknown> | undefined;
+    for (second = 0; second < 16; second++) {
+      if (nameAt(1)) exit(guard, nameAt(1));
+      if (nameAt(2)) await start(nameAt(2));
+      const reported = report();
+      await clock.pass(1_000);
+      expect((await reported).state).toBe('healthy');
+      if ((await reported).healthyForMs >= 10_000) committed ??= commit();
+    }
+    await expect(committed).resolves.toBeNull();
+  });
+
+  it.each(['starts', 'passes a check'])('is unhealthy if no successor %s', async (what) => {
+    const { activate, guard, start, clock, summary, host } = setUp();
+    await activate('1', { soakMs: 10_000, readyMs: 8_000, processes: { worker: process({ health: ping }) } });
+    for (const _ of [1, 2, 3, 4]) {
+      await clock.pass(5_000);
+      host.execCheck.mockResolvedValue('exit code 1');
+      exit(guard, 'worker.1');
+      if (what !== 'starts') await start('worker.1');
+    }
+    expect(summary()?.state).toBe('unhealthy');
+  });
+
+  it('does not excuse a failed check that no exit follows', async () => {
+    const { activate, clock, report, host } = setUp();
+    await activate('1', { soakMs: 20_000, processes: { worker: process({ health: ping }) } });
+    await clock.pass(6_000);
+    host.execCheck.mockResolvedValueOnce('exit code 1');
+    await clock.pass(7_000);
+    expect((await report()).healthyForMs).toBeLessThan(4_000);
+  });
+});
+
+describe('checks that time out in the soak', () => {
+  async function silentFor(who: string, forMs: number, soakMs: number) {
+    const all = setUp();
+    const { activate, clock, probe, host } = all;
+    await activate('1', { soakMs, processes: { worker: process({ health: { kind: 'exec', argv: ['ping'] } }) } });
+    await clock.pass(2_000);
+    const untilMs = clock.nowMs() + forMs;
+    const answer = (timeout: string) => async (): Promise<string> => {
+      if (clock.nowMs() < untilMs) await clock.sleep(Math.min(5_000, untilMs - clock.nowMs()));
+      return clock.nowMs() < untilMs ? timeout : '';
+    };
+    if (who === 'web') probe.mockImplementation(answer('no response within 5s'));
+    else host.execCheck.mockImplementation(answer('the check failed: no result within 5000 ms'));
+    return all;
+  }
+
+  it.each(['web', 'worker'])('are tolerated for 15 s, and the soak goes on: %s', async (who) => {
+    const { clock, summary, commit } = await silentFor(who, 15_000, 10_000);
+    for (let second = 0; second < 16; second++) {
+      await clock.pass(1_000);
+      expect(summary()?.state).toBe('healthy');
+    }
+    await commit();
+  });
+
+  it.each(['web', 'worker'])('prevent the commit even after the soak, and fail when they last: %s', async (who) => {
+    const { clock, report, commit } = await silentFor(who, 60_000, 0);
+    await Promise.all([refuses(commit()), clock.pass(7_000)]);
+    expect(await report()).toMatchObject({ state: 'healthy', unanswered: expect.stringContaining('within') });
+    await clock.pass(12_000);
+    expect((await report()).state).toBe('unhealthy');
+  });
+
+  it('do not excuse another failure', async () => {
+    const { clock, summary, probe } = await silentFor('web', 60_000, 10_000);
+    await clock.pass(2_000);
+    probe.mockResolvedValue('HTTP status 500');
+    await clock.pass(5_000);
+    expect(summary()?.state).toBe('unhealthy');
+  });
+});
+
 describe('after the commit', () => {
   it('a crashed worker restarts alone, and is reported without taking web out of rotation', async () => {
     const { deploy, start, clock, incarnations, report, summary } = setUp();

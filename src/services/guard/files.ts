@@ -121,6 +121,8 @@ export function readRecord(files: InstanceFiles, replica?: string): ProcessRecor
     ...(isSlot(fields.slot) ? { slot: fields.slot } : {}),
     ...(isExit(fields.exit) ? { exit: fields.exit } : {}),
     ...(fields.isLeaving === true ? ({ isLeaving: true } as const) : {}),
+    ...(fields.recycled === true ? ({ recycled: true } as const) : {}),
+    ...(isStart(fields.first) ? { first: fields.first } : {}),
     ...(isIdle(fields.idle) ? { idle: fields.idle } : {}),
     ...(fields.singleton === true ? ({ singleton: true } as const) : {}),
   };
@@ -133,6 +135,11 @@ const isIdle = (value: unknown): value is NonNullable<ServiceProcess['idle']> =>
 function isExit(value: unknown): value is NonNullable<ProcessRecord['exit']> {
   const { exitCode, signal } = (value ?? {}) as Record<string, unknown>;
   return (exitCode === null || Number.isInteger(exitCode)) && (signal === null || isText(signal));
+}
+
+function isStart(value: unknown): value is NonNullable<ServiceProcess['first']> {
+  const { incarnation, startedAtMs } = (value ?? {}) as Record<string, unknown>;
+  return isText(incarnation) && isCount(startedAtMs);
 }
 
 function isCrashes(value: unknown): value is NonNullable<ServiceProcess['recentCrashes']> {

@@ -116,7 +116,12 @@ export function markForRestart(deps: ServiceGuardDeps, id: string, process?: str
 
 /** A replica that starts changes the instance's incarnation too, so that alone does not show that `web` has restarted. */
 export function markWebReplaced(deps: ServiceGuardDeps, web: ProcessRecord | null): void {
-  if (web?.series !== undefined) addMarks(deps, { web: web.incarnation });
+  if (web?.series !== undefined) addMarks(deps, { web: (web.first ?? web).incarnation });
+}
+
+/** A restart needs a new incarnation, even if it finds a `web` without a port that is just recycling. */
+export function endSuccession(deps: ServiceGuardDeps, web: ProcessRecord | null): void {
+  if (web?.port === null && web.state !== 'stopped') addMarks(deps, { ends: (web.first ?? web).incarnation });
 }
 
 /** Restarts the replicas of one process, once for each `id`. Throws ClusterError. */

@@ -18,6 +18,7 @@ import { isSlot, type Replica, selectProcesses } from '../spec.ts';
 import { readAssignment } from './assignment.ts';
 import { type ProcessRecord, readProcess, runFile, specOf } from './files.ts';
 import type { InstanceFiles } from './ports.ts';
+import { asOneProcess } from './recycling.ts';
 
 export interface SelectedReplica extends Replica {
   /** The record of a start that is up to date has the same values. */
@@ -87,7 +88,12 @@ export function outdatedReplicas(web: ServiceProcess, records: Records): [string
   return [...records].filter(([, { series, state }]) => series !== web.series && state === 'running');
 }
 
-/** The incarnation of the whole instance. It changes with each start, and with each request to restart a replica. */
+/** The records with each worker that recycles as one process. Those of an earlier series get no successor. */
+export function withoutRecycling(web: ServiceProcess, records: Records): Records {
+  return new Map([...records].map(([name, one]) => [name, one.series === web.series ? asOneProcess(one) : one]));
+}
+
+/** The incarnation of the whole instance. It changes with that of a process, and with each request to restart a replica. */
 export function incarnationOf(web: ServiceProcess, { wanted }: Selection, records: Records): string {
   if (wanted.length === 0) return web.incarnation;
   const starts = wanted.map(({ name, restartId }) => `${name} ${restartId} ${records.get(name)?.incarnation}`);
@@ -99,12 +105,16 @@ export function incarnationOf(web: ServiceProcess, { wanted }: Selection, record
 
 /** The record of `web` with the incarnation of the instance. `isComplete`: all that should run does, and nothing older. */
 export function readInstanceStart(files: InstanceFiles): (ProcessRecord & { isComplete: boolean }) | null {
-  const web = readProcess(files);
-  if (web === null) return null;
+  const latest = readProcess(files);
+  if (latest === null) return null;
+  const web = asOneProcess(latest);
   const runs = web.state === 'running' || web.idle === 'web';
   if (web.series === undefined) return { ...web, isComplete: !web.isLeaving };
   const selection = readSelection(files, web);
-  const records = orElse(() => readReplicas(files), new Map<string, ProcessRecord>());
+  const records = withoutRecycling(
+    web,
+    orElse(() => readReplicas(files), new Map<string, ProcessRecord>()),
+  );
   const isComplete =
     !web.isLeaving &&
     !hasWebMoved(web, selection) &&

@@ -35,6 +35,7 @@ import { requireNoJob, startJob, stopJob, unfinishedJob } from './jobs.ts';
 import type { ServiceGuardDeps } from './ports.ts';
 import {
   assign,
+  endSuccession,
   markForRestart,
   markWebReplaced,
   restartAfterTrial,
@@ -331,6 +332,7 @@ async function operate(
   if (action === 'stop') writeJsonAtomic(stopMark(base), { v: 1 }, disk);
   else removeDurable(stopMark(base), disk);
   if (action === 'stop') await endBeside(deps);
+  if (action === 'restart') endSuccession(deps, latest);
   if (action === 'restart' && beside === undefined && latest?.slot !== undefined) markOutgoing(deps, incarnation);
   await restartInstance(deps, drainMs.request, () => repeated && readProcess(deps)?.incarnation !== incarnation);
   if (action === 'restart' && beside === undefined) markWebReplaced(deps, latest);

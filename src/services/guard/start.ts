@@ -3,7 +3,7 @@ import { join } from 'node:path';
 import { quietly, writeJsonAtomic } from '../../base/files.ts';
 import { nodePaths } from '../../base/paths.ts';
 import type { GuardDeps, GuardResult } from '../../host/trial/guard.ts';
-import type { Trial } from '../../host/trial/trial-file.ts';
+import { readFields, type Trial } from '../../host/trial/trial-file.ts';
 import { openTrial, readInstalled } from '../../host/trial/trial-view.ts';
 import { crashCounting } from '../../ports/services.ts';
 import { emptyRelease } from '../base-directory.ts';
@@ -19,12 +19,14 @@ import {
   readProgress,
   readRecord,
   readRevisions,
+  runFile,
   specOf,
   writeRunFile,
 } from './files.ts';
 import { whyBarred } from './floor.ts';
 import { stopDelayMs } from './instance.ts';
 import type { ServiceGuardDeps } from './ports.ts';
+import { asOneProcess, isRecycling, successionOf } from './recycling.ts';
 import { hasWebMoved, readSelection } from './replicas.ts';
 import { factsOf, markHealthy, runServiceGuard } from './run.ts';
 import { beforeSlotStart, slotFields, waitForSlots } from './slot-start.ts';
@@ -83,6 +85,8 @@ export function beforeStart(deps: ServiceGuardDeps): StartPlan {
     if (active === null || !hasWeb) record.idle = active === null ? 'instance' : 'web';
     record.series = (continuesSeries(previous, record) && previous?.series) || record.incarnation;
   }
+  if (previous?.recycled && readFields(runFile(deps, 'restarts.json')).ends !== asOneProcess(previous).incarnation)
+    Object.assign(record, successionOf(previous, record));
   writeRunFile(deps, 'process.json', record);
   // An assignment that has arrived meanwhile may have seen the previous record.
   if (active !== null && hasWeb !== isWebHere(base, active.spec)) return beforeStart(deps);
@@ -92,12 +96,15 @@ export function beforeStart(deps: ServiceGuardDeps): StartPlan {
   return active === null || run !== null ? plan : { ...plan, withoutWeb: active };
 }
 
-/** Runs the guard. Once a trial has its slot, that slot counts its own starts, and a repeated restart uses up none. */
+/**
+ * Runs the guard. Once a trial has its slot, that slot counts its own starts, and a repeated restart uses up none. Nor
+ * does a worker that recycles.
+ */
 function countStart(deps: ServiceGuardDeps): { result: GuardResult; counted: boolean } {
   const trial = openTrial(deps.base);
   const start = readRecord(deps);
   if (trial === null) return { result: runServiceGuard(deps, 'start'), counted: false };
-  if (start?.trialId === trial.id && start.slot !== undefined && !start.isLeaving)
+  if (start?.trialId === trial.id && (start.slot !== undefined || start.recycled) && !start.isLeaving)
     return { result: runServiceGuard(deps, 'tick'), counted: false };
   const usedBefore = readProgress(deps.base, trial)?.bootsUsed ?? 0;
   const result = runServiceGuard(deps, 'start', prepareTrial(deps, trial));
@@ -146,8 +153,8 @@ function recordReplicaStart(
     return runsNothing(release, `${name} has used up its starts, and waits for the rollback`);
   const { secrets, problem } = decrypt(deps, revision);
   const why = whyBarred(deps.base, release) || problem;
-  const record = nextRecord(deps, previous, { release, revision, trialId, why });
-  writeRunFile(deps, processFile(name), { ...record, series, restartId, singleton });
+  const record = { ...nextRecord(deps, previous, { release, revision, trialId, why }), series, restartId };
+  writeRunFile(deps, processFile(name), { ...record, ...successionOf(previous, record), singleton });
   // Without a record, another host could be told that the singleton has ended.
   if (singleton && readProcess(deps, name)?.incarnation !== record.incarnation)
     return runsNothing(release, `cannot record the start of ${name}; free up disk space`);
@@ -191,6 +198,8 @@ export interface ServiceExit {
   signal: string | null;
   /** Replaces the exit status as the reason, such as "out of memory". */
   why?: string;
+  /** How long its main process ran. Without it, no exit recycles a worker. */
+  ranMs?: number;
   /** The start that ended. Default: the latest. */
   incarnation?: string;
 }
@@ -206,6 +215,10 @@ export function afterExit(deps: ServiceGuardDeps, exit: ServiceExit, replica?: s
   const stoppedManually = how === 'by-hand';
   const trial = openTrial(deps.base);
   const why = describeExit(exit).slice(0, 500);
+  if (isRecycling(deps.base, latest, exit)) {
+    writeRunFile(deps, processFile(replica), { ...latest, state: 'exited', why, recycled: true });
+    return;
+  }
   const atMs = [...(latest.recentCrashes?.atMs ?? []), deps.clock.nowMs()].slice(-crashCounting.max);
   writeRunFile(deps, processFile(replica), {
     ...latest,

@@ -107,7 +107,7 @@ async function soakAndCommit(
   const untilMs = clock.nowMs() + trialMs + (monitor.status().spec?.stopMs ?? 0);
   let passed: string | undefined;
   while (openTrialOf(host.baseOf(plan.service)) === id) {
-    const { state, reason, process, healthyForMs, spec, onTrial, installed } = monitor.status();
+    const { state, reason, process, healthyForMs, spec, onTrial, installed, findings } = monitor.status();
     if (!onTrial || installed !== plan.target.buildHash) return null;
     if (interrupted.aborted) return 'the command was interrupted';
     if (clock.nowMs() >= untilMs) return `did not become healthy (last: ${reason})`;
@@ -115,7 +115,7 @@ async function soakAndCommit(
     if (passed !== undefined) {
       if (state !== 'healthy' || process?.incarnation !== passed)
         return `did not stay healthy: ${reason || 'it ended'}`;
-      if (healthyForMs >= (spec?.soakMs ?? 0)) await commit(passed);
+      if (healthyForMs >= (spec?.soakMs ?? 0) && !findings.unanswered) await commit(passed);
     }
     await clock.sleep(pollMs, interrupted);
   }

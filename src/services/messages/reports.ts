@@ -200,6 +200,8 @@ export const report = z.object({
   startsAtBoot: z.literal(true).exactOptional(),
   /** Identifies the current series of passed checks. A failed check, a gap and a restart each end a series. */
   passingSince: z.number().exactOptional(),
+  /** It still counts as healthy, but its latest check timed out in this way. A commit needs a later passed one. */
+  unanswered: clipped(300).exactOptional(),
   /** As in `InstanceSummary`. */
   outageIn: word.exactOptional(),
   /** The release on trial listens only on loopback, and other machines could connect to the one before it. */

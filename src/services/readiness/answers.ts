@@ -10,7 +10,7 @@ import { readInstalled } from '../../host/trial/trial-view.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { HealthCheckSpec } from '../../ports/services.ts';
 import { checkHealth, healthOf } from '../agent/checks.ts';
-import type { Probe } from '../agent/probe.ts';
+import { isRateLimit, type Probe } from '../agent/probe.ts';
 import { specOf } from '../guard/files.ts';
 import type { Rotation } from '../messages.ts';
 import type { ServiceHost, ServiceProcess } from '../service-host.ts';
@@ -127,5 +127,6 @@ async function checkOnce(
   const substitute: HealthCheckSpec = port === null ? { kind: 'process' } : { kind: 'tcp' };
   const health = declared.kind === 'exec' ? substitute : declared;
   const checker = { listener: host.listener, execCheck: async () => 'not available' };
-  return (await checkHealth({ host: checker, probe }, { name, replica: slot, health, port, ownsSocket })).seen === '';
+  const { seen } = await checkHealth({ host: checker, probe }, { name, replica: slot, health, port, ownsSocket });
+  return seen === '' || isRateLimit(seen);
 }

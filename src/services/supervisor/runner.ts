@@ -11,7 +11,7 @@ import type { Logger } from '../../ports/logger.ts';
 import { releasePath } from '../../release/store.ts';
 import { createData, linkData } from '../data.ts';
 import { defaultPath, memberVariables, nodeVariables, pruneBytecode, serviceEnvironment } from '../environment.ts';
-import { specOf } from '../guard/files.ts';
+import { readProcess, specOf } from '../guard/files.ts';
 import type { ServiceGuardDeps } from '../guard/ports.ts';
 import { followWeb } from '../guard/replica-requests.ts';
 import { followSlot } from '../guard/slot-requests.ts';
@@ -199,7 +199,8 @@ export class Runner {
       await this.runOnce(signal).catch((thrown: unknown) =>
         logger.error({ seen: String(thrown) }, 'cannot start; retrying'),
       );
-      if (guard.clock.nowMs() - sinceMs >= backoff.resetAfterMs || openTrial(guard.base) !== null)
+      const hasRecycled = readProcess(guard, this.deps.replica)?.recycled;
+      if (hasRecycled || guard.clock.nowMs() - sinceMs >= backoff.resetAfterMs || openTrial(guard.base) !== null)
         pauseMs = backoff.minMs;
       await guard.clock.sleep(pauseMs, signal);
       pauseMs = signal.aborted ? backoff.minMs : Math.min(2 * pauseMs, backoff.maxMs);
@@ -236,7 +237,8 @@ export class Runner {
     this.run = null;
     if (exit !== null) {
       if (run.exceeded !== '') run.options.onLines([`claudecluster: killed: ${run.exceeded}`]);
-      ended({ how: 'itself', ...exit, ...(run.exceeded === '' ? {} : { why: run.exceeded }) });
+      const ranMs = guard.clock.nowMs() - run.startedAtMs;
+      ended({ how: 'itself', ...exit, ranMs, ...(run.exceeded === '' ? {} : { why: run.exceeded }) });
     }
     const graceMs = exit === null ? run.spec.stopMs : Math.min(run.spec.stopMs, leftoverGraceMs);
     const first = run.spec.v === 1 ? undefined : (run.spec.stopSignal ?? 'SIGTERM');

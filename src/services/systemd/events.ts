@@ -63,10 +63,18 @@ export function readUnitStart(events: string): UnitStart | null {
   return { invocation, incarnation, release, uid: parseUid(uid), exit };
 }
 
-/** The last three words are systemd's SERVICE_RESULT, EXIT_CODE and EXIT_STATUS. */
-function parseExit([how, result, code, status]: string[]): ServiceExit {
+/** After `how` come systemd's SERVICE_RESULT, EXIT_CODE and EXIT_STATUS, and with exit code 0 two times in µs. */
+function parseExit([how, result, code, status, ...times]: string[]): ServiceExit {
   const exitCode = code === 'exited' ? Number(status) : null;
   const signal = code === 'killed' || code === 'dumped' ? `SIG${status}` : null;
   if (how === 'requested' || how === 'by-hand') return { how, exitCode, signal };
-  return { how: 'itself', exitCode, signal, ...(result === 'oom-kill' && { why: 'out of memory' }) };
+  const msOf = (name: string): number => Number(times.find((one) => one.startsWith(name))?.split('=')[1]) / 1_000;
+  const ranMs = msOf('ExecMainExit') - msOf('ExecMainStart');
+  return {
+    how: 'itself',
+    exitCode,
+    signal,
+    ...(ranMs > 0 && { ranMs }),
+    ...(result === 'oom-kill' && { why: 'out of memory' }),
+  };
 }

@@ -36,7 +36,8 @@ import { readAdoption } from '../adopt/record.ts';
 import { createServiceInbox } from '../base-directory.ts';
 import { hasData } from '../data.ts';
 import { readProcess, specOf, writeNote } from '../guard/files.ts';
-import { readReplicas } from '../guard/replicas.ts';
+import { isRecycling } from '../guard/recycling.ts';
+import { recordedReplicas } from '../guard/replicas.ts';
 import { readRunStatus } from '../guard/runs.ts';
 import { otherSlot, readBeside } from '../guard/slots.ts';
 import { describeExit } from '../guard/start.ts';
@@ -119,11 +120,14 @@ export function createSystemdHost(deps: SystemdHostDeps): ServiceHost {
     process: (name) => currentProcess(of(name), bootId, clock.nowMs()),
     replicas(name) {
       const paths = of(name);
-      const records = [...readReplicas({ ...paths, bootId })];
+      const files = { ...paths, bootId };
       return new Map(
-        records.map(([replica, record]) => {
+        recordedReplicas(files).flatMap((replica) => {
+          // The guard writes the next record before it deletes the events, so an old record is never read without them.
           const start = readUnitStart(eventsOf(paths, replica));
-          return [replica, withExit(record, start, () => replicaUnit(name, replica), clock.nowMs())];
+          const record = readProcess(files, replica);
+          if (record === null) return [];
+          return [[replica, withExit(paths, record, start, () => replicaUnit(name, replica), clock.nowMs())] as const];
         }),
       );
     },
@@ -302,18 +306,32 @@ function currentProcess(paths: ServicePaths, bootId: string, nowMs: number): Ser
       ...(latest?.secrets && { secrets: latest.secrets }),
     };
   }
-  return latest && withExit(latest, start, () => readEvent(events, 'unit') || serviceUnit(name), nowMs);
+  return latest && withExit(paths, latest, start, () => readEvent(events, 'unit') || serviceUnit(name), nowMs);
 }
 
 const withSlotExit = (paths: ServicePaths, latest: ServiceProcess, slot: Slot, nowMs: number): ServiceProcess =>
-  withExit(latest, readUnitStart(eventsOf(paths, slot)), () => replicaUnit(paths.name, slot), nowMs);
+  withExit(paths, latest, readUnitStart(eventsOf(paths, slot)), () => replicaUnit(paths.name, slot), nowMs);
 
-function withExit(latest: ServiceProcess, start: UnitStart | null, unit: () => string, nowMs: number): ServiceProcess {
+function withExit(
+  { base }: ServicePaths,
+  latest: ServiceProcess,
+  start: UnitStart | null,
+  unit: () => string,
+  nowMs: number,
+): ServiceProcess {
   if (latest.state !== 'running') return latest;
   if (start?.incarnation !== latest.incarnation) {
     const why = `systemd has not started it; see systemctl status ${unit()}`;
-    return nowMs - latest.startedAtMs < startMs ? latest : { ...latest, state: 'exited', why };
+    if (nowMs - latest.startedAtMs < startMs) return latest;
+    // The monitor limits the wait for a successor.
+    return { ...latest, state: 'exited', why, ...(latest.first && { recycled: true }) };
   }
   if (start.exit === null) return latest;
-  return { ...latest, state: start.exit.how === 'by-hand' ? 'stopped' : 'exited', why: describeExit(start.exit) };
+  const recycled = isRecycling(base, latest, start.exit) && ({ recycled: true } as const);
+  return {
+    ...latest,
+    ...recycled,
+    state: start.exit.how === 'by-hand' ? 'stopped' : 'exited',
+    why: describeExit(start.exit),
+  };
 }
