@@ -9,6 +9,7 @@ import { listeningSockets } from './sockets.ts';
 /** Below the ports of the nodes and the ephemeral range, and above 10080, which browsers block. */
 const firstPort = 11_000;
 const portCount = 9_000;
+export const assignedPorts = `${firstPort}-${firstPort + portCount - 1}`;
 
 /** Returns null if the owner has no claim in `dir`. Never throws. */
 export function claimedPort(dir: string, owner: string): number | null {

@@ -15,7 +15,7 @@ const shop = (version: string, before = '') =>
   application('node', version, {
     manifest: {
       hosts: production,
-      env: { STAGE: 'live', SHARED: 'both' },
+      env: { STAGE: 'live', SHARED: 'both', DATABASE_URL: 'postgres://db.localhost/live' },
       data: ['store'],
       environments: { staging: { hosts: staging, env: { STAGE: 'test' } } },
     },
@@ -48,8 +48,8 @@ afterAll(() => cluster?.stop());
 
 it('an environment is a service with its own hosts, variables, secrets and data', async () => {
   await inProject('secrets set shop TOKEN --env staging --yes', 0, 'test-token');
-  await inProject('deploy --env staging --yes');
-  await inProject('deploy --yes');
+  expect(await inProject('deploy --env staging --yes')).toContain('inherits DATABASE_URL');
+  expect(await inProject('deploy --yes')).not.toContain('DATABASE_URL');
   expect(await responses('shop-staging', '1.0.0', staging)).toEqual(['test both test-token test']);
   expect(await responses('shop', '1.0.0', production)).toEqual(['live both none live']);
   expect(await inProject('logs --env staging')).toContain('started as test');

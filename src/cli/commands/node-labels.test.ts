@@ -28,3 +28,29 @@ it.each(['zone', 'zone=', '=b', 'a=1,b=2', 'a=1 a-', '__proto__=x'])('nodes labe
   const { code, err } = await nodes(['label', 'n2', ...text.split(' ')]);
   expect([code, err()]).toEqual([2, expect.stringContaining('invalid label')]);
 });
+
+const inZone = { names: [], roles: [], labels: [{ zone: 'b' }] };
+
+it.each([
+  ['n2 zone-', {}, ['takes shop off n2, which has its data']],
+  ['n2 zone=c', {}, ['takes shop off n2, which has its data']],
+  ['n2 disk=ssd', {}, []],
+  ['n2 zone-', { data: undefined }, []],
+  ['n2 zone-', { hosts: { ...inZone, roles: ['voter'] } }, []],
+  [
+    'n2 zone-',
+    { hosts: { names: ['n2'], roles: [] }, data: { hosts: ['n2'], webHosts: inZone } },
+    ['takes the web process of shop off n2'],
+  ],
+  ['n3 zone=b', {}, ['starts on n3 without the data on n2']],
+  ['n3 zone=b', { nodes: [{ nodeId: 'n2', unplaced: {} }] }, ['starts on n3', 'takes shop off n2']],
+])('nodes label %s for a service with %j says %j', async (words, change, texts) => {
+  const shop = { name: 'shop', hosts: inZone, nodes: [], data: { hosts: ['n2'] }, ...change };
+  const services: Partial<ServiceControl> = {
+    list: async () => [shop as never],
+    labels: async () => ({ n2: { zone: 'b' } }),
+    label: async (_, { zone = 'b' }) => (zone === null ? {} : { zone }),
+  };
+  const { out } = await nodes(['label', ...words.split(' ')], services);
+  expect(out().split('\n').slice(1, -1)).toEqual(texts.map((text) => expect.stringContaining(text)));
+});

@@ -3,10 +3,12 @@
 import { type Context, type GlobalOptions, printRemark, printResult, withSession } from '../../client/context.ts';
 import type { ExitCode } from '../../client/exit-codes.ts';
 import { line, table } from '../../client/render/text.ts';
+import { noteLine } from '../../client/services/plan-text.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
 import type { Labels } from '../../ports/services.ts';
 import { specPatterns } from '../../release/service-spec.ts';
 import { formatLabels, labelRule, parseLabel } from '../../services/labels.ts';
+import { labelNotes } from '../services/label-notes.ts';
 
 export async function listNodes(ctx: Context, options: GlobalOptions): Promise<ExitCode> {
   // An older cluster, or one without a quorum, still has nodes to list.
@@ -42,9 +44,19 @@ export async function labelNode(
   options: GlobalOptions,
 ): Promise<ExitCode> {
   const changes = parseChanges(words);
-  const labels = await withSession(ctx, options, ({ services }) => services.label(nodeId, changes));
-  return printResult(ctx, options, { nodeId, labels }, [
+  const { labels, notes } = await withSession(ctx, options, async ({ control, services }) => {
+    const withData = (await services.list()).filter(({ data }) => data);
+    const [before, status] = withData.length === 0 ? [] : await Promise.all([services.labels(), control.status()]);
+    const labels = await services.label(nodeId, changes);
+    const node = status?.nodes.find((one) => one.nodeId === nodeId);
+    const notes =
+      node &&
+      withData.flatMap((one) => labelNotes(one, { ...node, labels: before?.[nodeId] ?? {} }, { ...node, labels }));
+    return { labels, notes: notes ?? [] };
+  });
+  return printResult(ctx, options, { nodeId, labels, ...(notes.length > 0 && { notes }) }, [
     line(`${nodeId}: ${formatLabels(labels).join(' ') || 'no labels'}`),
+    ...notes.map(noteLine),
   ]);
 }
 

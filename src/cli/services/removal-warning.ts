@@ -1,4 +1,4 @@
-/** Warns before the removal of a node moves its singletons, because the cluster then trusts that the host is off. */
+/** Warns before the removal of a node leaves data behind, or moves singletons that the host may still run. */
 
 import type { Context, GlobalOptions } from '../../client/context.ts';
 import { listText } from '../../client/services/words.ts';
@@ -18,6 +18,11 @@ export async function confirmRemoval(
   const views = await services
     .list()
     .catch((thrown: unknown) => (isTransient(asClusterError(thrown).code) ? null : []));
+  const withData = (views ?? []).filter(({ data }) => data?.hosts.includes(nodeId)).map(({ name }) => name);
+  if (withData.length > 0)
+    await ctx.stderr.write(
+      `Warning: ${nodeId} has data of ${listText(withData)}, which is not copied to another host.\n`,
+    );
   const held = views?.flatMap(({ name: service, stopped, singletons = [] }) =>
     singletons
       // One that was stopped by hand starts at the next boot.

@@ -287,3 +287,38 @@ describe('the plan of setup for a running cluster', () => {
     expect(steps).toEqual([{ do: 'save', nodeId: 'host1', newCertificate: true }]);
   });
 });
+
+describe('the plan of setup for a further host', () => {
+  const shop = {
+    ...{ name: 'shop', release: {}, stopped: false, urls: ['https://shop.test'], nodes: [], packages: [] },
+    hosts: { names: [], roles: [], labels: [] },
+  };
+  const notesOf = (change: object, version = '0.6.0'): string => {
+    const survey = adding(running('voter'), bareHost(2));
+    for (const node of survey.cluster.nodes) node.release = { ...own, version };
+    const { notes } = planOf({ ...survey, services: [{ ...shop, ...change }] });
+    return notes.filter((note) => note.includes('shop')).join('\n');
+  };
+
+  it.each([
+    [{}, /^shop will start on host2 without data/],
+    [{ data: { hosts: ['host1'], pinned: true } }, /^shop stays .* does not start on host2/],
+    [{ data: { hosts: ['host1'] }, nodes: [{ nodeId: 'host1', unplaced: {} }] }, /takes shop off host1, which has its/],
+    [{ hosts: { names: [], roles: ['voter'] } }, /^$/],
+    [{ release: null }, /^$/],
+    [{ stopped: true }, /^$/],
+    [{ nodes: [{ nodeId: 'host1', adopted: {} }] }, /^$/],
+  ])('says of a service with %j: %s', (change, text) => {
+    expect(notesOf(change)).toMatch(text);
+  });
+
+  it('names both outcomes if the cluster is too old to report data', () => {
+    expect(notesOf({}, '0.5.0')).toMatch(/stays on its hosts if .* Otherwise it will start on host2 without data/);
+  });
+
+  it('names the ports to close', () => {
+    const plan = planOf(adding(running('voter'), bareHost(2)));
+    expect(JSON.stringify(planLines(plan, false))).toContain('Close TCP ports 11000-19999');
+    expect(plan.closePorts).toBe('11000-19999');
+  });
+});

@@ -6,12 +6,14 @@ import { hostAndPort } from '../../base/address.ts';
 import { releaseText } from '../../client/render/text.ts';
 import { listText } from '../../client/services/words.ts';
 import type { NodeRole } from '../../ports/membership.ts';
+import { assignedPorts } from '../../services/port-claims.ts';
 import { matchesPlacement } from '../../services/spec.ts';
 import { hostOf } from '../host/host-check.ts';
 import { chooseAddresses, publicAddressesOf, type Reached } from './addresses.ts';
 import { clockProblems, gapProblems, hostNotes, hostProblems } from './host-checks.ts';
 import type { Build } from './host-facts.ts';
 import { assignRoles, type Member, peersOf } from './roles.ts';
+import { type PlannedService, planServices, serviceNotes } from './service-notes.ts';
 import type { NodeView, Problem, Survey } from './survey.ts';
 
 /** Each step can be repeated. `nodeId` names the host that runs it. */
@@ -47,6 +49,9 @@ export interface SetupPlan {
   /** The first one is a voter. */
   hosts: PlannedHost[];
   steps: Step[];
+  services: PlannedService[];
+  /** The TCP ports on which an application may be reachable around the proxy, as FIRST-LAST. */
+  closePorts: string;
   problems: Problem[];
   notes: string[];
   planHash: string;
@@ -104,7 +109,9 @@ export function planSetup(input: PlanInput): SetupPlan {
   const unknown = (survey.cluster?.nodes ?? []).flatMap(({ nodeId }) =>
     hosts.some((one) => one.nodeId === nodeId) ? [] : nodeId,
   );
+  const services = planServices(survey, members);
   const notes = [
+    ...services.flatMap(serviceNotes),
     ...survey.notes,
     ...roles.notes,
     ...hostNotes(members),
@@ -126,7 +133,7 @@ export function planSetup(input: PlanInput): SetupPlan {
     steps,
   };
   const planHash = createHash('sha256').update(JSON.stringify(decided)).digest('hex');
-  return { ...decided, isAssumed: survey.isAssumed, problems, notes, planHash };
+  return { ...decided, isAssumed: survey.isAssumed, services, closePorts: assignedPorts, problems, notes, planHash };
 }
 
 function addressNotes(

@@ -47,11 +47,13 @@ function stepLines(plan: SetupPlan): Line[] {
   return [...groups.values()].map(({ step, names }) => line(`  - ${stepText(step, listText(names), plan)}`));
 }
 
-function portLines({ hosts }: SetupPlan): Line[] {
+function portLines({ hosts, closePorts }: SetupPlan): Line[] {
   const exposed = hosts.some(({ address }) => !isPrivate(address) && !isLoopback(address));
   const advice = exposed ? ' They use public addresses, so close these to everyone else.' : '';
   return [
     line('Open TCP ports 80 and 443 to the internet, and that of ssh to this computer.'),
+    line(`Close TCP ports ${closePorts} to other machines, and the \`port\` of any service with a domain.`),
+    line('An application that listens on all addresses serves plain HTTP there. setup changes no firewall.'),
     ...(hosts.length > 1
       ? [line(`Between the hosts, keep ${listText(portsOf.voter.map(String))} open.${advice}`)]
       : []),
@@ -80,7 +82,11 @@ export function planLines(plan: SetupPlan, withHash: boolean): Line[] {
     ],
     hosts.length === 0 ? [] : table(['NODE', 'SSH', 'ROLE', 'ADDRESS', 'PUBLIC', 'SYSTEM'], rows, '  '),
     stepLines(plan),
-    plan.isNew || added.length > 0 ? (problems.length > 0 ? [] : portLines(plan)) : [],
+    plan.isNew || added.length > 0 || steps.some((step) => step.do === 'install')
+      ? problems.length > 0
+        ? []
+        : portLines(plan)
+      : [],
     plan.notes.flatMap((note) => note.split('\n').map((text, at) => line(`${at === 0 ? 'note:' : '     '} ${text}`))),
     problems.flatMap(({ host, seen, next }) => {
       const [first = '', ...more] = seen.split('\n');

@@ -3,7 +3,7 @@
  * - logins.ts, ssh-process.ts: a RootShell for each host, over the user's ssh
  * - survey.ts, host-facts.ts: what the hosts and the cluster report
  * - roles.ts, addresses.ts, probe.ts: names, roles, and the addresses that really work
- * - plan-setup.ts, host-checks.ts, plan-text.ts: the steps, or the problems
+ * - plan-setup.ts, host-checks.ts, service-notes.ts, plan-text.ts: the steps, or the problems
  * - apply.ts, host-package.ts: the changes
  */
 import { clusterFile } from '../../client/cluster-directory.ts';

@@ -44,11 +44,20 @@ export type NodeView = StatusView['nodes'][number];
 const servicesSchema = z.object({
   services: z.array(
     z.object({
+      name: z.string(),
+      release: z.object({}).nullable(),
+      stopped: z.boolean(),
+      urls: z.array(z.string()).default([]),
+      data: z.object({ hosts: z.array(z.string()), pinned: z.boolean() }).optional(),
+      nodes: z.array(
+        z.object({ nodeId: z.string(), adopted: z.object({}).optional(), unplaced: z.object({}).optional() }),
+      ),
       hosts: z.object({ names: z.array(z.string()), roles: z.array(role), labels: z.array(labels).default([]) }),
       packages: z.array(z.string().regex(specPatterns.debianPackage)).default([]),
     }),
   ),
 });
+export type ListedService = z.infer<typeof servicesSchema>['services'][number];
 const labelsSchema = z.object({ nodes: z.array(z.object({ nodeId: z.string(), labels: labels.nullable() })) });
 
 /** The hosts of a service, and the Debian packages that it needs there. */
@@ -78,6 +87,8 @@ export interface Survey {
   cluster: (StatusView & { labels: Record<string, Labels> }) | null;
   hosts: HostFacts[];
   needs: Need[];
+  /** Those of the cluster. Default: none. */
+  services?: ListedService[];
   problems: Problem[];
   notes: string[];
 }
@@ -149,7 +160,8 @@ export async function survey(
     saved: current === undefined ? null : { ...current, isRejected: await isRejected },
     cluster: cluster?.cluster ?? null,
     hosts: found !== null && cluster === null ? [] : own.filter((host) => !more.includes(host) || isMember(host)),
-    needs: [...needs, ...(variants.length === 0 ? proposedNeeds(ctx.cwd) : []), ...(cluster?.needs ?? [])],
+    needs: [...needs, ...(variants.length === 0 ? proposedNeeds(ctx.cwd) : []), ...(cluster?.services ?? [])],
+    services: cluster?.services ?? [],
     problems,
     notes: [...notes, ...(cluster?.notes ?? [])],
   };
@@ -254,7 +266,9 @@ async function readCluster(
   access: Hosts,
   nodes: HostFacts[],
   name: string,
-): Promise<{ cluster: NonNullable<Survey['cluster']>; needs: Need[]; notes: string[] } | { problem: Problem }> {
+): Promise<
+  { cluster: NonNullable<Survey['cluster']>; services: ListedService[]; notes: string[] } | { problem: Problem }
+> {
   const voters = nodes.filter(({ node }) => node?.role === 'voter');
   let problem: Problem = {
     host: null,
@@ -281,12 +295,14 @@ async function readCluster(
     const failure = listed.status === 'rejected' ? asClusterError(listed.reason) : null;
     return {
       cluster: { ...status.value, labels: Object.fromEntries(byNode.map((one) => [one.nodeId, one.labels ?? {}])) },
-      needs: listed.status === 'fulfilled' ? listed.value.services : [],
+      services: listed.status === 'fulfilled' ? listed.value.services : [],
       // An older release has no such command, and no services.
       notes:
         failure === null || failure.code === 'usage'
           ? []
-          : [`The packages of running services are unknown: ${failure.message}`],
+          : [
+              `The running services are unknown. They may need packages, and start on a new host without data: ${failure.message}`,
+            ],
     };
   }
   return { problem };

@@ -58,6 +58,7 @@ const siteSchema = z
       .max(2 * domainsMax)
       .optional()
       .catch(undefined),
+    expiresAt: z.iso.datetime().max(30).optional().catch(undefined),
     peer: z
       .object({ until: text(30), ca: text(16) })
       .optional()

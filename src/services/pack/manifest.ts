@@ -63,6 +63,8 @@ export const readManifestFile = (file: string): Buffer => readStart(file, 4 * sp
 /** A manifest as it applies without an environment, or with one. */
 export interface Variant {
   environment?: string;
+  /** The environment's own fields, as typed. */
+  section?: Record<string, unknown>;
   manifest: Manifest;
   /** Absent if the project is deployed as it is. */
   build?: BuildSettings;
@@ -94,7 +96,7 @@ export function parseVariants(content: string | Uint8Array, file = manifestName)
     const result = toVariant(manifestFields.read(merged, own) ?? {}, merged, own);
     for (const problem of own.problems.filter((one) => !common.has(JSON.stringify(one))))
       at.problems.push(locateProblem(problem, written, section, place));
-    return result === null ? [] : [{ environment, ...result }];
+    return result === null ? [] : [{ environment, section, ...result }];
   });
   if (plain !== null && at.problems.length === 0) return [plain, ...variants];
   const more = at.problems.length - problemsShownMax;

@@ -22,6 +22,7 @@ import { checkEnvironment } from './environments.ts';
 import { visible } from './field-types.ts';
 import { readGitIgnore } from './git-ignore.ts';
 import { ignoreFile, readIgnoreRules } from './ignore-rules.ts';
+import { notesOnInherited } from './inherited-addresses.ts';
 import {
   findManifest,
   manifestName,
@@ -131,7 +132,7 @@ function projectIn(unpacked: string): string {
   return project;
 }
 
-interface LoadedManifest extends Pick<Variant, 'manifest' | 'build'> {
+interface LoadedManifest extends Omit<Variant, 'written'> {
   environments: string[];
   /** What the release has as its manifest, unless that is the project's file. */
   content?: string | Buffer;
@@ -179,7 +180,8 @@ type FullOptions = PackOptions & {
 async function packProject(project: string, options: FullOptions): Promise<Omit<PackedService, 'done'>> {
   const { env, nodes, pushBytesMax: bytesMax, outputFile, archive, onProgress } = options;
   refuseHome(project, env);
-  const { manifest, build, environments, content } = loadManifest(project, options);
+  const loaded = loadManifest(project, options);
+  const { manifest, build, environments, content } = loaded;
   const format = chooseFormat({ ...manifest, ...(build && { built: { arch: '' } }) }, nodes, options.format);
   const root = realpathSync(project);
 
@@ -203,7 +205,12 @@ async function packProject(project: string, options: FullOptions): Promise<Omit<
     archive,
     onProgress,
   };
-  const notes = [...format.notes, ...notesOnManifest(manifest), ...notesOnScript(build?.script ?? '')];
+  const notes = [
+    ...format.notes,
+    ...notesOnInherited(loaded),
+    ...notesOnManifest(manifest),
+    ...notesOnScript(build?.script ?? ''),
+  ];
   const specOf = async (draft: Draft, dataDirectories: string[] = []): Promise<ServiceSpec> => ({
     v: format.v,
     ...manifest,
