@@ -7,6 +7,20 @@ export interface Tally {
   failures: number;
 }
 
+/** A tally with the other ways in which a request can go wrong. A count that is absent is 0. */
+export interface Outcomes extends Tally {
+  /** Parts of `requests`: the responses that the application broke off, and those with a 4xx. */
+  cut?: number;
+  clientErrors?: number;
+  /** Not in `requests`: the client left before the response began. */
+  abandoned?: number;
+  /**
+   * Not in `requests`: the response has not begun. A release that is judged has only the overdue ones. The release that
+   * it is compared with has the most at one time, even 0; without that, only its 5xx are known.
+   */
+  waiting?: number;
+}
+
 /** A release fails when its requests pass all four limits. */
 export interface ErrorLimits {
   /** Its failures, and their share of its requests in percent. */
@@ -22,8 +36,8 @@ export const defaultErrorLimits: ErrorLimits = { count: 10, percent: 5, factor: 
 
 /** The requests of a new release, and those of the release that it is compared with. */
 export interface Comparison {
-  seen: Tally;
-  before: Tally;
+  seen: Outcomes;
+  before: Outcomes;
 }
 
 /** The requests of one period. */

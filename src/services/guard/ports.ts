@@ -23,7 +23,7 @@
 import type { Disk } from '../../base/files.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { HealthCheckSpec, ServiceSpec, Slot } from '../../ports/services.ts';
-import type { Tally } from '../../ports/traffic.ts';
+import type { Outcomes } from '../../ports/traffic.ts';
 import type { HostFacts, JobStatus } from '../messages.ts';
 
 export interface UnitFacts extends Pick<HostFacts, 'missing' | 'envFile' | 'envProblem'> {
@@ -96,10 +96,20 @@ export type Upstream = 'web' | Slot;
 export interface Route {
   /** With null, new requests go to other hosts, or wait. */
   serves: Upstream | null;
-  /** The process has just passed a check. Otherwise it gets requests once the proxy's own check has passed. */
+  /** The process passed a check before it got the traffic. Otherwise the proxy's own check must pass first. */
   isChecked: boolean;
   /** The release and the secrets of `web` in place. After a change, the proxy's earlier checks no longer count. */
   version?: string;
+  /** The start that serves. The proxy's checks of an earlier one do not count for it. */
+  process?: {
+    incarnation: string;
+    /** Requests wait for its first passed check for this long. */
+    readyMs: number;
+    /** It is checked more often, and gets no request while it is unhealthy. */
+    isOnTrial: boolean;
+    /** Its release keeps crashing, so requests wait only if the previous start became healthy. */
+    isCrashing: boolean;
+  };
   /** This percentage of the clients, chosen by a hash of their address, goes to another upstream while it is up. */
   share?: { upstream: Upstream; percent: number };
   /** All listen on 127.0.0.1. A change here may reload the proxy, so a release that overlaps always lists both slots. */
@@ -107,10 +117,10 @@ export interface Route {
 }
 
 /**
- * The finished requests of each upstream, by worker of the proxy. A reload adds a worker that starts at zero, and the old
+ * The requests of each upstream, by worker of the proxy. A reload adds a worker that starts at zero, and the old
  * one counts on until it ends. A worker's name is never used again.
  */
-export type Counters = Record<string, Partial<Record<Upstream, Tally>>>;
+export type Counters = Record<string, Partial<Record<Upstream, Outcomes>>>;
 
 /** One service in the proxy of its host. The promises reject with ClusterError. */
 export interface ServiceProxy {
@@ -123,6 +133,8 @@ export interface ServiceProxy {
   openRequests(upstream: Upstream): Promise<number>;
   /** Empty if the proxy does not run. Cheap enough for four calls a second. */
   counters(): Promise<Counters>;
+  /** The requests whose response has not begun after `forMs`. It lists every connection, so call it rarely. */
+  waitingRequests?(upstream: Upstream, forMs: number): Promise<number>;
   /** With a site, a release without `domain` gets a route too. Never throws. Default false. */
   hasSite?(): boolean;
 }
