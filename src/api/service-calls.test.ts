@@ -244,7 +244,7 @@ it("the leader's commands and their results lose no field, and the audit log get
     report: [
       {},
       {
-  unanswered: 'no response within 5s',
+        unanswered: 'no response within 5s',
         smoke: { updateId: 'd', state: 'running' },
         ...fakeReport,
         web: 'healthy',
