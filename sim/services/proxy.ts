@@ -6,13 +6,11 @@ import type { SiteSummary } from '../../src/ports/services.ts';
 import { createServiceBase } from '../../src/services/base-directory.ts';
 import type { Route, ServiceGuardDeps, ServiceProxy, Upstream } from '../../src/services/guard/ports.ts';
 import type { SiteCommands } from '../../src/services/messages.ts';
+import { checkGridMs, checks } from '../../src/services/proxy/health-script.ts';
 import { ensureHostKey } from '../../src/services/secrets/host-key.ts';
 import { openSecret, wrapKey } from '../../src/services/secrets/seal.ts';
 import type { Proc } from '../world/scheduler.ts';
 import type { App, Instance, InstanceProxy } from './types.ts';
-
-/** The intervals of the proxy's own check, and the failures in a row that take a process out. */
-const checks = { upMs: 2_000, downMs: 250, fall: 3 };
 
 export class SimProxy implements InstanceProxy {
   site: Site | null = null;
@@ -116,14 +114,15 @@ export class SimProxy implements InstanceProxy {
     this.instance.load.advance();
     const isNewShare = share?.upstream !== this.route?.share?.upstream;
     const isNew = serves !== this.route?.serves;
-    const isReplaced = route.version !== this.route?.version;
+    const isReplaced =
+      route.version !== this.route?.version || route.process?.incarnation !== this.route?.process?.incarnation;
     this.route = route;
-    if (serves !== null && isChecked)
-      this.health.set(serves, { failures: 0, dueAtMs: world.sched.now() + checks.upMs });
+    if (serves !== null && isChecked && (isNew || isReplaced))
+      this.health.set(serves, { failures: 0, dueAtMs: world.sched.now() + checks.trialMs });
     else if (serves !== null && (isNew || isReplaced)) this.markDown(serves);
     if (isNewShare) world.trace.line(`${name} gives ${share ? `${share.percent} % to ${share.upstream}` : 'no share'}`);
     if (isNewShare && share !== undefined) {
-      this.health.set(share.upstream, { failures: 0, dueAtMs: world.sched.now() + checks.upMs });
+      this.health.set(share.upstream, { failures: 0, dueAtMs: world.sched.now() + checks.trialMs });
       world.traffic.shared(this.instance, share.upstream);
     }
     if (!isNew) return;
@@ -158,7 +157,8 @@ export class SimProxy implements InstanceProxy {
       const passed = app !== undefined && app.stopping === null && this.instance.illness(upstream) === '';
       if (passed) world.traffic.passed(this.instance, app);
       health.failures = passed ? 0 : health.failures + 1;
-      health.dueAtMs = world.sched.now() + (passed ? checks.upMs : checks.downMs);
+      const isCommitted = upstream === this.route?.serves && !this.route.process?.isOnTrial;
+      health.dueAtMs = world.sched.now() + (!passed ? checkGridMs : isCommitted ? checks.committedMs : checks.trialMs);
     }
     return health.failures < checks.fall;
   }

@@ -53,13 +53,12 @@ describe("the proxy's counters and access log", () => {
         '/status/500': 500,
         '/crash': 502,
       })) {
-        // On a connection that it has used before, a GET that crashes gets no response and no line in the log.
-        for (const asked of [{ agent }, {}]) await proxy.ask(shop, { ...asked, method, path }).catch(() => {});
+        for (const asked of [{ agent }, {}]) await proxy.ask(shop, { ...asked, method, path });
         expected.push(...Array(2).fill(`${method} ${path} ${status} web.1`));
       }
     await counted(proxy).toEqual({ requests: 16, failures: 8 });
     await counted(proxy, 'web.2').toEqual(noRequests);
-    await logged(entries).toEqual(expected.toSpliced(expected.indexOf('GET /crash 502 web.1'), 1));
+    await logged(entries).toEqual(expected);
     expect(sumOf((await createCountersReader(proxy.host.counters)()).shop ?? {})).toEqual({
       requests: 16,
       failures: 8,

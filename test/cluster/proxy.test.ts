@@ -26,6 +26,7 @@ import {
   shop,
   startPair,
   startShop,
+  untilWaiting,
 } from './support/proxies.ts';
 
 const defer = onTestFinished;
@@ -61,12 +62,6 @@ async function servedSerial(proxy: TestProxy, servername: string): Promise<strin
   socket.destroy();
   return serial;
 }
-
-/** Returns when this many requests are in the router. */
-const untilWaiting = (proxy: TestProxy, count: number) =>
-  eventually(async () =>
-    Number((await askWorker(proxy.host, 'show stat router 1 -1')).split('\n')[1]?.split(',')[4]),
-  ).toBe(count);
 
 describe('the proxy under load', () => {
   it('switches slots, certificates, domains and challenges without a reload or a failed request', async () => {
@@ -147,6 +142,8 @@ describe('a request through the proxy', () => {
     defer(() => session.destroy());
     const events = session.request({ ':authority': shop, ':path': '/hold' });
     expect(String(await once(events, 'data'))).toBe('data: 1\n\n');
+    if (/^Version: (2|3\.0)\./m.test(await askWorker(proxy.host, 'show info')))
+      expect(session.remoteSettings.initialWindowSize).toBe(1024 * 1024);
     expect(await service.openRequests('web.1')).toBe(1);
   });
 
@@ -313,6 +310,37 @@ describe('two proxies', () => {
     expect(await a.proxy.workerPid()).toBe(worker);
   });
 
+  it('pass 32 kB of headers each way, over HTTP/1.1 and HTTP/2, also to each other', async () => {
+    const { a, b } = await startPair();
+    await eventually(() => peerState(a.proxy)).toMatch(/,UP,.*L7OK/);
+    for (const { first } of [a, b])
+      first.server.prependListener('request', ({ headers }, response) =>
+        response.setHeader('set-cookie', headers.cookie?.split('; ') ?? []),
+      );
+    const session = http2.connect(`https://${a.proxy.settings.https}`, {
+      ca: ca.ca,
+      servername: shop,
+      maxHeaderListPairs: 256,
+    });
+    defer(() => session.destroy());
+    for (const body of ['a 1', 'b 1']) {
+      for (const count of [1, 8, 128])
+        for (const method of ['GET', 'POST']) {
+          const cookie = Array.from({ length: count }, (_, index) => `c${index}=`.padEnd(32_768 / count - 2, 'X'));
+          const answer = await a.proxy.ask(shop, {
+            method,
+            headers: { cookie: cookie.join('; ') },
+            maxHeaderSize: 65_536,
+          });
+          const stream = session.request({ ':authority': shop, ':method': method, cookie }).end();
+          const [headers] = await once(stream.resume(), 'response');
+          expect([answer.body, headers[':status']], `${count} ${method}`).toEqual([body, 200]);
+          expect([answer.headers['set-cookie'], headers['set-cookie']]).toEqual([cookie, cookie]);
+        }
+      await a.service.route(slotRoute(null, a.ports));
+    }
+  });
+
   longer('never forward a request twice', async () => {
     const { a, b } = await startPair();
     await eventually(() => peerState(b.proxy)).toMatch(/,UP,.*L7OK/);
@@ -347,6 +375,8 @@ describe('two proxies', () => {
       await b.service.route(idle);
       await eventually(() => peerState(a.proxy)).toMatch(/,DOWN/);
       expect((await a.proxy.ask(shop, { signal: AbortSignal.timeout(30_000) })).status).toBe(503);
+      await b.service.route(slotRoute(null, b.ports));
+      await eventually(() => peerState(a.proxy)).toMatch(/L7OKC/);
     },
   );
 

@@ -192,7 +192,7 @@ export async function startApp(defer: Defer, name: string) {
   const server = http.createServer({ maxHeaderSize: 64 * 1024 }, (request, response) => {
     if (request.url === '/healthz') {
       app.checks.push(request);
-      response.writeHead(app.isHealthy ? 200 : 500).end();
+      response.writeHead(app.isHealthy ? 200 : app.unhealthyStatus).end();
       return;
     }
     app.requests.push(request);
@@ -221,6 +221,7 @@ export async function startApp(defer: Defer, name: string) {
     server,
     port: 0,
     isHealthy: true,
+    unhealthyStatus: 500,
     checks: [] as http.IncomingMessage[],
     requests: [] as http.IncomingMessage[],
     held: [] as http.ServerResponse[],

@@ -4,9 +4,9 @@ import { orElse } from '../../base/files.ts';
 import { within } from '../../base/within.ts';
 import { ClusterError } from '../../errors.ts';
 import { readHealthyMarker } from '../../host/trial/trial-view.ts';
-import { type ServiceSpec, slots } from '../../ports/services.ts';
+import { crashCounting, type ServiceSpec, slots } from '../../ports/services.ts';
 import { overlaps } from '../spec.ts';
-import { addMarks, readProcess, specOf } from './files.ts';
+import { addMarks, type ProcessRecord, readProcess, specOf } from './files.ts';
 import type { Route, ServiceGuardDeps, Upstream } from './ports.ts';
 import {
   chooseSlot,
@@ -22,6 +22,8 @@ import { awaitsSmoke } from './smoke.ts';
 
 /** A start waits at most this long for an answer of the proxy, ms. */
 const proxyWaitMs = 3_000;
+/** From the route of a start until its process runs, on a busy host. */
+const launchMs = 5_000;
 const drainPollMs = 25;
 /** How long a restart in place waits for open requests, ms. New ones may be waiting too, and a WebSocket never ends. */
 export const drainMs = { request: 5_000, rollback: 250 };
@@ -56,25 +58,39 @@ export function deriveRoute(deps: ServiceGuardDeps): Route | null {
   return { ...main, ...(isShared && { share }), upstreams };
 }
 
-type Serving = Pick<Route, 'isChecked' | 'version'> & { serves: Upstream };
+type Serving = Pick<Route, 'isChecked' | 'version' | 'process'> & { serves: Upstream };
 
 const nobody = { serves: null, isChecked: false };
 
 /** A process that is about to stop gets no request, so a route may be derived before `beforeStart` has run. */
 function findServing(deps: ServiceGuardDeps, target: Target): Serving | null {
   if (target.spec === null) return null;
+  const { readyMs } = target.spec;
+  const processOf = (record: ProcessRecord | null): NonNullable<Route['process']> => ({
+    incarnation: record?.incarnation ?? '',
+    readyMs: record?.state === 'stopped' ? 0 : launchMs + readyMs,
+    isOnTrial: isOnTrial(deps, target),
+    isCrashing: (record?.recentCrashes?.atMs.length ?? 0) >= crashCounting.loop,
+  });
   const choice = chooseSlot(deps, target);
   if (choice !== null) {
     const record = readProcess(deps, choice.slot);
     if (record === null || record.series !== choice.series) return null;
     const isChecked = record.state === 'running' && record.incarnation === choice.checked;
-    return isChecked || !awaitsCheck(deps, target) ? { serves: choice.slot, isChecked } : null;
+    return isChecked || !awaitsCheck(deps, target)
+      ? { serves: choice.slot, isChecked, process: processOf(record) }
+      : null;
   }
   const web = readProcess(deps);
   const isReplaced = web !== null && (!isSameVersion(web, target) || web.isLeaving || isOutgoing(deps, web));
   if (isReplaced || awaitsCheck(deps, target)) return null;
   // The proxy applies only the latest route, so it may never see the one without `web` between two versions.
-  return { serves: 'web', isChecked: false, version: `${target.release}.${target.secrets ?? ''}` };
+  return {
+    serves: 'web',
+    isChecked: false,
+    version: `${target.release}.${target.secrets ?? ''}`,
+    process: processOf(web),
+  };
 }
 
 /** The proxy cannot run an `exec` check or a smoke test, so a process on trial must pass the daemon's first. */

@@ -4,7 +4,7 @@
  * - route.ts: the guard's `ServiceProxy`
  * - counters.ts, counters-socket.ts, access-log.ts: what the proxy reports about requests
  * - sync.ts: derives HAProxy's files from the records, and applies the difference through control.ts
- * - render.ts, maps.ts, wait-script.ts: the configuration
+ * - render.ts, maps.ts, health-script.ts, wait-script.ts: the configuration
  * - site.ts, settings.ts: validation
  *
  * This file has the paths, and the records of this boot. The records contain no key, so the daemon may read them.
@@ -95,6 +95,8 @@ export interface SiteRecord extends Omit<Site, 'certificates'> {
 }
 
 export interface RouteRecord extends Omit<Route, 'isChecked'> {
+  /** An older package does not record it. */
+  isChecked?: boolean;
   /** No instance is going to start on this host. */
   isIdle: boolean;
 }

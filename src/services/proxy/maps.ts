@@ -1,4 +1,5 @@
 /** Computes HAProxy's maps, which hold everything that changes without a reload. It is pure, and checks every value. */
+import { createHash } from 'node:crypto';
 import { ClusterError } from '../../errors.ts';
 import { slots } from '../../ports/services.ts';
 import { isDomain } from '../../release/service-spec.ts';
@@ -25,6 +26,8 @@ export function parseBackend(backend: string): { service: string; upstream: Upst
   return { service, upstream: upstreamNames.find((one) => backendOf(service, one) === backend) ?? null };
 }
 
+/** For a route that an older package has recorded. */
+const defaultReadyMs = 60_000;
 const defaultNotice = 'This service is down for maintenance. Please try again later.';
 
 export function checked<T>(value: T, isValid: RegExp | ((value: T) => boolean)): T {
@@ -35,12 +38,29 @@ export function checked<T>(value: T, isValid: RegExp | ((value: T) => boolean)):
 export function routeEntries(name: string, route: RouteRecord | null): [key: string, value: string][] {
   const backend = (upstream: Upstream): string => backendOf(name, checked(upstream, /^web(\.[12])?$/));
   const serves = route?.serves ? backend(route.serves) : route?.isIdle ? 'idle' : 'none';
-  const entries: [string, string][] = [[name, serves]];
-  const { share, version } = route ?? {};
-  if (share !== undefined)
+  if (route === null) return [[name, serves]];
+  const { share, version, isChecked, process } = route;
+  // A process comes before the route that leads to it.
+  const entries: [string, string][] = [];
+  const addProcess = (upstream: Upstream, identity: unknown[], flags: Record<string, boolean | undefined>): void => {
+    const id = createHash('sha256')
+      .update([route.upstreams[upstream]?.port, ...identity].join())
+      .digest('hex')
+      .slice(0, 16);
+    const readyMs = checked(process?.readyMs ?? defaultReadyMs, /^\d+$/);
+    entries.push([backend(upstream), [id, readyMs, ...Object.keys(flags).filter((flag) => flags[flag])].join('/')]);
+  };
+  if (route.serves !== null)
+    addProcess(route.serves, [version, process?.incarnation], {
+      checked: isChecked,
+      trial: process?.isOnTrial,
+      crashing: process?.isCrashing,
+    });
+  if (share !== undefined) {
+    addProcess(share.upstream, ['share'], { checked: true, trial: true });
     entries.push([`${name}/share`, `${backend(share.upstream)}/${checked(share.percent, /^(\d\d?|100)$/)}`]);
-  if (version !== undefined) entries.push([`${name}/version`, checked(version, /^[\w.-]+$/)]);
-  return entries;
+  }
+  return [...entries, [name, serves]];
 }
 
 export function siteMaps(services: ServedService[]): Record<'sites' | 'certificates', ProxyMap> {

@@ -42,11 +42,11 @@ describe("the proxy's configuration", () => {
   });
 
   it.each([
-    [null, 'check inter'],
-    [3001, 'check inter'],
-    [9000, 'check addr [::1] port 9000 inter'],
+    [null, 'server http 127.0.0.1:3001 check'],
+    [3001, 'server http 127.0.0.1:3001 check'],
+    [9000, 'http-check connect addr [::1] port 9000'],
   ])("checks the instance's own port where the requests go, for a check of [::1]:%s", (port, check) => {
-    expect(render(inputOf({}, { ...healthz, host: '::1', port })).config).toContain(`127.0.0.1:3001 ${check}`);
+    expect(render(inputOf({}, { ...healthz, host: '::1', port })).config).toContain(check);
   });
 
   const evil = 'a\n  server evil 127.0.0.1:1';
@@ -124,6 +124,7 @@ describe("the proxy's configuration", () => {
       await prepareProxy(host, { settings, binds: ownBinds(settings) });
       const { status, stderr } = spawnSync(haproxy, ['-c', '-f', 'haproxy.cfg'], { cwd: host.dir, encoding: 'utf8' });
       expect(status, stderr).toBe(0);
+      expect(stderr).not.toMatch(/lua/i);
     });
     await fc.assert(isAccepted, { seed: 62, numRuns: Number(process.env.PROXY_RUNS ?? 8), endOnFailure: true });
   });

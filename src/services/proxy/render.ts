@@ -3,8 +3,8 @@
  *
  * A request goes from `public` or `peers` to the backend `SERVICE.UPSTREAM`, or from `public` to `SERVICE.peers`. Only GET
  * and HEAD go there directly. All others, and all that find no server, pass through `hop` to `router`, where they can
- * wait. A failed connection leads there too, through the backup server `again`. The last frontend that a request
- * passes on a host writes its line of the access log.
+ * wait. A failed connection, or one that closes without a response, leads there too, through the server `again`. The
+ * last frontend that a request passes on a host writes its line of the access log.
  */
 import { createHash } from 'node:crypto';
 import { hostAndPort } from '../../base/address.ts';
@@ -12,6 +12,7 @@ import { isServiceName } from '../../base/service-names.ts';
 import type { HealthCheckSpec } from '../../ports/services.ts';
 import { specPatterns } from '../../release/service-spec.ts';
 import type { PeerRecord, ProxySetup, RouteRecord } from './files.ts';
+import { checkGridMs } from './health-script.ts';
 import {
   backendOf,
   checked,
@@ -23,7 +24,7 @@ import {
 } from './maps.ts';
 import { isNetwork, isPort } from './settings.ts';
 import { isHost, isNodeId } from './site.ts';
-import { waitScript } from './wait-script.ts';
+import { standings, waitScript } from './wait-script.ts';
 
 export interface ProxyInput extends ProxySetup {
   services: ServedService[];
@@ -36,7 +37,7 @@ export interface Rendered {
   configId: string;
   /**
    * By service: the backend of its instance, 'none' while one is expected, or 'idle'. By `SERVICE/share`: the canary, as
-   * `BACKEND/PERCENT`.
+   * `BACKEND/PERCENT`. By each of these backends: its process, as `ID/READY_MS/FLAG/…`.
    */
   routes: ProxyMap;
   /** Domains, challenges, maintenance pages and the nodes that may forward. */
@@ -113,9 +114,17 @@ function globalSection({ binds }: ProxyInput, configId: string): string {
     'fd-hard-limit 65536',
     // An old worker keeps its WebSockets for this long.
     'hard-stop-after 7d',
-    // A new worker takes every server for healthy until its first check.
+    // A new worker takes every other host for healthy until its first check.
     'max-spread-checks 50ms',
     'ssl-default-bind-options ssl-min-ver TLSv1.2',
+    // 32 kB of headers, the URL and our own headers must fit into one buffer. Only data in transit occupies buffers.
+    'tune.bufsize 36864',
+    // Each cookie of a response, and with HTTP/2 of a request, is a header.
+    'tune.http.maxhdr 256',
+    // The default of 64 kB limits an upload to 5 Mbit/s at a round trip of 100 ms. Later versions adapt the window.
+    ...['.if version_before(3.1)', 'tune.h2.initial-window-size 1048576', '.endif'],
+    // Lua gets booleans as numbers, as in earlier versions.
+    ...['.if version_atleast(3.2)', 'tune.lua.bool-sample-conversion pre-3.1-bug', '.endif'],
     'lua-load wait.lua',
   ]);
 }
@@ -161,18 +170,19 @@ const logRequests = ({ binds }: ProxyInput): string[] => [
   'option dontlognull',
 ];
 
-/** Sets txn.backend to the first that is up: the canary for its share of clients, this host's instance, the other hosts. */
-const chooseBackend = [
+/** Sets txn.backend to the first that is healthy: the canary for its share of clients, or this host's instance. */
+const chooseInstance = [
   'http-request set-var(txn.share) var(txn.service),concat(/share),map(routes.map)',
   'http-request set-var(txn.percent) var(txn.share),field(2,/)',
   'http-request set-var(txn.backend) var(txn.share),field(1,/) if { var(txn.share),field(1,/),concat(.up),nbsrv gt 0 } { var(txn.client),concat(),crc32(1),mod(100),sub(txn.percent) lt 0 }',
   'http-request set-var(txn.route) var(txn.service),map(routes.map,none)',
   'http-request set-var(txn.backend) var(txn.route) if !{ var(txn.backend) -m found } { var(txn.route),concat(.up),nbsrv gt 0 }',
-  'http-request set-var(txn.backend) var(txn.service),concat(.peers) if !{ var(txn.backend) -m found } !{ var(txn.forwarded) -m found } { var(txn.service),concat(.peers.up),nbsrv gt 0 }',
 ];
-/** An old worker has old maps, so it passes its requests to the new one. */
+/** `router` sets it for other hosts, because the request may have reached a process already. */
+const onceHeader = 'x-forwarded-once';
+/** HAProxy cannot repeat a body. An old worker has old maps, so it passes its requests to the new one. */
 const useDirectly = [
-  'use_backend %[var(txn.backend)] if METH_GET { var(txn.backend) -m found } !{ stopping }',
+  `use_backend %[var(txn.backend)] if METH_GET { var(txn.backend) -m found } { req.body_size eq 0 } !{ req.fhdr(${onceHeader}) -m found } !{ stopping }`,
   'default_backend hop',
 ];
 
@@ -217,7 +227,8 @@ function publicFrontend(input: ProxyInput): string {
     'http-request add-header x-real-ip %[var(txn.client)]',
     'http-request add-header x-forwarded-proto %[var(txn.proto)]',
     'http-request add-header x-forwarded-host %[req.fhdr(host)]',
-    ...chooseBackend,
+    ...chooseInstance,
+    'http-request set-var(txn.backend) var(txn.service),concat(.peers) if !{ var(txn.backend) -m found } { var(txn.service),concat(.peers.up),nbsrv gt 0 }',
     ...useDirectly,
   ]);
 }
@@ -239,10 +250,11 @@ function peersFrontend(input: ProxyInput): string {
     refuseUnknown,
     'http-request set-var(txn.node) ssl_c_s_dn(CN)',
     `http-request return ${page(403, 'This host does not accept requests for this application from that host.')} unless { var(txn.service),concat(/from/,txn.node),map(sites.map) -m found }`,
-    ...chooseBackend,
-    'http-request return status 200 if check { var(txn.backend) -m found }',
-    'http-request return status 503 if check { var(txn.route) -m str idle }',
-    'http-request return status 404 if check',
+    ...chooseInstance,
+    'http-request lua.standing if check',
+    ...Object.values(standings).map(
+      (status) => `http-request return status ${status} if { var(txn.standing) -m int ${status} }`,
+    ),
     refuseInMaintenance,
     ...useDirectly,
   ]);
@@ -272,8 +284,10 @@ function router(input: ProxyInput): string[] {
       `http-request set-var(txn.forwarded) bool(1) if { dst_port ${checked(hostAndPort(input.settings.peer).port, isPort)} }`,
       ...findService,
       refuseUnknown,
-      ...chooseBackend,
+      ...chooseInstance,
       'http-request lua.wait unless { var(txn.backend) -m found }',
+      `http-request del-header ${onceHeader}`,
+      `http-request add-header ${onceHeader} 1 if { var(txn.backend) -m end .peers }`,
       'use_backend %[var(txn.backend)] if { var(txn.backend) -m found }',
     ]),
   ];
@@ -287,37 +301,47 @@ const countersFrontend = ({ binds }: ProxyInput): string =>
     'http-after-response set-header worker %[var(proc.worker)]',
   ]);
 
-/** `NAME.up` has the same servers without `again`, so it shows whether one of them is up. */
-function backends(input: ProxyInput, name: string, check: string[], servers: [name: string, rest: string][]): string[] {
-  return [
-    section(`backend ${name}`, [
-      // The application may close a pooled connection at any time. `router` turns this off for its requests.
-      'retry-on conn-failure empty-response',
-      ...check,
-      ...servers.map(([server, rest]) => `server ${server} ${rest} ${observed}`),
-      `server again ${toRouter(input)} backup`,
-    ]),
-    section(`backend ${name}.up`, [
-      // HAProxy requires this option in both backends.
-      ...(check.includes(drainOn404) ? ['option httpchk', drainOn404] : []),
-      ...servers.map(([server]) => `server ${server} 127.0.0.1:1 track ${name}/${server}`),
-    ]),
-  ];
-}
+/** The other side may close a pooled connection at any time. `router` turns the second reason off for its requests. */
+const retryOn = 'retry-on conn-failure empty-response';
 
+/** health-script.ts explains the three backends of an upstream. */
 function localBackends(input: ProxyInput, { name, route }: ServedService): string[] {
   return upstreamNames.flatMap((upstream) => {
     const { port, health } = route?.upstreams[upstream] ?? {};
     if (health === undefined) return [];
-    const { lines, target } = healthCheck(name, health, port);
-    const server = `127.0.0.1:${checked(port, isPort)} check${target} inter 2s fastinter 500ms downinter 250ms fall 3`;
-    return backends(input, backendOf(name, upstream), lines, [['app', server]]);
+    const { lines, kind } = healthCheck(name, health, port);
+    const backend = backendOf(name, upstream);
+    const address = `127.0.0.1:${checked(port, isPort)}`;
+    return [
+      section(`backend ${backend}`, [
+        retryOn,
+        // A retry avoids the previous server, so the only repetition of a request happens behind `router`.
+        'balance first',
+        'retries 1',
+        // `observe` needs a check, which the script enables only rarely.
+        `server app ${address} check inter ${checkGridMs}ms ${observed}`,
+        `server again ${toRouter(input)}`,
+      ]),
+      section(`backend ${backend}.up`, [`server app 127.0.0.1:1 track ${backend}/app`]),
+      section(`backend ${backend}.check`, [
+        ...lines,
+        `server ${kind} ${address} check inter ${checkGridMs}ms fall 1000000`,
+      ]),
+    ];
   });
 }
 
 /** The request of the daemon's check. Other kinds, and a request that is too large, only connect. */
-function healthCheck(service: string, health: HealthCheckSpec, ownPort?: number): { lines: string[]; target: string } {
-  if (health.kind !== 'http' || JSON.stringify(health).length > checkBytesMax) return { lines: [], target: '' };
+function healthCheck(
+  service: string,
+  health: HealthCheckSpec,
+  ownPort?: number,
+): { lines: string[]; kind: 'tcp' | 'http' | 'other-port' } {
+  if (health.kind !== 'http' || JSON.stringify(health).length > checkBytesMax)
+    return {
+      lines: ['option tcp-check', 'timeout check 10ms', 'tcp-check connect linger', 'tcp-check expect rstring a^'],
+      kind: 'tcp',
+    };
   // Values are in HAProxy's log format. The Host comes from the map, so that a change of domains needs no reload.
   const given = Object.entries(health.headers ?? {}).map(([name, value]): [string, string] => [
     checked(name, specPatterns.headerName).toLowerCase(),
@@ -335,10 +359,11 @@ function healthCheck(service: string, health: HealthCheckSpec, ownPort?: number)
   return {
     lines: [
       'option httpchk',
+      ...(isElsewhere ? [`http-check connect addr ${address} port ${checked(health.port, isPort)}`] : []),
       ['http-check send', request, ...sent.map(([name, value]) => `hdr ${name} ${word(value)}`)].join(' '),
-      'http-check expect status 200-299',
+      'http-check expect ! rstatus .',
     ],
-    target: isElsewhere ? ` addr ${address} port ${checked(health.port, isPort)}` : '',
+    kind: isElsewhere ? 'other-port' : 'http',
   };
 }
 
@@ -347,7 +372,15 @@ function peerBackends(input: ProxyInput, { name, site }: ServedService): string[
   // Each check is a TLS handshake, so a host sends only about five a second, however many services it has.
   const all = input.services.reduce((sum, service) => sum + service.site.forwardTo.length, 0);
   const everyMs = 2_000 * Math.ceil(all / 10);
-  const check = ['option httpchk', `http-check send meth OPTIONS uri / ver HTTP/1.1 hdr host ${name}`, drainOn404];
+  const check = [
+    'option httpchk',
+    `http-check send meth OPTIONS uri / ver HTTP/1.1 hdr host ${name}`,
+    drainOn404,
+    // HAProxy forgets the code during the next check, so the script reads the standing from these names.
+    `http-check expect error-status L7OKC ! status ${standings.starting}`,
+    `http-check expect error-status L7STS ! status ${standings.lastResort}`,
+    `http-check expect error-status L7RSP status ${standings.healthy}`,
+  ];
   const servers = site.forwardTo.map(({ nodeId, host, port }, index): [string, string] => {
     const address = `${checked(host, isHost).includes(':') ? `[${host}]` : host}:${checked(port, isPort)}`;
     const tls = `${peerTls} verifyhost ${checked(nodeId, isNodeId)}`;
@@ -355,5 +388,22 @@ function peerBackends(input: ProxyInput, { name, site }: ServedService): string[
     // A name that does not resolve must not stop the proxy, and a host that has lost power must not hold requests.
     return [`${index + 1}.${nodeId}`, `${address} init-addr libc,none tcp-ut 20s ${tls} ${checks}`];
   });
-  return backends(input, `${name}.peers`, check, servers);
+  return [
+    section(`backend ${name}.peers`, [
+      retryOn,
+      ...check,
+      // A host that has only a last resort fails its check.
+      'force-persist if { var(txn.resort) -m found }',
+      'use-server %[var(txn.resort)] if { var(txn.resort) -m found }',
+      ...servers.map(([server, rest]) => `server ${server} ${rest} ${observed}`),
+      `server again ${toRouter(input)} backup`,
+    ]),
+    // It has the same servers without `again`, so it shows whether one of them is up.
+    section(`backend ${name}.peers.up`, [
+      // HAProxy requires these options in both backends.
+      'option httpchk',
+      drainOn404,
+      ...servers.map(([server]) => `server ${server} 127.0.0.1:1 track ${name}.peers/${server}`),
+    ]),
+  ];
 }

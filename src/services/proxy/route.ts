@@ -23,21 +23,12 @@ export function createServiceProxy(host: ProxyHost, name: string): ServiceProxy 
   };
 }
 
-async function changeRoute(
-  host: ProxyHost,
-  name: string,
-  { serves, isChecked, version, share, upstreams: given }: Route,
-): Promise<void> {
+async function changeRoute(host: ProxyHost, name: string, given: Route): Promise<void> {
   const before = readRecord(host, `${name}.route`)?.upstreams ?? {};
-  const isIdle = Object.keys(given).length === 0;
+  const isIdle = Object.keys(given.upstreams).length === 0;
   // A stopped service keeps its backends, so that neither the stop nor the next start reloads the proxy.
-  const route = {
-    serves,
-    isIdle,
-    upstreams: isIdle ? before : given,
-    ...(share && { share }),
-    ...(version && { version }),
-  };
+  const route = { ...given, isIdle, upstreams: isIdle ? before : given.upstreams };
+  const { serves } = route;
   checkRoute(name, route);
   let refusal: ClusterError | null;
   try {
@@ -45,7 +36,7 @@ async function changeRoute(
     createDirectories(host);
     writeRecord(host, `${name}.route`, route);
     if (readRecord(host, `${name}.site`) === null) return;
-    refusal = await withProxyLock(host, lockWaitMs, () => syncProxy(host, isChecked ? { checked: name } : {}));
+    refusal = await withProxyLock(host, lockWaitMs, () => syncProxy(host));
   } catch (thrown) {
     const error = asProxyError(thrown);
     noteFailure(host, error);

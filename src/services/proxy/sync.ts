@@ -2,7 +2,7 @@
  * Derives HAProxy's files from the records, and brings a running HAProxy to the same state. It always compares with what
  * HAProxy reports, so any call completes the work of a process that was killed.
  */
-import { readdirSync, readFileSync, rmSync } from 'node:fs';
+import { existsSync, readdirSync, readFileSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { errno, quietly } from '../../base/files.ts';
 import { tryLock, unlockInBackground } from '../../base/lock.ts';
@@ -17,20 +17,20 @@ import {
   writeIfChanged,
   writeRecord,
 } from './files.ts';
-import { isCertificateFile, type ProxyMap, type ServedService } from './maps.ts';
+import { isCertificateFile, type ProxyMap, parseBackend, type ServedService } from './maps.ts';
 import { digestOf, type Rendered, render } from './render.ts';
 import { waitScript } from './wait-script.ts';
 
 export interface SyncOptions {
   /** 'retry' also tries a configuration that HAProxy has refused before. Default: only if the text is new. */
   reload?: 'always' | 'retry';
-  /** The service whose upstream has just passed a check. */
-  checked?: string;
 }
 
 /** Two entries of routes.map name the state of everything else, so a change of a route reads only that small map. */
 const sitesMark = ':sites';
 const peerMark = ':peer';
+/** The only map that HAProxy changes by itself. */
+const healthMap = 'health.map';
 
 /** Runs `work` under the proxy's one lock. Throws ClusterError, with 'disk' for errno errors. */
 export async function withProxyLock<T>(host: ProxyHost, waitMs: number, work: () => T | Promise<T>): Promise<T> {
@@ -86,6 +86,7 @@ export function writeProxyFiles(host: ProxyHost): Rendered | null {
   if (setup.binds.https === null) certificates.clear();
   routes.set(sitesMark, digestOf(mapText(sites) + mapText(certificates))).set(peerMark, peer?.id ?? 'none');
   const files = {
+    ...(!existsSync(join(host.dir, healthMap)) && { [healthMap]: '' }),
     'wait.lua': waitScript,
     'certificates.list': mapText(certificates),
     'sites.map': mapText(sites),
@@ -150,10 +151,17 @@ async function apply(host: ProxyHost, rendered: Rendered, options: SyncOptions):
   const mayReload = options.reload !== undefined || readRecord(host, 'failure')?.refused !== rendered.configId;
   const isCurrent = (await askWorker(host, 'show info')).includes(`escription: ${rendered.configId}`);
   const mustReload = !isCurrent || options.reload === 'always';
+  await saveHealth(host, rendered);
   const isLoaded = !mustReload || (mayReload && (await reload(host)));
-  if (await applyAtRuntime(host, rendered, options.checked)) return isLoaded;
+  if (await applyAtRuntime(host, rendered)) return isLoaded;
   // A long chain does not fit into one command, for example.
   return isLoaded && mayReload && (await reload(host));
+}
+
+/** The next worker must know which processes are healthy or have been, and HAProxy can write no file. */
+async function saveHealth(host: ProxyHost, { routes }: Rendered): Promise<void> {
+  const states = [...(await showMap(host, healthMap))].filter(([backend]) => routes.has(parseBackend(backend).service));
+  quietly(() => writeIfChanged(join(host.dir, healthMap), mapText(new Map(states))));
 }
 
 /** Runs commands that print nothing when they succeed. */
@@ -175,12 +183,15 @@ async function showMap(host: ProxyHost, file: string): Promise<ProxyMap> {
 function mapChanges(file: string, has: ProxyMap, wanted: ProxyMap): string[] {
   const changed = [...wanted].filter(([key, value]) => has.get(key) !== value);
   return [
-    ...changed.map(([key, value]) => `${has.has(key) ? 'set' : 'add'} map ${file} ${key} ${value}`),
+    ...changed.flatMap(([key, value]) => [
+      `${has.has(key) ? 'set' : 'add'} map ${file} ${key} ${value}`,
+      ...(file === 'routes.map' ? healthChanges(key, has.get(key), value) : []),
+    ]),
     ...[...has.keys()].filter((key) => !wanted.has(key)).map((key) => `del map ${file} ${key}`),
   ];
 }
 
-async function applyAtRuntime(host: ProxyHost, rendered: Rendered, checked?: string): Promise<boolean> {
+async function applyAtRuntime(host: ProxyHost, rendered: Rendered): Promise<boolean> {
   const has = await showMap(host, 'routes.map');
   const routes = new Map(rendered.routes);
   const steps = { [sitesMark]: () => applySites(host, rendered), [peerMark]: () => applyPeerCertificate(host) };
@@ -190,41 +201,14 @@ async function applyAtRuntime(host: ProxyHost, rendered: Rendered, checked?: str
     routes.delete(mark);
     isDone = false;
   }
-  const { before, after } = checkChanges(await askWorker(host, 'show servers state'), has, routes, checked);
-  return (await runAll(host, [...before, ...mapChanges('routes.map', has, routes), ...after])) && isDone;
+  return (await runAll(host, mapChanges('routes.map', has, routes))) && isDone;
 }
 
-/** Only an upstream that gets traffic is checked, and all others are down. */
-function checkChanges(
-  serversState: string,
-  has: ProxyMap,
-  routes: ProxyMap,
-  checked?: string,
-): { before: string[]; after: string[] } {
-  const before: string[] = [];
-  const after: string[] = [];
-  for (const row of rowsOf(serversState)) {
-    const [, backend = '', , server, , state] = row;
-    if (server !== 'app' || backend.endsWith('.up')) continue;
-    const [service = ''] = backend.split('.');
-    const isUp = state !== '0';
-    // Bit 4 of srv_check_state.
-    const isEnabled = (Number(row[13]) & 4) !== 0;
-    const setHealth = (health: string): string => `set server ${backend}/app health ${health}`;
-    const serves = routes.get(service) === backend;
-    if (!serves && !routes.get(`${service}/share`)?.startsWith(`${backend}/`)) {
-      if (isEnabled) after.push(`disable health ${backend}/app`);
-      if (isUp) after.push(setHealth('down'));
-      continue;
-    }
-    const version = `${service}/version`;
-    const isReplaced = serves && has.has(version) && has.get(version) !== routes.get(version);
-    // Once a canary has its share, only the proxy's own check brings it back.
-    if (service === checked && (serves || !isEnabled) ? !isUp : isUp && (!isEnabled || isReplaced))
-      before.push(setHealth(isUp ? 'down' : 'up'));
-    if (!isEnabled) before.push(`enable health ${backend}/app`);
-  }
-  return { before, after };
+/** The script finds a new process only at its next tick, and a route must hold for the next request. */
+function healthChanges(key: string, before: string | undefined, entry: string): string[] {
+  const [id, , ...flags] = entry.split('/');
+  if (parseBackend(key).upstream === null || before?.startsWith(`${id}/`)) return [];
+  return [`set server ${key}.up/app weight ${Number(flags.includes('checked'))}`, `set server ${key}/app health up`];
 }
 
 /** A domain gets its new certificate before it loses the old one. */

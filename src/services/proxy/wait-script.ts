@@ -1,43 +1,69 @@
-/** The Lua script of the proxy. It runs once at a start, and otherwise only for requests that no instance may take. */
+/** The Lua script of the proxy. This part runs only for requests that no healthy instance on this host may take. */
+import { healthScript } from './health-script.ts';
 
 /** How long a request waits for an instance. */
 const waitMs = 60_000;
 const pollMs = 50;
 
-export const waitScript = `local routes = Map.new("routes.map", Map._str)
+/** What a proxy answers to the check of another one. Older proxies take `lastResort` for `down`. */
+export const standings = { healthy: 200, starting: 404, lastResort: 409, down: 503 };
+
+export const waitScript = `${healthScript}
 local sites = Map.new("sites.map", Map._str)
 
--- An upstream without traffic needs no checks. sync.ts keeps this state from here on.
-core.register_task(function()
-  for name, backend in pairs(core.backends) do
-    local app, service = backend.servers.app, name:match("^[^.]+")
-    local canary = (routes:lookup(service .. "/share") or ""):match("^[^/]+")
-    if app and routes:lookup(service) ~= name and canary ~= name then
-      app:check_disable()
-      app:check_force_down()
-    end
-  end
-end)
+local function serversUp(txn, backend) return tonumber(txn.c:nbsrv(backend)) or 0 end
 
--- A proxy whose instance restarts answers checks with 404, which HAProxy calls NOLB.
-local function restartsElsewhere(service)
-  local backend = core.backends[service .. ".peers"]
-  for _, server in pairs(backend and backend.servers or {}) do
-    if server:get_stats().status:find("^NOLB") then return true end
-  end
-  return false
+local function standingHere(txn, route)
+  local one = upstreams[route]
+  if not one then return route == "idle" and ${standings.down} or ${standings.starting} end
+  follow(one)
+  if not one.entry then return ${standings.starting} end
+  -- After a refused connection, only the server "again" is left.
+  if serversUp(txn, route) < 2 then setRefusing(one) end
+  if one.isHealthy then return ${standings.healthy} end
+  if one.wasHealthy and not one.isOnTrial and not one.isRefusing then return ${standings.lastResort} end
+  return nowMs() < one.waitUntilMs and ${standings.starting} or ${standings.down}
 end
+
+-- HAProxy notes a passed check a moment before the server is up.
+local byCheckStatus = { L7OK = ${standings.starting}, L7OKC = ${standings.starting}, L7STS = ${standings.lastResort} }
+
+-- The names of the other hosts' servers, by standing. All waiting requests share one reading.
+local readings = {}
+local function standingsElsewhere(peers)
+  if readings[peers] and nowMs() < readings[peers].untilMs then return readings[peers] end
+  local reading, backend = { untilMs = nowMs() + ${pollMs} }, core.backends[peers]
+  for name, server in pairs(backend and backend.servers or {}) do
+    local standing = byCheckStatus[(server:get_stats().check_status or ""):match("%w+")] or ${standings.down}
+    reading[standing] = reading[standing] or {}
+    table.insert(reading[standing], name)
+  end
+  readings[peers] = reading
+  return reading
+end
+
+core.register_action("standing", { "http-req" }, function(txn)
+  txn:set_var("txn.standing", standingHere(txn, txn:get_var("txn.route")))
+end)
 
 core.register_action("wait", { "http-req" }, function(txn)
   local service, mayForward = txn:get_var("txn.service"), not txn:get_var("txn.forwarded")
-  local function isUp(backend) return (tonumber(txn.c:nbsrv(backend .. ".up")) or 0) > 0 end
+  local peers = service .. ".peers"
   for _ = 1, ${waitMs / pollMs} do
-    local route = routes:lookup(service) or "none"
     -- After a reload, only the new worker learns of changes.
     if txn.f:stopping() == 1 then return txn:set_var("txn.backend", "hop") end
-    if isUp(route) then return txn:set_var("txn.backend", route) end
-    if mayForward and isUp(service .. ".peers") then return txn:set_var("txn.backend", service .. ".peers") end
-    if route == "idle" and not (mayForward and restartsElsewhere(service)) then return end
+    local route = routes:lookup(service) or "none"
+    local here = standingHere(txn, route)
+    if here == ${standings.healthy} then return txn:set_var("txn.backend", route) end
+    local elsewhere = mayForward and standingsElsewhere(peers) or {}
+    if mayForward and serversUp(txn, peers .. ".up") > 0 then return txn:set_var("txn.backend", peers) end
+    if here == ${standings.lastResort} then return txn:set_var("txn.backend", route) end
+    local resorts = elsewhere[${standings.lastResort}]
+    if resorts then
+      txn:set_var("txn.resort", resorts[math.random(#resorts)])
+      return txn:set_var("txn.backend", peers)
+    end
+    if here ~= ${standings.starting} and not elsewhere[${standings.starting}] then return end
     core.msleep(${pollMs})
   end
 end)

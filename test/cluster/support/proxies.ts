@@ -66,3 +66,9 @@ export async function startPair(acceptFrom = ['a', 'b'], issuer = peerCa, settin
 }
 export const peerState = async (proxy: TestProxy): Promise<string> =>
   (await askWorker(proxy.host, 'show stat shop.peers 4 -1')).split('\n')[1] ?? '';
+
+/** Returns when this many requests are in the router. */
+export const untilWaiting = (proxy: TestProxy, count: number) =>
+  eventually(async () =>
+    Number((await askWorker(proxy.host, 'show stat router 1 -1')).split('\n')[1]?.split(',')[4]),
+  ).toBe(count);
