@@ -18,6 +18,7 @@ import { lacksServices } from './older-nodes.ts';
 import { loadProto } from './proto.ts';
 import { openTransferPipe } from './transfer-client.ts';
 
+const usual = { requests: 9, failures: 1, cut: 2, clientErrors: 3, abandoned: 4, waiting: 5 };
 const proto = loadProto();
 const hash = 'a'.repeat(64);
 const deploy = { service: 'shop', action: 'deploy', release: hash, by: '' } as const;
@@ -252,6 +253,7 @@ it("the leader's commands and their results lose no field, and the audit log get
         floor: '3.5',
         requests: { seen: { requests: 212, failures: 41 }, before: { requests: 1000, failures: 1 } },
         requestsAfter: { requests: 20, failures: 0 },
+        undecided: 12,
         startsAtBoot: true,
         localRollback: fence.updateId,
         passingSince: 5,
@@ -319,7 +321,7 @@ it("the leader's commands and their results lose no field, and the audit log get
     hold: [{ ...fence, held: true, drainMs: 5000 }, null],
     requests: [
       { release: hash, forMs: 5 },
-      { seen: { requests: 2, failures: 1 }, lastMinute: { requests: 1, failures: 0 } },
+      { seen: { requests: 2, failures: 1 }, lastMinute: { requests: 1, failures: 0 }, before: usual },
     ],
     lastResort: [{ epoch: 3, on: true }, null],
     startJob: [{ ...fence, kind, release: hash, secrets: '' }, null],
@@ -341,13 +343,14 @@ it("the leader's commands and their results lose no field, and the audit log get
         secrets: revision,
         beside: 'i',
         judge: true,
+        usual,
         smoke: 'all',
       },
       null,
     ],
     startBeside: [{ ...fence, release: hash, bootsMax: 3, secrets: revision, fresh: true, smoke: 'listed' }, null],
     stopBeside: [{ ...fence, cause: 'boots' }, null],
-    share: [{ ...fence, incarnation: 'i', percent: 10, judge: true }, null],
+    share: [{ ...fence, incarnation: 'i', percent: 10, judge: true, usual }, null],
     site: [
       {
         epoch: 3,

@@ -1,10 +1,12 @@
 /** A deployment's part in the changes of its record: what the hosts report, what a revert restores, and blame. Pure. */
 
 import type { OverlapStep } from '../ports/deployment.ts';
+import type { Comparison } from '../ports/traffic.ts';
 import { addDurations, changeTask, phaseOf, stopFor, withoutEvents } from '../rollout/change.ts';
 import { findNode } from '../rollout/observation.ts';
 import { currentTask, isOpen, releaseFailureKinds } from '../rollout/record.ts';
 import type { ChangeRules } from '../rollout/strategy.ts';
+import { plainTally } from '../services/errors.ts';
 import { notStarted, recordJob } from './change-job.ts';
 import { errorLimitsFor, errorsReported, sumOfShares } from './plan-errors.ts';
 import { afterFloor, beforeFloor } from './plan-one-way.ts';
@@ -69,9 +71,11 @@ export const deploymentChangeRules: ChangeRules<DeploymentRecord, ServiceObserva
 };
 
 /** An instance that did not serve before must not block the release that fixes the others. */
-function tolerates(record: DeploymentRecord, { nodeId, kind, postponed, kept }: HostFailure): boolean {
+function tolerates(record: DeploymentRecord, { nodeId, kind, postponed, kept, errors }: HostFailure): boolean {
   // The next host could not roll back either.
   if (kept) return false;
+  // Its visitors were served by other hosts, and each of those may get too few of them for a verdict.
+  if (errors !== undefined) return false;
   return (
     kind !== 'operator' && kind !== 'quorum' && (postponed === true || isDown(currentTask(record, nodeId).stateBefore))
   );
@@ -98,6 +102,9 @@ function noteOverlap(
   return { ...record, tasks, deployment: { ...deployment, beside: {} } };
 }
 
+/** The tools for agents of release 0.5.0 pass `canaryRequests` on, and their schema allows no other counts. */
+const only5xx = ({ seen, before }: Comparison): Comparison => ({ seen: plainTally(seen), before: plainTally(before) });
+
 /** Records the requests that a share or a trial had, with the step that ends it. */
 function noteRequests(
   record: DeploymentRecord,
@@ -115,7 +122,7 @@ function noteRequests(
     !deployment.canaryRequests &&
     (kind === 'drain' || (kind === 'failed' && !tolerates(record, step.failure)));
   const next = endsShare
-    ? { ...record, deployment: { ...deployment, canaryRequests: sumOfShares(observation, record) } }
+    ? { ...record, deployment: { ...deployment, canaryRequests: only5xx(sumOfShares(observation, record)) } }
     : record;
   const failed = kind === 'rolledBack' || kind === 'failed' ? errorsReported(record, report) : undefined;
   const wasOnTrial = kind === 'commit' || kind === 'rolledBack';

@@ -4,6 +4,7 @@ import { createLimiter } from '../base/queue.ts';
 import { withLabels } from '../cluster/members/labels.ts';
 import { asClusterError, ClusterError } from '../errors.ts';
 import type { BesideStep, JobStep } from '../ports/deployment.ts';
+import type { Outcomes } from '../ports/traffic.ts';
 import { asRetry, attempt, bestEffort, failureFrom } from '../rollout/attempt.ts';
 import { currentTask, isEnded, nodeOf, type StepOutcome } from '../rollout/record.ts';
 import { outcomeOfStaging } from '../rollout/staging.ts';
@@ -14,7 +15,8 @@ import type { Assigner } from './assignments/assigner.ts';
 import { readDefinition } from './definition.ts';
 import type { GatherDeps } from './gather.ts';
 import { type DeploymentsDeps, readNodes } from './hosts.ts';
-import { errorLimitsFor } from './plan-errors.ts';
+import { askUsual } from './observe-requests.ts';
+import { errorLimitsFor, servedBefore } from './plan-errors.ts';
 import { smokeOrderOf } from './plan-smoke.ts';
 import { stepDown } from './quorum/hand-over.ts';
 import type { DeploymentRecord, DeploymentStep, DeploymentStrategy, HostTask } from './record.ts';
@@ -78,7 +80,12 @@ function createStepExecutor(deps: GatherDeps, assigner: Assigner): DeploymentStr
           await startBeside(deps, host, step);
         });
       case 'share': {
-        const request = { ...fenced, incarnation: step.incarnation, percent: step.percent, ...judgeOf(record, task) };
+        const request = {
+          ...fenced,
+          incarnation: step.incarnation,
+          percent: step.percent,
+          ...(await judgeOf(deps, record, task)),
+        };
         // The planner sees why a host refuses, and bounds the attempts.
         return asRetry(
           await attempt(deps, async () => void (await host.agent.call(record.service, 'share', request, limits))),
@@ -101,7 +108,7 @@ function createStepExecutor(deps: GatherDeps, assigner: Assigner): DeploymentStr
         return failIfRefused(deps, host, async () => {
           if (assigns) await assigner.beforeActivation(record, task, limits);
           await deliverSite(deps, host, step.beside !== undefined);
-          await activate(host, step.beside);
+          await activate(deps, host, step.beside);
         });
       case 'job':
         if (step.does === 'start') await bestEffort(() => assigner.sendMembers(record, task, limits));
@@ -132,8 +139,16 @@ function createStepExecutor(deps: GatherDeps, assigner: Assigner): DeploymentStr
   };
 }
 
-const judgeOf = (record: DeploymentRecord, task: HostTask): { judge?: true } =>
-  errorLimitsFor(record, task) === null ? {} : { judge: true };
+/** The other hosts have served the visitors of one that is not healthy, so it is compared with them. */
+async function judgeOf(
+  deps: DeploymentsDeps,
+  record: DeploymentRecord,
+  task: HostTask,
+): Promise<{ judge?: true; usual?: Outcomes }> {
+  if (errorLimitsFor(record, task) === null) return {};
+  const usual = servedBefore(task) ? undefined : await askUsual(deps, record);
+  return { judge: true, ...(usual && { usual }) };
+}
 
 function stage(deps: GatherDeps, host: Host, step: Extract<DeploymentStep, { kind: 'stage' }>): Promise<StepOutcome> {
   const { agent, record, task, limits } = host;
@@ -281,10 +296,10 @@ async function releaseHold({ agent, record, fenced }: Host): Promise<StepOutcome
 }
 
 /** A host refuses the switch to a process that has just failed. The planner then sees why. */
-async function activate(host: Host, beside: string | undefined): Promise<void> {
-  if (beside === undefined) return sendActivation(host, {});
+async function activate(deps: DeploymentsDeps, host: Host, beside: string | undefined): Promise<void> {
+  if (beside === undefined) return sendActivation(deps, host, {});
   try {
-    await sendActivation(host, { beside });
+    await sendActivation(deps, host, { beside });
   } catch (thrown) {
     if (asClusterError(thrown).code !== 'refused') throw thrown;
     const now = (await host.agent.call(host.record.service, 'report', {}, quick)).beside;
@@ -293,6 +308,7 @@ async function activate(host: Host, beside: string | undefined): Promise<void> {
 }
 
 async function sendActivation(
+  deps: DeploymentsDeps,
   { agent, record, task, fenced, limits }: Host,
   beside: { beside?: string },
 ): Promise<void> {
@@ -310,7 +326,7 @@ async function sendActivation(
       ...(secrets === undefined ? {} : { secrets }),
       ...beside,
       ...(beside.beside === undefined && smokeOrderOf(record, task)),
-      ...judgeOf(record, task),
+      ...(await judgeOf(deps, record, task)),
     };
     await agent.call(record.service, 'activate', request, limits);
   } else if (!retires(task)) {

@@ -1,12 +1,13 @@
 /** Asks a few hosts for the requests of the release that serves. No deployment depends on their response. */
 
 import type { NodeInfo } from '../ports/membership.ts';
-import type { Comparison, Tally } from '../ports/traffic.ts';
+import type { Comparison, Outcomes, Tally } from '../ports/traffic.ts';
 import { findNode } from '../rollout/observation.ts';
 import { isOpen } from '../rollout/record.ts';
+import { addTallies, comparableWith, plainTally } from '../services/errors.ts';
 import type { InstanceReport } from '../services/messages.ts';
 import type { DeploymentsDeps } from './hosts.ts';
-import { addComparisons, errorLimitsFor, errorsReported } from './plan-errors.ts';
+import { addComparisons, errorsReported, servedBefore } from './plan-errors.ts';
 import { type DeploymentRecord, type HostTask, hostResponds, type InstanceObservation } from './record.ts';
 
 const maxAsked = 32;
@@ -22,13 +23,34 @@ function askRequests(
   service: string,
   host: { nodeId: string; address: string },
   period: { release: string; forMs: number },
-): Promise<Tally | null> {
+): Promise<{ seen: Outcomes; before?: Outcomes } | null> {
   return agents(host)
     .call(service, 'requests', period, { timeoutMs })
-    .then(
-      ({ seen }) => seen,
-      () => null,
-    );
+    .catch(() => null);
+}
+
+/** Returns the last `forMs` of the release that a task replaces, and the rest of its hour. Empty without a response. */
+async function compare(deps: Deps, service: string, task: HostTask, forMs: number): Promise<Comparison[]> {
+  const ask = (ms: number) => askRequests(deps, service, task, { release: task.from?.buildHash ?? '', forMs: ms });
+  const { seen, before } = (await ask(forMs)) ?? {};
+  if (seen === undefined) return [];
+  if (before !== undefined) return [{ seen: comparableWith(before, seen), before }];
+  // A daemon of release 0.5.0 reports only one period.
+  const hour = await ask(hourMs);
+  if (hour === null) return [];
+  const earlier = (part: keyof Tally): number => Math.max(0, hour.seen[part] - seen[part]);
+  return [{ seen, before: { requests: earlier('requests'), failures: earlier('failures') } }];
+}
+
+/** Returns the previous release's last hour on the hosts where it was healthy, or undefined if none responds. */
+export async function askUsual(deps: Deps, { service, tasks }: DeploymentRecord): Promise<Outcomes | undefined> {
+  const asked = tasks.filter(servedBefore).slice(0, maxAsked);
+  const hours = (await Promise.all(asked.map((task) => compare(deps, service, task, 0))))
+    .flat()
+    .map(({ before }) => before);
+  if (hours.length === 0) return undefined;
+  const sum = hours.reduce(addTallies);
+  return hours.every(({ waiting }) => waiting !== undefined) ? sum : plainTally(sum);
 }
 
 /** Returns the hosts with at least half the recent requests of the busiest one. DNS may name only a few hosts. */
@@ -43,7 +65,7 @@ export async function findBusyHosts(
   const counts = await Promise.all(
     hosts.map(async (host) => {
       const period = { release: reports.get(host.nodeId)?.installed ?? '', forMs: hourMs / 6 };
-      return (await askRequests(deps, service, host, period))?.requests ?? 0;
+      return (await askRequests(deps, service, host, period))?.seen.requests ?? 0;
     }),
   );
   const least = Math.max(1, Math.max(...counts) / 2);
@@ -53,22 +75,15 @@ export async function findBusyHosts(
 /** The observer returns `ServiceObservation.bystanders`. It asks once, when it first sees a rollback for errors. */
 export function createBystanderObserver(deps: Deps) {
   let known: { id: string; requests: Comparison } | undefined;
-  const compare = async (service: string, task: HostTask, forMs: number): Promise<Comparison[]> => {
-    const ask = (ms: number) => askRequests(deps, service, task, { release: task.from?.buildHash ?? '', forMs: ms });
-    const [seen, hour] = await Promise.all([ask(forMs), ask(hourMs)]);
-    if (seen === null || hour === null) return [];
-    const earlier = (part: keyof Tally): number => Math.max(0, hour[part] - seen[part]);
-    return [{ seen, before: { requests: earlier('requests'), failures: earlier('failures') } }];
-  };
   return async (record: DeploymentRecord, nodes: InstanceObservation[]): Promise<Comparison | undefined> => {
     if (known?.id === record.id) return known.requests;
     const failed = nodes.find(({ instance }) => instance && instance.lastRollback === errorsReported(record, instance));
     if (failed === undefined) return undefined;
     const forMs = Math.min(hourMs, Math.round(failed.instance?.lastRollback?.servedMs ?? 0) + delayMs);
     const isBystander = (task: HostTask): boolean =>
-      isOpen(task) && errorLimitsFor(record, task) !== null && hostResponds(findNode({ nodes }, task.nodeId));
+      isOpen(task) && servedBefore(task) && hostResponds(findNode({ nodes }, task.nodeId));
     const asked = record.tasks.filter(isBystander).slice(0, maxAsked);
-    const all = await Promise.all(asked.map((task) => compare(record.service, task, forMs)));
+    const all = await Promise.all(asked.map((task) => compare(deps, record.service, task, forMs)));
     known = { id: record.id, requests: addComparisons(all.flat()) };
     return known.requests;
   };

@@ -98,6 +98,50 @@ describe('the requests of a deployment', () => {
   });
 });
 
+describe('the report of a committed release', () => {
+  it.each([
+    ['warns if all pages have turned to 404', 100, 0, true],
+    ['warns if all pages but one have', 40, 10, true],
+    ['warns although scanners caused many before', 100, 400, true],
+    ['says nothing about the usual 404s', 45, 400, false],
+  ])('%s', async (_, clientErrors, before, warns) => {
+    const world = await runningShop(site);
+    countAll(world, '2', {
+      seen: { requests: 100, failures: 0, clientErrors },
+      before: { requests: 1_000, failures: 0, clientErrors: before, waiting: 0 },
+    });
+    const record = await world.deploy('2', site);
+    const warning = `Warning: ${3 * clientErrors} of 300 requests got 404 or another 4xx (${clientErrors} %; 1: ${before / 10} %).`;
+    expect([record.outcome, textOf(record).includes(warning)]).toEqual(['committed', warns]);
+    expect(deployReportOf(record, 0, 0).requests?.more4xx).toBe(warns || undefined);
+  });
+});
+
+describe.each([
+  ['beside it', site],
+  ['in place', { ...site, overlap: false as const }],
+])('a release that replaces an unhealthy process %s', (_, spec) => {
+  it('is compared with the other hosts, and stops there if it fails', async () => {
+    const world = await runningShop(spec);
+    const [none, before] = [counts(0, 0).seen, { requests: 500, failures: 1, waiting: 2 }];
+    for (const host of world.hosts.values()) host.requests = () => ({ seen: none, lastMinute: none, before });
+    const sick = world.host('h1');
+    sick.broken.add('1');
+    const activations: unknown[] = [];
+    intercept(world, 'h1', 'activate', (request) => activations.push(request));
+    const record = await world.until(await failOnFirstHost(world, spec));
+    expect(activations).toMatchObject([{ judge: true, usual: { requests: 1_000, failures: 2, waiting: 4 } }]);
+    expect([record.deployment?.blocked, world.runs()]).toEqual([true, 'unhealthy 1 1']);
+  });
+
+  it('is not judged if the service is down everywhere', async () => {
+    const world = await runningShop(spec);
+    for (const host of world.hosts.values()) host.broken.add('1');
+    expect((await world.deploy('2', spec)).outcome).toBe('committed');
+    expect([...world.hosts.values()].filter((host) => host.instance('shop').counted)).toEqual([]);
+  });
+});
+
 describe('a dependency that is down', () => {
   it('is named, and blocks nothing, if the previous release fails seconds after the rollback', async () => {
     const world = await runningShop(site);

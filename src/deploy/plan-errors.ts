@@ -3,10 +3,18 @@
  * judged, and whether the release is to blame.
  */
 
-import type { Comparison, ErrorLimits } from '../ports/traffic.ts';
+import type { Comparison, ErrorLimits, Outcomes } from '../ports/traffic.ts';
 import { findNode } from '../rollout/observation.ts';
 import { isOpen } from '../rollout/record.ts';
-import { addTallies, describeErrors, errorLimitsOf, failsTooOften, noRequests } from '../services/errors.ts';
+import {
+  addTallies,
+  describeErrors,
+  errorLimitsOf,
+  failsTooOften,
+  faults,
+  noRequests,
+  tallyFor,
+} from '../services/errors.ts';
 import type { InstanceReport, ServiceRollback } from '../services/messages.ts';
 import type { DeploymentRecord, HostTask, ServiceObservation } from './record.ts';
 import { retires } from './task-rules.ts';
@@ -16,11 +24,17 @@ const dependencyWaitMs = { least: 3_000, most: 15_000 };
 /** It is clearly fine once the new release would have had this many failures, and it has at most a quarter of them. */
 const conclusiveFailures = 10;
 
-/** Returns null if failed requests cannot fail this task. A rollback helps only if the previous release serves. */
-export function errorLimitsFor({ deployment }: DeploymentRecord, task: HostTask): ErrorLimits | null {
+export const servedBefore = ({ direction, webBefore, stateBefore }: HostTask): boolean =>
+  direction === 'forward' && (webBefore ?? stateBefore) === 'healthy';
+
+/**
+ * Returns null if failed requests cannot fail this task. A rollback helps only if the previous release serves: on this
+ * host, or on another one that the proxy forwards to.
+ */
+export function errorLimitsFor({ deployment, tasks }: DeploymentRecord, task: HostTask): ErrorLimits | null {
   const { judged, settings } = deployment;
-  const replaces = task.direction === 'forward' && !retires(task) && (task.webBefore ?? task.stateBefore) === 'healthy';
-  return judged && replaces && settings !== undefined ? errorLimitsOf(settings) : null;
+  if (!judged || settings === undefined || task.direction !== 'forward' || retires(task)) return null;
+  return servedBefore(task) || tasks.some(servedBefore) ? errorLimitsOf(settings) : null;
 }
 
 /** Returns the host's evidence that the release of this deployment failed too many requests. */
@@ -30,6 +44,9 @@ export function errorsReported({ id }: DeploymentRecord, report?: InstanceReport
     undefined
   );
 }
+
+export const countFaults = (of: Outcomes = noRequests): number =>
+  faults.reduce((sum, fault) => sum + tallyFor(fault, of).failures, 0);
 
 export const addComparisons = (all: Comparison[]): Comparison => ({
   seen: all.map(({ seen }) => seen).reduce(addTallies, noRequests),
@@ -45,8 +62,10 @@ export function sumOfShares(observation: ServiceObservation, record: DeploymentR
 }
 
 /** Such as "41 of 212 requests got 5xx (19 %; 1.8.0: 0.1 %)". */
-export function describeRequests({ target }: DeploymentRecord, { from }: HostTask, requests: Comparison): string {
-  return describeErrors(requests, from?.version && from.version !== target.version ? from.version : 'before');
+export function describeRequests(record: DeploymentRecord, task: HostTask, requests: Comparison): string {
+  const version = task.from?.version;
+  const previous = version && version !== record.target.version ? version : 'before';
+  return describeErrors(requests, previous, errorLimitsFor(record, task));
 }
 
 /** Says where the previous release fails too many requests as well, or returns null. */
@@ -69,7 +88,8 @@ export function findDependencyFailure(
 export function dependencyLimitMs({ lastRollback, requestsAfter = noRequests }: InstanceReport): number {
   const { requests, servedMs = 0 } = lastRollback ?? {};
   if (requests === undefined) return 0;
-  const expected = (requestsAfter.requests * requests.seen.failures) / Math.max(1, requests.seen.requests);
-  if (expected >= conclusiveFailures && requestsAfter.failures <= expected / 4) return 0;
+  const all = (of: Outcomes): number => tallyFor('unanswered', of).requests;
+  const expected = (all(requestsAfter) * countFaults(requests.seen)) / Math.max(1, all(requests.seen));
+  if (expected >= conclusiveFailures && countFaults(requestsAfter) <= expected / 4) return 0;
   return Math.round(Math.min(dependencyWaitMs.most, Math.max(dependencyWaitMs.least, 2 * servedMs)));
 }

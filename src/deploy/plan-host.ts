@@ -203,6 +203,8 @@ function planSoak(host: Host): DeploymentStep {
   if (behind !== null) return typeof behind === 'string' ? giveUp(host, 'join', behind) : behind;
   const { unanswered } = report;
   if (isSame && isAsWanted(host) && !unanswered && report.healthyForMs >= timing.soakMs) {
+    if (report.undecided && timer('stable') < limitMs)
+      return soak(`healthy, but ${report.undecided} requests have no response yet`);
     // One process has stayed healthy for the whole soak (P4).
     return timer('first:commit') < record.options.gateTimeoutMs
       ? commit(host)

@@ -8,7 +8,7 @@
 import { busyNodes, waited } from '../rollout/observation.ts';
 import { waitFor } from '../rollout/waits.ts';
 import { failsTooOften } from '../services/errors.ts';
-import { describeRequests, errorLimitsFor, sumOfShares } from './plan-errors.ts';
+import { countFaults, describeRequests, errorLimitsFor, sumOfShares } from './plan-errors.ts';
 import { giveUp, hostOf } from './plan-host.ts';
 import { healthyBeside, isAction, planWaiting, waitingTasks } from './plan-overlap.ts';
 import type { DeploymentRecord, DeploymentStep, Host, ServiceObservation } from './record.ts';
@@ -57,7 +57,7 @@ function planPercent(host: Host, percent: number): DeploymentStep | null {
 
 /** Each of many hosts may see too few requests for a verdict of its own. The one with the most failures gives evidence. */
 function judgeSum(observation: ServiceObservation, record: DeploymentRecord, hosts: Host[]): DeploymentStep | null {
-  const failuresOf = ({ report }: Host): number => report.requests?.seen.failures ?? 0;
+  const failuresOf = ({ report }: Host): number => countFaults(report.requests?.seen);
   const [worst] = hosts
     .filter(({ task }) => errorLimitsFor(record, task) !== null)
     .toSorted((one, two) => failuresOf(two) - failuresOf(one));

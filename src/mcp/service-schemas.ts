@@ -85,7 +85,7 @@ export const restartInput = z.strictObject({
   plan: planned.plan,
 });
 
-const requestCounts = z.object({ requests: z.number(), failures: z.number().describe('5xx or no response') });
+const requestCounts = z.looseObject({ requests: z.number(), failures: z.number().describe('5xx or no response') });
 const compared = z.looseObject({
   seen: requestCounts.describe('the new release'),
   before: requestCounts.describe('the previous release'),

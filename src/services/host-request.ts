@@ -5,7 +5,7 @@ import { parseFields, requestBytesMax, requestFields } from '../host/managers/sy
 import { isCount } from '../host/trial/trial-file.ts';
 import type { JobKind } from '../ports/services.ts';
 import { isFloor } from '../release/floor.ts';
-import { isTally } from './errors.ts';
+import { isOutcomes, isTally } from './errors.ts';
 import { assignmentFields } from './guard/assignment.ts';
 import { isJobKind, isRunId } from './job.ts';
 import type { SecretCommands, SiteCommands } from './messages.ts';
@@ -81,8 +81,8 @@ const fieldsOfVerb: Record<Verb, readonly string[]> = {
   shareSecrets: ['sealed', 'publicKey'],
 };
 const optionalFields: Partial<typeof fieldsOfVerb> = {
-  activate: ['secrets', 'beside', 'judge', 'before'],
-  share: ['judge', 'before'],
+  activate: ['secrets', 'beside', 'judge', 'before', 'usual'],
+  share: ['judge', 'before', 'usual'],
   restart: ['process', 'beside'],
   'start-beside': ['secrets', 'fresh'],
   'stop-beside': ['cause'],
@@ -113,6 +113,7 @@ const fields = {
   percent: (value: unknown) => isCount(value) && value < 100,
   judge: (value: unknown) => value === true,
   before: isTally,
+  usual: isOutcomes,
   below: isFloor,
   keepData: (value: unknown) => typeof value === 'boolean',
 };

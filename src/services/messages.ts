@@ -84,10 +84,10 @@ export interface CommandRow {
 export const instanceCommands = {
   /** A node that has never seen the service reports it as absent. */
   report: { request: noArguments, result: report, timeoutMs: 10_000, readOnly: true },
-  /** The requests of a release on this host in the last `forMs`, at most an hour, and in its last minute. */
+  /** The requests of a release on this host in the last `forMs`, in its last minute, and in the rest of the hour. */
   requests: {
     request: z.object({ release: hash, forMs: durationMs }),
-    result: z.object({ seen: tally, lastMinute: tally }),
+    result: z.object({ seen: tally, lastMinute: tally, before: tally.exactOptional() }),
     timeoutMs: 10_000,
     readOnly: true,
   },
@@ -247,6 +247,7 @@ export const instanceCommands = {
       incarnation: z.string().max(200),
       percent: z.int().min(0).max(99),
       judge: z.literal(true).exactOptional(),
+      usual: tally.exactOptional(),
     }),
     result: z.null(),
     timeoutMs: 120_000,
@@ -267,6 +268,8 @@ export const instanceCommands = {
       smoke,
       /** Failed requests may fail the trial, by the limits of the release. */
       judge: z.literal(true).exactOptional(),
+      /** The last hour that they are compared with. Default: that of the release that serves on this host. */
+      usual: tally.exactOptional(),
     }),
     result: z.null(),
     timeoutMs: 120_000,

@@ -26,7 +26,7 @@ type Forwarded<Verb, Command extends keyof InstanceCommands> = { verb: Verb } & 
   'smoke'
 >;
 
-/** With `judge`: the last hour of the release that serves. Default: it had no requests. */
+/** With `judge`: the 5xx of `usual`, for a guard that knows no other outcomes. Default: there were no requests. */
 type Judged = { before?: Tally };
 
 export type RunRequest =

@@ -651,13 +651,18 @@ export function fakeServices() {
 export type World = ReturnType<typeof fakeServices>;
 
 /** Runs `before` ahead of each such command. */
-export function intercept(world: World, nodeId: string, command: InstanceCommand, before: () => unknown): void {
+export function intercept(
+  world: World,
+  nodeId: string,
+  command: InstanceCommand,
+  before: (request: unknown) => unknown,
+): void {
   const host = world.host(nodeId);
   const commands = host.commands.bind(host);
   host.commands = (service) => ({
     ...commands(service),
     [command]: async (request: never) => {
-      await before();
+      await before(request);
       return commands(service)[command](request);
     },
   });

@@ -1,6 +1,6 @@
 /** Plays the service manager and the proxy for the guard of a service that runs `web` in slots. */
 import type { ServiceSpec, Slot } from '../../src/ports/services.ts';
-import type { Tally } from '../../src/ports/traffic.ts';
+import type { Outcomes, Tally } from '../../src/ports/traffic.ts';
 import { addTallies, noRequests } from '../../src/services/errors.ts';
 import { readProcess } from '../../src/services/guard/files.ts';
 import type { Counters, Route, Upstream } from '../../src/services/guard/ports.ts';
@@ -22,7 +22,7 @@ interface App {
   token: string | undefined;
 }
 
-type Judged = { judge?: true; before?: Tally };
+type Judged = { judge?: true; before?: Tally; usual?: Outcomes };
 
 const ports: Record<Upstream, number> = { web: 9000, 'web.1': 9001, 'web.2': 9002 };
 

@@ -5,7 +5,14 @@ import { addComparisons } from '../../deploy/plan-errors.ts';
 import { isSharing } from '../../deploy/task-rules.ts';
 import type { ReleaseRef } from '../../ports/release-info.ts';
 import type { Comparison, Figures, Tally, TrafficView } from '../../ports/traffic.ts';
-import { errorLimitsOf, noRequests, percentOf } from '../../services/errors.ts';
+import {
+  describeOutcome,
+  errorLimitsOf,
+  hasLostPages,
+  noRequests,
+  percentOf,
+  tallyFor,
+} from '../../services/errors.ts';
 import { type Line, line, table } from '../render/text.ts';
 import { listText, realRelease, versionText } from './words.ts';
 
@@ -19,8 +26,12 @@ export function judgedRequests({ tasks }: UpdateRecord): Comparison | undefined 
 export function hadTooFew({ tasks, deployment }: UpdateRecord): boolean {
   const { count = 0 } = (deployment?.settings && errorLimitsOf(deployment.settings)) ?? {};
   const counts = [deployment?.canaryRequests, ...tasks.map(({ requests }) => requests)];
-  return counts.every((one) => (one?.seen.requests ?? 0) < count);
+  return counts.every((one) => tallyFor('unanswered', one?.seen ?? noRequests).requests < count);
 }
+
+/** Returns the requests of all hosts, or else of one, if far more of them got a 4xx than before. */
+export const findLostPages = (record: UpdateRecord): Comparison | undefined =>
+  [judgedRequests(record), ...record.tasks.map(({ requests }) => requests)].find((one) => one && hasLostPages(one));
 
 /** The percentage of clients that the new release gets now, during a canary share. */
 export const liveShareOf = ({ deployment, canaryPassed, state }: UpdateRecord): number | undefined =>
@@ -39,7 +50,18 @@ export function trialLines(record: UpdateRecord): Line[] {
   const usual = before.requests === 0 ? '' : `; ${name}: ${percentOf(before)}`;
   const failed = seen.requests === 0 ? '' : `, of which ${seen.failures} got 5xx (${percentOf(seen)}${usual})`;
   const verdict = hadTooFew(record) ? ' That is too few to judge the release.' : '';
-  return [line(`Requests on trial: ${seen.requests}${failed}.${verdict}`, 'dim')];
+  const lines = [line(`Requests on trial: ${seen.requests}${failed}.${verdict}`, 'dim')];
+  for (const fault of ['cut', 'unanswered'] as const)
+    if (tallyFor(fault, seen).failures > 0)
+      lines.push(line(`${describeOutcome(fault, { seen, before }, name)}.`, 'dim'));
+  const lost = findLostPages(record);
+  if (lost === undefined) return lines;
+  return [
+    ...lines,
+    line(`Warning: ${describeOutcome('clientErrors', lost, name)}.`, 'warn'),
+    line(`  See which: claudecluster logs ${record.service} --requests`),
+    line(`  If pages are missing: claudecluster rollback ${record.service}`),
+  ];
 }
 
 /** Both releases during the canary share, as the record has them at its end. */

@@ -5,7 +5,7 @@ import type { Deployment } from '../../ports/deployment.ts';
 import type { Comparison } from '../../ports/traffic.ts';
 import { refusedReport, reportOf, type UpdateReport } from '../report.ts';
 import type { ShownPlan } from './plan-text.ts';
-import { hadTooFew, judgedRequests } from './requests-text.ts';
+import { findLostPages, hadTooFew, judgedRequests } from './requests-text.ts';
 import { realRelease } from './words.ts';
 
 export interface BuildReport {
@@ -32,9 +32,9 @@ export interface DeployReport
   build?: BuildReport;
   /**
    * The requests of the release on trial (`seen`) and the last hour of the previous one (`before`), on all hosts that
-   * judged them. `tooFew`: they could not have failed it.
+   * judged them. `tooFew`: they could not have failed it. `more4xx`: far more of them got a 4xx than before.
    */
-  requests?: Comparison & { tooFew: boolean };
+  requests?: Comparison & { tooFew: boolean; more4xx?: true };
 }
 
 export function deployReportOf(record: UpdateRecord, pushedBytes: number, elapsedMs: number): DeployReport {
@@ -53,7 +53,9 @@ export function deployReportOf(record: UpdateRecord, pushedBytes: number, elapse
     ...(deployment?.jobs ? { jobs: deployment.jobs } : {}),
     ...(deployment?.urls ? { urls: deployment.urls } : {}),
     ...(deployment?.migratedBy ? { migratedBy: deployment.migratedBy } : {}),
-    ...(requests && { requests: { ...requests, tooFew: hadTooFew(record) } }),
+    ...(requests && {
+      requests: { ...requests, tooFew: hadTooFew(record), ...(findLostPages(record) && { more4xx: true }) },
+    }),
     ...(ignoreErrors && { ignoreErrors }),
     ...(canaryShare && { canaryShare }),
     ...(canaryRequests && { canaryRequests }),

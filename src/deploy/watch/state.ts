@@ -3,10 +3,11 @@ import { z } from 'zod';
 import { keys } from '../../base/store-keys.ts';
 import { ClusterError } from '../../errors.ts';
 import type { Op } from '../../ports/store.ts';
-import type { Tally } from '../../ports/traffic.ts';
+import type { Outcomes } from '../../ports/traffic.ts';
 import type { QuarantineEntry } from '../../rollout/journal/quarantine.ts';
 import { releaseFailureKinds } from '../../rollout/record.ts';
 import { addTallies } from '../../services/errors.ts';
+import { tally } from '../../services/messages/reports.ts';
 import type { DeploymentRecord } from '../record.ts';
 
 const watchSchema = z.looseObject({
@@ -18,7 +19,7 @@ const watchSchema = z.looseObject({
   since: z.string(),
   until: z.string(),
   /** The previous release's last hour on all hosts. Absent if only crash loops count. */
-  before: z.object({ requests: z.number(), failures: z.number() }).exactOptional(),
+  before: tally.exactOptional(),
   /** The automatic rollback, and why it began. `nodeId` is null if all hosts together showed that. */
   rollback: z
     .object({
@@ -99,7 +100,7 @@ export function watchAfter({ watch, current }: Watched, record: DeploymentRecord
   const release = record.target.buildHash;
   if (release === current) return watch;
   if (current === null || settings?.watchMs === undefined) return undefined;
-  const hours = record.tasks.flatMap(({ requests }): Tally[] => (requests === undefined ? [] : [requests.before]));
+  const hours = record.tasks.flatMap(({ requests }): Outcomes[] => (requests === undefined ? [] : [requests.before]));
   return {
     updateId: record.id,
     release,

@@ -28,7 +28,7 @@ async function watched(more: Partial<ServiceSpec> = {}, options: DeployOptions =
   await world.deploy('1', site);
   for (const [nodeId, host] of world.hosts)
     Object.assign(host.findings, {
-      requests: { seen: tally(0, 0), before: tally(nodeId === 'h3' ? onH3 : 10, 1_000) },
+      requests: { seen: tally(0, 0), before: { ...tally(nodeId === 'h3' ? onH3 : 10, 1_000), waiting: 20 } },
     });
   const record = await world.control.start({ ...world.upload('2', { ...site, ...more }), options });
   if (more.afterCommand) {
@@ -74,6 +74,20 @@ const notified = async (world: World) =>
     .filter(({ type }) => type.startsWith('deployment'));
 
 describe('a watched release', () => {
+  it.each([
+    ['is rolled back if it cuts responses', { cut: 80 }, '1 1 1'],
+    ['is rolled back if its visitors give up', { abandoned: 200 }, '1 1 1'],
+    ['is rolled back if it hangs', { waiting: 200 }, '1 1 1'],
+    ['stays if the long polls of all hosts move to one', { waiting: 70 }, '2 2 2'],
+    ['stays if it responds with 404', { clientErrors: 200 }, '2 2 2'],
+  ])('%s', async (_, outcomes, runs) => {
+    const world = await watched();
+    const seen = { ...tally(0, 200), ...outcomes };
+    world.host('h1').requests = () => ({ seen, lastMinute: seen });
+    await world.clock.pass(30_000);
+    expect(world.runs()).toBe(runs);
+  });
+
   it('is rolled back and blocked when it fails requests, also by the next leader, and the history says why', async () => {
     const world = await watched();
     expect((await world.control.show('shop')).watchedUntil).toBeDefined();

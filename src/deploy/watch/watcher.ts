@@ -10,7 +10,7 @@ import type { Deployment } from '../../ports/deployment.ts';
 import type { NodeInfo } from '../../ports/membership.ts';
 import { crashCounting } from '../../ports/services.ts';
 import type { Op } from '../../ports/store.ts';
-import type { Tally } from '../../ports/traffic.ts';
+import type { Outcomes } from '../../ports/traffic.ts';
 import { defaultRolloutOptions } from '../../rollout/record.ts';
 import { describeErrors, errorLimitsOf } from '../../services/errors.ts';
 import { matchesPlacement } from '../../services/spec.ts';
@@ -94,7 +94,7 @@ export function createWatcher(
   /** When the rollback of a watched deployment first failed to begin. */
   let refused = { updateId: '', sinceMs: 0 };
   /** The previous release's last hour by nodeId, from the record of the watched deployment. */
-  let hours = { updateId: '', byHost: new Map<string, Tally | undefined>() };
+  let hours = { updateId: '', byHost: new Map<string, Outcomes | undefined>() };
 
   const findErrors = async (definition: Definition, watch: Watch, hosts: NodeInfo[], forMs: number) => {
     const { updateId, before, rollback } = watch;
@@ -118,7 +118,7 @@ export function createWatcher(
     if (found === null) return null;
     const { nodeId, period } = found;
     const where = `${nodeId === null ? '' : ` on ${nodeId}`}${period === 'lastMinute' ? ' in the last minute' : ''}`;
-    const why = describeErrors(found, rollback ? 'before' : versionOf(definition, watch.previous)) + where;
+    const why = describeErrors(found, rollback ? 'before' : versionOf(definition, watch.previous), limits) + where;
     return { cause: 'errors', nodeId, why } satisfies Verdict;
   };
 

@@ -5,9 +5,9 @@ import { admitEpoch, refuseStaleEpoch } from '../../host/epoch.ts';
 import { readInstalled } from '../../host/trial/trial-view.ts';
 import type { BuildOrder } from '../../ports/builds.ts';
 import type { Clock } from '../../ports/clock.ts';
-import type { Tally } from '../../ports/traffic.ts';
+import type { Outcomes } from '../../ports/traffic.ts';
 import { emptyRelease } from '../base-directory.ts';
-import { tallyOf } from '../errors.ts';
+import { plainTally, tallyOf, withPeak } from '../errors.ts';
 import { readAssignment } from '../guard/assignment.ts';
 import { isStopped } from '../guard/files.ts';
 import { heldSingletons } from '../guard/replicas.ts';
@@ -53,7 +53,7 @@ export interface CommandDeps {
   builds?: BuildOrders;
   smoke?: SmokeTests | undefined;
   /** Default: no release has had a request. */
-  traffic?: { lastHour(service: string, release: string): Tally };
+  traffic?: { lastHour(service: string, release: string): Outcomes };
 }
 
 export interface CommandParts {
@@ -147,8 +147,13 @@ export function createChangeCommands(
   };
 
   /** The guard judges without the daemon, so it gets the figures of the release that serves in advance. */
-  const lastHour = (service: string, { judge }: { judge?: true }): { before?: Tally } =>
-    judge ? { before: tallyOf(deps.traffic?.lastHour(service, readInstalled(host.baseOf(service)) ?? '')) } : {};
+  const lastHour = (service: string, asked: { judge?: true; usual?: Outcomes }) => {
+    if (!asked.judge) return {};
+    const own = deps.traffic?.lastHour(service, readInstalled(host.baseOf(service)) ?? '');
+    // Long requests stay with a process that turns unhealthy, so the other hosts may not have seen them.
+    const usual = withPeak(tallyOf(asked.usual ?? own), own?.waiting);
+    return { before: plainTally(usual), ...((asked.usual ?? usual.waiting) !== undefined && { usual }) };
+  };
 
   /** Traffic moves only to a process that passes a check now. A repeated command finds that it has moved. */
   const requireHealthyBeside = async (service: string, updateId: string, incarnation: string): Promise<void> => {

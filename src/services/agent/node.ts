@@ -95,12 +95,13 @@ const deploymentSteps: InstanceCommand[] = ['stage', 'hold', 'commit', 'operate'
 const deployingMs = 60_000;
 const reportWaitMs = 300;
 /** A switch needs them for its baseline, and so that the requests until then count for the release that served them. */
-const needFreshCounts: InstanceCommand[] = ['activate', 'share', 'requests'];
+const needFreshCounts: InstanceCommand[] = ['hold', 'activate', 'share', 'requests'];
 
 export function createServiceNode(given: ServiceNodeDeps): ServiceNode {
   const traffic: TrafficRecorder = createTrafficRecorder({
     ...given,
     summaries: () => monitors.summaries(),
+    isHeld: (service) => hold.deployment()?.service === service,
     lagOf: (service) => monitorOf(service)?.member.lag(),
     describe: (service, release) => describeRelease(given.host.baseOf(service), release),
   });
@@ -186,6 +187,7 @@ export function createServiceNode(given: ServiceNodeDeps): ServiceNode {
     requests: async (service, { release, forMs }) => ({
       seen: traffic.recent(service, release, forMs),
       lastMinute: traffic.recent(service, release, Math.min(forMs, minuteMs)),
+      before: traffic.lastHour(service, release, forMs),
     }),
     inspect: releases.inspect,
     async stage(service, asked, signal) {

@@ -4,9 +4,11 @@ import { z } from 'zod';
 import { orElse } from '../../base/files.ts';
 import { parseOrNull } from '../../base/parse-as.ts';
 import type { Clock } from '../../ports/clock.ts';
-import type { Counts } from '../../ports/traffic.ts';
+import type { Counts, Outcomes } from '../../ports/traffic.ts';
 import { addTo, noCounts } from '../counts.ts';
+import { outcomesFrom, tallyOf } from '../errors.ts';
 import { count, hashOrNone } from '../messages/fields.ts';
+import { tally } from '../messages/reports.ts';
 import { minuteMs, minutesKept } from '../messages/traffic.ts';
 
 export const hourMs = minutesKept * minuteMs;
@@ -16,37 +18,59 @@ const periodMs = 20_000;
 /** Stands for the proxy, which answers while no instance is there. Its periods also mark the time that was observed. */
 export const noRelease = '';
 
-export interface Period extends Counts {
+/** `waiting` is the most in any sample. A period that release 0.5.0 has saved lacks it, and knows only 5xx. */
+export interface Period extends Counts, Outcomes {
   release: string;
   fromMs: number;
   toMs: number;
 }
 
-const isEmpty = ({ requests, failures, responses }: Counts): boolean => requests + failures + responses.length === 0;
+export const isEmpty = ({
+  requests,
+  failures,
+  responses,
+  cut = 0,
+  abandoned = 0,
+  waiting = 0,
+}: Counts & Outcomes): boolean => requests + failures + responses.length + cut + abandoned + waiting === 0;
 
 export function addPeriod(hour: Period[], next: Period): void {
   const last = hour.findLast(({ release }) => release === next.release);
   const staysIdle = last?.toMs === next.fromMs && isEmpty(last) && isEmpty(next);
-  if (last && (staysIdle || next.toMs - last.fromMs <= periodMs)) addTo(last, next).toMs = next.toMs;
-  else hour.push(next);
+  if (last?.waiting === undefined || !(staysIdle || next.toMs - last.fromMs <= periodMs)) return void hour.push(next);
+  const sum = outcomesFrom((name) => (last[name] ?? 0) + (next[name] ?? 0), Math.max(last.waiting, next.waiting ?? 0));
+  Object.assign(addTo(last, next), sum, { toMs: next.toMs });
 }
+
+const partOf = (period: Period, fromMs: number, toMs: number): number =>
+  (Math.min(toMs, period.toMs) - Math.max(fromMs, period.fromMs)) / (period.toMs - period.fromMs);
 
 /** A period that lies partly in the range counts in proportion. Returns null if none touches it. */
 export function sumOf(hour: Period[], fromMs: number, toMs: number, release?: string): Counts | null {
   let sum: Counts | null = null;
   for (const period of hour) {
-    const sharedMs = Math.min(toMs, period.toMs) - Math.max(fromMs, period.fromMs);
-    if (sharedMs > 0 && (release ?? period.release) === period.release)
-      sum = addTo(sum ?? noCounts(), period, sharedMs / (period.toMs - period.fromMs));
+    const part = partOf(period, fromMs, toMs);
+    if (part > 0 && (release ?? period.release) === period.release) sum = addTo(sum ?? noCounts(), period, part);
   }
   if (sum === null) return null;
   const requests = Math.round(sum.requests);
   return { requests, failures: Math.min(requests, Math.round(sum.failures)), responses: sum.responses.map(Math.round) };
 }
 
-const periodSchema = z.object({
-  requests: count,
-  failures: count,
+/** Like `sumOf`. The periods that know all outcomes stand in for those that know only 5xx. */
+export function outcomesOf(hour: Period[], fromMs: number, toMs: number, release: string): Outcomes {
+  const { requests, failures } = sumOf(hour, fromMs, toMs, release) ?? noCounts();
+  const known = hour.filter(
+    (one) => one.release === release && one.waiting !== undefined && partOf(one, fromMs, toMs) > 0,
+  );
+  const sum = outcomesFrom((name) => known.reduce((all, one) => all + partOf(one, fromMs, toMs) * (one[name] ?? 0), 0));
+  if (sum.requests === 0 && requests > 0) return { requests, failures };
+  const scale = requests === 0 ? 1 : requests / sum.requests;
+  const peak = Math.max(0, ...known.map(({ waiting = 0 }) => waiting));
+  return tallyOf({ ...outcomesFrom((name) => scale * (sum[name] ?? 0), peak), requests, failures });
+}
+
+const periodSchema = tally.extend({
   responses: z.array(count),
   release: hashOrNone,
   fromMs: z.number(),

@@ -1,14 +1,14 @@
 /** Credits the proxy's counts of one service to the release that ran behind each upstream at that time. */
 import type { ReleaseRef } from '../../ports/release-info.ts';
 import type { InstanceSummary } from '../../ports/services.ts';
-import type { Counts, ServiceTotals, Tally } from '../../ports/traffic.ts';
+import { type Counts, type Outcomes, responseBoundsMs, type ServiceTotals } from '../../ports/traffic.ts';
 import { emptyRelease } from '../base-directory.ts';
 import { addResponseTime, addTo, noCounts } from '../counts.ts';
-import { noRequests } from '../errors.ts';
+import { addTallies, noRequests, outcomesFrom, stallMs } from '../errors.ts';
 import type { Counters, Upstream } from '../guard/ports.ts';
 import { minuteMs, minutesKept, releasesMax, type ServiceTraffic } from '../messages/traffic.ts';
-import type { RequestEntry, ServiceProcess } from '../service-host.ts';
-import { addPeriod, hourMs, noRelease, type Period, sumOf } from './traffic-hour.ts';
+import type { BesideProcess, RequestEntry, ServiceProcess } from '../service-host.ts';
+import { addPeriod, hourMs, isEmpty, noRelease, outcomesOf, type Period, sumOf } from './traffic-hour.ts';
 
 export interface Sample {
   /** null if the time since the previous sample is unknown. The counters then only set the baseline. */
@@ -16,27 +16,40 @@ export interface Sample {
   toMs: number;
   counters: Counters;
   instance: Pick<InstanceSummary, 'release' | 'onTrial'>;
-  web: Pick<ServiceProcess, 'release' | 'slot'> | null;
-  beside: Pick<ServiceProcess, 'release' | 'slot'> | null;
+  web: Pick<ServiceProcess, 'release' | 'slot' | 'incarnation'> | null;
+  beside: Pick<BesideProcess, 'release' | 'slot' | 'incarnation' | 'share'> | null;
+  /** A deployment may be stopping `web`. */
+  isHeld: boolean;
 }
 
-type Timed = Counts & { responseSumMs: number };
+type Timed = Counts & Outcomes & { responseSumMs: number };
 const noTimed = (): Timed => ({ ...noCounts(), responseSumMs: 0 });
 
 const unnamed: ReleaseRef = { buildHash: noRelease, version: '', gitCommit: '' };
 
 /** A worker of the proxy may be missing from one sample, and must not count from zero in the next. */
 const workerKeptMs = 600_000;
+/** The first bucket of the responses that took more than a second. */
+const slowBucket = responseBoundsMs.indexOf(1_000) + 1;
 const [switchedProtocols, clientGaveUp] = [101, 499];
+
+/** A process that is stopped cuts its streams, and its release is not to blame. `was` ran at the previous sample. */
+function keepsServing({ web, beside, instance, isHeld }: Sample, upstream: Upstream | null, was?: string): boolean {
+  if (beside?.slot === upstream) return beside.share !== undefined;
+  if (web === null || (web.slot ?? 'web') !== upstream || web.incarnation !== (was ?? web.incarnation)) return false;
+  return !isHeld || (instance.onTrial === true && web.release === instance.release);
+}
 
 export class ServiceRecord {
   hour: Period[];
   private hasBaseline = false;
   private readonly describe: (buildHash: string) => ReleaseRef;
   /** The highest values by worker and upstream, because a counter can dip for a moment. */
-  private readonly marks = new Map<string, Tally & { seenMs: number }>();
+  private readonly marks = new Map<string, Outcomes & { seenMs: number }>();
   /** `isSuspect`: it is on trial, is being rolled back, or runs beside. */
-  private readonly owners = new Map<Upstream, { release: string; isSuspect: boolean }>();
+  private readonly owners = new Map<Upstream, { release: string; isSuspect: boolean; incarnation: string }>();
+  /** The requests that waited for `web`, back to the last sample before `stallMs`. */
+  private readonly waited: { atMs: number; release: string | undefined; requests: number }[] = [];
   /** Since the last sample, by upstream. null has the answers of the proxy. */
   private readonly pending = new Map<Upstream | null, Timed>();
   private readonly sums = new Map<string, Timed & { named: ReleaseRef; seenMs: number }>();
@@ -64,6 +77,7 @@ export class ServiceRecord {
     this.count(sample);
     const before = new Map(this.owners);
     this.findOwners(sample);
+    this.noteWaiting(sample);
     const hadRequests = this.pending.size > 0;
     // Even without requests, this period says that the time was observed.
     this.pendingOf(null);
@@ -74,7 +88,8 @@ export class ServiceRecord {
       const earlier = upstream && before.get(upstream);
       const release = (earlier?.isSuspect ? earlier : upstream && this.owners.get(upstream))?.release ?? noRelease;
       addTo(this.totalOf(release, toMs), counts).responseSumMs += responseSumMs;
-      addPeriod(this.hour, { ...counts, release, fromMs, toMs });
+      if (!keepsServing(sample, upstream, earlier?.incarnation)) delete counts.cut;
+      addPeriod(this.hour, { waiting: 0, ...counts, release, fromMs, toMs });
     }
     this.pending.clear();
     this.hour = this.hour.filter((period) => toMs - period.toMs < hourMs);
@@ -90,9 +105,14 @@ export class ServiceRecord {
     return (owner && this.sums.get(owner.release)?.named) ?? null;
   }
 
-  tally(release: string, nowMs: number, forMs: number): Tally {
-    const { requests, failures } = sumOf(this.hour, nowMs - Math.min(forMs, hourMs), nowMs, release) ?? noRequests;
-    return { requests, failures };
+  /** The counters have no ages, so `waiting` is the least throughout `stallMs` that slow responses do not explain. */
+  tally(release: string, nowMs: number, forMs: number): Outcomes {
+    const { waiting: _peak, ...sum } = outcomesOf(this.hour, nowMs - Math.min(forMs, hourMs), nowMs, release);
+    if (nowMs - (this.waited[0]?.atMs ?? nowMs) < stallMs) return sum;
+    const least = Math.min(...this.waited.map((one) => (one.release === release ? one.requests : 0)));
+    const slow = sumOf(this.hour, nowMs - minuteMs, nowMs, release)?.responses.slice(slowBucket) ?? [];
+    const waiting = slow.reduce((rest, count) => rest - count, least);
+    return waiting > 0 ? { ...sum, waiting } : sum;
   }
 
   totals(): ServiceTotals['releases'] {
@@ -127,27 +147,35 @@ export class ServiceRecord {
 
   private count({ counters, toMs }: Sample): void {
     for (const [worker, upstreams] of Object.entries(counters)) {
-      for (const [upstream, now] of Object.entries(upstreams) as [Upstream, Tally][]) {
+      for (const [upstream, now] of Object.entries(upstreams) as [Upstream, Outcomes][]) {
         const mark = this.marks.get(`${worker} ${upstream}`) ?? noRequests;
-        const [requests, failures] = [Math.max(mark.requests, now.requests), Math.max(mark.failures, now.failures)];
-        this.marks.set(`${worker} ${upstream}`, { requests, failures, seenMs: toMs });
-        const added = { requests: requests - mark.requests, failures: failures - mark.failures, responses: [] };
-        if (added.requests + added.failures > 0) addTo(this.pendingOf(upstream), added);
+        const highest = outcomesFrom((name) => Math.max(mark[name] ?? 0, now[name] ?? 0));
+        this.marks.set(`${worker} ${upstream}`, { ...highest, seenMs: toMs });
+        const added = outcomesFrom((name) => (highest[name] ?? 0) - (mark[name] ?? 0), now.waiting);
+        if (isEmpty({ ...added, responses: [] })) continue;
+        const pending = this.pendingOf(upstream);
+        Object.assign(pending, addTallies(pending, added));
       }
     }
     if (Object.keys(counters).length === 0) return;
     for (const [key, { seenMs }] of this.marks) if (toMs - seenMs >= workerKeptMs) this.marks.delete(key);
   }
 
+  private noteWaiting({ web, toMs }: Sample): void {
+    const requests = this.pending.get(web?.slot ?? 'web')?.waiting ?? 0;
+    this.waited.push({ atMs: toMs, release: web?.release, requests });
+    while (toMs - (this.waited[1]?.atMs ?? toMs) >= stallMs) this.waited.shift();
+  }
+
   /** An upstream keeps its release when the process has ended, because its last requests are counted afterwards. */
   private findOwners({ instance, web, beside, toMs }: Sample): void {
     for (const process of [beside, web]) {
       if (process === null || process.release === emptyRelease) continue;
-      const { release, slot = 'web' } = process;
+      const { release, incarnation, slot = 'web' } = process;
       const known = this.owners.get(slot);
       const wasSuspect = known?.release === release && known.isSuspect;
       const isSuspect = process === beside || (release === instance.release ? instance.onTrial === true : wasSuspect);
-      this.owners.set(slot, { release, isSuspect });
+      this.owners.set(slot, { release, isSuspect, incarnation });
       this.totalOf(release, toMs);
     }
   }

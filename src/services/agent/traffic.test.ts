@@ -6,11 +6,12 @@ import { removeDir, tempDir } from '../../../test/support/temp.ts';
 import type { Logger } from '../../ports/logger.ts';
 import type { Slot } from '../../ports/services.ts';
 import { quantileMs } from '../counts.ts';
+import { plainTally } from '../errors.ts';
 import type { Counters, Upstream } from '../guard/ports.ts';
 import { nodeTrafficSchema } from '../messages/traffic.ts';
 import type { BesideProcess, RequestEntry } from '../service-host.ts';
 import { createTrafficRecorder, type RecorderDeps } from './traffic.ts';
-import { addPeriod, type Period } from './traffic-hour.ts';
+import { addPeriod, outcomesOf, type Period } from './traffic-hour.ts';
 
 const [old, next] = ['1'.repeat(64), '2'.repeat(64)];
 const tally = (requests: number, failures = 0) => ({ requests, failures });
@@ -19,7 +20,7 @@ const processOf = (release: string, slot?: Slot) => ({ release, slot }) as Besid
 /** A host on which `old` serves in place. The recorder has its baseline. */
 async function setUp({ hasSite = true, trafficFile = '', clock = steppedClock(), counters = {} as Counters } = {}) {
   const instance = { release: old, ...(hasSite && { site: {} }) } as ReturnType<RecorderDeps['summaries']>[string];
-  const state = { web: processOf(old), beside: null as BesideProcess | null, worker: 'w1', counters };
+  const state = { web: processOf(old), beside: null as BesideProcess | null, worker: 'w1', counters, isHeld: false };
   const followRequests = vi.fn<(onEntry: (entry: RequestEntry) => void, signal: AbortSignal) => void>();
   const proxy = { counters: vi.fn(async () => ({ shop: structuredClone(state.counters) })), followRequests };
   const memory = vi.fn(async () => new Map([['shop', 5e7]]));
@@ -33,6 +34,7 @@ async function setUp({ hasSite = true, trafficFile = '', clock = steppedClock(),
     summaries: () => ({ shop: instance }),
     describe: (_, buildHash) => ({ buildHash, version: buildHash.slice(0, 1), gitCommit: '' }),
     onRequest,
+    isHeld: () => state.isHeld,
   });
   const end = new AbortController();
   onTestFinished(() => end.abort());
@@ -51,7 +53,7 @@ async function setUp({ hasSite = true, trafficFile = '', clock = steppedClock(),
     await clock.pass(100);
     await recorder.refresh();
   };
-  const both = () => [old, next].map((release) => recorder.lastHour('shop', release));
+  const both = () => [old, next].map((release) => plainTally(recorder.lastHour('shop', release)));
   const report = async () => nodeTrafficSchema.parse(await recorder.report({ service: 'shop' }))[0];
   const mocks = { proxy, memory, warn, sleep, onRequest };
   return { ...mocks, recorder, clock, instance, state, end, log, serve, sample, both, report };
@@ -174,7 +176,7 @@ it('requests leave the figures after an hour, and stay in the totals', async () 
 it('frequent samples do not add to the memory that an hour takes', () => {
   const hour: Period[] = [];
   for (let fromMs = 0; fromMs < 3_600_000; fromMs += 500)
-    addPeriod(hour, { ...tally(1), responses: [], release: old, fromMs, toMs: fromMs + 100 });
+    addPeriod(hour, { ...tally(1), waiting: 0, responses: [], release: old, fromMs, toMs: fromMs + 100 });
   expect(hour).toHaveLength(180);
 });
 
@@ -236,5 +238,57 @@ describe('the hour across a restart of the daemon', () => {
     await clock.pass(400_000);
     expect(both()[0]).toEqual(tally(5));
     expect(warn).toHaveBeenCalledWith(expect.anything(), expect.stringContaining('cannot save'));
+  });
+});
+
+describe('outcomes other than 5xx', () => {
+  it('enter the baseline with the peak of waiting requests, and leave the published figures alone', async () => {
+    const { state, sample, recorder, report } = await setUp();
+    const counts = { requests: 50, failures: 1, cut: 2, clientErrors: 3, abandoned: 4 };
+    for (const waiting of [7, 30, 5]) {
+      state.counters.w1 = { web: { ...counts, waiting } };
+      await sample();
+    }
+    expect(recorder.lastHour('shop', old)).toEqual({ ...counts, waiting: 30 });
+    expect(recorder.recent('shop', old, 60_000)).toEqual(counts);
+    expect((await report())?.lastHour).toEqual({ ...tally(50, 1), responses: [] });
+  });
+
+  it('include waiting requests for `watch` after 15 s, unless slow responses explain them', async () => {
+    const { state, sample, recorder, clock, log } = await setUp();
+    const waitingAfter = async (ms: number) => {
+      await clock.pass(ms);
+      await sample();
+      return recorder.recent('shop', old, 60_000).waiting;
+    };
+    await waitingAfter(60_000);
+    state.counters.w1 = { web: { ...tally(0), waiting: 20 } };
+    expect([await waitingAfter(0), await waitingAfter(14_000), await waitingAfter(1_000)]).toEqual([
+      undefined,
+      undefined,
+      20,
+    ]);
+    for (let count = 0; count < 20; count += 1) log({ durationMs: 4_000 });
+    expect(await waitingAfter(0)).toBeUndefined();
+  });
+
+  it.each([
+    ['while it stops in place', { isHeld: true }],
+    ['before it was replaced', { web: { ...processOf(old, 'web.1'), incarnation: 'next' } }],
+    ['beside the next one', { web: processOf(old, 'web.2'), beside: processOf(old, 'web.1') }],
+  ])('leave out the streams that a process cuts %s', async (_, restart) => {
+    const { state, sample, recorder } = await setUp();
+    state.web = { ...processOf(old, 'web.1'), incarnation: 'first' };
+    await sample();
+    Object.assign(state, restart, { counters: { w1: { 'web.1': { ...tally(50), cut: 40 } } } });
+    await sample();
+    expect(recorder.recent('shop', old, 60_000)).toEqual(tally(50));
+  });
+
+  it('are unknown for an hour that 0.5.0 has saved, until later periods stand in for it', () => {
+    const hour: Period[] = [{ ...tally(900), responses: [], release: old, fromMs: 0, toMs: 10 }];
+    expect(outcomesOf(hour, 0, 20, old)).toEqual(tally(900));
+    addPeriod(hour, { ...tally(100), abandoned: 20, waiting: 3, responses: [], release: old, fromMs: 10, toMs: 20 });
+    expect(outcomesOf(hour, 0, 20, old)).toEqual({ ...tally(1_000), abandoned: 200, waiting: 3 });
   });
 });

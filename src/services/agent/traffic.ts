@@ -13,12 +13,12 @@ import type { Clock } from '../../ports/clock.ts';
 import type { Logger } from '../../ports/logger.ts';
 import type { ReleaseRef } from '../../ports/release-info.ts';
 import type { InstanceSummary } from '../../ports/services.ts';
-import type { ServiceTotals, Tally } from '../../ports/traffic.ts';
+import type { Outcomes, ServiceTotals } from '../../ports/traffic.ts';
 import { noCounts } from '../counts.ts';
 import { noRequests } from '../errors.ts';
 import type { ServiceTraffic, TrafficQuery } from '../messages/traffic.ts';
 import type { RequestEntry, ServiceHost } from '../service-host.ts';
-import { hourMs, loadHours, type Period, saveHours } from './traffic-hour.ts';
+import { hourMs, loadHours, outcomesOf, type Period, saveHours } from './traffic-hour.ts';
 import { ServiceRecord } from './traffic-service.ts';
 
 export interface RecorderDeps {
@@ -33,6 +33,8 @@ export interface RecorderDeps {
   onRequest?(entry: RequestEntry, release: ReleaseRef | null): void;
   summaries(): Record<string, Pick<InstanceSummary, 'release' | 'onTrial' | 'beside' | 'site'>>;
   describe(service: string, buildHash: string): ReleaseRef;
+  /** Whether a deployment of the service has the host hold. Default false. */
+  isHeld?(service: string): boolean;
   /** The lag in the latest answer of a member's `status`. Default: none. */
   lagOf?(service: string): number | undefined;
 }
@@ -45,8 +47,9 @@ export interface TrafficRecorder {
   /** Brings the counts up to date, unless the proxy is slow. */
   refresh(): Promise<void>;
   /** The requests that a release has had in the last `forMs`, without those that the proxy answered itself. */
-  recent(service: string, release: string, forMs: number): Tally;
-  lastHour(service: string, release: string): Tally;
+  recent(service: string, release: string, forMs: number): Outcomes;
+  /** What another release is compared with. It leaves out the last `withoutMs`, by default 0. */
+  lastHour(service: string, release: string, withoutMs?: number): Outcomes;
   report(query: TrafficQuery): Promise<ServiceTraffic[]>;
   totals(): Promise<ServiceTotals[]>;
 }
@@ -98,7 +101,8 @@ export function createTrafficRecorder(deps: RecorderDeps): TrafficRecorder {
     isIdle = true;
     for (const [name, instance] of withSites()) {
       const [web, beside] = [orElse(() => host.process(name), null), orElse(() => host.beside?.(name) ?? null, null)];
-      if (recordOf(name).record({ fromMs, toMs, counters: all.get(name) ?? {}, instance, web, beside })) isIdle = false;
+      const [counters, isHeld] = [all.get(name) ?? {}, deps.isHeld?.(name) ?? false];
+      if (recordOf(name).record({ fromMs, toMs, counters, instance, web, beside, isHeld })) isIdle = false;
     }
     if (!isIdle) unsavedSinceMs ??= toMs;
   };
@@ -193,7 +197,8 @@ export function createTrafficRecorder(deps: RecorderDeps): TrafficRecorder {
     wake: () => wake.abort(),
     refresh,
     recent,
-    lastHour: (service, release) => recent(service, release, hourMs),
+    lastHour: (service, release, withoutMs = 0) =>
+      outcomesOf(records.get(service)?.hour ?? [], clock.nowMs() - hourMs, clock.nowMs() - withoutMs, release),
     report: ({ service }) =>
       eachService(
         service,

@@ -8,8 +8,29 @@ import { join } from 'node:path';
 import { isBuildHash } from '../../base/build-hash.ts';
 import { nodePaths } from '../../base/paths.ts';
 import { isCount, isText, readFields } from '../../host/trial/trial-file.ts';
-import { type Comparison, defaultErrorLimits, type ErrorLimits, type Tally } from '../../ports/traffic.ts';
-import { describeErrors, failsTooOften, isTally, noRequests, shareOf, tallyOf } from '../errors.ts';
+import {
+  type Comparison,
+  defaultErrorLimits,
+  type ErrorLimits,
+  type Outcomes,
+  type Tally,
+} from '../../ports/traffic.ts';
+import {
+  comparableWith,
+  describeErrors,
+  type Fault,
+  failsTooOften,
+  faults,
+  hasFault,
+  isOutcomes,
+  isTally,
+  noRequests,
+  shareOf,
+  stallMs,
+  tallyFor,
+  tallyOf,
+  withPeak,
+} from '../errors.ts';
 import type { InstanceReport, ServiceRollback } from '../messages.ts';
 import { runFile, specOf } from './files.ts';
 import type { Counters, InstanceFiles } from './ports.ts';
@@ -21,6 +42,8 @@ export interface CountingOrder {
   /** The release that served before, and its last hour. */
   previous: string;
   lastHour: Tally;
+  /** The same hour with all outcomes. Without it, only 5xx are judged. */
+  usual?: Outcomes;
   /** null: the requests are only counted. */
   limits: ErrorLimits | null;
   /** The previous release serves the other clients meanwhile. */
@@ -33,9 +56,13 @@ export interface Counts {
   id: string;
   bootId: string;
   /** The new release; the previous one during a share; the previous one after the new one has failed. */
-  seen: Tally;
-  during: Tally;
-  after?: Tally;
+  seen: Outcomes;
+  during: Outcomes;
+  after?: Outcomes;
+  /** The requests that wait for the counted process now. They enter its tally only with a verdict. */
+  waiting?: number;
+  /** Since when they have been too many, and when the guard last found that too few of them were overdue. */
+  stall?: { sinceMs: number; checkedMs?: number };
   /** The latest reading of each worker, and the process that it was taken for. */
   last: Counters;
   incarnation: string;
@@ -68,6 +95,7 @@ export function readCounted(files: InstanceFiles): Counted | null {
     isText(order.updateId) &&
     [order.release, order.previous].every(isBuildHash) &&
     isTally(order.lastHour) &&
+    isOutcomes(order.usual ?? noRequests) &&
     (order.limits === null || isLimits(order.limits));
   if (!isOrder) return null;
   const counts = readFields(runFile(files, 'counts.json'));
@@ -83,19 +111,43 @@ export function readCounted(files: InstanceFiles): Counted | null {
 /** With this many requests, the previous release's part of a share replaces its last hour. */
 const enoughDuring = 100;
 
-/** A dependency that fails during a share hits both releases, so the present counts as soon as it looks worse. */
-function compare({ order, counts }: Counted): Comparison {
-  const during = tallyOf(counts?.during);
-  const isConclusive = during.requests >= enoughDuring || shareOf(during) > shareOf(order.lastHour);
-  return { seen: tallyOf(counts?.seen), before: isConclusive ? during : order.lastHour };
+const usualOf = ({ usual, lastHour }: CountingOrder): Outcomes => usual ?? lastHour;
+const seenOf = ({ order, counts }: Counted): Outcomes => comparableWith(usualOf(order), tallyOf(counts?.seen));
+
+/** Long requests move from the previous release to the share, so the peak of its hour still counts. */
+function duringOf({ order, counts }: Counted): Outcomes {
+  const during = { waiting: 0, ...tallyOf(counts?.during) };
+  return comparableWith(usualOf(order), withPeak(during, order.usual?.waiting));
 }
 
-export const hasFailed = (counted: Counted): boolean =>
-  counted.order.limits !== null && failsTooOften(counted.order.limits, compare(counted));
+/** A dependency that fails during a share hits both releases, so the present counts as soon as it looks worse. */
+function compare(counted: Counted, fault: Fault = faultOf(counted) ?? 'failures'): Comparison {
+  const [during, usual] = [tallyFor(fault, tallyOf(counted.counts?.during)), usualOf(counted.order)];
+  const isConclusive = during.requests >= enoughDuring || shareOf(during) > shareOf(tallyFor(fault, usual));
+  return { seen: seenOf(counted), before: isConclusive ? duringOf(counted) : usual };
+}
+
+function faultOf(counted: Counted): Fault | undefined {
+  const { limits } = counted.order;
+  return faults.find((fault) => limits !== null && hasFault(fault, limits, compare(counted, fault)));
+}
+
+export const hasFailed = (counted: Counted): boolean => faultOf(counted) !== undefined;
 
 /** Whether the previous release has failed in the same way since the rollback. */
 export const isOutage = ({ order, counts }: Counted): boolean =>
-  order.limits !== null && failsTooOften(order.limits, { seen: tallyOf(counts?.after), before: order.lastHour });
+  order.limits !== null && failsTooOften(order.limits, { seen: tallyOf(counts?.after), before: usualOf(order) });
+
+/** The requests of the new release whose responses decide the verdict, or 0. */
+const undecidedOf = ({ stall, after, waiting = 0 }: Counts): number =>
+  stall !== undefined && stall.checkedMs === undefined && after === undefined ? waiting : 0;
+
+/** Whether a commit must wait for responses. A proxy that fails meanwhile delays it only briefly. Never throws. */
+export function awaitsResponses(files: InstanceFiles, updateId: string, nowMs: number): boolean {
+  const { order, counts } = readCounted(files) ?? {};
+  if (order?.updateId !== updateId || counts?.stall === undefined) return false;
+  return undecidedOf(counts) > 0 && nowMs - counts.stall.sinceMs < stallMs + 5_000;
+}
 
 /** A trial, or the order of a process beside. */
 type Candidate = Pick<CountingOrder, 'updateId' | 'release'>;
@@ -109,7 +161,7 @@ export function findErrors(files: InstanceFiles, of: Candidate): { cause: 'error
   if (counted === null || !isAbout(counted, of) || !hasFailed(counted)) return undefined;
   const { previous, release } = counted.order;
   const name = previous === release ? 'before' : (specOf(files.base, previous)?.version ?? previous.slice(0, 12));
-  return { cause: 'errors', why: describeErrors(compare(counted), name) };
+  return { cause: 'errors', why: describeErrors(compare(counted), name, counted.order.limits) };
 }
 
 /** What the record of a failure with the cause 'errors' has in addition. */
@@ -119,13 +171,17 @@ export function errorEvidence(files: InstanceFiles, of: Candidate): Pick<Service
   return { requests: compare(counted), servedMs: counted.counts.lastMs - counted.counts.firstMs };
 }
 
-export function reportCounts(files: InstanceFiles): Pick<InstanceReport, 'requests' | 'requestsAfter'> {
+export function reportCounts(files: InstanceFiles): Pick<InstanceReport, 'requests' | 'requestsAfter' | 'undecided'> {
   const counted = readCounted(files);
   if (counted === null) return {};
   const { order, counts } = counted;
+  const undecided = counts === null ? 0 : undecidedOf(counts);
   return {
-    requests: { seen: tallyOf(counts?.seen), before: order.isShare ? tallyOf(counts?.during) : order.lastHour },
-    ...(counts?.after && { requestsAfter: tallyOf(counts.after) }),
+    requests: { seen: seenOf(counted), before: order.isShare ? duringOf(counted) : usualOf(order) },
+    ...(counts?.after && {
+      requestsAfter: { ...tallyOf(counts.after), ...(counts.waiting && { waiting: counts.waiting }) },
+    }),
+    ...(undecided > 0 && { undecided }),
   };
 }
 

@@ -24,7 +24,7 @@ export type ServiceRollbackRecord = RollbackRecord & ServiceRollback;
 
 export interface InstanceOnDisk
   extends Pick<InstanceReport, 'trial' | 'excuse' | 'lastRollback' | 'installed' | 'staged' | 'changed' | 'secrets'>,
-    Pick<InstanceReport, 'lastBeside' | 'requests' | 'requestsAfter' | 'floor'> {
+    Pick<InstanceReport, 'lastBeside' | 'requests' | 'requestsAfter' | 'undecided' | 'floor'> {
   /** By `claudecluster stop`. */
   stopped: boolean;
 }

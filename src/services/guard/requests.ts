@@ -28,6 +28,7 @@ import { openRevision } from '../secrets/revisions.ts';
 import type { HostRequest } from '../service-host.ts';
 import { applyBuildCommand } from './builds.ts';
 import { beginCounting, countRequests } from './counting.ts';
+import { awaitsResponses } from './counts.ts';
 import { hasInstalledSecrets, isStopped, readProcess, readRevisions, stopMark } from './files.ts';
 import { raiseFloor, requireNotBarred } from './floor.ts';
 import { readServiceRollback } from './instance.ts';
@@ -227,6 +228,10 @@ async function commitRelease(
     // The watcher has counted on while the release was verified.
     const { why: seen } = findTrialErrors(deps) ?? {};
     if (seen !== undefined) throw new ClusterError('refused', `${deps.service} fails too many requests`, { seen });
+    if (awaitsResponses(deps, request.updateId, deps.clock.nowMs())) {
+      const next = 'wait until it responds; otherwise it rolls back automatically';
+      throw new ClusterError('refused', `${deps.service} has too many requests without a response`, { next });
+    }
     if (checked() !== null) return;
     throw new ClusterError('refused', `the process of ${deps.service} that passed the health checks has ended`, {
       seen: readProcess(deps)?.why || 'it was restarted',

@@ -35,7 +35,14 @@ const externalCause = z.object({
 });
 export type ExternalCause = z.infer<typeof externalCause>;
 
-export const tally = z.object({ requests: count, failures: count });
+export const tally = z.object({
+  requests: count,
+  failures: count,
+  cut: count.exactOptional(),
+  clientErrors: count.exactOptional(),
+  abandoned: count.exactOptional(),
+  waiting: count.exactOptional(),
+});
 const comparison = z.object({ seen: tally, before: tally });
 
 const trial: z.ZodType<TrialView> = z.object({
@@ -216,6 +223,8 @@ export const report = z.object({
   requests: comparison.exactOptional(),
   /** After a failure with the cause 'errors': the requests of the previous release since it has all traffic again. */
   requestsAfter: tally.exactOptional(),
+  /** The guard refuses the commit until these requests of the trial are answered or overdue. */
+  undecided: count.exactOptional(),
   member: memberReport.exactOptional(),
   smoke: smokeReport.exactOptional(),
   /** As in `InstanceSummary`. */

@@ -1,4 +1,5 @@
-/** Reads the finished requests of each upstream from HAProxy's statistics. */
+/** Reads the requests of each upstream from HAProxy's statistics. */
+import { outcomesFrom } from '../errors.ts';
 import type { Counters } from '../guard/ports.ts';
 import { askAllWorkers, notResponding } from './control.ts';
 import type { ProxyHost } from './files.ts';
@@ -14,8 +15,10 @@ const statusColumns = ['1xx', '2xx', '3xx', '4xx', '5xx', 'other'].map((kind) =>
  * The row of the server `app` has the application's own responses. The backend's row adds the proxy's 502 and 504, but
  * also the requests that left through `again` and count where they arrive. A GET that has used up its retries may have
  * no status at all, because HAProxy closes a reused client connection silently.
+ *
+ * @param mayOverstate the caller confirms `waiting` with `countWaiting`
  */
-export function talliesOf(csv: string): Record<string, Counters[string]> {
+export function talliesOf(csv: string, mayOverstate = false): Record<string, Counters[string]> {
   const lines = csv.split('\n').map((line) => line.split(','));
   const columns = lines.find(([first]) => first === '# pxname') ?? [];
   const rows = new Map(lines.map((row) => [`${row[0]}/${row[1]}`, row]));
@@ -33,9 +36,54 @@ export function talliesOf(csv: string): Record<string, Counters[string]> {
     // A server's 1xx includes interim responses, and the backend's has only the WebSockets that have ended.
     const answered = read('app', 'hrsp_2xx') + read('app', 'hrsp_3xx') + read('app', 'hrsp_4xx');
     const requests = answered + read('BACKEND', 'hrsp_1xx') + failures;
-    services[service] = { ...services[service], [upstream]: { requests, failures } };
+    const { abandoned, waiting } = unansweredOf(read, mayOverstate);
+    const counts = {
+      requests,
+      failures,
+      abandoned,
+      cut: read('app', 'srv_abrt'),
+      clientErrors: read('app', 'hrsp_4xx'),
+    };
+    services[service] = {
+      ...services[service],
+      [upstream]: outcomesFrom((name) => counts[name], waiting || undefined),
+    };
   }
   return services;
+}
+
+/** A server counts a status when the response begins, and the backend when the request ends. */
+function unansweredOf(
+  read: (row: string, column: string) => number,
+  mayOverstate: boolean,
+): { abandoned: number; waiting: number } {
+  const notEnded = (kind: string): number =>
+    read('app', `hrsp_${kind}`) + read('again', `hrsp_${kind}`) - read('BACKEND', `hrsp_${kind}`);
+  // The proxy gives an abandoned request 400 or no status. `cli_abrt` also has those who leave an event stream.
+  const left = -notEnded('4xx') - notEnded('other') - read('again', 'cli_abrt');
+  const open = read('BACKEND', 'scur') - notEnded('2xx') - notEnded('3xx');
+  // These are the open WebSockets, plus every interim response so far, such as "100 Continue".
+  const upgraded = mayOverstate && notEnded('1xx') > open ? 0 : notEnded('1xx');
+  return {
+    abandoned: Math.max(0, Math.min(left, read('app', 'cli_abrt'))),
+    waiting: Math.max(0, Math.min(open - upgraded, read('app', 'scur'))),
+  };
+}
+
+/** HAProxy's AN_RES_WAIT_HTTP: the stream waits for the headers of a final response. */
+const waitsForHeaders = 0x400000;
+const unitMs: Record<string, number> = { d: 86_400_000, h: 3_600_000, m: 60_000, s: 1_000 };
+
+/** `ServiceProxy.waitingRequests`. In HAProxy 2.6, an age includes the time for which the connection was idle before. */
+export async function countWaiting(host: ProxyHost, backend: string, forMs: number): Promise<number> {
+  if (!(await host.isRunning())) return 0;
+  const text = (await askAllWorkers(host, 'show sess')).join('\n');
+  const streams = [...text.matchAll(/ be=(\S+) srv=app .*? age=(\w+) .*? rp\[[^\]]*an=(\w+)h/g)];
+  return streams.filter(([, name, age = '', analysers = '']) => {
+    if (name !== backend || (Number.parseInt(analysers, 16) & waitsForHeaders) === 0) return false;
+    const parts = [...age.matchAll(/(\d+)(\D)/g)];
+    return parts.reduce((ms, [, count, unit = '']) => ms + Number(count) * (unitMs[unit] ?? 0), 0) >= forMs;
+  }).length;
 }
 
 /** `ServiceProxy.counters`. It includes old workers. Throws ClusterError 'unavailable' rather than leave one out. */
@@ -48,7 +96,7 @@ export async function readCounters(host: ProxyHost, name: string): Promise<Count
     // The name comes last, so it is missing if a reload has cut the answer short.
     if (worker === undefined && !/Can't find the target PID|Variable not found/.test(answer))
       throw notResponding('incomplete counters');
-    const tallies = talliesOf(answer)[name];
+    const tallies = talliesOf(answer, true)[name];
     if (worker !== undefined && tallies !== undefined) counters[worker] = tallies;
   }
   return counters;

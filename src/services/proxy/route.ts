@@ -3,7 +3,7 @@ import { checkServiceName } from '../../base/service-names.ts';
 import type { ClusterError } from '../../errors.ts';
 import type { Route, ServiceProxy, Upstream } from '../guard/ports.ts';
 import { askAllWorkers, askWorker } from './control.ts';
-import { readCounters } from './counters.ts';
+import { countWaiting, readCounters } from './counters.ts';
 import { createDirectories, type ProxyHost, readRecord, siteStamp, writeRecord } from './files.ts';
 import { backendOf } from './maps.ts';
 import { checkRoute } from './render.ts';
@@ -19,6 +19,7 @@ export function createServiceProxy(host: ProxyHost, name: string): ServiceProxy 
     route: (route) => changeRoute(host, name, route),
     openRequests: (upstream) => openRequests(host, name, upstream),
     counters: () => readCounters(host, name),
+    waitingRequests: (upstream, forMs) => countWaiting(host, backendOf(name, upstream), forMs),
     hasSite: () => siteStamp(host, name) !== '',
   };
 }

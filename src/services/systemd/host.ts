@@ -24,6 +24,7 @@ import { createKeyedQueue } from '../../base/queue.ts';
 import { isServiceName } from '../../base/service-names.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
 import { callQueue, callRootHelper, dropRequestsIn, readAnswer } from '../../host/managers/systemd/helper-client.ts';
+import { readHostPackage } from '../../host/managers/systemd/host-package.ts';
 import type { HostPaths } from '../../host/managers/systemd/host-paths.ts';
 import { systemctl } from '../../host/managers/systemd/systemctl.ts';
 import type { Clock } from '../../ports/clock.ts';
@@ -86,6 +87,10 @@ const logsTimeoutMs = 30_000;
 /** Each query about a job starts a root program, so an answer about a running one is reused for this time. */
 const jobStatusMs = 2_000;
 
+/** From this contract on, the guard judges more than 5xx. */
+const outcomesContract = 4;
+const withoutUsual = ({ usual: _, ...request }: QueueRequest & { usual?: unknown }): QueueRequest => request;
+
 /** The check's server runs as the service, so its answer is untrusted. */
 const checkResponse = z.object({ answer: z.object({ failure: z.string().max(300) }) });
 
@@ -113,7 +118,9 @@ export function createSystemdHost(deps: SystemdHostDeps): ServiceHost {
       return inbox;
     },
     async request(name, request) {
-      await send(of(name), request);
+      // Root refuses a field that it does not know.
+      const isUnknown = 'usual' in request && (readHostPackage(host.package)?.contract ?? 0) < outcomesContract;
+      await send(of(name), isUnknown ? withoutUsual(request) : request);
       if (request.verb === 'remove')
         await discard(of(name).inbox, of(name).inbox).then(() => void emptyTrash(of(name).inbox));
     },

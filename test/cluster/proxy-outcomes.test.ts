@@ -1,0 +1,73 @@
+/** How the real HAProxy counts the requests that take long or end early. */
+import * as https from 'node:https';
+import { describe, expect, it, onTestFinished } from 'vitest';
+import type { Outcomes } from '../../src/ports/traffic.ts';
+import { noRequests } from '../../src/services/errors.ts';
+import { createCountersReader } from '../../src/services/proxy/counters-socket.ts';
+import { longer } from './support/longer.ts';
+import { eventually, openWebSocket, shop, startShop } from './support/proxies.ts';
+
+async function setUp(method = 'GET') {
+  const { proxy, first, service } = await startShop();
+  const open = (path: string) => {
+    const request = https.request({ ...proxy.options(shop, { method, path }), agent: false });
+    onTestFinished(() => void request.destroy());
+    return request.on('error', () => {}).on('response', (response) => response.on('error', () => {}).resume());
+  };
+  const expectCounts = async (counts: Partial<Outcomes>): Promise<void> => {
+    const read = async () => [
+      Object.values(await service.counters()).at(-1)?.['web.1'],
+      await service.waitingRequests?.('web.1', 0),
+    ];
+    await eventually(read).toEqual([{ ...noRequests, ...counts }, counts.waiting ?? 0]);
+  };
+  return { proxy, first, service, open, expectCounts };
+}
+
+describe.each(['GET', 'POST'])("in the proxy's counters of %s requests", (method) => {
+  it('a long poll waits until it is answered, or abandoned by an impatient client', async () => {
+    const { first, service, open, expectCounts } = await setUp(method);
+    open('/silent').end();
+    await eventually(() => first.held).toHaveLength(1);
+    const impatient = open('/silent').end();
+    await eventually(() => first.held).toHaveLength(2);
+    await expectCounts({ waiting: 2 });
+    await eventually(() => service.waitingRequests?.('web.1', 1_000)).toBe(2);
+    expect(await service.waitingRequests?.('web.1', 600_000)).toBe(0);
+    first.held[0]?.writeHead(404).end();
+    impatient.destroy();
+    await expectCounts({ requests: 1, clientErrors: 1, abandoned: 1 });
+  });
+
+  longer('an event stream is answered, and cut only if the application breaks it off', async () => {
+    const { first, service, open, expectCounts } = await setUp(method);
+    const left = open('/hold').end();
+    await expectCounts({ requests: 1 });
+    left.destroy();
+    await eventually(() => service.openRequests('web.1')).toBe(0);
+    open('/hold').end();
+    await expectCounts({ requests: 2 });
+    first.held[1]?.destroy();
+    await expectCounts({ requests: 2, cut: 1 });
+  });
+});
+
+longer('a slow upload waits until it is complete', async () => {
+  const { open, expectCounts } = await setUp('POST');
+  const upload = open('/');
+  upload.write('a');
+  await expectCounts({ waiting: 1 });
+  upload.end();
+  await expectCounts({ requests: 1 });
+});
+
+longer('a WebSocket neither waits nor is abandoned, also after an interim response to another request', async () => {
+  const { proxy, expectCounts } = await setUp();
+  const { socket } = await openWebSocket(proxy, shop);
+  await expectCounts({});
+  await proxy.ask(shop, { method: 'POST', body: 'a', headers: { expect: '100-continue' } });
+  const ofDaemon = await createCountersReader(proxy.host.counters)();
+  expect(Object.values(ofDaemon.shop ?? {}).at(-1)?.['web.1']).toEqual({ requests: 1, failures: 0 });
+  socket.destroy();
+  await expectCounts({ requests: 2 });
+});
