@@ -31,12 +31,13 @@ import {
   isDue,
   isPaused,
   isTargetBeside,
+  nameSome,
   repeatMs,
   startsBeside,
   timingOf,
   willRevert,
 } from './task-rules.ts';
-import { waitReason } from './waits.ts';
+import { describeStop, waitReason } from './waits.ts';
 
 /** A host gets this much longer than twice `stop` to end a process: once for its requests, once for its signal, ms. */
 const stopMarginMs = 10_000;
@@ -233,17 +234,18 @@ export function planStopBeside(
 ): DeploymentStep | { left: string[] } {
   const busy = busyNodes(observation);
   const { settings, timingBefore } = record.deployment;
-  const limitMs = 2 * Math.max(settings?.stopMs ?? 0, timingBefore?.stopMs ?? 0) + stopMarginMs;
+  const stopMs = Math.max(settings?.stopMs ?? 0, timingBefore?.stopMs ?? 0);
+  const limitMs = 2 * stopMs + stopMarginMs;
   const left: string[] = [];
-  let awaited = 0;
+  const awaited: string[] = [];
   for (const nodeId of besideHosts(record)) {
     const node = findNode(observation, nodeId);
     const report = node?.instance;
     const sinceMs = waited(observation, `first:stopBeside:${nodeId}`);
     if (node === undefined || !hostResponds(node)) {
-      if (isPatient && node !== undefined && waited(observation, `silent:${nodeId}`) < silenceMs) awaited += 1;
+      if (isPatient && node !== undefined && waited(observation, `silent:${nodeId}`) < silenceMs) awaited.push(nodeId);
       else left.push(nodeId);
-    } else if (report === undefined || busy.has(nodeId)) awaited += 1;
+    } else if (report === undefined || busy.has(nodeId)) awaited.push(nodeId);
     else if (report.beside === undefined) continue;
     // A trial that was left to its guard needs the old process.
     else if (report.trial !== null || sinceMs >= limitMs) left.push(nodeId);
@@ -251,9 +253,10 @@ export function planStopBeside(
       const lastMs = waited(observation, `last:stopBeside:${nodeId}`);
       if (lastMs === 0 || lastMs >= Math.min(repeatMs, Math.max(stopAgainMs, sinceMs / 4)))
         return { kind: 'stopBeside', nodeId, address: node.address };
-      awaited += 1;
+      awaited.push(nodeId);
     }
   }
-  if (awaited === 0) return { left };
-  return waitFor(observation, 'beside-stop', null, waitReason('beside-stop'), 'open requests may finish', limitMs);
+  if (awaited.length === 0) return { left };
+  const seen = `on ${nameSome(awaited, 3)}, ${describeStop(stopMs)}`;
+  return waitFor(observation, 'beside-stop', null, waitReason('beside-stop'), seen, limitMs);
 }

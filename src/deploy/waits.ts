@@ -8,6 +8,7 @@ export const deploymentWaitTexts = {
   rotation: { what: 'a host other than $1 to be in rotation' },
   beside: { what: '$1 to be healthy beside the old process' },
   'beside-stop': { what: 'the processes that do not serve to stop' },
+  'old-stop': { what: 'the old process on $1 to stop' },
   approval: { what: 'an operator to approve the one-way upgrade' },
   'member-quorum': { what: 'a safe moment to stop $1 on $2' },
   'member-leader': { what: 'another member of $1 to take over from $2' },
@@ -17,6 +18,10 @@ export const deploymentWaitTexts = {
 };
 
 export const { waitReason, waitCode } = createWaits(deploymentWaitTexts);
+
+/** Says why a process may take long to stop, and which field of the manifest limits that. */
+export const describeStop = (stopMs: number): string =>
+  `open requests, such as event streams and WebSockets, get up to ${stopMs / 1000}s to finish (\`stop\` in the manifest)`;
 
 export function noteDeploymentWait(timers: Timers, key: string, nowMs: number): void {
   noteAwait(timers, key, nowMs);

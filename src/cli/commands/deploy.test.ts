@@ -13,7 +13,7 @@ import {
 import type { NodeTask, UpdateRecord } from '../../cluster/update/record.ts';
 import type { HostFailure } from '../../deploy/record.ts';
 import type { ServiceControl } from '../../deploy/service-api.ts';
-import { waitReason } from '../../deploy/waits.ts';
+import { describeStop, waitReason } from '../../deploy/waits.ts';
 import { ClusterError } from '../../errors.ts';
 import type { Deployment, JobRecord } from '../../ports/deployment.ts';
 import { emptyRelease, emptyReleaseRef } from '../../services/base-directory.ts';
@@ -251,6 +251,26 @@ describe('a change of a service', () => {
     await run(rollback, world);
     expect(world.out().match(/✓/g)).toHaveLength(3);
     expect(world.out().includes('n2  ▸ healthy, on trial')).toBe(isTty);
+  });
+
+  it.each([true, false])('says that it waits for open requests (terminal: %s)', async (isTty) => {
+    const waiting = {
+      ...waitReason('beside-stop'),
+      seen: describeStop(30_000),
+      nodeId: null,
+      waitedMs: 0,
+      atMostMs: 0,
+    };
+    const world = cluster({ ...begun, lastEvent: 1, tasks: [task('n1')], waiting }, {}, { isTty });
+    const shown = (): string => (isTty ? world.out() : world.err());
+    world.session.watch = async function* () {
+      yield fakeEvent(1);
+      for (let round = 0; round < 5_000 && !shown().includes('open requests'); round++) await world.ctx.clock.sleep(1);
+      world.session.control.getUpdate = async () => committed;
+      yield* fakeEvents;
+    };
+    await run(rollback, world);
+    expect(shown()).toContain('open requests');
   });
 
   it('prints the hosts that switch together on one line, when the last one is committed', async () => {

@@ -154,6 +154,7 @@ async function showHosts(
   const repaint = async (): Promise<void> => {
     while (!ended.signal.aborted) {
       await printResults();
+      if (screen === null) await remarks.slowStop(record, ageMs);
       const isLost = lost !== null && clock.nowMs() - lost.sinceMs >= disconnectWarningMs;
       const warning = isLost ? [line(`no response from the cluster: ${lost?.why}`, 'warn')] : [];
       const bar = view.staging === null ? [] : [readingLine(view.staging, stdout.columns())];
@@ -202,7 +203,10 @@ async function showHosts(
   return followed;
 }
 
-/** Without a terminal, stderr reports a pause or a new leader at once, and any other step after a silence. */
+/** A stop that takes this long is reported without a terminal too, ms. */
+const slowStopMs = 2_000;
+
+/** Without a terminal, stderr reports a pause, a new leader or a slow stop at once, and any other step after a silence. */
 function createRemarks(ctx: Context, record: UpdateRecord) {
   const held = createHeldLine(ctx.clock);
   const print = (text: string): Promise<void> => printRemark(ctx, text);
@@ -216,7 +220,15 @@ function createRemarks(ctx: Context, record: UpdateRecord) {
     else if (pause === null) hold(eventText(next));
     lastPauseMs = pause?.atMostMs;
   };
-  return { event, hold, drop: held.drop };
+  const reportedStops = new Set<string>();
+  const slowStop = async ({ waiting }: UpdateRecord, ageMs: (key: string) => number): Promise<void> => {
+    if (waiting === null || !['beside-stop', 'old-stop'].includes(waitCode(waiting))) return;
+    if (reportedStops.has(waiting.what) || ageMs(waiting.what) < slowStopMs) return;
+    reportedStops.add(waiting.what);
+    held.drop();
+    await print(waitText(record, waiting));
+  };
+  return { event, slowStop, hold, drop: held.drop };
 }
 
 /** @param ageMs the time since the leader recorded the wait */
