@@ -32,7 +32,7 @@ function release(name: string, version: string, { manifest, before, after = '' }
   const answer = `server.removeAllListeners('request').on('request', (request, response) => {
     const isFailing = globalThis.isSick && request.url === '/healthz';
     response.statusCode = request.headers.host.startsWith('${name}.localhost') && !isFailing ? 200 : 400;
-    if (request.url !== '/healthz') globalThis.onRequest?.();
+    if (!request.headers['user-agent']?.startsWith('claudecluster')) globalThis.onRequest?.();
     response.end([version, process.env.TOKEN].join(' '));
   });`;
   return application('node', version, {

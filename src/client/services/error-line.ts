@@ -41,6 +41,9 @@ export function errorLine(output: readonly string[], seen = ''): string {
   return found === '' || seen.includes(replica) ? found : prefix + found;
 }
 
+/** Whether a line reads like an error. The last line of a process that still runs usually does not. */
+export const isErrorLine = (text: string): boolean => signs.some((sign) => sign.test(plainOutput(text).trim()));
+
 function findError(output: readonly string[]): string {
   const lines = output
     .flatMap((text) => text.split('\n'))

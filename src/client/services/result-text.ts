@@ -11,7 +11,7 @@ import { emptyRelease } from '../../services/base-directory.ts';
 import { minuteOf } from '../render/report.ts';
 import { type Line, line, short, span } from '../render/text.ts';
 import { durationMs } from '../report.ts';
-import { errorLine, plainOutput } from './error-line.ts';
+import { errorLine, isErrorLine, plainOutput } from './error-line.ts';
 import { jobStateLine, outputLines, schemaNote } from './job-text.ts';
 import { noteLine } from './plan-text.ts';
 import { shareLines, trialLines } from './requests-text.ts';
@@ -211,9 +211,9 @@ const responseLines = ({ evidence, smoke }: HostFailure): Line[] =>
     .map((text) => line(plainOutput(smoke ? text.slice(checkResponseMark.length) : text), 'dim'));
 
 /** "failed: started 3 times, exit code 1: Cannot find module 'pg'" */
-export function failureLine({ kind, seen, evidence, excused, errors }: HostFailure): Line {
+export function failureLine({ kind, seen, evidence, excused, errors, smoke }: HostFailure): Line {
   if (kind === 'operator') return [span('interrupted: ', 'warn'), span(seen)];
-  const output = evidence.filter((one) => !isResponse(one));
+  const output = evidence.filter((one) => !isResponse(one) && (!smoke || isErrorLine(one)));
   const cause = excused || errors || kind === 'internal' ? '' : errorLine(output, seen);
   return [span(kind === 'job' ? '' : 'failed: ', 'bad'), span(seen.includes(cause) ? seen : `${seen}: ${cause}`)];
 }
@@ -342,7 +342,7 @@ function setbackLines(record: UpdateRecord): Line[] {
     const remedy = failure.smoke.listed
       ? 'remove it from `smoke`'
       : `set \`smoke: off\`, or repeat the change with ${flags}`;
-    rows.push(line(`Fix the page ${failure.smoke.page}. If it may fail, ${remedy}.`, 'dim'));
+    rows.push(line(`Fix that page. If it is allowed to fail, ${remedy}.`, 'dim'));
   }
   if (!blocked && failure?.next && record.operatorMust === null) rows.push([span('Next: ', 'dim'), span(failure.next)]);
   return rows;

@@ -40,9 +40,9 @@ export function describeResponse({ status, end }: PageResponse): string {
   return `status ${status}${flaw}`;
 }
 
-/** 503 says that the application is not ready yet, and a member may fail in any way until it has caught up. */
+/** 503 and 429 ask for a later attempt, and a member may fail in any way until it has caught up. */
 function patienceMs({ readyMs, quorum }: PageTest['spec'], { status }: PageResponse): number {
-  return Math.max(least.ms, quorum ? readyMs : status === 503 ? readyMs / 2 : 0);
+  return Math.max(least.ms, quorum ? readyMs : status === 503 || status === 429 ? readyMs / 2 : 0);
 }
 
 /** One good response passes. Returns 'gone' if the process can no longer be asked. */

@@ -238,6 +238,7 @@ async function recheck(
   const { page = '/', before = null } = test.pages[0] ?? {};
   const ask = askerOf(deps, name, process, { domain: test.domain, page });
   const result = await testPage({ clock: deps.clock, spec, listed: false, ask, askOld: async () => before });
-  if (typeof result === 'object') test.report.previous = 'fails';
+  if (result === 'gone') return;
+  if (result !== 'passed') test.report.previous = 'fails';
   test.recheckUntilMs = 0;
 }
