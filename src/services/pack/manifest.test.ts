@@ -250,6 +250,10 @@ it.each([
   ['errors: off', { errors: false }],
   ['errors: {share: 0.5 %, factor: 2x}', { errors: { percent: 0.5, factor: 2 } }],
   ['errors: {count: 1, standardErrors: 0}', { errors: { count: 1, standardErrors: 0 } }],
+  ['smoke: Off', { smoke: false }],
+  ['smoke: /login', { smoke: ['/login'] }],
+  ['smoke: /, /login, /', { smoke: ['/', '/login'] }],
+  ['smoke: [/über-uns, "/find?q=a,b#top"]', { smoke: ['/%C3%BCber-uns', '/find?q=a,b'] }],
   ['watch: 10m', { watchMs: 600_000 }],
 ])('`%s` gives a spec of format 2 that hosts accept', (line, fields) => {
   const manifest = parseManifest(`${least}domain: a.test\n${line}\n`);
@@ -257,7 +261,7 @@ it.each([
   expect(invalidSpecField({ ...manifest, v: 2, version: '1' })).toBeNull();
 });
 
-it.each(['errors: on', 'errors: {}', 'errors:', 'errors: off', 'watch: off', 'watch: 0s'])(
+it.each(['errors: on', 'errors: {}', 'errors:', 'errors: off', 'smoke: off', 'smoke:', 'watch: off', 'watch: 0s'])(
   'without a domain, `%s` leaves the release as it is',
   (line) => expect(JSON.stringify(parseManifest(`${least}${line}\n`))).toBe(JSON.stringify(parseManifest(least))),
 );
@@ -270,6 +274,11 @@ it.each([
   ['domain: a.test\nerrors: {factor: 0.5}', 'a number from 1 to 1000'],
   ['domain: a.test\nerrors: {rate: 5%}', 'did you mean share?'],
   ['domain: a.test\nerrors: {watch: 5m}', 'belongs at the top level'],
+  ['smoke: [/]', '`domain` as well'],
+  ['domain: a.test\nsmoke: [login]', 'paths such as [/, /login], or `off`'],
+  ['domain: a.test\nsmoke: https://a.test/', 'paths such as'],
+  ['domain: a.test\nsmoke: [/ /login]', 'paths such as'],
+  ['domain: a.test\nsmoke: []', '1 to 20 paths, or `off`'],
   ['watch: true', 'a duration with its unit, such as 10s or 2m, from 1s to 24h'],
   ['wacth: 10m', 'did you mean watch?'],
 ])('a manifest with `%s` is refused with the remedy for its limits', (lines, remedy) => {
