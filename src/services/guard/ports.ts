@@ -164,8 +164,8 @@ export interface ServiceUnit {
   facts(spec: ServiceSpec, slot?: Slot): UnitFacts;
   /** Of `web` in place, or of a slot. The ports may include those of the service's other processes. Default: none. */
   holdings?(slot?: Slot): Holdings;
-  /** The paths of the locks that lie in the state directory, or in this writable copy of a release. Never throws. */
-  lockedFiles?(locks: string[], copy?: string): string[];
+  /** The paths of the locks that lie in the state directory, or in the writable copy of `release`. Never throws. */
+  lockedFiles?(locks: string[], release?: string): string[];
   /** The value of PORT for `web`, or for a slot. It stays the same, and throws if none is free. Default: the manifest's. */
   portOf?(spec: ServiceSpec, slot?: Slot): number | null;
   /** Default: the host has no proxy. */

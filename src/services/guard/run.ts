@@ -16,7 +16,6 @@ import { createMask } from '../secrets/mask.ts';
 import { readRevision, storedValues } from '../secrets/revisions.ts';
 import type { CheckNote, ServiceProcess } from '../service-host.ts';
 import { overlaps } from '../spec.ts';
-import { copyOf } from '../writable.ts';
 import { errorEvidence, findErrors } from './counts.ts';
 import { unverifiedFile } from './damage.ts';
 import {
@@ -293,7 +292,7 @@ function findHeld(deps: ServiceGuardDeps, order: BesideOrder, ownPort: number | 
   const ports = now.ports.filter((port) => heldBefore.ports.includes(port) && port !== web.port && port !== ownPort);
   const locks = now.locks.filter((inode) => heldBefore.locks.includes(inode));
   // Two processes share a writable copy only if they have the same release.
-  const files = deps.unit.lockedFiles?.(locks, web.release === release ? copyOf(deps.base, release) : undefined) ?? [];
+  const files = deps.unit.lockedFiles?.(locks, web.release === release ? release : undefined) ?? [];
   return ports.length + files.length === 0
     ? null
     : { ports: ports.slice(0, 3), files: maskedTail(deps, files.slice(0, 3), 3) };

@@ -29,7 +29,7 @@ import type { SiteCommands } from '../messages.ts';
 import { createServiceProxy } from '../proxy/route.ts';
 import { applySiteCommand, removeSite } from '../proxy/store.ts';
 import { hasPort } from '../spec.ts';
-import { ensureCopy, pruneCopies } from '../writable.ts';
+import { copyOf, ensureCopy, pruneCopies } from '../writable.ts';
 import { createSupervisedBuilds } from './builds.ts';
 import { childArgv } from './control.ts';
 import { createJobs } from './jobs.ts';
@@ -121,7 +121,8 @@ export function createSupervisedService(deps: ServiceDeps, service: string): Sup
       return slot === undefined ? (ports.get(undefined) ?? null) : claimPort(slot);
     },
     holdings: (slot) => readHoldings(holderOf(paths, slot)),
-    lockedFiles: (locks, copy) => findLockedFiles(locks, { state: paths.state, copy }, clock),
+    lockedFiles: (locks, release) =>
+      findLockedFiles(locks, { state: paths.state, copy: release && copyOf(base, release) }, clock),
     facts(spec, slot) {
       const port = hasPort(spec) ? ports.get(slot) : undefined;
       return {

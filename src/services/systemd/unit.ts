@@ -24,7 +24,7 @@ import { findLockedFiles, type Holder, readHoldings } from '../holdings.ts';
 import { claimedPort, claimPort } from '../port-claims.ts';
 import { createServiceProxy } from '../proxy/route.ts';
 import { childrenStopMs, hasPort } from '../spec.ts';
-import { ensureCopy } from '../writable.ts';
+import { copyOf, ensureCopy } from '../writable.ts';
 import { writeCredential } from './credentials.ts';
 import { eventFile, formatPlan, readHeldPort, readUnitStart } from './events.ts';
 import { readJobOutput, recordEndedJob, startJobUnit, stopJobUnit } from './jobs.ts';
@@ -114,7 +114,8 @@ export function createSystemdGuard(
       readNote: () => readSmall(paths.note, statSync(host.own), noteBytesMax),
       facts: (spec, slot) => readFacts(paths, spec, slot, spec.port ?? claimedPort(claims, ownerOf(slot))),
       holdings: (slot) => readHoldings(holderOf(paths, slot), hostNet),
-      lockedFiles: (locks, copy) => findLockedFiles(locks, { state: paths.state, copy }, rootClock),
+      lockedFiles: (locks, release) =>
+        findLockedFiles(locks, { state: paths.state, copy: release && copyOf(base, release) }, rootClock),
       portOf(spec, slot) {
         if (spec.port !== null || spec.domain === undefined) return spec.port;
         return claimPort(claims, ownerOf(slot), rootClock, hostNet);
