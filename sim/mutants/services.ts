@@ -313,9 +313,26 @@ const oneWayMutants: Mutant[] = [
   ]),
 ];
 
+const status = 'services/agent/instance-status.ts';
+const recycling = 'services/guard/recycling.ts';
+
+const busyMutants: Mutant[] = [
+  mutant('busy: one timeout fails a trial', 'blame', [status, 'const silenceMs = 15_000;', 'const silenceMs = 0;']),
+  mutant('busy: timeouts never fail a trial', 'P4', [
+    status,
+    'const silenceMs = 15_000;',
+    'const silenceMs = Infinity;',
+  ]),
+  mutant('busy: a commit needs no passed check after a timeout', 'P4', [commands, ' && unanswered === undefined', '']),
+  mutant('busy: a worker that recycles has crashed', 'blame', [recycling, "how !== 'itself' ||", 'true ||']),
+  mutant('busy: a worker may exit with 0 at once', 'one trial', [recycling, ' || ranMs < minWorkMs', '']),
+  mutant('busy: a worker may exit with any code', 'one trial', [recycling, ' || exitCode !== 0', '']),
+];
+
 export const serviceMutants: Mutant[] = [
   ...deploymentMutants,
   ...processMutants.map((one) => ({ ...one, feature: 'processes' as const })),
+  ...busyMutants.map((one) => ({ ...one, feature: 'busy' as const })),
   ...scheduleMutants.map((one) => ({ ...one, feature: 'schedules' as const })),
   ...domainMutants.map((one) => ({ ...one, feature: 'domains' as const })),
   ...errorMutants.map((one) => ({ ...one, feature: 'errors' as const })),

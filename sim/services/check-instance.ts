@@ -15,6 +15,8 @@ import type { App, Daemon, Instance, InstanceChecker } from './types.ts';
 const slackMs = 1_000;
 /** A check that fails this shortly before a commit arrives while the host hashes the release. */
 const hashingMs = 400;
+/** Checks that only time out for this long leave the soak unbroken. It repeats the product's rule on purpose. */
+const silenceMs = 15_000;
 
 export class SimInstanceChecker implements InstanceChecker {
   committed = emptyRelease;
@@ -32,7 +34,10 @@ export class SimInstanceChecker implements InstanceChecker {
   /** The committed state before a commit that a power cut may still undo. */
   private beforeCommit: { committed: string; revision: string } | null = null;
   private limits = { sinceMs: 0, starts: 0, wasHealthy: false };
-  private checks = { passingSinceMs: Infinity, provedUntilMs: -Infinity };
+  private checks: { passingSinceMs: number; provedUntilMs: number; silentSinceMs?: number } = {
+    passingSinceMs: Infinity,
+    provedUntilMs: -Infinity,
+  };
   /** The daemon that ordered the restart in progress. Only a trial holds the host beyond the life of a daemon. */
   private restart: { by: Daemon | null; untilMs: number } | null = null;
 
@@ -126,6 +131,7 @@ export class SimInstanceChecker implements InstanceChecker {
     if (app === null || app.release.hash !== this.trial?.release) return;
     // In a trial of secrets alone, the old process has the same release.
     if (this.limits.starts === 0 && app.stopping === 'requested') return;
+    delete checks.silentSinceMs;
     if (!passed) {
       // A host cannot tell a database outage from a bad release.
       if (world.outages.has(service)) world.checker.suspects.add(app.release.hash);
@@ -137,6 +143,14 @@ export class SimInstanceChecker implements InstanceChecker {
     this.limits.wasHealthy = true;
     checks.passingSinceMs = Math.min(checks.passingSinceMs, nowMs);
     if (nowMs - checks.passingSinceMs >= app.release.spec.soakMs) checks.provedUntilMs = Infinity;
+  }
+
+  timedOut(sinceMs: number): void {
+    const { checks, nowMs } = this;
+    checks.silentSinceMs ??= sinceMs;
+    // Only a later check that passes proves the process again.
+    checks.provedUntilMs = -Infinity;
+    if (nowMs - checks.silentSinceMs >= silenceMs) checks.passingSinceMs = Infinity;
   }
 
   tick(): void {

@@ -86,14 +86,14 @@ export class SimProcessChecker implements ProcessChecker {
 
   commits(instance: Instance, { release }: Trial, password: string | undefined): void {
     const { world } = this;
-    const { running } = instance.replicas;
+    const { running, recycling } = instance.replicas;
     const violate = (why: string): void => world.violate('one trial', `${instance.name} commits although ${why}`);
     for (const [name, app] of running) {
       if (app.release.hash !== release) violate(`${name} runs ${app.release.spec.version}`);
       else if (app.password !== password) violate(`${name} has other secrets`);
     }
     for (const name of assignedProcesses(instance, release).replicas) {
-      const app = running.get(name);
+      const app = running.get(name) ?? recycling.get(name);
       if (app === undefined) violate(`${name} does not run`);
       else if (app.failsAtMs === app.startedAtMs && app.flaw !== 'crashes') violate(`${name} has never been healthy`);
       else if (world.sched.now() - app.startedAtMs < app.release.spec.soakMs) violate(`${name} has had no whole soak`);

@@ -23,7 +23,7 @@ import { isInternalErrorLog } from '../world/product-messages.ts';
 import type { Proc } from '../world/scheduler.ts';
 import { rotationPathsOf } from './balancer.ts';
 import { instanceAt, serviceHostOf, unitAt } from './service-host.ts';
-import type { Daemon, Host, World } from './types.ts';
+import type { App, Daemon, Host, Instance, World } from './types.ts';
 
 const leaseMs = 3_000;
 
@@ -188,6 +188,11 @@ export class SimDaemon implements Daemon {
     const { world, web } = instance;
     const unit = unitAt(port);
     const app = web.apps.get(unit);
+    const timeout = `no response within ${timeoutMs / 1_000}s`;
+    if (world.features.busy && app !== undefined) {
+      if (await this.staysBusy(instance, app, timeoutMs)) return timeout;
+      if (web.apps.get(unit) !== app) return 'the connection closed without a response';
+    }
     const illness = instance.illness(unit);
     if (unit === web.current) instance.checker.probed(illness === '');
     // A host cannot tell a database outage from a bad release.
@@ -199,7 +204,29 @@ export class SimDaemon implements Daemon {
     if (illness !== 'no response') return illness;
     // The connection closes when the process ends.
     for (let ms = 0; ms < timeoutMs && web.apps.get(unit) === app; ms += 250) await this.clock.sleep(250);
-    return illness;
+    return timeout;
+  }
+
+  /** Waits while a slow request blocks the process, which happens at most once. Returns whether the check timed out. */
+  private async staysBusy(instance: Instance, app: App, timeoutMs: number): Promise<boolean> {
+    const { random, sched, checker, trace } = this.world;
+    const sinceMs = sched.now();
+    const isOnTrial = instance.app === app && instance.checker.trial?.release === app.release.hash;
+    if (isOnTrial && app.hasPassed && app.silentUntilMs === undefined && random.chance(0.2)) {
+      const forMs = random.pick([3_000, 7_000, 7_000, 14_500, this.world.hasNoFaults ? 12_000 : 25_000]);
+      trace.line(`${instance.name} is busy for ${forMs} ms`);
+      app.silentUntilMs = sinceMs + forMs;
+      if (forMs > 15_000) checker.suspects.add(app.release.hash);
+    }
+    if (isOnTrial && instance.illness() === '') app.hasPassed = true;
+    while (sched.now() < (app.silentUntilMs ?? 0) && instance.web.apps.get(app.unit) === app) {
+      if (sched.now() - sinceMs >= timeoutMs) {
+        if (instance.app === app) instance.checker.timedOut(sinceMs);
+        return true;
+      }
+      await this.clock.sleep(250);
+    }
+    return false;
   }
 
   private transfers(): ServiceNodeDeps['releases'] {

@@ -16,6 +16,8 @@ export interface Features {
   /** The number of members of each service, or 0 for ordinary services. */
   quorum: number;
   oneWay: boolean;
+  /** Only with `processes`: good workers recycle, and `web` leaves checks unanswered on trial. */
+  busy: boolean;
 }
 
 export const featureNames = [
@@ -29,6 +31,7 @@ export const featureNames = [
   'errors',
   'quorum',
   'oneWay',
+  'busy',
 ] as const;
 
 export const noFeatures: Features = {
@@ -42,12 +45,15 @@ export const noFeatures: Features = {
   errors: false,
   quorum: 0,
   oneWay: false,
+  busy: false,
 };
 
 export function featuresOf(seed: number): Features {
   const random = createRandom(seed, 'services');
   // With this name, it changes no seed in sim/mutants/caught-by.json that an older mutant needs.
   const stateful = random.fork('stateful 1520');
+  const busy = random.fork('busy 6');
+  if (busy.chance(0.03)) return { ...noFeatures, busy: true, processes: true, domains: busy.chance(0.3) };
   const share = stateful.next();
   if (share < 0.06) return pickWithQuorum(stateful);
   return { ...noFeatures, ...pickOrdinary(random), oneWay: share < 0.11 };

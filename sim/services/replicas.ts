@@ -7,6 +7,8 @@ import type { Instance, ReplicaApp, Replicas } from './types.ts';
 
 export class SimReplicas implements Replicas {
   readonly running = new Map<string, ReplicaApp>();
+  readonly recycling = new Map<string, ReplicaApp>();
+  private readonly launchedAtMs = new Map<string, number>();
   private readonly instance: Instance;
   private readonly proc: Proc;
   private readonly guard: () => ServiceGuardDeps;
@@ -45,6 +47,7 @@ export class SimReplicas implements Replicas {
   shutDown(isOrderly: boolean): void {
     if (isOrderly) for (const name of this.running.keys()) this.exit(name, 'by-hand');
     this.running.clear();
+    this.recycling.clear();
   }
 
   illness(name: string): string {
@@ -60,10 +63,23 @@ export class SimReplicas implements Replicas {
     this.next.set(name, sched.after(this.proc, ms, act));
   }
 
+  private recycle(name: string, app: ReplicaApp): void {
+    const { world } = this.instance;
+    world.count('worker recycled');
+    this.recycling.set(name, app);
+    this.exit(name, 'itself');
+    this.schedule(name, world.random.pick([250, 1_500]), () => this.start(name, 250));
+  }
+
   private exit(name: string, how: ServiceExit['how']): void {
     if (!this.running.delete(name)) return;
-    this.instance.world.trace.line(`${this.instance.name} ${name} exits: ${how}`);
-    afterExit(this.guard(), { how, exitCode: how === 'itself' ? 1 : 0, signal: null }, name);
+    const { trace, sched, features } = this.instance.world;
+    const ranMs = sched.now() - (this.launchedAtMs.get(name) ?? 0);
+    const recycles = this.recycling.has(name);
+    trace.line(`${this.instance.name} ${name} exits: ${recycles ? 'to recycle' : how}`);
+    // An early exit is a crash whatever its code.
+    const exitCode = how !== 'itself' || recycles || (features.busy && ranMs < 5_000) ? 0 : 1;
+    afterExit(this.guard(), { how, exitCode, signal: null, ranMs }, name);
   }
 
   private start(name: string, backoffMs: number): void {
@@ -72,6 +88,7 @@ export class SimReplicas implements Replicas {
     if (this.proc.dead) return;
     world.trace.line(`${this.instance.name} ${name} starts ${run === null ? `nothing: ${why}` : world.label(release)}`);
     if (run !== null) this.launch(name, world.release(release), run.secrets.PASSWORD, backoffMs);
+    this.recycling.delete(name);
   }
 
   private launch(name: string, release: Release, password: string | undefined, backoffMs: number): void {
@@ -83,9 +100,13 @@ export class SimReplicas implements Replicas {
     const fails = flaw === 'crashes' || flaw === 'hangs' || flaw === 'never listens';
     const lifeMs = fails ? random.pick([5, 20, 100]) : random.int(100, release.spec.soakMs + 1_500);
     const failsAtMs = flaw === null ? Infinity : sched.now() + (fails ? 0 : lifeMs);
-    const times = { startedAtMs: sched.now(), failsAtMs, stopMs };
+    const before = this.recycling.get(name);
+    const times = { startedAtMs: before?.release === release ? before.startedAtMs : sched.now(), failsAtMs, stopMs };
     const app = { process, release, flaw, password, ...times, isSingleton: singleton, isStopping: false };
     this.running.set(name, app);
+    this.launchedAtMs.set(name, sched.now());
+    if (world.features.busy && flaw === null)
+      this.schedule(name, random.int(5_000, 7_500), () => this.recycle(name, app));
     world.oneWay.starts(this.instance, release, name);
     world.processes.started(this.instance, name, app);
     if (flaw === 'crashes' || flaw === 'healthy, then dead')

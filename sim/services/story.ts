@@ -142,7 +142,11 @@ function newRelease(world: World, name: string, label: string, hosts: Placement,
     ...(random.chance(0.9) && { releaseCommand: ['migrate'] }),
     ...(random.chance(0.4) && { afterCommand: ['clean'] }),
   };
-  const soakMs = random.chance(0.1) ? 1_200 : timing.soakMs;
+  const soakMs = features.busy
+    ? random.pick([timing.soakMs, 1_200, 8_000, 8_000])
+    : random.chance(0.1)
+      ? 1_200
+      : timing.soakMs;
   const parts = nextParts(world, name);
   const access = nextAccess(world, name);
   const files = releaseFiles({

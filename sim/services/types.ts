@@ -188,6 +188,9 @@ export interface App {
   isDamaged: boolean;
   password: string | undefined;
   listensAtMs: number;
+  /** It has passed a check on trial; a slow request keeps it from answering the daemon until then. */
+  hasPassed?: true;
+  silentUntilMs?: number;
   failsAtMs: number;
   /** Why it is stopping, or null. */
   stopping: ServiceExit['how'] | null;
@@ -231,6 +234,7 @@ export interface InstanceProxy {
 /** One process of a replica. */
 export interface ReplicaApp extends Pick<App, 'release' | 'flaw' | 'password' | 'failsAtMs'> {
   process: string;
+  /** That of the first process, if it has only recycled since. */
   startedAtMs: number;
   stopMs: number;
   isSingleton: boolean;
@@ -240,6 +244,8 @@ export interface ReplicaApp extends Pick<App, 'release' | 'flaw' | 'password' | 
 export interface Replicas {
   /** By name, such as worker.1. */
   readonly running: ReadonlyMap<string, ReplicaApp>;
+  /** Those that have exited with 0 after their work, until their next start. */
+  readonly recycling: ReadonlyMap<string, ReplicaApp>;
   crash(name: string): void;
   /** Returns why its check would fail now, or ''. */
   illness(name: string): string;
@@ -378,6 +384,8 @@ export interface InstanceChecker {
   started(release: string): void;
   slotStarted(app: App): void;
   probed(passed: boolean): void;
+  /** A check of a busy process, which began at `sinceMs`, has timed out. */
+  timedOut(sinceMs: number): void;
   tick(): void;
   isDisrupted(): boolean;
 }
