@@ -36,10 +36,11 @@ import {
   retires,
   runsTarget,
   shouldServe,
+  startsBeside,
   staysStopped,
   timingOf,
 } from './task-rules.ts';
-import { waitReason } from './waits.ts';
+import { describeStop, waitReason } from './waits.ts';
 
 /** An unchanged host is postponed after it has not responded for this long. A daemon restarts faster, ms. */
 const postponeAfterMs = 20_000;
@@ -176,12 +177,20 @@ function planStarting(host: Host): DeploymentStep {
   if (isLost && isDue(timer('last:activate'))) return planActivation(host);
 
   const failedPage = smokeOf(host)?.failure;
-  if (failedPage !== undefined) return giveUp(host, 'health', describeSmoke(host, failedPage));
+  if (failedPage !== undefined) {
+    // Only an older guard needs the command. Both at once could restart the previous release twice.
+    const why = describeSmoke(host, failedPage);
+    if (timer('smoke') >= 3 * guardFirstMs) return giveUp(host, 'health', why);
+    return wait(host, 'smoke', waitReason('rollback', task.nodeId), why, 0);
+  }
   const { stopMs, ...timing } = timingOf(record, task);
   const readyMs = timing.readyMs + smokeLimitMs(host);
   const seen = hasChanged ? report.reason || report.state : 'not started yet';
   // A stop changes the incarnation too, so without a switch the start cannot be told from it.
   const isLate = operation === null && !retires(task) && timer('ready') >= readyMs + guardFirstMs;
+  const isStopping = report.incarnation === task.incarnationBefore && report.state === 'starting' && isOnTrial(host);
+  if (isStopping && !startsBeside(record, task) && timer('health') >= repeatMs && timer('health') < stopMs)
+    return wait(host, 'health', waitReason('old-stop', task.nodeId), describeStop(stopMs), stopMs + readyMs);
   if (!isLate && timer('health') < stopMs + readyMs + guardFirstMs)
     return wait(host, 'health', reasonOf(host, 'health'), seen, stopMs + readyMs);
   if (!shouldServe(record, task)) return giveUp(host, 'activate', `did not stop within ${seconds(stopMs + readyMs)}`);

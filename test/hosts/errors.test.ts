@@ -4,7 +4,16 @@ import { beforeAll, expect } from 'vitest';
 import type { TrafficView } from '../../src/ports/traffic.ts';
 import { waitFor } from '../support/wait.ts';
 import { useHosts, waitUntilHealthy } from './support/cluster.ts';
-import { fetchFrom, localSite, proxyPackages, proxyUnit, type Site, waitForSite } from './support/domains.ts';
+import {
+  behindProxy,
+  fetchFrom,
+  localSite,
+  proxyPackages,
+  proxyUnit,
+  type Site,
+  strayRequests,
+  waitForSite,
+} from './support/domains.ts';
 import {
   breakApp,
   breakableShop,
@@ -127,6 +136,23 @@ longer('a release that restarts in place is judged too', async () => {
     },
     { port: 3000 },
   );
+});
+
+longer('a release whose / fails gets no visitor, side by side and in place', async () => {
+  const last = `server.removeAllListeners('request').on('request', ({ url }, response) => {
+    if (url.startsWith('/echo/')) fs.appendFileSync(process.env.STATE_DIRECTORY + '/stray', url);
+    response.writeHead(url === '/healthz' ? 200 : 500).end();
+  });`;
+  for (const manifest of [{}, { port: 3000 }]) {
+    const { failures } = await afterGood(async () => {
+      const { code, blocked, failure, text } = await deploy(
+        at(0),
+        writeApp(at(0), behindProxy('shop.test', { manifest, last })),
+      );
+      expect([code, blocked, failure], text).toMatchObject([4, true, { smoke: { page: '/', got: 'status 500' } }]);
+    }, manifest);
+    expect([failures, hosts.map((host) => strayRequests(host, 'shop')).join('')]).toEqual([[], '']);
+  }
 });
 
 longer('a release is not blocked if the previous one then fails in the same way', async () => {
