@@ -371,7 +371,3 @@ export function rmSync(path: string, options: { force?: boolean } = {}): void {
 }
 
 export const accessSync = (path: string): void => void follow(resolved(path));
-
-export function mkdtempSync(): never {
-  throw new Error('writable copies of releases are not simulated');
-}
