@@ -259,6 +259,36 @@ it.each([
   expect(proposeSource({ ...app(), 'a.js': code }, false, domain)).toMatchObject({ domain, port });
 });
 
+it.each([
+  ['gunicorn a:b', 'gunicorn --bind 127.0.0.1:$PORT a:b'],
+  ['gunicorn a:b -b 0.0.0.0:$PORT', 'gunicorn a:b -b 127.0.0.1:$PORT'],
+  ['gunicorn a:b --bind=:$PORT', 'gunicorn a:b --bind=127.0.0.1:$PORT'],
+  ['gunicorn a:b -b 10.0.0.1:$PORT', 'gunicorn a:b -b 10.0.0.1:$PORT'],
+  ['bin/migrate && gunicorn a:b', 'bin/migrate && gunicorn --bind 127.0.0.1:$PORT a:b'],
+  ['uvicorn a:b --host :: --port $PORT', 'uvicorn a:b --host 127.0.0.1 --port $PORT'],
+  ['bundle exec puma -C config/puma.rb', 'puma -b tcp://127.0.0.1:$PORT -C config/puma.rb'],
+  ['bundle exec puma -t 5:5 -p $PORT', 'puma -t 5:5 -b tcp://127.0.0.1:$PORT'],
+  ['bin/rails server -p $PORT', 'bin/rails server -b 127.0.0.1 -p $PORT'],
+  ['next start', 'next start -H 127.0.0.1'],
+  ['node-red', 'node-red -D uiHost=127.0.0.1'],
+  ['bin/serve --name puma --allow 0.0.0.0/0', 'bin/serve --name puma --allow 0.0.0.0/0'],
+])('only behind the proxy, the proposal for `%s` is `%s`', (line, proxied) => {
+  const runOf = (domain: string[]) => proposeSource({ Procfile: `web: ${line}` }, false, domain).run?.join(' ');
+  expect(runOf(['shop.example.com'])).toContain(proxied);
+  expect(runOf([])).toContain(line);
+});
+
+it.each<[string, Files, RegExp]>([
+  ['Django', django, /gunicorn --bind 127.0.0.1:\$PORT shop.wsgi/],
+  ['FastAPI', { 'main.py': 'app = FastAPI()' }, /--host 127.0.0.1 /],
+  ['Astro', { 'dist/server/entry.mjs': '' }, /HOST: 127.0.0.1/],
+  ['Fastify', packageJson({ start: 'fastify start app.js' }), /FASTIFY_ADDRESS: 127.0.0.1/],
+  ['standalone Next.js', { ...next, 'server.js': '__NEXT_PRIVATE_STANDALONE_CONFIG' }, /HOSTNAME: 127.0.0.1/],
+  ['Next.js with middleware', { ...next, 'src/middleware.ts': '' }, /next start\n/],
+])('%s with a domain listens on loopback if it can', (_, files, setting) => {
+  expect(proposeManifest(writeProject(root, files), { domain: ['shop.example.com'] })?.text).toMatch(setting);
+});
+
 it('Django with a domain is checked with that name, and a note asks to allow it', () => {
   const { text = '', notes } = proposeManifest(writeProject(root, django), { domain: ['new.example.com'] }) ?? {};
   expect(parseManifest(text).health).not.toHaveProperty('headers');

@@ -10,6 +10,7 @@ import { detectFramework, type Framework } from './frameworks.ts';
 import { readPackageJson, readProjectFile, readStart } from './project.ts';
 import { type BuildChoice, type ProposedBuild, proposeBuild } from './propose-build.ts';
 import { commandOf, resolveScripts } from './propose-command.ts';
+import { onLoopback } from './propose-loopback.ts';
 import { findTraits } from './traits.ts';
 import { looksExecutable } from './windows-modes.ts';
 
@@ -69,9 +70,11 @@ export function proposeManifest(dir: string, options: ProposalOptions = {}): Pro
   if (options.build?.isUnattended && guess.line?.startsWith('.venv/') && !existsSync(join(dir, '.venv')))
     return proposeManifest(dir, { ...options, build: { isUnattended: false } });
   const web = hasNoWeb ? null : splitLine(dir, guess.line ?? '', build);
-  const { PORT, ...variables } = web?.variables ?? {};
   const release = resolveScripts(dir, releaseLine, build);
   const domain = web !== null && options.domain?.length ? options.domain : undefined;
+  const proxied = web && domain && onLoopback(dir, web.line, framework?.name);
+  const command = proxied ? splitLine(dir, proxied.line, build) : web;
+  const { PORT, ...variables } = command?.variables ?? {};
   const found = web === null ? null : findPort(dir, web.line, framework?.port ?? (guess.listens && 3000));
   // Behind the proxy the host chooses the port, so that two releases can run side by side.
   const port = domain === undefined || found?.isFixed ? found?.port : undefined;
@@ -82,11 +85,11 @@ export function proposeManifest(dir: string, options: ProposalOptions = {}): Pro
   const fields = present({
     name: proposeName(dir),
     ...(build && buildFieldsOf(build, framework)),
-    run: web?.run,
+    run: command?.run,
     domain: domain?.length === 1 ? domain[0] : domain,
     port,
     health,
-    env: { ...(defaults ?? {}), ...(isApart ? {} : variables) },
+    env: { ...(defaults ?? {}), ...proxied?.env, ...(isApart ? {} : variables) },
     stopSignal: isApart ? undefined : stopSignal,
     ...settings,
     releaseCommand: release.line === '' ? undefined : commandOf(dir, release.line, build),
@@ -100,7 +103,7 @@ export function proposeManifest(dir: string, options: ProposalOptions = {}): Pro
     },
   });
   const hints = web === null ? [] : [port || domain ? '' : '# port: 3000\n', health ? '' : '# health: /healthz\n'];
-  const notes = [procfile, web, ...others, release, framework].flatMap((part) => part?.notes ?? []);
+  const notes = [procfile, web, ...others, release, framework, proxied].flatMap((part) => part?.notes ?? []);
   if (build?.packages.length) notes.push('`claudecluster setup` installs `packages` on hosts that lack them.');
   return {
     source: guess.source,
