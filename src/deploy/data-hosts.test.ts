@@ -174,6 +174,18 @@ describe('a service with a domain and data, but without hosts,', () => {
     expect(world.calls).not.toContain('site h2');
   });
 
+  it('neither adds nor stops an instance that a recovered store does not know', async () => {
+    const world = await grown();
+    const value = world.memory.held[key] ?? '';
+    await world.deploy('2', wiki);
+    claimInstance(world, 'h2');
+    world.memory.put(key, value);
+    world.elect('h1', 1_000_001);
+    expect(await settled(world)).toBe('2 2');
+    expect((await world.control.show('shop')).data?.hosts).toEqual(['h1']);
+    expect(await shownNotes(world)).toMatch(/still runs on h2.*`hosts: \[h1, h2\]`/);
+  });
+
   it.each([
     ['an older definition', true],
     ['no definition', false],

@@ -416,7 +416,7 @@ describe('the proxy after a fault', () => {
       if (name.endsWith('.pem')) writeFileSync(join(proxy.host.dir, name), 'x');
     await proxy.start();
     expect((await proxy.ask('blog.test')).body).toBe('blog 1');
-    expect(proxy.summary('blog')).toEqual({ digest: siteOf(blog.site).digest });
+    expect(proxy.summary('blog')).toEqual({ digest: siteOf(blog.site).digest, expiresAt: expect.any(String) });
     expect(proxy.summary('shop')).toMatchObject({
       digest: '',
       missing: [shop],
@@ -424,7 +424,7 @@ describe('the proxy after a fault', () => {
     });
     await proxy.site('shop', site);
     expect((await proxy.ask(shop)).body).toBe('shop 1');
-    expect(proxy.summary('shop')).toEqual({ digest: siteOf(site).digest });
+    expect(proxy.summary('shop')).toEqual({ digest: siteOf(site).digest, expiresAt: expect.any(String) });
   });
 
   longer('serves and switches with its previous configuration if it refuses a new one', async () => {
@@ -442,7 +442,7 @@ describe('the proxy after a fault', () => {
     await expect(service.route(slotRoute('web.1', [1, ports[1] ?? 0]))).rejects.toMatchObject({ code: 'refused' });
     await service.route(slotRoute('web.2', ports));
     await reloadProxy(proxy.host, { settings: proxy.settings, binds: ownBinds(proxy.settings) });
-    expect(proxy.summary('shop')).toEqual({ digest: siteOf(site).digest });
+    expect(proxy.summary('shop')).toEqual({ digest: siteOf(site).digest, expiresAt: expect.any(String) });
   });
 
   longer('completes the change of a process that was killed with the lock', async () => {

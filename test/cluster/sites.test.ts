@@ -49,6 +49,24 @@ describe.skipIf(isShortRun)('the sites of a service', () => {
     expect((await client.show('shop')).urls).toEqual([`https://shop.localhost:${port}`]);
   });
 
+  it('stay on the host with the data after it has lost its label, and the manifest its `hosts`', async () => {
+    const manifest = { name: 'wiki', port: undefined, domain: 'wiki.localhost', data: ['var'] };
+    const output = async (words: string): Promise<string> => (await client.run(words.split(' '))).stdout;
+    await output('nodes label n2 tier=wiki');
+    await client.deploy(application('node', '1.0.0', { manifest: { ...manifest, hosts: 'tier=wiki' } }));
+    await servedOn('wiki.localhost', 'n2');
+    const expiresAt = (await client.show('wiki')).certificates?.[0]?.expiresAt;
+    expect(await output('nodes label n2 tier-')).toContain('takes wiki off n2, which has its data');
+    await eventually('the expiry in `services`', async () =>
+      (await output('services')).includes(`expires at ${expiresAt}.`),
+    );
+
+    await client.deploy(application('node', '2.0.0', { manifest }));
+    await output('rollback wiki --yes');
+    expect((await client.show('wiki')).nodes).toMatchObject([{ nodeId: 'n2' }]);
+    expect(await output('services')).toContain('n1, n3 are left out');
+  });
+
   it('give a name to another service only after its owner has dropped it', async () => {
     const blog = release('blog', '1.0.0', 'shop.localhost', ['n3']);
     const refused = await client.run(deployArgs(blog), 3);

@@ -31,6 +31,13 @@ describe('restart --process', () => {
   });
 });
 
+it('the removal of a node names the services whose data it has', async () => {
+  const changeMembers = async () => ({ removed: 'worker' as const });
+  const list = async () => [fakeServiceView({ data: { hosts: ['w1'], pinned: true } })];
+  const world = fakeWorld(fakeSession({ changeMembers }, { services: fakeServices({ list }) }));
+  expect((await run(['nodes', 'remove', 'w1'], world)).err()).toContain('w1 has data of shop');
+});
+
 describe('the removal of a node that may run a singleton', () => {
   async function remove(args: string[], answer?: boolean, state: 'unknown' | 'stopped' = 'unknown') {
     const changeMembers = vi.fn(async () => ({ removed: 'worker' as const, token: 'CC1.x' }));

@@ -29,6 +29,9 @@ export function pemOf(chain: string, keyPem: string): string | null {
 export const leafId = (chain: string): string =>
   orElse(() => createHash('sha256').update(new X509Certificate(chain).raw).digest('hex'), '');
 
+/** The end of a valid chain's leaf, ISO 8601. */
+export const leafExpiry = (chain: string): string => new Date(new X509Certificate(chain).validTo).toISOString();
+
 const peerKeyFile = ({ keyFile }: ProxyPaths): string => join(dirname(keyFile), 'proxy.key');
 const peerCertificateFile = ({ keyFile }: ProxyPaths): string => join(dirname(keyFile), 'proxy-certificate.json');
 
@@ -66,6 +69,6 @@ export function preparePeer(paths: ProxyPaths): void {
   }
   writeIfChanged(join(paths.dir, 'peer.pem'), pem);
   writeIfChanged(join(paths.dir, 'peer-ca.pem'), certificatesIn(peer.ca).join(''));
-  const until = new Date(new X509Certificate(peer.chain).validTo).toISOString();
+  const until = leafExpiry(peer.chain);
   writeRecord(paths, 'peer', { id: digestOf(peer.chain), summary: { until, ca: digestOf(peer.ca) } });
 }

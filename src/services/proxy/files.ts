@@ -87,6 +87,8 @@ export interface SiteRecord extends Omit<Site, 'certificates'> {
   /** The names of the PEM files in `dir`. They change with the content. */
   certificates: { domain: string; file: string }[];
   missing: string[];
+  /** As in `SiteSummary`. */
+  expiresAt?: string;
   /** Size and time of the stored file, which show that it has changed since. */
   stamp: string;
   /** Wall clock. Of two sites that list a domain, the later one gets it. */
@@ -195,6 +197,7 @@ export function readSite(paths: ProxyPaths, name: string): { domains: string[]; 
   const summary: SiteSummary = {
     digest: problem === undefined && stamp === site.stamp ? site.digest : '',
     ...(site.missing.length > 0 && { missing: site.missing }),
+    ...(site.expiresAt && { expiresAt: site.expiresAt }),
     ...(peer && { peer }),
     ...(problem !== undefined && { problem }),
   };

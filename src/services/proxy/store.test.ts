@@ -1,3 +1,4 @@
+import { X509Certificate } from 'node:crypto';
 import { readdirSync, readFileSync, statSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { describe, expect, it } from 'vitest';
@@ -47,6 +48,12 @@ describe('a stored site', () => {
     expect((await send(host, make(host.publicKey))).missing).toEqual([domain]);
     expect(readSite(host, 'shop')?.summary.missing).toEqual([domain]);
     expect(pemFiles(host)).toEqual([first.chain + first.key]);
+  });
+
+  it('reports when its certificate expires', async () => {
+    const { host } = await hostWithSite();
+    const { validTo } = new X509Certificate(first.chain);
+    expect(readSite(host, 'shop')?.summary.expiresAt).toBe(new Date(validTo).toISOString());
   });
 
   it('shares its key with another host, which needs it only once', async () => {

@@ -9,7 +9,7 @@ import type { SiteCommands } from '../messages.ts';
 import { isPublicKey } from '../secrets/format.ts';
 import { readHostKey } from '../secrets/host-key.ts';
 import { openSecret, wrapKey } from '../secrets/seal.ts';
-import { ensurePeerKey, leafId, pemOf, preparePeer, storePeerCertificate } from './certificates.ts';
+import { ensurePeerKey, leafExpiry, leafId, pemOf, preparePeer, storePeerCertificate } from './certificates.ts';
 import {
   baseOf,
   type ProxyHost,
@@ -74,7 +74,9 @@ function prepareSite(paths: ProxyPaths, name: string): void {
   // The record of this boot still has the routing of a site that has become unreadable.
   const known = stored?.site ?? readRecord(paths, `${name}.site`);
   const { digest = '', domains = [], forwardTo = [], acceptFrom = [], challenges = [], maintenance } = known ?? {};
-  const certificates = openStored(paths, name).map(({ sealed: { domain, chain }, pem }) => {
+  const opened = openStored(paths, name);
+  const [expiresAt] = opened.map(({ sealed }) => leafExpiry(sealed.chain)).sort();
+  const certificates = opened.map(({ sealed: { domain, chain }, pem }) => {
     const file = `${digestOf(`${name} ${domain} ${chain}`)}.pem`;
     writeIfChanged(join(paths.dir, file), pem);
     return { domain, file };
@@ -87,6 +89,7 @@ function prepareSite(paths: ProxyPaths, name: string): void {
   writeRecord(paths, `${name}.site`, {
     ...{ digest, domains, forwardTo, acceptFrom, challenges, certificates, stamp },
     ...(maintenance && { maintenance }),
+    ...(expiresAt && { expiresAt }),
     missing: domains.filter(isMissing),
     storedAtMs: statSync(siteFile(paths, name)).mtimeMs,
     ...(stored?.isIntact !== true && { problem: `${siteFile(paths, name)} is damaged; the leader sends it again` }),
