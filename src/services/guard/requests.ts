@@ -59,7 +59,7 @@ import {
 } from './slot-requests.ts';
 import { isOutgoing, readBeside, readSlots, readTarget, versionsInSlots } from './slots.ts';
 import { readSmokeState } from './smoke.ts';
-import { drainMs, hasExecTrial, markOutgoing, restartInstance, routeTraffic } from './traffic.ts';
+import { drainMs, hasExecTrial, markOutgoing, restartInstance, routeTraffic, tryRouting } from './traffic.ts';
 import { hashBeforeImport, isMismatch, verifiesQuickly, verifyForUse, verifyRollbackTargets } from './verify.ts';
 
 type Request<V> = HostRequest & { verb: V };
@@ -263,6 +263,8 @@ async function commitRelease(
     throw new ClusterError('refused', `${deps.service} wrote into its own release`, { seen, next }, thrown);
   }
   if (!isStopped(deps.base)) quietly(() => removeDurable(stopMark(deps.base), deps.disk));
+  // Only a committed process can be the proxy's last resort.
+  await tryRouting(deps);
   // A slot that ended during the commit waits for a rollback that will not come.
   const web = readProcess(deps);
   if (web?.slot !== undefined && web.state === 'exited') await deps.unit.restart();

@@ -46,6 +46,20 @@ it('a release starts beside, gets the traffic without a restart, and the old one
   expect([host.beside(), host.running()]).toEqual([null, ['web.2 b']]);
 });
 
+it('the proxy learns of the commit, of each start, and of a crash loop', async () => {
+  const host = await switched();
+  const { process } = host.proxy.route;
+  expect(process).toMatchObject({ isOnTrial: true, isCrashing: false });
+  await host.commit('d-b');
+  expect(host.proxy.route.process).toEqual({ ...process, isOnTrial: false });
+  for (const isCrashing of [false, false, true]) {
+    host.crash('web.2');
+    await host.runRestarts();
+    const incarnation = readProcess(host.deps)?.incarnation;
+    expect(host.proxy.route).toMatchObject({ isChecked: false, process: { incarnation, isCrashing } });
+  }
+});
+
 it('repeated requests and restarts neither restart a slot nor use up the starts of a trial', async () => {
   const host = await withBeside();
   const beside = host.beside()?.incarnation ?? '';
