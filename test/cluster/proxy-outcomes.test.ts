@@ -3,12 +3,14 @@ import * as https from 'node:https';
 import { describe, expect, it, onTestFinished } from 'vitest';
 import type { Outcomes } from '../../src/ports/traffic.ts';
 import { noRequests } from '../../src/services/errors.ts';
+import { askWorker } from '../../src/services/proxy/control.ts';
 import { createCountersReader } from '../../src/services/proxy/counters-socket.ts';
+import { slotRoute } from '../support/proxy.ts';
 import { longer } from './support/longer.ts';
 import { eventually, openWebSocket, shop, startShop } from './support/proxies.ts';
 
 async function setUp(method = 'GET') {
-  const { proxy, first, service } = await startShop();
+  const { proxy, first, service, ports } = await startShop();
   const open = (path: string) => {
     const request = https.request({ ...proxy.options(shop, { method, path }), agent: false });
     onTestFinished(() => void request.destroy());
@@ -21,7 +23,7 @@ async function setUp(method = 'GET') {
     ];
     await eventually(read).toEqual([{ ...noRequests, ...counts }, counts.waiting ?? 0]);
   };
-  return { proxy, first, service, open, expectCounts };
+  return { proxy, first, service, ports, open, expectCounts };
 }
 
 describe.each(['GET', 'POST'])("in the proxy's counters of %s requests", (method) => {
@@ -70,4 +72,17 @@ longer('a WebSocket neither waits nor is abandoned, also after an interim respon
   expect(Object.values(ofDaemon.shop ?? {}).at(-1)?.['web.1']).toEqual({ requests: 1, failures: 0 });
   socket.destroy();
   await expectCounts({ requests: 2 });
+});
+
+longer('a client that gives up while it waits for a restart does not count against the next process', async () => {
+  const { proxy, service, ports, open, expectCounts } = await setUp();
+  const atRouter = () => eventually(async () => (await askWorker(proxy.host, 'show sess')).includes('fe=router'));
+  await service.route({ ...slotRoute('web.1', ports), serves: null });
+  const impatient = open('/silent').end();
+  await atRouter().toBe(true);
+  impatient.destroy();
+  await eventually(() => askWorker(proxy.host, 'show sess')).not.toContain('fe=public');
+  await service.route(slotRoute('web.1', ports));
+  await atRouter().toBe(false);
+  await expectCounts({});
 });

@@ -4,7 +4,7 @@ import * as https from 'node:https';
 import { connect } from 'node:net';
 import { onTestFinished as defer, describe, expect } from 'vitest';
 import { hostAndPort } from '../../src/base/address.ts';
-import { addTallies, noRequests } from '../../src/services/errors.ts';
+import { addTallies, noRequests, plainTally } from '../../src/services/errors.ts';
 import type { Counters, Upstream } from '../../src/services/guard/ports.ts';
 import { createLogFollower } from '../../src/services/proxy/access-log.ts';
 import { askWorker } from '../../src/services/proxy/control.ts';
@@ -16,7 +16,10 @@ import { longer } from './support/longer.ts';
 import { addService, eventually, openWebSocket, peerState, shop, startPair, startShop } from './support/proxies.ts';
 
 const sumOf = (counters: Counters, upstream: Upstream = 'web.1') =>
-  Object.values(counters).reduce((sum, worker) => addTallies(sum, worker[upstream] ?? noRequests), noRequests);
+  Object.values(counters).reduce(
+    (sum, worker) => addTallies(sum, plainTally(worker[upstream] ?? noRequests)),
+    noRequests,
+  );
 const counted = (proxy: TestProxy, upstream?: Upstream) =>
   eventually(async () => sumOf(await proxy.service('shop').counters(), upstream));
 

@@ -4,7 +4,9 @@ import type { Counters } from '../guard/ports.ts';
 import { askAllWorkers, notResponding } from './control.ts';
 import type { ProxyHost } from './files.ts';
 import { backendOf, parseBackend, upstreamNames } from './maps.ts';
-import { retries } from './render.ts';
+
+/** After a request's first attempt, in a proxy that the package of 0.5.0 has configured. */
+const retries = 3;
 
 /** `other` has the clients that left before the proxy had connected to the application. */
 const statusColumns = ['1xx', '2xx', '3xx', '4xx', '5xx', 'other'].map((kind) => `hrsp_${kind}`);
@@ -13,8 +15,8 @@ const statusColumns = ['1xx', '2xx', '3xx', '4xx', '5xx', 'other'].map((kind) =>
  * Turns HAProxy's statistics, as CSV, into tallies by service.
  *
  * The row of the server `app` has the application's own responses. The backend's row adds the proxy's 502 and 504, but
- * also the requests that left through `again` and count where they arrive. A GET that has used up its retries may have
- * no status at all, because HAProxy closes a reused client connection silently.
+ * also the requests that left through `again` and count where they arrive. With the package of 0.5.0, a GET that has
+ * used up its retries may have no status at all, because HAProxy closes a reused client connection silently.
  *
  * @param mayOverstate the caller confirms `waiting` with `countWaiting`
  */

@@ -48,7 +48,7 @@ export interface Rendered {
 
 export const digestOf = (text: string): string => createHash('sha256').update(text).digest('hex').slice(0, 16);
 /** After a request's first attempt. */
-export const retries = 3;
+const retries = 3;
 
 /** A line of the access log, for access-log.ts. The client's texts come last, because a long line is cut. */
 export const logFields = [
