@@ -41,7 +41,7 @@ describe('a deployment that overlaps', () => {
       'h1           ✓ serves 2, stable for 1s',
       'h2, h3       ✓ serve 2, stable for 1s',
       expect.stringMatching(/^shop 2 runs on 3 of 3 hosts: https:\/\/shop\.test {2}Took/),
-      expect.stringContaining('around the proxy on h2'),
+      expect.stringMatching(/around the proxy on h2.*close TCP ports 11000-19999/),
     ]);
   });
 

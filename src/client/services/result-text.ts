@@ -8,6 +8,7 @@ import type { ServiceView } from '../../deploy/service-api.ts';
 import type { RecordedJob } from '../../ports/deployment.ts';
 import { checkResponseMark } from '../../ports/services.ts';
 import { emptyRelease } from '../../services/base-directory.ts';
+import { assignedPorts } from '../../services/port-claims.ts';
 import { minuteOf } from '../render/report.ts';
 import { type Line, line, short, span } from '../render/text.ts';
 import { durationMs } from '../report.ts';
@@ -261,7 +262,7 @@ function summaryLines(record: UpdateRecord, now: ServiceView | null, commandMs: 
   if (exposed && outcome === 'committed')
     rows.push(
       noteLine(
-        `other machines can reach ${service} around the proxy on ${exposed}. Listen on 127.0.0.1 to prevent that.`,
+        `other machines can reach ${service} around the proxy on ${exposed}, in plain HTTP and during maintenance. Listen on 127.0.0.1, or close TCP ports ${assignedPorts} in a firewall (docs/operating/proxy.md has a rule).`,
       ),
     );
   const schema = schemaNote(record);

@@ -1,5 +1,7 @@
 /** Describes domains for clients, from the definitions, the heartbeats and the stored certificates. */
+
 import type { NodeInfo } from '../../ports/membership.ts';
+import { assignedPorts } from '../../services/port-claims.ts';
 import type { Definition } from '../definition.ts';
 import { summaryOf } from '../hosts.ts';
 import type { ServiceView } from '../service-api.ts';
@@ -56,6 +58,8 @@ export function proxyNotes({ name }: Definition, members: NodeInfo[]): string[] 
       .map((problem) => `the proxy on ${hostsWith(({ site }) => site?.problem === problem)}: ${problem}`),
     ...(exposed === ''
       ? []
-      : [`other machines can reach ${name} around the proxy on ${exposed}; make it listen on 127.0.0.1`]),
+      : [
+          `other machines can reach ${name} around the proxy on ${exposed}; make it listen on 127.0.0.1, or close TCP ports ${assignedPorts} in a firewall`,
+        ]),
   ];
 }
