@@ -187,3 +187,11 @@ describe('a GET that gets no response is delivered twice, and then gets a 502', 
     expect(deliveries(a, b)).toEqual([1, 1]);
   });
 });
+
+longer('the repetition of a GET leaves a dying process time to close its port', async () => {
+  const host = await startShop();
+  const atMs: number[] = [];
+  host.first.server.on('request', ({ url }) => url === '/crash' && atMs.push(performance.now()));
+  await ask(host, { path: '/crash' });
+  expect((atMs[1] ?? 0) - (atMs[0] ?? 0)).toBeGreaterThan(150);
+});

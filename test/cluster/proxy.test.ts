@@ -508,7 +508,7 @@ describe('the proxy after a fault', () => {
     expect((await proxy.ask(shop)).body).toBe('shop 2');
   });
 
-  longer('loads a chain that is too long for a command', async () => {
+  longer('loads a chain of 16 kB', async () => {
     const { proxy, site } = await startShop();
     const { chain, key } = ca.issue(shop, ['rsa:2048']);
     const long = chain + ca.ca.repeat(Math.floor((16_384 - chain.length) / ca.ca.length));

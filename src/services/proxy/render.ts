@@ -178,7 +178,7 @@ const chooseInstance = [
   'http-request set-var(txn.route) var(txn.service),map(routes.map,none)',
   'http-request set-var(txn.backend) var(txn.route) if !{ var(txn.backend) -m found } { var(txn.route),concat(.up),nbsrv gt 0 }',
 ];
-/** `router` sets it for other hosts, because the request may have reached a process already. */
+/** The request must not be repeated. `router` sets it for other hosts, because it may have reached a process already. */
 const onceHeader = 'x-forwarded-once';
 /** HAProxy cannot repeat a body. An old worker has old maps, so it passes its requests to the new one. */
 const useDirectly = [
@@ -273,6 +273,7 @@ function router(input: ProxyInput): string[] {
     section('backend hop', [
       'option http-server-close',
       'http-request set-log-level silent',
+      `http-request set-header ${onceHeader} 1`,
       `server router ${toRouter(input)}`,
     ]),
     section('frontend router', [
@@ -284,6 +285,8 @@ function router(input: ProxyInput): string[] {
       `http-request set-var(txn.forwarded) bool(1) if { dst_port ${checked(hostAndPort(input.settings.peer).port, isPort)} }`,
       ...findService,
       refuseUnknown,
+      // Only a request from `again` lacks the header.
+      `http-request lua.pause unless { req.fhdr(${onceHeader}) -m found }`,
       ...chooseInstance,
       'http-request lua.wait unless { var(txn.backend) -m found }',
       `http-request del-header ${onceHeader}`,

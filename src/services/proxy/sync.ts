@@ -154,7 +154,7 @@ async function apply(host: ProxyHost, rendered: Rendered, options: SyncOptions):
   await saveHealth(host, rendered);
   const isLoaded = !mustReload || (mayReload && (await reload(host)));
   if (await applyAtRuntime(host, rendered)) return isLoaded;
-  // A long chain does not fit into one command, for example.
+  // A new worker reads from the files what a command could not change.
   return isLoaded && mayReload && (await reload(host));
 }
 

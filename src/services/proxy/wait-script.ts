@@ -1,9 +1,11 @@
-/** The Lua script of the proxy. This part runs only for requests that no healthy instance on this host may take. */
+/** The Lua script of the proxy. This part runs only for requests that cannot go straight to an instance. */
 import { healthScript } from './health-script.ts';
 
 /** How long a request waits for an instance. */
 const waitMs = 60_000;
 const pollMs = 50;
+/** A dying process closes its connections before its port, and must not get a request's only repetition. */
+const repeatAfterMs = 200;
 
 /** What a proxy answers to the check of another one. Older proxies take `lastResort` for `down`. */
 export const standings = { healthy: 200, starting: 404, lastResort: 409, down: 503 };
@@ -41,6 +43,8 @@ local function standingsElsewhere(peers)
   readings[peers] = reading
   return reading
 end
+
+core.register_action("pause", { "http-req" }, function() core.msleep(${repeatAfterMs}) end)
 
 core.register_action("standing", { "http-req" }, function(txn)
   txn:set_var("txn.standing", standingHere(txn, txn:get_var("txn.route")))
