@@ -1,0 +1,103 @@
+/** Gitea holds a lock and keeps its repositories on one host. Its user follows only what the commands say. */
+import { execFileSync } from 'node:child_process';
+import { appendFileSync, cpSync, existsSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { expect, it, onTestFinished } from 'vitest';
+import { findProgram } from '../../scripts/lib/setup.js';
+import type { Host } from '../hosts/support/host.ts';
+import { startWithLaptop } from '../hosts/support/laptop.ts';
+import { cache } from '../hosts/support/tree.ts';
+import { patience } from '../support/patience.ts';
+
+const version = '1.25.5';
+
+function installGitea(): string {
+  const prefix = join(cache, `gitea-${version}`);
+  const program = join(prefix, 'bin/gitea');
+  if (existsSync(program)) return program;
+  if (!findProgram('micromamba')) throw new Error('this test takes Gitea from conda-forge: install micromamba');
+  execFileSync('micromamba', ['create', '-qy', '--no-deps', '-p', prefix, '-c', 'conda-forge', `gitea=${version}`]);
+  return program;
+}
+
+const files = {
+  'claudecluster.yaml': `name: git
+run: sh gitea.sh web --port $PORT
+domain: git.test
+health: /api/healthz
+data: [var]
+soak: 3s
+`,
+  // Gitea adds its keys to the configuration, so that lives with the data.
+  'gitea.sh': `[ -f var/app.ini ] || cat app.ini > var/app.ini
+var=$(realpath var)
+exec ./gitea --work-path "$var" --config "$var/app.ini" "$@"
+`,
+  'app.ini': `[server]
+HTTP_ADDR = 127.0.0.1
+ROOT_URL = https://git.test/
+DISABLE_SSH = true
+OFFLINE_MODE = true
+[database]
+DB_TYPE = sqlite3
+[security]
+INSTALL_LOCK = true
+[cron.update_checker]
+ENABLED = false
+`,
+};
+
+it('every request finds its repository while Gitea gets three deployments, a rollback and a second server', {
+  timeout: 900_000 * patience,
+}, async () => {
+  const gitea = installGitea();
+  const { fleet, laptop } = await startWithLaptop(2);
+  onTestFinished(fleet.stop);
+  const [first, second] = fleet.hosts as [Host, Host];
+  const project = join(laptop.home, 'git');
+  cpSync(gitea, join(project, 'gitea'));
+  for (const [name, text] of Object.entries(files)) writeFileSync(join(project, name), text);
+  await laptop.own();
+  const type = async (line: string, code = 0): Promise<string> => {
+    const ran = await laptop.run(['sh', '-c', line], { cwd: 'git', timeoutMs: 900_000 });
+    console.log(`$ ${line}\n${ran.stdout}`);
+    expect(ran.code, ran.stdout + ran.stderr).toBe(code);
+    return ran.stdout;
+  };
+  const deploy = (number: number, code = 0): Promise<string> => {
+    writeFileSync(join(project, 'CHANGES'), `change ${number}\n`);
+    return type(`claudecluster deploy --yes --version ${number}.0.0`, code);
+  };
+
+  await type('claudecluster setup root@host1 --yes');
+  await deploy(1);
+  await type('claudecluster domains export-ca > ../ca.pem');
+  await type(
+    'claudecluster run git -- sh gitea.sh admin user create --username ann --password only-a-test --email ann@git.test --must-change-password=false',
+  );
+  const curl = `curl -sS -m 90 -o /dev/null --cacert ../ca.pem --resolve git.test:443:${first.address}`;
+  await type(
+    `${curl} -f -u ann:only-a-test --json '{"name":"notes","auto_init":true}' https://git.test/api/v1/user/repos`,
+  );
+  const visits = type(`for _ in $(seq 3000); do [ -e ../done ] && break
+    ${curl} -w '%{http_code}\\n' https://git.test/ann/notes/raw/branch/main/README.md; sleep 0.2; done | sort | uniq -c`);
+
+  try {
+    const failed = await deploy(2, 4);
+    expect(failed).toContain('the old process holds a lock on var/data/queues/common/LOCK');
+    expect(failed).not.toContain('blocked');
+    appendFileSync(join(project, 'claudecluster.yaml'), `${/add the line `(.*?)`/.exec(failed)?.[1]}\n`);
+    await deploy(2);
+    expect(await type('claudecluster rollback git --yes')).toContain('git 1.0.0 runs on 1 of 1');
+
+    expect(await type('claudecluster setup root@host1 root@host2 --yes')).toContain('does not start on host2');
+    await type('claudecluster restart git --yes');
+    expect(await deploy(3)).toContain('git 3.0.0 runs on 1 of 1');
+    expect(await type('claudecluster services')).toMatch(/host2.*`hosts/);
+    expect((await second.run(['pgrep', '-x', 'gitea'])).stdout).toBe('');
+  } finally {
+    writeFileSync(join(laptop.home, 'done'), '');
+    await visits;
+  }
+  expect(await visits).toMatch(/^ *\d{2,} 200\n$/);
+});
