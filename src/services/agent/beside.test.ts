@@ -8,6 +8,7 @@ import { createDisk } from '../../base/files.ts';
 import type { Logger } from '../../ports/logger.ts';
 import { defaultProxySettings } from '../../ports/proxy.ts';
 import type { ServiceSpec } from '../../ports/services.ts';
+import type { Outcomes } from '../../ports/traffic.ts';
 import { createServiceBase } from '../base-directory.ts';
 import { addTallies, noRequests } from '../errors.ts';
 import { readProcess } from '../guard/files.ts';
@@ -105,7 +106,10 @@ async function setUp(spec: Partial<ServiceSpec> = {}) {
     await node.call('shop', 'startBeside', { ...fenced, release, bootsMax: 3 });
     await clock.pass(1_000);
   };
-  const activate = async (beside = host.beside()?.incarnation ?? '', more: { judge?: true } = {}): Promise<void> => {
+  const activate = async (
+    beside = host.beside()?.incarnation ?? '',
+    more: { judge?: true; usual?: Outcomes } = {},
+  ): Promise<void> => {
     await node.call('shop', 'hold', { ...fenced, held: true });
     await node.call('shop', 'activate', { ...fenced, ...limits, release, beside, ...more });
   };
@@ -264,6 +268,13 @@ describe('failed requests', () => {
     await serve('web.2', 1_000, 1);
     return { ...all, serve };
   }
+
+  it('are compared with the hour of other hosts if the leader sends it', async () => {
+    const { activate, report } = await withTraffic();
+    const usual = { requests: 500, failures: 50, abandoned: 7, waiting: 3 };
+    await activate(undefined, { judge: true, usual });
+    expect((await report()).requests?.before).toEqual(usual);
+  });
 
   it("are compared with the previous release's last hour, and that release's own failures show an outage", async () => {
     const { activate, serve, report, node } = await withTraffic();

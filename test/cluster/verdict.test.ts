@@ -1,0 +1,77 @@
+/** Releases whose health check and `/` work, judged by their visitors' other requests. */
+import * as https from 'node:https';
+import { expect, onTestFinished } from 'vitest';
+import { application, clientOf, deployArgs, eventually } from '../support/applications.ts';
+import { startDevCluster } from '../support/dev-cluster.ts';
+import { hostsOfDomain } from '../support/domains.ts';
+import { longer } from './support/longer.ts';
+
+const shop = (version: string, page = 'response.end()', more = {}) =>
+  application('node', version, {
+    manifest: { name: 'shop', port: undefined, health: '/', domain: 'shop.localhost', soak: '6s', stop: '1s', ...more },
+    after: `server.removeAllListeners('request').on('request', (request, response) => {
+      if (request.url === '/page') { ${page}; }
+      else if (request.url === '/poll') setTimeout(() => response.end(), 3000);
+      else if (request.url === '/events') response.write('data: 1\\n\\n');
+      else request.resume().on('end', () => response.end());
+    }).on('upgrade', (_, socket) => socket.on('error', () => {}).on('end', () => socket.end()).resume()
+      .write('HTTP/1.1 101 OK\\r\\nConnection: Upgrade\\r\\nUpgrade: chat\\r\\n\\r\\n'));`,
+  });
+
+/** Version 1.0.0 has served 200 pages to steady visitors. */
+async function visited(withLongRequests: boolean) {
+  const cluster = await startDevCluster({ nodes: 1 });
+  onTestFinished(() => cluster.stop());
+  const client = clientOf(cluster);
+  await client.deploy(shop('1.0.0', undefined, { soak: '1s' }));
+  let pages = 0;
+  for (const { url, agent } of await hostsOfDomain(cluster, 'shop.localhost')) {
+    const open = (path: string, options: https.RequestOptions = {}) =>
+      https
+        .request(url + path, { agent, ...options }, (response) => response.on('error', () => {}).resume())
+        .on('error', () => {});
+    const visitors = setInterval(() => {
+      for (const path of ['/', '/page'])
+        open(path)
+          .end()
+          .on('response', () => pages++);
+      if (!withLongRequests) return;
+      open('/poll').end();
+      open('/poll', { signal: AbortSignal.timeout(500) }).end();
+      open('/events', { signal: AbortSignal.timeout(3_000) }).end();
+      open('/', { headers: { connection: 'upgrade', upgrade: 'chat' } })
+        .end()
+        .on('upgrade', (_, socket) => socket.on('error', () => {}).setTimeout(3_000, () => socket.destroy()));
+      const upload = open('/', { method: 'POST' });
+      upload.write('a');
+      setTimeout(() => upload.end(), 3_000);
+    }, 100);
+    onTestFinished(() => clearInterval(visitors));
+  }
+  await eventually('the visitors', async () => pages >= 200);
+  return (code: number, ...release: Parameters<typeof shop>) => client.run(deployArgs(shop(...release)), code);
+}
+
+longer(
+  'a release that cuts a page or hangs on it is rolled back, and one that has lost it gets a warning',
+  async () => {
+    const deploy = await visited(false);
+    for (const [version, page, code, text] of [
+      ['2.0.0', "response.write('<html>', () => response.destroy())", 4, 'got a response that was cut off'],
+      ['3.0.0', '', 4, 'got no response'],
+      ['4.0.0', 'response.writeHead(404).end()', 0, 'got 404 or another 4xx'],
+    ] as const)
+      expect((await deploy(code, version, page)).stdout).toContain(text);
+  },
+  300_000,
+);
+
+longer(
+  'long polls, event streams, WebSockets, slow uploads and impatient clients fail no release',
+  async () => {
+    const deploy = await visited(true);
+    expect((await deploy(0, '2.0.0')).stdout).toContain('got no response');
+    await deploy(0, '3.0.0', undefined, { overlap: false });
+  },
+  300_000,
+);
