@@ -227,6 +227,16 @@ const domainMutants: Mutant[] = [
 ];
 
 const errorMutants: Mutant[] = [
+  mutant('a process is healthy before its smoke test has passed', 'smoke', [
+    'services/agent/smoke.ts',
+    'if (next === undefined || (!passed && test.running === undefined)) return null;',
+    'if (next === undefined || test.running !== undefined) return null;',
+  ]),
+  mutant('visitors do not wait for a smoke test in place', 'smoke', [
+    'services/guard/traffic.ts',
+    'if (awaitsSmoke(deps) && isOnTrial(deps, target)) return true;',
+    '',
+  ]),
   mutant('failed requests do not fail a trial', 'errors', [
     'services/guard/run.ts',
     'trial === null ? undefined : findErrors(deps, trial)',

@@ -182,7 +182,7 @@ export class SimClusterChecker implements ClusterChecker {
     const isGood = [
       target.buildHash,
       ...tasks.filter(({ direction }) => direction === 'forward').map(({ to }) => to),
-    ].every((hash) => !world.releases.get(hash)?.flaw && !world.errors.mayFail(hash));
+    ].every((hash) => !world.releases.get(hash)?.flaw && ![world.errors, world.smoke].some((one) => one.mayFail(hash)));
     const hasCause =
       isWrongPassword(this.requestOf(id)?.password ?? world.secrets.committed(service)) ||
       world.jobs.runs.some(

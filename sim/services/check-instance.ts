@@ -31,6 +31,8 @@ export class SimInstanceChecker implements InstanceChecker {
   private readonly instance: Instance;
   private installed: string | null = null;
   private switchedAtMs = 0;
+  /** The process that served after the latest start. */
+  private serving: App | null = null;
   /** The committed state before a commit that a power cut may still undo. */
   private beforeCommit: { committed: string; revision: string } | null = null;
   private limits = { sinceMs: 0, starts: 0, wasHealthy: false };
@@ -98,7 +100,10 @@ export class SimInstanceChecker implements InstanceChecker {
     const { world, web } = this.instance;
     // The process of a slot may still have to be replaced.
     const app = web.apps.get('web') ?? null;
-    this.checks = { passingSinceMs: Infinity, provedUntilMs: -Infinity };
+    // A repeated start of the instance leaves the process in its slot running.
+    const isSame = this.serving !== null && this.serving === this.instance.app;
+    this.serving = this.instance.app;
+    if (!isSame) this.checks = { passingSinceMs: Infinity, provedUntilMs: -Infinity };
     if (this.interrupted === this.trial?.id && release === this.trial.release)
       this.violate('reboot', `continues the trial of ${world.label(release)} after a reboot`);
     if (this.restart?.untilMs === Infinity)

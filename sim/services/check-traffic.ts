@@ -119,6 +119,7 @@ export class SimTrafficChecker implements TrafficChecker {
     const { name, checker } = instance;
     const app = instance.proxy.deliver(lastsMs);
     if (app === null) return false;
+    world.smoke.serves(instance, app);
     if (isForwarded) world.count('request forwarded');
     const what = `${name} sends a request to ${app.release.spec.version} in ${app.unit}`;
     // The proxy cannot notice a quick restart after a crash.

@@ -9,6 +9,7 @@ import type { NodeRole } from '../../src/ports/membership.ts';
 import type { Site } from '../../src/ports/proxy.ts';
 import type { InstanceSummary, JobKind, Labels, SiteSummary } from '../../src/ports/services.ts';
 import type { ServiceNode } from '../../src/services/agent/node.ts';
+import type { PageResponse } from '../../src/services/agent/page-request.ts';
 import type {
   Counters,
   JobPlan,
@@ -77,6 +78,7 @@ export interface World {
   readonly traffic: TrafficChecker;
   readonly overlap: OverlapChecker;
   readonly errors: ErrorChecker;
+  readonly smoke: SmokeChecker;
   readonly members: QuorumChecker;
   readonly oneWay: OneWayChecker;
   /** By service. */
@@ -483,6 +485,14 @@ export interface OverlapChecker extends DeploymentListener {
   /** The guard has the process stopped. */
   stops(instance: Instance, app: App): void;
   afterCommandStarts(instance: Instance, release: string): void;
+}
+
+export interface SmokeChecker {
+  answer(instance: Instance, unit: Upstream): PageResponse;
+  /** The process gets a visitor's request. */
+  serves(instance: Instance, app: App): void;
+  /** The release has failed a page by its own fault. */
+  mayFail(hash: string): boolean;
 }
 
 export interface ErrorChecker extends DeploymentListener {

@@ -1,4 +1,5 @@
 /** The simulated cluster: hosts, network and store, with a model of heartbeats and elections. */
+
 import { keys } from '../../src/base/store-keys.ts';
 import type { Definition } from '../../src/deploy/definition.ts';
 import { createSimDisk, type SimDisk } from '../world/disk.ts';
@@ -23,6 +24,7 @@ import { SimQuorumChecker } from './check-quorum.ts';
 import { SimRotationChecker } from './check-rotation.ts';
 import { SimScheduleChecker } from './check-schedules.ts';
 import { SimSecretChecker } from './check-secrets.ts';
+import { SimSmokeChecker } from './check-smoke.ts';
 import { SimTrafficChecker } from './check-traffic.ts';
 import { type Features, featuresOf } from './features.ts';
 import { SimHost } from './host.ts';
@@ -71,6 +73,7 @@ export class SimWorld implements World {
   readonly schedules: ScheduleChecker = new SimScheduleChecker(this);
   readonly traffic: TrafficChecker;
   readonly overlap: OverlapChecker = new SimOverlapChecker(this);
+  readonly smoke = new SimSmokeChecker();
   readonly errors: ErrorChecker;
   readonly members: QuorumChecker = new SimQuorumChecker(this);
   readonly oneWay: OneWayChecker = new SimOneWayChecker(this);

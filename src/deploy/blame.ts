@@ -50,7 +50,8 @@ export function failureOfRollback(host: Host, last: ServiceRollback): HostFailur
   if (last.verifying && last === report.lastBeside) return causedByDamage(record, failure, undefined);
   if (last.excuse !== null)
     return { ...failure, kind: 'unknown', seen: last.excuse.seen, next: last.excuse.next, excused: true };
-  const { failure: smoke, previous } = smokeOf(host) ?? {};
+  const { failure: smoke, previous, state } = smokeOf(host) ?? {};
+  if (state === 'running' && last.cause === 'boots') failure.seen += ', while its smoke test requested a page';
   if (smoke !== undefined) {
     const ofPage = { ...failure, seen: describeSmoke(host, smoke), smoke };
     const sign = 'the previous release now fails this page too, so a dependency is probably down';

@@ -35,7 +35,7 @@ export const isAnswered = (got: PageResponse | null): boolean => (got?.status ??
 
 /** Fits after "got". */
 export function describeResponse({ status, end }: PageResponse): string {
-  if (status === null) return end === 'cut' ? 'a closed connection' : 'no response in time';
+  if (status === null) return end === 'cut' ? 'a closed connection' : 'no response';
   const flaw = { whole: '', cut: ' with a cut body', stalled: ' with an unfinished body' }[end];
   return `status ${status}${flaw}`;
 }

@@ -65,7 +65,7 @@ describe('a smoke test', () => {
     ['a lasting 503', [200], [503], 'GET / got status 503'],
     ['a cut response', [200], [cut], 'GET / got status 200 with a cut body'],
     ['a body that never ends', [200], [silent], 'GET / got status 200 with an unfinished body'],
-    ['no response', [200], [none], 'GET / got no response in time'],
+    ['no response', [200], [none], 'GET / got no response'],
     ['a 5xx in place of a silent stream', [silent], [500], 'GET / got status 500'],
   ])('fails a release for %s', async (_, ofOld, ofNew, seen) => {
     const { check, tests } = await setUp(ofOld, ofNew);
