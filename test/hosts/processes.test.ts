@@ -101,6 +101,20 @@ longer("replicas have the service's user, sandbox, secrets and drop-ins, and the
   expect(await property(host, replicaUnit('beat.1'), 'TasksMax')).toBe('1024');
 });
 
+longer('workers that exit with 0 after 5 s pass the soak and count no restarts, unlike one that forks', async () => {
+  const recycles = ['sh', '-c', 'echo started >> "$STATE_DIRECTORY/starts"; sleep 5'];
+  await deployed({ worker: { run: recycles, count: 2, health: { exec: ['true'] } } }, { soak: '25s' });
+  expect(readTextOrNull(fileOf('starts'))?.match(/started/g)?.length).toBeGreaterThan(4);
+  expect(await host.ok(['claudecluster', 'services', 'show', 'shop', '--json'])).not.toContain('exit code 0');
+  // Its child delays the end of the unit beyond 5 s.
+  const forks = { run: ['sh', '-c', 'trap "" TERM; sleep 60 & exit 0'], stop: '6s' };
+  const { failure, text } = await deploy(host, release({ worker: forks }, { soak: '25s' }));
+  expect(JSON.stringify(failure), text).toContain('exit code 0');
+  const manifest = { name: 'queue', run: recycles, port: undefined, health: undefined, soak: '25s' };
+  expectCommitted(await deploy(host, writeApp(host, { manifest })));
+  expectCommitted(await change(host, 'services', 'remove', 'queue'));
+});
+
 longer('after the commit each process restarts alone', async () => {
   await deployed();
   for (const [index, unit] of [unitOf('shop'), replicaUnit('worker.1')].entries()) {
