@@ -273,7 +273,10 @@ function router(input: ProxyInput): string[] {
     section('backend hop', [
       'option http-server-close',
       'http-request set-log-level silent',
-      `http-request set-header ${onceHeader} 1`,
+      // HAProxy 3.0 does not notice behind the hop that a waiting client has left, so this table has the open requests.
+      'stick-table type string len 36 size 16k expire 70s store conn_cur',
+      `http-request set-header ${onceHeader} %[uuid]`,
+      `http-request track-sc0 req.fhdr(${onceHeader})`,
       `server router ${toRouter(input)}`,
     ]),
     section('frontend router', [
@@ -289,6 +292,8 @@ function router(input: ProxyInput): string[] {
       `http-request lua.pause unless { req.fhdr(${onceHeader}) -m found }`,
       ...chooseInstance,
       'http-request lua.wait unless { var(txn.backend) -m found }',
+      // The next process must not be blamed for it. After a reload, the table lacks the request.
+      `http-request return status 499 if { var(txn.waited) -m found } { req.fhdr(${onceHeader}),in_table(hop) } { req.fhdr(${onceHeader}),table_conn_cur(hop) eq 0 }`,
       `http-request del-header ${onceHeader}`,
       `http-request add-header ${onceHeader} 1 if { var(txn.backend) -m end .peers }`,
       'use_backend %[var(txn.backend)] if { var(txn.backend) -m found }',

@@ -68,6 +68,7 @@ core.register_action("wait", { "http-req" }, function(txn)
       return txn:set_var("txn.backend", peers)
     end
     if here ~= ${standings.starting} and not elsewhere[${standings.starting}] then return end
+    txn:set_var("txn.waited", true)
     core.msleep(${pollMs})
   end
 end)
