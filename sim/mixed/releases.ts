@@ -23,19 +23,25 @@ const formerNames: Release['formerNames'] = {
   findReleaseDamage: 'whyNotWhole',
 };
 
-const nodeCommands: Release['formerNames'] = {
-  activate: 'src/host/commands/activate.ts#activate',
-  commit: 'src/host/commands/commit.ts#commit',
-  rollback: 'src/host/commands/rollback.ts#rollback',
-};
-
 /** The newest comes first: most seeds use it. */
 export const releases: Release[] = [
-  { name: '0.5.0-0c338abc', commit: '0c338abc201660e5f10e6675e821a7b70b544222', formerNames: nodeCommands },
+  {
+    name: '0.5.0-0c338abc',
+    commit: '0c338abc201660e5f10e6675e821a7b70b544222',
+    formerNames: {
+      activate: 'src/host/commands/in-cluster.ts#activate',
+      commit: 'src/host/commands/in-cluster.ts#commit',
+      rollback: 'src/host/commands/rollback.ts#rollback',
+    },
+  },
   {
     name: '0.4.0-5aa8a9fa',
     commit: '5aa8a9fa99b92ac10ca052334a2dc1d0542e02fc',
-    formerNames: nodeCommands,
+    formerNames: {
+      activate: 'src/host/commands/activate.ts#activate',
+      commit: 'src/host/commands/commit.ts#commit',
+      rollback: 'src/host/commands/rollback.ts#rollback',
+    },
   },
   {
     name: '0.4.0-8e8ad94',
