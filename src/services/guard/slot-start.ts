@@ -109,7 +109,10 @@ function whyNotAgain(deps: ServiceGuardDeps, order: SlotOrder | BesideOrder, { c
     return crashes - order.crashesBefore >= order.bootsMax ? `${order.slot} has used up its starts` : '';
   const { trialId = '' } = readRecord(deps) ?? {};
   if (trial?.id === trialId) return crashes >= trial.bootsMax ? waits : '';
-  return trial === null && trialId !== '' && !isSameVersion(order, readTarget(deps)) ? waits : '';
+  if (isSameVersion(order, readTarget(deps))) return '';
+  if (trial === null) return trialId === '' ? '' : waits;
+  // Side by side, it is the rollback target. In place, it is about to be replaced.
+  return readSwitch(deps, trial) === null ? `${order.slot} has ended, and waits for the release on trial` : '';
 }
 
 function planRun(deps: ServiceGuardDeps, order: SlotOrder | BesideOrder): Pick<StartPlan, 'run' | 'why'> {

@@ -388,6 +388,28 @@ it('a release that does not overlap starts after the slots have ended, and uses 
   expect(host.view().trial?.bootsUsed).toBe(1);
 });
 
+it('a slot that ends after the switch to another release starts again only after a rollback', async () => {
+  const host = await createSlotHost();
+  await host.activate(host.add('c', { overlap: false }), 'd-c');
+  host.crash('web.1');
+  await host.step('web.1');
+  expect(host.running()).toEqual([]);
+  await host.ask('rollback', 'd-c');
+  await host.runRestarts();
+  expect(host.answer()).toBe('a');
+});
+
+it('a failure beside names only what the old process has held since before that start', async () => {
+  const host = await createSlotHost();
+  host.deps.unit.holdings = () => ({ ports: [9001, 9100, 9200], locks: ['1', '2'] });
+  await host.startBeside(host.b, 'd-b');
+  await host.runRestarts();
+  host.deps.unit.holdings = () => ({ ports: [9001, 9002, 9100, 9300], locks: ['1', '3'] });
+  host.deps.unit.lockedFiles = (locks) => locks.map((inode) => `var/${inode}.lock`);
+  await host.stopBeside('d-b', { cause: 'healthy-deadline' });
+  expect(host.view().lastBeside?.held).toEqual({ ports: [9100], files: ['var/1.lock'] });
+});
+
 it('a release that ran in place serves until the switch, and stops after it', async () => {
   const host = await withBeside({ overlap: false });
   await host.switchTo(host.b, 'd-b');
