@@ -228,7 +228,7 @@ export function createMonitor(deps: MonitorDeps, name: string): Monitor {
     const healthy = checks === mine && after.state === 'healthy';
     const hasTurned = mine.failuresInRow > 0 && mine.wasHealthy && process.state === 'running' && !before.isPrevious;
     const verdict = { healthy, seen: healthy ? '' : seen || after.reason };
-    const turned = hasTurned && process.slot !== undefined && ({ turnedUnhealthy: true } as const);
+    const turned = hasTurned && ({ turnedUnhealthy: true } as const);
     notes.write(process, all, watchingSinceMs, { ...result, ...verdict, ...turned });
   };
 

@@ -44,7 +44,7 @@ import {
   startStoppedReplicas,
 } from './replica-requests.ts';
 import { readInstanceStart, readReplicas } from './replicas.ts';
-import { findTrialErrors, isSwitched, markHealthy, moveTrafficBack, runServiceGuard } from './run.ts';
+import { findTrialErrors, findUnhealthy, isSwitched, markHealthy, moveTrafficBack, runServiceGuard } from './run.ts';
 import { applyRunRequest, endAllRuns, stopScheduledRuns, unfinishedRuns } from './runs.ts';
 import { requireSoundShare, setShare } from './share.ts';
 import {
@@ -232,6 +232,9 @@ async function commitRelease(
       const next = 'wait until it responds; otherwise it rolls back automatically';
       throw new ClusterError('refused', `${deps.service} has too many requests without a response`, { next });
     }
+    // The request may have waited seconds for a hash since the daemon's check.
+    const { why } = findUnhealthy(deps, readProcess(deps)?.incarnation) ?? {};
+    if (why !== undefined) throw new ClusterError('refused', `${deps.service} is no longer healthy`, { seen: why });
     if (checked() !== null) return;
     throw new ClusterError('refused', `the process of ${deps.service} that passed the health checks has ended`, {
       seen: readProcess(deps)?.why || 'it was restarted',

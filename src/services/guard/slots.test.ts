@@ -410,6 +410,20 @@ it('a failure beside names only what the old process has held since before that 
   expect(host.view().lastBeside?.held).toEqual({ ports: [9100], files: ['var/1.lock'] });
 });
 
+it('a release in place that turns unhealthy while its commit waits for a hash is not committed', async () => {
+  const host = await createSlotHost({ overlap: false });
+  await host.activate(host.add('c', { overlap: false }), 'd-c');
+  await host.runRestarts();
+  const incarnation = readProcess(host.deps)?.incarnation ?? '';
+  host.deps.releases.verify = async () =>
+    host.setNote({ incarnation, healthy: false, seen: 'HTTP 500', turnedUnhealthy: true });
+  await expect(host.commit('d-c')).rejects.toMatchObject({
+    code: 'refused',
+    detail: { seen: expect.stringContaining('HTTP 500') },
+  });
+  expect(host.view().trial?.updateId).toBe('d-c');
+});
+
 it('a release that ran in place serves until the switch, and stops after it', async () => {
   const host = await withBeside({ overlap: false });
   await host.switchTo(host.b, 'd-b');
