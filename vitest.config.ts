@@ -1,12 +1,10 @@
 import { defineConfig } from 'vitest/config';
 import { clusterOptions, quickClusterFiles, unitOptions } from './test/support/suites.ts';
 
-const isShort = process.env.CLUSTER_SHORT === '1';
-
 /** CI runs these with an external etcd only: signatures do not depend on etcd, and other suites cover the nodes' own. */
-const externalEtcd = isShort ? ['test/cluster/signed-releases.test.ts'] : [];
+const externalEtcd = ['test/cluster/signed-releases.test.ts'];
 
-/** Files that `CLUSTER_SHORT=1` leaves out. */
+/** Files that CI leaves out. */
 const longerFiles = [
   'certificates',
   'damaged-release',
@@ -22,7 +20,7 @@ const longerFiles = [
 ].map((name) => `test/cluster/${name}.test.ts`);
 
 /** `npm test` has its own selection, in test/vitest.config.ts. No test is retried: one failure is a finding. */
-export default defineConfig({
+export default defineConfig(({ mode }) => ({
   test: {
     retry: 0,
     globalSetup: ['test/support/temp-root.ts'],
@@ -30,15 +28,24 @@ export default defineConfig({
       { test: { ...unitOptions, name: 'unit' } },
       { test: { ...unitOptions, name: 'sim', include: ['sim/*.test.ts'] } },
       {
+        mode,
         test: {
           ...clusterOptions,
           name: 'cluster',
           include: ['test/cluster/**/*.test.ts'],
           // CI has run the quick files with `npm test`.
-          exclude: isShort ? [...externalEtcd, ...quickClusterFiles, ...longerFiles] : [],
+          exclude: mode === 'ci' ? [...externalEtcd, ...quickClusterFiles, ...longerFiles] : [],
         },
       },
-      { test: { ...clusterOptions, name: 'external-etcd', include: externalEtcd, env: { CLUSTER_ETCD: 'external' } } },
+      {
+        mode,
+        test: {
+          ...clusterOptions,
+          name: 'external-etcd',
+          include: mode === 'ci' ? externalEtcd : [],
+          env: { CLUSTER_ETCD: 'external' },
+        },
+      },
     ],
   },
-});
+}));

@@ -47,7 +47,6 @@ export const setup: Comparison = {
     const flag = { type: 'boolean' } as const;
     const { verbose = false, write } = parseArgs({ args, options: { verbose: flag, write: flag } }).values;
     return async (packages, defer) => {
-      process.env.HOSTS_DEBIAN ??= '13';
       const [one, three] = [await measure(1, packages, defer, verbose), await measure(3, packages, defer, verbose)];
       const table = `${asTable(one, three)}\n\n${measuredOn()}`;
       console.log(table);

@@ -12,6 +12,9 @@ export const purposes = /** @type {const} */ ([
   'cluster',
   'versions',
   'hosts',
+  'lintian',
+  'guests',
+  'faults',
   'page',
   'demo',
   'bench',
@@ -32,7 +35,7 @@ export class SetupProblem extends Error {
 
 /**
  * Packages from the distribution. Everything needs `required`. Tests create certificates with openssl. Git makes CI's
- * clean clone and provides earlier releases. Without `forFaults`, a few tests are reported as skipped.
+ * clean clone and provides earlier releases.
  */
 const programs = {
   required: [
@@ -53,6 +56,12 @@ const programs = {
     { program: 'debootstrap', package: 'debootstrap' },
     { program: 'systemd-nspawn', package: 'systemd-container' },
   ],
+  forGuests: [
+    { program: 'qemu-system-x86_64', package: 'qemu-system-x86' },
+    { program: 'qemu-system-aarch64', package: 'qemu-system-arm' },
+    { program: 'mke2fs', package: 'e2fsprogs' },
+    { program: 'ssh', package: 'openssh-client' },
+  ],
   forPackages: [{ program: 'lintian', package: 'lintian' }],
   forPage: [{ program: 'chromium', package: 'chromium' }],
   forAlerts: [{ program: 'promtool', package: 'prometheus' }],
@@ -64,7 +73,7 @@ const programs = {
 };
 
 /**
- * Prepares the clone. It builds nothing for 'ci', which has its own build stage. Throws SetupProblem if the user must act.
+ * Prepares the clone. Throws SetupProblem if the user must act.
  * @param {Purpose} purpose
  */
 export async function setup(purpose) {
@@ -73,8 +82,8 @@ export async function setup(purpose) {
   if (['sim', 'ci', 'page'].includes(purpose)) installSimulationNode();
   if (purpose === 'sim') return;
   if (['ci', 'page'].includes(purpose)) installInspector();
-  const forTests = ['test', 'cluster', 'versions', 'hosts', 'ci'].includes(purpose);
-  const forHosts = ['hosts', 'ci'].includes(purpose);
+  const forTests = ['test', 'cluster', 'faults', 'versions', 'hosts', 'guests', 'ci'].includes(purpose);
+  const forHosts = ['hosts', 'guests', 'ci'].includes(purpose);
   const forHistory = ['versions', 'ci'].includes(purpose);
   installPrograms(
     [...programs.required, ...(forTests ? programs.forTests : []), ...(forHistory ? programs.forHistory : [])],
@@ -84,17 +93,16 @@ export async function setup(purpose) {
     installPrograms([...programs.forServices, ...programs.forSsh], { optional: false });
   if (['cluster', 'hosts', 'ci'].includes(purpose)) installPrograms(programs.forCertificates, { optional: false });
   if (purpose === 'bench') installPrograms(programs.forProxyBench, { optional: true });
-  // Only test:hosts needs these, and it reports when they are missing.
+  // CI goes on without a suite's programs. That suite then fails, unless the caller has excluded it.
   if (forHosts) installPrograms(programs.forHosts, { optional: purpose === 'ci' });
-  // The short list that CI runs omits the lintian test.
-  if (purpose === 'hosts' && process.env.HOSTS_SHORT !== '1')
-    installPrograms(programs.forPackages, { optional: false });
+  if (purpose === 'lintian') installPrograms(programs.forPackages, { optional: false });
+  if (purpose === 'guests') installPrograms(programs.forGuests, { optional: false });
   if (purpose === 'ci') installPrograms([...programs.forAlerts, ...programs.forPage], { optional: true });
   if (purpose === 'bench') installPrograms(programs.forPage, { optional: true });
   if (purpose === 'page') installPrograms([...programs.forPage, ...programs.forAlerts], { optional: false });
   checkEtcd(spawnSync(findProgram('etcd') ?? 'etcd', ['--version'], { encoding: 'utf8' }).stdout);
-  if (forTests) installPrograms(programs.forFaults, { optional: true });
-  if (purpose !== 'ci') buildIfStale();
+  if (forTests) installPrograms(programs.forFaults, { optional: ['test', 'ci'].includes(purpose) });
+  if (purpose !== 'lintian') buildIfStale();
 }
 
 /** @param {string} line */
@@ -259,7 +267,7 @@ function installPrograms(wanted, { optional }) {
     for (const { program } of missing) stopPackagedService(apt, program);
     return;
   }
-  if (optional) return logStep(`${names} not found: dependent tests will be skipped`);
+  if (optional) return logStep(`${names} not found: the tests and benchmarks that use them cannot run`);
   const how = findProgram('apt-get')
     ? `run this once, then try again:\n\n  ${manualCommand(packages)}\n`
     : `install ${packages.join(' and ')} with this system's package manager, then try again`;

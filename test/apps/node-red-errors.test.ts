@@ -4,7 +4,7 @@ import { expect } from 'vitest';
 import { useHosts } from '../hosts/support/cluster.ts';
 import { fetchFrom, localSite, proxyPackages } from '../hosts/support/domains.ts';
 import { underRequests } from '../hosts/support/errors.ts';
-import { longer } from '../hosts/support/longer.ts';
+import { longer } from '../support/longer.ts';
 import { waitFor } from '../support/wait.ts';
 import { npmProject, typeIn } from './support/project.ts';
 

@@ -3,13 +3,12 @@ import { patience } from '../support/patience.ts';
 
 /**
  * Deploys the applications of docs/guides/frameworks.md to real hosts. The suite needs root, Debian and the npm
- * registry.
- * HOSTS_SHORT=1 selects the one for CI, which needs no further Debian packages.
+ * registry. CI takes Next.js, which needs no further Debian packages.
  */
-export default defineConfig({
+export default defineConfig(({ mode }) => ({
   test: {
     name: 'apps',
-    include: [`test/apps/${process.env.HOSTS_SHORT === '1' ? 'next' : '*'}.test.ts`],
+    include: [`test/apps/${mode === 'ci' ? 'next' : '*'}.test.ts`],
     globalSetup: ['test/apps/support/package.ts'],
     fileParallelism: false,
     testTimeout: 360_000 * patience,
@@ -18,4 +17,4 @@ export default defineConfig({
     retry: 0,
     reporters: ['verbose'],
   },
-});
+}));

@@ -11,9 +11,9 @@ import type { AuditLine } from '../../src/host/audit/line.ts';
 import { makeBuild } from '../support/builds.ts';
 import { type CliResult, cli } from '../support/cli.ts';
 import { type DevCluster, startDevCluster } from '../support/dev-cluster.ts';
+import { longer } from '../support/longer.ts';
 import { removeDir, tempDir } from '../support/temp.ts';
 import { waitFor } from '../support/wait.ts';
-import { longer } from './support/longer.ts';
 
 const work = tempDir('audit');
 let cluster: DevCluster;

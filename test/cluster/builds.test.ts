@@ -12,9 +12,9 @@ import { nodeVersions, startMirror } from '../hosts/support/mirror.ts';
 import { type Application, type Client, clientOf, eventually, get } from '../support/applications.ts';
 import { dist, spawnCli } from '../support/cli.ts';
 import { type DevCluster, startDevCluster } from '../support/dev-cluster.ts';
+import { longer } from '../support/longer.ts';
 import { writeProject } from '../support/project.ts';
 import { removeDir, tempDir } from '../support/temp.ts';
-import { longer } from './support/longer.ts';
 
 const work = tempDir('builds');
 /** Builds of `dev up` have no sandbox, so each can add a line to this file. */

@@ -11,12 +11,12 @@ import { etcdSerialsOf } from '../../src/daemon/certificates/etcd-revoked.ts';
 import { etcdTlsPaths, loadClientConfig, loadNodeConfig } from '../../src/daemon/config.ts';
 import type { Store } from '../../src/ports/store.ts';
 import { type DevCluster, startDevCluster } from '../support/dev-cluster.ts';
+import { longer } from '../support/longer.ts';
 import { hasOwnEtcd, itWithOwnEtcd } from '../support/own-etcd.ts';
 import { daemonOf, etcdOf, killHard } from '../support/processes.ts';
 import { tempDir } from '../support/temp.ts';
 import { waitFor } from '../support/wait.ts';
 import { startWriteProbe, type WriteProbe } from '../support/write-probe.ts';
-import { longer } from './support/longer.ts';
 
 const lifeMs = 60_000;
 let cluster: DevCluster;

@@ -12,7 +12,7 @@ import { loadClientConfig } from '../../src/daemon/config.ts';
 import { application, clientOf, deployArgs, eventually } from '../support/applications.ts';
 import { type DevNode, startDevCluster } from '../support/dev-cluster.ts';
 import { forwardPort, startProxy } from '../support/gateways.ts';
-import { longer } from './support/longer.ts';
+import { longer } from '../support/longer.ts';
 import { storeOptionsOf } from './support/store-access.ts';
 
 const hosts = ['n1', 'w1'];

@@ -11,11 +11,11 @@ import type { UpdatePlan } from '../../src/cluster/update/request.ts';
 import { type Build, makeBuild } from '../support/builds.ts';
 import { type CliResult, cli, dist, jsonLines, spawnCli } from '../support/cli.ts';
 import { type DevCluster, startDevCluster } from '../support/dev-cluster.ts';
+import { isShortRun, longer } from '../support/longer.ts';
 import { hasOwnEtcd } from '../support/own-etcd.ts';
 import { processesUsing } from '../support/processes.ts';
 import { removeDir, tempDir } from '../support/temp.ts';
 import { waitFor } from '../support/wait.ts';
-import { isShortRun, longer } from './support/longer.ts';
 
 const work = tempDir('cli');
 let cluster: DevCluster;

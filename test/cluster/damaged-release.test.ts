@@ -13,9 +13,9 @@ import { verifyRelease } from '../../src/release/store.ts';
 import { type BuildOptions, makeBuild, readVersion } from '../support/builds.ts';
 import { type CliResult, dist } from '../support/cli.ts';
 import { type DevCluster, type DevNode, startDevCluster } from '../support/dev-cluster.ts';
+import { longer } from '../support/longer.ts';
 import { removeDir, tempDir } from '../support/temp.ts';
 import { waitFor } from '../support/wait.ts';
-import { longer } from './support/longer.ts';
 
 /** Short timeouts that still pass the timing check of preflight. */
 const quick = ['--health-timeout', '12s', '--stabilize-timeout', '15s', '--trial', '40s', '--rollback-timeout', '60s'];

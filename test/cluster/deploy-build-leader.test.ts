@@ -14,8 +14,8 @@ import {
   eventually,
 } from '../support/applications.ts';
 import { type DevCluster, startDevCluster } from '../support/dev-cluster.ts';
+import { isShortRun, longer } from '../support/longer.ts';
 import { tempDir } from '../support/temp.ts';
-import { isShortRun, longer } from './support/longer.ts';
 
 let cluster: DevCluster;
 let client: Client;

@@ -8,9 +8,9 @@ import { type Mirror, nodeVersions, startMirror } from '../hosts/support/mirror.
 import { application, type Client, clientOf, deployArgs, eventually, get } from '../support/applications.ts';
 import { spawnCli } from '../support/cli.ts';
 import { type DevCluster, type DevNode, startDevCluster } from '../support/dev-cluster.ts';
+import { isShortRun, longer } from '../support/longer.ts';
 import { alive, daemonOf, killHard } from '../support/processes.ts';
 import { tempDir } from '../support/temp.ts';
-import { isShortRun, longer } from './support/longer.ts';
 
 let cluster: DevCluster;
 let client: Client;

@@ -7,8 +7,8 @@ import { systemClock as clock } from '../../src/adapters/system-clock.ts';
 import { hashInBackground } from '../../src/services/supervisor/hourly-hash.ts';
 import { application, clientOf } from '../support/applications.ts';
 import { startDevCluster } from '../support/dev-cluster.ts';
+import { longer } from '../support/longer.ts';
 import { waitFor } from '../support/wait.ts';
-import { longer } from './support/longer.ts';
 
 longer('a file of a service that changed with the same size and time is found, notified and repaired', async () => {
   const cluster = await startDevCluster({ nodes: 2, heartbeatMs: 1_000 });

@@ -18,9 +18,9 @@ import {
   type Variant,
 } from '../support/applications.ts';
 import { type DevCluster, startDevCluster } from '../support/dev-cluster.ts';
+import { longer } from '../support/longer.ts';
 import { patience } from '../support/patience.ts';
 import { alive } from '../support/processes.ts';
-import { longer } from './support/longer.ts';
 
 let cluster: DevCluster;
 let client: Client;

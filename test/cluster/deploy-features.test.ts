@@ -21,9 +21,9 @@ import {
   type Variant,
 } from '../support/applications.ts';
 import { type DevCluster, type DevNode, startDevCluster } from '../support/dev-cluster.ts';
+import { longer } from '../support/longer.ts';
 import { tempDir } from '../support/temp.ts';
 import { waitFor } from '../support/wait.ts';
-import { longer } from './support/longer.ts';
 
 const hosts = ['n1', 'w1'];
 const work = tempDir('features');

@@ -5,7 +5,7 @@ import { afterAll, beforeAll, expect } from 'vitest';
 import type { UpdateEvent } from '../../src/cluster/update/record.ts';
 import { application, type Client, clientOf, eventually, get, instanceProcesses } from '../support/applications.ts';
 import { type DevCluster, startDevCluster } from '../support/dev-cluster.ts';
-import { longer } from './support/longer.ts';
+import { longer } from '../support/longer.ts';
 
 const hosts = ['n1', 'w1', 'w2', 'w3'];
 let cluster: DevCluster;

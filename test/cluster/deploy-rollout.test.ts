@@ -26,12 +26,12 @@ import {
 } from '../support/applications.ts';
 import { dist, jsonLines, spawnCli } from '../support/cli.ts';
 import { type DevCluster, startDevCluster } from '../support/dev-cluster.ts';
+import { longer } from '../support/longer.ts';
 import { processesUsing } from '../support/processes.ts';
 import { reconfigure } from '../support/reconfigure.ts';
 import { removeDir, tempDir } from '../support/temp.ts';
 import { waitFor } from '../support/wait.ts';
 import { startAgent } from '../versions/support/agent.ts';
-import { longer } from './support/longer.ts';
 
 const hosts = ['n1', 'n2', 'n3', 'w1'];
 const work = tempDir('rollout');

@@ -4,8 +4,8 @@ import { join } from 'node:path';
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import { application, type Client, clientOf, eventually } from '../support/applications.ts';
 import { type DevCluster, startDevCluster } from '../support/dev-cluster.ts';
+import { longer } from '../support/longer.ts';
 import { daemonOf, killHard, processesUsing } from '../support/processes.ts';
-import { longer } from './support/longer.ts';
 
 let cluster: DevCluster;
 let client: Client;

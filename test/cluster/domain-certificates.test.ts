@@ -12,10 +12,10 @@ import { validFor } from '../../src/deploy/domains/certificates/voter-keys.ts';
 import { application, type Client, clientOf, deployArgs } from '../support/applications.ts';
 import { type DevCluster, startDevCluster } from '../support/dev-cluster.ts';
 import { exportCa, proxyPort } from '../support/domains.ts';
+import { isShortRun, longer } from '../support/longer.ts';
 import { hasOwnEtcd } from '../support/own-etcd.ts';
 import { type Pebble, startPebble } from '../support/pebble.ts';
 import { waitFor } from '../support/wait.ts';
-import { isShortRun, longer } from './support/longer.ts';
 
 describe.skipIf(isShortRun || !hasOwnEtcd)('certificates of domains on three nodes', () => {
   let cluster: DevCluster;

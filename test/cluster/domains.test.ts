@@ -20,9 +20,9 @@ import {
 import { makeBuild } from '../support/builds.ts';
 import { type DevCluster, startDevCluster } from '../support/dev-cluster.ts';
 import { hostsOfDomain, proxyPort } from '../support/domains.ts';
+import { isShortRun, longer } from '../support/longer.ts';
 import { alive, daemonOf, killHard, processesUsing } from '../support/processes.ts';
 import { tempDir } from '../support/temp.ts';
-import { isShortRun, longer } from './support/longer.ts';
 
 let cluster: DevCluster;
 let client: Client;

@@ -2,7 +2,7 @@
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import { application, type Client, clientOf, get } from '../support/applications.ts';
 import { type DevCluster, startDevCluster } from '../support/dev-cluster.ts';
-import { longer } from './support/longer.ts';
+import { longer } from '../support/longer.ts';
 
 let cluster: DevCluster;
 let client: Client;

@@ -11,8 +11,8 @@ import { nodeStatus } from '../../src/host/commands/node-commands.ts';
 import { runGuard } from '../../src/host/trial/guard.ts';
 import { beginProbation } from '../../src/host/trial/probation-lifecycle.ts';
 import { readLastRollback } from '../../src/host/trial/trial-view.ts';
+import { longer } from '../support/longer.ts';
 import { bad, bundle, type FakeNode, fakeNode, good, mountSmall, old } from './fake-node.ts';
-import { longer } from './support/longer.ts';
 
 let bundles = '';
 let guardFile = '';

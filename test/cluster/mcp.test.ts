@@ -8,9 +8,9 @@ import type { UpdatePlan } from '../../src/cluster/update/request.ts';
 import { type Build, makeBuild } from '../support/builds.ts';
 import { dist } from '../support/cli.ts';
 import { type DevCluster, startDevCluster } from '../support/dev-cluster.ts';
+import { longer } from '../support/longer.ts';
 import { removeDir, tempDir } from '../support/temp.ts';
 import { waitFor } from '../support/wait.ts';
-import { longer } from './support/longer.ts';
 
 const work = tempDir('mcp');
 let cluster: DevCluster;

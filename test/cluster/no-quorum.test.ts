@@ -5,7 +5,7 @@ import { afterAll, beforeAll, expect, it } from 'vitest';
 import { createFaultInjector, type FaultInjector } from '../faults/support/fault-injector.ts';
 import { application, type Client, clientOf, eventually, get } from '../support/applications.ts';
 import { type DevCluster, startDevCluster } from '../support/dev-cluster.ts';
-import { longer } from './support/longer.ts';
+import { longer } from '../support/longer.ts';
 
 let cluster: DevCluster;
 let client: Client;

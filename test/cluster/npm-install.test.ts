@@ -7,9 +7,9 @@ import { afterAll, expect } from 'vitest';
 import { openHostPackage } from '../../src/cli/setup/host-package.ts';
 import { makeBuild } from '../support/builds.ts';
 import { type CliOptions, cliOk, repoRoot } from '../support/cli.ts';
+import { longer } from '../support/longer.ts';
 import { patience } from '../support/patience.ts';
 import { removeDir, tempDir } from '../support/temp.ts';
-import { longer } from './support/longer.ts';
 
 const run = promisify(execFile);
 /** The time for npm to fetch and unpack all build dependencies, in ms. */

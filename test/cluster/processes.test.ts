@@ -7,9 +7,9 @@ import { lockHolder } from '../../src/base/lock.ts';
 import { supervisorPaths } from '../../src/services/supervisor/layout.ts';
 import { application, type Client, clientOf, eventually, get, instanceProcesses } from '../support/applications.ts';
 import { type DevCluster, startDevCluster } from '../support/dev-cluster.ts';
+import { longer } from '../support/longer.ts';
 import { waitFor } from '../support/wait.ts';
 import { addWorkerScript, eventsOf, work } from '../support/workers.ts';
-import { longer } from './support/longer.ts';
 
 const hosts = ['n1', 'w1'];
 let cluster: DevCluster;

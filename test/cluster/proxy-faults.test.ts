@@ -6,8 +6,8 @@ import type { HealthCheckSpec } from '../../src/ports/services.ts';
 import type { Route } from '../../src/services/guard/ports.ts';
 import { askWorker } from '../../src/services/proxy/control.ts';
 import { reloadProxy } from '../../src/services/proxy/store.ts';
+import { longer } from '../support/longer.ts';
 import { type Asked, healthz, slotRoute } from '../support/proxy.ts';
-import { longer } from './support/longer.ts';
 import { eventually, peerState, shop, startPair, startShop, untilWaiting } from './support/proxies.ts';
 
 type Host = Awaited<ReturnType<typeof startShop>>;

@@ -5,8 +5,8 @@ import type { Outcomes } from '../../src/ports/traffic.ts';
 import { noRequests } from '../../src/services/errors.ts';
 import { askWorker } from '../../src/services/proxy/control.ts';
 import { createCountersReader } from '../../src/services/proxy/counters-socket.ts';
+import { longer } from '../support/longer.ts';
 import { slotRoute } from '../support/proxy.ts';
-import { longer } from './support/longer.ts';
 import { eventually, openWebSocket, shop, startShop } from './support/proxies.ts';
 
 async function setUp(method = 'GET') {

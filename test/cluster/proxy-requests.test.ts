@@ -11,8 +11,8 @@ import { askWorker } from '../../src/services/proxy/control.ts';
 import { createCountersReader } from '../../src/services/proxy/counters-socket.ts';
 import { reloadProxy } from '../../src/services/proxy/store.ts';
 import type { RequestEntry } from '../../src/services/service-host.ts';
+import { longer } from '../support/longer.ts';
 import { type Asked, send, slotRoute, type TestProxy } from '../support/proxy.ts';
-import { longer } from './support/longer.ts';
 import { addService, eventually, openWebSocket, peerState, shop, startPair, startShop } from './support/proxies.ts';
 
 const sumOf = (counters: Counters, upstream: Upstream = 'web.1') =>

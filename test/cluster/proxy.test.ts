@@ -13,8 +13,8 @@ import { askWorker } from '../../src/services/proxy/control.ts';
 import { ownBinds, siteFile, writeRecord } from '../../src/services/proxy/files.ts';
 import { applySiteCommand, reloadProxy, removeSite } from '../../src/services/proxy/store.ts';
 import { writeProxyFiles } from '../../src/services/proxy/sync.ts';
+import { longer } from '../support/longer.ts';
 import { healthz, send, siteOf, slotRoute, type TestProxy } from '../support/proxy.ts';
-import { longer } from './support/longer.ts';
 import {
   addService,
   ca,

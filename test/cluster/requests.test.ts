@@ -9,9 +9,9 @@ import { application, clientOf, eventually } from '../support/applications.ts';
 import { dist } from '../support/cli.ts';
 import { startDevCluster } from '../support/dev-cluster.ts';
 import { hostsOfDomain } from '../support/domains.ts';
+import { longer } from '../support/longer.ts';
 import { reconfigure } from '../support/reconfigure.ts';
 import { startAgent } from '../versions/support/agent.ts';
-import { longer } from './support/longer.ts';
 
 const shop = (version: string) =>
   application('node', version, {

@@ -6,9 +6,9 @@ import { afterAll, beforeAll, expect, it } from 'vitest';
 import { type Application, application, type Client, clientOf, eventually } from '../support/applications.ts';
 import { dist, spawnCli } from '../support/cli.ts';
 import { type DevCluster, type DevNode, startDevCluster } from '../support/dev-cluster.ts';
+import { longer } from '../support/longer.ts';
 import { alive, daemonOf, killHard } from '../support/processes.ts';
 import { openTerminal } from '../support/terminal.ts';
-import { longer } from './support/longer.ts';
 
 let cluster: DevCluster;
 let client: Client;

@@ -7,8 +7,8 @@ import { readTextOrNull } from '../../src/base/files.ts';
 import type { ServiceJobs } from '../../src/client/services/jobs-text.ts';
 import { type Client, clientOf, eventually } from '../support/applications.ts';
 import { type DevCluster, startDevCluster } from '../support/dev-cluster.ts';
+import { longer } from '../support/longer.ts';
 import { tempDir } from '../support/temp.ts';
-import { longer } from './support/longer.ts';
 
 const work = tempDir('schedules');
 let cluster: DevCluster;

@@ -15,8 +15,8 @@ import {
 } from '../support/applications.ts';
 import { cliOk } from '../support/cli.ts';
 import { type DevCluster, startDevCluster } from '../support/dev-cluster.ts';
+import { longer } from '../support/longer.ts';
 import { killHard, processesUsing } from '../support/processes.ts';
-import { longer } from './support/longer.ts';
 
 /** Every value contains this. */
 const marker = randomBytes(12).toString('hex');

@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import { type Application, application, type Client, clientOf, eventually, get } from '../support/applications.ts';
 import { type DevCluster, startDevCluster } from '../support/dev-cluster.ts';
-import { longer } from './support/longer.ts';
+import { longer } from '../support/longer.ts';
 
 let cluster: DevCluster;
 let client: Client;

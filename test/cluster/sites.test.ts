@@ -12,7 +12,7 @@ import {
 } from '../support/applications.ts';
 import { type DevCluster, startDevCluster } from '../support/dev-cluster.ts';
 import { hostsOfDomain, proxyPort } from '../support/domains.ts';
-import { isShortRun } from './support/longer.ts';
+import { isShortRun } from '../support/longer.ts';
 
 let cluster: DevCluster;
 let client: Client;

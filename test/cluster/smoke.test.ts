@@ -7,8 +7,8 @@ import { readTextOrNull } from '../../src/base/files.ts';
 import { application, type Client, clientOf, deployArgs, eventually, type Variant } from '../support/applications.ts';
 import { type DevCluster, startDevCluster } from '../support/dev-cluster.ts';
 import { hostsOfDomain } from '../support/domains.ts';
+import { longer } from '../support/longer.ts';
 import { daemonOf } from '../support/processes.ts';
-import { longer } from './support/longer.ts';
 
 let cluster: DevCluster;
 let client: Client;

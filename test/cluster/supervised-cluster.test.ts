@@ -9,11 +9,11 @@ import { createSupervisorClient } from '../../src/host/managers/supervisor/contr
 import { makeBuild } from '../support/builds.ts';
 import { cli } from '../support/cli.ts';
 import { type DevCluster, startDevCluster } from '../support/dev-cluster.ts';
+import { longer } from '../support/longer.ts';
 import { itWithOwnEtcd } from '../support/own-etcd.ts';
 import { processesUsing } from '../support/processes.ts';
 import { tempDir } from '../support/temp.ts';
 import { waitFor } from '../support/wait.ts';
-import { longer } from './support/longer.ts';
 
 const work = tempDir('supervised');
 let cluster: DevCluster | null = null;

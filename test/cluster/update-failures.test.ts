@@ -11,10 +11,10 @@ import { type BuildOptions, makeBuild, stamp } from '../support/builds.ts';
 import { type CliResult, dist } from '../support/cli.ts';
 import { type DevCluster, startDevCluster } from '../support/dev-cluster.ts';
 import { type FaultyRsync, faultyRsync } from '../support/faulty-rsync.ts';
+import { longer } from '../support/longer.ts';
 import { patience } from '../support/patience.ts';
 import { removeDir, tempDir } from '../support/temp.ts';
 import { waitFor } from '../support/wait.ts';
-import { longer } from './support/longer.ts';
 
 const within = (seconds: number): string => `${seconds * patience}s`;
 /** Short timeouts that still pass the timing check of preflight. */

@@ -4,7 +4,7 @@ import { expect, onTestFinished } from 'vitest';
 import { application, clientOf, deployArgs, eventually } from '../support/applications.ts';
 import { startDevCluster } from '../support/dev-cluster.ts';
 import { hostsOfDomain } from '../support/domains.ts';
-import { longer } from './support/longer.ts';
+import { longer } from '../support/longer.ts';
 
 const shop = (version: string, page = 'response.end()', more = {}) =>
   application('node', version, {

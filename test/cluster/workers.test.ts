@@ -15,10 +15,10 @@ import type { Store } from '../../src/ports/store.ts';
 import { makeBuild } from '../support/builds.ts';
 import { cli } from '../support/cli.ts';
 import { type DevCluster, type DevNode, startDevCluster } from '../support/dev-cluster.ts';
+import { longer } from '../support/longer.ts';
 import { daemonOf, processesUsing } from '../support/processes.ts';
 import { tempDir } from '../support/temp.ts';
 import { waitFor } from '../support/wait.ts';
-import { longer } from './support/longer.ts';
 import { storeOptionsOf } from './support/store-access.ts';
 
 const long = { timeoutMs: 60_000, everyMs: 100 };

@@ -6,11 +6,11 @@ import { patience } from '../support/patience.ts';
  * are no retries, because a single failure may be a real defect. `FAULTS_WRITE=1` writes the results into
  * docs/internals/safeguards.md.
  */
-export default defineConfig({
+export default defineConfig(({ mode }) => ({
   test: {
     name: 'faults',
     include: ['test/faults/**/*.test.ts'],
-    exclude: process.env.FAULTS_SHORT === '1' ? ['test/faults/network.test.ts'] : [],
+    exclude: mode === 'ci' ? ['test/faults/network.test.ts'] : [],
     globalSetup: ['test/faults/support/table-setup.ts'],
     fileParallelism: false,
     testTimeout: 300_000 * patience,
@@ -18,4 +18,4 @@ export default defineConfig({
     retry: 0,
     reporters: ['verbose'],
   },
-});
+}));

@@ -3,11 +3,11 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect } from 'vitest';
 import { repoRoot } from '../support/cli.ts';
+import { longer } from '../support/longer.ts';
 import { waitFor } from '../support/wait.ts';
 import { invocationOf, unitText, writeFiles } from './support/adopted.ts';
 import { useHosts } from './support/cluster.ts';
 import type { Host } from './support/host.ts';
-import { longer } from './support/longer.ts';
 import { answerOf, listServices, recoverAfterFailures } from './support/services.ts';
 
 const { hosts, at } = useHosts(3);

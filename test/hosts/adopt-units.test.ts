@@ -2,6 +2,7 @@
 import { appendFileSync, readFileSync, realpathSync } from 'node:fs';
 import { join } from 'node:path';
 import { beforeAll, describe, expect, it } from 'vitest';
+import { isShortRun } from '../support/longer.ts';
 import { waitFor } from '../support/wait.ts';
 import {
   changedSince,
@@ -65,7 +66,7 @@ const handwritten: Unit[] = [
 const units = [...handwritten, ...packaged];
 const names = units.map(({ name }) => name);
 
-describe.skipIf(process.env.HOSTS_ALL !== '1')('adopted units', () => {
+describe.skipIf(isShortRun)('adopted units', () => {
   const { hosts, at } = useHosts(1, { also: [...packaged.map(({ name }) => name), 'needrestart'] });
   recoverAfterFailures(hosts);
   let host: Host;

@@ -2,6 +2,7 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it } from 'vitest';
+import { longer } from '../support/longer.ts';
 import { waitFor } from '../support/wait.ts';
 import {
   changedSince,
@@ -18,7 +19,6 @@ import {
   writeFiles,
 } from './support/adopted.ts';
 import { property, useHosts } from './support/cluster.ts';
-import { longer } from './support/longer.ts';
 import {
   change,
   expectCommitted,

@@ -9,6 +9,7 @@ import { beforeAll, describe, expect, it } from 'vitest';
 import { createCa, issueCert } from '../../src/api/ca.ts';
 import { readIssuingCas } from '../../src/api/trust.ts';
 import { readVersion } from '../support/builds.ts';
+import { longer } from '../support/longer.ts';
 import { certificateWith } from '../support/odd-certificates.ts';
 import { removeDir, tempDir } from '../support/temp.ts';
 import { waitFor } from '../support/wait.ts';
@@ -23,7 +24,6 @@ import {
   waitUntilHealthy,
 } from './support/cluster.ts';
 import type { Host, Ran } from './support/host.ts';
-import { longer } from './support/longer.ts';
 
 const stranger = fileURLToPath(new URL('./support/stranger.js', import.meta.url));
 const run = promisify(execFile);

@@ -2,9 +2,9 @@
 import { cpSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect } from 'vitest';
+import { longer } from '../support/longer.ts';
 import { waitFor } from '../support/wait.ts';
 import { state, useHosts } from './support/cluster.ts';
-import { longest } from './support/longer.ts';
 
 const { at } = useHosts(1, { diskMiB: 900 });
 const verify = () => at(0).run(['claudecluster', 'audit', 'verify', '--json']);
@@ -46,7 +46,7 @@ describe('an audit log in which', () => {
     await at(0).ok(['systemctl', 'start', 'claudecluster']);
   });
 
-  longest.each([
+  longer.each([
     [
       'a line was changed',
       (lines: string[]) => lines.map((line, number) => (number === 1 ? line.replace('"who":"', '"who":"x') : line)),
@@ -61,7 +61,7 @@ describe('an audit log in which', () => {
 });
 
 describe('a full disk', () => {
-  longest('blocks audited changes until space is free, and the node keeps running', async () => {
+  longer('blocks audited changes until space is free, and the node keeps running', async () => {
     await at(0).run(['sh', '-c', 'cat /dev/zero > /var/lib/claudecluster/ballast']);
     const refused = await makeToken();
     expect([refused.code, refused.stderr]).toEqual([3, expect.stringContaining('audit')]);

@@ -5,11 +5,11 @@ import { beforeAll, describe, expect, it, onTestFinished } from 'vitest';
 import { stringify } from 'yaml';
 import { quietly } from '../../src/base/files.ts';
 import { buildPath } from '../../src/services/build/protocol.ts';
+import { isShortRun } from '../support/longer.ts';
 import { waitFor } from '../support/wait.ts';
 import { property, startCommand, state, useHosts, waitUntilHealthy } from './support/cluster.ts';
 import { behindProxy, proxyPackages } from './support/domains.ts';
 import type { Host, Ran } from './support/host.ts';
-import { isShortRun } from './support/longer.ts';
 import { startMirror } from './support/mirror.ts';
 import {
   change,

@@ -4,6 +4,7 @@ import { readFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { describe, expect } from 'vitest';
 import { keys } from '../../src/base/store-keys.ts';
+import { longer } from '../support/longer.ts';
 import { waitFor } from '../support/wait.ts';
 import { startWriteProbe } from '../support/write-probe.ts';
 import {
@@ -19,7 +20,6 @@ import {
   waitUntilHealthy,
 } from './support/cluster.ts';
 import type { Host, Ran } from './support/host.ts';
-import { longest } from './support/longer.ts';
 
 const { at, fleet, logs } = useHosts(4, { voters: 3 });
 const unit = 'claudecluster.service';
@@ -91,7 +91,7 @@ const readCaStatus = (): Promise<string> =>
   );
 
 describe('an interrupted CA rotation', () => {
-  longest('leaves every host unchanged if it is aborted after voters have restarted', async () => {
+  longer('leaves every host unchanged if it is aborted after voters have restarted', async () => {
     const before = trustedOn(voters());
     await interruptedAt('trust', 'INT', 'claudecluster', 'ca', 'rotate', '--root-key', '/root/none.key');
     await waitFor('a host to trust others', () => trustedOn(voters()).some((ca) => !before.includes(ca)), {
@@ -109,7 +109,7 @@ describe('an interrupted CA rotation', () => {
     await waitUntilHealthy(at(0), 3);
   });
 
-  longest('completes with the commands suggested after each interruption', async () => {
+  longer('completes with the commands suggested after each interruption', async () => {
     const before = trustedOn(voters());
     const ann = await at(0).ok(['claudecluster', 'operator', 'create', 'ann', '--role', 'operator']);
     await at(1).ok(['tee', '/root/ann.yaml'], { input: ann });
@@ -143,7 +143,7 @@ describe('an interrupted CA rotation', () => {
 });
 
 describe('a CA rotation', () => {
-  longest('loses no writes when the leader dies at each step, and an offline worker rejoins with a token', async () => {
+  longer('loses no writes when the leader dies at each step, and an offline worker rejoins with a token', async () => {
     const joined = await joinCluster(at(3), at(0), await workerToken());
     expect(joined.code, joined.stderr).toBe(0);
     await waitUntilHealthy(at(0), 4);

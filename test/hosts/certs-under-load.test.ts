@@ -1,10 +1,10 @@
 /** Certificate renewal during an update, and revocation of certificates that are in use. */
 import { join } from 'node:path';
 import { describe, expect } from 'vitest';
+import { longer } from '../support/longer.ts';
 import { nowMs, waitFor } from '../support/wait.ts';
 import { startWriteProbe } from '../support/write-probe.ts';
 import { etcdMembers, state, statusOf, update, useHosts, waitUntilHealthy } from './support/cluster.ts';
-import { longest } from './support/longer.ts';
 
 const { at, fleet, hosts, logs } = useHosts(3);
 
@@ -12,7 +12,7 @@ const { at, fleet, hosts, logs } = useHosts(3);
 const withinMs = 5_000;
 const callers = 6;
 
-longest('an update commits while the certificates of all nodes are renewed', async () => {
+longer('an update commits while the certificates of all nodes are renewed', async () => {
   const pem = '/var/lib/claudecluster/node/data/tls/node.pem';
   const serials = (): Promise<string[]> =>
     Promise.all(hosts.map((host) => host.ok(['openssl', 'x509', '-noout', '-serial', '-in', pem])));
@@ -30,7 +30,7 @@ longest('an update commits while the certificates of all nodes are renewed', asy
 });
 
 describe('a revoked certificate', () => {
-  longest('is rejected within seconds under load, without affecting other clients', async () => {
+  longer('is rejected within seconds under load, without affecting other clients', async () => {
     const file = await at(0).ok(['claudecluster', 'operator', 'create', 'ann', '--role', 'viewer']);
     await at(1).ok(['tee', '/root/ann.yaml'], { input: file });
     const as = (...argv: string[]) => at(1).run(['claudecluster', '--config', '/root/ann.yaml', ...argv]);
@@ -65,7 +65,7 @@ describe('a revoked certificate', () => {
     await waitUntilHealthy(at(0), 3);
   });
 
-  longest('of a voter removes it from the cluster and the store', async () => {
+  longer('of a voter removes it from the cluster and the store', async () => {
     const { leader } = (await statusOf(at(0))).cluster;
     const stolen = hosts.find(({ name }) => name !== leader && name !== 'host1') ?? at(2);
     const tls = '/var/lib/claudecluster/node/data/tls/etcd';

@@ -2,10 +2,10 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect } from 'vitest';
+import { longer } from '../support/longer.ts';
 import { waitFor } from '../support/wait.ts';
 import { startWriteProbe } from '../support/write-probe.ts';
 import { joinCluster, property, state, statusOf, useHosts, waitUntilHealthy } from './support/cluster.ts';
-import { longest } from './support/longer.ts';
 
 const lifeMs = 90_000;
 const { hosts, at, fleet, logs } = useHosts(3, { voters: 2, defaults: `certificates: { lifeMs: ${lifeMs} }\n` });
@@ -16,7 +16,7 @@ const pids = () => Promise.all(hosts.map((host) => property(host, unit, 'MainPID
 const waitForExpiry = () => new Promise((done) => setTimeout(done, lifeMs + 2_000));
 
 describe('certificates', () => {
-  longest('are renewed without lost writes or daemon restarts', async () => {
+  longer('are renewed without lost writes or daemon restarts', async () => {
     const { code, stderr } = await joinCluster(at(2), at(0), await token());
     expect(code, stderr + (await logs())).toBe(0);
     await waitUntilHealthy(at(0), 3);
@@ -33,7 +33,7 @@ describe('certificates', () => {
     expect(await pids()).toEqual(before);
   });
 
-  longest('expire on all nodes: voters recover automatically, and the worker rejoins with a token', async () => {
+  longer('expire on all nodes: voters recover automatically, and the worker rejoins with a token', async () => {
     const config = (): string => readFileSync(join(at(2).root, 'etc/claudecluster/config.yaml'), 'utf8');
     const [incarnation, was] = [await property(at(2), unit, 'MainPID'), config()];
     await Promise.all(hosts.map((host) => host.ok(['systemctl', 'stop', unit])));
@@ -52,7 +52,7 @@ describe('certificates', () => {
     expect(await property(at(2), unit, 'MainPID')).not.toBe(incarnation);
   });
 
-  longest('expire on an offline voter: it recovers automatically', async () => {
+  longer('expire on an offline voter: it recovers automatically', async () => {
     await at(1).ok(['systemctl', 'stop', unit]);
     await waitForExpiry();
     await at(1).ok(['systemctl', 'start', unit]);

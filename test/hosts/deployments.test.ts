@@ -2,9 +2,9 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, onTestFinished } from 'vitest';
+import { longer } from '../support/longer.ts';
 import { waitFor } from '../support/wait.ts';
 import { eventLogOf, property, statusOf, update, useHosts, waitUntilHealthy } from './support/cluster.ts';
-import { longer } from './support/longer.ts';
 import {
   type App,
   answerOf,

@@ -1,6 +1,7 @@
 /** Power cuts, a missing daemon and damaged files behind the proxy, on one host that no other can stand in for. */
 import { statSync } from 'node:fs';
 import { beforeAll, expect } from 'vitest';
+import { longer } from '../support/longer.ts';
 import { waitFor } from '../support/wait.ts';
 import { deployVersion, installUnit, type Unit } from './support/adopted.ts';
 import { state, useHosts, waitUntilHealthy } from './support/cluster.ts';
@@ -16,7 +17,6 @@ import {
   servedSerial,
   waitForSite,
 } from './support/domains.ts';
-import { longer } from './support/longer.ts';
 import {
   type App,
   type AppOptions,

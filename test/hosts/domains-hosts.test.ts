@@ -1,5 +1,6 @@
 /** A service with a domain on three hosts. A fourth one has pebble as the CA, and its DNS server. */
 import { beforeAll, expect } from 'vitest';
+import { longer } from '../support/longer.ts';
 import { nowMs, waitFor } from '../support/wait.ts';
 import { useHosts } from './support/cluster.ts';
 import {
@@ -15,7 +16,6 @@ import {
   waitForSite,
 } from './support/domains.ts';
 import type { Host } from './support/host.ts';
-import { longer } from './support/longer.ts';
 import { deploy, deployGood, greetingOf, recoverAfterFailures, unitOf, writeApp } from './support/services.ts';
 import { testSituations } from './support/situations.ts';
 

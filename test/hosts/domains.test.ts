@@ -3,6 +3,7 @@ import { appendFileSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it } from 'vitest';
 import { repoRoot } from '../support/cli.ts';
+import { longer } from '../support/longer.ts';
 import { waitFor } from '../support/wait.ts';
 import { property, useHosts, waitUntilHealthy } from './support/cluster.ts';
 import {
@@ -19,7 +20,6 @@ import {
   waitForSite,
 } from './support/domains.ts';
 import { breakApp, breakableShop, expectOutOfTraffic, underRequests } from './support/errors.ts';
-import { longer } from './support/longer.ts';
 import {
   type App,
   change,

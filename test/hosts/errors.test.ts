@@ -2,6 +2,7 @@
 import { readFileSync } from 'node:fs';
 import { beforeAll, expect } from 'vitest';
 import type { TrafficView } from '../../src/ports/traffic.ts';
+import { longer } from '../support/longer.ts';
 import { waitFor } from '../support/wait.ts';
 import { useHosts, waitUntilHealthy } from './support/cluster.ts';
 import {
@@ -23,7 +24,6 @@ import {
   underRequests,
 } from './support/errors.ts';
 import type { Host } from './support/host.ts';
-import { longer } from './support/longer.ts';
 import {
   type App,
   dataOf,

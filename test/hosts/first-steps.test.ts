@@ -6,6 +6,7 @@ import { existsSync, readdirSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, it } from 'vitest';
 import { hashRelease } from '../../src/release/hash.ts';
+import { longer } from '../support/longer.ts';
 import { installGuide, missingLines } from '../support/manual.ts';
 import { waitFor } from '../support/wait.ts';
 import { startWriteProbe } from '../support/write-probe.ts';
@@ -21,7 +22,6 @@ import {
   waitUntilHealthy,
 } from './support/cluster.ts';
 import type { Host } from './support/host.ts';
-import { longer } from './support/longer.ts';
 import { nextVersion } from './support/packages.ts';
 
 const { hosts, at, roles, logs, fleet } = useHosts(3, { voters: 0 });

@@ -2,6 +2,7 @@
 import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, it } from 'vitest';
+import { isShortRun } from '../support/longer.ts';
 import { patience } from '../support/patience.ts';
 import { waitFor } from '../support/wait.ts';
 import {
@@ -26,7 +27,6 @@ import {
   waitForSite,
 } from './support/domains.ts';
 import type { Host } from './support/host.ts';
-import { isShortRun } from './support/longer.ts';
 import { memoryOf } from './support/memory.ts';
 import { type App, deployGood, expectCommitted, recoverAfterFailures, setSecret } from './support/services.ts';
 

@@ -14,12 +14,12 @@ import {
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, inject, it } from 'vitest';
 import { makePackages } from '../../scripts/package.js';
+import { longer } from '../support/longer.ts';
 import { removeDir, tempDir } from '../support/temp.ts';
 import { waitFor } from '../support/wait.ts';
 import { initCluster, journal, property, startCommand, state } from './support/cluster.ts';
 import { type Fleet, startFleet } from './support/fleet.ts';
 import type { Host, Ran } from './support/host.ts';
-import { longer } from './support/longer.ts';
 import { etcdPackage } from './support/tree.ts';
 
 let fleet: Fleet;
@@ -57,6 +57,7 @@ const changedOn = (host: Host, before: string[]): string[] => {
 };
 
 longer('lintian reports no errors', () => {
+  execFileSync(process.execPath, ['scripts/setup.js', '--for', 'lintian']);
   execFileSync('lintian', ['--allow-root', '--fail-on', 'error', join(inject('packages'), 'this.deb')]);
 });
 

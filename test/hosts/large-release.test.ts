@@ -2,13 +2,13 @@
 import { mkdirSync, readdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect } from 'vitest';
+import { longer } from '../support/longer.ts';
 import { state, useHosts } from './support/cluster.ts';
-import { longest } from './support/longer.ts';
 import { deploy, deployWords, expectCommitted, resultOf, waitForAnswer, writeApp } from './support/services.ts';
 
 const { at } = useHosts(1);
 
-longest('deploys 60,000 files, and returns to them after a crash', { timeout: 1_200_000 }, async () => {
+longer('deploys 60,000 files, and returns to them after a crash', { timeout: 1_200_000 }, async () => {
   const host = at(0);
   const app = writeApp(host);
   for (let n = 0; n < 60_000; n += 1) {

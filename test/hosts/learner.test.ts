@@ -1,13 +1,13 @@
 /** A joining voter that cannot catch up. The timeout is five minutes, so this test has its own file. */
 import { expect } from 'vitest';
+import { longer } from '../support/longer.ts';
 import { waitFor } from '../support/wait.ts';
 import { etcdMembers, joinCluster, useHosts, waitUntilHealthy } from './support/cluster.ts';
-import { longest } from './support/longer.ts';
 
 const { at, fleet, logs } = useHosts(3, { voters: 2 });
 const names = async (): Promise<string[]> => (await etcdMembers(at(0))).map(({ name }) => name).sort();
 
-longest(
+longer(
   'a learner that cannot catch up never votes, is removed, and can join again',
   async () => {
     const token = (await at(0).ok(['claudecluster', 'token', 'create', '--role', 'voter', '--uses', '2'])).trim();

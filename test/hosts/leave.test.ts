@@ -1,7 +1,7 @@
 /** `leave` on a node that does not know yet that it was removed. */
 import { expect } from 'vitest';
+import { longer } from '../support/longer.ts';
 import { joinCluster, useHosts, waitUntilHealthy } from './support/cluster.ts';
-import { longer } from './support/longer.ts';
 
 const { at, logs } = useHosts(2, { voters: 1 });
 

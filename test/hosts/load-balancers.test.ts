@@ -5,12 +5,12 @@
  * a drain that does not work.
  */
 import { afterAll, beforeAll, describe, expect } from 'vitest';
+import { longer } from '../support/longer.ts';
 import { patience } from '../support/patience.ts';
 import { waitFor } from '../support/wait.ts';
 import { type Balancer, readinessPort, readinessSetting, startBalancer } from './support/balancers.ts';
 import { property, statusOf, useHosts, waitUntilHealthy } from './support/cluster.ts';
 import type { Host } from './support/host.ts';
-import { longer } from './support/longer.ts';
 import { deploy, expectCommitted, type Result, recoverAfterFailures, unitOf, writeApp } from './support/services.ts';
 import { echoRoute, type Tally, underTraffic } from './support/traffic.ts';
 

@@ -2,10 +2,10 @@
 import { appendFileSync, readFileSync, readlinkSync, rmSync, writeFileSync } from 'node:fs';
 import { basename } from 'node:path';
 import { afterEach, expect } from 'vitest';
+import { longer } from '../support/longer.ts';
 import { waitFor } from '../support/wait.ts';
 import { deployVersion, installUnit, type Unit, versionOf } from './support/adopted.ts';
 import { startCommand, state, useHosts, waitUntilHealthy } from './support/cluster.ts';
-import { longer } from './support/longer.ts';
 import {
   type AppOptions,
   answerOf,

@@ -2,6 +2,7 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { beforeAll, describe, expect, it } from 'vitest';
+import { longer } from '../support/longer.ts';
 import { waitFor } from '../support/wait.ts';
 import {
   etcdMembers,
@@ -15,7 +16,6 @@ import {
   waitUntilHealthy,
 } from './support/cluster.ts';
 import type { Host } from './support/host.ts';
-import { longest } from './support/longer.ts';
 
 const { hosts, at } = useHosts(4, { by: 'ipv6', voters: 0 });
 let voters: string;
@@ -222,7 +222,7 @@ describe('permissions', () => {
 });
 
 describe('a node', () => {
-  longest('is updated, worker or voter', async () => {
+  longer('is updated, worker or voter', async () => {
     const { outcome, ran } = await update(at(0), 'good-1');
     expect(outcome, ran.stderr).toBe('committed');
   });

@@ -1,14 +1,14 @@
 /**
  * Migrations of a PostgreSQL database on host1, while daemons and hosts fail. The service shop runs on host2 and host3.
- * With HOSTS_ALL=1, a second service migrates for ten minutes during the other tests.
+ * A second service migrates for ten minutes during the other tests.
  */
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { beforeAll, beforeEach, describe, expect, it } from 'vitest';
+import { isShortRun, longer } from '../support/longer.ts';
 import { waitFor } from '../support/wait.ts';
 import { statusOf, useHosts, waitUntilHealthy } from './support/cluster.ts';
 import type { Host } from './support/host.ts';
-import { isShortRun, longest } from './support/longer.ts';
 import {
   type App,
   type AppOptions,
@@ -132,10 +132,8 @@ describe.skipIf(isShortRun)('a migration', () => {
     });
     await at(0).ok(['systemctl', 'restart', 'postgresql@*']);
     await sql(schema);
-    if (process.env.HOSTS_ALL === '1') {
-      expectCommitted(await setSecret(at(0), 'reports', 'DATABASE_URL', url()));
-      slow = await begin({ beforeCommit: 'SELECT pg_sleep(600);', manifest: { name: 'reports', hosts: ['host1'] } });
-    }
+    expectCommitted(await setSecret(at(0), 'reports', 'DATABASE_URL', url()));
+    slow = await begin({ beforeCommit: 'SELECT pg_sleep(600);', manifest: { name: 'reports', hosts: ['host1'] } });
     expectCommitted(await setSecret(at(0), 'shop', 'DATABASE_URL', url()));
     await deployGood(at(0), { manifest: placement });
   });
@@ -225,7 +223,7 @@ describe.skipIf(isShortRun)('a migration', () => {
     await expectDeployed(app);
   });
 
-  longest('that takes ten minutes runs once and is committed', { timeout: 900_000 }, async () => {
+  longer('that takes ten minutes runs once and is committed', { timeout: 900_000 }, async () => {
     const migrated = async (): Promise<boolean> => (await eventsOf(slow)).includes('migrated');
     await waitFor('the slow migration', migrated, { timeoutMs: 700_000, everyMs: 5_000 });
     expectCommitted(await waitForResult(at(0), 'reports'));

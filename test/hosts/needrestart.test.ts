@@ -1,7 +1,7 @@
 /** The package's configuration for needrestart, with the real needrestart after a library was replaced. */
 import { expect } from 'vitest';
+import { longer } from '../support/longer.ts';
 import { property, useHosts } from './support/cluster.ts';
-import { longer } from './support/longer.ts';
 
 const { at } = useHosts(1, { also: ['needrestart'] });
 

@@ -2,10 +2,10 @@
 import { chmodSync, renameSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect } from 'vitest';
+import { longer } from '../support/longer.ts';
 import { waitFor } from '../support/wait.ts';
 import { makeArchive } from './support/archive.ts';
 import { installedOn, property, update, useHosts, waitUntilHealthy } from './support/cluster.ts';
-import { longer } from './support/longer.ts';
 
 const { hosts, fleet, roles, logs } = useHosts(3, { diskMiB: 1_200 });
 

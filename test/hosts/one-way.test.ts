@@ -2,10 +2,10 @@
 import { appendFileSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect } from 'vitest';
+import { longer } from '../support/longer.ts';
 import { waitFor } from '../support/wait.ts';
 import { deployVersion, installUnit, type Unit, versionOf, waitForVersion } from './support/adopted.ts';
 import { state, useHosts, waitUntilHealthy } from './support/cluster.ts';
-import { longer } from './support/longer.ts';
 import {
   type App,
   type AppOptions,

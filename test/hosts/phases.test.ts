@@ -2,11 +2,11 @@
 import { existsSync, readFileSync, rmSync } from 'node:fs';
 import { expect } from 'vitest';
 import type { UpdateEvent } from '../../src/cluster/update/record.ts';
+import { longer } from '../support/longer.ts';
 import { waitFor } from '../support/wait.ts';
 import { makeArchive } from './support/archive.ts';
 import { eventLogOf, installedOn, state, update, useHosts, waitUntilHealthy } from './support/cluster.ts';
 import type { Host } from './support/host.ts';
-import { longer, longest } from './support/longer.ts';
 
 const { hosts, fleet, roles, logs } = useHosts(3);
 
@@ -61,10 +61,7 @@ const faults: Fault[] = [
 ];
 
 const each = faults.flatMap((fault) => fault.points.map((point) => [fault.what, point, fault] as const));
-const isUsual = ([what, point]: (typeof each)[number]): boolean => what === 'loses its power' || point === 'trial';
-const title = 'a host that %s at "%s" recovers on the old or the new release';
-longer.each(each.filter(isUsual))(title, expectRecovery);
-longest.each(each.filter((one) => !isUsual(one)))(title, expectRecovery);
+longer.each(each)('a host that %s at "%s" recovers on the old or the new release', expectRecovery);
 
 async function expectRecovery(what: string, point: Point, { begin, end }: Fault): Promise<void> {
   const { leads, victim } = await roles();

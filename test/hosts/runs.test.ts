@@ -2,11 +2,11 @@
 import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { beforeAll, describe, expect, it } from 'vitest';
+import { isShortRun } from '../support/longer.ts';
 import { openTerminal } from '../support/terminal.ts';
 import { waitFor } from '../support/wait.ts';
 import { startCommand, state, useHosts, waitUntilHealthy } from './support/cluster.ts';
 import type { Ran } from './support/host.ts';
-import { isShortRun } from './support/longer.ts';
 import {
   type App,
   change,

@@ -5,9 +5,9 @@ import { mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'nod
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, inject } from 'vitest';
 import { makeBuild, stamp } from '../support/builds.ts';
+import { longer } from '../support/longer.ts';
 import { removeDir, tempDir } from '../support/temp.ts';
 import { installedOn, property, state, update, useHosts, waitUntilHealthy } from './support/cluster.ts';
-import { longer, longest } from './support/longer.ts';
 
 const { hosts, at, logs } = useHosts(3);
 let scratch = '';
@@ -72,7 +72,7 @@ describe('the Node.js runtime of a release', () => {
     expect(await nodes()).toEqual(before);
   });
 
-  longest('is rolled back if the daemon hangs on it', async () => {
+  longer('is rolled back if the daemon hangs on it', async () => {
     const before = await nodes();
     await archiveWith('hanging-node', badFor('exec sleep 1000000'));
     const { outcome } = await update(at(0), 'hanging-node');
@@ -81,7 +81,7 @@ describe('the Node.js runtime of a release', () => {
     expect(await nodes()).toEqual(before);
   });
 
-  longest("falls back to the package's runtime if it is missing, until it is staged again", async () => {
+  longer("falls back to the package's runtime if it is missing, until it is staged again", async () => {
     const victim = at(2);
     const restart = async (): Promise<string> => {
       await victim.ok(['systemctl', 'restart', 'claudecluster']);

@@ -4,10 +4,10 @@
 import { existsSync, readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { beforeAll, describe, expect, it } from 'vitest';
+import { longer } from '../support/longer.ts';
 import { waitFor } from '../support/wait.ts';
 import { installedOn, property, state, update, useHosts, waitUntilHealthy } from './support/cluster.ts';
 import type { Ran } from './support/host.ts';
-import { longer } from './support/longer.ts';
 
 const { hosts, at, logs } = useHosts(2);
 beforeAll(async () => {

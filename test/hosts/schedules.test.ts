@@ -7,10 +7,10 @@ import { join } from 'node:path';
 import { beforeAll, describe, expect, it } from 'vitest';
 import { readTextOrNull } from '../../src/base/files.ts';
 import type { RunView, ScheduleView } from '../../src/deploy/service-api.ts';
+import { isShortRun } from '../support/longer.ts';
 import { waitFor } from '../support/wait.ts';
 import { statusOf, useHosts, waitUntilHealthy } from './support/cluster.ts';
 import type { Host } from './support/host.ts';
-import { isShortRun } from './support/longer.ts';
 import { dataOf, deployGood, recoverAfterFailures } from './support/services.ts';
 
 const script = 'cd "$$STATE_DIRECTORY"; echo >> starts; while [ -e hold ]; do sleep 0.2; done';

@@ -2,10 +2,10 @@
 import { existsSync, mkdirSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { beforeAll, expect, it } from 'vitest';
+import { longer } from '../support/longer.ts';
 import { waitFor } from '../support/wait.ts';
 import { property, state, useHosts } from './support/cluster.ts';
 import type { Host } from './support/host.ts';
-import { longer } from './support/longer.ts';
 import {
   type App,
   change,

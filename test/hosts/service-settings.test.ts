@@ -2,11 +2,11 @@
 import { existsSync, mkdirSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { beforeAll, describe, expect, it, onTestFinished } from 'vitest';
+import { longer } from '../support/longer.ts';
 import { waitFor } from '../support/wait.ts';
 import { readinessPort, readinessSetting } from './support/balancers.ts';
 import { property, state, useHosts, waitUntilHealthy } from './support/cluster.ts';
 import type { Host } from './support/host.ts';
-import { longer } from './support/longer.ts';
 import {
   type App,
   type AppOptions,

@@ -2,6 +2,7 @@
 import { copyFileSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, inject, onTestFinished } from 'vitest';
+import { longer } from '../support/longer.ts';
 import { patience } from '../support/patience.ts';
 import { waitFor } from '../support/wait.ts';
 import { packageOf } from '../versions/support/build.ts';
@@ -10,7 +11,6 @@ import { initCluster, installedOn, journal, property, update, waitUntilHealthy }
 import { behindProxy, localSite, waitForSite } from './support/domains.ts';
 import { startFleet } from './support/fleet.ts';
 import type { Host, Ran } from './support/host.ts';
-import { longer, longest } from './support/longer.ts';
 import {
   type App,
   answerOf,
@@ -130,7 +130,7 @@ longer(
   },
 );
 
-longest(
+longer(
   'a service survives a return to 8e8ad94, and is managed again after the next update',
   { timeout: 600_000 * patience },
   async () => {

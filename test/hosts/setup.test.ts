@@ -5,13 +5,13 @@ import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it, onTestFailed } from 'vitest';
 import type { SetupPlan } from '../../src/cli/setup/plan-setup.ts';
 import type { ClusterStatus } from '../../src/cluster/control/status.ts';
+import { isShortRun } from '../support/longer.ts';
 import { patience } from '../support/patience.ts';
 import { waitFor } from '../support/wait.ts';
 import { behindProxy, expectNoFailure, localSite, type Site } from './support/domains.ts';
 import type { Fleet } from './support/fleet.ts';
 import type { Host, Ran } from './support/host.ts';
 import { type Laptop, type RunOptions, startWithLaptop, sudoPassword } from './support/laptop.ts';
-import { isShortRun } from './support/longer.ts';
 import { writeApp } from './support/services.ts';
 
 const timeoutMs = 400_000;

@@ -7,10 +7,10 @@ import { type KeyRing, readPrivateKey } from '../../src/release/signed/keys.ts';
 import { signRelease } from '../../src/release/signed/signature.ts';
 import { type BuildOptions, makeBuild, readVersion } from '../support/builds.ts';
 import { cliOk } from '../support/cli.ts';
+import { longer } from '../support/longer.ts';
 import { waitFor } from '../support/wait.ts';
 import { installedOn, joinCluster, state, statusOf, update, useHosts, waitUntilHealthy } from './support/cluster.ts';
 import type { Host } from './support/host.ts';
-import { longer, longest } from './support/longer.ts';
 
 const { hosts: all, at, roles, logs } = useHosts(4, { voters: 3 });
 const hosts = (): Host[] => all.slice(0, 3);
@@ -173,7 +173,7 @@ describe('an unsigned release that root imported on the leader', () => {
 });
 
 describe('a rollback by the guard', () => {
-  longest('restores the previous release even if its signature has expired', async () => {
+  longer('restores the previous release even if its signature has expired', async () => {
     const soon = 90_000;
     const expiring = await build('expires-soon', { agoMs: dayMs - soon, serial: Math.floor(Date.now() / 1_000) });
     const { outcome, ran } = await update(at(0), expiring.name);

@@ -4,10 +4,10 @@ import { existsSync, mkdirSync, readdirSync, readlinkSync, statSync, writeFileSy
 import { basename, join } from 'node:path';
 import { expect, it } from 'vitest';
 import { hashServiceTreeSync } from '../../src/release/tree-hash.js';
+import { longer } from '../support/longer.ts';
 import { waitFor } from '../support/wait.ts';
 import { state, useHosts, waitUntilHealthy } from './support/cluster.ts';
 import type { Host } from './support/host.ts';
-import { longer } from './support/longer.ts';
 import {
   type App,
   change,

@@ -2,11 +2,11 @@
 import { chmodSync, existsSync, readFileSync, renameSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect } from 'vitest';
+import { longer } from '../support/longer.ts';
 import { waitFor } from '../support/wait.ts';
 import { type ArchiveOptions, makeArchive } from './support/archive.ts';
 import { installedOn, property, state, statusOf, update, useHosts, waitUntilHealthy } from './support/cluster.ts';
 import type { Host } from './support/host.ts';
-import { longer } from './support/longer.ts';
 
 const { hosts, fleet, roles, logs } = useHosts(3);
 

@@ -4,11 +4,11 @@ import { cpSync, existsSync, mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, inject, it, onTestFinished } from 'vitest';
 import { repoRoot } from '../support/cli.ts';
+import { longer } from '../support/longer.ts';
 import { readDocument } from '../support/manual.ts';
 import { openTerminal } from '../support/terminal.ts';
 import type { Host } from './support/host.ts';
 import { startWithLaptop } from './support/laptop.ts';
-import { longer } from './support/longer.ts';
 import { startMirror } from './support/mirror.ts';
 import { cache, hostTree } from './support/tree.ts';
 

@@ -1,18 +1,18 @@
 import { defineConfig } from 'vitest/config';
 import { patience } from '../support/patience.ts';
 
-/** Files that `HOSTS_SHORT=1` leaves out. */
+/** Files that CI leaves out. */
 const longerFiles = ['attacker', 'install', 'members'].map((name) => `test/hosts/${name}.test.ts`);
 
 /**
  * Tests on real hosts. Each file boots its own fleet from a minimal Debian with systemd-nspawn. There are no retries.
- * The suite needs root and Debian. HOSTS_SHORT=1 selects the tests for CI.
+ * The suite needs root and Debian.
  */
-export default defineConfig({
+export default defineConfig(({ mode }) => ({
   test: {
     name: 'hosts',
     include: ['test/hosts/**/*.test.ts'],
-    exclude: process.env.HOSTS_SHORT === '1' ? longerFiles : [],
+    exclude: mode === 'ci' ? longerFiles : [],
     globalSetup: ['test/hosts/support/packages.ts'],
     fileParallelism: false,
     testTimeout: 240_000 * patience,
@@ -20,4 +20,4 @@ export default defineConfig({
     retry: 0,
     reporters: ['verbose'],
   },
-});
+}));

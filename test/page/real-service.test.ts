@@ -2,11 +2,11 @@
 import { once } from 'node:events';
 import { expect, onTestFinished } from 'vitest';
 import { startWebClient } from '../../scripts/lib/web-client.ts';
-import { longer } from '../cluster/support/longer.ts';
 import { application, clientOf } from '../support/applications.ts';
 import { spawnCli } from '../support/cli.ts';
 import { startDevCluster } from '../support/dev-cluster.ts';
 import { hostsOfDomain } from '../support/domains.ts';
+import { longer } from '../support/longer.ts';
 import { everyLook, flawsOf, useBrowser } from './browser.ts';
 
 const browser = useBrowser();

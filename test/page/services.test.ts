@@ -2,7 +2,7 @@
 import { expect, it, vi } from 'vitest';
 import { fakeServiceView } from '../../src/client/testing/services.ts';
 import { fakeSession } from '../../src/client/testing/world.ts';
-import { longer } from '../cluster/support/longer.ts';
+import { longer } from '../support/longer.ts';
 import { everyLook, flawsOf, useBrowser } from './browser.ts';
 import { type Moment, scene } from './scenes.ts';
 

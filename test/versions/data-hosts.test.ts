@@ -1,13 +1,12 @@
 /** The hosts of a service's data across an update from 0.5.0, which does not record them, and back (P11). */
 import { join } from 'node:path';
-import { expect, it, onTestFinished } from 'vitest';
+import { expect, onTestFinished } from 'vitest';
 import { application, clientOf, eventually } from '../support/applications.ts';
 import { dist } from '../support/cli.ts';
 import { startDevCluster, stopDevCluster } from '../support/dev-cluster.ts';
+import { longer } from '../support/longer.ts';
 import { buildOf } from './support/build.ts';
 import { releaseNamed } from './support/select-releases.ts';
-
-const longer = it.skipIf(process.env.VERSIONS_SHORT === '1');
 
 longer(
   'a service with data that 0.5.0 deployed stays on its host, also after the return',

@@ -10,12 +10,12 @@ import { makeBuild } from '../support/builds.ts';
 import { dist } from '../support/cli.ts';
 import { type DevCluster, startDevCluster, stopDevCluster } from '../support/dev-cluster.ts';
 import { hostsOfDomain } from '../support/domains.ts';
+import { longer } from '../support/longer.ts';
 import { daemonOf } from '../support/processes.ts';
 import { tempDir } from '../support/temp.ts';
 import { buildOf } from './support/build.ts';
 import { releaseNamed } from './support/select-releases.ts';
 
-const longer = it.skipIf(process.env.VERSIONS_SHORT === '1');
 const updateTo = (dir: string, ...flags: string[]): string[] => ['update', dir, '--yes', '--accept-downtime', ...flags];
 
 async function olderCluster(nodes: number, name = '0.4.0-5aa8a9fa') {

@@ -1,15 +1,16 @@
 /** Services on a node that is updated from the last release without them, and back (P11). */
 import { join } from 'node:path';
-import { expect, it, onTestFinished } from 'vitest';
+import { expect, onTestFinished } from 'vitest';
 import { application, clientOf, deployArgs, get, instanceProcesses } from '../support/applications.ts';
 import { dist } from '../support/cli.ts';
 import { startDevCluster, stopDevCluster } from '../support/dev-cluster.ts';
+import { longer } from '../support/longer.ts';
 import { buildOf } from './support/build.ts';
 import { releaseNamed } from './support/select-releases.ts';
 
 const lastWithoutServices = [releaseNamed('0.4.0-8e8ad94')];
 
-it.skipIf(process.env.VERSIONS_SHORT === '1').for(lastWithoutServices)(
+longer.for(lastWithoutServices)(
   'a service answers throughout a return to $name, and is managed again afterwards',
   { timeout: 600_000 },
   async (release) => {

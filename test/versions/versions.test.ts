@@ -8,6 +8,7 @@ import { describe, expect, it } from 'vitest';
 import { type Build, stamp } from '../support/builds.ts';
 import { cliOk } from '../support/cli.ts';
 import { startDevCluster } from '../support/dev-cluster.ts';
+import { isShortRun } from '../support/longer.ts';
 import { waitFor } from '../support/wait.ts';
 import { expectAppDeployerRejected } from './support/app-deployer.ts';
 import { expectSeenByBoth, expectShownByBoth } from './support/both.ts';
@@ -15,15 +16,11 @@ import { buildOf } from './support/build.ts';
 import { chosenReleases } from './support/select-releases.ts';
 import { type VersionCase, type VersionTest, versionSuite } from './support/suite.ts';
 
-const isShortRun = process.env.VERSIONS_SHORT === '1';
-
 for (const release of chosenReleases()) {
   describe(release.name, () => {
     const version = versionSuite(release);
     /** Declares a case that short runs, such as CI, skip. */
-    const longer: VersionTest = isShortRun
-      ? (title) => void it(title, (context) => context.skip('left out by VERSIONS_SHORT'))
-      : version;
+    const longer: VersionTest = isShortRun ? (title) => void it.skip(title) : version;
 
     const newestInShortRun = it.skipIf(isShortRun && release.name !== chosenReleases().at(-1)?.name);
 

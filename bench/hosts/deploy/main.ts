@@ -49,7 +49,6 @@ export const deployments: Comparison = {
     if (error) throw new Error(error.issues.map(({ path, message }) => `--${String(path[0])}: ${message}`).join('\n'));
     const methods = deployMethods.filter(({ name }) => data.only.includes(name.toLowerCase()));
     return async (packages, defer) => {
-      process.env.HOSTS_DEBIAN ??= '13';
       await packageInto(packages, { debOnly: true });
       const site = await startSite(packages);
       defer(site.fleet.stop);

@@ -8,6 +8,7 @@ import { afterAll, beforeAll, expect, it } from 'vitest';
 import type { UpdateRecord } from '../../../src/cluster/update/record.ts';
 import { type Build, type BuildOptions, makeBuild } from '../../support/builds.ts';
 import { type DevCluster, startDevCluster } from '../../support/dev-cluster.ts';
+import { isShortRun } from '../../support/longer.ts';
 import { removeDir, tempDir } from '../../support/temp.ts';
 import { nowMs } from '../../support/wait.ts';
 import { startWriteProbe, type WriteProbe } from '../../support/write-probe.ts';
@@ -49,7 +50,7 @@ export type FaultTest = (title: string, promises: string, body: (c: Case) => Pro
 
 /**
  * Sets up a test file's cluster and returns the functions that declare its cases. A `variant` resembles another case,
- * so `FAULTS_SHORT=1` skips it, as in CI.
+ * so CI leaves it to the release proof.
  */
 export function faultSuite(suite: FaultSuiteOptions): { fault: FaultTest; rootFault: FaultTest; variant: FaultTest } {
   const start = suite.start ?? (() => startDevCluster());
@@ -98,10 +99,10 @@ export function faultSuite(suite: FaultSuiteOptions): { fault: FaultTest; rootFa
   const fault: FaultTest = (title, promises, body) => void it(title, () => run(title, promises, body));
   const rootFault: FaultTest = isRoot
     ? fault
-    : (title) => void it(title, (context) => context.skip('it takes root: namespaces and mounts'));
+    : (title) => void it(title, () => Promise.reject(new Error('this case needs root, for namespaces and mounts')));
   const own = suite.root === true ? rootFault : fault;
   // A statically skipped case does not start the suite's cluster.
-  const variant: FaultTest = process.env.FAULTS_SHORT === '1' ? (title) => void it.skip(title) : own;
+  const variant: FaultTest = isShortRun ? (title) => void it.skip(title) : own;
   return { fault: own, rootFault, variant };
 }
 

@@ -4,6 +4,7 @@ import { existsSync, mkdirSync, openSync, readFileSync, writeFileSync } from 'no
 import { join } from 'node:path';
 import { patience } from '../../support/patience.ts';
 import { waitFor } from '../../support/wait.ts';
+import { groupsToSweep, parentGroups, setLimit, unifiedGroup } from './control-groups.ts';
 
 export interface Ran {
   code: number;
@@ -61,9 +62,7 @@ export function createHost({ fleet, name, address, dir, tree, packages, names, d
   const at = join(dir, name);
   const root = join(at, 'root');
   const machine = `${fleet}-${name}`;
-  // Each host has its own cgroups. Otherwise hosts would stop each other's services and share a memory limit.
-  const cgroup = `/sys/fs/cgroup/unified/${machine}`;
-  const groups = [cgroup, `/sys/fs/cgroup/memory/${machine}`, `/sys/fs/cgroup/pids/${machine}`];
+  const cgroup = join(unifiedGroup, machine);
   let nspawn: ChildProcess | null = null;
   let init = 0;
 
@@ -98,8 +97,12 @@ export function createHost({ fleet, name, address, dir, tree, packages, names, d
         '--keep-unit',
         '--boot',
       ];
-      const script = `for group in "$1" "$2" "$3"; do mkdir -p "$group" && echo $$ > "$group/cgroup.procs"; done; shift 3; exec systemd-nspawn "$@"`;
-      nspawn = spawn('sh', ['-c', script, 'sh', ...groups, ...argv], { detached: true, stdio: ['ignore', log, log] });
+      const groups = parentGroups.map((parent) => join(parent, machine));
+      const script = `until [ "$1" = -- ]; do mkdir -p "$1"; echo $$ > "$1/cgroup.procs"; shift; done; shift; exec systemd-nspawn "$@"`;
+      nspawn = spawn('sh', ['-c', script, 'sh', ...groups, '--', ...argv], {
+        detached: true,
+        stdio: ['ignore', log, log],
+      });
       const { pid } = nspawn;
       await waitFor(
         `${name} to boot`,
@@ -146,10 +149,8 @@ export function createHost({ fleet, name, address, dir, tree, packages, names, d
       nspawn = null;
       init = 0;
     },
-    limitMemory(mebibytes) {
-      writeFileSync(`${groups[1]}/memory.limit_in_bytes`, mebibytes === null ? '-1' : String(mebibytes * 2 ** 20));
-    },
-    limitTasks: (count) => writeFileSync(`${groups[2]}/pids.max`, String(count)),
+    limitMemory: (mebibytes) => setLimit(machine, 'memory', mebibytes === null ? null : mebibytes * 2 ** 20),
+    limitTasks: (count) => setLimit(machine, 'pids', count),
     async reboot() {
       const ended = new Promise((resolve) => nspawn?.once('exit', resolve));
       await host.run(['systemctl', 'reboot']);
@@ -159,6 +160,7 @@ export function createHost({ fleet, name, address, dir, tree, packages, names, d
     async stop() {
       await host.cutPower().catch(() => undefined);
       execFileSync('umount', ['--lazy', root], { stdio: 'ignore' });
+      const groups = groupsToSweep.map((parent) => join(parent, machine));
       // A cgroup is removed through its directories, and only after its last process has exited.
       const removed = (): boolean => {
         spawnSync('find', [...groups, '-depth', '-type', 'd', '-delete'], { stdio: 'ignore' });

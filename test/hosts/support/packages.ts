@@ -1,11 +1,22 @@
-/** Builds the packages and release variants for the host tests, once per run. */
+/** Builds the packages and release variants for the host tests. */
 import { execFileSync } from 'node:child_process';
-import { chmodSync, cpSync, mkdirSync, readFileSync, renameSync, writeFileSync } from 'node:fs';
+import { createHash } from 'node:crypto';
+import {
+  chmodSync,
+  cpSync,
+  existsSync,
+  mkdirSync,
+  readdirSync,
+  readFileSync,
+  renameSync,
+  writeFileSync,
+} from 'node:fs';
 import { join } from 'node:path';
 import type { TestProject } from 'vitest/node';
 import { makePackages } from '../../../scripts/package.js';
 import { hostContract } from '../../../src/host/managers/systemd/host-package.ts';
 import { makeBuild, stamp } from '../../support/builds.ts';
+import { repoRoot } from '../../support/cli.ts';
 import { removeDir, tempDir } from '../../support/temp.ts';
 import { hostTree } from './tree.ts';
 
@@ -59,11 +70,30 @@ export async function setup({ provide }: TestProject): Promise<() => void> {
   if (process.env.HOSTS_DEB_ONLY === '1') {
     const [deb = ''] = await makePackages({ out, archs: [arch], debOnly: true, level: 1 });
     renameSync(deb, join(out, 'this.deb'));
-  } else await packAll(out, arch);
+  } else execFileSync('cp', ['-a', `${await cachedPackages(arch)}/.`, out]);
   // Create the tree during setup, because it takes a minute and two test files may start at once.
   await hostTree();
   provide('packages', out);
   return () => removeDir(out);
+}
+
+/** Packing takes most of a minute, and the release proof starts this suite once for each file. */
+async function cachedPackages(arch: string): Promise<string> {
+  const git = (...args: string[]): string => execFileSync('git', args, { cwd: repoRoot, encoding: 'utf8' });
+  const inputs = createHash('sha256').update(process.version + git('rev-parse', 'HEAD'));
+  for (const line of git('status', '--porcelain', '-z', '--no-renames', '--untracked-files=all').split('\0')) {
+    const file = join(repoRoot, line.slice(3));
+    inputs.update(line);
+    if (line !== '' && !file.endsWith('.test.ts') && existsSync(file)) inputs.update(readFileSync(file));
+  }
+  const cache = join(repoRoot, '.cache/host-packages');
+  const [dir, fresh] = [join(cache, inputs.digest('hex').slice(0, 16)), join(cache, 'fresh')];
+  if (existsSync(dir)) return dir;
+  removeDir(cache);
+  mkdirSync(fresh, { recursive: true });
+  await packAll(fresh, arch);
+  renameSync(fresh, dir);
+  return dir;
 }
 
 async function packAll(out: string, arch: string): Promise<void> {
@@ -123,14 +153,12 @@ async function packAll(out: string, arch: string): Promise<void> {
   });
   pack('knows-no-hosts', await variant('knows-no-hosts', needing(undefined)));
   pack('needs-newer-package', await variant('needs-newer-package', needing(hostContract + 1)));
-  // Only tests that CI skips need the newer packages.
-  if (process.env.HOSTS_SHORT !== '1') {
-    const next = await variant('next', (manifest) => ({ ...manifest, version: nextVersion }));
-    const options = { out: join(scratch, 'out'), archs: [arch], release: next, debOnly: true, level: 1 };
-    const [nextDeb = ''] = await makePackages(options);
-    renameSync(nextDeb, join(out, 'next.deb'));
-    packBrokenGuard(out, scratch);
-  }
+  const next = await variant('next', (manifest) => ({ ...manifest, version: nextVersion }));
+  const options = { out: join(scratch, 'out'), archs: [arch], release: next, debOnly: true, level: 1 };
+  const [nextDeb = ''] = await makePackages(options);
+  renameSync(nextDeb, join(out, 'next.deb'));
+  packBrokenGuard(out, scratch);
+  for (const name of readdirSync(scratch)) if (!['release', 'runtimes'].includes(name)) removeDir(join(scratch, name));
 }
 
 /** An even newer package with a broken guard. */

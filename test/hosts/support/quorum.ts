@@ -1,11 +1,11 @@
 /** The cases that every clustered service must pass, on one cluster of three hosts. */
 import { rmSync, writeFileSync } from 'node:fs';
 import { beforeEach, expect, it } from 'vitest';
+import { longer } from '../../support/longer.ts';
 import { patience } from '../../support/patience.ts';
 import { waitFor } from '../../support/wait.ts';
 import { statusOf, useHosts, waitUntilHealthy } from './cluster.ts';
 import type { Host } from './host.ts';
-import { longer } from './longer.ts';
 import {
   createRig,
   type Observed,

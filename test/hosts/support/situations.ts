@@ -1,5 +1,6 @@
 /** The situations in which no request to a domain may fail. They are the same on one host and on three. */
 import { afterAll, expect } from 'vitest';
+import { longer } from '../../support/longer.ts';
 import { patience } from '../../support/patience.ts';
 import { waitFor } from '../../support/wait.ts';
 import { type Hosts, statusOf, waitUntilHealthy } from './cluster.ts';
@@ -15,7 +16,6 @@ import {
   waitForSite,
 } from './domains.ts';
 import type { Host } from './host.ts';
-import { longer } from './longer.ts';
 import {
   change,
   deploy,

@@ -1,8 +1,9 @@
 #!/bin/sh
-# sweep.sh ID DIRECTORY: waits until standard input closes, which happens when the test process exits for any reason.
+# sweep.sh ID DIRECTORY GROUP…: waits until standard input closes, which happens when the test process exits for any reason.
 # Then removes the fleet's remaining hosts, mounts, namespaces, cgroups and files.
 cat > /dev/null
 id=$1 dir=$2
+shift 2
 [ -d "$dir" ] || exit 0
 for nspawn in $(pgrep -f -- "^systemd-nspawn .*--machine=$id-"); do
   # Kill the host's init, which would survive the death of systemd-nspawn.
@@ -17,5 +18,5 @@ done
 ip netns list | while read -r space _; do
   case $space in "$id"-*) ip netns delete "$space" ;; esac
 done
-find /sys/fs/cgroup/unified/"$id"-* /sys/fs/cgroup/memory/"$id"-* /sys/fs/cgroup/pids/"$id"-* -depth -type d -delete 2> /dev/null
+for parent; do find "$parent/$id"-* -depth -type d -delete 2> /dev/null; done
 rm -rf --one-file-system "$dir"

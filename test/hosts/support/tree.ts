@@ -53,9 +53,9 @@ export const cache = process.env.CLAUDECLUSTER_HOST_CACHE ?? '/var/cache/claudec
 
 /**
  * Returns the path of the tree, and creates it if this package list has none. `more` names additional Debian packages.
- * Hosts run Debian 12, unless `HOSTS_DEBIAN=13`.
+ * Hosts run Debian 13, unless `HOSTS_DEBIAN=12`.
  */
-export async function hostTree(more: string[] = [], debian = process.env.HOSTS_DEBIAN ?? '12'): Promise<string> {
+export async function hostTree(more: string[] = [], debian = process.env.HOSTS_DEBIAN ?? '13'): Promise<string> {
   const suite = suiteOf(debian);
   const all = [...packages, ...more];
   const name = createHash('sha256')

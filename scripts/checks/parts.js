@@ -1,0 +1,118 @@
+// What CI and the release proof run.
+import { existsSync, readdirSync, readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { root } from './run-part.js';
+
+/** @typedef {import('./run-part.js').Part} Part */
+
+/** @type {(script: string, ...args: string[]) => string[]} */
+const npm = (script, ...args) => ['npm', 'run', '--silent', script, '--', ...args];
+
+/** @type {Part} */
+export const setupPart = { name: 'setup', argv: ['node', 'scripts/setup.js', '--for', 'ci'], onOwnNode: true };
+
+/** @type {Part} */
+const test = { name: 'test', argv: ['npm', 'test', '--'], cases: 'some', onOwnNode: true };
+
+/** @type {Part} */
+const demo = { name: 'demo', argv: ['sh', 'scripts/checks/as-user.sh'], cases: 'some', onOwnNode: true };
+
+/** @type {Part[]} */
+const staticChecks = [
+  { name: 'lint', argv: npm('lint') },
+  { name: 'types', argv: npm('typecheck') },
+  { name: 'alerts', argv: npm('test:alerts') },
+];
+
+/** @type {Part} */
+const simTests = { name: 'sim/tests', argv: ['npx', 'vitest', 'run', '--project', 'sim'], cases: 'all' };
+
+/** The number of seeds in CI and in the proof. Those called "twice" compare the traces of two runs. */
+const simulations = [
+  { name: 'sim/services', flags: ['--services'], inCi: 500, fresh: 5000 },
+  { name: 'sim/updates', flags: [], inCi: 300, fresh: 5000 },
+  { name: 'sim/mixed', flags: ['--mixed'], inCi: 200, fresh: 2500 },
+  { name: 'sim/services-twice', flags: ['--services', '--times', '2'], inCi: 0, fresh: 200 },
+  { name: 'sim/updates-twice', flags: ['--times', '2'], inCi: 0, fresh: 500 },
+  { name: 'sim/mixed-twice', flags: ['--mixed', '--times', '2'], inCi: 0, fresh: 200 },
+];
+
+/** @type {(name: string) => Part} */
+const shortList = (name) => ({ name, argv: npm(`test:${name}`, '--mode', 'ci'), cases: 'some' });
+
+/**
+ * @typedef {object} CiPlan
+ * @property {Part} setup
+ * @property {Part[][]} steps They run in sequence. Within a step, two parts run at a time.
+ * @property {Part[]} whenIdle These need nothing but a processor, and get it while the steps wait.
+ */
+
+/** @type {CiPlan} */
+export const ciPlan = {
+  setup: setupPart,
+  steps: [
+    [test],
+    [shortList('hosts')],
+    [shortList('apps')],
+    [shortList('cluster')],
+    [shortList('versions'), demo, shortList('page'), shortList('faults')],
+  ],
+  whenIdle: [
+    ...staticChecks,
+    ...simulations
+      .filter(({ inCi }) => inCi > 0)
+      .map(({ name, flags, inCi }) => ({ name, argv: npm('sim', ...flags, '--seeds', String(inCi)) })),
+    simTests,
+  ],
+};
+
+/** @type {(suite: string, name: string, ...args: string[]) => Part} */
+const longList = (suite, name, ...args) => ({
+  name: `${suite}/${name}`,
+  argv: npm(`test:${suite}`, ...args),
+  cases: 'all',
+});
+
+/** @type {(suite: string, file: string) => Part} */
+const oneFile = (suite, file) => longList(suite, file, `test/${suite}/${file}.test.ts`);
+
+/** @type {(part: Part, suffix: string, env: Record<string, string>) => Part} */
+const variant = (part, suffix, env) => ({ ...part, name: `${part.name}-${suffix}`, env });
+
+/** @param {string} suite */
+const eachFile = (suite) =>
+  (existsSync(join(root, 'test', suite))
+    ? readdirSync(join(root, 'test', suite), { recursive: true, encoding: 'utf8' })
+    : []
+  )
+    .filter((file) => file.endsWith('.test.ts'))
+    .sort()
+    .map((file) => oneFile(suite, file.slice(0, -'.test.ts'.length)));
+
+/**
+ * A new test file becomes a part by itself.
+ * @returns {Part[]}
+ */
+export function releaseParts() {
+  /** @type {{ name: string }[]} */
+  const releases = JSON.parse(readFileSync(join(root, 'test/versions/releases.json'), 'utf8'));
+  return [
+    ...staticChecks,
+    test,
+    demo,
+    simTests,
+    { name: 'sim/mutants', argv: npm('sim:mutants') },
+    ...simulations.map(({ name, flags, fresh }) => ({ name, argv: npm('sim', ...flags), seeds: fresh })),
+    ...eachFile('cluster'),
+    variant(oneFile('cluster', 'signed-releases'), 'external-etcd', { CLUSTER_ETCD: 'external' }),
+    ...eachFile('page'),
+    ...eachFile('faults'),
+    ...eachFile('versions').flatMap((part) =>
+      part.name === 'versions/versions' ? releases.map(({ name }) => variant(part, name, { VERSIONS: name })) : [part],
+    ),
+    ...eachFile('hosts'),
+    variant(oneFile('hosts', 'journey'), 'debian-12', { HOSTS_DEBIAN: '12' }),
+    ...eachFile('apps'),
+    ...eachFile('guests'),
+  ];
+}
