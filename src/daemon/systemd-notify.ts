@@ -2,7 +2,9 @@
  * Reports readiness, status and watchdog pings to systemd (`Type=notify`). Node.js has no Unix datagram sockets, so
  * this runs `systemd-notify`, which waits for delivery. Without systemd it does nothing.
  */
+
 import { execFile } from 'node:child_process';
+import { programLimitMs } from '../base/program-limit.ts';
 import { createQueue } from '../base/queue.ts';
 
 export interface SystemdNotifier {
@@ -24,7 +26,9 @@ export function createSystemdNotifier(env: NodeJS.ProcessEnv, program = 'systemd
   // Send messages one at a time, to keep their order.
   const queue = createQueue();
   const send = (...words: string[]): void => {
-    void queue.run(() => new Promise<void>((done) => void execFile(program, words, { timeout: 10_000 }, () => done())));
+    void queue.run(
+      () => new Promise<void>((done) => void execFile(program, words, { timeout: programLimitMs }, () => done())),
+    );
   };
   const watchdogMs = Number(env.WATCHDOG_USEC) / 1_000;
   // A blocked event loop sends no pings, so systemd restarts the daemon.

@@ -7,7 +7,7 @@ import { asClusterError, ClusterError } from '../errors.ts';
 import { compileVariables, createCacheCollector } from './compile-cache.ts';
 
 /** A self-test that takes longer than this has failed. */
-export const defaultSelfTestMs = 30_000;
+export const defaultSelfTestMs = 90_000;
 const keptBytes = 4 * 1024;
 
 function killGroup(child: ChildProcess): void {

@@ -16,7 +16,7 @@ interface InitOptions extends GlobalOptions {
 }
 
 /** Long enough for the first start of etcd and the daemon on a slow host, in ms. */
-const startMs = 120_000;
+const startMs = 360_000;
 
 export const register: Register = (program) => {
   withGlobals(program.command('init'))

@@ -76,7 +76,7 @@ const voterFiles = [
 ];
 
 /** Allows time for a worker to start and reach a voter. */
-const workerStartMs = 60_000;
+const workerStartMs = 360_000;
 
 /** Requires root. Throws ClusterError; its `next` says whether the node is a worker again. */
 export function promote(ctx: Context, { paths, tokenFile, timeoutMs }: PromoteOptions): Promise<object> {

@@ -34,7 +34,7 @@ import { checkOwnAddress } from './own-address.ts';
 import { waitUntilReady } from './wait-until-ready.ts';
 
 /** Allows time for the node to stop, start and catch up. */
-const startMs = 120_000;
+const startMs = 360_000;
 
 /** From this protocol on, the only voter corrects the address of its etcd member when it starts. */
 const onlyVoterProtocol = 4;

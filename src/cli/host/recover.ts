@@ -57,7 +57,7 @@ import { writeVoterFiles } from './node-files.ts';
 import { startNode } from './wait-until-ready.ts';
 
 /** Allows time for the first start of the new store on a slow host. */
-const startMs = 120_000;
+const startMs = 360_000;
 /** Lifetime of the join token. An operator has to run a command on each other voter. */
 const tokenMs = 4 * 3_600_000;
 

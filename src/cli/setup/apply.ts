@@ -38,7 +38,7 @@ interface Run extends ApplyDeps {
 }
 
 const anything = z.unknown();
-const startMs = 180_000;
+const startMs = 360_000;
 const joinAttempts = 3;
 
 /** Only root can open the file, so no other user can hold the lock. */
@@ -184,6 +184,7 @@ async function untilHealthy(run: Run, nodeId: string): Promise<void> {
     const seen = node === undefined ? 'the cluster has removed it' : (node.reasons[0] ?? node.status);
     throw new ClusterError('unavailable', `${nodeId} did not become healthy`, {
       seen,
+      wanted: `a healthy node within ${startMs / 1_000}s`,
       next: 'on its host: journalctl -u claudecluster',
     });
   }

@@ -54,7 +54,7 @@ const traits: Record<WantedProgram['name'], Traits> = {
 };
 
 /** Timeout of `--version`, in ms. It normally takes 10 ms; after a timeout the version counts as unknown. */
-const versionMs = 5_000;
+const versionMs = 20_000;
 
 /**
  * Returns the programs in the order of `wanted`. Throws one ClusterError 'operator-needed' (exit code 5) for all that

@@ -1,11 +1,10 @@
 /** Finds etcd's snapshot tool: `etcdutl`, or `etcdctl` before 3.6. */
+
 import { execFile } from 'node:child_process';
 import { realpathSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { promisify } from 'node:util';
-
-/** The time limit for the `version` command, in ms. */
-const versionMs = 10_000;
+import { programLimitMs } from '../../base/program-limit.ts';
 
 export const toolEnv = (): NodeJS.ProcessEnv => ({ PATH: process.env.PATH, ETCDCTL_API: '3' });
 
@@ -61,7 +60,7 @@ function realPath(path: string): string {
 }
 
 async function readToolVersion(tool: string): Promise<SnapshotTool | null> {
-  const probed = promisify(execFile)(tool, ['version'], { env: toolEnv(), cwd: '/', timeout: versionMs });
+  const probed = promisify(execFile)(tool, ['version'], { env: toolEnv(), cwd: '/', timeout: programLimitMs });
   return probed.then(
     ({ stdout }) => ({ tool, version: /version: (\S+)/.exec(stdout)?.[1] ?? '' }),
     () => null,

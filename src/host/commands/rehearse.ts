@@ -174,7 +174,7 @@ export interface GuardRehearsal {
   /** The guard to test. Default: the guard of the known-good release. */
   guardFile?: string;
   clock: Clock;
-  /** How long the guard may take, ms. Default 5,000. */
+  /** How long the guard may take, ms. Default 20,000. */
   guardTimeoutMs?: number;
 }
 
@@ -191,7 +191,7 @@ export async function rehearseRollback(
   try {
     createTrialCopy(deps, copy, release, knownGood);
     const guard = deps.guardFile ?? join(nodePaths(deps.base).releases, knownGood, 'guard.js');
-    const limitMs = guardLimitMs(deps.base, deps.guardTimeoutMs ?? 5_000);
+    const limitMs = guardLimitMs(deps.base, deps.guardTimeoutMs ?? 20_000);
     const answer = await askGuard(guard, copy, 'start', limitMs);
     if (typeof answer === 'string') return { ok: false, seen: `the guard did not respond (${answer})` };
     const { action, release: restored } = answer.result;

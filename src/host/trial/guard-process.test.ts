@@ -63,7 +63,7 @@ describe('the guard of a release', () => {
   });
 
   it('is killed after its timeout', async () => {
-    expect(await ask('setInterval(() => {}, 1000)', 300)).toMatch(/^exit SIGKILL/);
+    expect(await ask('setInterval(() => {}, 1000)', 300)).toBe('timed out after 1s');
   });
 
   it('starts even if the NODE_* variables are invalid', async () => {

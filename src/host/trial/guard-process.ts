@@ -1,9 +1,11 @@
 /** Runs the guard of a release as a child process. */
+
 import { execFile } from 'node:child_process';
 import { readdirSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { quietly } from '../../base/files.ts';
 import { nodePaths } from '../../base/paths.ts';
+import { describeTimeout } from '../../base/program-limit.ts';
 import type { GuardResult } from './guard.ts';
 import { completeReleases } from './release-integrity.ts';
 import { fieldsOf } from './trial-file.ts';
@@ -56,7 +58,7 @@ export function askGuard(
       const code = error === null ? 0 : error.code;
       const result = parseGuardResult(stdout);
       if (result === null || (code !== 0 && code !== 1 && code !== 10)) {
-        resolve(`exit ${code ?? error?.signal ?? '?'}: ${errorSummary(stderr)}`);
+        resolve(describeTimeout(error, timeoutMs) ?? `exit ${code ?? error?.signal ?? '?'}: ${errorSummary(stderr)}`);
       } else {
         resolve({ result, restart: code === 10 });
       }

@@ -15,7 +15,7 @@ import type { MonitorRequest } from './monitor.ts';
 import { adoptedFiles, isAdopted, monitorBeat, monitorSocket, monitorUnit, readAdoption } from './record.ts';
 import { withUnitVariables } from './variables.ts';
 
-const answerMs = 10_000;
+const answerMs = 25_000;
 /** Many rounds of the monitor. */
 const silentMs = 180_000;
 

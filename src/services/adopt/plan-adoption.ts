@@ -1,7 +1,9 @@
 /** Decides whether and how a unit can be adopted. It changes nothing. */
+
 import { execFileSync } from 'node:child_process';
 import { lstatSync } from 'node:fs';
 import { basename, dirname, relative, resolve } from 'node:path';
+import { programLimitMs } from '../../base/program-limit.ts';
 import { checkServiceName, isServiceName, serviceNameRule } from '../../base/service-names.ts';
 import { ClusterError } from '../../errors.ts';
 import type { HostPaths } from '../../host/managers/systemd/host-paths.ts';
@@ -242,7 +244,7 @@ function versionOf(code: string): string {
 
 function debianVersionOf(path: string): string {
   const query = (...args: string[]): string =>
-    execFileSync('dpkg-query', args, { encoding: 'utf8', timeout: 20_000, stdio: 'pipe' });
+    execFileSync('dpkg-query', args, { encoding: 'utf8', timeout: programLimitMs, stdio: 'pipe' });
   try {
     const [owner = ''] = query('--search', path).split(/[:,]/);
     return /^Version: (?:\d+:)?(\S+)/m.exec(query('--status', owner))?.[1] ?? '';

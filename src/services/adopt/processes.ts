@@ -1,8 +1,10 @@
 /** What the processes of a unit have open, and who they run as. It needs root. A process may end at any moment. */
+
 import { spawnSync } from 'node:child_process';
 import { existsSync, lstatSync, opendirSync, readdirSync, readFileSync, readlinkSync } from 'node:fs';
 import { join } from 'node:path';
 import { quietly } from '../../base/files.ts';
+import { programLimitMs } from '../../base/program-limit.ts';
 import { type ListeningSocket, listeningSockets } from '../sockets.ts';
 import { type Account, type UnitSettings, wordsOf } from './unit-settings.ts';
 
@@ -62,7 +64,7 @@ export function socketsAround(controlGroup: string): (ListeningSocket & { own: b
 /** Returns '' if the name is unknown. */
 function lookUp(program: string, ...args: string[]): string {
   const env = { PATH: '/usr/bin:/bin' };
-  const { stdout, error } = spawnSync(program, args, { env, encoding: 'utf8', timeout: 10_000 });
+  const { stdout, error } = spawnSync(program, args, { env, encoding: 'utf8', timeout: programLimitMs });
   if (error !== undefined) throw error;
   return stdout;
 }

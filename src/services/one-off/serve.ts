@@ -19,7 +19,7 @@ export interface OneOffHost extends Surroundings {
 }
 
 /** The daemon may have died after it requested the start. */
-const connectMs = 30_000;
+const connectMs = 120_000;
 /** A socket that is not read shows the daemon's death only to a write. */
 const aliveEveryMs = 1_000;
 /** A process that the command left behind may keep its output open. */

@@ -1,9 +1,11 @@
 /** Reads what a project says about itself, in its files or in git. A missing or malformed source says nothing. */
+
 import { execFile } from 'node:child_process';
 import { closeSync, existsSync, openSync, readSync, statSync } from 'node:fs';
 import nativePath, { dirname, join } from 'node:path';
 import { z } from 'zod';
 import { parseAs } from '../../base/parse-as.ts';
+import { programLimitMs } from '../../base/program-limit.ts';
 import { readUserText } from '../../base/user-text.ts';
 
 /** Returns the part of an absolute path below `dir`, with `/` as a release has it, or null if it is outside. */
@@ -73,8 +75,11 @@ export type Git = (...args: string[]) => Promise<string>;
 export function askGit(dir: string, args: string[], env: NodeJS.ProcessEnv): Promise<string> {
   const argv = ['--no-optional-locks', '-c', 'core.fsmonitor=false', ...args];
   return new Promise((done) => {
-    execFile('git', argv, { cwd: dir, env, windowsHide: true, timeout: 10_000, maxBuffer: 1 << 26 }, (error, stdout) =>
-      done(error === null ? stdout.trim() : ''),
+    execFile(
+      'git',
+      argv,
+      { cwd: dir, env, windowsHide: true, timeout: programLimitMs, maxBuffer: 1 << 26 },
+      (error, stdout) => done(error === null ? stdout.trim() : ''),
     );
   });
 }

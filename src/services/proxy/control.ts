@@ -6,9 +6,10 @@ import { shortPath } from '../../base/line-socket.ts';
 import { ClusterError } from '../../errors.ts';
 import type { ProxyHost } from './files.ts';
 
-/** The guard has 10 s for a whole start. */
+/** A proxy that hangs delays each start of a service by this time. */
 const answerMs = 3_000;
-const reloadMs = 6_000;
+/** A master that has just answered is slow rather than hanging. Others wait 30 s for the proxy's lock. */
+const reloadMs = 25_000;
 const retryMs = 10;
 const answerBytesMax = 16 * 1024 * 1024;
 

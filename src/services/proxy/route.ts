@@ -9,7 +9,7 @@ import { backendOf } from './maps.ts';
 import { checkRoute } from './render.ts';
 import { asProxyError, noteFailure, syncProxy, withProxyLock } from './sync.ts';
 
-/** The guard has 10 s for a whole start. */
+/** A start of the service waits for this too. */
 const lockWaitMs = 4_000;
 
 /** A route without `upstreams` says that no instance is going to start here, so requests do not wait for one. */

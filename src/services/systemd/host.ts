@@ -83,6 +83,8 @@ export interface SystemdHostDeps {
 const workMs = 900_000;
 /** The time that systemd may take to start a program on a busy host. */
 const startMs = 5_000;
+/** The same for a unit with Node.js that a request starts. The leader's limits for `quorum` commands exceed the sum. */
+const onDemandMs = 18_000;
 const logsTimeoutMs = 30_000;
 /** Each query about a job starts a root program, so an answer about a running one is reused for this time. */
 const jobStatusMs = 2_000;
@@ -180,7 +182,7 @@ export function createSystemdHost(deps: SystemdHostDeps): ServiceHost {
         checkSocketOf(of(name), slot),
         basename(checkUnit(name, slot), '.service'),
         { timeoutMs, replica },
-        timeoutMs + startMs,
+        timeoutMs + onDemandMs,
       );
       const parsed = parseAs(response, checkResponse);
       const failure = 'value' in parsed ? parsed.value.answer.failure : 'cannot be run';
@@ -188,7 +190,7 @@ export function createSystemdHost(deps: SystemdHostDeps): ServiceHost {
     },
     async quorum(name, request) {
       const unit = basename(checkUnit(name), '.service');
-      const timeoutMs = quorumLimitsMs[request.command] + startMs;
+      const timeoutMs = quorumLimitsMs[request.command] + onDemandMs;
       const parsed = parseAs(await callOnDemand(checkSocketOf(of(name)), unit, request, timeoutMs), quorumResponse);
       if ('value' in parsed) return parsed.value.answer;
       throw new ClusterError('service-manager', `${unit} gave no valid answer`);

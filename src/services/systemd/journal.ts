@@ -1,6 +1,8 @@
 /** Reads entries of systemd's journal. It is synchronous, because the guard uses it. */
+
 import { spawnSync } from 'node:child_process';
 import { errno } from '../../base/files.ts';
+import { describeTimeout } from '../../base/program-limit.ts';
 import { ClusterError } from '../../errors.ts';
 import { fieldsOf } from '../../host/trial/trial-file.ts';
 
@@ -39,7 +41,7 @@ export function createJournalReader(timeoutMs: number): JournalReader {
     const options = { timeout: timeoutMs, maxBuffer: outputBytesMax, encoding: 'utf8' } as const;
     const { stdout, stderr, status, error } = spawnSync('journalctl', [...argv, ...matches], options);
     const cut = errno(error) === 'ENOBUFS';
-    const seen = error?.message ?? stderr.trim().slice(0, 300);
+    const seen = describeTimeout(error, timeoutMs) ?? error?.message ?? stderr.trim().slice(0, 300);
     if (!cut && status !== 0 && seen !== '') {
       throw new ClusterError('service-manager', 'cannot read the journal', {
         seen,

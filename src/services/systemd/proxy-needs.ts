@@ -1,9 +1,11 @@
 /** What the proxy needs from an installed host: the distribution's HAProxy, and its ports. Builtins only. */
+
 import { spawnSync } from 'node:child_process';
 import { readdirSync, readFileSync, readlinkSync } from 'node:fs';
 import { isIPv4 } from 'node:net';
 import { hostAndPort } from '../../base/address.ts';
 import { orElse } from '../../base/files.ts';
+import { describeTimeout, programLimitMs } from '../../base/program-limit.ts';
 import type { ProxySettings } from '../../ports/proxy.ts';
 import type { HostFacts } from '../messages.ts';
 import { type ListeningSocket, listeningSockets } from '../sockets.ts';
@@ -19,7 +21,9 @@ export const addressesOf = ({ http, peer, https }: ProxySettings): string[] => [
 
 /** Returns null if the program is an HAProxy that understands our configuration. */
 export function checkHaproxy(program = '/usr/sbin/haproxy'): ProxyProblem | null {
-  const { stdout } = spawnSync(program, ['-v'], { encoding: 'utf8', timeout: 10_000 });
+  const { stdout, error } = spawnSync(program, ['-v'], { encoding: 'utf8', timeout: programLimitMs });
+  const timeout = describeTimeout(error);
+  if (timeout) return { seen: `haproxy -v ${timeout}`, next: "check that host's load" };
   const [version, major, minor] = /(?<=version )(\d+)\.(\d+)/.exec(stdout ?? '') ?? [];
   if (version === undefined) return { seen: 'HAProxy is not installed', next: 'on that host, run apt install haproxy' };
   if ((Number(major) - 2 || Number(minor) - 6) >= 0) return null;

@@ -1,10 +1,13 @@
 /** Connects the proxy (../proxy/) to its units. The guard imports this file, so it handles no key and reads no YAML. */
+
 import { existsSync, lstatSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { orElse, quietly, writeTextAtomic } from '../../base/files.ts';
+import { programLimitMs } from '../../base/program-limit.ts';
+import { ClusterError } from '../../errors.ts';
 import type { HostPaths } from '../../host/managers/systemd/host-paths.ts';
 import { createHostDisk, rootClock } from '../../host/managers/systemd/root-ports.ts';
-import { type Systemctl, showUnit } from '../../host/managers/systemd/systemctl.ts';
+import { afterTimeout, type Systemctl, showUnit } from '../../host/managers/systemd/systemctl.ts';
 import { readFields } from '../../host/trial/trial-file.ts';
 import type { ProxySettings } from '../../ports/proxy.ts';
 import type { ProxyHost, ProxySetup } from '../proxy/files.ts';
@@ -47,13 +50,14 @@ export function setupOf(settings: ProxySettings): ProxySetup {
   return { settings, binds: { admin: 'fd@3', counters: 'fd@5', accessLog: 'fd@6', ...ports, hop: '/tmp/hop.sock' } };
 }
 
-const jobWaitMs = 25_000;
+const jobWaitMs = 2 * programLimitMs;
 
-/** Returns when the unit has no job, or after `jobWaitMs`. */
+/** Returns when the unit has no job. Throws ClusterError 'service-manager'. */
 async function waitForJob(systemctl: Systemctl, unit: string): Promise<void> {
-  const untilMs = rootClock.nowMs() + jobWaitMs;
-  while ((await showUnit(systemctl, unit, ['Job'])).Job !== '' && rootClock.nowMs() < untilMs)
-    await rootClock.sleep(100);
+  for (const untilMs = rootClock.nowMs() + jobWaitMs; rootClock.nowMs() < untilMs; await rootClock.sleep(100)) {
+    if ((await showUnit(systemctl, unit, ['Job'])).Job === '') return;
+  }
+  throw new ClusterError('service-manager', `${unit} timed out after ${jobWaitMs / 1_000}s`, { next: afterTimeout });
 }
 
 /** On a busy host, these jobs take longer than one call of systemctl may. Throws ClusterError 'service-manager'. */

@@ -2,8 +2,10 @@
  * Runs each replica and each slot in a unit of its own, claudecluster-process-REPLICA@NAME.service. Like that of `web`,
  * it pulls in a guard before each start, and records its starts and exits as events. These functions run as root.
  */
+
 import { existsSync, rmSync } from 'node:fs';
 import { writeTextAtomic } from '../../base/files.ts';
+import { programLimitMs } from '../../base/program-limit.ts';
 import type { RootLog } from '../../host/managers/systemd/root-ports.ts';
 import { showUnit } from '../../host/managers/systemd/systemctl.ts';
 import type { ServiceSpec } from '../../ports/services.ts';
@@ -31,8 +33,8 @@ import {
   writeStop,
 } from './unit.ts';
 
-/** The guard of `web` waits too, and has 10 s in all. */
-const guardWaitMs = 5_000;
+/** Two guards may wait for each other. A number of polls ends that soon on a fast host, and allows for a slow one. */
+const guardPolls = 100;
 
 export function withReplicas(guard: SystemdGuard): SystemdGuard {
   const { unit } = guard;
@@ -105,11 +107,13 @@ async function createUnits(guard: SystemdGuard, names: string[]): Promise<void> 
 
 /** A restart would join a running guard, which may have read the state before our change. */
 async function waitForGuards({ service, clock, systemctl }: SystemdGuard, names: string[]): Promise<void> {
-  const untilMs = clock.nowMs() + guardWaitMs;
-  for (let units = names.map((name) => startUnit(service, name)); clock.nowMs() < untilMs; await clock.sleep(50)) {
+  const untilMs = clock.nowMs() + programLimitMs;
+  let units = names.map((name) => startUnit(service, name));
+  for (let poll = 0; poll < guardPolls && clock.nowMs() < untilMs; poll += 1) {
     const states = (await systemctl(['show', ...units, '--property=ActiveState'])).match(/(?<=^ActiveState=).*/gm);
     units = units.filter((_, at) => states?.[at]?.endsWith('activating'));
     if (units.length === 0) return;
+    await clock.sleep(50);
   }
 }
 

@@ -1,9 +1,11 @@
 /** Connects the guard of a service (../guard/) to systemd. It runs as root. */
-import { rmSync, statfsSync, statSync } from 'node:fs';
+
+import { existsSync, rmSync, statfsSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { readBootId } from '../../base/boot.ts';
 import { quietly, readOrEmpty, writeTextAtomic } from '../../base/files.ts';
 import { takeCommandLock } from '../../base/lock.ts';
+import { within } from '../../base/within.ts';
 import { ClusterError } from '../../errors.ts';
 import { readSmall } from '../../host/managers/systemd/as-owner.ts';
 import type { HostPaths } from '../../host/managers/systemd/host-paths.ts';
@@ -56,11 +58,13 @@ export interface SystemdGuard extends ServiceGuardDeps {
 }
 
 /** The longest start and stop timeouts of a guard's unit together. */
-const guardTimeoutMs = 40_000;
+const guardTimeoutMs = 130_000;
+/** A systemd that does not answer delays the check of a deadline by this time. It exceeds the wait for the process lock. */
+const refreshWaitMs = 5_000;
 /** TimeoutStopSec of claudecluster-service@.service. */
 const templateStopMs = 30_000;
-/** A rollback before a start reads the journal, and must end within the guard's timeout. */
-const journalTimeoutMs = 2_000;
+/** A rollback waits for the journal, and continues without the lines after this time. */
+const journalTimeoutMs = 5_000;
 const noteBytesMax = 8_000;
 const fullBelowBytes = 1 << 20;
 const noStatus = { exitCode: null, signal: null };
@@ -211,6 +215,17 @@ export async function refresh(guard: SystemdGuard): Promise<void> {
   if (how === 'never-ran' && openTrial(guard.base) !== null) await restart(guard);
 }
 
+/** For the deadline watcher, which switches the release and the traffic without systemd. A late refresh continues. */
+export function withBoundedRefresh(guard: SystemdGuard): SystemdGuard {
+  const { unit, clock } = guard;
+  let running: Promise<void> | undefined;
+  const bounded = async (): Promise<void> => {
+    running ??= unit.refresh?.().finally(() => (running = undefined));
+    if (running !== undefined) await within(clock, refreshWaitMs, running);
+  };
+  return { ...guard, unit: { ...unit, refresh: bounded } };
+}
+
 /** Runs before each start: records the last exit, runs the guard, and applies the settings of the selected release. */
 export async function prepareStart(guard: SystemdGuard, log: RootLog): Promise<void> {
   const { paths, service } = guard;
@@ -241,7 +256,9 @@ export function recordNextStart(guard: SystemdGuard, replica?: string): StartPla
   const events = eventsOf(guard.paths, replica);
   const last = readUnitStart(events);
   rmSync(eventFile(events, 'plan'), { force: true });
-  afterExit(guard, last?.exit ?? { ...noStatus, how: last === null ? 'never-ran' : 'itself' }, replica);
+  // On a slow host, a short stop time may end `service-event` before it records the exit.
+  const how = existsSync(eventFile(events, 'requested')) ? 'requested' : 'itself';
+  afterExit(guard, last?.exit ?? { ...noStatus, how: last === null ? 'never-ran' : how }, replica);
   const next = replica === undefined ? beforeStart(guard) : beforeReplicaStart(guard, replica);
   for (const name of ['started', 'ended', 'requested'] as const) rmSync(eventFile(events, name), { force: true });
   return next;

@@ -3,10 +3,12 @@
  * that the user could not reach. Access is synchronous, because the effective ids apply to the whole process.
  * The one exception: root itself checks whether a directory is empty, which changes and reveals nothing.
  */
+
 import { execFileSync } from 'node:child_process';
 import { closeSync, constants, fstatSync, opendirSync, openSync, readdirSync, readSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { readTextOrNull } from '../../../base/files.ts';
+import { programLimitMs } from '../../../base/program-limit.ts';
 import { ClusterError } from '../../../errors.ts';
 
 export interface Owner {
@@ -114,7 +116,7 @@ export function lookUpUser(user: string): Owner {
     const local = readTextOrNull('/etc/passwd')
       ?.split('\n')
       .find((line) => line.startsWith(`${user}:`));
-    const row = local ?? execFileSync('getent', ['passwd', user], { encoding: 'utf8', timeout: 5_000 });
+    const row = local ?? execFileSync('getent', ['passwd', user], { encoding: 'utf8', timeout: programLimitMs });
     const [, , uid, gid] = row.split(':');
     return { uid: Number(uid), gid: Number(gid) };
   } catch (cause) {

@@ -2,7 +2,7 @@
  * The root helper's commands. It runs the node commands that the daemon's user requests, one at a time, and writes
  * their results. It has no network access, so the caller queries the cluster first.
  */
-import { execFileSync } from 'node:child_process';
+
 import { join } from 'node:path';
 import type { Disk } from '../../../base/files.ts';
 import { nodePaths } from '../../../base/paths.ts';
@@ -23,6 +23,7 @@ import { importHostRelease, importHostRuntime } from './import-release.ts';
 import type { ImportLimits } from './release-rules.ts';
 import { serveQueue } from './request-queue.ts';
 import type { RootLog } from './root-ports.ts';
+import { runUnitProgram } from './systemctl.ts';
 
 export interface HelperDeps {
   commands: TrialCommandDeps & { disk: Disk };
@@ -73,7 +74,7 @@ async function work(deps: HelperDeps, request: RootRequest): Promise<object> {
     case 'rollback':
       return rollback(commands, request);
     case 'open-service':
-      execFileSync(join(hostPaths().package, 'service-units'), ['open', request.service ?? ''], { timeout: 30_000 });
+      await runUnitProgram(join(hostPaths().package, 'service-units'), ['open', request.service ?? '']);
       return {};
     case 'verify':
       return verifyNodeReleases(commands);

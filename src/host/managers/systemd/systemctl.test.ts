@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import { hastenRestart, stopWasRequested } from './systemctl.ts';
+import { hastenRestart, runUnitProgram, stopWasRequested } from './systemctl.ts';
 
 it('a daemon exit counts as requested if systemd has a stop or restart job for it', async () => {
   const jobs = (text: string): Promise<boolean> => stopWasRequested(async () => text);
@@ -23,4 +23,15 @@ it.each([
     return state === undefined ? Promise.reject(new Error('busy')) : `SubState=${state}\n`;
   });
   expect(asked).toBe(times);
+});
+
+it('a call to systemd that hangs says that time ran out, and one that fails quotes its error', async () => {
+  await expect(runUnitProgram('sleep', ['600'], 1)).rejects.toMatchObject({
+    message: 'sleep 600 timed out after 1s',
+    detail: { next: expect.stringContaining('list-jobs') },
+  });
+  await expect(runUnitProgram('sh', ['-c', 'echo masked >&2; exit 1'])).rejects.toMatchObject({
+    message: 'sh -c failed',
+    detail: { seen: 'masked' },
+  });
 });

@@ -1,5 +1,8 @@
 /** Controls systemd through `systemctl`. Unit state is read from properties, never from human-readable output. */
+
 import { execFile } from 'node:child_process';
+import { basename } from 'node:path';
+import { describeTimeout, programLimitMs } from '../../../base/program-limit.ts';
 import { ClusterError } from '../../../errors.ts';
 import type { Clock } from '../../../ports/clock.ts';
 import type { ServiceManager } from '../../../ports/service-manager.ts';
@@ -8,17 +11,28 @@ import { daemonUnit, guardUnit, helperUnit } from './host-paths.ts';
 /** Runs `systemctl ARGS` and returns its output. Throws ClusterError 'service-manager'. */
 export type Systemctl = (args: string[]) => Promise<string>;
 
-/** In ms. systemd responds quickly or not at all. */
-const timeoutMs = 10_000;
+/** On its own, systemctl gives up on a busy systemd after 25 s. */
+const env = { PATH: '/usr/bin:/bin', SYSTEMD_BUS_TIMEOUT: `${2 * programLimitMs}ms` };
 
-export const systemctl: Systemctl = (args) =>
-  new Promise((resolve, reject) => {
-    execFile('systemctl', args, { timeout: timeoutMs, env: { PATH: '/usr/bin:/bin' } }, (error, stdout, stderr) => {
+export const systemctl: Systemctl = (args) => runUnitProgram('systemctl', args);
+
+/** Runs systemctl, or a script that calls it, and returns its output. Throws ClusterError 'service-manager'. */
+export function runUnitProgram(program: string, args: string[], limitMs: number = programLimitMs): Promise<string> {
+  return new Promise((resolve, reject) => {
+    execFile(program, args, { timeout: limitMs, env }, (error, stdout, stderr) => {
       if (error === null) return resolve(stdout);
-      const seen = stderr.trim().split('\n')[0] || error.message;
-      reject(new ClusterError('service-manager', `systemctl ${args[0]} failed`, { seen, next: 'see journalctl -xe' }));
+      const name = basename(program);
+      const timeout = describeTimeout(error, limitMs);
+      const detail =
+        timeout === null
+          ? { seen: stderr.trim().split('\n')[0] || error.message, next: 'see journalctl -xe' }
+          : { seen: `${name} ${args.join(' ')} ${timeout}`, next: afterTimeout };
+      reject(new ClusterError('service-manager', `${name} ${args[0]} ${timeout ?? 'failed'}`, detail));
     });
   });
+}
+
+export const afterTimeout = "check the host's load and systemctl list-jobs, then try again";
 
 /** Returns a unit's properties by name, with '' for a missing one. Throws ClusterError 'service-manager'. */
 export async function showUnit<K extends string>(

@@ -3,13 +3,16 @@
  * the daemon's unit. systemd applies it as root, so the file is untrusted: only listed keys are allowed, and the
  * drop-in is regenerated. The guard sets it before each start, so it follows every update, rollback and power failure.
  */
+
 import { execFile } from 'node:child_process';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type Disk, errno, readTextOrNull, removeDurable } from '../../../base/files.ts';
+import { describeTimeout, programLimitMs } from '../../../base/program-limit.ts';
 import { ClusterError } from '../../../errors.ts';
 import { readSmall } from './as-owner.ts';
+import { afterTimeout } from './systemctl.ts';
 
 /** Relative to the release. */
 export const unitConfFile = 'unit.conf';
@@ -130,19 +133,27 @@ export async function requireAllowedUnit(dir: string, verify = verifyUnit): Prom
   });
 }
 
-/** Returns systemd's first warning about a unit with these settings, or ''. */
+/** Returns systemd's first warning about a unit with these settings, or ''. Throws ClusterError 'service-manager'. */
 function verifyUnit(text: string): Promise<string> {
   const dir = mkdtempSync(join(tmpdir(), 'claudecluster-unit-'));
   const name = 'claudecluster-release.service';
   const unit = join(dir, name);
   writeFileSync(unit, `${text}ExecStart=/bin/true\n`);
   const argv = ['verify', '--man=no', unit];
-  return new Promise((resolve) => {
-    execFile('systemd-analyze', argv, { timeout: 20_000, env: { PATH: '/usr/bin:/bin' } }, (error, _, stderr) => {
-      rmSync(dir, { recursive: true, force: true });
-      // An ignored setting does not fail the command, so read its warnings. Skip those about other units.
-      resolve(stderr.split('\n').find((line) => line.includes(name)) ?? error?.message ?? '');
-    });
+  return new Promise((resolve, reject) => {
+    execFile(
+      'systemd-analyze',
+      argv,
+      { timeout: programLimitMs, env: { PATH: '/usr/bin:/bin' } },
+      (error, _, stderr) => {
+        rmSync(dir, { recursive: true, force: true });
+        const timeout = describeTimeout(error);
+        if (timeout)
+          return reject(new ClusterError('service-manager', `systemd-analyze ${timeout}`, { next: afterTimeout }));
+        // An ignored setting does not fail the command, so read its warnings. Skip those about other units.
+        resolve(stderr.split('\n').find((line) => line.includes(name)) ?? error?.message ?? '');
+      },
+    );
   });
 }
 

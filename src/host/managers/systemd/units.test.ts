@@ -1,9 +1,12 @@
 /** Checks the package's units and scripts for mistakes that would take hours to show on a real host. */
+
 import { spawnSync } from 'node:child_process';
 import { chmodSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, describe, expect, it } from 'vitest';
 import { removeDir, tempDir } from '../../../../test/support/temp.ts';
+import { programLimitMs } from '../../../base/program-limit.ts';
+import { defaultSelfTestMs } from '../../../release/self-test.ts';
 
 const files = join(import.meta.dirname, '../../../../packaging/files');
 const units = readdirSync(join(files, 'systemd'));
@@ -24,6 +27,16 @@ describe('a unit of the package', () => {
 
   it('times out a start that hangs', () => {
     for (const unit of units) expect(settings(unit), unit).not.toContain('TimeoutStartSec=infinity');
+  });
+
+  it.each([
+    ['start@', programLimitMs],
+    ['adopted-start@', programLimitMs],
+    ['proxy-setup', 3 * programLimitMs],
+    ['self-test@', defaultSelfTestMs],
+  ])('outlasts the limits of its program, which can say what hangs: %s', (name, innerMs) => {
+    const minutes = /^(?:TimeoutStart|RuntimeMax)Sec=(\d+)min$/m.exec(textOf(`claudecluster-${name}.service`))?.[1];
+    expect(Number(minutes) * 60_000).toBeGreaterThan(innerMs);
   });
 
   it('allows enough connections for all running and exiting tasks', () => {

@@ -15,7 +15,7 @@ import { importHostRelease } from '../../../host/managers/systemd/import-release
 import { importLimits, readReleaseRules } from '../../../host/managers/systemd/release-rules.ts';
 import { type QueueDeps, serveQueue } from '../../../host/managers/systemd/request-queue.ts';
 import { createHostDisk, createRootLog, exitWith, rootClock } from '../../../host/managers/systemd/root-ports.ts';
-import { systemctl } from '../../../host/managers/systemd/systemctl.ts';
+import { runUnitProgram, systemctl } from '../../../host/managers/systemd/systemctl.ts';
 import { openTrial } from '../../../host/trial/trial-view.ts';
 import { removeStale } from '../../../release/cleanup.ts';
 import { prune } from '../../../release/prune.ts';
@@ -51,7 +51,7 @@ import { runProxySetup } from '../proxy.ts';
 import { applySiteRequest, endSite } from '../proxy-requests.ts';
 import { withReplicas } from '../replicas.ts';
 import { recordEndedRuns, withRuns } from '../runs.ts';
-import { createSystemdGuard, type SystemdGuard } from '../unit.ts';
+import { createSystemdGuard, type SystemdGuard, withBoundedRefresh } from '../unit.ts';
 import { verifyService } from '../verify.ts';
 
 const host = hostPaths();
@@ -88,7 +88,7 @@ function createReleases({ name, base, inbox, events, runDir, state }: ServicePat
       if (!keepData && hasData(base)) removeDataAsService(name, state);
       await endSite(host, name, systemctl);
       await discard(base, base);
-      execFileSync(join(host.package, 'service-units'), ['close', name], { timeout: 30_000 });
+      await runUnitProgram(join(host.package, 'service-units'), ['close', name]);
       for (const dir of [events, runDir]) rmSync(dir, { recursive: true, force: true });
     },
   };
@@ -149,7 +149,7 @@ async function main([command, name]: string[]): Promise<number> {
     withBuilds(withRuns(withAdoption(withReplicas(createSystemdGuard(host, paths, createReleases(paths))))), {
       reserveBytes: () => readReleaseRules(host.nodeConfig).diskReserveBytes,
     });
-  if (command === 'watch') return watchTrial(createGuard(), { log }).then(() => 0);
+  if (command === 'watch') return watchTrial(withBoundedRefresh(createGuard()), { log }).then(() => 0);
   let awaited: 'activate' | 'commit' | null = null;
   const queue: QueueDeps<QueueRequest> = {
     dir: paths.requests,

@@ -10,7 +10,7 @@ import { readServiceLog } from '../logs.ts';
 import { serveOnDemand } from '../on-demand.ts';
 import { servicePaths } from '../paths.ts';
 
-const journal = createJournalReader(10_000);
+const journal = createJournalReader(20_000);
 
 function isQuery(value: unknown): value is LogQuery {
   const fields = Object(value) as Record<string, unknown>;
