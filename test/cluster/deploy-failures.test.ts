@@ -200,8 +200,7 @@ describe('a version is not blocked', () => {
     await client.deploy(app);
   });
 
-  longer('if it fills the disk, and the rollback needs no free space', async ({ skip }) => {
-    skip(process.getuid?.() !== 0, 'mounting a file system requires root');
+  longer('if it fills the disk, and the rollback needs no free space', async () => {
     // The releases, the trial and the state directory share one small file system.
     const disk = onNode('services/hoarder');
     for (const dir of [disk, onNode('service-state')]) mkdirSync(dir, { recursive: true });

@@ -210,17 +210,10 @@ function relink(path: string, hash: string): void {
   symlinkSync(`releases/${hash}`, path);
 }
 
-/** Mounts a small tmpfs below `dir`. Returns null if mounting is not permitted. */
-export function mountSmall(dir: string, size: string): { unmount(): void; remountReadOnly(): void } | null {
+/** Mounts a small file system, which needs root. */
+export function mountSmall(dir: string, size: string): { unmount(): void; remountReadOnly(): void } {
   mkdirSync(dir, { recursive: true });
-  const mount = (options: string): void => {
-    execFileSync('mount', ['-t', 'tmpfs', '-o', options, 'tmpfs', dir], { stdio: 'ignore' });
-  };
-  try {
-    mount(`size=${size}`);
-  } catch {
-    return null;
-  }
+  execFileSync('mount', ['-t', 'tmpfs', '-o', `size=${size}`, 'tmpfs', dir]);
   return {
     unmount: () => execFileSync('umount', ['-l', dir], { stdio: 'ignore' }),
     remountReadOnly: () => execFileSync('mount', ['-o', 'remount,ro', dir], { stdio: 'ignore' }),

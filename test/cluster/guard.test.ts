@@ -279,9 +279,8 @@ describe('the guard on a failing disk', () => {
     expect(start(refusing('unlink'), 1)).toMatchObject({ release: good });
   });
 
-  it('rolls back on a full file system', (context) => {
+  it('rolls back on a full file system', () => {
     const small = mountSmall(join(node.base, 'small'), '1m');
-    if (small === null) return context.skip('needs the right to mount a tmpfs');
     try {
       const inner = fakeNode(guardFile, join(node.base, 'small'));
       inner.putOnTrial();
@@ -295,9 +294,8 @@ describe('the guard on a failing disk', () => {
     }
   });
 
-  it('reports the release to run on a read-only file system', (context) => {
+  it('reports the release to run on a read-only file system', () => {
     const small = mountSmall(join(node.base, 'small'), '4m');
-    if (small === null) return context.skip('needs the right to mount a tmpfs');
     try {
       const inner = fakeNode(guardFile, join(node.base, 'small'));
       inner.putOnTrial();

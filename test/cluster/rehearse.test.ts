@@ -116,9 +116,8 @@ describe('a rehearsal', () => {
     );
   });
 
-  it('reports a read-only disk', async (context) => {
+  it('reports a read-only disk', async () => {
     const small = mountSmall(join(node.base, 'small'), '4m');
-    if (small === null) return context.skip('needs the right to mount a tmpfs');
     try {
       const inner = fakeNode(guardFile, join(node.base, 'small'));
       small.remountReadOnly();

@@ -361,10 +361,9 @@ describe('the supervisor on a failing disk', () => {
     expect(output()).toContain('cannot read the trial; running the guard instead');
   });
 
-  it('starts and keeps running when the disk is full', async (context) => {
+  it('starts and keeps running when the disk is full', async () => {
     const dir = mkdtempSync(join(tmpdir(), 'small-'));
     const mount = mountSmall(dir, '3m');
-    if (mount === null) return context.skip();
     try {
       const base = join(dir, 'n1');
       mkdirSync(base);

@@ -34,6 +34,7 @@ import {
 import { killHard, processesUsing } from '../support/processes.ts';
 import { removeDir, tempDir } from '../support/temp.ts';
 import { waitFor } from '../support/wait.ts';
+import { mountSmall } from './fake-node.ts';
 
 let scratch: string;
 let source: string;
@@ -216,16 +217,10 @@ describe('staging from another node', () => {
   });
 });
 
-/** Mounts a 2 MB disk at the path, if this process may mount. */
-function smallDisk(at: string): boolean {
-  mkdirSync(at, { recursive: true });
-  return spawnSync('mount', ['-t', 'tmpfs', '-o', 'size=2m', 'tmpfs', at]).status === 0;
-}
-
 describe('a disk that becomes full', () => {
-  it('is named as the cause, and the received files are removed', async ({ skip }) => {
+  it('is named as the cause, and the received files are removed', async () => {
     const hash = await storeRelease(source, join(scratch, `build ${runs}`), manyFiles(40, 100_000));
-    if (!smallDisk(target)) return skip('no file system may be mounted here');
+    mountSmall(target, '2m');
     try {
       await expect(stage(hash)).rejects.toMatchObject({
         code: 'disk',
@@ -265,9 +260,9 @@ describe('the reserve of a disk', () => {
     expect(existsSync(partialPath(target, hash))).toBe(false);
   });
 
-  it('stops a transfer before the disk is full, and the received files are removed', async ({ skip }) => {
+  it('stops a transfer before the disk is full, and the received files are removed', async () => {
     const hash = await storeRelease(source, join(scratch, `build ${runs}`), manyFiles(10, 100_000));
-    if (!smallDisk(target)) return skip('no file system may be mounted here');
+    mountSmall(target, '2m');
     try {
       const channel = { openPipe: localPipe(source, { stall: 600_000 }), timeoutMs: 30_000 };
       const staging = stageRelease({ transfer: rsync, base: target, hash, ...channel, reserveBytes: 1_700_000 });

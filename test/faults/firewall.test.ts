@@ -6,7 +6,6 @@ import { dirname, join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
 import { assignedPorts } from '../../src/services/port-claims.ts';
 import { removeDir, tempDir } from '../support/temp.ts';
-import { isRoot } from './support/network.ts';
 
 const [first = 0, last = 0] = assignedPorts.split('-').map(Number);
 const ports = [80, 443, 7443, first - 1, first, last, last + 1];
@@ -28,32 +27,29 @@ function closedPorts(space: string, address: string): number[] {
   return execFileSync('ip', nodeIn(space, script), { encoding: 'utf8' }).split('\n').filter(Boolean).map(Number);
 }
 
-it.runIf(isRoot)(
-  "the documented firewall rule closes the slots' ports to other machines, and nothing else",
-  async () => {
-    for (const space of [host, visitor]) {
-      ip(`netns add ${space}`);
-      onTestFinished(() => void ip(`netns delete ${space}`));
-    }
-    ip(`-n ${host} link add eth0 type veth peer name eth0 netns ${visitor}`);
-    for (const [index, space] of [host, visitor].entries()) {
-      ip(`-n ${space} address add 192.0.2.${index + 1}/24 dev eth0`);
-      ip(`-n ${space} address add 2001:db8::${index + 1}/64 dev eth0 nodad`);
-      for (const link of ['lo', 'eth0']) ip(`-n ${space} link set ${link} up`);
-    }
-    const listen = `for (const port of [${ports}]) await once(net.createServer().listen(port), 'listening'); console.log()`;
-    const server = spawn('ip', nodeIn(host, listen));
-    onTestFinished(() => void server.kill());
-    await once(server.stdout, 'data');
-    const addresses = ['192.0.2.1', '2001:db8::1'];
-    for (const address of addresses) expect(closedPorts(visitor, address)).toEqual([]);
+it("the documented firewall rule closes the slots' ports to other machines, and nothing else", async () => {
+  for (const space of [host, visitor]) {
+    ip(`netns add ${space}`);
+    onTestFinished(() => void ip(`netns delete ${space}`));
+  }
+  ip(`-n ${host} link add eth0 type veth peer name eth0 netns ${visitor}`);
+  for (const [index, space] of [host, visitor].entries()) {
+    ip(`-n ${space} address add 192.0.2.${index + 1}/24 dev eth0`);
+    ip(`-n ${space} address add 2001:db8::${index + 1}/64 dev eth0 nodad`);
+    for (const link of ['lo', 'eth0']) ip(`-n ${space} link set ${link} up`);
+  }
+  const listen = `for (const port of [${ports}]) await once(net.createServer().listen(port), 'listening'); console.log()`;
+  const server = spawn('ip', nodeIn(host, listen));
+  onTestFinished(() => void server.kill());
+  await once(server.stdout, 'data');
+  const addresses = ['192.0.2.1', '2001:db8::1'];
+  for (const address of addresses) expect(closedPorts(visitor, address)).toEqual([]);
 
-    const manual = readFileSync(new URL('../../docs/operating/proxy.md', import.meta.url), 'utf8');
-    const file = join(tempDir('firewall'), 'claudecluster.nft');
-    onTestFinished(() => removeDir(dirname(file)));
-    writeFileSync(file, /```nft\n(.+?)```/s.exec(manual)?.[1] ?? '');
-    execFileSync('ip', ['netns', 'exec', host, 'nft', '-f', file]);
-    for (const address of addresses) expect(closedPorts(visitor, address)).toEqual([first, last]);
-    expect(closedPorts(host, '127.0.0.1')).toEqual([]);
-  },
-);
+  const manual = readFileSync(new URL('../../docs/operating/proxy.md', import.meta.url), 'utf8');
+  const file = join(tempDir('firewall'), 'claudecluster.nft');
+  onTestFinished(() => removeDir(dirname(file)));
+  writeFileSync(file, /```nft\n(.+?)```/s.exec(manual)?.[1] ?? '');
+  execFileSync('ip', ['netns', 'exec', host, 'nft', '-f', file]);
+  for (const address of addresses) expect(closedPorts(visitor, address)).toEqual([first, last]);
+  expect(closedPorts(host, '127.0.0.1')).toEqual([]);
+});

@@ -1,12 +1,8 @@
 /** Updates while another client's writes slow the store down (P1, P4). */
-import { it } from 'vitest';
-import { type Case, type FaultTest, faultSuite } from './support/case.ts';
-import { hasEtcdctl, type LoadSize, startLoad } from './support/load.ts';
+import { type Case, faultSuite } from './support/case.ts';
+import { type LoadSize, startLoad } from './support/load.ts';
 
-const suite = faultSuite({ section: 'A busy store' });
-const variant: FaultTest = hasEtcdctl()
-  ? suite.variant
-  : (title) => void it(title, (context) => context.skip('needs etcdctl from the package etcd-client'));
+const { variant } = faultSuite({ section: 'A busy store' });
 
 /** Node.js and etcd start slowly on busy cores, and these cases do not test the timeouts. */
 const longTimeouts = [

@@ -1,5 +1,5 @@
 /** Puts the store under load by running `etcdctl check perf` against all members repeatedly. */
-import { type ChildProcess, execFileSync, spawn } from 'node:child_process';
+import { type ChildProcess, spawn } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
 import { join } from 'node:path';
 import { etcdTlsPaths, loadNodeConfig } from '../../../src/daemon/config.ts';
@@ -61,14 +61,4 @@ function etcdctl(cluster: DevCluster): { args: string[]; env: NodeJS.ProcessEnv 
   if (tls === undefined) throw new Error('the cluster has no nodes');
   const args = ['--endpoints', endpoints.join(','), '--cacert', tls.ca, '--cert', tls.cert, '--key', tls.key];
   return { args, env: { ...process.env, ETCDCTL_API: '3' } };
-}
-
-/** True if etcdctl is installed (Debian package etcd-client). */
-export function hasEtcdctl(): boolean {
-  try {
-    execFileSync('etcdctl', ['version'], { env: { ...process.env, ETCDCTL_API: '3' }, stdio: 'ignore' });
-    return true;
-  } catch {
-    return false;
-  }
 }
