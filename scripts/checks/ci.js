@@ -50,7 +50,7 @@ export async function runCi(args, { plan, logs, signal, print }) {
 
   await work([plan.setup]);
   if (outcomes.get(plan.setup)?.problem === '') {
-    const beside = withIdlePriority((prefix) => work(plan.whenIdle, prefix));
+    const beside = plan.whenIdle.length > 0 && withIdlePriority((prefix) => work(plan.whenIdle, prefix));
     for (const queue of plan.steps.map((step) => step.values())) await Promise.all([work(queue), work(queue)]);
     await beside;
   }

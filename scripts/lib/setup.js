@@ -84,7 +84,7 @@ export async function setup(purpose) {
   if (['ci', 'page'].includes(purpose)) installInspector();
   const forTests = ['test', 'cluster', 'faults', 'versions', 'hosts', 'guests', 'ci'].includes(purpose);
   const forHosts = ['hosts', 'guests', 'ci'].includes(purpose);
-  const forHistory = ['versions', 'ci'].includes(purpose);
+  const forHistory = ['test', 'versions', 'hosts', 'ci'].includes(purpose);
   installPrograms(
     [...programs.required, ...(forTests ? programs.forTests : []), ...(forHistory ? programs.forHistory : [])],
     { optional: false },

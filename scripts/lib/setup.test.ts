@@ -57,7 +57,7 @@ describe('setup of a fresh clone', () => {
   it('prints its usage without any installed package', () => {
     freshClone();
     const { code, output } = runSetup('--for', 'nothing');
-    expect(output).toContain('test|cluster|versions|hosts|page|demo|bench|sim|ci');
+    expect(output).toContain('test|cluster|versions|hosts|lintian|guests|faults|page|demo|bench|sim|ci');
     expect(code).toBe(2);
   });
 
@@ -73,6 +73,8 @@ describe('setup of a fresh clone', () => {
     });
     mkdirSync(join(dir, 'node_modules'), { recursive: true });
     writeFileSync(join(dir, 'node_modules/.package-lock.json'), '{"packages":{}}');
+    mkdirSync(join(dir, 'dist'));
+    writeFileSync(join(dir, 'dist/version.json'), '{}');
     expect(runSetup('--for', 'ci')).toEqual({ code: 0, output: '' });
   });
 
