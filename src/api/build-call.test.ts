@@ -400,6 +400,7 @@ describe('a program in the place of the real one', () => {
 
   it.each<[BuildEnd, string, RegExp]>([
     [{ cause: 'memory', limitBytes: 2 ** 29 }, 'release-invalid', /out of memory.*512 MiB.*buildMemory/],
+    [{ cause: 'host-memory' }, 'release-invalid', /out of memory.*n1 had none left/],
     [{ cause: 'timeout' }, 'release-invalid', /within 1200s.*buildTimeout/],
     [{ cause: 'disk' }, 'disk', /too little disk space/],
     [{ cause: 'other', why: 'SIGKILL' }, 'unavailable', /without a result.*SIGKILL/],

@@ -382,7 +382,10 @@ it("the leader's commands and their results lose no field, and the audit log get
     ],
     startRun: [{ epoch: 3, id: hash.slice(0, 16), schedule: 'cleanup', timeoutMs: 1 }, null],
     stopRun: [{ epoch: 3, id: hash.slice(0, 16) }, null],
-    run: [{ id: hash.slice(0, 16) }, { state: 'failed', why: 'not started', durationMs: 0, notStarted: true }],
+    run: [
+      { id: hash.slice(0, 16) },
+      { state: 'failed', why: 'not started', durationMs: 0, notStarted: true, outOfMemory: { cause: 'host' } },
+    ],
     prepareBuild: [{ epoch: 3, order, secrets: revision }, null],
     buildResult: [{ id: order.id }, { release: hash }],
     member: [

@@ -5,6 +5,7 @@ import { failureOf, kindOfCause } from '../rollout/plan.ts';
 import { type FailureKind, isOpen, releaseFailureKinds } from '../rollout/record.ts';
 import { failsTooOften } from '../services/errors.ts';
 import type { ServiceRollback } from '../services/messages.ts';
+import { describeOutOfMemory } from '../services/out-of-memory.ts';
 import { describeRequests, errorLimitsFor, findDependencyFailure, sumOfShares } from './plan-errors.ts';
 import { describeSmoke, smokeOf } from './plan-smoke.ts';
 import { type DeploymentRecord, type Host, type HostFailure, isDown } from './record.ts';
@@ -36,6 +37,23 @@ function keepsOutput({ record, task }: Host): boolean {
 
 /** Returns the failure that the host's evidence shows. */
 export function failureOfRollback(host: Host, last: ServiceRollback): HostFailure {
+  const { outOfMemory } = last;
+  const failure = judgeRollback(host, last);
+  if (outOfMemory === undefined || failure.excused || failure.kind === 'operator') return failure;
+  const why = describeOutOfMemory(outOfMemory);
+  const seen = failure.seen.includes(why) ? failure.seen : `${failure.seen}; ${why}`;
+  const { record, task } = host;
+  const remedy = {
+    limit: 'raise `limits.memory` of that process in the manifest',
+    host: `add or free memory on ${task.nodeId}`,
+    unknown: `check the unit's memory limit and the free memory on ${task.nodeId}`,
+  }[outOfMemory.cause];
+  // Only a changed manifest makes a new release, which is not blocked.
+  const again = outOfMemory.cause === 'limit' ? 'again' : 'with --again';
+  return { ...failure, seen, next: `${remedy}, or make ${record.service} use less, then deploy ${again}`, outOfMemory };
+}
+
+function judgeRollback(host: Host, last: ServiceRollback): HostFailure {
   const { record, task, report } = host;
   const asked = last.cause === 'leader' ? task.failure : null;
   const kind = asked?.kind ?? kindOfCause[last.cause] ?? 'unknown';
@@ -67,13 +85,13 @@ export function failureOfRollback(host: Host, last: ServiceRollback): HostFailur
   return report.outageIn === record.id ? causedByOutage(record, failure, sign) : failure;
 }
 
-/** A lock always excuses a release. A further port may be a random one, so the release's output can rule it out. */
+/** A lock excuses a release that had enough memory. A further port may be random, so its output can rule that out. */
 function withOldProcess(
   { service, deployment }: DeploymentRecord,
   failure: HostFailure,
-  { held, cause, logTail }: ServiceRollback,
+  { held, cause, logTail, outOfMemory }: ServiceRollback,
 ): HostFailure {
-  if (held === undefined) return failure;
+  if (held === undefined || outOfMemory !== undefined) return failure;
   const { ports, files } = held;
   const names = [...files.map((file) => `a lock on ${file}`), ...ports.map((port) => `port ${port}`)].join(' and ');
   const seen = `${failure.seen}, while the old process holds ${names}`;
@@ -122,7 +140,7 @@ function describeFailure({ observation, record, task, report }: Host, last: Serv
 }
 
 function describeRollback(
-  { cause, starts, signal, exitCode, lastCheck, why }: ServiceRollback,
+  { cause, starts, signal, exitCode, lastCheck, why, outOfMemory }: ServiceRollback,
   readyMs: number,
 ): string {
   if (cause === 'healthy-deadline')
@@ -130,5 +148,6 @@ function describeRollback(
   // A release that is incomplete or has changed its own files has this cause too, but no exit.
   if (cause !== 'boots' || (signal === null && exitCode === null)) return why;
   const started = starts === 1 ? 'started once' : `started ${starts} times`;
+  if (outOfMemory !== undefined) return `${started}, ${describeOutOfMemory(outOfMemory)}`;
   return signal === null ? `${started}, exit code ${exitCode}` : `${started}, signal ${signal}`;
 }

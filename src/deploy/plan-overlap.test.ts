@@ -197,6 +197,22 @@ describe('a deployment that overlaps', () => {
     },
   );
 
+  it.for([
+    [
+      'broken',
+      { cause: 'limit', limitBytes: 2 ** 27 },
+      /3 times, out of memory \(limit 128 MiB\).*Next: raise `limits.memory`/,
+    ],
+    ['hangs', { cause: 'host' }, /within 3s; out of memory \(the host had none left\).*Next: add or free memory on h3/],
+  ] as const)('says what to do about a release that is %s because of %j', async ([fault, outOfMemory, text]) => {
+    const world = await shop();
+    world.host('h3')[fault].add('2');
+    Object.assign(world.host('h3').verdict, { outOfMemory, held: { ports: [], files: ['LOCK'] } });
+    const record = await world.deploy('2', site);
+    expect(record).toMatchObject({ failure: { outOfMemory }, deployment: { blocked: true } });
+    expect(textOf(record).join()).toMatch(text);
+  });
+
   it('does not switch to a process that has ended since its report', async () => {
     const world = await shop();
     let times = 0;

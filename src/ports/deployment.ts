@@ -1,7 +1,15 @@
 /** What the record of a deployment has beyond that of any rollout. Programs read it, so its names never change. */
 
 import type { OneWay } from './quorum.ts';
-import type { InstanceState, JobKind, Placement, ProcessSpec, ScheduleSpec, ServiceSpec } from './services.ts';
+import type {
+  InstanceState,
+  JobKind,
+  OutOfMemory,
+  Placement,
+  ProcessSpec,
+  ScheduleSpec,
+  ServiceSpec,
+} from './services.ts';
 import type { SmokeFailure } from './smoke.ts';
 import type { Comparison } from './traffic.ts';
 
@@ -188,6 +196,8 @@ export interface FailureNotes {
   errors?: 'release' | 'dependency';
   /** The page that failed the smoke test. */
   smoke?: SmokeFailure;
+  /** Why the release crashed last, if it was for memory. */
+  outOfMemory?: OutOfMemory;
 }
 
 /** What steps have in addition behind a load balancer or the proxy. */

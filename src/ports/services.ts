@@ -273,3 +273,6 @@ export interface InstanceSummary {
   /** The host starts no release below this version. */
   floor?: string;
 }
+
+/** Why a process was killed for its memory: it reached its limit, the host had none left, or the host cannot tell. */
+export type OutOfMemory = { cause: 'limit'; limitBytes: number } | { cause: 'host' | 'unknown' };

@@ -51,7 +51,7 @@ export type BuildCommand =
 
 /** Why the sandbox of a build has ended. With 'other', its program has exited, or was stopped or killed. */
 export type BuildEnd =
-  | { cause: 'timeout' | 'disk' }
+  | { cause: 'timeout' | 'disk' | 'host-memory' }
   | { cause: 'memory'; limitBytes: number }
   | { cause: 'other'; why: string };
 

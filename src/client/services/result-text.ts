@@ -212,10 +212,10 @@ const responseLines = ({ evidence, smoke }: HostFailure): Line[] =>
     .map((text) => line(plainOutput(smoke ? text.slice(checkResponseMark.length) : text), 'dim'));
 
 /** "failed: started 3 times, exit code 1: Cannot find module 'pg'" */
-export function failureLine({ kind, seen, evidence, excused, errors, smoke }: HostFailure): Line {
+export function failureLine({ kind, seen, evidence, excused, errors, smoke, outOfMemory }: HostFailure): Line {
   if (kind === 'operator') return [span('interrupted: ', 'warn'), span(seen)];
   const output = evidence.filter((one) => !isResponse(one) && (!smoke || isErrorLine(one)));
-  const cause = excused || errors || kind === 'internal' ? '' : errorLine(output, seen);
+  const cause = excused || errors || outOfMemory || kind === 'internal' ? '' : errorLine(output, seen);
   return [span(kind === 'job' ? '' : 'failed: ', 'bad'), span(seen.includes(cause) ? seen : `${seen}: ${cause}`)];
 }
 
@@ -345,6 +345,7 @@ function setbackLines(record: UpdateRecord): Line[] {
       : `set \`smoke: off\`, or repeat the change with ${flags}`;
     rows.push(line(`Fix that page. If it is allowed to fail, ${remedy}.`, 'dim'));
   }
-  if (!blocked && failure?.next && record.operatorMust === null) rows.push([span('Next: ', 'dim'), span(failure.next)]);
+  if ((!blocked || failure?.outOfMemory) && failure?.next && record.operatorMust === null)
+    rows.push([span('Next: ', 'dim'), span(failure.next)]);
   return rows;
 }

@@ -8,7 +8,7 @@ import { runTask, type TaskStatus } from '../tasks/run.ts';
 import { type Frame, frame, frameKinds, framesOf, parseSandboxRequest, waitForDrain, writeData } from './protocol.ts';
 
 /** The time limit for receiving the request, in ms, so that an idle client does not hold a slot. */
-const requestWaitMs = 10_000;
+const requestWaitMs = 60_000;
 /** The keepalive interval, in ms. A failed write reveals a lost client even while reading is paused. */
 const aliveEveryMs = 1_000;
 /** How long the client has to read the exit status, in ms. */

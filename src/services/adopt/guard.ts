@@ -103,6 +103,9 @@ export async function prepareAdoptedStart(guard: SystemdGuard, log: RootLog): Pr
   if (isLive(unit)) return;
   const { run } = await planAdoptedStart(guard, unit, log);
   await tryRouting(guard);
+  // A skipped start would keep the result of the stop, such as exit code 143.
+  if (run === null && unit.ActiveState === 'failed')
+    await guard.systemctl(['reset-failed', record.unit]).catch(() => '');
   // Otherwise each connection would try another start.
   if (run === null && record.sockets.length > 0) await guard.systemctl(['stop', '--no-block', ...record.sockets]);
 }

@@ -199,6 +199,12 @@ async function explainEnd({ host, clock, nodeId }: BuildDeps, { service, order }
   }
   if (end?.cause === 'timeout') return timedOut(order.recipe.timeoutMs);
   if (end?.cause === 'disk') return diskFull(nodeId, {});
+  if (end?.cause === 'host-memory') {
+    return new ClusterError('release-invalid', 'the build ran out of memory', {
+      seen: `${nodeId} had none left before the build reached its limit`,
+      next: `add or free memory on ${nodeId}; or build elsewhere and deploy without \`build\``,
+    });
+  }
   if (end?.cause === 'memory') {
     const isCut = (order.recipe.memoryBytes ?? 0) > end.limitBytes;
     return new ClusterError('release-invalid', 'the build ran out of memory', {

@@ -1,10 +1,12 @@
 /** The daemon's part of a one-off command: it has the host start a process of the service, and relays its streams. */
+
 import { once } from 'node:events';
 import { connect, type Socket } from 'node:net';
 import { shortPath } from '../../base/line-socket.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
 import type { Clock } from '../../ports/clock.ts';
 import { type Command, type OneOffIo, type RunOneOff, readFrames, writeFrame } from '../one-off/protocol.ts';
+import { describeOutOfMemory } from '../out-of-memory.ts';
 import type { ServiceHost } from '../service-host.ts';
 
 export interface OneOffDeps {
@@ -14,7 +16,7 @@ export interface OneOffDeps {
 }
 
 /** How long the host may take to record why a run has ended without an exit code. */
-export const resultWait = { polls: 25, everyMs: 200 };
+export const resultWait = { polls: 300, everyMs: 200 };
 
 /** It needs neither a leader nor a quorum. */
 export function createOneOffs(deps: OneOffDeps): RunOneOff {
@@ -44,7 +46,8 @@ export function createOneOffs(deps: OneOffDeps): RunOneOff {
       throw new ClusterError('unavailable', `the command ended on ${nodeId} without an exit code`, detail);
     }
     // The kernel has killed the process that would report it too.
-    await io.stderr(Buffer.from('claudecluster: killed: out of memory\n'));
+    const why = describeOutOfMemory(status.outOfMemory ?? { cause: 'unknown' });
+    await io.stderr(Buffer.from(`claudecluster: killed: ${why}\n`));
     return 137;
   };
 }

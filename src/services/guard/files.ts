@@ -20,9 +20,10 @@ import {
   type TrialProgress,
 } from '../../host/trial/trial-file.ts';
 import { readInstalled } from '../../host/trial/trial-view.ts';
-import type { ServiceSpec } from '../../ports/services.ts';
+import type { OutOfMemory, ServiceSpec } from '../../ports/services.ts';
 import { smokeStates } from '../../ports/smoke.ts';
 import { readSpec } from '../../release/service-tree.ts';
+import { isOutOfMemory } from '../out-of-memory.ts';
 import type { CheckNote, ServiceProcess } from '../service-host.ts';
 import { isSlot } from '../spec.ts';
 import type { InstanceFiles, ServiceGuardDeps } from './ports.ts';
@@ -39,6 +40,8 @@ export interface ProcessRecord extends ServiceProcess {
   byHand: boolean;
   /** Another program had the port at a start or a crash. It may be gone at the rollback. */
   portWasTaken: boolean;
+  /** Why the latest of `crashes` happened, if it was for memory. */
+  outOfMemory?: OutOfMemory | undefined;
   singleton?: true;
   /** How the process of a slot ended. */
   exit?: { exitCode: number | null; signal: string | null };
@@ -97,7 +100,8 @@ export function readProcess(files: InstanceFiles, replica?: string): ProcessReco
   const own = readRecord(files, start.slot);
   if (own === null || own.series !== start.slotSeries) return { ...start, state: 'exited', why: 'restarting' };
   const { incarnation, state, why, startedAtMs, port, recentCrashes, exit, crashes, byHand, portWasTaken } = own;
-  const history = start.trialId !== '' && own.trialId === start.trialId && { crashes, byHand, portWasTaken };
+  const history = start.trialId !== '' &&
+    own.trialId === start.trialId && { crashes, byHand, portWasTaken, outOfMemory: own.outOfMemory };
   const ends = { ...(recentCrashes && { recentCrashes }), ...(exit && { exit }) };
   return { ...start, incarnation, state, why, startedAtMs, port, ...history, ...ends };
 }
@@ -119,6 +123,7 @@ export function readRecord(files: InstanceFiles, replica?: string): ProcessRecor
     ...(isCrashes(fields.recentCrashes) ? { recentCrashes: fields.recentCrashes } : {}),
     ...Object.fromEntries(optionalTexts.flatMap((name) => (isText(fields[name]) ? [[name, fields[name]]] : []))),
     ...(isSlot(fields.slot) ? { slot: fields.slot } : {}),
+    ...(isOutOfMemory(fields.outOfMemory) ? { outOfMemory: fields.outOfMemory } : {}),
     ...(isExit(fields.exit) ? { exit: fields.exit } : {}),
     ...(fields.isLeaving === true ? ({ isLeaving: true } as const) : {}),
     ...(fields.recycled === true ? ({ recycled: true } as const) : {}),

@@ -237,8 +237,16 @@ function collectEvidence(deps: ServiceGuardDeps, record: RollbackRecord, writeFa
   const response = maskedExcerpt(deps, seen.note?.excerpt ?? []);
   // The record has the last exit of `web`.
   const exit = culprit === undefined ? web?.exit : { exitCode: null, signal: null };
-  return { ...record, ...exit, ...counts, logTail: [...logTail, ...response].slice(-30), excuse, starts, lastCheck };
+  const details = { ...exit, ...counts, ...memoryEvidence(culprit?.[1] ?? web) };
+  return { ...record, ...details, logTail: [...logTail, ...response].slice(-30), excuse, starts, lastCheck };
 }
+
+/** A slot also remembers a crash from before this deployment, which `crashes` does not count. */
+const memoryEvidence = (
+  record: ProcessRecord | null,
+  crashes = record?.crashes ?? 0,
+): Pick<ServiceRollback, 'outOfMemory'> =>
+  crashes > 0 && record?.outOfMemory ? { outOfMemory: record.outOfMemory } : {};
 
 /** Keeps the evidence of a process beside that has failed, as a rollback does. `why` is derived by default. Never rejects. */
 export async function recordBesideFailure(
@@ -277,6 +285,7 @@ export async function recordBesideFailure(
     ...names,
     ...evidence,
     ...counts,
+    ...memoryEvidence(record, crashes),
     ...(held && { held }),
   } satisfies ServiceRollback);
   // The watcher hashes the release, and counts the requests of the one that serves.

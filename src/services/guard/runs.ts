@@ -3,6 +3,7 @@
  * the start and later receives the result. Only `readRunStatus` and `unfinishedRuns` may be called outside the service's
  * request queue.
  */
+
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { isBuildHash } from '../../base/build-hash.ts';
@@ -15,6 +16,7 @@ import { emptyRelease } from '../base-directory.ts';
 import { oneOffJob } from '../log-sources.ts';
 import type { RunStatus } from '../messages.ts';
 import { listNumbered, type NumberedFile, pruneNumbered, readNumbered, writeNumbered } from '../numbered-files.ts';
+import { isOutOfMemory } from '../out-of-memory.ts';
 import { openRevision } from '../secrets/revisions.ts';
 import type { RunRequest } from '../service-host.ts';
 import { environmentCause } from './external-cause.ts';
@@ -58,9 +60,15 @@ function writeMark(deps: ServiceGuardDeps, kind: Kind, id: string, fields: objec
   pruneNumbered(dir, kept[kind], unfinished, deps.disk);
 }
 
-function resultOf({ fields: { state, why, durationMs, notStarted } }: NumberedFile): RunStatus | null {
+function resultOf({ fields: { state, why, durationMs, notStarted, outOfMemory } }: NumberedFile): RunStatus | null {
   if ((state !== 'succeeded' && state !== 'failed' && state !== 'unknown') || !isText(why, 500)) return null;
-  return { state, why, ...(isCount(durationMs) && { durationMs }), ...(notStarted === true && { notStarted }) };
+  return {
+    state,
+    why,
+    ...(isCount(durationMs) && { durationMs }),
+    ...(notStarted === true && { notStarted }),
+    ...(isOutOfMemory(outOfMemory) && { outOfMemory }),
+  };
 }
 
 function unfinishedMarks(files: InstanceFiles): Mark[] {
@@ -113,7 +121,13 @@ export function afterRun(deps: ServiceGuardDeps, id: string, exit: ServiceExit):
   if (mark === null || resultOf(mark) !== null) return;
   const { startedAtMs } = mark.fields;
   const duration = isCount(startedAtMs) && { durationMs: Math.max(0, Math.round(deps.clock.nowMs() - startedAtMs)) };
-  recordResult(deps, mark, { ...outcomeOf(exit), ...(exit.how === 'never-ran' ? { notStarted: true } : duration) });
+  // Released daemons recognize such a command by these exact words.
+  const memory = mark.kind === 'oneOff' && exit.outOfMemory && { why: 'out of memory', outOfMemory: exit.outOfMemory };
+  recordResult(deps, mark, {
+    ...outcomeOf(exit),
+    ...memory,
+    ...(exit.how === 'never-ran' ? { notStarted: true } : duration),
+  });
 }
 
 /** The exit of a run that its host has ended for its timeout. */

@@ -89,7 +89,7 @@ function startSlot(deps: ServiceGuardDeps, previous: ProcessRecord | null, order
   const { run, why } = planRun(deps, order);
   const record: ProcessRecord = {
     ...nextRecord(deps, previous, { release, revision, trialId, why }),
-    ...(own !== null && { crashes: own.crashes, portWasTaken: own.portWasTaken }),
+    ...(own !== null && { crashes: own.crashes, portWasTaken: own.portWasTaken, outOfMemory: own.outOfMemory }),
     port: run?.port ?? null,
     series,
   };

@@ -46,6 +46,7 @@ export function nextRecord(
     crashes,
     byHand,
     portWasTaken,
+    ...(crashes > 0 && { outOfMemory: previous?.outOfMemory }),
   };
 }
 

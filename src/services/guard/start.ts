@@ -1,11 +1,12 @@
 /** What a service manager calls around each run of a process. No function throws for a disk error. */
+
 import { join } from 'node:path';
 import { quietly, writeJsonAtomic } from '../../base/files.ts';
 import { nodePaths } from '../../base/paths.ts';
 import type { GuardDeps, GuardResult } from '../../host/trial/guard.ts';
 import { readFields, type Trial } from '../../host/trial/trial-file.ts';
 import { openTrial, readInstalled } from '../../host/trial/trial-view.ts';
-import { crashCounting } from '../../ports/services.ts';
+import { crashCounting, type OutOfMemory } from '../../ports/services.ts';
 import { emptyRelease } from '../base-directory.ts';
 import { hasProcesses, isSlot, specOfProcess } from '../spec.ts';
 import { isWebHere } from './assignment.ts';
@@ -198,6 +199,7 @@ export interface ServiceExit {
   signal: string | null;
   /** Replaces the exit status as the reason, such as "out of memory". */
   why?: string;
+  outOfMemory?: OutOfMemory;
   /** How long its main process ran. Without it, no exit recycles a worker. */
   ranMs?: number;
   /** The start that ended. Default: the latest. */
@@ -223,6 +225,7 @@ export function afterExit(deps: ServiceGuardDeps, exit: ServiceExit, replica?: s
   writeRunFile(deps, processFile(replica), {
     ...latest,
     ...(how === 'itself' && trial?.id !== latest.trialId && { recentCrashes: { atMs, why } }),
+    ...(how === 'itself' && { outOfMemory: exit.outOfMemory }),
     ...(slot !== undefined && { exit: { exitCode, signal } }),
     state: stoppedManually ? 'stopped' : 'exited',
     why,

@@ -3,6 +3,7 @@
  * and checks the health itself. So the target is on trial like any release, and the guard returns to the committed
  * one if the target fails, or if this process or the host dies before the commit (P2, P3).
  */
+
 import { asClusterError } from '../../errors.ts';
 import { readEpoch } from '../../host/epoch.ts';
 import { readInstalled } from '../../host/trial/trial-view.ts';
@@ -15,6 +16,7 @@ import { createMonitor, filesOf, type Monitor, type MonitorDeps } from '../agent
 import { specOf } from '../guard/files.ts';
 import { readInstance } from '../guard/instance.ts';
 import type { ServiceRollback } from '../messages.ts';
+import { describeOutOfMemory } from '../out-of-memory.ts';
 import type { HostRequest } from '../service-host.ts';
 import { instanceStopMs } from '../spec.ts';
 import type { LocalPlan } from './choose-release.ts';
@@ -133,8 +135,8 @@ async function untilStarted({ clock, interrupted }: Run, monitor: Monitor, stopM
   }
 }
 
-function describeRollback({ excuse, cause, why, lastCheck, exitCode, signal }: ServiceRollback): string {
+function describeRollback({ excuse, cause, why, lastCheck, exitCode, signal, outOfMemory }: ServiceRollback): string {
   const exit = signal ?? (exitCode === null ? '' : `exit code ${exitCode}`);
-  const last = cause === 'boots' ? exit : lastCheck;
+  const last = outOfMemory ? describeOutOfMemory(outOfMemory) : cause === 'boots' ? exit : lastCheck;
   return excuse?.seen ?? `${why}${last && ` (last: ${last})`}`;
 }

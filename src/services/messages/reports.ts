@@ -62,6 +62,11 @@ const trial: z.ZodType<TrialView> = z.object({
     .exactOptional(),
 });
 
+const outOfMemory = z.union([
+  z.object({ cause: z.literal('limit'), limitBytes: count }),
+  z.object({ cause: z.enum(['host', 'unknown']) }),
+]);
+
 /** A `RollbackView`, with what the host knows about the cause. */
 const rollback = z.object({
   updateId: word,
@@ -90,6 +95,8 @@ const rollback = z.object({
   /** With the cause 'errors': what the guard compared, and the time from the release's first request to its last, ms. */
   requests: comparison.exactOptional(),
   servedMs: amount.exactOptional(),
+  /** Why the release crashed last, if it was for memory. */
+  outOfMemory: outOfMemory.exactOptional(),
 });
 export type ServiceRollback = z.infer<typeof rollback>;
 
@@ -312,5 +319,7 @@ export const runStatus = jobStatus.pick({ state: true, why: true }).extend({
   durationMs: amount.exactOptional(),
   /** With 'failed': its command never began on this host, and never will. */
   notStarted: z.literal(true).exactOptional(),
+  /** Only for a one-off command. */
+  outOfMemory: outOfMemory.exactOptional(),
 });
 export type RunStatus = z.infer<typeof runStatus>;

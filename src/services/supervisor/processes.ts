@@ -2,11 +2,13 @@
  * Tracks the processes of a service without a control group. A process belongs to it if it has the service's mark in
  * its environment, shares the session of the main process, or descends from such a process.
  */
+
 import { asIdentity, type ProcessIdentity, readBootId, statFields } from '../../base/boot.ts';
 import { quietly, readOrEmpty } from '../../base/files.ts';
 import { readFields } from '../../host/trial/trial-file.ts';
 import type { Clock } from '../../ports/clock.ts';
-import type { ServiceLimits } from '../../ports/services.ts';
+import type { OutOfMemory, ServiceLimits } from '../../ports/services.ts';
+import { killedForMemory } from '../out-of-memory.ts';
 import { childrenStopMs } from '../spec.ts';
 import { namesIn, type ServicePaths } from './layout.ts';
 
@@ -120,10 +122,12 @@ export function usageOf(members: { pid: number }[]): { usedBytes: number; thread
   return { usedBytes, threads: sum(/^Threads:\s*(\d+)/gm) };
 }
 
-/** Returns which limit the processes exceed together, or ''. */
-export function exceededLimit(members: ProcessRow[], { memoryBytes, tasks }: ServiceLimits): string {
+export type ExceededLimit = { why: string; outOfMemory?: OutOfMemory };
+
+/** Returns which limit the processes exceed together, or null. */
+export function exceededLimit(members: ProcessRow[], { memoryBytes, tasks }: ServiceLimits): ExceededLimit | null {
   const { usedBytes, threads } = usageOf(members);
   if (memoryBytes !== undefined && usedBytes > memoryBytes)
-    return `out of memory (limit ${Math.round(memoryBytes / 2 ** 20)} MiB)`;
-  return tasks !== undefined && threads > tasks ? `too many processes and threads (limit ${tasks})` : '';
+    return killedForMemory({ cause: 'limit', limitBytes: memoryBytes });
+  return tasks !== undefined && threads > tasks ? { why: `too many processes and threads (limit ${tasks})` } : null;
 }

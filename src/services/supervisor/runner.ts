@@ -33,7 +33,7 @@ import { copyOf, ensureCopy } from '../writable.ts';
 import { type HeldSocket, holdSocket } from './held-socket.ts';
 import { type Launched, type LaunchOptions, launch } from './launch.ts';
 import type { ServicePaths } from './layout.ts';
-import { exceededLimit, familyFiles, membersOf, type ProcessRow } from './processes.ts';
+import { type ExceededLimit, exceededLimit, familyFiles, membersOf, type ProcessRow } from './processes.ts';
 
 export interface RunnerDeps {
   guard: ServiceGuardDeps;
@@ -55,7 +55,7 @@ interface Run extends Planned {
   launched: Launched;
   startedAtMs: number;
   /** The limit that it is being killed for, or ''. */
-  exceeded: string;
+  exceeded: ExceededLimit | null;
   lastCheck: string;
 }
 
@@ -134,13 +134,13 @@ export class Runner {
   /** Kills the service if it exceeds a limit. An older service is searched for new processes only if `thorough`. */
   enforceLimits(table: () => ProcessRow[], thorough: boolean): void {
     const { run } = this;
-    if (run === null || run.exceeded !== '') return;
+    if (run === null || run.exceeded !== null) return;
     const { family } = run.launched;
     if (thorough || this.deps.guard.clock.nowMs() - run.startedAtMs < youngMs)
       family.known = membersOf(family, table());
     else if (run.spec.limits.memoryBytes === undefined) return;
     run.exceeded = exceededLimit(family.known, { memoryBytes: totalmem() / 2, tasks: 1024, ...run.spec.limits });
-    if (run.exceeded !== '') void run.launched.end(() => 0);
+    if (run.exceeded !== null) void run.launched.end(() => 0);
   }
 
   /** Returns '' or why the check failed. Its output goes to the log, which viewers cannot read. */
@@ -236,9 +236,9 @@ export class Runner {
     const exit = await Promise.race([run.launched.exited, whenAborted(signal).then(() => null)]);
     this.run = null;
     if (exit !== null) {
-      if (run.exceeded !== '') run.options.onLines([`claudecluster: killed: ${run.exceeded}`]);
+      if (run.exceeded !== null) run.options.onLines([`claudecluster: killed: ${run.exceeded.why}`]);
       const ranMs = guard.clock.nowMs() - run.startedAtMs;
-      ended({ how: 'itself', ...exit, ranMs, ...(run.exceeded === '' ? {} : { why: run.exceeded }) });
+      ended({ how: 'itself', ...exit, ranMs, ...run.exceeded });
     }
     const graceMs = exit === null ? run.spec.stopMs : Math.min(run.spec.stopMs, leftoverGraceMs);
     const first = run.spec.v === 1 ? undefined : (run.spec.stopSignal ?? 'SIGTERM');
@@ -286,7 +286,7 @@ export class Runner {
       options,
       launched,
       startedAtMs: clock.nowMs(),
-      exceeded: '',
+      exceeded: null,
       lastCheck: '',
     };
   }

@@ -121,11 +121,11 @@ async function follow(run: Run, work: Promise<ServiceExit>): Promise<ServiceExit
     if (clock.nowMs() >= untilMs) run.over.abort(timedOut);
     if (signal.aborted) break;
     run.family.known = membersOf(run.family, scanProcesses());
-    const why = exceededLimit(run.family.known, { memoryBytes: totalmem() / 2, tasks: 1024, ...limits });
-    if (why === '') continue;
-    onLines([`claudecluster: killed: ${why}`]);
+    const exceeded = exceededLimit(run.family.known, { memoryBytes: totalmem() / 2, tasks: 1024, ...limits });
+    if (exceeded === null) continue;
+    onLines([`claudecluster: killed: ${exceeded.why}`]);
     graceMs = 0;
-    run.over.abort({ ...noStatus, how: 'itself', why });
+    run.over.abort({ ...noStatus, how: 'itself', ...exceeded });
   }
   await (run.launched?.end(() => graceMs) ?? endFamily(run.family, () => graceMs, clock));
   // The client still gets the exit code of a command that was stopped.

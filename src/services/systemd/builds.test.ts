@@ -138,6 +138,7 @@ it('the next build first ends an earlier one, and deletes what is left of it', a
 
 it.each([
   ['oom-kill 1000', { cause: 'memory', limitBytes: 1000 }],
+  ['oom-kill 1000 host', { cause: 'host-memory' }],
   ['timeout 1000', { cause: 'timeout' }],
   ['disk', { cause: 'disk' }],
   ['signal 1000', { cause: 'other', why: expect.stringContaining(`journalctl -u claudecluster-build-${id}@shop`) }],

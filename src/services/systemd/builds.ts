@@ -172,12 +172,13 @@ LimitFSIZE=${spareBytes}
 ${resolvers.map((address) => `IPAddressAllow=${address}\n`).join('')}`;
 }
 
-/** See `ServiceHost.buildEnd`. `service-build` writes `disk`, or systemd's result and the memory limit. */
+/** See `ServiceHost.buildEnd`. `service-build` writes `disk`, or systemd's result, the memory limit and perhaps `host`. */
 export function readBuildEnd(paths: ServicePaths, id: string): BuildEnd | null {
   const text = orElse(() => readTextOrNull(eventOf(paths, id, 'ended')), null);
   if (text === null) return null;
-  const [result, limit] = text.trim().split(' ');
+  const [result, limit, whose] = text.trim().split(' ');
   if (result === 'disk' || result === 'timeout') return { cause: result };
+  if (whose === 'host') return { cause: 'host-memory' };
   if (result === 'oom-kill') return { cause: 'memory', limitBytes: Number(limit) };
   const why = result === 'success' ? 'it was stopped' : `it failed (${result})`;
   return { cause: 'other', why: `${why}; see journalctl -u ${unitOf(paths, id)}` };

@@ -9,10 +9,13 @@
  * - stop: the first signal of a stop, and the ms until the other processes get SIGTERM. `service-stop` reads it
  * - unit: the adopted unit that runs the service
  */
+
 import { join } from 'node:path';
 import { isBuildHash } from '../../base/build-hash.ts';
 import { readTextOrNull } from '../../base/files.ts';
+import type { OutOfMemory } from '../../ports/services.ts';
 import type { ServiceExit, StartPlan } from '../guard/start.ts';
+import { killedForMemory } from '../out-of-memory.ts';
 
 export interface UnitStart {
   invocation: string;
@@ -63,18 +66,24 @@ export function readUnitStart(events: string): UnitStart | null {
   return { invocation, incarnation, release, uid: parseUid(uid), exit };
 }
 
-/** After `how` come systemd's SERVICE_RESULT, EXIT_CODE and EXIT_STATUS, and with exit code 0 two times in µs. */
-function parseExit([how, result, code, status, ...times]: string[]): ServiceExit {
+/** Reads the word that `service-memory` prints. An adopted unit and an older package have none. */
+export function parseMemory(word = ''): OutOfMemory {
+  const limitBytes = Number(/^memory=(\d+)$/.exec(word)?.[1]);
+  return limitBytes > 0 ? { cause: 'limit', limitBytes } : { cause: word === 'memory=host' ? 'host' : 'unknown' };
+}
+
+/** After `how` come systemd's SERVICE_RESULT, EXIT_CODE and EXIT_STATUS, then the word about memory or two times in µs. */
+function parseExit([how, result, code, status, ...details]: string[]): ServiceExit {
   const exitCode = code === 'exited' ? Number(status) : null;
   const signal = code === 'killed' || code === 'dumped' ? `SIG${status}` : null;
   if (how === 'requested' || how === 'by-hand') return { how, exitCode, signal };
-  const msOf = (name: string): number => Number(times.find((one) => one.startsWith(name))?.split('=')[1]) / 1_000;
+  const msOf = (name: string): number => Number(details.find((one) => one.startsWith(name))?.split('=')[1]) / 1_000;
   const ranMs = msOf('ExecMainExit') - msOf('ExecMainStart');
   return {
     how: 'itself',
     exitCode,
     signal,
     ...(ranMs > 0 && { ranMs }),
-    ...(result === 'oom-kill' && { why: 'out of memory' }),
+    ...(result === 'oom-kill' && killedForMemory(parseMemory(details[0]))),
   };
 }

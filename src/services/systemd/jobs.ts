@@ -2,6 +2,7 @@
  * Runs the jobs of a service in claudecluster-job@NAME.service. systemd keeps the exit status until root has recorded
  * it. These functions run as root in the service's request queue, so they never overlap.
  */
+
 import { rmSync, statSync } from 'node:fs';
 import { constants } from 'node:os';
 import { dirname } from 'node:path';
@@ -15,6 +16,7 @@ import { afterJob } from '../guard/jobs.ts';
 import type { JobPlan, ServiceGuardDeps } from '../guard/ports.ts';
 import type { ServiceExit } from '../guard/start.ts';
 import type { JobStatus } from '../messages.ts';
+import { killedForMemory } from '../out-of-memory.ts';
 import { credentialFile, writeCredential } from './credentials.ts';
 import { eventFile, readEvent } from './events.ts';
 import { prepareMounts } from './mounts.ts';
@@ -24,7 +26,7 @@ type JobHost = ServiceGuardDeps & { paths: ServicePaths; systemctl: Systemctl };
 export type JobOutput = Pick<JobStatus, 'lines' | 'lineCount'>;
 
 const outputBytesMax = 256 * 1024;
-const properties = ['ActiveState', 'Job', 'Result', 'ExecMainCode', 'ExecMainStatus'] as const;
+const properties = ['ActiveState', 'Job', 'Result', 'ExecMainCode', 'ExecMainStatus', 'MemoryMax'] as const;
 
 export async function startJobUnit(guard: JobHost, { id, release, argv, spec, secrets }: JobPlan): Promise<void> {
   const { service, paths } = guard;
@@ -75,7 +77,9 @@ function exitOf(unit: Record<(typeof properties)[number], string>, requested: bo
   const noStatus = { exitCode: null, signal: null };
   if (unit.ActiveState === 'active') return { ...noStatus, how: 'itself', exitCode: 0 };
   if (requested) return { ...noStatus, how: 'requested' };
-  if (unit.Result === 'oom-kill') return { ...noStatus, how: 'itself', why: 'out of memory' };
+  // `limits` does not apply to a job, but an operator's drop-in may set a limit.
+  const cause = unit.MemoryMax === 'infinity' ? 'host' : 'unknown';
+  if (unit.Result === 'oom-kill') return { ...noStatus, how: 'itself', ...killedForMemory({ cause }) };
   if (unit.Result === 'resources') return { ...noStatus, how: 'never-ran' };
   const exitCode = Number(unit.ExecMainStatus);
   const exited = unit.ActiveState === 'failed' && unit.ExecMainCode === '1' && exitCode > 0;

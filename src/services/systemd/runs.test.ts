@@ -65,6 +65,7 @@ it.each([
   ['exit-code exited 139', 'failed', 'killed by SIGSEGV'],
   ['success exited 226', 'failed', 'exit code 226'],
   ['timeout killed KILL', 'failed', 'timed out'],
+  ['oom-kill killed KILL memory=268435456', 'failed', 'out of memory (limit 256 MiB): raise `limits.memory`'],
   ['oom-kill killed KILL', 'failed', 'out of memory'],
   ['resources - -', 'failed', 'systemd could not start it (resources)'],
   ['success killed TERM', 'unknown', 'it was stopped by hand or by a shutdown of the host'],
@@ -83,4 +84,13 @@ it('a run whose unit has vanished is unknown, and one that got no unit is known 
   const masked = await startRun('/dev/null');
   expect(await runStatus(masked.guard, id)).toMatchObject({ state: 'failed', notStarted: true });
   expect([...lost.files(), ...masked.files()]).toEqual([]);
+});
+
+it('a one-off command that exceeds its memory keeps the words that released daemons expect', async () => {
+  const { guard, daemon } = await startRun();
+  const other = 'e'.repeat(16);
+  await applyRequest(guard, { verb: 'start-one-off', id: other });
+  writeFileSync(join(guard.paths.events, `run-${other}.ended`), 'oom-kill killed KILL memory=4096\n');
+  await recordEndedRuns(guard);
+  expect(await daemon.run('shop', other)).toMatchObject({ why: 'out of memory', outOfMemory: { limitBytes: 4096 } });
 });

@@ -3,6 +3,7 @@
  * status in a file until root has recorded it. Except for `isRunActive`, these functions run as root in the service's
  * request queue.
  */
+
 import { existsSync, lstatSync, readdirSync, rmSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { orElse, readTextOrNull, writeTextAtomic } from '../../base/files.ts';
@@ -12,9 +13,11 @@ import { linkData } from '../data.ts';
 import type { RunPlan, RunRunner } from '../guard/ports.ts';
 import { afterRun, runStopMs, timedOut } from '../guard/runs.ts';
 import type { ServiceExit } from '../guard/start.ts';
+import { killedForMemory } from '../out-of-memory.ts';
 import { ensureCopy } from '../writable.ts';
 import { credentialFile, writeCredential } from './credentials.ts';
 import { formatSocket, readUnitTemplate, unitFile, writeUnit } from './derived-unit.ts';
+import { parseMemory } from './events.ts';
 import { exitOfCode } from './jobs.ts';
 import { logIdentifier } from './journal.ts';
 import { prepareMounts } from './mounts.ts';
@@ -124,9 +127,9 @@ export async function recordEndedRuns(guard: SystemdGuard): Promise<void> {
  * The words are systemd's SERVICE_RESULT, EXIT_CODE and EXIT_STATUS. The unit's main process reports the command's signal
  * as a shell does, and dies of a signal only if it is interrupted. So exit code 0 means that the command finished.
  */
-function exitOf([result, code, status]: string[], requested: boolean): ServiceExit {
+function exitOf([result, code, status, memory]: string[], requested: boolean): ServiceExit {
   const noStatus = { exitCode: null, signal: null };
-  if (result === 'oom-kill') return { ...noStatus, how: 'itself', why: 'out of memory' };
+  if (result === 'oom-kill') return { ...noStatus, how: 'itself', ...killedForMemory(parseMemory(memory)) };
   if (code === 'exited') return exitOfCode(Number(status));
   if (requested) return { ...noStatus, how: 'requested' };
   if (code === '-') return { ...noStatus, how: 'itself', why: `systemd could not start it (${result})` };

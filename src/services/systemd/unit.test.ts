@@ -6,6 +6,8 @@ import { switchLink } from '../../base/files.ts';
 import { hostPaths } from '../../host/managers/systemd/host-paths.ts';
 import type { ServiceSpec } from '../../ports/services.ts';
 import { createServiceBase } from '../base-directory.ts';
+import { readProcess } from '../guard/files.ts';
+import { readServiceRollback } from '../guard/instance.ts';
 import { jobStatus } from '../guard/jobs.ts';
 import { applyRequest } from '../guard/requests.ts';
 import { parseQueueRequest } from '../host-request.ts';
@@ -18,7 +20,7 @@ import { readJobOutput } from './jobs.ts';
 import { prepareLaunch, whyNotRunnable } from './launch.ts';
 import { findListener } from './listeners.ts';
 import { servicePaths } from './paths.ts';
-import { createSystemdGuard, formatLimits, prepareStart } from './unit.ts';
+import { createSystemdGuard, formatLimits, prepareStart, withBoundedRefresh } from './unit.ts';
 
 const root = tempDir('systemd-service');
 afterAll(() => removeDir(root));
@@ -104,6 +106,46 @@ it('a rollback before a start clears the start limit for the rollback target', a
   expect([latest()?.release, calls]).toEqual([good, ['reset-failed']]);
 });
 
+const overLimit = 'oom-kill killed KILL memory=4096';
+it.each([
+  ['twice', [overLimit, overLimit], { cause: 'limit', limitBytes: 4096 }],
+  ['restarted', [overLimit], { cause: 'limit', limitBytes: 4096 }],
+  ['otherwise', [overLimit, 'exit-code exited 1'], undefined],
+])('a rollback names the memory limit if that caused the last crash: %s', async (name, exits, outOfMemory) => {
+  const { guard, write, prepare, latest } = await started(name);
+  const release = addServiceRelease(guard.base, { name, version: '2.0.0' });
+  const ids = { updateId: `d-${name}-1`, epoch: 1 };
+  const limits = { trialMs: 600_000, healthTimeoutMs: 300_000, bootsMax: 2 };
+  await applyRequest(guard, { verb: 'activate', release, ...ids, ...limits });
+  write('ended', 'inv requested success exited 0');
+  await prepare();
+  for (const exit of exits) {
+    write('started', `next ${latest()?.incarnation} ${release} 7`);
+    write('ended', `next itself ${exit}`);
+    await prepare();
+  }
+  await applyRequest(guard, { verb: 'rollback', ...ids });
+  expect(readServiceRollback(guard)?.outOfMemory).toEqual(outOfMemory);
+});
+
+it('a requested stop is no crash, even if its time ran out before the exit was recorded', async () => {
+  const { guard, unit, prepare } = await started('unrecorded');
+  await guard.unit.restart();
+  unit.properties = 'MainPID=0';
+  await prepare();
+  expect(readProcess(guard)?.recentCrashes).toBeUndefined();
+});
+
+it('the deadline watcher continues while systemd does not answer, and asks it only once', async () => {
+  const { guard } = await started('unanswered');
+  let asked = 0;
+  const unit = { ...guard.unit, refresh: () => new Promise<void>(() => asked++) };
+  const watcher = withBoundedRefresh({ ...guard, unit, clock: { ...guard.clock, sleep: async () => {} } });
+  await watcher.unit.refresh?.();
+  await watcher.unit.refresh?.();
+  expect(asked).toBe(1);
+});
+
 it('a held port stays open for the next start, and is freed for a release without `socket`', async () => {
   const health = { kind: 'http', host: '127.0.0.1', port: null, path: '/' } as const;
   const { guard, write, prepare, calls } = await started('held', { socket: true, port: 3000, health });
@@ -132,6 +174,7 @@ it('secrets override the environment file, and a start without the guard refuses
 it.each([
   ['queued', 'Job=7', 'running', /^$/],
   ['ends-slowly', 'ActiveState=deactivating', 'running', /^$/],
+  ['starves', 'ActiveState=failed Result=oom-kill MemoryMax=infinity', 'failed', /the host had none left/],
   ['succeeds', 'ActiveState=active', 'succeeded', /^$/],
   ['fails', 'ActiveState=failed ExecMainCode=1 ExecMainStatus=3', 'failed', /exit code 3/],
   ['segfaults', 'ActiveState=failed ExecMainCode=1 ExecMainStatus=139', 'failed', /SIGSEGV/],
