@@ -14,6 +14,7 @@ import {
 } from '@grpc/grpc-js';
 import { isAddress } from '../base/address.ts';
 import type { BeforeHandshake } from '../base/live-tls.ts';
+import { longestStallMs } from '../base/stall.ts';
 import { ClusterError } from '../errors.ts';
 import { fromStatus } from './errors.ts';
 import { channelCredentials, type Tls } from './tls.ts';
@@ -86,7 +87,11 @@ export function createChannel(address: string, tls: Tls, settings: ChannelSettin
     new ClusterError('unavailable', `${peer}: ${why}`, { next: 'try again, or ask another node' });
 
   const ready = async ({ timeoutMs, signal }: CallLimits): Promise<void> => {
+    const sinceMs = performance.now();
     const inTime = closed || (await connected(client, Math.min(connectTimeoutMs, timeoutMs), signal));
+    // A node that stalls during a handshake drops it afterwards as overdue, and accepts the next one.
+    if (inTime && !closed && proxy === undefined && performance.now() - sinceMs > defaultConnectTimeoutMs)
+      await new Promise((done) => client.waitForReady(deadlineIn(defaultConnectTimeoutMs), done));
     if (closed) throw gone('the connection was closed');
     if (signal?.aborted) throw gone('the call was cancelled');
     if (!inTime) throw gone(`no connection within ${Math.min(connectTimeoutMs, timeoutMs)} ms`);
@@ -158,6 +163,8 @@ export interface ChannelSettings {
    * ms.
    */
   keepaliveMs?: number;
+  /** Replaces the time to respond to a ping. */
+  pingTimeoutMs?: number;
   /** Maximum size of one message from the node. Default: 16 MiB. */
   maxReceiveBytes?: number;
   /** The bytes that the node may send ahead. Default: 64 KiB. */
@@ -178,6 +185,9 @@ export interface ChannelProxy {
 
 export const defaultConnectTimeoutMs = 3000;
 
+/** The settings for a stream that a stall of its node must not end. */
+export const patientChannel: ChannelSettings = { connectTimeoutMs: longestStallMs, pingTimeoutMs: longestStallMs };
+
 export function channelOptions(settings: ChannelSettings): ChannelOptions {
   return {
     // A node restarts in about a second, so reconnect faster than gRPC's default backoff of a second or more.
@@ -186,7 +196,7 @@ export function channelOptions(settings: ChannelSettings): ChannelOptions {
     'grpc.dns_min_time_between_resolutions_ms': 1000,
     // A host that died sends no FIN.
     'grpc.keepalive_time_ms': settings.keepaliveMs ?? 5000,
-    'grpc.keepalive_timeout_ms': Math.min(settings.keepaliveMs ?? 3000, 3000),
+    'grpc.keepalive_timeout_ms': settings.pingTimeoutMs ?? Math.min(settings.keepaliveMs ?? 3000, 3000),
     'grpc.keepalive_permit_without_calls': 1,
     // Channels must not share connections, so that closing a channel closes its connection.
     'grpc.use_local_subchannel_pool': 1,

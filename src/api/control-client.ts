@@ -1,11 +1,15 @@
 /** The gRPC client of ClusterService, for the CLI, the page and the MCP server. It is derived from methods.ts. */
+import { type StatusObject, status } from '@grpc/grpc-js';
 import { linkSignals } from '../base/signals.ts';
+import { longestStallMs, outlastStall } from '../base/stall.ts';
 import type { Control } from '../cluster/control/control-api.ts';
 import { type Endpoints, endpointsOf } from '../cluster/control/endpoints.ts';
 import type { UpdateEvent } from '../cluster/update/record.ts';
 import type { ServiceControl } from '../deploy/service-api.ts';
 import type { Survey } from '../deploy/survey.ts';
-import { asClusterError, ClusterError } from '../errors.ts';
+import { asClusterError, ClusterError, isTransient } from '../errors.ts';
+import type { Clock } from '../ports/clock.ts';
+import { RouteError } from './channel.ts';
 import { readStatusEndpoints, readUpdateEvent } from './documents.ts';
 import { fromStatus, isUnknownCall, olderNodesError } from './errors.ts';
 import { createFailoverClient, type FailoverClient, type FailoverOptions, shouldFailOver } from './failover-client.ts';
@@ -18,12 +22,14 @@ export interface ControlClientOptions extends FailoverOptions {
   proto?: Proto;
   /** Replaces the timeouts of the table for calls with one answer, ms. */
   callTimeoutMs?: number;
+  /** For a cluster with one address: the calls of a deployment wait for a stall to end. Default: they fail. */
+  stalls?: { clock: Clock; warn(text: string): void };
 }
 
 export interface ControlClient extends Control, Pick<FailoverClient, 'entry'> {
   services: ServiceControl;
-  /** Unlike `status`, it works for every role. */
-  endpoints(): Promise<Endpoints>;
+  /** Unlike `status`, it works for every role. For an upload, it waits until a single server is the leader again. */
+  endpoints(purpose?: 'upload'): Promise<Endpoints>;
   /** Asks the voter that has just reported an outage of its store. */
   survey(): Promise<Survey>;
   /** Like Control.watch. `onOpen` is called when the node accepts the watch, before any event. */
@@ -37,14 +43,31 @@ export function createControlClient(options: ControlClientOptions): ControlClien
   const failover = createFailoverClient(options);
   const olderReleases = new Set<string>();
 
+  let isClosed = false;
+
+  const patiently = <T>(work: () => Promise<T>): Promise<T> => {
+    const { stalls } = options;
+    if (stalls === undefined) return work();
+    let waits = false;
+    return outlastStall(stalls.clock, work, (error) => {
+      if (isClosed) return false;
+      // The end of a stall may also drop a connection.
+      if (waits) return isTransient(error.code);
+      waits = mayBeStall(error);
+      if (waits) stalls.warn(`${error.message}; waiting up to ${longestStallMs / 1_000}s for the server`);
+      return waits;
+    });
+  };
+
   const call = async (name: string, row: Sent, args: unknown[]): Promise<unknown> => {
     // The request is sent only once, so first find a node that responds.
-    if (row.delivery === 'once') await endpoints();
+    if (row.delivery === 'once') await (row.outlastsStall ? patiently(endpoints) : endpoints());
     const ask = row.delivery === undefined ? failover.ask : failover.askLeader;
     const method = documentMethod(proto.cluster, name);
     const timeoutMs = options.callTimeoutMs ?? row.timeoutMs;
     try {
-      return await ask({ method, request: row.send(...args), read: row.reply, timeoutMs });
+      const send = () => ask({ method, request: row.send(...args), read: row.reply, timeoutMs });
+      return await (row.outlastsStall && row.delivery === undefined ? patiently(send) : send());
     } catch (thrown) {
       const error = asClusterError(thrown);
       if (row.ifLost && error.code === 'unavailable') {
@@ -85,6 +108,13 @@ export function createControlClient(options: ControlClientOptions): ControlClien
     return endpointsOf(await failover.ask({ method: proto.cluster.GetStatus, ...query }));
   };
 
+  const withLeader = async (): Promise<Endpoints> => {
+    const found = await endpoints();
+    if (found.leader !== null) return found;
+    const next = 'check `claudecluster status`, then try again';
+    throw new ClusterError('no-leader', 'the cluster has no leader right now', { next });
+  };
+
   const targets: Control['targets'] = () =>
     own.targets().catch(async (thrown: unknown) => {
       if (!isUnknownCall(asClusterError(thrown))) throw thrown;
@@ -95,12 +125,21 @@ export function createControlClient(options: ControlClientOptions): ControlClien
   return {
     ...own,
     services: { ...services, list: rememberRefusal(services.list) },
-    endpoints,
+    endpoints: (purpose) => (purpose === 'upload' && options.stalls ? patiently(withLeader) : endpoints()),
     targets,
     watch: (updateId, after, signal, onOpen) => watchUpdate(failover, proto, updateId, after, signal, onOpen),
     entry: failover.entry,
-    close: failover.close,
+    close() {
+      isClosed = true;
+      failover.close();
+    },
   };
+}
+
+/** Silence may be a stall. A refused connection, a failed login and a lost quorum are not. */
+function mayBeStall(error: ClusterError): boolean {
+  if (!isTransient(error.code) || error instanceof RouteError || error.detail.silentVoters?.length) return false;
+  return error.cause === undefined || (error.cause as Partial<StatusObject>).code === status.DEADLINE_EXCEEDED;
 }
 
 async function* watchUpdate(

@@ -44,6 +44,8 @@ export interface Sent<Args extends unknown[] = unknown[], Input = object, Result
    * that responds, and never repeats the call. 'same-node': it asks only the node that responded last.
    */
   delivery?: 'once' | 'same-node';
+  /** A deployment depends on the call, so the client waits for a single server that stalls. */
+  outlastsStall?: true;
   /** Tells the user how to find out whether the call ran, if its response is lost. */
   ifLost?(...args: Args): string;
   /** If a node does not know the method, the error names the nodes whose release has no services. */

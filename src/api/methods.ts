@@ -333,6 +333,7 @@ export const clusterMethods = {
     roles: serviceDeployers,
     audit: 'read-only',
     timeoutMs: queryMs,
+    outlastsStall: true,
     send: noFields,
     serve: (_, { control }) => control.targets(),
     reply: documents.readTargets,

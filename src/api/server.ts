@@ -8,6 +8,7 @@ import {
   type UntypedServiceImplementation,
 } from '@grpc/grpc-js';
 import { rateLimitedWarn } from '../base/rate-limited-warn.ts';
+import { longestStallMs } from '../base/stall.ts';
 import { realTimers, within } from '../base/within.ts';
 import type { Audit } from '../host/audit/audit.ts';
 import { auditingInterceptor } from './audit-calls.ts';
@@ -56,6 +57,8 @@ export interface GrpcServerDeps extends ClusterServiceDeps {
   revoked?: Pick<Revoked, 'refusal' | 'onChange'>;
   /** This node's audit log, which records every change and every refusal. */
   audit: Audit;
+  /** Whether this node is the cluster's only voter now. Default: false. */
+  isOnlyVoter?(): boolean;
   limits?: Partial<GrpcServerLimits>;
   proto?: Proto;
 }
@@ -77,17 +80,23 @@ const defaultLimits: GrpcServerLimits = {
   ...defaultListenerLimits,
 };
 
-function newServer(limits: GrpcServerLimits, interceptors: ServerInterceptor[]): Server {
-  return new Server({
+function newServer(
+  limits: GrpcServerLimits,
+  { isOnlyVoter }: GrpcServerDeps,
+  interceptors: ServerInterceptor[],
+): Server {
+  const server = new Server({
     'grpc.max_receive_message_length': limits.maxReceiveBytes,
     'grpc.max_send_message_length': limits.maxSendBytes,
     'grpc.max_concurrent_streams': limits.maxStreams,
     // A caller whose host died sends no FIN: its tasks end when its pings stop.
     'grpc.keepalive_time_ms': 10_000,
-    'grpc.keepalive_timeout_ms': 5_000,
     // channelz stays on: without it grpc-js 1.14 does not list its sessions, and forceShutdown leaves them open.
     interceptors,
   });
+  // After a stall, a ping's timer fires before its response is read. grpc-js reads this field for each ping, whereas
+  // its option could not follow a cluster that grows.
+  return Object.defineProperty(server, 'keepaliveTimeoutMs', { get: () => (isOnlyVoter?.() ? longestStallMs : 5_000) });
 }
 
 async function stopServer(server: Server, listener: GrpcListener, graceMs: number): Promise<void> {
@@ -109,7 +118,7 @@ export async function createGrpcServer(deps: GrpcServerDeps): Promise<GrpcServer
   const warn = rateLimitedWarn(deps.logger);
   const { revoked = { refusal: () => null, onChange: () => undefined } } = deps;
   const listener = createGrpcListener({ tls: deps.tls, revoked, warn, limits });
-  const server = newServer(limits, [
+  const server = newServer(limits, deps, [
     auditingInterceptor(deps.audit),
     authorisingInterceptor(clusterId, { warn }, deps.rights, revoked),
     limitingInterceptor(limits.calls, listener.callerAt, warn),

@@ -84,6 +84,7 @@ export const serviceMethods = {
     roles: serviceDeployers,
     audit: describe.buildAdmission,
     timeoutMs: buildCallMs,
+    outlastsStall: true,
     needsServices: true,
     send: asJson,
     serve: ({ json }, { services, caller }) => services.admitBuild(requests.parseBuild(json, caller)),
@@ -108,6 +109,7 @@ export const serviceMethods = {
     roles: serviceDeployers,
     audit: 'read-only',
     timeoutMs: preflightMs,
+    outlastsStall: true,
     needsServices: true,
     send: asJson,
     serve: ({ json }, { services, caller }) => services.plan(requests.parseDeployment(json, caller)),
@@ -118,6 +120,7 @@ export const serviceMethods = {
     roles: serviceDeployers,
     audit: describe.deployment,
     timeoutMs: preflightMs,
+    outlastsStall: true,
     delivery: 'once',
     ifLost: ({ service }) =>
       `check with \`claudecluster services show ${service}\` whether the deployment started before you try again`,
@@ -150,6 +153,7 @@ export const serviceMethods = {
     roles: operators,
     audit: 'read-only',
     timeoutMs: preflightMs,
+    outlastsStall: true,
     needsServices: true,
     send: (service, hosts) => asJson({ service, hosts }),
     serve({ json }, { services }) {

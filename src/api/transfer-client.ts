@@ -165,8 +165,12 @@ function pipeOf(call: Call, address: string, request: TransferRequest, close: ()
 export function transfersWith(
   { nodeId, address }: { nodeId: string; address: string },
   tls: Tls,
-  options: Pick<TransferRequest, 'service' | 'proto'>,
+  options: Pick<TransferRequest, 'service' | 'proto' | 'channel'>,
 ): OpenPipe {
   return (request) =>
-    openTransferPipe(address, tls, { ...request, ...options, channel: { nodes: [nodeId], windowBytes } });
+    openTransferPipe(address, tls, {
+      ...request,
+      ...options,
+      channel: { ...options.channel, nodes: [nodeId], windowBytes },
+    });
 }

@@ -1,6 +1,7 @@
 /** Implements a session over gRPC: control, services, watch, push and exec, with the configured certificate. */
 
 import { buildsOn } from '../api/build-call.ts';
+import { patientChannel } from '../api/channel.ts';
 import { GrpcClientPool } from '../api/client-pool.ts';
 import { oneOffsOn } from '../api/one-off-call.ts';
 import { loadProto } from '../api/proto.ts';
@@ -44,7 +45,7 @@ export async function connectSession(file: string, deps: SessionDeps, via?: stri
   const { clock, transfer, env, warn } = deps;
   const tls = loadTls(config.tls);
   const proto = loadProto();
-  const reach = await createRouting({ config, tls, proto, env, warn, ssh: deps.ssh }, via);
+  const reach = await createRouting({ config, tls, proto, clock, env, warn, ssh: deps.ssh }, via);
   const { control, channel } = reach;
   const pool = new GrpcClientPool({ tls, proto, channel });
   const keptOpen = new Set<string>();
@@ -74,13 +75,21 @@ export async function connectSession(file: string, deps: SessionDeps, via?: stri
         timeoutMs: pushTimeoutMs,
       }),
     upload: async (node, service, source, onProgress) => {
-      const openPipe = transfersWith({ ...node, address: await reach.to(node) }, tls, { service, proto });
+      const openPipe = transfersWith({ ...node, address: await reach.to(node) }, tls, {
+        service,
+        proto,
+        ...(node.isOnlyVoter && { channel: patientChannel }),
+      });
       return {
         bytesTransferred: await uploadRelease({ source, openPipe, transfer, timeoutMs: pushTimeoutMs, onProgress }),
       };
     },
+    // No other host can continue a build.
     build: async (node, ...build) =>
-      buildsOn({ nodeId: node.nodeId, address: await reach.to(node) }, { tls, proto, channel })(...build),
+      buildsOn(
+        { nodeId: node.nodeId, address: await reach.to(node) },
+        { tls, proto, channel: { ...channel, ...patientChannel } },
+      )(...build),
     exec: async (node, task, sinks, signal) =>
       pool
         .getConnection(await reach.to(node), node.nodeId)

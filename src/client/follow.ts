@@ -1,11 +1,13 @@
 /** Follows the events of an update or a deployment to its end, across leader changes. */
+
+import { longestStallMs } from '../base/stall.ts';
 import type { UpdateEvent, UpdateRecord } from '../cluster/update/record.ts';
 import { asClusterError, ClusterError } from '../errors.ts';
 import type { Context } from './context.ts';
 import type { Session } from './session.ts';
 
-/** How long to poll for the record of a finished update. The leader may be changing at that moment. */
-const recordWaitMs = 20_000;
+/** How long to poll for the record of a finished update. The leader may be changing or stalled at that moment. */
+const recordWaitMs = longestStallMs;
 
 /** Receives the events of an update, and the reason for each reconnect. */
 export interface Observer {

@@ -111,15 +111,17 @@ export async function pushToLeader(
 ): Promise<number> {
   let bytes = 0;
   for (let attempt = 1; ; attempt++) {
-    const leader = leaderOf(await session.endpoints());
+    const leader = leaderOf(await session.endpoints('upload'));
     if (leader) {
       await report(`pushing ${push.name} to ${leader.nodeId}, the leader`);
       const sent = await pushOnce(push, leader);
       bytes += sent.bytes;
-      const after = leaderOf(await session.endpoints());
+      const after = leaderOf(await session.endpoints('upload'));
       // The leader makes the plan and needs the release. After a leader change it is pushed to the new leader too.
       if (sent.error === null && after?.nodeId === leader.nodeId) return bytes;
-      if (sent.error !== null && (after?.nodeId === leader.nodeId || attempt >= pushAttempts))
+      // The only voter is the leader again after a stall.
+      const mayPass = after?.nodeId !== leader.nodeId || (leader.isOnlyVoter && sent.error?.code === 'transfer-failed');
+      if (sent.error !== null && (!mayPass || attempt >= pushAttempts))
         throw (await push.explain?.(sent.error)) ?? sent.error;
     }
     if (attempt >= pushAttempts) {
@@ -164,7 +166,8 @@ async function pushWithRuntime(
 
 function leaderOf({ leader, nodes }: Endpoints): NodeEndpoint | null {
   const node = nodes.find(({ nodeId }) => nodeId === leader);
-  return node ? { nodeId: node.nodeId, address: node.address } : null;
+  const isOnlyVoter = nodes.filter(({ role }) => role === 'voter').length === 1;
+  return node ? { nodeId: node.nodeId, address: node.address, ...(isOnlyVoter && { isOnlyVoter }) } : null;
 }
 
 function pathExists(path: string): boolean {

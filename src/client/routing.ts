@@ -1,13 +1,15 @@
 /** How a client reaches the nodes: directly, through the voter of `--via`, or only through its configured addresses. */
 
-import { type ChannelProxy, type ChannelSettings, createChannel } from '../api/channel.ts';
-import { type ControlClient, createControlClient } from '../api/control-client.ts';
+import { type Channel, type ChannelProxy, type ChannelSettings, createChannel } from '../api/channel.ts';
+import { type ControlClient, type ControlClientOptions, createControlClient } from '../api/control-client.ts';
 import type { Proto } from '../api/proto.ts';
 import type { Tls } from '../api/tls.ts';
 import { createTunnels } from '../api/tunnel-client.ts';
 import { connectThrough, proxyAddress, proxyFor } from '../base/proxy.ts';
+import { longestStallMs } from '../base/stall.ts';
 import type { ClientConfig } from '../daemon/config.ts';
 import { asClusterError, ClusterError, isStoreOutage } from '../errors.ts';
+import type { Clock } from '../ports/clock.ts';
 import { firstVoter } from './first-voter.ts';
 import type { NodeEndpoint } from './session.ts';
 import type { SshRoutes } from './ssh-routes.ts';
@@ -26,6 +28,7 @@ export interface RoutingDeps {
   config: ClientConfig;
   tls: Tls;
   proto: Proto;
+  clock: Clock;
   env: NodeJS.ProcessEnv;
   warn: (text: string) => void;
   /** Default: the configuration's ssh destinations are not used. */
@@ -42,8 +45,22 @@ export async function createRouting(deps: RoutingDeps, via?: string): Promise<Ro
   return via === undefined ? routeDirectly(deps) : routeVia(deps, via);
 }
 
-function routeDirectly({ config: { addresses, nodes }, tls, proto }: RoutingDeps): Routing {
-  const control = createControlClient({ addresses, channel: { nodes }, tls, proto });
+/** With one address there is no node to fail over to. The nodes that the client learns of keep the short limits. */
+function patienceOf({ config, clock, warn }: RoutingDeps): {
+  entry?: ChannelSettings;
+  calls?: Pick<ControlClientOptions, 'stalls'>;
+} {
+  return config.addresses.length > 1
+    ? {}
+    : { entry: { pingTimeoutMs: longestStallMs }, calls: { stalls: { clock, warn } } };
+}
+
+function routeDirectly(deps: RoutingDeps): Routing {
+  const { tls, proto } = deps;
+  const { addresses, nodes } = deps.config;
+  const { entry, calls } = patienceOf(deps);
+  const open = (address: string): Channel => createChannel(address, tls, { nodes, ...entry });
+  const control = createControlClient({ addresses, channel: { nodes }, open, tls, proto, ...calls });
   return { control, to: async ({ address }) => address, channel: {}, usesTunnels: false, close: control.close };
 }
 
@@ -80,7 +97,9 @@ async function routeVia(deps: RoutingDeps, via: string): Promise<Routing> {
  * The addresses that nodes advertise mean nothing outside their network. So the configured voter that responded last
  * relays every other connection. Uploads use the tunnels too, so only this process needs the proxy.
  */
-function routeByRelay({ config, tls, proto, env, warn, ssh }: RoutingDeps, via: string | undefined): Routing {
+function routeByRelay(deps: RoutingDeps, via: string | undefined): Routing {
+  const { config, tls, proto, env, warn, ssh } = deps;
+  const { entry, calls } = patienceOf(deps);
   const first = firstVoter(config.ssh === undefined ? {} : env, tls.identity.clusterId, config.addresses);
   const { addresses } = first;
   // gRPC reconnects up to 20 times a second.
@@ -108,8 +127,11 @@ function routeByRelay({ config, tls, proto, env, warn, ssh }: RoutingDeps, via: 
     channel: settings,
     open(address) {
       const destination = config.ssh?.[address];
-      return destination === undefined ? undefined : ssh?.open({ address, destination, tls, settings }, onAttempt);
+      const own = { ...settings, ...entry };
+      if (destination === undefined || ssh === undefined) return createChannel(address, tls, own);
+      return ssh.open({ address, destination, tls, settings: own }, onAttempt);
     },
+    ...calls,
     tls,
     proto,
     reach: to,

@@ -18,6 +18,8 @@ import type { OneOffIo, OneOffRequest } from '../services/one-off/protocol.ts';
 export interface NodeEndpoint {
   nodeId: string;
   address: string;
+  /** No other node could take an upload, so it waits for a stall to end. */
+  isOnlyVoter?: true;
 }
 
 /** How a task on a node ended. */
@@ -38,7 +40,7 @@ export interface Session {
   control: Control;
   services: ServiceControl;
   /** The leader and the nodes that this client may connect to. Unlike `control.status`, it works for every role. */
-  endpoints(): Promise<Endpoints>;
+  endpoints(purpose?: 'upload'): Promise<Endpoints>;
   /** What the hosts themselves report. Call it after an error that `isStoreOutage`. */
   survey(): Promise<Survey>;
   /**

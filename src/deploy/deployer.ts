@@ -39,7 +39,7 @@ import { type Automatic, createWatcher } from './watch/watcher.ts';
 
 export interface Deployer {
   /** Writes the record of a user's deployment. Throws 'refused', 'update-running' or 'stale-epoch'. */
-  start(request: DeployRequest): Promise<DeploymentRecord>;
+  start(request: DeployRequest, beforeWrite?: (id: string) => void): Promise<DeploymentRecord>;
   /** Begins any work that is due, in the background. */
   tend(definition: Definition | null, snapshot: Snapshot, signal: AbortSignal): void;
   staging(): Promise<StagingView | null>;
@@ -135,7 +135,12 @@ export function createDeployer(deps: GatherDeps, service: string, onChange: () =
     }
   };
 
-  const begin = async (input: DeployInput, epoch: number, automatic?: Automatic): Promise<DeploymentRecord> => {
+  const begin = async (
+    input: DeployInput,
+    epoch: number,
+    automatic?: Automatic,
+    beforeWrite?: (id: string) => void,
+  ): Promise<DeploymentRecord> => {
     const plan = preflight(input);
     const [first] = plan.refusals;
     if (first?.code === 'update-running') {
@@ -155,6 +160,7 @@ export function createDeployer(deps: GatherDeps, service: string, onChange: () =
     const what = plan.action === 'remove' ? service : `${service} ${plan.target.version}`;
     const text = `${plan.action === 'secrets' ? `change the secrets of ${service}` : `${plan.action} ${what}`}: ${hosts.join(', ') || 'no host changes'}${automatic ? `, because ${automatic.why}` : ''}`;
     const writes = plan.action === 'secrets' && input.secrets !== null ? [secretsOp(service, input.secrets)] : [];
+    beforeWrite?.(record.id);
     const created = await journal.create(record, text, { liftsQuarantine: input.blocked !== null, writes });
     logger.info({ updateId: created.id, epoch, by: created.startedBy }, text);
     drive.wake();
@@ -198,20 +204,24 @@ export function createDeployer(deps: GatherDeps, service: string, onChange: () =
     beginnings.size() === 0 &&
     [...background].every((kind) => ['repair', 'floor', 'assign', 'leftovers', 'watch', 'data'].includes(kind));
 
-  const start = (request: DeployRequest, automatic?: Automatic): Promise<DeploymentRecord> => {
+  const start = (
+    request: DeployRequest,
+    automatic?: Automatic,
+    beforeWrite?: (id: string) => void,
+  ): Promise<DeploymentRecord> => {
     requests += 1;
     return beginnings.run(async () => {
       const { epoch, leader } = await raft.leadership();
       if (leader !== deps.selfNodeId)
         // Only the leader of the latest epoch may act (P6).
         throw new ClusterError('no-leader', 'the leader has just changed', { next: 'try again in a few seconds' });
-      return begin(await gather(deps, request, null), epoch, automatic);
+      return begin(await gather(deps, request, null), epoch, automatic, beforeWrite);
     });
   };
   const watcher = createWatcher(deps, service, start);
 
   return {
-    start,
+    start: (request, beforeWrite) => start(request, undefined, beforeWrite),
     tend(definition, snapshot, signal) {
       if (floors.isDue(definition, snapshot))
         void spawn('floor', () => floors.apply(definition, snapshot).then(() => false));

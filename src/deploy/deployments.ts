@@ -33,6 +33,8 @@
  *
  * A service with `domain` and `data` stays on the hosts that have its data: data-hosts.ts extends step 2.
  *
+ * On a single server, only-voter.ts carries steps 1 to 5 across a stall.
+ *
  * After the end, watch/watcher.ts may still roll the service back.
  *
  * A release with jobs, which jobs.ts describes, adds plan-job.ts to step 10 and change-job.ts to step 13.
@@ -76,6 +78,7 @@ import { viewDomains, withCertificates } from './domains/views.ts';
 import { withFormerHosts } from './former-hosts.ts';
 import { type GatherDeps, gather } from './gather.ts';
 import { type DeploymentsDeps, isOnline, readMembers, readNodes, summaryOf } from './hosts.ts';
+import { inOneEpoch, startDespiteStall } from './only-voter.ts';
 import { recordApproval } from './plan-one-way.ts';
 import { preflight } from './preflight.ts';
 import { askMembers } from './quorum-view.ts';
@@ -303,11 +306,14 @@ function createServiceControl(
         if ((await store.txn([unchanged], [definitionOp(created)])) > 0) return;
       }
     },
-    admitBuild: (request) => withAdoptions(request.spec.name, () => admitBuild(deps, request)),
+    admitBuild: (request) => withAdoptions(request.spec.name, () => inOneEpoch(deps, () => admitBuild(deps, request))),
     finishBuild: (build) => asLeader(() => finishBuild(deps, build)),
-    plan: (request) => withAdoptions(request.service, () => planDeployment(deps, certificates, request)),
+    plan: (request) =>
+      withAdoptions(request.service, () => inOneEpoch(deps, () => planDeployment(deps, certificates, request))),
     start: (request) =>
-      withAdoptions(request.service, () => deployerOf(request.service).start(request)).then(storedForm),
+      startDespiteStall(deps, request.service, (beforeWrite) =>
+        withAdoptions(request.service, () => deployerOf(request.service).start(request, beforeWrite)),
+      ).then(storedForm),
     async approve({ service, updateId, by }) {
       const { name } = await existing(service);
       const record = await deps.journalOf(name).request(updateId, (now) => recordApproval(now, by));

@@ -15,6 +15,8 @@ export interface DeploymentsDeps {
   store: Store;
   membership: Membership;
   raft: Pick<Raft, 'isLeader' | 'leadership'>;
+  /** The epoch of this node's leadership, or 0 without one. Null, the default, if there are other voters. */
+  epochIfOnlyVoter?(): number | null;
   /** It is also called for this node. */
   agents: ServiceAgents;
   clock: Clock;

@@ -280,6 +280,8 @@ export class Drive<R extends Rollout, O extends RolloutObservation, S extends An
     const outcome = await strategy.execute(step, intended, signal);
     const durations = endedWaits(this.timers, step, clock.nowMs());
     (strategy.noteStep ?? noteStep)(this.timers, step, outcome, clock.nowMs());
+    // A stall ends the lease before it changes the epoch, and may be the cause of the refusal. The next leader asks again.
+    if (outcome.kind === 'refused' && !this.deps.leadership.isLeader()) return intended;
     if (outcome.kind === 'ok' && strategy.handsOver?.(step)) return intended;
     const after = await journal.change(id, epoch, (now) => recordOutcome(now, step, outcome, durations));
     if (outcome.kind === 'retry') {
@@ -298,7 +300,7 @@ export class Drive<R extends Rollout, O extends RolloutObservation, S extends An
     const outcome = await strategy.execute(step, record, signal);
     (strategy.noteStep ?? noteStep)(this.timers, step, outcome, clock.nowMs());
     if (outcome.kind === 'retry') logger.warn({ ...about, seen: outcome.seen }, 'step did not complete, retrying');
-    if (outcome.kind !== 'refused') return record;
+    if (outcome.kind !== 'refused' || !this.deps.leadership.isLeader()) return record;
     return journal.change(record.id, epoch, (now) => this.changes.recordOutcome(now, step, outcome));
   }
 

@@ -578,10 +578,19 @@ export function fakeServices() {
     },
   });
   let leadership = { leader: '', epoch: 0 };
+  /** The leader as the only voter: its lease, and its election after a stall, without a new process. */
+  const alone = { hasLease: true, electAgain: (): void => {} };
   const lead = (leader: string, epoch: number) => {
     leadership = { leader, epoch };
     memory.put(keys.epoch, String(epoch));
+    let ownEpoch = epoch;
+    alone.electAgain = () => {
+      leadership = { leader, epoch: ++ownEpoch };
+      memory.put(keys.epoch, String(ownEpoch));
+      alone.hasLease = true;
+    };
     const deployments = createDeployments({
+      epochIfOnlyVoter: () => (hosts.size > 1 ? null : alone.hasLease ? ownEpoch : 0),
       store: memory.store,
       clock,
       logger,
@@ -590,7 +599,7 @@ export function fakeServices() {
       heartbeatMs: 1_000,
       certificatePorts: fakeCertificatePorts(clock),
       membership: { getAllNodes: async () => [...hosts].map(([nodeId, one]) => one.node(nodeId)) },
-      raft: { isLeader: () => leadership.epoch === epoch, leadership: async () => leadership },
+      raft: { isLeader: () => alone.hasLease && leadership.epoch === ownEpoch, leadership: async () => leadership },
     });
     void deployments.lead(new AbortController().signal);
     return { deployments, control: deployments.control, updates: deployments.route({} as Control) };
@@ -602,6 +611,7 @@ export function fakeServices() {
     host,
     hosts,
     calls,
+    alone,
     ...lead('h1', 1),
     elect: (leader: string, epoch: number): void => void Object.assign(world, lead(leader, epoch)),
     upload(version: string, spec: Partial<ServiceSpec> = {}): DeployRequest {

@@ -146,6 +146,7 @@ export interface Fixture {
     /** The methods to serve, for a server that acts as an older release. */
     proto?: Proto;
     audit?: Audit;
+    isOnlyVoter?(): boolean;
     limits?: NonNullable<GrpcServerDeps['limits']>;
   }): Promise<GrpcServer>;
   close(): Promise<void>;
@@ -191,6 +192,7 @@ export async function createFixture(): Promise<Fixture> {
       const server = await createGrpcServer({
         listen: options.listen ?? '127.0.0.1:0',
         tls: options.tls ?? node,
+        isOnlyVoter: options.isOnlyVoter ?? (() => false),
         agent,
         control: fakeControl(options.control),
         survey: async () => ({ nodes: [], services: [] }),

@@ -125,6 +125,7 @@ export function composeCluster(context: NodeContext, deps: ClusterDeps): Cluster
     store,
     membership,
     raft,
+    epochIfOnlyVoter: () => (presence.isOnlyVoter() ? leadership.epoch() : null),
     agents,
     clock,
     logger,
@@ -226,6 +227,8 @@ function composeControl(
 export interface Presence extends SelfStatus {
   heartbeat: Heartbeat;
   membership: LiveMembership;
+  /** As of the last read of the membership. */
+  isOnlyVoter(): boolean;
 }
 
 export interface PresenceDeps extends Omit<SelfStatusDeps, 'written'> {
@@ -248,7 +251,12 @@ export function composePresence(context: StoreContext, { stores, ...own }: Prese
     leaseTtlMs: Math.max(leaseMs - (managed?.electionMs ?? 1_000), leaseMs / 2),
     describe: self.describe,
   });
-  return { ...self, heartbeat, membership: createMembership({ store: stores.store, clock, logger, heartbeatMs }) };
+  const membership = createMembership({ store: stores.store, clock, logger, heartbeatMs });
+  let voters = 0;
+  membership.onChange((nodes) => {
+    voters = nodes.filter(({ role }) => role === 'voter').length;
+  });
+  return { ...self, heartbeat, membership, isOnlyVoter: () => voters === 1 };
 }
 
 export function createNotificationSender(

@@ -115,6 +115,7 @@ export function composeVoterServices(
         services: deployments.control,
         addressOf,
         survey: core.survey,
+        isOnlyVoter: presence.isOnlyVoter,
         workers,
         rights,
         revoked,

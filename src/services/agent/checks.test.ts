@@ -1,8 +1,10 @@
 import { once } from 'node:events';
 import { type AddressInfo, createServer } from 'node:net';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
+import { jumpingClock } from '../../../test/support/jumping-clock.ts';
 import type { ServiceSpec } from '../../ports/services.ts';
 import { checkHealth, healthOf } from './checks.ts';
+import { noChecks, provedMs, recordCheck, recordGap } from './instance-status.ts';
 import { loopbackAddresses, probeLoopback } from './probe.ts';
 
 async function ask(response: string | null, path: string | null = '/healthz', timeoutMs = 5_000, headers = {}) {
@@ -104,4 +106,29 @@ it('behind the proxy, a check on another port tries only the address that the pr
     { name: 'shop', health, port: 80, ownsSocket: true, isProxied: true },
   );
   expect(asked).toMatchObject([80, 9000].map((port) => ({ port, isExact: true })));
+});
+
+describe('a stall of the daemon', () => {
+  it('repeats the `exec` check whose response it has missed', async () => {
+    const clock = jumpingClock();
+    const late = () => clock.sleep(35_000).then(() => Promise.reject(new Error('no answer')));
+    const host = { listener: vi.fn(), execCheck: vi.fn().mockImplementationOnce(late).mockResolvedValue('') };
+    const health = { kind: 'exec' } as ServiceSpec['health'];
+    const request = { name: 'shop', health, port: null, ownsSocket: false };
+    expect(await checkHealth({ host, clock, probe: vi.fn() }, request)).toMatchObject({ seen: '' });
+  });
+
+  it.each([
+    ['pauses the soak', 35_000, '', 201_000],
+    ['restarts the soak if it lasts for over a minute', 61_000, '', 1_000],
+    ['keeps nothing of the soak if the next check fails', 35_000, 'HTTP status 500', 0],
+  ])('%s', (_, gapMs, seen, wantedMs) => {
+    const checks = noChecks('a');
+    for (const atMs of [0, 200_000]) recordCheck(checks, '', atMs);
+    recordGap(checks, gapMs);
+    expect(provedMs(checks)).toBe(0);
+    recordCheck(checks, seen, 200_000 + gapMs);
+    recordCheck(checks, '', 201_000 + gapMs);
+    expect(provedMs(checks)).toBe(wantedMs);
+  });
 });

@@ -4,6 +4,7 @@
  */
 
 import { asClusterError } from '../../errors.ts';
+import type { Clock } from '../../ports/clock.ts';
 import type { HealthCheckSpec, ServiceSpec } from '../../ports/services.ts';
 import type { ServiceHost } from '../service-host.ts';
 import type { InstanceStatus } from './instance-status.ts';
@@ -36,6 +37,8 @@ export interface CheckRequest {
 interface Checker {
   host: Pick<ServiceHost, 'listener' | 'execCheck'>;
   probe: Probe;
+  /** Default: a check is not repeated after a stall. */
+  clock?: Pick<Clock, 'nowMs'>;
   smoke?: SmokeTests | undefined;
 }
 
@@ -92,13 +95,19 @@ export async function checkHealth(deps: Checker, request: CheckRequest): Promise
 }
 
 async function runCheck(
-  { host, probe }: Checker,
+  { host, probe, clock }: Checker,
   { name, replica, health, port: ownPort, ownsSocket, isProxied, isExact }: CheckRequest & { isExact?: true },
 ): Promise<CheckResult> {
   const result = (seen: string, portTaken = false): CheckResult => ({ seen, portTaken });
   if (health.kind === 'process') return result('');
   if (health.kind === 'exec') {
-    const seen = await host.execCheck(name, checkTimeoutMs, replica);
+    const sinceMs = clock?.nowMs() ?? 0;
+    const run = (): Promise<string> => host.execCheck(name, checkTimeoutMs, replica);
+    const seen = await run().catch((thrown: unknown) => {
+      // The host reports a slow command itself. After a stall, our timer fires before the host's response is read.
+      if (clock !== undefined && clock.nowMs() - sinceMs > checkTimeoutMs) return run();
+      throw thrown;
+    });
     if (seen === '' || ownPort === null) return result(seen);
     return result(seen, (await host.listener(name, ownPort, replica)).owner === 'other');
   }

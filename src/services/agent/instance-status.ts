@@ -1,4 +1,6 @@
 /** Judges an instance from its files and its health checks. It reads nothing itself: monitor.ts gathers both. */
+
+import { longestStallMs } from '../../base/stall.ts';
 import type { SiteSummary } from '../../ports/services.ts';
 import {
   type Adoption,
@@ -58,6 +60,8 @@ export interface Checks {
   lastMs: number;
   /** The first check of the current series of passed ones; null after a failure. */
   passingSinceMs: number | null;
+  /** The length of the series that stalls of the daemon have ended since the last failure. */
+  earlierMs: number;
   /** The latest passed check, and for a worker the start that passed it. */
   passedMs: number;
   passedIn?: string;
@@ -98,7 +102,7 @@ export const unchecked = 'not checked yet';
 const restarting = describeExit({ how: 'requested', exitCode: null, signal: null });
 
 export function noChecks(incarnation: string): Checks {
-  const times = { lastMs: never, passingSinceMs: null, passedMs: never, ownerSeenMs: never };
+  const times = { lastMs: never, passingSinceMs: null, earlierMs: 0, passedMs: never, ownerSeenMs: never };
   const excuses = { silentSinceMs: null, recyclingSinceMs: null, limitedMs: never, badStatuses: 0 };
   return { incarnation, ...times, ...excuses, wasHealthy: false, failuresInRow: 0, seen: unchecked, reach: null };
 }
@@ -132,6 +136,7 @@ export function recordCheck(checks: Checks, seen: string, atMs: number): void {
   checks.silentSinceMs = isSilent ? (checks.silentSinceMs ?? atMs - checkTimeoutMs) : null;
   if (checks.silentSinceMs !== null && atMs - checks.silentSinceMs < silenceMs) return;
   if (passed) checks.passedMs = atMs;
+  else checks.earlierMs = 0;
   checks.badStatuses = passed ? 0 : checks.badStatuses + Number(isHttpStatus(seen) && !isRateLimit(seen));
   checks.wasHealthy ||= passed;
   // The earlier timeouts confirm this one.
@@ -139,9 +144,15 @@ export function recordCheck(checks: Checks, seen: string, atMs: number): void {
   checks.passingSinceMs = passed ? (checks.passingSinceMs ?? atMs) : null;
 }
 
-/** The time from the first to the latest check of the current series of passed ones, in ms. */
-export const provedMs = ({ passingSinceMs, passedMs }: Checks): number =>
-  passingSinceMs === null ? 0 : passedMs - passingSinceMs;
+/** Time without checks proves nothing. A stall only pauses the soak, because a second one may not fit into the trial. */
+export function recordGap(checks: Checks, gapMs: number): void {
+  checks.earlierMs = gapMs > longestStallMs ? 0 : Math.max(checks.earlierMs, provedMs(checks));
+  checks.passingSinceMs = null;
+}
+
+/** The time from the first to the latest passed check since the last failure, without stalls, in ms. */
+export const provedMs = ({ passingSinceMs, passedMs, earlierMs }: Checks): number =>
+  passingSinceMs === null ? 0 : earlierMs + passedMs - passingSinceMs;
 
 /** Whether the latest check has neither passed nor failed. */
 export const isUndecided = ({ failuresInRow, silentSinceMs, recyclingSinceMs }: Checks): boolean =>

@@ -25,6 +25,7 @@ import {
   noChecks,
   provedMs,
   recordCheck,
+  recordGap,
   summarise,
   unchecked,
   untilSwitched,
@@ -120,7 +121,7 @@ export function createMonitor(deps: MonitorDeps, name: string): Monitor {
     crash = '';
     checking = null;
     wake.abort();
-    return Object.assign(known, { passingSinceMs: null, isDue: true });
+    return Object.assign(known, { passingSinceMs: null, earlierMs: 0, isDue: true });
   };
 
   const observe = (): { web: InstanceStatus; all: InstanceStatus; summary: InstanceSummary } => {
@@ -174,8 +175,8 @@ export function createMonitor(deps: MonitorDeps, name: string): Monitor {
   const noticeGap = (): void => {
     if (clock.nowMs() - awakeMs > roundMs + gapMs) {
       watchingSinceMs = clock.nowMs();
-      checks.passingSinceMs = null;
-      replicas.noteGap();
+      recordGap(checks, watchingSinceMs - awakeMs);
+      replicas.noteGap(watchingSinceMs - awakeMs);
     }
     awakeMs = clock.nowMs();
   };

@@ -27,6 +27,7 @@ import {
   never,
   noChecks,
   recordCheck,
+  recordGap,
 } from './instance-status.ts';
 import type { Probe } from './probe.ts';
 import { combine, judgeReplica, mergeCrashes, type ReplicaStatus } from './replica-status.ts';
@@ -47,7 +48,7 @@ export interface ReplicaMonitor {
   /** Checks those whose last check is older than `maxAgeMs` says for their interval. Returns null if there are none. */
   check(maxAgeMs: (intervalMs: number) => number): Promise<unknown> | null;
   /** Ends their series of passed checks. */
-  noteGap(): void;
+  noteGap(gapMs: number): void;
   /** The counts of crashes for a summary. */
   restarts(summary: InstanceSummary, ofWeb: ServiceProcess['recentCrashes']): Partial<InstanceSummary>;
   assigned(): Pick<InstanceSummary, 'assigned'>;
@@ -122,8 +123,8 @@ export function createReplicaMonitor(deps: ReplicaDeps, name: string, files: Ins
       for (const one of due) if (!checking.has(one.name)) checking.set(one.name, checkOnce(one));
       return due.length === 0 ? null : Promise.all(due.map((one) => checking.get(one.name)));
     },
-    noteGap() {
-      for (const { checks } of replicas) checks.passingSinceMs = null;
+    noteGap(gapMs) {
+      for (const { checks } of replicas) recordGap(checks, gapMs);
     },
     restarts({ processes }, ofWeb) {
       const nowMs = clock.nowMs();
