@@ -26,13 +26,15 @@ import { instanceAt, serviceHostOf, unitAt } from './service-host.ts';
 import type { App, Daemon, Host, Instance, World } from './types.ts';
 
 const leaseMs = 3_000;
+/** Stands for the hour after which a node's clean-up forgets an upload that no deployment has followed. */
+const uploadKeptMs = 120_000;
 
 export class SimDaemon implements Daemon {
   readonly host: Host;
   readonly proc: Proc;
   readonly node: ServiceNode;
   readonly deployments: Deployments;
-  readonly uploads = new Set<string>();
+  readonly uploads = new Map<string, number>();
   private readonly world: World;
   private readonly clock: Clock;
   readonly calls = new Set<{ refuse(): void; hang(): void }>();
@@ -103,9 +105,9 @@ export class SimDaemon implements Daemon {
     const { world, host } = this;
     if (world.leader === this && !this.hasLease()) world.leader = null;
     const services = this.node.summaries();
-    for (const service of this.uploads) {
+    for (const [service, atMs] of this.uploads) {
       const { state = 'absent', site, beside } = services[service] ?? {};
-      if (state !== 'absent') this.uploads.delete(service);
+      if (state !== 'absent' || world.sched.now() - atMs > uploadKeptMs) this.uploads.delete(service);
       else if (site === undefined && beside === undefined) delete services[service];
     }
     this.heartbeat = {

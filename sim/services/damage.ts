@@ -60,7 +60,7 @@ export function findUnrepaired(instance: Instance): string {
     if (copies.isIntact(hash)) {
       if (reported.includes(hash)) return `reports its intact ${label} as damaged`;
     } else if (hasIntactCopy(instance, hash)) return `keeps a damaged ${label}, although another host has it intact`;
-    else if (!reported.includes(hash) && !host.daemon?.uploads.has(service)) return `hides its damaged ${label}`;
+    else if (!reported.includes(hash)) return `hides its damaged ${label}`;
   }
   return '';
 }

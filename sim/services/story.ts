@@ -323,7 +323,7 @@ function send(world: World, picked: UserRequest): Promise<void> {
   if (options?.again && release !== undefined) world.checker.forgiven.add(release);
   return atLeader(world, `${action} ${service} ${password ?? JSON.stringify(options ?? {})}`, async (leader) => {
     if (release !== undefined) {
-      leader.uploads.add(service);
+      leader.uploads.set(service, world.sched.now());
       if (world.copies === 'damaged') {
         world.reach('upload', leader.host.instance(service));
         await world.sched.later(leader.proc, 50, () => {});

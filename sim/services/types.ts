@@ -163,8 +163,8 @@ export interface Daemon {
   readonly proc: Proc;
   readonly node: ServiceNode;
   readonly deployments: Deployments;
-  /** The services with a pushed release that waits for its deployment. Heartbeats omit them while they are absent. */
-  readonly uploads: Set<string>;
+  /** By service: the time of a push that waits for its deployment. Heartbeats omit the service while it is absent. */
+  readonly uploads: Map<string, number>;
   readonly heartbeat: {
     atMs: number;
     draining: boolean;

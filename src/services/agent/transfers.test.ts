@@ -53,7 +53,7 @@ const files = { 'lib/big.js': library, 'site.css': 'green', empty: '' };
 function createCluster() {
   const root = mkdtempSync(join(tmpdir(), 'releases-'));
   onTestFinished(() => removeTree(root).catch(() => removeTree(root)));
-  const world = { nowS: startS, current: '', cutAfterBytes: Number.POSITIVE_INFINITY };
+  const world = { nowS: startS, laterMs: 0, current: '', cutAfterBytes: Number.POSITIVE_INFINITY };
   const nodes = new Map<string, ReturnType<typeof addNode>>();
   const logger = { debug() {}, info() {}, warn: vi.fn(), error() {}, child: () => logger };
 
@@ -110,7 +110,11 @@ function createCluster() {
         holdersOf: async (hash) =>
           [...nodes].flatMap(([id, node]) => (existsSync(node.at(hash)) ? { nodeId: id, address: '' } : [])),
       }),
-      clock: { ...systemClock, wallIso: () => new Date(world.nowS * 1_000).toISOString() },
+      clock: {
+        ...systemClock,
+        nowMs: () => systemClock.nowMs() + world.laterMs,
+        wallIso: () => new Date(world.nowS * 1_000).toISOString(),
+      },
       logger,
       reserveBytes: 0,
       pushBytesMax: undefined,
@@ -172,6 +176,18 @@ it('the leader hides a built release that it has fetched, as it hides an upload'
   expect(leader.transfers.withoutUploads(instances)).toEqual(instances);
   await leader.stage(hash, 'n2', { asUpload: true });
   expect(leader.transfers.withoutUploads(instances)).toEqual({});
+});
+
+it('a retired host reports its damage again an hour after an upload that no deployment has followed', async () => {
+  const { world, leader } = createCluster();
+  const { hash } = await leader.deploy();
+  const instances = { shop: { state: 'absent', damaged: [hash] } as InstanceSummary };
+  const shownAfter = async (minutes: number): Promise<object> => {
+    world.laterMs = minutes * 60_000;
+    await leader.transfers.cleanUp(async () => true);
+    return leader.transfers.withoutUploads(instances);
+  };
+  expect([await shownAfter(59), await shownAfter(61)]).toEqual([{}, instances]);
 });
 
 it("a host hides what it has built also after the leader's fetch, until a deployment stages it", async () => {
