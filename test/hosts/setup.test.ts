@@ -1,11 +1,11 @@
 /** `claudecluster setup` from a laptop, over real sshd. The tests of each group share their hosts, and run in order. */
-import { spawn } from 'node:child_process';
-import { cpSync, existsSync, readFileSync, writeFileSync } from 'node:fs';
+import { execFileSync, spawn } from 'node:child_process';
+import { cpSync, existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { afterAll, beforeAll, describe, expect, it, onTestFailed } from 'vitest';
+import { afterAll, beforeAll, describe, expect, inject, it, onTestFailed, onTestFinished } from 'vitest';
 import type { SetupPlan } from '../../src/cli/setup/plan-setup.ts';
 import type { ClusterStatus } from '../../src/cluster/control/status.ts';
-import { isShortRun } from '../support/longer.ts';
+import { isShortRun, longer } from '../support/longer.ts';
 import { patience } from '../support/patience.ts';
 import { waitFor } from '../support/wait.ts';
 import { behindProxy, expectNoFailure, localSite, type Site } from './support/domains.ts';
@@ -13,6 +13,7 @@ import type { Fleet } from './support/fleet.ts';
 import type { Host, Ran } from './support/host.ts';
 import { type Laptop, type RunOptions, startWithLaptop, sudoPassword } from './support/laptop.ts';
 import { writeApp } from './support/services.ts';
+import { hostTree } from './support/tree.ts';
 
 const timeoutMs = 400_000;
 const keyPattern = /\b([A-Z2-9]{4}-){7}[A-Z2-9]{4}\b/g;
@@ -234,3 +235,38 @@ describe.skipIf(isShortRun)('setup of three servers', { timeout: timeoutMs * pat
     expect([steps, notes.join()]).toEqual([[], expect.stringContaining('setup never downgrades')]);
   });
 });
+
+const dependencies = ['etcd-server', 'etcd-client', 'haproxy', 'rsync'];
+
+/** Makes a Debian archive of `dependencies` in the directory that hosts see as /packages/archive. */
+async function makeDebianArchive(): Promise<void> {
+  const dir = join(inject('packages'), 'archive');
+  const apt = ['-qq', '-o', `Dir=${await hostTree()}`, '-o', `Dir::State::lists=${dir}/lists`, '-o', 'Dir::Cache='];
+  mkdirSync(join(dir, 'lists/partial'), { recursive: true });
+  for (const words of [['update'], ['download', ...dependencies]])
+    execFileSync('apt-get', [...apt, '-o', 'APT::Sandbox::User=root', ...words], { cwd: dir });
+  const index = `for deb in *.deb; do dpkg-deb --field "$deb"; echo "Filename: ./$deb"; echo "Size: $(stat -c %s "$deb")"
+    echo "SHA256: $(sha256sum < "$deb" | cut -d ' ' -f 1)"; echo; done > Packages`;
+  execFileSync('sh', ['-ec', index], { cwd: dir });
+}
+
+longer(
+  "setup installs the package's dependencies on a host without package lists, and starts none of them",
+  async () => {
+    const [{ fleet, laptop }] = await Promise.all([startWithLaptop(1), makeDebianArchive()]);
+    onTestFinished(fleet.stop);
+    const host = fleet.hosts[0] as Host;
+    const undress = `dpkg --purge ${dependencies.join(' ')}; rm -f /etc/systemd/system/etcd.service
+    echo 'deb [trusted=yes] file:/packages/archive ./' > /etc/apt/sources.list; systemctl daemon-reload`;
+    await host.ok(['sh', '-ec', undress]);
+
+    const { code, stdout, stderr } = await laptop.run(['claudecluster', 'setup', 'admin@host1', '--yes']);
+    expect(code, stdout + stderr).toBe(0);
+    expect((await host.ok(['dpkg', '--get-selections', ...dependencies])).match(/\binstall\b/g)).toEqual(
+      dependencies.map(() => 'install'),
+    );
+    const states = await host.run(['systemctl', 'is-active', 'etcd', 'haproxy', 'claudecluster']);
+    expect(states.stdout.trim().split('\n')).toEqual(['inactive', 'inactive', 'active']);
+    expect(await host.ok(['ls', '/var/cache'])).not.toContain('claudecluster-setup');
+  },
+);

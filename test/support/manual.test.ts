@@ -1,6 +1,6 @@
 /**
  * Checks the documentation's commands against the command line, and its links and paths against the repository.
- * test/hosts/first-steps.test.ts runs the commands of install.md, and two-commands.test.ts those of the README.
+ * test/hosts/first-steps.test.ts runs the commands of install.md, and journey.test.ts those of the README.
  */
 import { basename } from 'node:path';
 import { describe, expect, it } from 'vitest';

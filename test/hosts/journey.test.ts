@@ -1,0 +1,273 @@
+/**
+ * One user takes a bare server to a shop on two hosts, and uses each feature once. The user types on a laptop, and
+ * visitors come over HTTPS. Each step builds on the ones before it.
+ */
+import { appendFileSync, readFileSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import type { ClusterStatus } from '../../src/cluster/control/status.ts';
+import type { ScheduleView } from '../../src/deploy/service-api.ts';
+import { repoRoot } from '../support/cli.ts';
+import { readDocument } from '../support/manual.ts';
+import { patience } from '../support/patience.ts';
+import { openTerminal } from '../support/terminal.ts';
+import { expectNoFailure, versionsIn } from './support/domains.ts';
+import type { Fleet } from './support/fleet.ts';
+import type { Host } from './support/host.ts';
+import { type Laptop, startWithLaptop } from './support/laptop.ts';
+import { type Mirror, startMirror } from './support/mirror.ts';
+import { writeShop } from './support/shop.ts';
+
+const [readmeSetup = [], readmeDeploy = []] = [
+  ...readDocument('README.md').matchAll(/^(claudecluster \S+.*?) +#/gm),
+].map(([, line = '']) => line.split(' '));
+
+const domain = 'shop.test';
+const secret = 'tulip-4711-in-no-journal';
+const commandMs = 400_000;
+const firewall = `table inet firewall { chain in { type filter hook input priority 0; policy drop;
+  iif lo accept; ct state established accept; tcp dport { 22, 80, 443 } accept; }; }\n`;
+
+let fleet: Fleet;
+let laptop: Laptop;
+let mirror: Mirror;
+let host1: Host;
+let host2: Host;
+let powerCutMs: number;
+/** The step that has begun and not ended well. */
+let unfinished: string | undefined;
+
+// The first run on a machine also installs the hosts' Debian and fills the mirror.
+beforeAll(async () => {
+  ({ fleet, laptop } = await startWithLaptop(2, { fetchesRuntime: true }));
+  [host1, host2] = fleet.hosts as [Host, Host];
+  writeFileSync(join(laptop.home, '.ssh/config'), `Host my-server\n  HostName ${host1.address}\n`);
+  await writeVersion('1.0.0');
+  mirror = await startMirror({ fleet, projects: [join(laptop.home, 'shop'), join(repoRoot, 'packaging')] });
+  for (const host of fleet.hosts) {
+    await mirror.configure(host);
+    await host.ok(['nft', '-f', '-'], { input: firewall });
+  }
+}, 600_000 * patience);
+
+afterAll(async () => {
+  await mirror?.stop();
+  await fleet?.stop();
+});
+
+describe('the journey of a shop', { timeout: 600_000 * patience }, () => {
+  step("the README's first command sets up a bare server behind a firewall", async () => {
+    await typeOnTerminal(readmeSetup, { 'Continue? [y/N]': 'y', 'Have you stored the recovery key': 'y' });
+  });
+
+  step("the README's second command builds an application with a native module, and serves it over HTTPS", async () => {
+    const answers = { 'Domain for HTTPS': domain, 'Save it as claudecluster.yaml?': 'y', 'Deploy? [y/N]': 'y' };
+    expect(await typeOnTerminal(readmeDeploy, answers)).toContain(`https://${domain}`);
+    writeFileSync(join(laptop.home, 'ca.pem'), await claudecluster('domains export-ca'));
+    expect(await visit(host1, '/')).toMatch(
+      /^\{"native":true,"node":".*\/releases\/\w+\/.claudecluster-node\/bin\/node"\}$/,
+    );
+  });
+
+  step('the next release adds a migration, a worker and a schedule', async () => {
+    const lines = [
+      'soak: 2s',
+      'releaseCommand: node migrate.js',
+      'processes: {worker: node worker.js}',
+      'schedule: {report: {at: "* * * * *", run: node report.js}}',
+    ];
+    appendFileSync(join(laptop.home, 'shop/claudecluster.yaml'), `${lines.join('\n')}\n`);
+    await writeVersion('1.1.0');
+    expect(await withVisitors([host1], () => claudecluster('deploy --yes'))).toEqual(['1.0.0', '1.1.0']);
+    expect(await visit(host1, '/data/migrations')).toBe('1.1.0');
+    expect(await order(host1, 'apples')).toBe('shipped by 1.1.0');
+  });
+
+  step('a secret reaches the application and a one-off command', async () => {
+    await withVisitors([host1], () => claudecluster('secrets set shop API_KEY --yes', { input: secret }));
+    expect(await visit(host1, '/secret')).toBe(secret);
+    expect(await claudecluster('run shop -- printenv API_KEY')).toBe(`${secret}\n`);
+  });
+
+  step('a bad release fails before any visitor sees it', async () => {
+    await writeVersion('1.2.0', "app.use((_, response) => response.status(500).send('no such table: orders'));");
+    const seen = await withVisitors([host1], async () => {
+      expect(await claudecluster('deploy --yes', { exitCode: 4 })).toContain('no such table: orders');
+    });
+    expect(seen).toEqual(['1.1.0']);
+    expect(await order(host1, 'beans')).toBe('shipped by 1.1.0');
+  });
+
+  step('a new host gets the release, the secret and the certificate', async () => {
+    const rule = `add rule inet firewall in ip saddr { ${host1.address}, ${host2.address} } accept`;
+    for (const host of fleet.hosts) await host.ok(['nft', rule]);
+    await withVisitors([host1], async () => {
+      await claudecluster('setup admin@host2 --name host1 --yes');
+      await waitUntilAllHealthy();
+    });
+    await expectServed('1.1.0', 'cherries');
+  });
+
+  step('the fixed release reaches both hosts', async () => {
+    await writeVersion('1.2.1');
+    expect(await withVisitors(fleet.hosts, () => claudecluster('deploy --yes'))).toEqual(['1.1.0', '1.2.1']);
+    await expectServed('1.2.1', 'dates');
+  });
+
+  step('the schedule has fired by itself, and the logs show the job, the worker and the visitors', async () => {
+    await waitForReport(0);
+    await eventually(() => claudecluster('logs shop --job report')).toContain('report written');
+    expect(await claudecluster('logs shop --process worker')).toContain('shipping apples');
+    await eventually(() => claudecluster('logs shop --requests')).toContain(`GET ${domain}/order/dates 200`);
+  });
+
+  step('a newer client updates claudecluster on both hosts', async () => {
+    await laptop.installClient('99.0.0');
+    await withVisitors(fleet.hosts, () => claudecluster('setup --yes'));
+    const { nodes } = await status();
+    expect(nodes.map(({ release }) => release?.version)).toEqual(['99.0.0', '99.0.0']);
+    for (const host of fleet.hosts)
+      expect(await host.ok(['dpkg-query', '--show', 'claudecluster'])).toContain('99.0.0');
+  });
+
+  step('everything is back after a power cut of both hosts, with its data', async () => {
+    const incarnations = async (): Promise<string[]> => (await status()).nodes.map((node) => node.incarnation);
+    const before = await incarnations();
+    await Promise.all(fleet.hosts.map((host) => host.cutPower()));
+    powerCutMs = Date.now();
+    await Promise.all(fleet.hosts.map((host) => host.boot()));
+    // The store may still have the heartbeats from before the power cut.
+    for (const old of before) await eventually(incarnations).not.toContain(old);
+    await waitUntilAllHealthy();
+    for (const host of fleet.hosts) await eventually(() => visit(host, '/echo/0')).toBe(`${host.name} 1.2.1`);
+    await expectServed('1.2.1', 'eggs');
+    expect(await visit(host1, '/data/apples')).toBe('shipped by 1.1.0');
+    expect(await visit(host2, '/data/dates')).toBe('shipped by 1.2.1');
+  });
+
+  step('a rollback returns to the last good release', async () => {
+    expect(await withVisitors(fleet.hosts, () => claudecluster('rollback shop --yes'))).toEqual(['1.1.0', '1.2.1']);
+    await expectServed('1.1.0', 'figs');
+  });
+
+  step('visitors get the maintenance page while the user saves a backup', async () => {
+    await claudecluster('maintenance on shop --message Stocktaking');
+    for (const host of fleet.hosts) expect(await visit(host, '/')).toMatch(/Stocktaking.*error: 503/s);
+    for (const verb of ['save', 'verify']) await host1.ok(['claudecluster', 'backup', verb]);
+    await claudecluster('maintenance off shop');
+    await expectServed('1.1.0', 'grapes');
+  });
+
+  step('the schedule has fired again since the power cut', () => waitForReport(powerCutMs));
+});
+
+/** A test that needs all earlier ones. It must leave no failed unit, and the secret in no journal. */
+function step(name: string, work: () => Promise<void>): void {
+  it(name, async ({ onTestFailed }) => {
+    if (unfinished !== undefined) throw new Error(`an earlier step failed: ${unfinished}`);
+    const since = `--since=@${Math.floor(Date.now() / 1_000)}`;
+    onTestFailed(async () => {
+      for (const host of fleet.hosts) process.stdout.write(`--- ${host.name}\n${await journalOf(host, since)}`);
+    });
+    unfinished = name;
+    await work();
+    unfinished = undefined;
+    for (const host of fleet.hosts) {
+      const failed = await host.ok(['systemctl', '--failed', '--plain', '--no-legend']);
+      expect.soft(failed, `the failed units of ${host.name}`).toBe('');
+      const entries = (await journalOf(host, '--output=export')).split('\n');
+      expect.soft(entries.filter((line) => line.includes(secret))).toEqual([]);
+    }
+  });
+}
+
+function journalOf(host: Host, flag: string): Promise<string> {
+  return host.ok(['journalctl', '--merge', '--no-pager', '--no-hostname', flag]);
+}
+
+async function writeVersion(version: string, first?: string): Promise<void> {
+  writeShop(join(laptop.home, 'shop'), version, first);
+  await laptop.own();
+}
+
+/** Runs a command in the project's directory, answers its questions in order, and returns what the terminal showed. */
+async function typeOnTerminal(argv: string[], answers: Record<string, string>): Promise<string> {
+  const terminal = openTerminal(laptop.command(argv, { cwd: 'shop', env: mirror.env }));
+  for (const [question, answer] of Object.entries(answers)) {
+    await Promise.race([terminal.waitFor(question, commandMs), terminal.exited]);
+    expect(terminal.text()).toContain(question);
+    terminal.type(`${answer}\r`);
+  }
+  expect(await terminal.exited, terminal.text()).toBe(0);
+  process.stdout.write(`$ ${argv.join(' ')}\n${terminal.text()}`);
+  return terminal.text();
+}
+
+/** Runs the client in the project's directory, and returns its standard output. Changes go to the test's output. */
+async function claudecluster(words: string, { input = '', exitCode = 0 } = {}): Promise<string> {
+  const options = { cwd: 'shop', env: mirror.env, input, timeoutMs: commandMs };
+  const { code, stdout, stderr } = await laptop.run(['claudecluster', ...words.split(' ')], options);
+  const transcript = `$ claudecluster ${words}\n${stderr}${stdout}`;
+  expect(code, transcript).toBe(exitCode);
+  if (words.includes('--yes')) process.stdout.write(transcript);
+  return stdout;
+}
+
+async function status(): Promise<ClusterStatus> {
+  return JSON.parse(await claudecluster('status --json'));
+}
+
+/** Returns the page, followed by curl's error if there is one. */
+async function visit(host: Host, path: string): Promise<string> {
+  const target = ['--cacert', 'ca.pem', '--resolve', `${domain}:443:${host.address}`, `https://${domain}${path}`];
+  const { stdout, stderr } = await laptop.run(['curl', '-sS', '--fail-with-body', ...target]);
+  return `${stdout}${stderr}`.trim();
+}
+
+/** Expects that no request to these hosts fails during `work`, and returns the versions that answered. */
+async function withVisitors(hosts: Host[], work: () => Promise<unknown>): Promise<string[]> {
+  const tls = { domain, ca: readFileSync(join(laptop.home, 'ca.pem'), 'utf8') };
+  // Every second request is a POST, so only an odd number of turns brings both methods to each host.
+  const turns = [...hosts, ...hosts.slice(1)];
+  return versionsIn(await expectNoFailure(fleet, { hosts: turns, tls, perSecond: 10 }, work));
+}
+
+/** Places an order, and returns the worker's receipt. */
+async function order(host: Host, item: string): Promise<string> {
+  expect(await visit(host, `/order/${item}`)).toBe('ordered');
+  await eventually(() => visit(host, `/data/${item}`), 250).toMatch(/^shipped/);
+  return visit(host, `/data/${item}`);
+}
+
+/** Expects that each host serves the version itself, with the secret and a worker. */
+async function expectServed(version: string, item: string): Promise<void> {
+  for (const host of fleet.hosts) {
+    expect(await visit(host, '/echo/0')).toBe(`${host.name} ${version}`);
+    expect(await visit(host, '/secret')).toBe(secret);
+    expect(await order(host, item)).toBe(`shipped by ${version}`);
+  }
+}
+
+/** Waits until both nodes and their instances are healthy, and no deployment runs. */
+async function waitUntilAllHealthy(): Promise<void> {
+  const services = async (): Promise<unknown> => JSON.parse(await claudecluster('services --json'));
+  const [node, instance] = [{ status: 'active', healthy: true }, { state: 'healthy' }];
+  await eventually(status).toMatchObject({ cluster: { leader: 'host1' }, nodes: [node, node] });
+  await eventually(services).toMatchObject({
+    services: [{ nodes: [instance, instance], deployment: { outcome: 'committed' } }],
+  });
+}
+
+/** Waits for a successful run of the schedule that was due after this time. */
+async function waitForReport(afterMs: number): Promise<void> {
+  const runs = async (): Promise<unknown[]> => {
+    const [report]: [ScheduleView] = JSON.parse(await claudecluster('jobs shop --json'));
+    return report.runs.filter(({ dueAt }) => Date.parse(dueAt) > afterMs);
+  };
+  await eventually(runs).toContainEqual(expect.objectContaining({ state: 'succeeded' }));
+}
+
+/** Each poll starts a process, which competes with the hosts for CPU. */
+function eventually<T>(read: () => Promise<T>, everyMs = 2_000) {
+  return expect.poll(read, { timeout: 180_000 * patience, interval: everyMs });
+}
