@@ -37,6 +37,8 @@ export interface RoutingDeps {
 
 /** A proxy and a tunnel each add round trips to a connection. */
 const relayedConnectMs = 6000;
+/** A busy server needs seconds for a handshake. */
+const onlyAddressConnectMs = 15_000;
 
 /** Throws ClusterError 'config' for an invalid proxy, and 'not-found' if `via` is unknown. */
 export async function createRouting(deps: RoutingDeps, via?: string): Promise<Routing> {
@@ -52,7 +54,10 @@ function patienceOf({ config, clock, warn }: RoutingDeps): {
 } {
   return config.addresses.length > 1
     ? {}
-    : { entry: { pingTimeoutMs: longestStallMs }, calls: { stalls: { clock, warn } } };
+    : {
+        entry: { connectTimeoutMs: onlyAddressConnectMs, pingTimeoutMs: longestStallMs },
+        calls: { stalls: { clock, warn } },
+      };
 }
 
 function routeDirectly(deps: RoutingDeps): Routing {
