@@ -189,8 +189,10 @@ function planStarting(host: Host): DeploymentStep {
   // A stop changes the incarnation too, so without a switch the start cannot be told from it.
   const isLate = operation === null && !retires(task) && timer('ready') >= readyMs + guardFirstMs;
   const isStopping = report.incarnation === task.incarnationBefore && report.state === 'starting' && isOnTrial(host);
-  if (isStopping && !startsBeside(record, task) && timer('health') >= repeatMs && timer('health') < stopMs)
-    return wait(host, 'health', waitReason('old-stop', task.nodeId), describeStop(stopMs), stopMs + readyMs);
+  if (isStopping && !startsBeside(record, task) && timer('health') >= repeatMs && timer('health') < stopMs) {
+    const why = describeStop(stopMs, record.deployment.settings);
+    return wait(host, 'health', waitReason('old-stop', task.nodeId), why, stopMs + readyMs);
+  }
   if (!isLate && timer('health') < stopMs + readyMs + guardFirstMs)
     return wait(host, 'health', reasonOf(host, 'health'), seen, stopMs + readyMs);
   if (!shouldServe(record, task)) return giveUp(host, 'activate', `did not stop within ${seconds(stopMs + readyMs)}`);

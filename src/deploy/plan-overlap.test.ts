@@ -265,6 +265,18 @@ describe('a deployment that overlaps', () => {
     );
   });
 
+  it.each([
+    ['get up to 20s to finish', {}],
+    ['get time to finish', { processes: { worker: processSpec({ stopMs: 300_000 }) } }],
+  ])("never counts a worker's `stop` as time for open requests: they %s", async (text, more) => {
+    const spec = { ...site, stopMs: 20_000, ...more };
+    const world = await shop(spec);
+    world.host('h3').besideStopMs = 15_000;
+    const record = await world.control.start(world.upload('2', spec));
+    const { waiting } = await world.until(record, (now) => now.waiting?.seen.includes('open requests') === true);
+    expect(waiting?.seen).toContain(text);
+  });
+
   it('runs the afterCommand only when the old processes have finished their requests', async () => {
     const world = await shop();
     world.host('h3').besideStopMs = 900;

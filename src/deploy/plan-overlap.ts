@@ -257,6 +257,6 @@ export function planStopBeside(
     }
   }
   if (awaited.length === 0) return { left };
-  const seen = `on ${nameSome(awaited, 3)}, ${describeStop(stopMs)}`;
+  const seen = `on ${nameSome(awaited, 3)}, ${describeStop(stopMs, settings)}`;
   return waitFor(observation, 'beside-stop', null, waitReason('beside-stop'), seen, limitMs);
 }

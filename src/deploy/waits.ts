@@ -20,8 +20,11 @@ export const deploymentWaitTexts = {
 export const { waitReason, waitCode } = createWaits(deploymentWaitTexts);
 
 /** Says why a process may take long to stop, and which field of the manifest limits that. */
-export const describeStop = (stopMs: number): string =>
-  `open requests, such as event streams and WebSockets, get up to ${stopMs / 1000}s to finish (\`stop\` in the manifest)`;
+export function describeStop(stopMs: number, settings?: { processes?: unknown }): string {
+  // With `processes`, `stopMs` includes the time of the workers, and the record lacks that of `web` alone.
+  const time = settings?.processes === undefined ? `up to ${stopMs / 1000}s` : 'time';
+  return `open requests, such as event streams and WebSockets, get ${time} to finish (\`stop\` in the manifest)`;
+}
 
 export function noteDeploymentWait(timers: Timers, key: string, nowMs: number): void {
   noteAwait(timers, key, nowMs);
