@@ -10,6 +10,7 @@ export default defineConfig(({ mode }) => ({
     name: 'apps',
     include: [`test/apps/${mode === 'ci' ? 'next' : '*'}.test.ts`],
     globalSetup: ['test/apps/support/package.ts'],
+    setupFiles: ['test/hosts/support/journals.ts'],
     fileParallelism: false,
     testTimeout: 360_000 * patience,
     // The first run installs Debian packages and npm packages in hooks.

@@ -163,26 +163,18 @@ describe('the journey of a shop', { timeout: 600_000 * patience }, () => {
 
 /** A test that needs all earlier ones. It must leave no failed unit, and the secret in no journal. */
 function step(name: string, work: () => Promise<void>): void {
-  it(name, async ({ onTestFailed }) => {
+  it(name, async () => {
     if (unfinished !== undefined) throw new Error(`an earlier step failed: ${unfinished}`);
-    const since = `--since=@${Math.floor(Date.now() / 1_000)}`;
-    onTestFailed(async () => {
-      for (const host of fleet.hosts) process.stdout.write(`--- ${host.name}\n${await journalOf(host, since)}`);
-    });
     unfinished = name;
     await work();
     unfinished = undefined;
     for (const host of fleet.hosts) {
       const failed = await host.ok(['systemctl', '--failed', '--plain', '--no-legend']);
       expect.soft(failed, `the failed units of ${host.name}`).toBe('');
-      const entries = (await journalOf(host, '--output=export')).split('\n');
+      const entries = (await host.ok(['journalctl', '--merge', '--output=export'])).split('\n');
       expect.soft(entries.filter((line) => line.includes(secret))).toEqual([]);
     }
   });
-}
-
-function journalOf(host: Host, flag: string): Promise<string> {
-  return host.ok(['journalctl', '--merge', '--no-pager', '--no-hostname', flag]);
 }
 
 async function writeVersion(version: string, first?: string): Promise<void> {

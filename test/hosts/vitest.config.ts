@@ -14,6 +14,7 @@ export default defineConfig(({ mode }) => ({
     include: ['test/hosts/**/*.test.ts'],
     exclude: mode === 'ci' ? longerFiles : [],
     globalSetup: ['test/hosts/support/packages.ts'],
+    setupFiles: ['test/hosts/support/journals.ts'],
     fileParallelism: false,
     testTimeout: 240_000 * patience,
     hookTimeout: 180_000 * patience,

@@ -58,6 +58,9 @@ const path = '/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin';
 /** Commands on a host run without this capability, because it could set the real machine's clock. */
 const withoutClock = ['setpriv', '--bounding-set=-sys_time', '--inh-caps=-sys_time'];
 
+/** The hosts of this process that are running. */
+export const bootedHosts = new Set<Host>();
+
 export function createHost({ fleet, name, address, dir, tree, packages, names, diskMiB }: HostOptions): Host {
   const at = join(dir, name);
   const root = join(at, 'root');
@@ -114,6 +117,7 @@ export function createHost({ fleet, name, address, dir, tree, packages, names, d
         },
         { timeoutMs: 60_000, everyMs: 100 },
       );
+      bootedHosts.add(host);
     },
     command(argv) {
       const namespaces = ['-t', String(init), '-m', '-u', '-i', '-n', '-p', '-C'];
@@ -140,6 +144,7 @@ export function createHost({ fleet, name, address, dir, tree, packages, names, d
       );
     },
     async cutPower() {
+      bootedHosts.delete(host);
       const ending = nspawn;
       if (ending === null) return;
       const gone = new Promise((resolve) => ending.once('exit', resolve));
