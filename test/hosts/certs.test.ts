@@ -15,6 +15,19 @@ const token = async (): Promise<string> =>
 const pids = () => Promise.all(hosts.map((host) => property(host, unit, 'MainPID')));
 const waitForExpiry = () => new Promise((done) => setTimeout(done, lifeMs + 2_000));
 
+/** The voters recover by themselves. The worker's certificate has expired, so it joins again. */
+async function expectRecovery(): Promise<void> {
+  const voters = async (): Promise<boolean> => (await statusOf(at(0))).cluster.healthyVoters === 2;
+  await waitFor('both voters', voters, { timeoutMs: 60_000, everyMs: 500 });
+  // The worker's last record lingers, because a new Raft leader extends its lease.
+  const isOffline = async (): Promise<boolean> =>
+    (await statusOf(at(0))).nodes.some(({ nodeId, status }) => nodeId === 'host3' && status === 'offline');
+  await waitFor('the worker to be offline', isOffline, { timeoutMs: 60_000, everyMs: 500 });
+  const { code, stdout, stderr } = await joinCluster(at(2), at(0), await token());
+  expect([code, stdout], stderr + (await logs())).toEqual([0, expect.stringContaining('host3 is a healthy worker')]);
+  await waitUntilHealthy(at(0), 3);
+}
+
 describe('certificates', () => {
   longer('are renewed without lost writes or daemon restarts', async () => {
     const { code, stderr } = await joinCluster(at(2), at(0), await token());
@@ -39,15 +52,7 @@ describe('certificates', () => {
     await Promise.all(hosts.map((host) => host.ok(['systemctl', 'stop', unit])));
     await waitForExpiry();
     await Promise.all(hosts.map((host) => host.ok(['systemctl', 'start', unit])));
-    const voters = async (): Promise<boolean> => (await statusOf(at(0))).cluster.healthyVoters === 2;
-    await waitFor('both voters', voters, { timeoutMs: 60_000, everyMs: 500 });
-    // The worker's last record lingers, because a new Raft leader extends its lease.
-    const isOffline = async (): Promise<boolean> =>
-      (await statusOf(at(0))).nodes.some(({ nodeId, status }) => nodeId === 'host3' && status === 'offline');
-    await waitFor('the worker to be offline', isOffline, { timeoutMs: 60_000, everyMs: 500 });
-    const { code, stdout, stderr } = await joinCluster(at(2), at(0), await token());
-    expect([code, stdout], stderr + (await logs())).toEqual([0, expect.stringContaining('host3 is a healthy worker')]);
-    await waitUntilHealthy(at(0), 3);
+    await expectRecovery();
     expect(config()).toBe(was);
     expect(await property(at(2), unit, 'MainPID')).not.toBe(incarnation);
   });
@@ -56,6 +61,7 @@ describe('certificates', () => {
     await at(1).ok(['systemctl', 'stop', unit]);
     await waitForExpiry();
     await at(1).ok(['systemctl', 'start', unit]);
-    await waitUntilHealthy(at(0), 3);
+    // Without a quorum, the other voter could not check that the worker is still a member, and has not renewed it.
+    await expectRecovery();
   });
 });
