@@ -88,13 +88,16 @@ export function createDeployer(deps: GatherDeps, service: string, onChange: () =
   const staging = createStagingTracker(deps, service);
   const assigner = createAssigner(deps, service);
   const floors = createFloors(deps, service);
+  const reconciler = createReconciler(deps, service);
+  const execute = staging.following(floors.ahead(createInstanceExecutor(deps, assigner)));
   const strategy: DeploymentStrategy = {
     rules: deploymentRules,
     changes: deploymentChangeRules,
     admit: (record) => refuseNewerRecord(withKnownRoles(record), deps.selfNodeId),
     observe: createInstanceObserver(deps, service),
     askFurther: createMemberObserver(deps, deploymentRules),
-    execute: staging.following(floors.ahead(createInstanceExecutor(deps, assigner))),
+    execute: (step, record, signal) =>
+      step.kind === 'clean' ? reconciler.clean(record) : execute(step, record, signal),
     runsConcurrently,
     watchedHosts: besideHosts,
     dueInMs: untilDueMs,
@@ -111,7 +114,6 @@ export function createDeployer(deps: GatherDeps, service: string, onChange: () =
       return ended;
     });
   const drive = new Drive({ ...deps, journal: { ...journal, change }, leadership: raft, logger, strategy });
-  const reconciler = createReconciler(deps, service);
   const dataHosts = createDataHostRecorder(deps, service);
   const lastResort = createLastResortKeeper(deps, service);
   const unblocker = createUnblocker(deps, service);

@@ -189,6 +189,7 @@ function planOpen(observation: ServiceObservation, record: DeploymentRecord, ope
     if (!('left' in stopping)) return stopping;
     return (
       planFloorAtEnd(observation, record) ??
+      planClean(observation, record) ??
       planLastJob(observation, record, stopping.left) ?? {
         kind: 'finish',
         outcome: 'committed',
@@ -212,6 +213,15 @@ function planOpen(observation: ServiceObservation, record: DeploymentRecord, ope
       planNextHost(observation, record, next),
     )
   );
+}
+
+/**
+ * A removal deletes the files before it ends, because a new service of the same name may follow at once. Nothing can
+ * stop it by then, and the next leader repeats the step.
+ */
+function planClean(observation: ServiceObservation, { kind, deployment }: DeploymentRecord): DeploymentStep | null {
+  const isDue = kind === 'update' && deployment.action === 'remove' && waited(observation, 'last:clean:') === 0;
+  return isDue ? { kind: 'clean' } : null;
 }
 
 function planNextHost(observation: ServiceObservation, record: DeploymentRecord, next: HostTask): DeploymentStep {

@@ -1,6 +1,7 @@
 import { describe, expect, it } from 'vitest';
-import { runningShop } from '../../test/support/fake-services.ts';
+import { intercept, runningShop } from '../../test/support/fake-services.ts';
 import { keys } from '../base/store-keys.ts';
+import { ClusterError } from '../errors.ts';
 
 describe('between deployments the leader', () => {
   it('asks no host while nothing differs, and leaves an instance that was stopped by hand', async () => {
@@ -138,4 +139,57 @@ it('a removal from before a recovery deletes no data', async () => {
   await world.clock.pass(5_000);
   expect(world.calls).toContain('remove h4');
   expect(world.host('h4').facts.data).toHaveLength(1);
+});
+
+describe('a removal', () => {
+  const data = ['/data/uploads'];
+
+  it('deletes no upload that follows it, even if the host is slow and its heartbeat is old', async () => {
+    const world = await runningShop();
+    intercept(world, 'h1', 'remove', () => {
+      world.host('h1').info = world.host('h1').node('h1');
+      return world.clock.sleep(2_000);
+    });
+    await world.run({ action: 'remove' });
+    const request = world.upload('2');
+    await world.clock.pass(5_000);
+    expect(world.host('h1').report('shop').staged).toContain(request.release);
+    world.host('h1').info = {};
+    expect((await world.run(request)).outcome).toBe('committed');
+  });
+
+  it.each([
+    ['a host', ['h1', 'h2']],
+    ['a former host', ['h2']],
+  ])('deletes the data on %s whose instance an upload hides', async (_, names) => {
+    const world = await runningShop();
+    await world.deploy('2', { hosts: { names, roles: [] } });
+    Object.assign(world.host('h1'), { info: { services: {} } }).facts.data = data;
+    await world.run({ action: 'remove' });
+    expect(world.host('h1').facts.data).toBeUndefined();
+  });
+
+  it.each([
+    ['waits for a host that is busy for a moment', 5_000, undefined],
+    ['ends without a host that stays busy, which deletes its data later', 40_000, data],
+  ])('%s', async (_, busyMs, left) => {
+    const world = await runningShop();
+    world.host('h2').facts.data = data;
+    const untilMs = world.clock.nowMs() + busyMs;
+    intercept(world, 'h2', 'remove', () => {
+      if (world.clock.nowMs() < untilMs) throw new ClusterError('unavailable', 'busy');
+    });
+    expect((await world.run({ action: 'remove' })).outcome).toBe('committed');
+    expect(world.host('h2').facts.data).toEqual(left);
+    await world.clock.pass(60_000);
+    expect(world.host('h2').facts.data).toBeUndefined();
+  });
+
+  it('deletes nothing if it is aborted', async () => {
+    const world = await runningShop();
+    const record = await world.control.start({ service: 'shop', action: 'remove', by: 'ann', isOperator: true });
+    intercept(world, 'h2', 'commit', () => world.updates.controlUpdate(record.id, 'abort', 'ann', ''));
+    expect((await world.until(record)).outcome).not.toBe('committed');
+    expect(world.calls.filter((call) => call.startsWith('remove'))).toEqual([]);
+  });
 });

@@ -1,13 +1,13 @@
 /** Applies the corrections of drift.ts between deployments, at a bounded rate. */
 
-import pMap from 'p-map';
 import { keys } from '../base/store-keys.ts';
 import { generationOfEpoch } from '../cluster/complete-recovery.ts';
-import { asClusterError } from '../errors.ts';
 import type { NodeInfo } from '../ports/membership.ts';
 import type { Compare, Op } from '../ports/store.ts';
 import { createFence } from '../rollout/journal/fence.ts';
+import type { StepOutcome } from '../rollout/record.ts';
 import { matchesAll, matchesPlacement } from '../services/spec.ts';
+import { cleanForRemoval, cleanHosts } from './clean.ts';
 import {
   asKnownRelease,
   type Definition,
@@ -21,10 +21,11 @@ import {
 import { followDomains } from './domains/claims.ts';
 import { type Correction, findCorrection } from './drift.ts';
 import { type GatherDeps, gather, inspectTimeoutMs } from './gather.ts';
-import { concurrency, hasInstance, isOnline, pollReports, readMembers, summaryOf } from './hosts.ts';
+import { hasInstance, isOnline, pollReports, readMembers, summaryOf } from './hosts.ts';
 import type { DeployInput } from './input.ts';
 import { withRollbacks } from './local-rollbacks.ts';
 import { preflight } from './preflight.ts';
+import type { DeploymentRecord } from './record.ts';
 import { changedAdoptions, recordAdoptions } from './record-adoptions.ts';
 
 /** Delay before a node is checked again, by the number of its failed attempts, ms. */
@@ -44,6 +45,8 @@ export interface Reconciler {
   isDue(definition: Definition | null, snapshot: Snapshot): boolean;
   /** Returns the input of a deployment for stragglers, if one should begin. */
   reconcile(snapshot: Snapshot): Promise<DeployInput | null>;
+  /** Executes the step 'clean'. `reconcile` later handles the hosts that it has missed. */
+  clean(record: DeploymentRecord): Promise<StepOutcome>;
 }
 
 export function createReconciler(deps: GatherDeps, name: string): Reconciler {
@@ -121,6 +124,12 @@ export function createReconciler(deps: GatherDeps, name: string): Reconciler {
       correctionOf(definition ?? unknown, snapshot) !== null ||
       isExpired(definition ?? unknown, snapshot),
 
+    async clean(record) {
+      // An old heartbeat must not cause a second deletion, which could hit the next upload.
+      for (const { nodeId } of await cleanForRemoval(deps, record)) triedMs.set(nodeId, clock.nowMs());
+      return { kind: 'ok', ms: 0 };
+    },
+
     async reconcile(snapshot) {
       const { epoch, members } = snapshot;
       const { definition: stored, unchanged } = await readDefinition(store, name);
@@ -168,15 +177,7 @@ export function createReconciler(deps: GatherDeps, name: string): Reconciler {
       if (correction.kind === 'catch-up') return prepare(correction);
       // A tombstone from a backup may be older than the data.
       const keepData = definition.keepData === true || definition.generation !== generationOfEpoch(epoch);
-      const remove = (node: NodeInfo) =>
-        deps
-          .agents(node)
-          .call(name, 'remove', { epoch, keepData }, { timeoutMs: inspectTimeoutMs })
-          .catch((thrown: unknown) => {
-            const about = { service: name, nodeId: node.nodeId, err: asClusterError(thrown).toJSON() };
-            logger.warn(about, 'releases of a removed service not deleted, retrying later');
-          });
-      await pMap(correction.nodes, remove, { concurrency });
+      await cleanHosts(deps, correction.nodes, { service: name, epoch, keepData });
       return null;
     },
   };

@@ -38,6 +38,7 @@ export type DeploymentStep =
   | HandOverStep
   | JobStep
   | FloorStep
+  | { kind: 'clean' }
   | (OverlapStep & { failure?: HostFailure })
   | BesideStep;
 

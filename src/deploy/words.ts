@@ -29,6 +29,8 @@ function describeDeploymentStep(step: DeploymentStep): string {
         : 'the new process is healthy beside the old one';
     case 'floor':
       return `record the minimum version ${step.below} on all hosts`;
+    case 'clean':
+      return 'delete the files of the service on its hosts';
     case 'startBeside':
       return `start a process beside web on ${step.nodeId}`;
     case 'share':
@@ -51,6 +53,7 @@ export function deploymentStepWaitReason(step: DeploymentStep): WaitReason {
   switch (step.kind) {
     case 'job':
     case 'floor':
+    case 'clean':
     case 'stepDown':
     case 'handedOver':
     case 'overlap':

@@ -1,9 +1,8 @@
 /** Monitoring alerts on failed units, so only a service that is down may leave one. */
-import { existsSync } from 'node:fs';
 import { expect } from 'vitest';
 import { longer } from '../support/longer.ts';
 import { waitFor } from '../support/wait.ts';
-import { state, useHosts } from './support/cluster.ts';
+import { useHosts } from './support/cluster.ts';
 import { behindProxy, proxyPackages } from './support/domains.ts';
 import { change, deploy, deployGood, expectCommitted, unitOf, writeApp } from './support/services.ts';
 
@@ -12,14 +11,6 @@ const { at } = useHosts(1, { also: proxyPackages });
 const failedUnits = (): Promise<string> => at(0).ok(['systemctl', '--failed', '--plain', '--no-legend']);
 const onSigterm = (code: string): string => `process.removeAllListeners('SIGTERM').on('SIGTERM', () => { ${code} });`;
 
-/** The host stops the remaining units after the command has returned, and deletes the inbox last. */
-async function removeShop(): Promise<void> {
-  expectCommitted(await change(at(0), 'services', 'remove', 'shop'));
-  await waitFor('the inbox to be deleted', () => !existsSync(state(at(0), 'node/services/shop')), {
-    timeoutMs: 90_000,
-  });
-}
-
 longer('no unit fails even for a moment, however the application ends at a stop', async () => {
   const host = at(0);
   const processes = { worker: { run: ['sh', '-c', 'trap "exit 1" TERM; while :; do sleep 0.2; done'] } };
@@ -27,7 +18,7 @@ longer('no unit fails even for a moment, however the application ends at a stop'
   await deployGood(host, behindProxy('shop.test', { manifest, last: onSigterm('process.exit(143)') }));
   await deployGood(host, behindProxy('shop.test', { manifest, last: onSigterm('') }));
   for (const verb of ['rollback', 'restart', 'stop', 'start']) expectCommitted(await change(host, verb, 'shop'));
-  await removeShop();
+  expectCommitted(await change(host, 'services', 'remove', 'shop'));
   const log = await host.ok(['journalctl', '--merge', '--output=cat', '_PID=1']);
   expect.soft(log).toContain('status=143');
   expect(log.match(/^claudecluster.*Failed with result.*/gm), log).toBeNull();
@@ -46,6 +37,6 @@ longer('a bad release, job or build leaves no failed unit, and a service that sy
   await host.ok(['systemctl', 'daemon-reload']);
   await host.run(['systemctl', 'kill', '--signal=KILL', unitOf('shop')]);
   await waitFor('the unit to fail', async () => (await failedUnits()).includes(unitOf('shop')), { timeoutMs: 30_000 });
-  await removeShop();
+  expectCommitted(await change(host, 'services', 'remove', 'shop'));
   expect(await failedUnits()).toBe('');
 });
