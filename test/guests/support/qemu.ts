@@ -1,0 +1,45 @@
+/** A machine with one core and 1 GB, which qemu emulates in software. */
+import { type ChildProcess, spawn } from 'node:child_process';
+import { setNice } from '../../../src/base/priority.ts';
+
+export type Architecture = 'amd64' | 'arm64';
+
+/** Newer processors have vector and pointer instructions that are slow to emulate. */
+const machines = {
+  amd64: { argv: ['qemu-system-x86_64', '-cpu', 'Westmere'], tty: 'ttyS0' },
+  arm64: { argv: ['qemu-system-aarch64', '-machine', 'virt', '-cpu', 'cortex-a72'], tty: 'ttyAMA0' },
+};
+
+export interface Machine {
+  arch: Architecture;
+  kernel: string;
+  /** An ext4 image. */
+  disk: string;
+  /** The file that gets the console's output. */
+  log: string;
+  /** Default: systemd. */
+  init?: string;
+  /** A port of the guest → the port on this machine's loopback address. The guest can open no connection. */
+  ports?: Record<number, number>;
+}
+
+/** The kernel kills qemu when this process dies. */
+export function startQemu({ arch, kernel, disk, log, init = '/sbin/init', ports = {} }: Machine): ChildProcess {
+  const { argv, tty } = machines[arch];
+  const forwards = Object.entries(ports).map(([inner, outer]) => `,hostfwd=tcp:127.0.0.1:${outer}-:${inner}`);
+  const options = [
+    ['-accel', 'tcg', '-smp', '1', '-m', '1024', '-nodefaults', '-no-reboot', '-display', 'none'],
+    ['-kernel', kernel, '-serial', `file:${log}`],
+    // With random addresses, qemu would translate the libraries again for each process.
+    ['-append', `root=/dev/nvme0n1 rootwait rw init=${init} console=${tty} quiet panic=-1 mitigations=off norandmaps`],
+    // Debian's cloud kernels have NVMe and ext4 built in, so they need no initrd.
+    ['-drive', `file=${disk},format=raw,if=none,id=disk,cache=unsafe`, '-device', 'nvme,drive=disk,serial=1'],
+    ['-netdev', `user,id=net,restrict=on${forwards.join('')}`, '-device', 'virtio-net-pci,netdev=net,romfile='],
+    ['-device', 'virtio-rng-pci'],
+  ];
+  const args = ['--pdeathsig=KILL', ...argv, ...options.flat()];
+  const qemu = spawn('setpriv', args, { detached: true, stdio: ['ignore', 'ignore', 'inherit'] });
+  // The guest's clock runs on while qemu waits for a processor. On a busy machine, no default time limit would suffice.
+  if (qemu.pid !== undefined) setNice(qemu.pid, -10);
+  return qemu;
+}
