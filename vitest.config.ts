@@ -11,12 +11,22 @@ const longerFiles = [
   'deploy-failures',
   'notifications',
   'ssh',
+  'supervise',
   'supervised-cluster',
   'supervisor-handover',
   'update-failures',
   'voter-hold',
   'wait-loops',
   'write-probe',
+  // The journey uses these features on installed hosts.
+  'backup',
+  'builds',
+  'domains',
+  'processes',
+  'run',
+  'schedules',
+  'secrets',
+  'smoke',
 ].map((name) => `test/cluster/${name}.test.ts`);
 
 /** `npm test` has its own selection, in test/vitest.config.ts. No test is retried: one failure is a finding. */

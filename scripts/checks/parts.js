@@ -1,5 +1,5 @@
 // What CI and the release proof run.
-import { existsSync, readdirSync, readFileSync } from 'node:fs';
+import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { root } from './run-part.js';
 
@@ -52,10 +52,10 @@ export const ciPlan = {
   setup: setupPart,
   steps: [
     [test],
+    // A fleet has the machine to itself.
     [shortList('hosts')],
     [shortList('apps')],
-    [shortList('cluster')],
-    [shortList('versions'), demo, shortList('page'), shortList('faults')],
+    [shortList('cluster'), shortList('versions'), demo, shortList('faults'), shortList('page')],
   ],
   whenIdle: [
     ...staticChecks,
@@ -81,10 +81,7 @@ const variant = (part, suffix, env) => ({ ...part, name: `${part.name}-${suffix}
 
 /** @param {string} suite */
 const eachFile = (suite) =>
-  (existsSync(join(root, 'test', suite))
-    ? readdirSync(join(root, 'test', suite), { recursive: true, encoding: 'utf8' })
-    : []
-  )
+  readdirSync(join(root, 'test', suite), { recursive: true, encoding: 'utf8' })
     .filter((file) => file.endsWith('.test.ts'))
     .sort()
     .map((file) => oneFile(suite, file.slice(0, -'.test.ts'.length)));

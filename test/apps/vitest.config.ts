@@ -9,7 +9,7 @@ export default defineConfig(({ mode }) => ({
   test: {
     name: 'apps',
     include: [`test/apps/${mode === 'ci' ? 'next' : '*'}.test.ts`],
-    globalSetup: ['test/apps/support/package.ts'],
+    globalSetup: ['test/hosts/support/packages.ts'],
     setupFiles: ['test/hosts/support/journals.ts'],
     fileParallelism: false,
     testTimeout: 360_000 * patience,

@@ -2,7 +2,15 @@ import { defineConfig } from 'vitest/config';
 import { patience } from '../support/patience.ts';
 
 /** Files that CI leaves out. */
-const longerFiles = ['attacker', 'install', 'members'].map((name) => `test/hosts/${name}.test.ts`);
+const longerFiles = [
+  'attacker',
+  'install',
+  'members',
+  // The journey and test/cluster show the main cases of these without a fleet for each.
+  'service-process',
+  'service-settings',
+  'transfers',
+].map((name) => `test/hosts/${name}.test.ts`);
 
 /**
  * Tests on real hosts. Each file boots its own fleet from a minimal Debian with systemd-nspawn. There are no retries.

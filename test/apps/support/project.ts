@@ -7,8 +7,8 @@ import { promisify } from 'node:util';
 import { expect, inject } from 'vitest';
 import { nodeFor } from '../../../scripts/lib/runtime.js';
 import type { Host } from '../../hosts/support/host.ts';
+import { architecture } from '../../hosts/support/packages.ts';
 import { cache } from '../../hosts/support/tree.ts';
-import { architecture } from './package.ts';
 
 const run = promisify(execFile);
 

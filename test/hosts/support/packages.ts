@@ -63,10 +63,12 @@ interface Manifest {
 /** The version that the second package has. */
 export const nextVersion = '99.0.0';
 
+export const architecture = (): string => execFileSync('dpkg', ['--print-architecture'], { encoding: 'utf8' }).trim();
+
 export async function setup({ provide }: TestProject): Promise<() => void> {
-  if (process.getuid?.() !== 0) throw new Error('test:hosts boots hosts, which takes root');
+  if (process.getuid?.() !== 0) throw new Error('this suite boots hosts, which needs root');
   const out = tempDir('packages');
-  const arch = execFileSync('dpkg', ['--print-architecture'], { encoding: 'utf8' }).trim();
+  const arch = architecture();
   if (process.env.HOSTS_DEB_ONLY === '1') {
     const [deb = ''] = await makePackages({ out, archs: [arch], debOnly: true, level: 1 });
     renameSync(deb, join(out, 'this.deb'));
