@@ -27,7 +27,7 @@ export interface User {
   get(path: string): Promise<string>;
 }
 
-/** Boots a bare guest for the tests of a file. A test that fails prints its part of the guest's journal. */
+/** Boots a bare guest for the tests of a file. A test that fails prints the end of the guest's journal. */
 export function useGuest(arch: Architecture): User {
   const dir = tempDir('guest');
   const at = (name: string): string => join(dir, name);
@@ -39,8 +39,7 @@ export function useGuest(arch: Architecture): User {
     await Promise.all([guest.boot(), installClient(arch, dir)]);
   });
   beforeEach(({ onTestFailed }) => {
-    const since = `@${Math.floor(Date.now() / 1_000)}`;
-    onTestFailed(async () => console.log(await guest.sh(`journalctl --no-hostname -S ${since} -n 500`).catch(String)));
+    onTestFailed(async () => console.log(await guest.sh('journalctl --no-hostname -n 300').catch(String)));
   });
   afterAll(async () => {
     await guest?.cutPower();
