@@ -29,8 +29,8 @@ export function startQemu({ arch, kernel, disk, log, init = '/sbin/init', ports 
   const forwards = Object.entries(ports).map(([inner, outer]) => `,hostfwd=tcp:127.0.0.1:${outer}-:${inner}`);
   const options = [
     ['-accel', 'tcg', '-smp', '1', '-m', '1024', '-nodefaults', '-no-reboot', '-display', 'none'],
-    // Each instruction takes 4 ns of the guest's time, so its time limits do not depend on this machine's speed or load.
-    ['-icount', 'shift=2'],
+    // Each instruction takes 1 ns of the guest's time, so its time limits do not depend on this machine's speed or load.
+    ['-icount', 'shift=0'],
     ['-kernel', kernel, '-serial', `file:${log}`],
     // With random addresses, qemu would translate the libraries again for each process.
     ['-append', `root=/dev/nvme0n1 rootwait rw init=${init} console=${tty} quiet panic=-1 mitigations=off norandmaps`],
