@@ -12,7 +12,7 @@ const events = 'run/claudecluster-services/shop';
 const requested = { [`${events}/requested`]: '' };
 const restart = { jobs: '7 claudecluster-service@shop.service restart running' };
 
-function endUnit(result: string, files: Record<string, string>) {
+function endUnit(result: string, files: Record<string, string>, status = '') {
   const root = tempDir('unit-end');
   onTestFinished(() => removeDir(root));
   const script = (name: string): string =>
@@ -29,7 +29,7 @@ function endUnit(result: string, files: Record<string, string>) {
     mkdirSync(dirname(join(root, path)), { recursive: true });
     writeFileSync(join(root, path), `${text}\n`, { mode: 0o755 });
   }
-  const env = { PATH: `${root}:/usr/bin:/bin`, INVOCATION_ID: 'inv', SERVICE_RESULT: result };
+  const env = { PATH: `${root}:/usr/bin:/bin`, INVOCATION_ID: 'inv', SERVICE_RESULT: result, EXIT_STATUS: status };
   execFileSync(join(root, 'service-event'), ['ended', 'shop'], { cwd: root, env, stdio: 'pipe' });
   const isReset = readTextOrNull(join(root, 'called')) === 'reset-failed claudecluster-service@shop.service\n';
   return { exit: readUnitStart(join(root, events))?.exit, isReset };
@@ -60,4 +60,8 @@ it.each([
   ['out of memory', {}, { cause: 'unknown' }],
 ])('a process that the kernel kills is reported as "%s"', (why, files, outOfMemory) => {
   expect(endUnit('oom-kill', { jobs: '', ...files }).exit).toMatchObject({ why, outOfMemory });
+});
+
+it('the limit is also named if the kernel kills a child, and the main process then exits with 0', () => {
+  expect(endUnit('oom-kill', { jobs: '', ...group(1) }, '0').exit?.outOfMemory?.cause).toBe('limit');
 });
