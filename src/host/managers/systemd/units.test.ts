@@ -9,7 +9,7 @@ import { programLimitMs } from '../../../base/program-limit.ts';
 import { defaultSelfTestMs } from '../../../release/self-test.ts';
 
 const files = join(import.meta.dirname, '../../../../packaging/files');
-const units = readdirSync(join(files, 'systemd'));
+const units = readdirSync(join(files, 'systemd')).filter((name) => !name.endsWith('.d'));
 const textOf = (unit: string): string => readFileSync(join(files, 'systemd', unit), 'utf8');
 /** Returns a unit's settings, without its comments and descriptions. */
 const settings = (unit: string): string[] =>
