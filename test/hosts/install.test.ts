@@ -64,7 +64,7 @@ longer('lintian reports no errors', () => {
 longer('packages are reproducible', async () => {
   const out = tempDir('again');
   const arch = execFileSync('dpkg', ['--print-architecture'], { encoding: 'utf8' }).trim();
-  const [, deb = '', tarball = ''] = await makePackages({ out, archs: [arch] });
+  const [, deb = '', tarball = ''] = await makePackages({ out, archs: [arch], level: 1 });
   const sum = (file: string): string => createHash('sha256').update(readFileSync(file)).digest('hex');
   expect(sum(deb)).toBe(sum(join(inject('packages'), 'this.deb')));
   expect(sum(tarball)).toBe(sum(join(inject('packages'), 'this-install.tar.gz')));
