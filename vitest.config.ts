@@ -9,14 +9,17 @@ const longerFiles = [
   'certificates',
   'damaged-release',
   'deploy-failures',
+  'no-quorum',
   'notifications',
   'ssh',
+  'store',
   'supervise',
   'supervised-cluster',
   'supervisor-handover',
   'update-failures',
   'voter-hold',
   'wait-loops',
+  'workers',
   'write-probe',
   // The journey uses these features on installed hosts.
   'backup',
@@ -27,6 +30,7 @@ const longerFiles = [
   'schedules',
   'secrets',
   'smoke',
+  'transfer',
 ].map((name) => `test/cluster/${name}.test.ts`);
 
 /** `npm test` has its own selection, in test/vitest.config.ts. No test is retried: one failure is a finding. */

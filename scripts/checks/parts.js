@@ -52,10 +52,9 @@ export const ciPlan = {
   setup: setupPart,
   steps: [
     [test],
-    // A fleet has the machine to itself.
+    // Fleets starve each other, so `hosts` and `apps` are in different steps.
     [shortList('hosts')],
-    [shortList('apps')],
-    [shortList('cluster'), shortList('versions'), demo, shortList('faults'), shortList('page')],
+    [shortList('cluster'), shortList('versions'), demo, shortList('apps'), shortList('faults'), shortList('page')],
   ],
   whenIdle: [
     ...staticChecks,

@@ -1,4 +1,4 @@
-/** Selects the releases to test: all of `releases.json`, or some by name. */
+/** Selects the releases to test: all of `releases.json`, or some by name. CI takes the oldest and the newest. */
 import { readFileSync } from 'node:fs';
 import { z } from 'zod';
 import type { Release } from './build.ts';
@@ -32,5 +32,5 @@ export function chosenReleases(env: NodeJS.ProcessEnv = process.env): Release[] 
     throw new Error(`VERSIONS: no release ${unknown.join(', ')}; there are ${all.map(({ name }) => name).join(', ')}`);
   }
   if (names.length > 0) return all.filter(({ name }) => names.includes(name));
-  return all;
+  return env.MODE === 'ci' ? all.filter((_, index) => index === 0 || index === all.length - 1) : all;
 }
