@@ -1,4 +1,5 @@
 /** A slow server with one core and 1 GB, whose kernel enforces the limits of units. All time limits are the defaults. */
+import { setTimeout as sleep } from 'node:timers/promises';
 import { expect, it } from 'vitest';
 import { waitFor } from '../support/wait.ts';
 import { builds, cpuShare, failedUnits, pausedBuild, services, slowly } from './support/observe.ts';
@@ -8,11 +9,13 @@ const { guest, type, deploy, get } = useGuest('amd64');
 const sh = (script: string): Promise<string> => guest().sh(script);
 const forksIn = (output: string): number => Number(/forked (\d+)/.exec(output)?.[1]);
 
-/** Stops the daemon and etcd for 30 s. */
-const stall = (): Promise<string> =>
-  sh(
-    'pids=$(cat /sys/fs/cgroup/system.slice/claudecluster.service/cgroup.procs); kill -STOP $pids; sleep 30; kill -CONT $pids',
-  );
+/** Stops the daemon and etcd for 30 s of the guest's clock. That clock lags, so the client must not see over 45 s. */
+async function stall(): Promise<void> {
+  const pids = '$(cat /sys/fs/cgroup/system.slice/claudecluster.service/cgroup.procs)';
+  await sh(`kill -STOP ${pids}`);
+  await Promise.race([sh('sleep 30'), sleep(45_000)]);
+  await sh(`kill -CONT ${pids}`);
+}
 
 it('setup installs a small, slow server with cgroup v2', async () => {
   expect(await sh('stat -f -c %T /sys/fs/cgroup')).toBe('cgroup2fs');
