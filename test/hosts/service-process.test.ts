@@ -146,7 +146,7 @@ it('a stop signals the main process first, the others when it has exited, and ki
   expectCommitted(await deploy(host, worker({ stop: '4s' }, 'sleep 0.5; note "main exits"; echo last words; exit')));
   await host.ok(['systemctl', 'stop', unitOf('worker')]);
   expect(await stateOf('worker', 'signals')).toBe('main QUIT\nmain exits\nchild TERM\n');
-  expect(await host.ok(['journalctl', '-u', unitOf('worker')])).toContain("Failed with result 'timeout'");
+  expect(await host.ok(['journalctl', '-u', unitOf('worker')])).toContain('(work) with signal SIGKILL');
   expect(await logsOf('worker')).toContain('last words');
 });
 
