@@ -56,6 +56,14 @@ const known: KnownDefect[] = [
     why: 'a manual activation took no voter hold, so two voters could stop at once; 0.4.0 has the hold',
   })),
   {
+    name: 'a voter hold that its holder does not know',
+    version: '0.1.0',
+    promise: 'liveness',
+    text: /^a voter hold remains: .*"nodeId":"([^"]+)"/,
+    by: byDaemon,
+    why: 'a voter that rolled back to this version needs `node clear-hold`; 0.4.0 releases its hold',
+  },
+  {
     name: 'a needless restart',
     version: '0.1.0',
     promise: 'P1',
