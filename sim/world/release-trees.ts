@@ -88,8 +88,19 @@ async function oneAtATime(world: World, host: Host, proc: Proc, hash: string): P
   throw new ClusterError('transfer-failed', 'another transfer of this release is under way');
 }
 
+/** As `findIntactRelease`, which makes an interrupted repair durable. */
+function isIntact(host: Host, hash: string): boolean {
+  if (damaged(host, hash) !== null) return false;
+  try {
+    if (releasesDir(host, 'entries').has(`${hash}.partial`)) syncDir(`${host.base}/releases/${hash}`);
+  } catch (thrown) {
+    throw new ClusterError('disk', 'the disk refused the release', { seen: String(thrown) }, thrown);
+  }
+  return true;
+}
+
 export async function stageCommand(world: World, host: Host, proc: Proc, hash: string, from: string): Promise<object> {
-  if (damaged(host, hash) === null) return { ok: true, verb: 'stage', bytesTransferred: 0 };
+  if (isIntact(host, hash)) return { ok: true, verb: 'stage', bytesTransferred: 0 };
   let release: () => void;
   try {
     release = await oneAtATime(world, host, proc, hash);
@@ -108,7 +119,7 @@ export async function stageCommand(world: World, host: Host, proc: Proc, hash: s
 async function stage(world: World, host: Host, proc: Proc, hash: string, from: string): Promise<object> {
   const { sched, net, timing } = world;
   const done = { ok: true, verb: 'stage', bytesTransferred: 0 };
-  if (damaged(host, hash) === null) return done;
+  if (isIntact(host, hash)) return done;
   const source = world.hosts.find((one) => one.id === from || one.address === from);
   const partial = `${host.base}/releases/${hash}.partial`;
   await sched.later(proc, timing.int(20, 300), () => undefined);

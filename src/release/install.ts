@@ -59,11 +59,18 @@ const admitAll: Admit = async () => 'unasked';
 export async function findIntactRelease(base: string, hash: string, admit = admitAll): Promise<VerifiedRelease | null> {
   try {
     const release = await verifyRelease(base, hash);
+    if (await isDirectory(partialPath(base, hash))) await syncRepair(release);
     return (await admit(release.path, hash)) === 'known' ? null : release;
   } catch (thrown) {
     if (thrown instanceof ClusterError && thrown.code !== 'disk') return null;
-    throw thrown;
+    throw diskError(thrown, `checking release ${hash.slice(0, 12)}`);
   }
+}
+
+/** An interrupted repair leaves its partial, and renames that a power cut would undo. */
+async function syncRepair({ path, tree }: VerifiedRelease): Promise<void> {
+  for (const entry of tree.entries) if (entry.kind === 'dir') await syncDirectory(below(Buffer.from(path), entry.path));
+  await syncDirectory(path);
 }
 
 /**

@@ -1,11 +1,12 @@
 import { chmodSync, lstatSync, mkdirSync, readdirSync, renameSync, symlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { afterEach, beforeEach, describe, expect, it } from 'vitest';
+import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import { type Files, makeRelease, stampTree, writeFiles } from '../../test/support/minimal-releases.ts';
 import { removeDir, tempDir } from '../../test/support/temp.ts';
-import { installPartial } from './install.ts';
+import { findIntactRelease, installPartial } from './install.ts';
 import { prune } from './prune.ts';
 import { listReleases, partialPath, releasePath, verifyRelease } from './store.ts';
+import * as tree from './tree.ts';
 import { readVersion, releaseRef } from './version.ts';
 
 let base: string;
@@ -90,6 +91,20 @@ describe('installing a release', () => {
     await verifyRelease(base, hash);
     expect(lstatSync(release).ino).toBe(inode);
     expect(names()).toEqual([hash]);
+  });
+
+  it('makes an interrupted repair durable before it calls the release intact', async () => {
+    const hash = await install({ 'lib/a': '1' });
+    const release = releasePath(base, hash);
+    symlinkSync(`releases/${hash}`, join(base, 'dist'));
+    writeFiles(release, { 'lib/a': 'damaged' });
+    await arrive({ 'lib/a': '1' });
+    const sync = vi.spyOn(tree, 'syncDirectory').mockRejectedValueOnce(new Error('killed'));
+    await expect(installPartial(base, hash)).rejects.toThrow('killed');
+    sync.mockClear();
+    expect(await findIntactRelease(base, hash)).toMatchObject({ hash });
+    expect(sync.mock.calls.map(String)).toEqual([join(release, 'lib'), release]);
+    sync.mockRestore();
   });
 });
 
