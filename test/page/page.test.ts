@@ -252,16 +252,17 @@ describe('the page', () => {
   it('shows a thousand nodes', async () => {
     const [node] = fakeStatus().nodes;
     const nodes = Array.from({ length: 1_000 }, (_, at) => ({ ...node, nodeId: `w${at}` })) as ClusterStatus['nodes'];
+    let lastSeenMsAgo = 0;
     const { page } = await visit({
-      status: async () =>
-        fakeStatus({ nodes: nodes.map((one) => ({ ...one, lastSeenMsAgo: 15_000 + (Date.now() % 9_000) })) }),
+      status: async () => fakeStatus({ nodes: nodes.map((one) => ({ ...one, lastSeenMsAgo })) }),
     });
-    const last = await page.getByRole('rowheader', { name: 'w999' }).elementHandle();
-    // Live updates keep the existing elements.
-    const received = page.getByText(/ms ago|s ago/).first();
-    const before = await received.textContent();
-    await expect.poll(() => received.textContent(), { timeout: 10_000 }).not.toBe(before);
-    await last?.scrollIntoViewIfNeeded();
-    expect(await page.getByRole('rowheader').count()).toBeGreaterThanOrEqual(1_000);
+    // Every live update keeps the existing elements, including the first one, which may arrive at once.
+    await page.addInitScript(`addEventListener('DOMContentLoaded', () => {
+      window.rows = [...document.querySelectorAll('#now tbody tr')];
+    })`);
+    await page.reload();
+    lastSeenMsAgo = 20_000;
+    await page.locator('#now tbody tr:last-child').getByText('s ago').waitFor();
+    expect(await page.evaluate('rows.filter((row) => row.isConnected).length')).toBe(1_000);
   });
 });

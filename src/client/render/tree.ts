@@ -16,7 +16,8 @@ export function draw(
 ): string | null | VNode | (string | null | VNode)[] {
   if (tree === null || typeof tree === 'string') return tree;
   if ('tag' in tree) {
-    const children = (tree.children ?? []).map((child) => draw(child, componentFor));
+    // Preact wraps a nested list in a fragment, which does not match the elements that it took over from the server.
+    const children = (tree.children ?? []).flatMap((child) => draw(child, componentFor));
     return h((componentFor(tree) ?? tree.tag) as string, tree.attributes ?? null, ...children);
   }
   return tree.flatMap((one) => draw(one, componentFor));
