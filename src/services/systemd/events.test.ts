@@ -12,15 +12,15 @@ const events = 'run/claudecluster-services/shop';
 const requested = { [`${events}/requested`]: '' };
 const restart = { jobs: '7 claudecluster-service@shop.service restart running' };
 
-function endUnit(result: string, files: Record<string, string>, status = '') {
+function runEvent(event: string, result: string, files: Record<string, string>, status = '') {
   const root = tempDir('unit-end');
   onTestFinished(() => removeDir(root));
   const script = (name: string): string =>
-    readFileSync(join(lib, name), 'utf8').replace(/\/(run|sys|proc)\//g, `${root}$&`);
+    readFileSync(join(lib, name), 'utf8').replace(/\/(run|sys|proc|var)\//g, `${root}$&`);
   const all = {
     'service-event': script('service-event'),
     'service-memory': script('service-memory'),
-    systemctl: '#!/bin/sh\nif [ $1 = list-jobs ]; then cat jobs; else echo "$@" > called; fi',
+    systemctl: '#!/bin/sh\ncase $1 in list-jobs) cat jobs ;; show) cat state ;; *) echo "$@" > called ;; esac',
     'proc/self/cgroup': '0::/shop',
     [`${events}/started`]: `inv one ${'a'.repeat(64)} 7`,
     ...files,
@@ -30,7 +30,12 @@ function endUnit(result: string, files: Record<string, string>, status = '') {
     writeFileSync(join(root, path), `${text}\n`, { mode: 0o755 });
   }
   const env = { PATH: `${root}:/usr/bin:/bin`, INVOCATION_ID: 'inv', SERVICE_RESULT: result, EXIT_STATUS: status };
-  execFileSync(join(root, 'service-event'), ['ended', 'shop'], { cwd: root, env, stdio: 'pipe' });
+  execFileSync(join(root, 'service-event'), [event, 'shop'], { cwd: root, env, stdio: 'pipe' });
+  return root;
+}
+
+function endUnit(result: string, files: Record<string, string>, status = '') {
+  const root = runEvent('ended', result, files, status);
   const isReset = readTextOrNull(join(root, 'called')) === 'reset-failed claudecluster-service@shop.service\n';
   return { exit: readUnitStart(join(root, events))?.exit, isReset };
 }
@@ -47,6 +52,20 @@ it.each([
 
 it('a crash stays a failure of its unit', () => {
   expect(endUnit('exit-code', { jobs: '' })).toMatchObject({ exit: { how: 'itself' }, isReset: false });
+});
+
+it.each([
+  ['auto-restart-queued', 'success', true],
+  ['auto-restart-queued', 'timeout', true],
+  ['dead', 'success', false],
+  ['running', 'timeout', false],
+])('an adopted unit that must not start is %s, and its guard ends with %s: stopped is %s', (state, result, stops) => {
+  const files = { [`${events}/plan`]: 'two none', [`${events}/unit`]: 'books.service', [`${events}/view`]: '' };
+  const root = runEvent('adopted', result, { ...files, state });
+  const read = (path: string) => readTextOrNull(join(root, path));
+  expect([read(`${events}/skip`), read(`${events}/view`), read('called')]).toEqual(
+    stops ? ['', null, expect.stringMatching(/^stop .* books\.service\n/)] : ['', '\n', null],
+  );
 });
 
 const group = (ooms: number): Record<string, string> => ({
