@@ -9,7 +9,6 @@ import { waitFor } from '../support/wait.ts';
 import { startWriteProbe } from '../support/write-probe.ts';
 import {
   etcdMembers,
-  installedOn,
   joinCluster,
   startCommand,
   state,
@@ -18,6 +17,7 @@ import {
   update,
   useHosts,
   waitUntilHealthy,
+  waitUntilUpdated,
 } from './support/cluster.ts';
 import type { Host, Ran } from './support/host.ts';
 
@@ -193,9 +193,7 @@ describe('a CA rotation', () => {
     await waitUntilHealthy(at(0), 4);
 
     // The worker missed an update, and no CA rotation can start until it has caught up.
-    const isUpToDate = async (): Promise<boolean> =>
-      installedOn(at(3)) === installedOn(at(0)) && (await statusOf(at(0))).update === null;
-    await waitFor('the worker to be updated', isUpToDate, { timeoutMs: 90_000, everyMs: 300 });
+    await waitUntilUpdated(at(3), at(0));
     // This client configuration still lists both the old and the new CAs.
     const again = await at(1).run(['claudecluster', 'ca', 'rotate', '--root-key', '/root/ca.key'], {
       timeoutMs: 200_000,

@@ -7,7 +7,6 @@ import { patience } from '../support/patience.ts';
 import { waitFor } from '../support/wait.ts';
 import {
   etcdMembers,
-  installedOn,
   joinCluster,
   renumber,
   startCommand,
@@ -16,6 +15,7 @@ import {
   update,
   useHosts,
   waitUntilHealthy,
+  waitUntilUpdated,
 } from './support/cluster.ts';
 import {
   behindProxy,
@@ -52,13 +52,6 @@ describe.skipIf(isShortRun)('a cluster that begins as one server', { timeout: 40
   const nodeOf = async (host: Host) => (await statusOf(at(0))).nodes.find(({ nodeId }) => nodeId === host.name);
   const peerUrls = async (): Promise<string[]> => (await etcdMembers(at(0))).flatMap(({ peerURLs }) => peerURLs);
   const configOf = (host: Host): string => readFileSync(join(host.root, 'etc/claudecluster/config.yaml'), 'utf8');
-  /** A new host starts with the package's release, and the leader then updates it. */
-  const catchesUp = (host: Host) =>
-    waitFor(
-      `the update of ${host.name}`,
-      async () => installedOn(host) === installedOn(at(0)) && (await statusOf(at(0))).update === null,
-      { timeoutMs: 120_000, everyMs: 1_000 },
-    );
 
   it('deploys on a loopback address, within 250 MB', async () => {
     const output = await cli(at(0), 'init', '--advertise', '127.0.0.1', '--public-address', '192.0.2.1');
@@ -109,7 +102,7 @@ describe.skipIf(isShortRun)('a cluster that begins as one server', { timeout: 40
         timeoutMs: 90_000,
         everyMs: 1_000,
       });
-      await catchesUp(at(1));
+      await waitUntilUpdated(at(1), at(0));
       const refused = await at(0).run(['claudecluster', 'node', 'readvertise', '127.0.0.1']);
       expect([refused.code, refused.stderr]).toEqual([3, expect.stringContaining('host2 could not reach host1')]);
     });
@@ -177,7 +170,7 @@ describe.skipIf(isShortRun)('a cluster that begins as one server', { timeout: 40
     await serving(2, async () => {
       const joined = await joinCluster(at(2), at(1), await cli(at(1), 'token', 'create', '--role', 'voter'));
       expect(joined.code, joined.stderr).toBe(0);
-      await catchesUp(at(2));
+      await waitUntilUpdated(at(2), at(0));
       await waitUntilHealthy(at(0), 3);
       await waitFor('its own instance', async () => (await fetchFrom(at(2), site, '/echo/0')).startsWith('host3'), {
         timeoutMs: 90_000,

@@ -9,7 +9,15 @@ import { type BuildOptions, makeBuild, readVersion } from '../support/builds.ts'
 import { cliOk } from '../support/cli.ts';
 import { longer } from '../support/longer.ts';
 import { waitFor } from '../support/wait.ts';
-import { installedOn, joinCluster, state, statusOf, update, useHosts, waitUntilHealthy } from './support/cluster.ts';
+import {
+  installedOn,
+  joinCluster,
+  state,
+  update,
+  useHosts,
+  waitUntilHealthy,
+  waitUntilUpdated,
+} from './support/cluster.ts';
 import type { Host } from './support/host.ts';
 
 const { hosts: all, at, roles, logs } = useHosts(4, { voters: 3 });
@@ -143,9 +151,7 @@ describe('an unsigned release that root imported on the leader', () => {
     const { code, stdout } = await at(3).run(['claudecluster', 'node', 'stage', hash, '--from', there.name]);
     expect([code, stdout]).toEqual([3, expect.stringContaining('is not signed')]);
     // The leader updates the new node to the signed release that the others run.
-    const isUpdated = async (): Promise<boolean> =>
-      installedOn(at(3)) === runs()[0] && (await statusOf(at(0))).update === null;
-    await waitFor('it to run what the others run', isUpdated, { timeoutMs: 120_000, everyMs: 1_000 });
+    await waitUntilUpdated(at(3), at(0));
     await at(3).ok(['claudecluster', 'leave']);
   });
 

@@ -156,6 +156,12 @@ export async function update(host: Host, what: string, ...flags: string[]): Prom
   return { outcome: (JSON.parse(last || '{}') as { outcome?: string }).outcome ?? '', ran };
 }
 
+/** A new host starts with the package's release. Waits until the leader has updated it to that of `voter`. */
+export async function waitUntilUpdated(host: Host, voter: Host): Promise<void> {
+  const isUpdated = async () => installedOn(host) === installedOn(voter) && (await statusOf(voter)).update === null;
+  await waitFor(`the update of ${host.name}`, isUpdated, { timeoutMs: 120_000, everyMs: 1_000 });
+}
+
 export interface Command {
   ended: Promise<Ran>;
   signal(name: 'INT' | 'KILL'): Promise<unknown>;
