@@ -2,6 +2,7 @@ import { execFileSync } from 'node:child_process';
 import { appendFileSync, existsSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { beforeEach, describe, expect, it } from 'vitest';
+import { alive } from '../../test/support/processes.ts';
 import { tempDir } from '../../test/support/temp.ts';
 import { waitFor } from '../../test/support/wait.ts';
 import { runCi } from './ci.js';
@@ -61,6 +62,13 @@ describe('a part', () => {
   it('fails when its time runs out', async () => {
     const { problem } = await run({ name: 'slow', argv: ['sleep', '600'], limitMs: 1 });
     expect(problem).toContain('took longer than');
+  });
+
+  it('ends its detached processes after an interruption', async () => {
+    const script = `cd "$0"; setsid sh -c 'echo $$ > pid; : > hanging; exec sleep 60' & wait`;
+    await interrupted('cluster', () => run({ name: 'cluster', argv: ['sh', '-c', script, dir] }));
+    const pid = Number(readFileSync(join(dir, 'pid'), 'utf8'));
+    await waitFor('its end', () => !alive(pid), { timeoutMs: 10_000 });
   });
 });
 

@@ -1,8 +1,20 @@
 // Runs one part of CI or of the release proof. Import only Node.js builtins here: this runs before node_modules exists.
 import { spawn } from 'node:child_process';
-import { chmodSync, closeSync, mkdirSync, mkdtempSync, openSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { randomUUID } from 'node:crypto';
+import {
+  chmodSync,
+  closeSync,
+  mkdirSync,
+  mkdtempSync,
+  openSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  writeFileSync,
+} from 'node:fs';
 import { tmpdir } from 'node:os';
 import { delimiter, dirname, join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 import { stripVTControlCharacters } from 'node:util';
 import { simulationNode } from '../lib/setup.js';
@@ -83,7 +95,13 @@ export async function runPart(part, { log, signal }) {
 async function execute([command = '', ...args], { env, log, signal, limitMs }) {
   mkdirSync(dirname(log), { recursive: true });
   const output = openSync(log, 'w');
-  const child = spawn(command, args, { cwd: root, env, detached: true, stdio: ['ignore', output, output] });
+  const mark = randomUUID();
+  const child = spawn(command, args, {
+    cwd: root,
+    env: { ...env, TEST_PART: mark },
+    detached: true,
+    stdio: ['ignore', output, output],
+  });
   closeSync(output);
   /** @param {NodeJS.Signals} name */
   const send = (name) => {
@@ -97,7 +115,6 @@ async function execute([command = '', ...args], { env, log, signal, limitMs }) {
   /** @param {string} why */
   const stop = (why) => {
     reason ||= why;
-    // The suites remove their clusters and hosts after SIGINT.
     send('SIGINT');
     timers.push(setTimeout(() => send('SIGKILL'), 60_000));
   };
@@ -110,7 +127,27 @@ async function execute([command = '', ...args], { env, log, signal, limitMs }) {
   });
   signal.removeEventListener('abort', interrupt);
   for (const timer of timers) clearTimeout(timer);
+  if (reason || ended) await endDescendants(`TEST_PART=${mark}`);
   return reason || ended;
+}
+
+/**
+ * vitest runs no hook after a signal, so detached clusters would keep running beside the next part.
+ * @param {string} variable Only the processes of the part have inherited it.
+ */
+async function endDescendants(variable) {
+  /** @param {NodeJS.Signals | 0} name */
+  const send = (name) =>
+    readdirSync('/proc').filter((pid) => {
+      try {
+        return readFileSync(`/proc/${pid}/environ`, 'utf8').includes(variable) && process.kill(Number(pid), name);
+      } catch {
+        return false;
+      }
+    }).length;
+  const until = performance.now() + 30_000;
+  for (let left = send('SIGTERM'); left > 0 && performance.now() < until; left = send(0)) await sleep(200);
+  send('SIGKILL');
 }
 
 /** @param {string} report vitest's JSON, which is empty if vitest did not finish. */
