@@ -52,9 +52,9 @@ export const ciPlan = {
   setup: setupPart,
   steps: [
     [test],
-    // Fleets starve each other, so `hosts` and `apps` are in different steps.
-    [shortList('hosts')],
-    [shortList('cluster'), shortList('versions'), demo, shortList('apps'), shortList('faults'), shortList('page')],
+    // Fleets starve each other, so `hosts` and `apps` are in different steps. `hosts` starts with packing on one core.
+    [shortList('hosts'), demo],
+    [shortList('cluster'), shortList('versions'), shortList('apps'), shortList('faults'), shortList('page')],
   ],
   whenIdle: [
     ...staticChecks,
