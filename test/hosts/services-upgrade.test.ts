@@ -145,7 +145,7 @@ longer(
 
     await expectRefusal(needsUpdate);
     await updateTo(host, '/packages/good-1.tar.gz');
-    await expectRefusal(/host1.*apt install/s);
+    await expectRefusal(/host1 is too old.*claudecluster setup/s);
     await host.ok(['dpkg', '--install', '--force-confold', '/packages/this.deb']);
     expectCommitted(await deploy(host, app, '--format', '1'));
     const pid = (): Promise<string> => property(host, unitOf('shop'), 'MainPID');
