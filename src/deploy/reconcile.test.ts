@@ -130,6 +130,19 @@ describe('between deployments the leader', () => {
   });
 });
 
+it('a blocked release that most hosts run after a recovery reaches the others only with --again', async () => {
+  const world = await runningShop();
+  world.host('h3').broken.add('2');
+  await world.run({ ...world.upload('2'), options: { onFailure: 'abort' } });
+  world.host('h3').broken.clear();
+  world.elect('h3', 1_000_001);
+  await world.clock.pass(30_000);
+  expect(world.runs()).toBe('2 2 1');
+  await expect(world.deploy('2')).rejects.toThrow('quarantined');
+  await world.run({ ...world.upload('2'), options: { again: true } });
+  expect(world.runs()).toBe('2 2 2');
+});
+
 it('a removal from before a recovery deletes no data', async () => {
   const world = await runningShop();
   await world.run({ action: 'remove' });

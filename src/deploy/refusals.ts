@@ -170,7 +170,9 @@ function refuseRelease({ request, blocked, target, sources, definition, reports 
       ? [refusal('stopped', null, `${service} is stopped`, 'a running service', `\`claudecluster start ${service}\``)]
       : [];
   }
-  if (blocked !== null && options?.again !== true && blocked.buildHash !== definition?.current) {
+  // A release that became current only because most hosts had it after a recovery has passed no deployment.
+  const isUnconfirmed = action === 'deploy' && definition?.generation === null;
+  if (blocked !== null && options?.again !== true && (blocked.buildHash !== definition?.current || isUnconfirmed)) {
     const command =
       action === 'deploy'
         ? deployCommand(service, '--again')
