@@ -43,6 +43,10 @@ export class SimOverlapChecker implements OverlapChecker {
     const coversWeb = kind === 'update' && (deployment?.process ?? 'web') === 'web';
     if (!replacesWeb || !coversWeb || !isOverlapping(world.releases.get(target.buildHash))) return;
     const all = world.instancesOf(service);
+    // Only a `deploy` takes `overlap: false` back.
+    const hadNoOverlap = ({ checker }: Instance): boolean =>
+      [...checker.everInstalled].some((hash) => world.releases.get(hash)?.spec.overlap === false);
+    if (deployment?.inPlace && deployment.action !== 'deploy' && all.some(hadNoOverlap)) return;
     const old = new Map(all.flatMap((one) => (one.app === null ? [] : [[one, one.app] as const])));
     const steady = new Set(all.filter((one) => this.isSteady(one) && isAnnouncedHealthy(one)));
     const sets = { asked: new Set<Instance>(), proven: new Set<Instance>(), switched: new Set<Instance>() };

@@ -89,7 +89,9 @@ export class SimRotationChecker implements RotationChecker {
       world.hadFault &&
       backend.servesSinceMs > sinceMs &&
       this.serves(instance);
-    if (outMs < drainMs && relief !== undefined && isKnown && !isLate)
+    // The model can deliver a copy of a command to the host's next daemon, which drains again. No TLS connection can.
+    const isCopy = world.outcomes['fault: late call'] && backend.hiddenAtMs >= sinceMs && backend.state === 'draining';
+    if (outMs < drainMs && relief !== undefined && isKnown && !isLate && !isCopy)
       world.violate('drain', `${name} is stopped ${outMs} ms after it was in rotation, although ${relief.name} serves`);
     if (this.serves(instance)) this.takeOut(instance);
   }

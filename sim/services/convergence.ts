@@ -77,7 +77,9 @@ function findDrift(instance: Instance, definition: Definition | null): string {
   const wanted = isPlaced ? current : emptyRelease;
   if (isRecovered && checker.committed !== wanted) return '';
   if (checker.committed !== wanted) return `has ${world.label(checker.committed)} instead of ${world.label(wanted)}`;
-  if (apps.some((app) => app.password !== password)) return 'does not have the committed secrets';
+  // After a recovery, the hosts keep their secrets until a deployment confirms the stored ones.
+  const areUnconfirmed = isRecovered && definition.secrets?.generation !== generationOfEpoch(world.epoch);
+  if (!areUnconfirmed && apps.some((app) => app.password !== password)) return 'does not have the committed secrets';
   if (!isFlawed && assignedProcesses(instance, wanted).web && instance.illness() !== '') return 'does not serve';
   // A singleton stays with its host while that is stopped.
   return world.features.processes ? world.processes.findDrift(instance, isFlawed || placed.some(staysStopped)) : '';

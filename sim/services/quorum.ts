@@ -69,11 +69,13 @@ export class SimQuorum implements Quorum {
       if (this.counts(member)) member.fitAtMs = nowMs;
       if (!member.troubles.includes('objects')) member.willingAtMs = nowMs;
     }
+    const isMinority = this.members.filter(({ app }) => app !== null).length < this.majority;
     // A host cannot tell such trouble from a bad release.
     for (const { instance, app, troubles } of this.members) {
       const isHindered =
         troubles.some((one) => one !== 'objects') ||
         this.isCutOff(instance) ||
+        (this.healthNeedsQuorum && app?.release.spec.quorum === undefined && isMinority) ||
         (this.members.length === 1 && nowMs < this.noLeaderUntilMs);
       if (isHindered && app !== null && instance.checker.trial !== null) world.checker.suspects.add(app.release.hash);
     }
