@@ -11,7 +11,7 @@ import { duration, interruption, root, runPart, select, table, whatFailed } from
 
 const help = `Usage: .ci/run [PART…] [--without PART,…]
 
-Runs the same checks every time, within 30 minutes on two cores. It needs root on Debian, and installs what is missing.
+Runs the same checks every time, in about 30 minutes on two cores. It needs root on Debian, and installs what is missing.
 A part that cannot run fails, unless --without names it. The output of each part is in .cache/ci.
 
 Exit codes: 0 passed, 1 failed or interrupted, 2 usage.`;
