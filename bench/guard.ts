@@ -2,7 +2,7 @@ import { spawnSync } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
 import { chmodSync, mkdirSync, symlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { askGuard } from '../src/host/trial/guard-process.ts';
+import { askGuard } from '../src/guard/trial/guard-process.ts';
 import { hashTreeSync } from '../src/release/tree-hash.js';
 import { bundle, fakeNode } from '../test/cluster/fake-node.ts';
 import { nowMs } from '../test/support/wait.ts';
@@ -21,7 +21,7 @@ export const guard: Benchmark = {
     back: { what: 'guard rollback to a 10 MB release: CPU time', unit: 'ms', target: { atMost: 100 } },
   },
   async open(bench) {
-    const guardFile = bundle('../../src/host/trial/guard-main.ts', bench.dir);
+    const guardFile = bundle('../../src/guard/trial/guard-main.ts', bench.dir);
     const node = fakeNode(guardFile);
     bench.defer(() => node.remove());
     node.putOnTrial();

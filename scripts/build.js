@@ -32,7 +32,7 @@ import { writeVersion } from './write-version.js';
 const defaultRepo = dirname(dirname(fileURLToPath(import.meta.url)));
 const help = `Usage: node scripts/build.js [--out DIR] [--repo DIR]
 
-Bundles src/cli/main.ts to DIR/index.js and DIR/chunks.txt, and src/host/trial/guard-main.ts to DIR/guard.js (default
+Bundles src/cli/main.ts to DIR/index.js and DIR/chunks.txt, and src/guard/trial/guard-main.ts to DIR/guard.js (default
 DIR: dist), with the .proto files and the browser assets (DIR/page), and stamps the result.
 DIR is replaced only if the build succeeds.
 Exit codes: 0 built, 1 failed, 2 usage.
@@ -181,7 +181,7 @@ async function fill(directory, { repo, entries }) {
 /** @type {Entry[]} */
 const releaseEntries = [
   { entry: 'src/cli/main.ts', outfile: 'index.js', shebang: true },
-  { entry: 'src/host/trial/guard-main.ts', outfile: 'guard.js', shebang: false },
+  { entry: 'src/guard/trial/guard-main.ts', outfile: 'guard.js', shebang: false },
   { entry: 'src/web/ui/in-browser/main.ts', outfile: 'page/page.js', inBrowser: true },
   { entry: 'src/web/ui/in-browser/page.css', outfile: 'page/page.css', inBrowser: true },
 ];

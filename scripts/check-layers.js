@@ -20,8 +20,11 @@ const layerOrder = [
   ['api'],
   ['deploy'],
   ['cluster'],
-  ['services'],
-  ['host', 'rollout'],
+  ['operator', 'supervisor'],
+  ['agent', 'root', 'sandbox'],
+  ['systemd', 'project'],
+  ['guard'],
+  ['services', 'rollout'],
   ['release'],
   ['base'],
   ['ports'],
@@ -38,9 +41,9 @@ const unknownToDeploy =
 /** The composition roots. Only they may import adapters and combine the front ends. */
 const roots = [/^src\/daemon\/compose\//, /^src\/cli\/compose\//];
 /** The guard's entry point. It may depend only on our own files and Node.js builtins. */
-const guardEntry = 'src/host/trial/guard-main.ts';
+const guardEntry = 'src/guard/trial/guard-main.ts';
 /** Folders that must get time, timers and randomness through ports. */
-const timeless = [/^src\/rollout\//, /^src\/cluster\/update\//, /^src\/host\/trial\//];
+const timeless = [/^src\/rollout\//, /^src\/cluster\/update\//, /^src\/guard\/trial\//];
 const timeNames =
   /\b(Date\.now|new Date\(\)|performance\.now|Math\.random|setTimeout|setInterval|setImmediate|process\.hrtime|randomUUID|randomBytes|randomInt)\b/;
 /** AbortSignal.any leaks a reference on its sources in Node.js 20 (nodejs/node#55351). Use src/base/signals.ts. */

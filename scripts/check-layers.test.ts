@@ -29,28 +29,28 @@ describe('the layer check', () => {
 
   it('allows an import from a lower layer', () => {
     const text = "import { nothing } from '../../release/store.ts';\nexport const also = nothing;\n";
-    expect(checked({ 'src/host/trial/guard.ts': text, 'src/release/store.ts': empty })).toEqual([]);
+    expect(checked({ 'src/guard/trial/guard.ts': text, 'src/release/store.ts': empty })).toEqual([]);
   });
 
   const broken: { rule: string; files: Record<string, string>; says: RegExp }[] = [
     {
       rule: 'an import that goes upwards',
-      files: { 'src/release/store.ts': "import '../host/trial/guard.ts';\n", 'src/host/trial/guard.ts': empty },
-      says: /^src\/release\/store\.ts:1: imports '\.\.\/host\/trial\/guard\.ts': release may not import upwards$/,
+      files: { 'src/release/store.ts': "import '../guard/trial/guard.ts';\n", 'src/guard/trial/guard.ts': empty },
+      says: /^src\/release\/store\.ts:1: imports '\.\.\/guard\/trial\/guard\.ts': release may not import upwards$/,
     },
     {
       rule: 'an upward type import, with its line number',
-      files: { 'src/ports/agent.ts': "\nimport type { T } from '../host/t.ts';\n", 'src/host/t.ts': empty },
+      files: { 'src/ports/agent.ts': "\nimport type { T } from '../guard/t.ts';\n", 'src/guard/t.ts': empty },
       says: /^src\/ports\/agent\.ts:2: .*ports may not import upwards/,
     },
     {
       rule: 'an upward re-export',
-      files: { 'src/base/files.ts': "export { nothing } from '../host/t.ts';\n", 'src/host/t.ts': empty },
+      files: { 'src/base/files.ts': "export { nothing } from '../guard/t.ts';\n", 'src/guard/t.ts': empty },
       says: /^src\/base\/files\.ts:1: .*base may not import upwards/,
     },
     {
       rule: 'an upward import at run time',
-      files: { 'src/base/files.ts': "export const t = () => import('../host/t.ts');\n", 'src/host/t.ts': empty },
+      files: { 'src/base/files.ts': "export const t = () => import('../guard/t.ts');\n", 'src/guard/t.ts': empty },
       says: /^src\/base\/files\.ts:1: .*base may not import upwards/,
     },
     {
@@ -89,7 +89,7 @@ describe('the layer check', () => {
     {
       rule: "a library among the guard's dependencies",
       files: {
-        'src/host/trial/guard-main.ts': "import '../../base/files.ts';\n",
+        'src/guard/trial/guard-main.ts': "import '../../base/files.ts';\n",
         'src/base/files.ts': "import { z } from 'zod';\nexport const t = z;\n",
       },
       says: /^src\/base\/files\.ts:1: imports 'zod': the guard may import only Node\.js builtins and our own files$/,
@@ -112,14 +112,14 @@ describe('the layer check', () => {
     {
       rule: 'a timer module in the guard',
       files: {
-        'src/host/trial/guard.ts': "export * from 'node:timers/promises';\n",
+        'src/guard/trial/guard.ts': "export * from 'node:timers/promises';\n",
       },
       says: /use the clock port here/,
     },
     {
       rule: 'an import cycle',
-      files: { 'src/host/a.ts': "import './b.ts';\n", 'src/host/b.ts': "import './a.ts';\n" },
-      says: /import cycle: src\/host\/a\.ts -> src\/host\/b\.ts -> src\/host\/a\.ts/,
+      files: { 'src/guard/a.ts': "import './b.ts';\n", 'src/guard/b.ts': "import './a.ts';\n" },
+      says: /import cycle: src\/guard\/a\.ts -> src\/guard\/b\.ts -> src\/guard\/a\.ts/,
     },
     {
       rule: 'an import cycle in the simulation',

@@ -1,7 +1,7 @@
 /** The kinds of fault. Each starts when called and returns a function that ends it. faults.ts schedules them. */
 
 import { keys } from '../src/base/store-keys.ts';
-import { parseTrial } from '../src/host/trial/trial-file.ts';
+import { parseTrial } from '../src/guard/trial/trial-file.ts';
 import { hasDamagedEntryPoint } from './entry-point-damage.ts';
 import { bootHost, powerCut } from './world/host.ts';
 import type { Random } from './world/random.ts';

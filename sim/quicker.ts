@@ -87,7 +87,7 @@ function parseUncached<T>(text: string, schema: z.ZodType<T>): { value: T } | { 
   },
   { file: 'src/base/parse-as.ts', old: 'JSON.parse(text)', new: 'globalThis.simValue(text)', passesValues: true },
   {
-    file: 'src/host/trial/trial-file.ts',
+    file: 'src/guard/trial/trial-file.ts',
     old: 'export function fieldsOf(text: string): Fields | null {',
     new: `const knownFields = new Map<string, Fields | null>();
 export function fieldsOf(text: string): Fields | null {
@@ -106,7 +106,7 @@ function fieldsUncached(text: string): Fields | null {`,
     const type = { Trial: 'Trial', Progress: 'TrialProgress', Marker: 'HealthyMarker' }[what];
     const head = (name: string): string => `export function ${name}(text: string): ${type} | null {`;
     return {
-      file: 'src/host/trial/trial-file.ts',
+      file: 'src/guard/trial/trial-file.ts',
       old: head(`parse${what}`),
       new: `const known${what} = new Map<string, ${type} | null>();
 ${head(`parse${what}`)}
@@ -164,7 +164,7 @@ export function hashOfTarget(target: string): string | null {
 function hashUncached(target: string): string | null {`,
   },
   {
-    file: 'src/host/trial/guard.ts',
+    file: 'src/guard/trial/guard.ts',
     old: `  try {
     return lstatSync(path).isSymbolicLink();
   } catch {
@@ -173,9 +173,9 @@ function hashUncached(target: string): string | null {`,
     new: '  return globalThis.simReadLink(path) !== null;',
   },
   // Cached until the disk changes.
-  ofDisk('src/host/trial/release-integrity.ts', 'completeReleases', 'string[]'),
+  ofDisk('src/guard/trial/release-integrity.ts', 'completeReleases', 'string[]'),
   ofDisk('src/release/committed.ts', 'committedHere', 'string[]'),
-  ofDisk('src/host/trial/release-integrity.ts', 'readDamage', 'Damage[]'),
+  ofDisk('src/guard/trial/release-integrity.ts', 'readDamage', 'Damage[]'),
   // Cached by the content of the tree.
   {
     file: 'src/release/tree-hash.js',

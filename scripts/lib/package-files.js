@@ -1,6 +1,8 @@
 // Lays out the files of the package that all architectures share: everything except Node.js. It runs on macOS too.
+
 import { execFile } from 'node:child_process';
 import { createHash } from 'node:crypto';
+import { readdirSync } from 'node:fs';
 import { chmod, copyFile, cp, lstat, mkdir, readdir, readFile, rename, symlink, writeFile } from 'node:fs/promises';
 import { dirname, join, resolve } from 'node:path';
 import { fileURLToPath } from 'node:url';
@@ -16,21 +18,12 @@ export const files = join(repo, 'packaging', 'files');
 export const packageHome = 'usr/lib/claudecluster';
 
 /** Programs that belong to the package, not to a release. */
-const programs = [
-  { entry: 'src/host/managers/systemd/programs/guard-main.ts', outfile: 'host-guard.js', shebang: false },
-  { entry: 'src/host/managers/systemd/programs/helper-main.ts', outfile: 'helper.js', shebang: false },
-  { entry: 'src/host/managers/systemd/programs/task-main.ts', outfile: 'task.js', shebang: false },
-  ...['guard', 'helper', 'launch', 'check', 'logs', 'job', 'build', 'ready', 'proxy'].map((name) => ({
-    entry: `src/services/systemd/programs/${name}-main.ts`,
-    outfile: `service-${name}.js`,
-    shebang: false,
-  })),
-  ...['start', 'monitor'].map((name) => ({
-    entry: `src/services/adopt/programs/${name}-main.ts`,
-    outfile: `adopted-${name}.js`,
-    shebang: false,
-  })),
-];
+const programs = ['src/root/programs', 'src/sandbox/programs'].flatMap((dir) =>
+  readdirSync(join(repo, dir))
+    .filter((name) => !name.endsWith('.test.ts'))
+    .sort()
+    .map((name) => ({ entry: `${dir}/${name}`, outfile: name.replace(/ts$/, 'js'), shebang: false })),
+);
 
 /** Returns SOURCE_DATE_EPOCH or else the commit time, in Unix seconds. `git archive` writes it into the sources. */
 async function sourceTime() {

@@ -1,5 +1,5 @@
 /** Watches the disks and reports to the other checkers when a trial begins, is committed or ends otherwise. */
-import { parseTrial, type Trial } from '../../src/host/trial/trial-file.ts';
+import { parseTrial, type Trial } from '../../src/guard/trial/trial-file.ts';
 import type { Checker, Host, World } from '../world/types.ts';
 
 export function createTruth(world: World): Checker {

@@ -3,10 +3,10 @@
  * epoch, promoted no learners and had no streams from workers. Imports from src/ lead to the code of 0.1.0 (imports.ts).
  */
 import { ClusterError } from '../../src/errors.ts';
-import { admitEpoch as admitAnyEpoch } from '../../src/host/epoch.ts';
-import { parseProbation } from '../../src/host/trial/probation-file.ts';
-import { completeReleases } from '../../src/host/trial/release-integrity.ts';
-import { parseTrial } from '../../src/host/trial/trial-file.ts';
+import { admitEpoch as admitAnyEpoch } from '../../src/guard/epoch.ts';
+import { parseProbation } from '../../src/guard/trial/probation-file.ts';
+import { completeReleases } from '../../src/guard/trial/release-integrity.ts';
+import { parseTrial } from '../../src/guard/trial/trial-file.ts';
 import { damagedFile, linkedBy } from '../world/release-trees.ts';
 import type { Host } from '../world/types.ts';
 

@@ -93,12 +93,12 @@ export const compatibility: Mutant[] = [
     mixed: true,
     changes: [
       {
-        file: 'src/host/trial/arm.ts',
+        file: 'src/guard/trial/arm.ts',
         old: 'writeJsonAtomic(paths.trial, trial, disk);',
         new: 'writeJsonAtomic(paths.trial, { ...trial, bootsMax: undefined, starts: trial.bootsMax }, disk);',
       },
       {
-        file: 'src/host/trial/trial-file.ts',
+        file: 'src/guard/trial/trial-file.ts',
         old: 'const { epoch, startedAtMs, healthTimeoutMs, trialMs, bootsMax } = f;',
         new: 'const { epoch, startedAtMs, healthTimeoutMs, trialMs } = f;\n  const bootsMax = f.bootsMax ?? f.starts;',
       },

@@ -31,29 +31,29 @@ const observe = 'src/cluster/observe.ts';
 const soak = 'src/cluster/update/soak.ts';
 const planActive = 'src/cluster/update/plan-node.ts';
 const gates = 'src/cluster/update/gates.ts';
-const activate = 'src/host/commands/activate.ts';
+const activate = 'src/guard/commands/activate.ts';
 const quorumCheck = 'src/cluster/quorum-check.ts';
-const trial = 'src/host/trial/decide.ts';
+const trial = 'src/guard/trial/decide.ts';
 
 export const mutants: Mutant[] = [
   one(
     'a node takes commands of any epoch',
     'P6',
-    'src/host/epoch.ts',
+    'src/guard/epoch.ts',
     'if (epoch === savedEpoch) return;',
     'if (epoch >= 0) return;',
   ),
   one(
     'the epoch seen is not kept',
     'P6',
-    'src/host/epoch.ts',
+    'src/guard/epoch.ts',
     '      writeJsonAtomic(path, { epoch: next }, disk);\n',
     '',
   ),
   one(
     'an epoch that the store does not have is accepted',
     'P6',
-    'src/host/epoch.ts',
+    'src/guard/epoch.ts',
     '    if (epoch > clusterEpoch) throw unknownEpochError(deps.nodeId, clusterEpoch, epoch);\n',
     '',
   ),
@@ -101,7 +101,7 @@ export const mutants: Mutant[] = [
   one(
     'the node does not ask for the quorum itself',
     'P1',
-    'src/host/commands/in-cluster.ts',
+    'src/agent/node/in-cluster.ts',
     'const checkQuorum = () => deps.quorumCheck({ updateId, acceptDowntime: request.acceptDowntime ?? false, epoch });',
     'const checkQuorum = async () => undefined;',
   ),
@@ -172,7 +172,7 @@ export const mutants: Mutant[] = [
     promise: 'P4',
     changes: [
       {
-        file: 'src/host/commands/commit.ts',
+        file: 'src/guard/commands/commit.ts',
         old: '(incarnation === undefined || marker.incarnation === incarnation)',
         new: "(incarnation === undefined || marker.incarnation !== '')",
       },
@@ -216,7 +216,7 @@ export const mutants: Mutant[] = [
   one(
     'a release on probation is quarantined for damage on one disk',
     'P10',
-    'src/host/trial/on-probation.ts',
+    'src/guard/trial/on-probation.ts',
     "const damage = isComplete(input, release) ? input.verified[release] : '';",
     "const damage = isComplete(input, release) ? '' : input.verified[release];",
   ),
@@ -243,7 +243,7 @@ export const mutants: Mutant[] = [
   one(
     'a rollback removes the trial in place of claiming it',
     'P3',
-    'src/host/trial/rollback.ts',
+    'src/guard/trial/rollback.ts',
     "      { do: 'write', name: progressFile, value: { ...counted, ending: { cause, why } }, bestEffort: true },\n      { do: 'claim', from: 'trial.json', to: 'trial.ending.json' },",
     "      { do: 'write', name: progressFile, value: { ...counted, ending: { cause, why } }, bestEffort: true },\n      { do: 'remove', name: 'trial.json' },",
   ),
@@ -257,7 +257,7 @@ export const mutants: Mutant[] = [
   one(
     'the releases directory is not synced before the switch',
     'P2',
-    'src/host/trial/arm.ts',
+    'src/guard/trial/arm.ts',
     '    disk.fsyncDir(releases);\n',
     '',
   ),
@@ -278,21 +278,21 @@ export const mutants: Mutant[] = [
   one(
     'the guard does not verify releases',
     'P7',
-    'src/host/trial/guard.ts',
+    'src/guard/trial/guard.ts',
     'this.verified[decision.verify] = findReleaseDamage(this.deps.base, decision.verify);',
     "this.verified[decision.verify] = '';",
   ),
   one(
     'a release that keeps restarting is never verified',
     'liveness',
-    'src/host/trial/decide.ts',
+    'src/guard/trial/decide.ts',
     'value.starts % startsPerVerification === 0',
     'value.starts < 0',
   ),
   one(
     'a commit does not verify its release',
     'P7',
-    'src/host/commands/commit.ts',
+    'src/guard/commands/commit.ts',
     '    await requireIntact(deps, trial);\n',
     '',
   ),

@@ -10,20 +10,20 @@ const mutant = (name: string, promise: string, ...changes: Edit[]): Mutant => ({
   changes: changes.map(([file, old, fresh]) => ({ file: `src/${file}`, old, new: fresh })),
 });
 
-const planHost = 'deploy/plan-host.ts';
-const planRotation = 'deploy/plan-rotation.ts';
-const jobs = 'services/guard/jobs.ts';
-const verify = 'services/guard/verify.ts';
-const commands = 'services/agent/commands.ts';
+const planHost = 'deploy/4-plan/plan-host.ts';
+const planRotation = 'deploy/4-plan/plan-rotation.ts';
+const jobs = 'guard/service/jobs.ts';
+const verify = 'guard/service/verify.ts';
+const commands = 'agent/services/commands.ts';
 
 const deploymentMutants: Mutant[] = [
   mutant('dist is removed before the switch', 'P2', [
-    'host/trial/arm.ts',
+    'guard/trial/arm.ts',
     'disk.fsyncDir(releases);',
     'disk.unlink(dist);',
   ]),
   mutant('a trial has no watcher', 'P3', [
-    'services/guard/requests.ts',
+    'guard/service/requests.ts',
     'armTrial: () => unit.watch(),',
     'armTrial: async () => {},',
   ]),
@@ -34,7 +34,7 @@ const deploymentMutants: Mutant[] = [
     [commands, ' && healthyForMs >= soakMs', ''],
   ),
   mutant('a failed release is not blocked', 'P10', [
-    'deploy/change.ts',
+    'deploy/5-record/change.ts',
     'const quarantine = reasonToBlock(record);',
     'const quarantine = null;',
   ]),
@@ -42,15 +42,19 @@ const deploymentMutants: Mutant[] = [
     'a blocked release is deployed',
     'P10',
     ['rollout/journal/journal.ts', ', keys.quarantined(buildHash)];', '];'],
-    ['deploy/gather.ts', 'await journal.quarantine(found.target.version.buildHash)', 'null'],
+    ['deploy/1-gather/gather.ts', 'await journal.quarantine(found.target.version.buildHash)', 'null'],
   ),
-  mutant('the leader ignores excuses', 'blame', ['deploy/blame.ts', 'if (last.excuse !== null)', 'if (false)']),
+  mutant('the leader ignores excuses', 'blame', ['deploy/4-plan/blame.ts', 'if (last.excuse !== null)', 'if (false)']),
   mutant("claudecluster's update does not see the host hold", 'one disruption', [
-    'services/agent/node.ts',
+    'agent/services/node.ts',
     'heldBy: hold.deployment,',
     'heldBy: () => null,',
   ]),
-  mutant('stragglers are not brought up to date', 'convergence', ['deploy/drift.ts', 'deploy(isBehind) ??', '']),
+  mutant('stragglers are not brought up to date', 'convergence', [
+    'deploy/7-reconcile/drift.ts',
+    'deploy(isBehind) ??',
+    '',
+  ]),
   mutant('an instance stops before its drain has ended', 'drain', [planRotation, ' && rotation.forMs >= drainMs', '']),
   mutant('the next host does not wait for the previous one to settle', 'settle', [
     planRotation,
@@ -60,28 +64,36 @@ const deploymentMutants: Mutant[] = [
   mutant(
     'atOnce takes out the last host in rotation',
     'minimum in rotation',
-    ['deploy/preflight.ts', 'Math.min(wanted, placed - 1)', 'wanted'],
-    ['deploy/plan-deployment.ts', ' || isLastInRotation(observation, record, task)', ''],
+    ['deploy/2-preflight/preflight.ts', 'Math.min(wanted, placed - 1)', 'wanted'],
+    ['deploy/4-plan/plan-deployment.ts', ' || isLastInRotation(observation, record, task)', ''],
   ),
-  mutant('the leader names no last resort', 'convergence', ['deploy/last-resort.ts', 'await set(chosen, true);', ';']),
+  mutant('the leader names no last resort', 'convergence', [
+    'deploy/7-reconcile/last-resort.ts',
+    'await set(chosen, true);',
+    ';',
+  ]),
   mutant('a repeated command starts a job again', 'job once', [
     jobs,
     'if (readNumbered(dirOf(deps.base), id) !== null) return;',
     '',
   ]),
-  mutant('an unknown result needs no answer', 'job once', ['deploy/refusals.ts', '...refuseUnanswered(input),', '']),
+  mutant('an unknown result needs no answer', 'job once', [
+    'deploy/2-preflight/refusals.ts',
+    '...refuseUnanswered(input),',
+    '',
+  ]),
   mutant('a job that a shutdown ends with code 0 has succeeded', 'job order', [
     jobs,
     "'by-hand') return { state: 'unknown'",
     "'by-hand') return { state: 'succeeded'",
   ]),
   mutant('atOnce begins a host before the releaseCommand', 'job order', [
-    'deploy/plan-deployment.ts',
+    'deploy/4-plan/plan-deployment.ts',
     'if (awaitsFirstJob(record))',
     'if (false)',
   ]),
   mutant('a change of labels retires the last host', 'last host', [
-    'deploy/drift.ts',
+    'deploy/7-reconcile/drift.ts',
     'othersServe && has(node)',
     'has(node)',
   ]),
@@ -91,7 +103,7 @@ const deploymentMutants: Mutant[] = [
     'false &&',
   ]),
   mutant('a release excuses itself by writing into its files', 'P10', [
-    'services/guard/run.ts',
+    'guard/service/run.ts',
     '!readOnlyReleases ||',
     '',
   ]),
@@ -99,13 +111,13 @@ const deploymentMutants: Mutant[] = [
   mutant('a damaged release is not repaired', 'convergence', ['deploy/deployer.ts', 'damaged.length > 0', 'false']),
   mutant('the output of a job is not masked', 'no plain text', [jobs, 'maskedTail(deps, lines, keptLines)', 'lines']),
   mutant('hosts with old secrets are not brought up to date', 'convergence', [
-    'deploy/drift.ts',
+    'deploy/7-reconcile/drift.ts',
     ' || lacksSecrets(node)',
     '',
   ]),
 ];
 
-const replicas = 'services/guard/replicas.ts';
+const replicas = 'guard/service/replicas.ts';
 
 const processMutants: Mutant[] = [
   mutant('a singleton moves before its stop is confirmed', 'one singleton', [
@@ -124,17 +136,17 @@ const processMutants: Mutant[] = [
     'const isInDoubt = false; const unused =',
   ]),
   mutant('a crashing worker does not fail the trial', 'one trial', [
-    'services/guard/run.ts',
+    'guard/service/run.ts',
     'if (crashes >= trial.bootsMax)',
     'if (false)',
   ]),
   mutant('a commit does not wait for the soak of a worker', 'one trial', [
-    'services/agent/replica-status.ts',
+    'agent/services/replica-status.ts',
     '...series.map(provedMs)',
     'Infinity',
   ]),
   mutant('a rollback leaves the workers on the failed release', 'one trial', [
-    'services/guard/replica-requests.ts',
+    'guard/service/replica-requests.ts',
     'if (web?.series === undefined) return;',
     "if (web?.series === undefined || (web.trialId === '' && recordedReplicas(deps).length > 0)) return;",
   ]),
@@ -142,7 +154,7 @@ const processMutants: Mutant[] = [
 
 const planSchedule = 'deploy/schedules/plan-schedule.ts';
 const scheduler = 'deploy/schedules/scheduler.ts';
-const runs = 'services/guard/runs.ts';
+const runs = 'guard/service/runs.ts';
 
 const scheduleMutants: Mutant[] = [
   mutant('a repeated command starts a run again', 'at most once', [
@@ -177,15 +189,15 @@ const scheduleMutants: Mutant[] = [
   ]),
   mutant('a run starts in the release on trial', 'run release', [runs, 'openTrial(deps.base)?.knownGood ??', '']),
   mutant('a deployment may delete the release of a run', 'run release', [
-    'services/guard/requests.ts',
+    'guard/service/requests.ts',
     '...unfinishedRuns(deps)',
     '...[]',
   ]),
 ];
 
-const planOverlap = 'deploy/plan-overlap.ts';
-const slotRequests = 'services/guard/slot-requests.ts';
-const traffic = 'services/guard/traffic.ts';
+const planOverlap = 'deploy/4-plan/plan-overlap.ts';
+const slotRequests = 'guard/service/slot-requests.ts';
+const traffic = 'guard/service/traffic.ts';
 
 const domainMutants: Mutant[] = [
   mutant('a slot gets requests before any check', 'only healthy', [
@@ -210,7 +222,7 @@ const domainMutants: Mutant[] = [
     'if (true || ',
   ]),
   mutant('a rollback restarts the old release instead of moving the traffic', 'old process', [
-    'services/guard/slots.ts',
+    'guard/service/slots.ts',
     'if (former === null || !isSameVersion(former, target)) return inPlace;',
     'return inPlace;',
   ]),
@@ -220,7 +232,7 @@ const domainMutants: Mutant[] = [
     'else if (true) continue;',
   ]),
   mutant('a trial that has switched continues after a reboot', 'reboot', [
-    'services/guard/run.ts',
+    'guard/service/run.ts',
     'if (spec !== null && overlaps(spec)) return',
     'if (false) return',
   ]),
@@ -228,27 +240,27 @@ const domainMutants: Mutant[] = [
 
 const errorMutants: Mutant[] = [
   mutant('a process is healthy before its smoke test has passed', 'smoke', [
-    'services/agent/smoke.ts',
+    'agent/services/smoke.ts',
     'if (next === undefined || (!passed && test.running === undefined)) return null;',
     'if (next === undefined || test.running !== undefined) return null;',
   ]),
   mutant('visitors do not wait for a smoke test in place', 'smoke', [
-    'services/guard/traffic.ts',
+    'guard/service/traffic.ts',
     'if (awaitsSmoke(deps) && isOnTrial(deps, target)) return true;',
     '',
   ]),
   mutant('failed requests do not fail a trial', 'errors', [
-    'services/guard/run.ts',
+    'guard/service/run.ts',
     'trial === null ? undefined : findErrors(deps, trial)',
     'undefined',
   ]),
   mutant('a release inherits the counts of its slot', 'blame', [
-    'services/guard/counting.ts',
+    'guard/service/counting.ts',
     'before.incarnation === incarnation ? addTallies',
     'true ? addTallies',
   ]),
   mutant('--ignore-errors is ignored', 'no false verdict', [
-    'deploy/input.ts',
+    'deploy/1-gather/input.ts',
     ' && options?.ignoreErrors !== true',
     '',
   ]),
@@ -298,7 +310,7 @@ const quorumMutants: Mutant[] = [
   ),
 ];
 
-const planOneWay = 'deploy/plan-one-way.ts';
+const planOneWay = 'deploy/4-plan/plan-one-way.ts';
 
 const oneWayMutants: Mutant[] = [
   mutant('a one-way upgrade does not pause', 'approval', [
@@ -307,24 +319,24 @@ const oneWayMutants: Mutant[] = [
     'if (false)',
   ]),
   mutant('only the hosts that change get the floor', 'never back', [
-    'deploy/floors.ts',
+    'deploy/6-execute/floors.ts',
     'await pMap(hosts, ask, { concurrency })',
     '[]',
   ]),
   mutant('a host starts a release below its floor', 'never back', [
-    'services/guard/start.ts',
+    'guard/service/start.ts',
     'const barred = whyBarred(base, release);',
     "const barred = '';",
   ]),
   mutant('the guard rolls back below the floor', 'never back', [
-    'services/guard/floor.ts',
+    'guard/service/floor.ts',
     'return isBelow(version, floor) ?',
     'return false ?',
   ]),
 ];
 
-const status = 'services/agent/instance-status.ts';
-const recycling = 'services/guard/recycling.ts';
+const status = 'agent/services/instance-status.ts';
+const recycling = 'guard/service/recycling.ts';
 
 const busyMutants: Mutant[] = [
   mutant('busy: one timeout fails a trial', 'blame', [status, 'const silenceMs = 15_000;', 'const silenceMs = 0;']),

@@ -1,6 +1,6 @@
 /** A load balancer's questions to one host, answered by the real readiness code in a process of its own. */
-import { createAnswer } from '../../src/services/readiness/answers.ts';
-import type { RotationPaths } from '../../src/services/readiness/files.ts';
+import { createAnswer } from '../../src/sandbox/readiness/answers.ts';
+import type { RotationPaths } from '../../src/services/readiness-files.ts';
 import { clockOf } from '../world/ports.ts';
 import { instanceAt, serviceHostOf } from './service-host.ts';
 import type { Host } from './types.ts';

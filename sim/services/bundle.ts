@@ -59,7 +59,7 @@ export const shortcuts: Replacement[] = [
   ofText('src/release/committed.ts', 'parseCommitted', 'text: string | null', 'Committed[]'),
   ofText('src/base/build-hash.ts', 'isBuildHash', 'value: unknown', 'value is string'),
   {
-    file: 'src/services/agent/monitor.ts',
+    file: 'src/agent/services/monitor.ts',
     old: 'announcedOf(before) !== announcedOf(summary)',
     new: ['release', 'version', 'state', 'port', 'onTrial', 'secrets', 'lastResort', 'floor', 'damaged?.join()']
       .map((field) => `before?.${field} !== summary.${field}`)
@@ -74,12 +74,12 @@ export const shortcuts: Replacement[] = [
   ofRelease('readSpec', 'releaseDir', 'ServiceSpec | null'),
   ofRelease('readServiceVersion', 'dir', 'VersionInfo'),
   {
-    file: 'src/deploy/definition.ts',
+    file: 'src/deploy/model/definition.ts',
     old: "import { parseAs } from '../base/parse-as.ts';",
     new: 'const parseAs = (text) => ({ value: globalThis.simValue(text) });',
   },
   {
-    file: 'src/deploy/definition.ts',
+    file: 'src/deploy/model/definition.ts',
     old: 'JSON.stringify(definition)',
     new: 'globalThis.simText(definition)',
   },

@@ -2,7 +2,7 @@
 import { keys } from '../../src/base/store-keys.ts';
 import type { UpdateEvent, UpdateRecord } from '../../src/cluster/update/record.ts';
 import { asClusterError } from '../../src/errors.ts';
-import type { Trial } from '../../src/host/trial/trial-file.ts';
+import type { Trial } from '../../src/guard/trial/trial-file.ts';
 import { emptyRelease } from '../../src/services/base-directory.ts';
 import type { InstanceCommand } from '../../src/services/messages.ts';
 import { readBack } from '../world/texts.ts';

@@ -1,7 +1,7 @@
 /** Decides which requests fail, and checks the verdicts, the canary's share and `watch` against that truth. */
 import { keys } from '../../src/base/store-keys.ts';
 import type { UpdateRecord } from '../../src/cluster/update/record.ts';
-import type { Trial } from '../../src/host/trial/trial-file.ts';
+import type { Trial } from '../../src/guard/trial/trial-file.ts';
 import type { HostRequest } from '../../src/services/service-host.ts';
 import { matchesPlacement } from '../../src/services/spec.ts';
 import { createRandom } from '../world/random.ts';

@@ -1,7 +1,7 @@
 /** Checks P2, P3, P4, P7 and the host hold for one instance. It reads the disk and the processes, never a report. */
 
-import { readDamage } from '../../src/host/trial/release-integrity.ts';
-import type { Trial } from '../../src/host/trial/trial-file.ts';
+import { readDamage } from '../../src/guard/trial/release-integrity.ts';
+import type { Trial } from '../../src/guard/trial/trial-file.ts';
 import { committedHere } from '../../src/release/committed.ts';
 import { emptyRelease } from '../../src/services/base-directory.ts';
 import type { HostRequest } from '../../src/services/service-host.ts';

@@ -1,8 +1,8 @@
 /** Compares the jobs that really ran with the requests of users, the changes of hosts, and the records. */
 import type { UpdateRecord } from '../../src/cluster/update/record.ts';
-import type { Trial } from '../../src/host/trial/trial-file.ts';
+import type { JobPlan } from '../../src/guard/service/ports.ts';
+import type { Trial } from '../../src/guard/trial/trial-file.ts';
 import { emptyRelease } from '../../src/services/base-directory.ts';
-import type { JobPlan } from '../../src/services/guard/ports.ts';
 import type { Instance, JobChecker, JobRun, World } from './types.ts';
 
 export class SimJobChecker implements JobChecker {

@@ -1,6 +1,6 @@
 /** Checks the order of a deployment in which `web` starts beside the old process. It sees processes and routes. */
 import type { UpdateRecord } from '../../src/cluster/update/record.ts';
-import type { Trial } from '../../src/host/trial/trial-file.ts';
+import type { Trial } from '../../src/guard/trial/trial-file.ts';
 import type { HostRequest } from '../../src/services/service-host.ts';
 import type { Release } from './applications.ts';
 import { assignedProcesses } from './check-processes.ts';

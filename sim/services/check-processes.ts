@@ -1,7 +1,7 @@
 /** Checks the processes other than `web`: that one trial covers them, and that a singleton never runs twice. */
-import type { Trial } from '../../src/host/trial/trial-file.ts';
+import type { Trial } from '../../src/guard/trial/trial-file.ts';
 import type { Assignment, Placement, ServiceSpec } from '../../src/ports/services.ts';
-import { readAssignment } from '../../src/services/guard/assignment.ts';
+import { readAssignment } from '../../src/services/assignment.ts';
 import { matchesPlacement } from '../../src/services/spec.ts';
 import { timing } from './applications.ts';
 import type { Instance, ProcessChecker, ReplicaApp, World } from './types.ts';

@@ -1,7 +1,7 @@
 /** Compares each stop of a member with the truth of quorum.ts. It reads no report. */
 import type { UpdateRecord } from '../../src/cluster/update/record.ts';
-import type { Trial } from '../../src/host/trial/trial-file.ts';
-import { readMembers } from '../../src/services/guard/assignment.ts';
+import type { Trial } from '../../src/guard/trial/trial-file.ts';
+import { readMembers } from '../../src/services/assignment.ts';
 import type { InstanceCommand } from '../../src/services/messages.ts';
 import type { App, Daemon, Instance, Member, Quorum, QuorumChecker, World } from './types.ts';
 

@@ -1,8 +1,8 @@
 /** Compares the runs that really started with the due times, and with what the store says about them. */
 import { keys } from '../../src/base/store-keys.ts';
-import type { Definition } from '../../src/deploy/definition.ts';
+import type { Definition } from '../../src/deploy/model/definition.ts';
 import type { HistoryEntry, ScheduleRecord } from '../../src/deploy/schedules/record.ts';
-import type { RunPlan } from '../../src/services/guard/ports.ts';
+import type { RunPlan } from '../../src/guard/service/ports.ts';
 import { matchesPlacement } from '../../src/services/spec.ts';
 import { readBack } from '../world/texts.ts';
 import { periodsMs, scheduleNames } from './applications.ts';

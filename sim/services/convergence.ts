@@ -1,6 +1,6 @@
 /** The state that a cluster must reach after its faults have ended. */
 import { generationOfEpoch } from '../../src/cluster/complete-recovery.ts';
-import { type Definition, maxAttempts } from '../../src/deploy/definition.ts';
+import { type Definition, maxAttempts } from '../../src/deploy/model/definition.ts';
 import { emptyRelease } from '../../src/services/base-directory.ts';
 import { matchesPlacement } from '../../src/services/spec.ts';
 import { assignedProcesses } from './check-processes.ts';

@@ -4,8 +4,8 @@
  */
 import { createDisk, quietly } from '../../src/base/files.ts';
 import { ClusterError } from '../../src/errors.ts';
-import { unmarkDamaged } from '../../src/host/trial/release-integrity.ts';
-import type { ServiceReleases } from '../../src/services/guard/ports.ts';
+import type { ServiceReleases } from '../../src/guard/service/ports.ts';
+import { unmarkDamaged } from '../../src/guard/trial/release-integrity.ts';
 import { errnoError } from '../world/disk.ts';
 import { removeDir, renameSync } from '../world/fs-shim.ts';
 import type { Proc } from '../world/scheduler.ts';

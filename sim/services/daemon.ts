@@ -1,21 +1,21 @@
 /** One run of a daemon: the real service node and the real deployments, on simulated ports. */
 
+import { createServiceNode, type ServiceNode, type ServiceNodeDeps } from '../../src/agent/services/node.ts';
 import { serviceOfId } from '../../src/base/service-names.ts';
 import { keys } from '../../src/base/store-keys.ts';
 import { clockSkews } from '../../src/cluster/members/clock-skew.ts';
 import type { NodeRecord } from '../../src/cluster/members/records.ts';
 import { createDeployments, type Deployments } from '../../src/deploy/deployments.ts';
 import { ClusterError } from '../../src/errors.ts';
-import { readDamage } from '../../src/host/trial/release-integrity.ts';
+import { readDamage } from '../../src/guard/trial/release-integrity.ts';
 import type { Clock } from '../../src/ports/clock.ts';
 import type { Logger } from '../../src/ports/logger.ts';
 import type { NodeInfo } from '../../src/ports/membership.ts';
 import type { InstanceSummary } from '../../src/ports/services.ts';
 import { isEnded } from '../../src/rollout/record.ts';
-import { createServiceNode, type ServiceNode, type ServiceNodeDeps } from '../../src/services/agent/node.ts';
-import type { ProbeRequest } from '../../src/services/agent/probe.ts';
+import type { ProbeRequest } from '../../src/services/health/probe.ts';
 import type { ServiceAgent } from '../../src/services/messages.ts';
-import { createRotationFiles } from '../../src/services/readiness/files.ts';
+import { createRotationFiles } from '../../src/services/readiness-files.ts';
 import { fakeCertificatePorts } from '../../test/support/fake-certificates.ts';
 import { unavailable } from '../world/network.ts';
 import { clockOf } from '../world/ports.ts';

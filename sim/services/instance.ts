@@ -1,12 +1,12 @@
 /** One service on one host: the real guard, between models of the service manager and of the application. */
 import { createDisk, switchLink } from '../../src/base/files.ts';
+import { afterJob } from '../../src/guard/service/jobs.ts';
+import type { ServiceGuardDeps, UnitFacts, Upstream } from '../../src/guard/service/ports.ts';
+import { applyRequest } from '../../src/guard/service/requests.ts';
+import { afterRun } from '../../src/guard/service/runs.ts';
+import { watchTrial } from '../../src/guard/service/watch.ts';
 import { noteCommitted } from '../../src/release/committed.ts';
 import { createServiceBase } from '../../src/services/base-directory.ts';
-import { afterJob } from '../../src/services/guard/jobs.ts';
-import type { ServiceGuardDeps, UnitFacts, Upstream } from '../../src/services/guard/ports.ts';
-import { applyRequest } from '../../src/services/guard/requests.ts';
-import { afterRun } from '../../src/services/guard/runs.ts';
-import { watchTrial } from '../../src/services/guard/watch.ts';
 import type { CheckNote, HostRequest } from '../../src/services/service-host.ts';
 import { isSlot } from '../../src/services/spec.ts';
 import type { SimDisk } from '../world/disk.ts';

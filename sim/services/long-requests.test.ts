@@ -1,9 +1,9 @@
 /** Seeded runs of the guard's verdict on requests that take time. Each one arrives, waits and ends by chance. */
 import { describe, expect, it } from 'vitest';
+import { followStall, overdueMs } from '../../src/guard/service/counting.ts';
+import { type CountingOrder, type Counts, hasFailed } from '../../src/guard/service/counts.ts';
 import { defaultErrorLimits, type Outcomes } from '../../src/ports/traffic.ts';
 import { noRequests, stallMs } from '../../src/services/errors.ts';
-import { followStall, overdueMs } from '../../src/services/guard/counting.ts';
-import { type CountingOrder, type Counts, hasFailed } from '../../src/services/guard/counts.ts';
 import { createRandom, type Random } from '../world/random.ts';
 
 /** A request waits between a half and one and a half times `waitMs`. Without `end`, it is answered then. */

@@ -1,12 +1,12 @@
 /** A model of the proxy for one service on one host: its site, its route, its own health check and its open requests. */
 import { createHash } from 'node:crypto';
 import { ClusterError } from '../../src/errors.ts';
+import { checkGridMs, checks } from '../../src/guard/proxy/health-script.ts';
+import type { Route, ServiceGuardDeps, ServiceProxy, Upstream } from '../../src/guard/service/ports.ts';
 import { certificateContext, type SealedCertificate, type Site } from '../../src/ports/proxy.ts';
 import type { SiteSummary } from '../../src/ports/services.ts';
 import { createServiceBase } from '../../src/services/base-directory.ts';
-import type { Route, ServiceGuardDeps, ServiceProxy, Upstream } from '../../src/services/guard/ports.ts';
 import type { SiteCommands } from '../../src/services/messages.ts';
-import { checkGridMs, checks } from '../../src/services/proxy/health-script.ts';
 import { ensureHostKey } from '../../src/services/secrets/host-key.ts';
 import { openSecret, wrapKey } from '../../src/services/secrets/seal.ts';
 import type { Proc } from '../world/scheduler.ts';

@@ -1,6 +1,6 @@
 /** A model of the service manager's replicas, for one instance in one boot. The real guard decides about each start. */
-import type { ServiceGuardDeps } from '../../src/services/guard/ports.ts';
-import { afterExit, beforeReplicaStart, type ServiceExit } from '../../src/services/guard/start.ts';
+import type { ServiceGuardDeps } from '../../src/guard/service/ports.ts';
+import { afterExit, beforeReplicaStart, type ServiceExit } from '../../src/guard/service/start.ts';
 import type { Event, Proc } from '../world/scheduler.ts';
 import type { Release } from './applications.ts';
 import type { Instance, ReplicaApp, Replicas } from './types.ts';

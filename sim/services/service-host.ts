@@ -1,15 +1,15 @@
 /** The services of a host, as its daemon and its readiness server reach them. */
 
+import { readProcess } from '../../src/guard/service/files.ts';
+import { jobStatus } from '../../src/guard/service/jobs.ts';
+import type { Upstream } from '../../src/guard/service/ports.ts';
+import { readReplicas } from '../../src/guard/service/replicas.ts';
+import { asRequestError } from '../../src/guard/service/requests.ts';
+import { runStatus } from '../../src/guard/service/runs.ts';
+import { applySecretCommand } from '../../src/guard/service/secret-commands.ts';
+import { readBeside } from '../../src/guard/service/slots.ts';
+import { routeTraffic } from '../../src/guard/service/traffic.ts';
 import { defaultProxySettings } from '../../src/ports/proxy.ts';
-import { readProcess } from '../../src/services/guard/files.ts';
-import { jobStatus } from '../../src/services/guard/jobs.ts';
-import type { Upstream } from '../../src/services/guard/ports.ts';
-import { readReplicas } from '../../src/services/guard/replicas.ts';
-import { asRequestError } from '../../src/services/guard/requests.ts';
-import { runStatus } from '../../src/services/guard/runs.ts';
-import { applySecretCommand } from '../../src/services/guard/secret-commands.ts';
-import { readBeside } from '../../src/services/guard/slots.ts';
-import { routeTraffic } from '../../src/services/guard/traffic.ts';
 import { deploymentJob } from '../../src/services/job.ts';
 import type { HostProxy, RequestEntry, ServiceHost } from '../../src/services/service-host.ts';
 import type { Proc } from '../world/scheduler.ts';

@@ -1,5 +1,5 @@
 /** The parts of a story that only services with `quorum` or `oneWay` have. */
-import { awaitsApproval } from '../../src/deploy/plan-one-way.ts';
+import { awaitsApproval } from '../../src/deploy/4-plan/plan-one-way.ts';
 import { oneWayMoments } from '../../src/ports/quorum.ts';
 import type { ServiceSpec } from '../../src/ports/services.ts';
 import type { Flaw } from './applications.ts';

@@ -1,7 +1,7 @@
 /** The story of a seed: the services at its start, and the requests of their users. */
 import { keys } from '../../src/base/store-keys.ts';
 import { generationOfEpoch } from '../../src/cluster/complete-recovery.ts';
-import { asKnownRelease, type Definition, newDefinition } from '../../src/deploy/definition.ts';
+import { asKnownRelease, type Definition, newDefinition } from '../../src/deploy/model/definition.ts';
 import type { DeployRequest, SecretsChange, ServiceControl } from '../../src/deploy/service-api.ts';
 import type { Placement } from '../../src/ports/services.ts';
 import { sealSecret } from '../../src/services/secrets/seal.ts';

@@ -1,15 +1,11 @@
 /** The parts of the simulation of services, as they see each other. */
 
+import type { ServiceNode } from '../../src/agent/services/node.ts';
+import type { PageResponse } from '../../src/agent/services/page-request.ts';
 import type { UpdateRecord } from '../../src/cluster/update/record.ts';
-import type { Definition } from '../../src/deploy/definition.ts';
 import type { Deployments } from '../../src/deploy/deployments.ts';
+import type { Definition } from '../../src/deploy/model/definition.ts';
 import type { DeployRequest } from '../../src/deploy/service-api.ts';
-import type { Trial } from '../../src/host/trial/trial-file.ts';
-import type { NodeRole } from '../../src/ports/membership.ts';
-import type { Site } from '../../src/ports/proxy.ts';
-import type { InstanceSummary, JobKind, Labels, SiteSummary } from '../../src/ports/services.ts';
-import type { ServiceNode } from '../../src/services/agent/node.ts';
-import type { PageResponse } from '../../src/services/agent/page-request.ts';
 import type {
   Counters,
   JobPlan,
@@ -20,8 +16,12 @@ import type {
   ServiceReleases,
   UnitFacts,
   Upstream,
-} from '../../src/services/guard/ports.ts';
-import type { ServiceExit } from '../../src/services/guard/start.ts';
+} from '../../src/guard/service/ports.ts';
+import type { ServiceExit } from '../../src/guard/service/start.ts';
+import type { Trial } from '../../src/guard/trial/trial-file.ts';
+import type { NodeRole } from '../../src/ports/membership.ts';
+import type { Site } from '../../src/ports/proxy.ts';
+import type { InstanceSummary, JobKind, Labels, SiteSummary } from '../../src/ports/services.ts';
 import type { InstanceCommand, Rotation, SiteCommands } from '../../src/services/messages.ts';
 import type { CheckNote, HostRequest, QuorumRequest, QuorumResult } from '../../src/services/service-host.ts';
 import type { SimDisk } from '../world/disk.ts';

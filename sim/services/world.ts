@@ -1,7 +1,7 @@
 /** The simulated cluster: hosts, network and store, with a model of heartbeats and elections. */
 
 import { keys } from '../../src/base/store-keys.ts';
-import type { Definition } from '../../src/deploy/definition.ts';
+import type { Definition } from '../../src/deploy/model/definition.ts';
 import { createSimDisk, type SimDisk } from '../world/disk.ts';
 import { createGroup } from '../world/group.ts';
 import { createNetwork, type Network } from '../world/network.ts';

@@ -1,11 +1,11 @@
 /** A node's agent: answers to health checks and drains, and the node commands as processes of their own. */
 
+import { activate, commit, type NodeCommandDeps, rollback } from '../../src/agent/node/node-commands.ts';
 import { readClusterEpoch } from '../../src/cluster/quorum-check.ts';
 import { unhealthyReasons } from '../../src/daemon/self-health.ts';
 import { asClusterError, ClusterError } from '../../src/errors.ts';
-import { activate, commit, type NodeCommandDeps, rollback } from '../../src/host/commands/node-commands.ts';
-import { admitEpoch, readEpoch } from '../../src/host/epoch.ts';
-import { readInstalled, readLastRollback, readTrialView } from '../../src/host/trial/trial-view.ts';
+import { admitEpoch, readEpoch } from '../../src/guard/epoch.ts';
+import { readInstalled, readLastRollback, readTrialView } from '../../src/guard/trial/trial-view.ts';
 import type { NodeHealth, Task, TaskResult } from '../../src/ports/agent.ts';
 import { ownError } from './own-error.ts';
 import { clockOf, quorumCheckOf } from './ports.ts';

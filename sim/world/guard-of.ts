@@ -1,5 +1,5 @@
-/** Chooses the guard that this version's supervisor runs, as src/host/managers/supervisor/guard-runner.ts does. */
-import { guardCandidates } from '../../src/host/managers/supervisor/guard-runner.ts';
+/** Chooses the guard that this version's supervisor runs, as src/supervisor/node/guard-runner.ts does. */
+import { guardCandidates } from '../../src/supervisor/node/guard-runner.ts';
 import { damaged } from './release-trees.ts';
 import type { Host } from './types.ts';
 

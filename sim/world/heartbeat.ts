@@ -1,7 +1,7 @@
 /** Sends a node's heartbeats and tracks its actual health. */
 import { keys } from '../../src/base/store-keys.ts';
 import { agreedProtocol } from '../../src/cluster/journal/agreed-protocol.ts';
-import { readTrial, writeHealthyMarker } from '../../src/host/trial/trial-view.ts';
+import { readTrial, writeHealthyMarker } from '../../src/guard/trial/trial-view.ts';
 import { reasonsOf } from './agent.ts';
 import { type BeatRecord, clockOf } from './ports.ts';
 import type { SimLease } from './store.ts';

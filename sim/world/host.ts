@@ -1,7 +1,7 @@
 /** A host: its disk, its boots, and the supervisor that runs guard and daemon on it. */
 
-import type { GuardResult } from '../../src/host/trial/guard.ts';
-import { readLastRollback } from '../../src/host/trial/trial-view.ts';
+import type { GuardResult } from '../../src/guard/trial/guard.ts';
+import { readLastRollback } from '../../src/guard/trial/trial-view.ts';
 import type { NodeRole } from '../../src/ports/membership.ts';
 import { createSimDisk } from './disk.ts';
 import * as fs from './fs-shim.ts';
@@ -11,7 +11,7 @@ import { damaged, install, linkedBy } from './release-trees.ts';
 import { endProc, newProc } from './scheduler.ts';
 import type { Daemon, Host, Side, World } from './types.ts';
 
-/** As src/host/managers/supervisor/supervise.ts has it, ms. */
+/** As src/supervisor/node/supervise.ts has it, ms. */
 const pollMs = 1_000;
 const backoffMinMs = 100;
 const backoffMaxMs = 5_000;
@@ -216,13 +216,13 @@ function noteExit(host: Host, ended: Daemon): void {
 function pause(world: World, host: Host): void {
   const { supervisor } = host;
   const dueInMs = world.sideOf(host.code).checkDueInMs(host.base, clockOf(world, host, supervisor), host.bootId) ?? 0;
-  // Never sleep past a deadline, as in src/host/managers/supervisor/run.ts.
+  // Never sleep past a deadline, as in src/supervisor/node/run.ts.
   const waitMs = dueInMs > 0 ? Math.min(host.backoffMs, Math.ceil(dueInMs)) : host.backoffMs;
   world.sched.after(supervisor, waitMs, () => run(world, host));
   host.backoffMs = Math.min(host.backoffMs * 2, backoffMaxMs);
 }
 
-/** Polls for orders and checks the trial's deadlines when they are due, as src/host/managers/supervisor/supervise.ts does. */
+/** Polls for orders and checks the trial's deadlines when they are due, as src/supervisor/node/supervise.ts does. */
 function watch(world: World, host: Host, daemon: Daemon, notBeforeMs: number): void {
   const { supervisor } = host;
   const { sched } = world;

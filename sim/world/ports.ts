@@ -1,11 +1,12 @@
 /** The ports of one process of the simulated cluster: its clock, its log, its view of the members and of the Raft group. */
+
+import type { NodeCommandDeps } from '../../src/agent/node/in-cluster.ts';
 import { parseAs } from '../../src/base/parse-as.ts';
 import { keys } from '../../src/base/store-keys.ts';
 import type { LeadershipHandle } from '../../src/cluster/leadership/leadership.ts';
 import { type NodeRecord, nodeRecordSchema } from '../../src/cluster/members/records.ts';
 import { quorumCheck } from '../../src/cluster/quorum-check.ts';
 import { ClusterError } from '../../src/errors.ts';
-import type { NodeCommandDeps } from '../../src/host/commands/in-cluster.ts';
 import type { Clock } from '../../src/ports/clock.ts';
 import type { Logger } from '../../src/ports/logger.ts';
 import type { Membership, NodeInfo } from '../../src/ports/membership.ts';

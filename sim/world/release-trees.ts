@@ -2,7 +2,7 @@
 
 import { tryLock } from '../../src/base/lock.ts';
 import { ClusterError } from '../../src/errors.ts';
-import { completeReleases } from '../../src/host/trial/release-integrity.ts';
+import { completeReleases } from '../../src/guard/trial/release-integrity.ts';
 import { committedHere } from '../../src/release/committed.ts';
 import { behaviourOn, filesOf } from './builds.ts';
 import type { DirNode } from './disk.ts';

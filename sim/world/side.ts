@@ -3,8 +3,8 @@
  * has one side; a mixed one loads a bundle of this file for each version (sim/mixed/).
  */
 import { defaultOptions } from '../../src/cluster/update/options.ts';
-import { runGuard } from '../../src/host/trial/guard.ts';
-import { checkDueInMs, runsOtherRelease } from '../../src/host/trial/watch.ts';
+import { runGuard } from '../../src/guard/trial/guard.ts';
+import { checkDueInMs, runsOtherRelease } from '../../src/guard/trial/watch.ts';
 import { noteCommitted } from '../../src/release/committed.ts';
 import { answerDrain, answerHealth, answerTask, reasonsOf, runVerb } from './agent.ts';
 import { startDaemon, stopGracefully } from './daemon.ts';

@@ -1,8 +1,8 @@
 /** Release verification on a node: the real watcher and the real hash, on the simulated disk. */
 import { createReleaseVerifier, type ReleaseVerifier } from '../../src/daemon/release-verifier.ts';
 import { ClusterError } from '../../src/errors.ts';
-import { type VerificationResult, verifyNodeReleases } from '../../src/host/commands/verify.ts';
-import { findReleaseDamage } from '../../src/host/trial/release-integrity.ts';
+import { type VerificationResult, verifyNodeReleases } from '../../src/guard/commands/verify.ts';
+import { findReleaseDamage } from '../../src/guard/trial/release-integrity.ts';
 import { clockOf, loggerOf } from './ports.ts';
 import { damaged } from './release-trees.ts';
 import type { Proc } from './scheduler.ts';

@@ -1,12 +1,12 @@
 /** The gRPC handlers of AgentService: tasks, health checks, drains and transfers. All effects are injected. */
 import { PassThrough, type Readable, Writable } from 'node:stream';
 import type { ServerDuplexStream, UntypedHandleCall } from '@grpc/grpc-js';
+import type { TaskRegistry } from '../agent/node/task-registry.ts';
 import { errorLine } from '../base/process-output.ts';
 import { checkServiceName } from '../base/service-names.ts';
+import { requireUpdateCommand } from '../base/tasks/request.ts';
+import type { TaskStatus } from '../base/tasks/run.ts';
 import { asClusterError, ClusterError } from '../errors.ts';
-import type { TaskRegistry } from '../host/tasks/registry.ts';
-import { requireUpdateCommand } from '../host/tasks/request.ts';
-import type { TaskStatus } from '../host/tasks/run.ts';
 import type { NodeHealth } from '../ports/agent.ts';
 import type { Logger } from '../ports/logger.ts';
 import type { Direction } from '../ports/transfer.ts';

@@ -2,8 +2,8 @@
 import { afterAll, beforeAll, beforeEach, expect, it } from 'vitest';
 import { auditInMemory } from '../../test/support/audit.ts';
 import { createFixture, type Fixture, methodRoles, tlsFor } from '../../test/support/grpc-fixture.ts';
+import type { AuditEvent } from '../agent/audit/line.ts';
 import { ClusterError } from '../errors.ts';
-import type { AuditEvent } from '../host/audit/line.ts';
 import { createChannel } from './channel.ts';
 import { GrpcClientPool } from './client-pool.ts';
 import type { Role } from './identity.ts';

@@ -8,9 +8,9 @@ import {
   ServerListenerBuilder,
   status,
 } from '@grpc/grpc-js';
+import type { Audit } from '../agent/audit/audit.ts';
+import type { AuditEvent } from '../agent/audit/line.ts';
 import type { ErrorCode } from '../errors.ts';
-import type { Audit } from '../host/audit/audit.ts';
-import type { AuditEvent } from '../host/audit/line.ts';
 import { fromStatus, toStatus } from './errors.ts';
 import { fingerprintOf, identityOfAltName } from './identity.ts';
 import { methodRules } from './methods.ts';

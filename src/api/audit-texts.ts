@@ -2,7 +2,10 @@
  * What the audit log says about the first message of a call. A text never contains an environment, an input or a
  * secret. A function returns null if the message changes nothing.
  */
+
+import { redactCommand } from '../agent/audit/secrets.ts';
 import { parseAs } from '../base/parse-as.ts';
+import { isNodeCommand } from '../base/tasks/request.ts';
 import { memberRequestSchema, sessionRequestSchema } from '../cluster/members/client-requests.ts';
 import {
   cancelPromotionRequestSchema,
@@ -17,8 +20,6 @@ import { describeDomainsChange, domainsChangeSchema } from '../deploy/domains/ce
 import { maintenanceRequestSchema } from '../deploy/domains/maintenance-api.ts';
 import { scheduleRequestSchema } from '../deploy/schedules/api.ts';
 import { approvalSchema, deployRequestSchema } from '../deploy/service-api.ts';
-import { redactCommand } from '../host/audit/secrets.ts';
-import { isNodeCommand } from '../host/tasks/request.ts';
 import type { BuildOrder } from '../ports/builds.ts';
 import type { PeerCertificate, Site } from '../ports/proxy.ts';
 import type { SealedSecret, SealedSecrets } from '../ports/services.ts';

@@ -1,14 +1,14 @@
 /** Both ends of AgentService.RunBuild, which carries the source to a build host, and the build's output back. */
 import { PassThrough, Writable } from 'node:stream';
 import type { ClientDuplexStream, ServerDuplexStream } from '@grpc/grpc-js';
+import { parseBuildResult } from '../agent/services/build-messages.ts';
 import { asClusterError, ClusterError } from '../errors.ts';
 import type { BuildResult } from '../ports/builds.ts';
 import type { Logger } from '../ports/logger.ts';
 import { sendRelease } from '../release/exchange.ts';
 import type { ReleaseSource } from '../release/list.ts';
 import { changedDuringUpload } from '../release/upload.ts';
-import { parseBuildResult } from '../services/agent/build-messages.ts';
-import type { BuildWatch, RunBuild } from '../services/build/protocol.ts';
+import type { BuildWatch, RunBuild } from '../services/build-protocol.ts';
 import { callerOf, send, serverStream } from './calls.ts';
 import { type ChannelSettings, createChannel } from './channel.ts';
 import { fromStatus, isUnknownCall } from './errors.ts';

@@ -1,8 +1,8 @@
 /** A pool of connections to the cluster's nodes, used by the updater, by deployments and by `exec`. */
 import type { ClientReadableStream } from '@grpc/grpc-js';
 import { createTail } from '../base/process-output.ts';
+import { defaultTaskTimeoutMs } from '../base/tasks/request.ts';
 import { asClusterError, ClusterError } from '../errors.ts';
-import { defaultTaskTimeoutMs } from '../host/tasks/request.ts';
 import type { AgentClient, ClientPool, NodeHealth, Task, TaskResult } from '../ports/agent.ts';
 import { instanceCommands, type ServiceAgents } from '../services/messages.ts';
 import { type Channel, type ChannelSettings, createChannel } from './channel.ts';

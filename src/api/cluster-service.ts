@@ -3,7 +3,7 @@ import { Metadata, type UntypedHandleCall } from '@grpc/grpc-js';
 import { withSignals } from '../base/signals.ts';
 import type { Control } from '../cluster/control/control-api.ts';
 import type { ServiceControl } from '../deploy/service-api.ts';
-import type { Survey } from '../deploy/survey.ts';
+import type { Survey } from '../deploy/views/survey.ts';
 import { ClusterError } from '../errors.ts';
 import type { Logger } from '../ports/logger.ts';
 import { callerOf, handlersOf, send, serverStream } from './calls.ts';

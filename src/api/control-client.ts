@@ -6,7 +6,7 @@ import type { Control } from '../cluster/control/control-api.ts';
 import { type Endpoints, endpointsOf } from '../cluster/control/endpoints.ts';
 import type { UpdateEvent } from '../cluster/update/record.ts';
 import type { ServiceControl } from '../deploy/service-api.ts';
-import type { Survey } from '../deploy/survey.ts';
+import type { Survey } from '../deploy/views/survey.ts';
 import { asClusterError, ClusterError, isTransient } from '../errors.ts';
 import type { Clock } from '../ports/clock.ts';
 import { RouteError } from './channel.ts';

@@ -3,6 +3,7 @@
  * others, including those of newer builds, pass through unchanged.
  */
 import { z } from 'zod';
+import { type AuditLine, auditLineSchema } from '../agent/audit/line.ts';
 import { releaseRefSchema } from '../base/release-ref.ts';
 import type { ReleaseRow, UpdateSummary } from '../cluster/control/control-api.ts';
 import type { Endpoints, StatusEndpoints } from '../cluster/control/endpoints.ts';
@@ -26,13 +27,13 @@ import {
   secretsViewSchema,
   stagingViewSchema,
 } from '../deploy/service-api.ts';
-import type { Survey } from '../deploy/survey.ts';
+import type { Survey } from '../deploy/views/survey.ts';
 import { ClusterError } from '../errors.ts';
-import { type AuditLine, auditLineSchema } from '../host/audit/line.ts';
 import type { NodeHealth } from '../ports/agent.ts';
 import type { BuildAdmission } from '../ports/builds.ts';
 import type { Labels } from '../ports/services.ts';
 import type { TrafficView } from '../ports/traffic.ts';
+import type { TargetNode } from '../project/pack.ts';
 import { nodeTrafficSchema, type ServiceTraffic } from '../services/messages/traffic.ts';
 import {
   type InstanceCommand,
@@ -41,7 +42,6 @@ import {
   type LogPage,
   logPageSchema,
 } from '../services/messages.ts';
-import type { TargetNode } from '../services/pack/pack.ts';
 
 const textOrNull = z.string().nullable();
 

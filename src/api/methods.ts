@@ -1,3 +1,4 @@
+import type { AuditLine } from '../agent/audit/line.ts';
 import { checkServiceName } from '../base/service-names.ts';
 import type { Control } from '../cluster/control/control-api.ts';
 import {
@@ -8,8 +9,7 @@ import {
 } from '../cluster/members/client-requests.ts';
 import { notificationRequestSchema } from '../cluster/notifications/request.ts';
 import type { ServiceControl } from '../deploy/service-api.ts';
-import type { Survey } from '../deploy/survey.ts';
-import type { AuditLine } from '../host/audit/line.ts';
+import type { Survey } from '../deploy/views/survey.ts';
 import { trafficQuerySchema } from '../services/messages/traffic.ts';
 import { type LogPage, type LogQuery, logQuerySchema } from '../services/messages.ts';
 import * as describe from './audit-texts.ts';

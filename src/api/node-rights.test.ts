@@ -2,11 +2,11 @@
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { createFixture, type Fixture, methodRoles, tlsFor } from '../../test/support/grpc-fixture.ts';
 import { steppedClock } from '../../test/support/stepped-clock.ts';
+import type { KnownNode } from '../agent/node/cluster-queries.ts';
 import { keys } from '../base/store-keys.ts';
 import { callersFromStore, callersFromVoters } from '../cluster/members/callers.ts';
 import { memoryStore } from '../cluster/testing/memory-store.ts';
 import { asClusterError, ClusterError } from '../errors.ts';
-import type { KnownNode } from '../host/cluster-queries.ts';
 import { type Channel, createChannel } from './channel.ts';
 import { GrpcClientPool } from './client-pool.ts';
 import { checkNode, type NodeRights } from './node-rights.ts';

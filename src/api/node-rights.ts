@@ -3,9 +3,9 @@
  * itself. Only the leader may send update commands. The caller's membership is checked on every call.
  */
 
+import type { KnownNode } from '../agent/node/cluster-queries.ts';
 import type { Callers } from '../cluster/members/callers.ts';
 import { ClusterError } from '../errors.ts';
-import type { KnownNode } from '../host/cluster-queries.ts';
 import { methodRules } from './methods.ts';
 import { workerServiceName } from './proto.ts';
 

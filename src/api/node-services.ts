@@ -1,9 +1,9 @@
 /** What AgentService needs from the services on this node, and who may transfer their releases. */
 import { ClusterError } from '../errors.ts';
 import type { Direction, ServeRequest } from '../ports/transfer.ts';
-import type { RunBuild } from '../services/build/protocol.ts';
+import type { RunBuild } from '../services/build-protocol.ts';
 import type { LogPage, LogQuery, ServiceAgent } from '../services/messages.ts';
-import type { RunOneOff } from '../services/one-off/protocol.ts';
+import type { RunOneOff } from '../services/one-off-protocol.ts';
 import type { Identity } from './identity.ts';
 import type { TransferEndMessage } from './proto.ts';
 import { needService, outOfScope } from './service-rights.ts';

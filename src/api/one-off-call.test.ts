@@ -9,10 +9,10 @@ import { createFixture, type Fixture, tlsFor } from '../../test/support/grpc-fix
 import { jumpingClock } from '../../test/support/jumping-clock.ts';
 import { alive } from '../../test/support/processes.ts';
 import { waitFor } from '../../test/support/wait.ts';
-import type { AuditEvent } from '../host/audit/line.ts';
-import { createOneOffs } from '../services/agent/one-off.ts';
-import type { OneOffInput, OneOffIo, OneOffRequest } from '../services/one-off/protocol.ts';
-import { acceptDaemon, serveOneOff } from '../services/one-off/serve.ts';
+import type { AuditEvent } from '../agent/audit/line.ts';
+import { createOneOffs } from '../agent/services/one-off.ts';
+import { acceptDaemon, serveOneOff } from '../sandbox/one-off/serve.ts';
+import type { OneOffInput, OneOffIo, OneOffRequest } from '../services/one-off-protocol.ts';
 import type { ServiceHost } from '../services/service-host.ts';
 import { oneOffsOn } from './one-off-call.ts';
 import { loadProto } from './proto.ts';

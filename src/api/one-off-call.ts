@@ -3,7 +3,7 @@ import type { ClientDuplexStream, ServerDuplexStream } from '@grpc/grpc-js';
 import { z } from 'zod';
 import { ClusterError } from '../errors.ts';
 import type { Logger } from '../ports/logger.ts';
-import type { OneOffInput, OneOffIo, RunOneOff } from '../services/one-off/protocol.ts';
+import type { OneOffInput, OneOffIo, RunOneOff } from '../services/one-off-protocol.ts';
 import { send, serverStream } from './calls.ts';
 import { type ChannelSettings, createChannel } from './channel.ts';
 import { fromStatus, isUnknownCall } from './errors.ts';

@@ -19,7 +19,7 @@ import {
   runIdSchema,
   serviceNameSchema,
 } from '../services/messages.ts';
-import type { OneOffRequest } from '../services/one-off/protocol.ts';
+import type { OneOffRequest } from '../services/one-off-protocol.ts';
 import { maxSealedBytes } from '../services/secrets/format.ts';
 import type { Identity } from './identity.ts';
 import type { InstanceRequestMessage, UpdateRequestMessage } from './proto.ts';

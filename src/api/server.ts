@@ -7,10 +7,10 @@ import {
   type ServiceDefinition,
   type UntypedServiceImplementation,
 } from '@grpc/grpc-js';
+import type { Audit } from '../agent/audit/audit.ts';
 import { rateLimitedWarn } from '../base/rate-limited-warn.ts';
 import { longestStallMs } from '../base/stall.ts';
 import { realTimers, within } from '../base/within.ts';
-import type { Audit } from '../host/audit/audit.ts';
 import { auditingInterceptor } from './audit-calls.ts';
 import { authorisingInterceptor } from './authorise.ts';
 import { silenceGrpcLogs } from './channel.ts';

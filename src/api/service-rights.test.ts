@@ -6,6 +6,7 @@ import { afterAll, beforeAll, expect, it, vi } from 'vitest';
 import { auditInMemory } from '../../test/support/audit.ts';
 import { shopSpec } from '../../test/support/fake-services.ts';
 import { createFixture, type Fixture, methodRoles, tlsFor } from '../../test/support/grpc-fixture.ts';
+import type { AuditEvent } from '../agent/audit/line.ts';
 import { fakeStatus } from '../client/testing/documents.ts';
 import {
   fakeDeployment,
@@ -19,7 +20,6 @@ import { fakeSession } from '../client/testing/world.ts';
 import { endpointsOf } from '../cluster/control/endpoints.ts';
 import type { ServiceView } from '../deploy/service-api.ts';
 import { ClusterError } from '../errors.ts';
-import type { AuditEvent } from '../host/audit/line.ts';
 import type { Deployment } from '../ports/deployment.ts';
 import { issueCert } from './ca.ts';
 import { type Channel, createChannel } from './channel.ts';

@@ -7,7 +7,7 @@ import type { Control, ControlAction } from '../cluster/control/control-api.ts';
 import type { Endpoints } from '../cluster/control/endpoints.ts';
 import type { DomainsView } from '../deploy/domains/certificates/api.ts';
 import type { DeployRequest, ServiceControl } from '../deploy/service-api.ts';
-import type { Survey } from '../deploy/survey.ts';
+import type { Survey } from '../deploy/views/survey.ts';
 import { asClusterError, ClusterError, isStoreOutage } from '../errors.ts';
 import type { Identity, Role } from './identity.ts';
 

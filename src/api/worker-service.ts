@@ -1,5 +1,6 @@
 /** The gRPC handlers of WorkerService, on voters. The certificate identifies the worker, never its report. */
 import { Metadata, type ServerDuplexStream, type UntypedServiceImplementation } from '@grpc/grpc-js';
+import { answerQuery, type ClusterQueries } from '../agent/node/cluster-queries.ts';
 import { parseAs } from '../base/parse-as.ts';
 import type { Attached, Attachment } from '../cluster/members/attached.ts';
 import {
@@ -20,7 +21,6 @@ import {
 } from '../cluster/members/node-requests.ts';
 import { maxReportBytes, type NodeRecord, nodeRecordSchema } from '../cluster/members/records.ts';
 import { ClusterError } from '../errors.ts';
-import { answerQuery, type ClusterQueries } from '../host/cluster-queries.ts';
 import type { Logger } from '../ports/logger.ts';
 import { callerOf, fail, send, unary } from './calls.ts';
 import { attachPath, checkNode, type NodeRights } from './node-rights.ts';

@@ -8,14 +8,14 @@ import { statfs } from 'node:fs/promises';
 import { arch, cpus, loadavg, release, totalmem, uptime } from 'node:os';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
+import { withoutSecrets as hideSecrets } from '../agent/audit/secrets.ts';
 import { nodePaths } from '../base/paths.ts';
 import { type Context, configFile, type GlobalOptions, withSession } from '../client/context.ts';
 import { ownVersion } from '../client/own-version.ts';
 import { isInstalled, loadNodeConfig, type NodeConfig } from '../daemon/config.ts';
 import { asClusterError } from '../errors.ts';
-import { withoutSecrets as hideSecrets } from '../host/audit/secrets.ts';
-import { lookUpUser, openRegularFile } from '../host/managers/systemd/as-owner.ts';
-import { daemonUnit, daemonUser, guardUnit, helperUnit } from '../host/managers/systemd/host-paths.ts';
+import { lookUpUser, openRegularFile } from '../root/as-owner.ts';
+import { daemonUnit, daemonUser, guardUnit, helperUnit } from '../systemd/host-paths.ts';
 
 /** Maximum size of each log. */
 const logBytesMax = 512 * 1024;

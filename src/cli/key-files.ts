@@ -7,7 +7,6 @@ import { parseAs } from '../base/parse-as.ts';
 import { findPasteArtifact, readPemText, readUserTextOrNull } from '../base/user-text.ts';
 import type { Context, GlobalOptions } from '../client/context.ts';
 import { ClusterError } from '../errors.ts';
-import { hostPaths } from '../host/managers/systemd/host-paths.ts';
 import {
   type KeyRing,
   keyName,
@@ -16,6 +15,7 @@ import {
   readPrivateKey,
   ringSchema,
 } from '../release/signed/keys.ts';
+import { hostPaths } from '../systemd/host-paths.ts';
 import type { CliCommand } from './register.ts';
 import { withGlobals } from './register.ts';
 

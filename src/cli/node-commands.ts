@@ -1,6 +1,6 @@
 /**
  * Implements `claudecluster node …`: turns the arguments of each node command into its request
- * (src/host/commands/node-commands.ts) and prints the result as one JSON line.
+ * (src/agent/node/node-commands.ts) and prints the result as one JSON line.
  */
 import { join } from 'node:path';
 import { checkHashPrefix, isBuildHash, resolveHashPrefix } from '../base/build-hash.ts';
@@ -10,8 +10,8 @@ import { type ExitCode, exit, exitOfError } from '../client/exit-codes.ts';
 import { errorLines } from '../client/render/error.ts';
 import { paintAll } from '../client/render/text.ts';
 import { asClusterError, ClusterError } from '../errors.ts';
-import { hostPaths } from '../host/managers/systemd/host-paths.ts';
 import type { OpenPipe } from '../ports/transfer.ts';
+import { hostPaths } from '../systemd/host-paths.ts';
 import { loadNodeCommandDeps } from './compose/node-command-deps.ts';
 
 export interface NodeCommandOptions extends GlobalOptions {
@@ -40,7 +40,7 @@ export async function stage(ctx: Context, options: NodeCommandOptions, given: st
       import('../daemon/config.ts'),
       import('../daemon/admit-releases.ts'),
       import('./compose/transfer.ts'),
-      import('../host/commands/node-commands.ts'),
+      import('../agent/node/node-commands.ts'),
     ],
   );
   const config = loadNodeConfig(configFile(ctx, options, 'node'));
@@ -65,7 +65,7 @@ export async function stage(ctx: Context, options: NodeCommandOptions, given: st
 export async function rehearse(ctx: Context, options: NodeCommandOptions, given: string): Promise<object> {
   const { config, deps, host, probeServiceManager } = await loadNodeCommandDeps(configFile(ctx, options, 'node'), ctx);
   const [commands, { diskFreeBytes }] = await Promise.all([
-    import('../host/commands/node-commands.ts'),
+    import('../agent/node/node-commands.ts'),
     import('../release/disk-space.ts'),
   ]);
   const release = await resolveLocalHash(deps.base, given);
@@ -75,7 +75,7 @@ export async function rehearse(ctx: Context, options: NodeCommandOptions, given:
 
 export async function verify(ctx: Context, options: NodeCommandOptions): Promise<object> {
   const { deps, host } = await loadNodeCommandDeps(configFile(ctx, options, 'node'), ctx);
-  return host?.verify() ?? (await import('../host/commands/node-commands.ts')).verifyNodeReleases(deps);
+  return host?.verify() ?? (await import('../agent/node/node-commands.ts')).verifyNodeReleases(deps);
 }
 
 export async function activate(ctx: Context, options: NodeCommandOptions, given: string): Promise<object> {
@@ -89,7 +89,7 @@ export async function activate(ctx: Context, options: NodeCommandOptions, given:
   };
   const acceptDowntime = options.acceptDowntime === true;
   const { deps, host } = await loadNodeCommandDeps(configFile(ctx, options, 'node'), ctx);
-  const commands = await import('../host/commands/node-commands.ts');
+  const commands = await import('../agent/node/node-commands.ts');
   const release = await resolveLocalHash(deps.base, given);
   const request = { release, updateId, epoch, acceptDowntime, ...limits };
   return host?.activate(request) ?? commands.activate(deps, request);
@@ -99,7 +99,7 @@ export async function commit(ctx: Context, options: NodeCommandOptions): Promise
   const { incarnation } = options;
   const request = { ...updateAndEpoch(options), ...(incarnation === undefined ? {} : { incarnation }) };
   const { deps, host } = await loadNodeCommandDeps(configFile(ctx, options, 'node'), ctx);
-  return host?.commit(request) ?? (await import('../host/commands/node-commands.ts')).commit(deps, request);
+  return host?.commit(request) ?? (await import('../agent/node/node-commands.ts')).commit(deps, request);
 }
 
 export async function rollback(ctx: Context, options: NodeCommandOptions): Promise<object> {
@@ -109,7 +109,7 @@ export async function rollback(ctx: Context, options: NodeCommandOptions): Promi
     ...(options.why === undefined ? {} : { why: options.why }),
   };
   const { deps, host } = await loadNodeCommandDeps(configFile(ctx, options, 'node'), ctx);
-  return host?.rollback(request) ?? (await import('../host/commands/node-commands.ts')).rollback(deps, request);
+  return host?.rollback(request) ?? (await import('../agent/node/node-commands.ts')).rollback(deps, request);
 }
 
 export async function clearHold(ctx: Context, options: NodeCommandOptions, holder: string): Promise<object> {
@@ -126,13 +126,13 @@ export async function clearHold(ctx: Context, options: NodeCommandOptions, holde
 
 export async function status(ctx: Context, options: NodeCommandOptions): Promise<object> {
   const { config, deps } = await loadNodeCommandDeps(configFile(ctx, options, 'node'), ctx);
-  return (await import('../host/commands/node-commands.ts')).nodeStatus({ ...deps, own: config.own });
+  return (await import('../agent/node/node-commands.ts')).nodeStatus({ ...deps, own: config.own });
 }
 
 export async function renew(ctx: Context, options: NodeCommandOptions): Promise<object> {
   const [{ loadNodeConfig }, { requestRenewal }] = await Promise.all([
     import('../daemon/config.ts'),
-    import('../host/cluster-queries.ts'),
+    import('../agent/node/cluster-queries.ts'),
   ]);
   const { own, nodeId } = loadNodeConfig(configFile(ctx, options, 'node'));
   return { verb: 'renew', nodeId, until: await requestRenewal(own) };

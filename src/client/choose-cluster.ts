@@ -5,7 +5,7 @@
  */
 import { basename } from 'node:path';
 import { ClusterError } from '../errors.ts';
-import { type HostPaths, hostPaths } from '../host/managers/systemd/host-paths.ts';
+import { type HostPaths, hostPaths } from '../systemd/host-paths.ts';
 import { clusterFile, defaultClusterName, requireClusterFile, savedClusterNames } from './cluster-directory.ts';
 import { type Context, configFile, existsOnHost, type GlobalOptions, printRemark } from './context.ts';
 import type { NamedCluster, Project, Surroundings } from './project-cluster.ts';

@@ -2,7 +2,7 @@ import { mkdirSync, writeFileSync } from 'node:fs';
 import { dirname } from 'node:path';
 import { afterAll, expect, it } from 'vitest';
 import { removeDir, tempDir } from '../../test/support/temp.ts';
-import { hostPaths } from '../host/managers/systemd/host-paths.ts';
+import { hostPaths } from '../systemd/host-paths.ts';
 import { configFile } from './context.ts';
 import { fakeWorld } from './testing/world.ts';
 

@@ -2,9 +2,9 @@
 import { existsSync } from 'node:fs';
 import { inlineConfig, inlineConfigText } from '../base/inline-config.ts';
 import { asClusterError, ClusterError } from '../errors.ts';
-import { type HostPaths, hostPaths } from '../host/managers/systemd/host-paths.ts';
 import type { Clock } from '../ports/clock.ts';
 import type { VersionInfo } from '../ports/release-info.ts';
+import { type HostPaths, hostPaths } from '../systemd/host-paths.ts';
 import { type ExitCode, exit } from './exit-codes.ts';
 import { jsonForTerminal, type Line, line, paintAll } from './render/text.ts';
 import type { Session } from './session.ts';

@@ -2,7 +2,7 @@
 import { mkdirSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { quietly, readOrEmpty, writeTextAtomic } from '../base/files.ts';
-import { cacheDirectory } from '../services/pack/digest-cache.ts';
+import { cacheDirectory } from '../project/digest-cache.ts';
 
 export interface FirstVoter {
   /** In the order in which to try them. */

@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import type { AuditLine } from '../host/audit/line.ts';
+import type { AuditLine } from '../agent/audit/line.ts';
 import { lastChanges } from './last-changes.ts';
 import { fakeStatus } from './testing/documents.ts';
 import { fakeSession, unavailable } from './testing/world.ts';

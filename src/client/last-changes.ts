@@ -1,6 +1,7 @@
 /** Merges the recent audit entries of all voters. Changes go to the leader, and any voter may have been the leader. */
+
+import type { AuditLine } from '../agent/audit/line.ts';
 import { asClusterError } from '../errors.ts';
-import type { AuditLine } from '../host/audit/line.ts';
 import type { Session } from './session.ts';
 
 export interface LastChanges {

@@ -4,15 +4,15 @@ import { join, resolve } from 'node:path';
 import { orElse } from '../base/files.ts';
 import { decodeText } from '../base/user-text.ts';
 import { asClusterError, ClusterError } from '../errors.ts';
-import { specBytesMax } from '../release/service-spec.ts';
 import {
   findManifest,
   manifestNames,
   parseClusterName,
   parseServiceName,
   readManifestFile,
-} from '../services/pack/manifest.ts';
-import { pushBytesMaxOf } from '../services/pack/target-nodes.ts';
+} from '../project/manifest.ts';
+import { pushBytesMaxOf } from '../project/target-nodes.ts';
+import { specBytesMax } from '../release/service-spec.ts';
 import type { Context } from './context.ts';
 
 export type Surroundings = Pick<Context, 'cwd' | 'env'>;

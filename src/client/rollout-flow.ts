@@ -6,7 +6,7 @@
 import type { StartRequest } from '../cluster/control/control-api.ts';
 import type { UpdateRecord } from '../cluster/update/record.ts';
 import type { UpdatePlan } from '../cluster/update/request.ts';
-import { isDown } from '../deploy/record.ts';
+import { isDown } from '../deploy/model/record.ts';
 import type { DeployPlan, DeployRequest } from '../deploy/service-api.ts';
 import { asClusterError, ClusterError } from '../errors.ts';
 import { type Meter, noMeter } from './meter.ts';

@@ -1,18 +1,18 @@
 /** The connection of the CLI or MCP server to a cluster: the control API, event streams, transfers and tasks. */
 
+import type { AuditLine } from '../agent/audit/line.ts';
 import type { Control } from '../cluster/control/control-api.ts';
 import type { Endpoints } from '../cluster/control/endpoints.ts';
 import type { UpdateEvent } from '../cluster/update/record.ts';
 import type { ServiceControl } from '../deploy/service-api.ts';
-import type { Survey } from '../deploy/survey.ts';
-import type { AuditLine } from '../host/audit/line.ts';
+import type { Survey } from '../deploy/views/survey.ts';
 import type { Task } from '../ports/agent.ts';
 import type { BuildResult } from '../ports/builds.ts';
 import type { Progress } from '../ports/transfer.ts';
 import type { ReleaseSource } from '../release/list.ts';
-import type { BuildWatch } from '../services/build/protocol.ts';
+import type { BuildWatch } from '../services/build-protocol.ts';
 import type { LogPage, LogQuery } from '../services/messages.ts';
-import type { OneOffIo, OneOffRequest } from '../services/one-off/protocol.ts';
+import type { OneOffIo, OneOffRequest } from '../services/one-off-protocol.ts';
 
 /** A node and its address. No other node is accepted at that address. */
 export interface NodeEndpoint {

@@ -1,6 +1,6 @@
-/** Answers a node's cluster queries (host/cluster-queries.ts) with linearizable reads. */
+/** Answers a node's cluster queries (agent/node/cluster-queries.ts) with linearizable reads. */
 
-import type { ClusterQueries } from '../host/cluster-queries.ts';
+import type { ClusterQueries } from '../agent/node/cluster-queries.ts';
 import { isEnded } from '../rollout/record.ts';
 import type { Journal } from './journal/journal.ts';
 import { type MayFetchDeps, mayFetch } from './may-fetch.ts';

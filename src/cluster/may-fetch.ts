@@ -6,9 +6,10 @@
  * only the worker knows what needs repair. If the check itself fails, the caller allows the fetch
  * (daemon/fetch-rights.ts).
  */
+
+import type { FetchQuery } from '../agent/node/cluster-queries.ts';
 import { parseOrNull } from '../base/parse-as.ts';
 import { keys } from '../base/store-keys.ts';
-import type { FetchQuery } from '../host/cluster-queries.ts';
 import type { Store } from '../ports/store.ts';
 import type { CommittedRelease } from './journal/committed-release.ts';
 import type { Journal } from './journal/journal.ts';

@@ -1,8 +1,8 @@
 /**
  * Reports the last line of this node's audit log to the cluster, so that a log rewritten on the host can be detected.
  */
-import type { Audit } from '../host/audit/audit.ts';
-import type { ClusterQueries } from '../host/cluster-queries.ts';
+import type { Audit } from '../agent/audit/audit.ts';
+import type { ClusterQueries } from '../agent/node/cluster-queries.ts';
 import type { Clock } from '../ports/clock.ts';
 import type { Logger } from '../ports/logger.ts';
 import { keepPolling, logAsDebug } from './polling.ts';

@@ -1,5 +1,5 @@
 /** Builds the dependencies of a backup on this node, for the daemon and the command line. */
-import type { SaveDeps } from '../host/backup/save.ts';
+import type { SaveDeps } from '../agent/backup/save.ts';
 import type { Clock } from '../ports/clock.ts';
 import type { ReleaseRef } from '../ports/release-info.ts';
 import type { SnapshotSource, Store } from '../ports/store.ts';

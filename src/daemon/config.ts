@@ -19,8 +19,8 @@ import { ClusterError } from '../errors.ts';
 import { defaultProxySettings } from '../ports/proxy.ts';
 import { releaseLimits } from '../release/limits.ts';
 import { releaseRules } from '../release/signed/admit.ts';
-import { parseProxySettings } from '../services/proxy/settings.ts';
-import { proxyAddresses } from '../services/supervisor/ports.ts';
+import { parseProxySettings } from '../services/proxy-settings.ts';
+import { proxyAddresses } from '../supervisor/services/ports.ts';
 import { dropUnknownKeys } from './unknown-keys.ts';
 
 export const hostPort = z.string().regex(addressPattern, 'host:port');

@@ -1,7 +1,8 @@
 /** Asks the cluster whether a node may fetch a release (cluster/may-fetch.ts). Without an answer, it may. */
+
+import type { ClusterQueries } from '../agent/node/cluster-queries.ts';
 import { within } from '../base/within.ts';
 import { ClusterError } from '../errors.ts';
-import type { ClusterQueries } from '../host/cluster-queries.ts';
 import type { Clock } from '../ports/clock.ts';
 import { isRevoked } from '../release/signed/admit.ts';
 import { isDirectory, releasePath } from '../release/store.ts';

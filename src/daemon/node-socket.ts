@@ -2,9 +2,10 @@
  * The daemon's part in taking its own node out of service: it checks the epoch of a drain, keeps connections open for
  * the final quorum check, and answers node commands on the node socket.
  */
+
+import { type ClusterQueries, type Renew, serveClusterQueries } from '../agent/node/cluster-queries.ts';
 import { asClusterError } from '../errors.ts';
-import { type ClusterQueries, type Renew, serveClusterQueries } from '../host/cluster-queries.ts';
-import { admitEpoch } from '../host/epoch.ts';
+import { admitEpoch } from '../guard/epoch.ts';
 import type { Clock } from '../ports/clock.ts';
 import type { Logger } from '../ports/logger.ts';
 

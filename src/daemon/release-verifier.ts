@@ -9,7 +9,7 @@ import {
   readLastVerification,
   type UnrecordedDamage,
   whyDamaged,
-} from '../host/commands/verify.ts';
+} from '../guard/commands/verify.ts';
 import type { DamageView } from '../ports/agent.ts';
 import type { Clock } from '../ports/clock.ts';
 import type { Logger } from '../ports/logger.ts';

@@ -15,7 +15,7 @@
  *   13. ../rollout/change.ts    computes the record before and after the step; change.ts adds the reports and the blame
  *   14. execute.ts              sends the step to the host's daemon
  *
- * The header of ../services/agent/node.ts continues on the host.
+ * The header of ../agent/services/node.ts continues on the host.
  *
  * The data that they pass to each other is defined in record.ts, input.ts, definition.ts and task-rules.ts.
  *
@@ -56,9 +56,25 @@ import type { CertificatePorts } from '../ports/certificates.ts';
 import type { NodeInfo } from '../ports/membership.ts';
 import { createStallLogger } from '../rollout/stalls.ts';
 import { matchesPlacement } from '../services/spec.ts';
-import { manageable, scopeOf } from './adopted.ts';
+import { type GatherDeps, gather } from './1-gather/gather.ts';
+import { inOneEpoch, startDespiteStall } from './1-gather/only-voter.ts';
+import { preflight } from './2-preflight/preflight.ts';
+import { recordApproval } from './4-plan/plan-one-way.ts';
+import { createServiceJournal, type ServiceJournal } from './5-record/service-journal.ts';
+import { storedForm } from './5-record/stored-form.ts';
+import { withFormerHosts } from './7-reconcile/former-hosts.ts';
+import { recordAdoptions } from './7-reconcile/record-adoptions.ts';
 import { createAssignmentReader, usesAssignments } from './assignments/stored.ts';
 import { admitBuild, finishBuild } from './builds/builds.ts';
+import { createDeployer, type Deployer } from './deployer.ts';
+import { servesHttps } from './domains/addresses.ts';
+import { createCertificates, type LeaderCertificates } from './domains/certificates/certificates.ts';
+import { changeMaintenance } from './domains/maintenance.ts';
+import { domainsOf } from './domains/rules.ts';
+import { createSites } from './domains/sites.ts';
+import { viewDomains, withCertificates } from './domains/views.ts';
+import { type DeploymentsDeps, isOnline, readMembers, readNodes, summaryOf } from './hosts.ts';
+import { manageable, scopeOf } from './model/adopted.ts';
 import {
   createDefinitionReader,
   type Definition,
@@ -67,33 +83,17 @@ import {
   newDefinition,
   readDefinition,
   unlessRemoved,
-} from './definition.ts';
-import { createDeployer, type Deployer } from './deployer.ts';
-import { servesHttps } from './domains/addresses.ts';
-import { createCertificates, type LeaderCertificates } from './domains/certificates/certificates.ts';
-import { changeMaintenance } from './domains/maintenance.ts';
-import { domainsOf } from './domains/rules.ts';
-import { createSites } from './domains/sites.ts';
-import { viewDomains, withCertificates } from './domains/views.ts';
-import { withFormerHosts } from './former-hosts.ts';
-import { type GatherDeps, gather } from './gather.ts';
-import { type DeploymentsDeps, isOnline, readMembers, readNodes, summaryOf } from './hosts.ts';
-import { inOneEpoch, startDespiteStall } from './only-voter.ts';
-import { recordApproval } from './plan-one-way.ts';
-import { preflight } from './preflight.ts';
-import { askMembers } from './quorum-view.ts';
-import { recordAdoptions } from './record-adoptions.ts';
-import { routeDeployments } from './route.ts';
+} from './model/definition.ts';
 import { scheduleRecordSchema } from './schedules/record.ts';
 import { createScheduler, type Scheduler } from './schedules/scheduler.ts';
 import { viewHistories } from './schedules/views.ts';
 import { findRecipients } from './secrets/hosts.ts';
 import { readSecrets, viewSecrets } from './secrets/sets.ts';
 import type { DeployPlan, DeployRequest, ServiceControl, ServiceView } from './service-api.ts';
-import { createServiceJournal, type ServiceJournal } from './service-journal.ts';
-import { storedForm } from './stored-form.ts';
-import { createTrafficViews } from './traffic.ts';
-import { listServices, showService } from './views.ts';
+import { askMembers } from './views/quorum-view.ts';
+import { routeDeployments } from './views/route.ts';
+import { createTrafficViews } from './views/traffic.ts';
+import { listServices, showService } from './views/views.ts';
 
 export interface Deployments {
   control: ServiceControl;

@@ -28,7 +28,7 @@ import { isSealedSecret, maxSecrets } from '../services/secrets/format.ts';
 import type { AdmitRequest, FinishedBuild } from './builds/api.ts';
 import type { CertificateView, DomainsChange, DomainsView } from './domains/certificates/api.ts';
 import type { MaintenanceRequest, MaintenanceResult } from './domains/maintenance-api.ts';
-import type { HostFailure } from './record.ts';
+import type { HostFailure } from './model/record.ts';
 import type { ScheduleRequest } from './schedules/api.ts';
 
 const count = z.int().nonnegative();

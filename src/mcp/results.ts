@@ -7,7 +7,7 @@ import { durationMs, reportOf } from '../client/report.ts';
 import { jobStateLine, outputLines } from '../client/services/job-text.ts';
 import { deployResultLines } from '../client/services/result-text.ts';
 import type { UpdateRecord } from '../cluster/update/record.ts';
-import { recordedJobs } from '../deploy/jobs.ts';
+import { recordedJobs } from '../deploy/model/jobs.ts';
 import { asClusterError, type ClusterError } from '../errors.ts';
 
 function textOf(rows: Line[]): string {

@@ -16,8 +16,8 @@ import {
   fakeTrafficView,
 } from '../client/testing/services.ts';
 import { fakeSession, fakeWorld } from '../client/testing/world.ts';
+import { waitReason } from '../deploy/4-plan/waits.ts';
 import type { DeploymentSummary } from '../deploy/service-api.ts';
-import { waitReason } from '../deploy/waits.ts';
 import { ClusterError } from '../errors.ts';
 import { endedResult } from './rollout-tool.ts';
 import { createMcpServer } from './server.ts';

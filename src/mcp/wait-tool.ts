@@ -10,7 +10,7 @@ import { type Line, line } from '../client/render/text.ts';
 import type { Session } from '../client/session.ts';
 import { waitCode } from '../client/waits.ts';
 import type { UpdateRecord } from '../cluster/update/record.ts';
-import { awaitsApproval } from '../deploy/plan-one-way.ts';
+import { awaitsApproval } from '../deploy/4-plan/plan-one-way.ts';
 import { createProgress, followWithProgress } from './progress.ts';
 import { recordLines, toolResult } from './results.ts';
 

@@ -11,7 +11,7 @@ export interface HostPackage {
   helper: string;
   /** Differs from the package's version if the new guard failed its rehearsal and the previous one is still in use. */
   guard: string;
-  /** The contract that helper and guard offer to releases (src/host/managers/systemd/host-package.ts). */
+  /** The contract that helper and guard offer to releases (src/systemd/host-package.ts). */
   contract: number;
 }
 

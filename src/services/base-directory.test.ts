@@ -4,8 +4,7 @@ import { join } from 'node:path';
 import { afterAll, expect, it } from 'vitest';
 import { removeDir, tempDir } from '../../test/support/temp.ts';
 import { createDisk, switchLink } from '../base/files.ts';
-import { importHostRelease } from '../host/managers/systemd/import-release.ts';
-import { completeReleases, findReleaseDamage } from '../host/trial/release-integrity.ts';
+import { completeReleases, findReleaseDamage } from '../guard/trial/release-integrity.ts';
 import type { Transfer } from '../ports/transfer.ts';
 import { noteCommitted } from '../release/committed.ts';
 import { prune } from '../release/prune.ts';
@@ -14,6 +13,7 @@ import { stageRelease } from '../release/stage.ts';
 import { releasePath, verifyTreeFor } from '../release/store.ts';
 import { preparePartial } from '../release/transfer.ts';
 import { hashTreeSync } from '../release/tree-hash.js';
+import { importHostRelease } from '../root/import-release.ts';
 import { createServiceBase, emptyRelease } from './base-directory.ts';
 import { addServiceRelease, writeServiceTree } from './testing/service-tree.ts';
 

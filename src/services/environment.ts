@@ -5,10 +5,10 @@ import { hostAndPort } from '../base/address.ts';
 import { orElse, quietly } from '../base/files.ts';
 import { readUserTextOrNull } from '../base/user-text.ts';
 import type { ServiceSpec } from '../ports/services.ts';
-import { nodeDirectory } from './build/protocol.ts';
+import { readMembers } from './assignment.ts';
+import { nodeDirectory } from './build-protocol.ts';
 import { readEnvFile } from './env-file.ts';
 import { expandValues } from './expand.ts';
-import { readMembers } from './guard/assignment.ts';
 
 export type Variables = Record<string, string>;
 

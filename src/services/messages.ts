@@ -15,7 +15,7 @@ import { jobKinds, type SealedSecrets } from '../ports/services.ts';
 import { smokeScopes } from '../ports/smoke.ts';
 import { isFloor } from '../release/floor.ts';
 import { domainsMax, isDomain, specPatterns } from '../release/service-spec.ts';
-import { isMemberList } from './guard/assignment.ts';
+import { isMemberList } from './assignment.ts';
 import { buildIdSchema, buildOrderSchema } from './messages/builds.ts';
 import {
   clipped,
@@ -39,8 +39,8 @@ import {
   tally,
 } from './messages/reports.ts';
 import type { ServiceTraffic, TrafficQuery } from './messages/traffic.ts';
-import { isPeerCertificate, isSite } from './proxy/site.ts';
 import { isPublicKey, isSealedSecrets, isWrappedKey, maxSecrets } from './secrets/format.ts';
+import { isPeerCertificate, isSite } from './site.ts';
 
 export { buildIdSchema, buildOrderSchema, buildRequestSchema } from './messages/builds.ts';
 export { partNameSchema, progressSchema, runIdSchema, secretNameSchema, serviceNameSchema } from './messages/fields.ts';

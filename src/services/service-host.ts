@@ -3,12 +3,12 @@
  * (systemd/), or the service supervisor of `dev up` (supervisor/). Services run and roll back without the daemon.
  */
 
+import type { Counters, Upstream } from '../guard/service/ports.ts';
 import type { ProxySettings } from '../ports/proxy.ts';
 import type { MemberStatus } from '../ports/quorum.ts';
 import type { Adoption, JobKind, SiteSummary, Slot } from '../ports/services.ts';
 import type { SmokeState } from '../ports/smoke.ts';
 import type { Tally } from '../ports/traffic.ts';
-import type { Counters, Upstream } from './guard/ports.ts';
 import type {
   HostFacts,
   InstanceCommands,

@@ -5,9 +5,9 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect } from 'vitest';
+import { auditFiles } from '../../src/agent/audit/files.ts';
+import type { AuditLine } from '../../src/agent/audit/line.ts';
 import { issueInto, loadCa } from '../../src/api/pem-files.ts';
-import { auditFiles } from '../../src/host/audit/files.ts';
-import type { AuditLine } from '../../src/host/audit/line.ts';
 import { makeBuild } from '../support/builds.ts';
 import { type CliResult, cli } from '../support/cli.ts';
 import { type DevCluster, startDevCluster } from '../support/dev-cluster.ts';

@@ -3,7 +3,7 @@ import { execFileSync } from 'node:child_process';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect } from 'vitest';
-import type { BackupManifest } from '../../src/host/backup/files.ts';
+import type { BackupManifest } from '../../src/agent/backup/files.ts';
 import { makeBuild } from '../support/builds.ts';
 import { type CliResult, cli } from '../support/cli.ts';
 import { type DevCluster, startDevCluster } from '../support/dev-cluster.ts';

@@ -76,7 +76,7 @@ server.bindAsync('127.0.0.1:0', ServerCredentials.createInsecure(), (error, port
 `;
 
 function scratchRepo(dir: string): string {
-  for (const part of ['src/cli', 'src/host/trial', 'src/web/ui/in-browser', 'proto', 'packaging'])
+  for (const part of ['src/cli', 'src/guard/trial', 'src/web/ui/in-browser', 'proto', 'packaging'])
     mkdirSync(join(dir, part), { recursive: true });
   cpSync(join(repoRoot, 'package.json'), join(dir, 'package.json'));
   for (const file of ['proto/claudecluster.proto', 'packaging/runtime.json'])
@@ -89,7 +89,7 @@ function scratchRepo(dir: string): string {
   );
   writeFileSync(join(dir, 'src/web/ui/in-browser/page.css'), 'p { color: red; }\n');
   writeFileSync(
-    join(dir, 'src/host/trial/guard-main.ts'),
+    join(dir, 'src/guard/trial/guard-main.ts'),
     "import { readFileSync } from 'node:fs';\nconsole.log(typeof readFileSync);\n",
   );
   return dir;

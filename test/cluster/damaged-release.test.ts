@@ -5,9 +5,9 @@
 import { appendFileSync, chmodSync, lstatSync, readFileSync, truncateSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import { endProbation } from '../../src/host/trial/probation-lifecycle.ts';
-import { readDamage } from '../../src/host/trial/release-integrity.ts';
-import { readInstalled, readLastRollback, readTrial } from '../../src/host/trial/trial-view.ts';
+import { endProbation } from '../../src/guard/trial/probation-lifecycle.ts';
+import { readDamage } from '../../src/guard/trial/release-integrity.ts';
+import { readInstalled, readLastRollback, readTrial } from '../../src/guard/trial/trial-view.ts';
 import { committedFile, committedHere } from '../../src/release/committed.ts';
 import { verifyRelease } from '../../src/release/store.ts';
 import { type BuildOptions, makeBuild, readVersion } from '../support/builds.ts';

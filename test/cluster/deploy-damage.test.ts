@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { pino } from 'pino';
 import { expect, onTestFinished } from 'vitest';
 import { systemClock as clock } from '../../src/adapters/system-clock.ts';
-import { hashInBackground } from '../../src/services/supervisor/hourly-hash.ts';
+import { hashInBackground } from '../../src/supervisor/services/hourly-hash.ts';
 import { application, clientOf } from '../support/applications.ts';
 import { startDevCluster } from '../support/dev-cluster.ts';
 import { longer } from '../support/longer.ts';

@@ -7,7 +7,7 @@ import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vites
 import { hostAndPort } from '../../src/base/address.ts';
 import { readTextOrNull } from '../../src/base/files.ts';
 import { lockHolder } from '../../src/base/lock.ts';
-import { supervisorPaths } from '../../src/services/supervisor/layout.ts';
+import { supervisorPaths } from '../../src/supervisor/services/layout.ts';
 import { createFaultInjector } from '../faults/support/fault-injector.ts';
 import { waitForHealthyCluster } from '../faults/support/invariants.ts';
 import {

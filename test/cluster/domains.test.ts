@@ -6,7 +6,7 @@ import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { ask, startWebClient, type WebHost } from '../../scripts/lib/web-client.ts';
 import { readTextOrNull } from '../../src/base/files.ts';
 import { lockHolder } from '../../src/base/lock.ts';
-import { proxyPaths, supervisorPaths } from '../../src/services/supervisor/layout.ts';
+import { proxyPaths, supervisorPaths } from '../../src/supervisor/services/layout.ts';
 import {
   type Application,
   application,

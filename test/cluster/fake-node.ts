@@ -22,7 +22,7 @@ import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { buildSync } from 'esbuild';
 import { monotonicMs, readBootId } from '../../src/base/boot.ts';
-import type { Trial } from '../../src/host/trial/trial-file.ts';
+import type { Trial } from '../../src/guard/trial/trial-file.ts';
 import { sum } from '../../src/release/tree-hash.js';
 import { removeDir } from '../support/temp.ts';
 import { writeTrial } from './fake-trial.ts';
@@ -72,7 +72,7 @@ const bundling = { bundle: true, platform: 'node', format: 'cjs', target: 'node2
 const guardText =
   buildSync({
     ...bundling,
-    entryPoints: [join(here, '../../src/host/trial/guard-main.ts')],
+    entryPoints: [join(here, '../../src/guard/trial/guard-main.ts')],
     write: false,
   }).outputFiles[0]?.text ?? '';
 

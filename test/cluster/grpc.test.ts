@@ -9,6 +9,7 @@ import { connect as connectTls } from 'node:tls';
 import { Client, Metadata } from '@grpc/grpc-js';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { systemClock } from '../../src/adapters/system-clock.ts';
+import type { TaskRegistry } from '../../src/agent/node/task-registry.ts';
 import { createCa } from '../../src/api/ca.ts';
 import { createChannel } from '../../src/api/channel.ts';
 import { GrpcClientPool } from '../../src/api/client-pool.ts';
@@ -21,7 +22,6 @@ import { openTransferPipe } from '../../src/api/transfer-client.ts';
 import { freePorts } from '../../src/cli/dev/create.ts';
 import type { UpdateEvent } from '../../src/cluster/update/record.ts';
 import { ClusterError } from '../../src/errors.ts';
-import type { TaskRegistry } from '../../src/host/tasks/registry.ts';
 import { createFixture, type Fixture, health, tlsFor } from '../support/grpc-fixture.ts';
 import { alive } from '../support/processes.ts';
 

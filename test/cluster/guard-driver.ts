@@ -3,11 +3,11 @@
  * this file and runs `driver.js BASE OPERATION K`. K = 0 disables the kill. A completed operation prints its result.
  */
 import { systemClock } from '../../src/adapters/system-clock.ts';
+import { activate, commit, type NodeCommandDeps, rollback } from '../../src/agent/node/node-commands.ts';
 import { monotonicMs, readBootId } from '../../src/base/boot.ts';
 import { createDisk } from '../../src/base/files.ts';
-import { activate, commit, type NodeCommandDeps, rollback } from '../../src/host/commands/node-commands.ts';
-import { runGuard } from '../../src/host/trial/guard.ts';
-import { completeReleases } from '../../src/host/trial/release-integrity.ts';
+import { runGuard } from '../../src/guard/trial/guard.ts';
+import { completeReleases } from '../../src/guard/trial/release-integrity.ts';
 
 const [base = '', operation = '', k = '0'] = process.argv.slice(2);
 const release = process.env.FAKE_BAD ?? '';

@@ -5,12 +5,12 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it } from 'vitest';
 import { systemClock } from '../../src/adapters/system-clock.ts';
+import { nodeStatus } from '../../src/agent/node/node-commands.ts';
 import { monotonicMs, readBootId } from '../../src/base/boot.ts';
 import { createDisk } from '../../src/base/files.ts';
-import { nodeStatus } from '../../src/host/commands/node-commands.ts';
-import { runGuard } from '../../src/host/trial/guard.ts';
-import { beginProbation } from '../../src/host/trial/probation-lifecycle.ts';
-import { readLastRollback } from '../../src/host/trial/trial-view.ts';
+import { runGuard } from '../../src/guard/trial/guard.ts';
+import { beginProbation } from '../../src/guard/trial/probation-lifecycle.ts';
+import { readLastRollback } from '../../src/guard/trial/trial-view.ts';
 import { longer } from '../support/longer.ts';
 import { bad, bundle, type FakeNode, fakeNode, good, mountSmall, old } from './fake-node.ts';
 
@@ -20,7 +20,7 @@ let driver = '';
 let node: FakeNode;
 beforeAll(() => {
   bundles = mkdtempSync(join(tmpdir(), 'bundles-'));
-  guardFile = bundle('../../src/host/trial/guard-main.ts', bundles);
+  guardFile = bundle('../../src/guard/trial/guard-main.ts', bundles);
   driver = bundle('guard-driver.ts', bundles);
 });
 afterAll(() => rmSync(bundles, { recursive: true, force: true }));

@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import { readTextOrNull } from '../../src/base/files.ts';
 import { lockHolder } from '../../src/base/lock.ts';
-import { supervisorPaths } from '../../src/services/supervisor/layout.ts';
+import { supervisorPaths } from '../../src/supervisor/services/layout.ts';
 import { application, type Client, clientOf, eventually, get, instanceProcesses } from '../support/applications.ts';
 import { type DevCluster, startDevCluster } from '../support/dev-cluster.ts';
 import { longer } from '../support/longer.ts';

@@ -2,10 +2,10 @@
 import { once } from 'node:events';
 import * as https from 'node:https';
 import { onTestFinished as defer, describe, expect, it } from 'vitest';
+import { askWorker } from '../../src/guard/proxy/control.ts';
+import { reloadProxy } from '../../src/guard/proxy/store.ts';
+import type { Route } from '../../src/guard/service/ports.ts';
 import type { HealthCheckSpec } from '../../src/ports/services.ts';
-import type { Route } from '../../src/services/guard/ports.ts';
-import { askWorker } from '../../src/services/proxy/control.ts';
-import { reloadProxy } from '../../src/services/proxy/store.ts';
 import { longer } from '../support/longer.ts';
 import { type Asked, healthz, slotRoute } from '../support/proxy.ts';
 import { eventually, peerState, shop, startPair, startShop, untilWaiting } from './support/proxies.ts';

@@ -1,10 +1,10 @@
 /** How the real HAProxy counts the requests that take long or end early. */
 import * as https from 'node:https';
 import { describe, expect, it, onTestFinished } from 'vitest';
+import { askWorker } from '../../src/guard/proxy/control.ts';
+import { createCountersReader } from '../../src/guard/proxy/counters-socket.ts';
 import type { Outcomes } from '../../src/ports/traffic.ts';
 import { noRequests } from '../../src/services/errors.ts';
-import { askWorker } from '../../src/services/proxy/control.ts';
-import { createCountersReader } from '../../src/services/proxy/counters-socket.ts';
 import { longer } from '../support/longer.ts';
 import { slotRoute } from '../support/proxy.ts';
 import { eventually, openWebSocket, shop, startShop } from './support/proxies.ts';

@@ -9,10 +9,10 @@ import { join } from 'node:path';
 import { connect } from 'node:tls';
 import { describe, expect, it, onTestFinished } from 'vitest';
 import { hostAndPort } from '../../src/base/address.ts';
-import { askWorker } from '../../src/services/proxy/control.ts';
-import { ownBinds, siteFile, writeRecord } from '../../src/services/proxy/files.ts';
-import { applySiteCommand, reloadProxy, removeSite } from '../../src/services/proxy/store.ts';
-import { writeProxyFiles } from '../../src/services/proxy/sync.ts';
+import { askWorker } from '../../src/guard/proxy/control.ts';
+import { ownBinds, siteFile, writeRecord } from '../../src/guard/proxy/files.ts';
+import { applySiteCommand, reloadProxy, removeSite } from '../../src/guard/proxy/store.ts';
+import { writeProxyFiles } from '../../src/guard/proxy/sync.ts';
 import { longer } from '../support/longer.ts';
 import { healthz, send, siteOf, slotRoute, type TestProxy } from '../support/proxy.ts';
 import {

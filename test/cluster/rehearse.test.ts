@@ -6,8 +6,8 @@ import { join } from 'node:path';
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it } from 'vitest';
 import { systemClock } from '../../src/adapters/system-clock.ts';
 import { ClusterError } from '../../src/errors.ts';
-import { type RehearseDeps, rehearse } from '../../src/host/commands/rehearse.ts';
-import { beginProbation } from '../../src/host/trial/probation-lifecycle.ts';
+import { type RehearseDeps, rehearse } from '../../src/guard/commands/rehearse.ts';
+import { beginProbation } from '../../src/guard/trial/probation-lifecycle.ts';
 import { diskFreeBytes } from '../../src/release/disk-space.ts';
 import { bad, bundle, type FakeNode, fakeNode, good, mountSmall } from './fake-node.ts';
 
@@ -17,7 +17,7 @@ let node: FakeNode;
 let deps: RehearseDeps;
 beforeAll(() => {
   bundles = mkdtempSync(join(tmpdir(), 'bundles-'));
-  guardFile = bundle('../../src/host/trial/guard-main.ts', bundles);
+  guardFile = bundle('../../src/guard/trial/guard-main.ts', bundles);
 });
 afterAll(() => rmSync(bundles, { recursive: true, force: true }));
 beforeEach(() => {

@@ -2,10 +2,7 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll } from 'vitest';
-import {
-  createSupervisorClient,
-  createSupervisorServiceManager,
-} from '../../src/host/managers/supervisor/control-socket.ts';
+import { createSupervisorClient, createSupervisorServiceManager } from '../../src/supervisor/node/control-socket.ts';
 import { makeBuild } from '../support/builds.ts';
 import { type DevCluster, startDevCluster } from '../support/dev-cluster.ts';
 import { managerContract } from '../support/manager-contract.ts';

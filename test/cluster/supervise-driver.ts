@@ -8,9 +8,9 @@ import { dirname } from 'node:path';
 import { systemClock } from '../../src/adapters/system-clock.ts';
 import { stderrDestination } from '../../src/base/stderr.ts';
 import { asClusterError } from '../../src/errors.ts';
-import { predecessorOf } from '../../src/host/managers/supervisor/handover.ts';
-import { runSupervisor, type SupervisorOptions } from '../../src/host/managers/supervisor/supervise.ts';
 import type { Logger } from '../../src/ports/logger.ts';
+import { predecessorOf } from '../../src/supervisor/node/handover.ts';
+import { runSupervisor, type SupervisorOptions } from '../../src/supervisor/node/supervise.ts';
 
 const [base = '', options = '{}', takeOver] = process.argv.slice(2);
 const stderr = stderrDestination();

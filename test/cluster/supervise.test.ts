@@ -14,12 +14,9 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, afterEach, beforeAll, describe, expect, it, vi } from 'vitest';
 import { systemClock } from '../../src/adapters/system-clock.ts';
-import { activate, commit, rollback } from '../../src/host/commands/node-commands.ts';
-import {
-  createSupervisorClient,
-  createSupervisorServiceManager,
-} from '../../src/host/managers/supervisor/control-socket.ts';
+import { activate, commit, rollback } from '../../src/agent/node/node-commands.ts';
 import { noteCommitted } from '../../src/release/committed.ts';
+import { createSupervisorClient, createSupervisorServiceManager } from '../../src/supervisor/node/control-socket.ts';
 import { alive, killHard } from '../support/processes.ts';
 import { waitFor } from '../support/wait.ts';
 import { bad, type FakeNode, fakeNode, good, mountSmall, old } from './fake-node.ts';

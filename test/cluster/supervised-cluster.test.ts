@@ -5,7 +5,7 @@
 import { appendFileSync, existsSync, readdirSync, readlinkSync, rmSync } from 'node:fs';
 import { basename, join } from 'node:path';
 import { afterEach, describe, expect, it } from 'vitest';
-import { createSupervisorClient } from '../../src/host/managers/supervisor/control-socket.ts';
+import { createSupervisorClient } from '../../src/supervisor/node/control-socket.ts';
 import { makeBuild } from '../support/builds.ts';
 import { cli } from '../support/cli.ts';
 import { type DevCluster, startDevCluster } from '../support/dev-cluster.ts';

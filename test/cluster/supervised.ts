@@ -4,8 +4,8 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { systemClock } from '../../src/adapters/system-clock.ts';
-import type { NodeCommandDeps } from '../../src/host/commands/node-commands.ts';
-import { createSupervisorServiceManager } from '../../src/host/managers/supervisor/control-socket.ts';
+import type { NodeCommandDeps } from '../../src/agent/node/node-commands.ts';
+import { createSupervisorServiceManager } from '../../src/supervisor/node/control-socket.ts';
 import { processesUsing } from '../support/processes.ts';
 import { waitFor } from '../support/wait.ts';
 import { bad, bundle, type FakeNode, fakeNode, good } from './fake-node.ts';
@@ -32,7 +32,7 @@ export interface SupervisorLab {
 
 export function supervisorLab(): SupervisorLab {
   const bundles = mkdtempSync(join(tmpdir(), 'bundles-'));
-  const guardFile = bundle('../../src/host/trial/guard-main.ts', bundles);
+  const guardFile = bundle('../../src/guard/trial/guard-main.ts', bundles);
   const driver = bundle('supervise-driver.ts', bundles);
   const running: { child: ChildProcess; node: FakeNode }[] = [];
   const lab: SupervisorLab = {

@@ -5,13 +5,13 @@
 import { copyFileSync, existsSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, afterEach, beforeAll, describe, expect, it } from 'vitest';
+import { activate, commit } from '../../src/agent/node/node-commands.ts';
 import { nodePaths } from '../../src/base/paths.ts';
-import { activate, commit } from '../../src/host/commands/node-commands.ts';
 import {
   createSupervisorClient,
   createSupervisorServiceManager,
   type SupervisorStatus,
-} from '../../src/host/managers/supervisor/control-socket.ts';
+} from '../../src/supervisor/node/control-socket.ts';
 import { alive, killHard } from '../support/processes.ts';
 import { waitFor } from '../support/wait.ts';
 import { bad, type FakeNode, fakeNode, good, old } from './fake-node.ts';

@@ -4,7 +4,7 @@ import { dirname, join } from 'node:path';
 import { beforeAll, describe, expect, it, onTestFinished } from 'vitest';
 import { stringify } from 'yaml';
 import { quietly } from '../../src/base/files.ts';
-import { buildPath } from '../../src/services/build/protocol.ts';
+import { buildPath } from '../../src/services/build-protocol.ts';
 import { isShortRun } from '../support/longer.ts';
 import { waitFor } from '../support/wait.ts';
 import { property, startCommand, state, useHosts, waitUntilHealthy } from './support/cluster.ts';

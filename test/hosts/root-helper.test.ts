@@ -5,7 +5,7 @@
 import { readdirSync, readFileSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { beforeAll, describe, expect, inject, it } from 'vitest';
-import { createSystemdManager, type Systemctl } from '../../src/host/managers/systemd/systemctl.ts';
+import { createSystemdManager, type Systemctl } from '../../src/systemd/systemctl.ts';
 import { makeBuild, stamp } from '../support/builds.ts';
 import { managerContract } from '../support/manager-contract.ts';
 import { waitFor } from '../support/wait.ts';

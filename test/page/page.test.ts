@@ -2,6 +2,7 @@
 import { gzipSync } from 'node:zlib';
 import type { Response } from 'playwright-core';
 import { describe, expect, it } from 'vitest';
+import type { AuditLine } from '../../src/agent/audit/line.ts';
 import {
   fakeEvent,
   fakeRecord,
@@ -13,7 +14,6 @@ import {
 import { fakeSession } from '../../src/client/testing/world.ts';
 import type { Control } from '../../src/cluster/control/control-api.ts';
 import type { ClusterStatus } from '../../src/cluster/control/status.ts';
-import type { AuditLine } from '../../src/host/audit/line.ts';
 import { everyLook, flawsOf, screenshots, useBrowser } from './browser.ts';
 
 const browser = useBrowser();

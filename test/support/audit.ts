@@ -1,6 +1,6 @@
 /** An audit log for tests that keeps its entries in memory, or discards them. */
-import type { Audit } from '../../src/host/audit/audit.ts';
-import type { AuditEvent } from '../../src/host/audit/line.ts';
+import type { Audit } from '../../src/agent/audit/audit.ts';
+import type { AuditEvent } from '../../src/agent/audit/line.ts';
 
 export function auditInMemory(events: AuditEvent[] = []): Audit {
   const keep = (event: AuditEvent): void => void events.push(event);

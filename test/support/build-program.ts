@@ -5,6 +5,7 @@ import { connect, createServer, type Socket } from 'node:net';
 import { join } from 'node:path';
 import { PassThrough } from 'node:stream';
 import { systemClock } from '../../src/adapters/system-clock.ts';
+import { relayBuild } from '../../src/agent/services/build-relay.ts';
 import { errorLine } from '../../src/base/process-output.ts';
 import { asClusterError, type ClusterError } from '../../src/errors.ts';
 import type { BuildOrder, BuildRecipe } from '../../src/ports/builds.ts';
@@ -17,8 +18,7 @@ import { readSpec, serviceMarker } from '../../src/release/service-tree.ts';
 import { releasePath } from '../../src/release/store.ts';
 import { listOfTree } from '../../src/release/stored-list.ts';
 import { hashServiceTreeSync } from '../../src/release/tree-hash.js';
-import { relayBuild } from '../../src/services/agent/build-relay.ts';
-import { serveBuild } from '../../src/services/build/serve.ts';
+import { serveBuild } from '../../src/sandbox/build/serve.ts';
 import { writeServiceTree } from '../../src/services/testing/service-tree.ts';
 import { tempDir } from './temp.ts';
 

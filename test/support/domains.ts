@@ -1,7 +1,7 @@
 /** Reaches the proxies of a local cluster as a client that trusts its local CA. It resolves no name. */
 import { Agent } from 'node:https';
 import { ask, type WebHost } from '../../scripts/lib/web-client.ts';
-import { proxyAddresses } from '../../src/services/supervisor/ports.ts';
+import { proxyAddresses } from '../../src/supervisor/services/ports.ts';
 import { cliOk } from './cli.ts';
 import type { DevCluster } from './dev-cluster.ts';
 import { waitFor } from './wait.ts';

@@ -2,6 +2,8 @@
 import { mkdtempSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import type { Audit } from '../../src/agent/audit/audit.ts';
+import { createTaskRegistry, type TaskRegistry } from '../../src/agent/node/task-registry.ts';
 import { type AgentDeps, createAgentService } from '../../src/api/agent-service.ts';
 import { type Ca, createCa, issueCert } from '../../src/api/ca.ts';
 import type { Role } from '../../src/api/identity.ts';
@@ -15,8 +17,6 @@ import type { NodeAddressLookup } from '../../src/api/tunnel-service.ts';
 import type { Control } from '../../src/cluster/control/control-api.ts';
 import { endpointsOf } from '../../src/cluster/control/endpoints.ts';
 import type { ServiceControl } from '../../src/deploy/service-api.ts';
-import type { Audit } from '../../src/host/audit/audit.ts';
-import { createTaskRegistry, type TaskRegistry } from '../../src/host/tasks/registry.ts';
 import type { NodeHealth } from '../../src/ports/agent.ts';
 import type { Logger } from '../../src/ports/logger.ts';
 import type { InstanceReport } from '../../src/services/messages.ts';

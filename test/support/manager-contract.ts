@@ -5,9 +5,9 @@ import { describe, expect, it } from 'vitest';
 import { monotonicMs, readBootId } from '../../src/base/boot.ts';
 import { readLinkHash, readTextOrNull } from '../../src/base/files.ts';
 import { nodePaths } from '../../src/base/paths.ts';
-import { createHostDisk } from '../../src/host/managers/systemd/root-ports.ts';
-import { armTrial, switchTo } from '../../src/host/trial/arm.ts';
+import { armTrial, switchTo } from '../../src/guard/trial/arm.ts';
 import type { ServiceManager } from '../../src/ports/service-manager.ts';
+import { createHostDisk } from '../../src/systemd/program-ports.ts';
 import type { Build } from './builds.ts';
 import { waitFor } from './wait.ts';
 

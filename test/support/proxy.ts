@@ -1,4 +1,4 @@
-/** A real HAProxy on loopback ports, driven by src/services/proxy/, with applications and clients for it. */
+/** A real HAProxy on loopback ports, driven by src/guard/proxy/, with applications and clients for it. */
 import { type ChildProcess, execFileSync, spawn } from 'node:child_process';
 import { hash } from 'node:crypto';
 import { once } from 'node:events';
@@ -9,16 +9,16 @@ import { type AddressInfo, createServer, type Socket } from 'node:net';
 import { join } from 'node:path';
 import { systemClock } from '../../src/adapters/system-clock.ts';
 import { hostAndPort } from '../../src/base/address.ts';
+import { openLogPipe } from '../../src/guard/proxy/access-log.ts';
+import { leafId } from '../../src/guard/proxy/certificates.ts';
+import { askWorker } from '../../src/guard/proxy/control.ts';
+import { haproxyArguments, ownBinds, ownPaths, type ProxyHost, readSite } from '../../src/guard/proxy/files.ts';
+import { digestOf } from '../../src/guard/proxy/render.ts';
+import { createServiceProxy } from '../../src/guard/proxy/route.ts';
+import { applySiteCommand, prepareProxy } from '../../src/guard/proxy/store.ts';
+import type { Route, Upstream } from '../../src/guard/service/ports.ts';
 import { certificateContext, type ProxySettings, type SealedCertificate, type Site } from '../../src/ports/proxy.ts';
 import type { HealthCheckSpec } from '../../src/ports/services.ts';
-import type { Route, Upstream } from '../../src/services/guard/ports.ts';
-import { openLogPipe } from '../../src/services/proxy/access-log.ts';
-import { leafId } from '../../src/services/proxy/certificates.ts';
-import { askWorker } from '../../src/services/proxy/control.ts';
-import { haproxyArguments, ownBinds, ownPaths, type ProxyHost, readSite } from '../../src/services/proxy/files.ts';
-import { digestOf } from '../../src/services/proxy/render.ts';
-import { createServiceProxy } from '../../src/services/proxy/route.ts';
-import { applySiteCommand, prepareProxy } from '../../src/services/proxy/store.ts';
 import { ensureHostKey } from '../../src/services/secrets/host-key.ts';
 import { sealSecret } from '../../src/services/secrets/seal.ts';
 import { tempDir } from './temp.ts';

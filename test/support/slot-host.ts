@@ -1,15 +1,16 @@
 /** Plays the service manager and the proxy for the guard of a service that runs `web` in slots. */
+
+import { readProcess } from '../../src/guard/service/files.ts';
+import type { Counters, Route, Upstream } from '../../src/guard/service/ports.ts';
+import { followWeb } from '../../src/guard/service/replica-requests.ts';
+import { applyRequest } from '../../src/guard/service/requests.ts';
+import { followSlot } from '../../src/guard/service/slot-requests.ts';
+import { readBeside } from '../../src/guard/service/slots.ts';
+import { afterExit, beforeReplicaStart, beforeStart } from '../../src/guard/service/start.ts';
+import { watchTrial } from '../../src/guard/service/watch.ts';
 import type { ServiceSpec, Slot } from '../../src/ports/services.ts';
 import type { Outcomes, Tally } from '../../src/ports/traffic.ts';
 import { addTallies, noRequests } from '../../src/services/errors.ts';
-import { readProcess } from '../../src/services/guard/files.ts';
-import type { Counters, Route, Upstream } from '../../src/services/guard/ports.ts';
-import { followWeb } from '../../src/services/guard/replica-requests.ts';
-import { applyRequest } from '../../src/services/guard/requests.ts';
-import { followSlot } from '../../src/services/guard/slot-requests.ts';
-import { readBeside } from '../../src/services/guard/slots.ts';
-import { afterExit, beforeReplicaStart, beforeStart } from '../../src/services/guard/start.ts';
-import { watchTrial } from '../../src/services/guard/watch.ts';
 import type { CheckNote } from '../../src/services/service-host.ts';
 import { isSlot } from '../../src/services/spec.ts';
 import { addServiceRelease } from '../../src/services/testing/service-tree.ts';

@@ -2,7 +2,7 @@
 import { once } from 'node:events';
 import { stripVTControlCharacters } from 'node:util';
 import { onTestFinished } from 'vitest';
-import { startOnTerminal } from '../../src/services/one-off/streams.ts';
+import { startOnTerminal } from '../../src/sandbox/one-off/streams.ts';
 import { waitFor } from './wait.ts';
 
 export interface Terminal {

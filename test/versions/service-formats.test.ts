@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
 import { ask } from '../../scripts/lib/web-client.ts';
 import { lockHolder } from '../../src/base/lock.ts';
-import { supervisorPaths } from '../../src/services/supervisor/layout.ts';
+import { supervisorPaths } from '../../src/supervisor/services/layout.ts';
 import { type Application, application, clientOf, deployArgs, eventually, get } from '../support/applications.ts';
 import { makeBuild } from '../support/builds.ts';
 import { dist } from '../support/cli.ts';

@@ -1,7 +1,7 @@
 import { expect, it, vi } from 'vitest';
 import { fakeDeployment, fakeServices } from '../../client/testing/services.ts';
 import type { UpdateRecord } from '../../cluster/update/record.ts';
-import { waitReason } from '../../deploy/waits.ts';
+import { waitReason } from '../../deploy/4-plan/waits.ts';
 import { fakeSession, fakeWorld, run } from '../testing/fakes.ts';
 
 const running = fakeDeployment({ state: 'running', outcome: null, endedAt: '' });

@@ -4,8 +4,8 @@ import { type Context, type GlobalOptions, printLines, printResult, withSession 
 import { type ExitCode, exit } from '../../client/exit-codes.ts';
 import { line, span } from '../../client/render/text.ts';
 import { listText } from '../../client/services/words.ts';
-import { awaitsApproval, checkApprovable } from '../../deploy/plan-one-way.ts';
-import { isDone } from '../../deploy/task-rules.ts';
+import { awaitsApproval, checkApprovable } from '../../deploy/4-plan/plan-one-way.ts';
+import { isDone } from '../../deploy/model/task-rules.ts';
 import { ClusterError } from '../../errors.ts';
 import { type CliCommand, withGlobals } from '../register.ts';
 import { onService, withNamedService } from '../services/service-argument.ts';

@@ -1,4 +1,7 @@
 /** `claudecluster audit …`: reads this node's audit log from its local files, or the latest entries from all voters. */
+
+import { auditFiles, completeLines, lastLines } from '../../agent/audit/files.ts';
+import { type AuditLine, parseLine } from '../../agent/audit/line.ts';
 import { nodePaths } from '../../base/paths.ts';
 import { type Context, configFile, type GlobalOptions, printResult, withSession } from '../../client/context.ts';
 import { parseCount } from '../../client/duration.ts';
@@ -6,8 +9,6 @@ import { type ExitCode, exit } from '../../client/exit-codes.ts';
 import { lastChanges } from '../../client/last-changes.ts';
 import { line as oneLine, paintAll } from '../../client/render/text.ts';
 import { ClusterError } from '../../errors.ts';
-import { auditFiles, completeLines, lastLines } from '../../host/audit/files.ts';
-import { type AuditLine, parseLine } from '../../host/audit/line.ts';
 import { type Register, withGlobals } from '../register.ts';
 
 interface TailOptions extends GlobalOptions {
@@ -45,7 +46,7 @@ async function verify(ctx: Context, options: GlobalOptions): Promise<ExitCode> {
   const config = await nodeConfig(ctx, options);
   const { nodeId, own } = config;
   const [{ checkAudit }, { createNodeCommandQueries }] = await Promise.all([
-    import('../../host/audit/check.ts'),
+    import('../../agent/audit/check.ts'),
     import('../compose/cluster-queries.ts'),
   ]);
   const dir = nodePaths(own).audit;

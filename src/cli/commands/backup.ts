@@ -1,12 +1,12 @@
 /** `claudecluster backup …`: manages the backups of the store on this host. */
 import { join, resolve } from 'node:path';
+import type { BackupManifest } from '../../agent/backup/files.ts';
+import type { BackupFinding } from '../../agent/backup/verify.ts';
 import { type Context, configFile, type GlobalOptions, printResult } from '../../client/context.ts';
 import { formatBytes } from '../../client/duration.ts';
 import { type ExitCode, exit } from '../../client/exit-codes.ts';
 import { type Line, line, table } from '../../client/render/text.ts';
 import { ClusterError } from '../../errors.ts';
-import type { BackupManifest } from '../../host/backup/files.ts';
-import type { BackupFinding } from '../../host/backup/verify.ts';
 import { type Register, withGlobals } from '../register.ts';
 
 interface DecryptOptions extends GlobalOptions {
@@ -50,7 +50,7 @@ async function save(ctx: Context, options: GlobalOptions): Promise<ExitCode> {
 async function localBackups(ctx: Context, options: GlobalOptions): Promise<{ dir: string; backups: BackupManifest[] }> {
   const [{ ownNode }, { backupsDir, listBackups }] = await Promise.all([
     import('../compose/backup.ts'),
-    import('../../host/backup/files.ts'),
+    import('../../agent/backup/files.ts'),
   ]);
   const { own } = await ownNode(configFile(ctx, options, 'node'));
   return { dir: backupsDir(own), backups: listBackups(own) };
@@ -70,7 +70,7 @@ function listLines(dir: string, backups: BackupManifest[]): Line[] {
 }
 
 async function verify(ctx: Context, given: string | undefined, options: GlobalOptions): Promise<ExitCode> {
-  const { verifyBackup } = await import('../../host/backup/verify.ts');
+  const { verifyBackup } = await import('../../agent/backup/verify.ts');
   const findings: BackupFinding[] = [];
   for (const file of await filesOf(ctx, options, given)) findings.push(await verifyBackup(file));
   await printResult(ctx, options, findings, findings.flatMap(findingLines));
@@ -92,7 +92,7 @@ function findingLines({ file, ok, checks }: BackupFinding): Line[] {
 }
 
 async function decrypt(ctx: Context, file: string, options: DecryptOptions): Promise<ExitCode> {
-  const { openBackup } = await import('../../host/backup/open.ts');
+  const { openBackup } = await import('../../agent/backup/open.ts');
   const to = resolve(ctx.cwd, options.to);
   await openBackup(resolve(ctx.cwd, file), resolve(ctx.cwd, options.key), to);
   return printResult(ctx, options, { file: to }, `${to}\n`);

@@ -7,7 +7,7 @@ import { chooseConfig, refuseOtherCluster } from '../../client/choose-cluster.ts
 import { clusterFile, selectionFile } from '../../client/cluster-directory.ts';
 import { findSavedCluster, saveCluster } from '../../client/saved-clusters.ts';
 import { operatorFileOf } from '../../client/testing/operator-file.ts';
-import { hostPaths } from '../../host/managers/systemd/host-paths.ts';
+import { hostPaths } from '../../systemd/host-paths.ts';
 import { fakeWorld, run, unavailable } from '../testing/fakes.ts';
 
 const voters = { addresses: ['10.0.0.1:7420', '10.0.0.2:7420'], nodes: ['host1', 'host2'] };

@@ -11,9 +11,9 @@ import {
   fakeServiceView,
 } from '../../client/testing/services.ts';
 import type { NodeTask, UpdateRecord } from '../../cluster/update/record.ts';
-import type { HostFailure } from '../../deploy/record.ts';
+import { describeStop, waitReason } from '../../deploy/4-plan/waits.ts';
+import type { HostFailure } from '../../deploy/model/record.ts';
 import type { ServiceControl } from '../../deploy/service-api.ts';
-import { describeStop, waitReason } from '../../deploy/waits.ts';
 import { ClusterError } from '../../errors.ts';
 import type { Deployment, JobRecord } from '../../ports/deployment.ts';
 import { emptyRelease, emptyReleaseRef } from '../../services/base-directory.ts';

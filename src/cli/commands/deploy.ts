@@ -1,7 +1,7 @@
 /**
  * `claudecluster deploy`. In the client, a deployment continues through these files, in this order:
  *   1. ../services/change.ts              calls `upload` below, and turns its result into a request
- *   2. ../../client/services/upload.ts    packs the project with ../../services/pack/pack.ts
+ *   2. ../../client/services/upload.ts    packs the project with ../../project/pack.ts
  *   3. ../../client/push.ts               sends the leader the files that it lacks
  *   4. ../../client/rollout-flow.ts       plans and starts; ../rollout.ts connects, and asks the user
  *   5. ../../api/service-methods.ts       defines both calls, for the client and for the leader
@@ -15,7 +15,7 @@ import { clean, paintAll, span } from '../../client/render/text.ts';
 import { noteLine } from '../../client/services/plan-text.ts';
 import { deliverApplication, packApplication } from '../../client/services/upload.ts';
 import type { Session } from '../../client/session.ts';
-import type { PackedService } from '../../services/pack/pack.ts';
+import type { PackedService } from '../../project/pack.ts';
 import { isConfirmed } from '../consent.ts';
 import type { Register } from '../register.ts';
 import { changeService, type DeployAttempt, type DeployTarget } from '../services/change.ts';

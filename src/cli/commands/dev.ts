@@ -77,7 +77,7 @@ async function up(ctx: Context, options: UpOptions): Promise<ExitCode> {
   const cluster = await devUp(ctx, request);
   const { devPaths } = await import('../dev/layout.ts');
   const { config } = devPaths(dir);
-  const { readinessAddress } = await import('../../services/supervisor/ports.ts');
+  const { readinessAddress } = await import('../../supervisor/services/ports.ts');
   const nodes = cluster.nodes.map(({ nodeId, address, base }) => ({
     nodeId,
     address,

@@ -51,9 +51,9 @@ async function init(ctx: Context, options: InitOptions): Promise<ExitCode> {
     import('../host/own-address.ts'),
   ]);
   const [{ daemonUser, hostPaths }, { systemctl }, { lookUpUser }] = await Promise.all([
-    import('../../host/managers/systemd/host-paths.ts'),
-    import('../../host/managers/systemd/systemctl.ts'),
-    import('../../host/managers/systemd/as-owner.ts'),
+    import('../../systemd/host-paths.ts'),
+    import('../../systemd/systemctl.ts'),
+    import('../../root/as-owner.ts'),
   ]);
   const paths = hostPaths();
   const addresses = addressesOf(options);

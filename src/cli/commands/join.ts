@@ -71,9 +71,9 @@ async function join(ctx: Context, host: string, options: JoinOptions): Promise<E
     import('../host/interrupted-init.ts'),
   ]);
   const [{ daemonUser, hostPaths }, { systemctl }, { lookUpUser }, { ownVersion }] = await Promise.all([
-    import('../../host/managers/systemd/host-paths.ts'),
-    import('../../host/managers/systemd/systemctl.ts'),
-    import('../../host/managers/systemd/as-owner.ts'),
+    import('../../systemd/host-paths.ts'),
+    import('../../systemd/systemctl.ts'),
+    import('../../root/as-owner.ts'),
     import('../../client/own-version.ts'),
   ]);
   const paths = hostPaths();

@@ -10,7 +10,6 @@ import { type Context, configFile, jsonLine } from '../../client/context.ts';
 import { parseCount } from '../../client/duration.ts';
 import { type ExitCode, exit } from '../../client/exit-codes.ts';
 import { ClusterError } from '../../errors.ts';
-import { hostPaths } from '../../host/managers/systemd/host-paths.ts';
 import { trustKeys } from '../../release/signed/admit.ts';
 import {
   type KeyRing,
@@ -20,6 +19,7 @@ import {
   propose,
   signNext,
 } from '../../release/signed/keys.ts';
+import { hostPaths } from '../../systemd/host-paths.ts';
 import {
   type KeyOptions,
   makeKey,

@@ -29,7 +29,7 @@ export const register: Register = (program) => {
 async function leave(ctx: Context, options: LeaveOptions): Promise<ExitCode> {
   const [{ hostPaths }, { archiveNode, archiveServices, stampOf, startDaemon, stopDaemon }, { loadNodeConfig }] =
     await Promise.all([
-      import('../../host/managers/systemd/host-paths.ts'),
+      import('../../systemd/host-paths.ts'),
       import('../host/archive-node.ts'),
       import('../../daemon/config.ts'),
     ]);
@@ -43,7 +43,7 @@ async function leave(ctx: Context, options: LeaveOptions): Promise<ExitCode> {
   ]);
   const status = await statusUnlessRemoved(ctx, paths, config);
   refuseDuringUpdate(status, nodeId, existsSync(nodePaths(base).trial));
-  const { createSystemdHost } = await import('../../services/systemd/host.ts');
+  const { createSystemdHost } = await import('../../agent/systemd/host.ts');
   refuseRunningServices(createSystemdHost({ paths, clock: ctx.clock }), nodeId, status);
   const report = (text: string): Promise<void> => ctx.stderr.write(`${text}\n`);
   if (!(await confirmLeave(ctx, status === null ? null : faultToleranceWarning(status, nodeId), options))) {

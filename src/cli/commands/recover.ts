@@ -2,13 +2,13 @@
 
 import { existsSync } from 'node:fs';
 import { join, resolve } from 'node:path';
+import type { SnapshotTool } from '../../agent/backup/snapshot-tool.ts';
 import { hostAndPort } from '../../base/address.ts';
 import { nodePaths } from '../../base/paths.ts';
 import { type Context, type GlobalOptions, jsonLine } from '../../client/context.ts';
 import { type ExitCode, exit } from '../../client/exit-codes.ts';
 import { ClusterError } from '../../errors.ts';
-import type { SnapshotTool } from '../../host/backup/snapshot-tool.ts';
-import type { Recovery } from '../../host/recover/progress.ts';
+import type { Recovery } from '../../operator/recover/progress.ts';
 import { requireNode, requireRoot } from '../host/preconditions.ts';
 import type { RecoverDeps, Recovered, RecoverySource } from '../host/recover.ts';
 import { type Register, withGlobals } from '../register.ts';
@@ -44,8 +44,8 @@ async function runRecovery(ctx: Context, options: RecoverOptions): Promise<ExitC
   const [{ endRecover, recover }, { stampOf }, { readRecovery }, { asOwner }] = await Promise.all([
     import('../host/recover.ts'),
     import('../host/archive-node.ts'),
-    import('../../host/recover/progress.ts'),
-    import('../../host/managers/systemd/as-owner.ts'),
+    import('../../operator/recover/progress.ts'),
+    import('../../root/as-owner.ts'),
   ]);
   const deps = await loadRecoverDeps();
   const { data } = nodePaths(deps.config.own);
@@ -83,8 +83,8 @@ async function runRecovery(ctx: Context, options: RecoverOptions): Promise<ExitC
 async function loadRecoverDeps(): Promise<RecoverDeps> {
   const [{ loadNodeConfig, isInstalled }, { daemonUser, hostPaths }, { lookUpUser }] = await Promise.all([
     import('../../daemon/config.ts'),
-    import('../../host/managers/systemd/host-paths.ts'),
-    import('../../host/managers/systemd/as-owner.ts'),
+    import('../../systemd/host-paths.ts'),
+    import('../../root/as-owner.ts'),
   ]);
   const paths = hostPaths();
   requireRoot('recover a cluster');
@@ -103,7 +103,7 @@ async function loadRecoverDeps(): Promise<RecoverDeps> {
 async function toolFor(binary: string): Promise<SnapshotTool> {
   const [{ findPrograms }, { requireSnapshotTool }] = await Promise.all([
     import('../../daemon/etcd/find.ts'),
-    import('../../host/recover/restore.ts'),
+    import('../../operator/recover/restore.ts'),
   ]);
   const [etcd] = await findPrograms([{ name: 'etcd', binary }], { path: process.env.PATH, cwd: '/' });
   return requireSnapshotTool(etcd ?? { path: binary, version: null });

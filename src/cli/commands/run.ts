@@ -11,7 +11,7 @@ import type { NodeEndpoint, Session } from '../../client/session.ts';
 import type { InstanceView } from '../../deploy/service-api.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
 import { isRunId } from '../../services/job.ts';
-import type { OneOffInput, OneOffIo, OneOffRequest, WindowSize } from '../../services/one-off/protocol.ts';
+import type { OneOffInput, OneOffIo, OneOffRequest, WindowSize } from '../../services/one-off-protocol.ts';
 import { type Register, withGlobals, withVia } from '../register.ts';
 import { type EnvOption, serviceOf, withService } from '../services/service-argument.ts';
 

@@ -110,7 +110,7 @@ function notesOn(name: string, value: string): string[] {
 
 /** Before the first deployment, only the manifest in the current directory says where the service will run. */
 async function hostsInManifest({ cwd }: Context, service: string): Promise<Placement | undefined> {
-  const { findManifest, parseVariants, readManifestFile } = await import('../../services/pack/manifest.ts');
+  const { findManifest, parseVariants, readManifestFile } = await import('../../project/manifest.ts');
   const file = findManifest(cwd);
   const variants = file === null ? [] : parseVariants(readManifestFile(file), file);
   return variants.find(({ manifest }) => manifest.name === service)?.manifest.hosts;

@@ -12,7 +12,7 @@ import { packApplication } from '../../client/services/upload.ts';
 import { ClusterError } from '../../errors.ts';
 import type { BuildRecipe } from '../../ports/builds.ts';
 import { type ProcessSpec, type ServiceSpec, webProcess } from '../../ports/services.ts';
-import type { PackedService } from '../../services/pack/pack.ts';
+import type { PackedService } from '../../project/pack.ts';
 import type { CliCommand } from '../register.ts';
 import { withGlobals, withVia } from '../register.ts';
 import { manifestHelp, versionHelp } from '../services/flags.ts';
@@ -157,6 +157,6 @@ function processLines({ run, web, processes, hosts: all }: ServiceSpec): Line[] 
 /** Only `--live` reads a configuration, so the command would silently check another manifest than the one that the user named. */
 async function refuseManifestInConfig({ cwd }: Context, file: string): Promise<void> {
   const { refuseManifest } = await import('../../daemon/config.ts');
-  const { readProjectFile } = await import('../../services/pack/project.ts');
+  const { readProjectFile } = await import('../../project/project.ts');
   refuseManifest(readProjectFile(resolve(cwd, file), ''), file);
 }

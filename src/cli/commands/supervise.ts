@@ -34,16 +34,16 @@ export const register: Register = (program) => {
 
 async function supervise(ctx: Context, options: SuperviseOptions): Promise<ExitCode> {
   if (options.build) {
-    const { serveInheritedBuild } = await import('../../services/supervisor/builds.ts');
+    const { serveInheritedBuild } = await import('../../supervisor/services/builds.ts');
     return (await serveInheritedBuild()) === 0 ? exit.done : exit.failed;
   }
   if (options.servicesOf !== undefined) return superviseServices(ctx, options.servicesOf, options.hash);
   const [{ loadNodeConfig }, { runSupervisor }, { predecessorOf }, { convertDist }, { importerOf }] = await Promise.all(
     [
       import('../../daemon/config.ts'),
-      import('../../host/managers/supervisor/supervise.ts'),
-      import('../../host/managers/supervisor/handover.ts'),
-      import('../../host/convert-dist.ts'),
+      import('../../supervisor/node/supervise.ts'),
+      import('../../supervisor/node/handover.ts'),
+      import('../../operator/convert-dist.ts'),
       import('../compose/transfer.ts'),
     ],
   );
@@ -75,12 +75,12 @@ async function supervise(ctx: Context, options: SuperviseOptions): Promise<ExitC
 
 async function superviseServices(ctx: Context, base: string, toHash: string | undefined): Promise<ExitCode> {
   const [{ runServiceSupervisor }, { pino }] = await Promise.all([
-    import('../../services/supervisor/supervise.ts'),
+    import('../../supervisor/services/supervise.ts'),
     import('pino'),
   ]);
   const logger = pino({ base: null }, stderrDestination());
   if (toHash !== undefined) {
-    const { hashService } = await import('../../services/supervisor/hourly-hash.ts');
+    const { hashService } = await import('../../supervisor/services/hourly-hash.ts');
     await hashService({ base, clock: ctx.clock, logger }, toHash);
     return exit.done;
   }

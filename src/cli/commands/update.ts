@@ -9,7 +9,7 @@ import { planUpdate } from '../../client/rollout-flow.ts';
 import { verboseHelp } from '../../client/show-progress.ts';
 import type { UpdatePlan } from '../../cluster/update/request.ts';
 import { ClusterError } from '../../errors.ts';
-import { hostPaths } from '../../host/managers/systemd/host-paths.ts';
+import { hostPaths } from '../../systemd/host-paths.ts';
 import { checkConsent } from '../consent.ts';
 import { type Register, withGlobals, withVia } from '../register.ts';
 import { type RolloutOptions, runRolloutCommand, startAttempt } from '../rollout.ts';

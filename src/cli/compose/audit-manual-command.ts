@@ -1,9 +1,10 @@
 /** Writes manually run node commands to the same audit log as remote requests. */
+
+import { createAudit } from '../../agent/audit/audit.ts';
 import { nodePaths } from '../../base/paths.ts';
+import { calledByDaemon } from '../../base/tasks/request.ts';
 import { type Context, configFile, type GlobalOptions } from '../../client/context.ts';
 import { asClusterError } from '../../errors.ts';
-import { createAudit } from '../../host/audit/audit.ts';
-import { calledByDaemon } from '../../host/tasks/request.ts';
 import { loadNodeCommandDeps } from './node-command-deps.ts';
 
 interface ManualCommand<T> {

@@ -1,5 +1,7 @@
 /** Runs `claudecluster backup` on this host as the daemon's user, because the daemon must own the files. */
 
+import type { BackupManifest } from '../../agent/backup/files.ts';
+import { saveBackup } from '../../agent/backup/save.ts';
 import type { Context } from '../../client/context.ts';
 import { ownVersion } from '../../client/own-version.ts';
 import { recordBackup } from '../../cluster/backups.ts';
@@ -7,8 +9,6 @@ import { saveDeps } from '../../daemon/backup.ts';
 import { etcdTlsPaths, isInstalled, loadNodeConfig, type NodeConfig, withEtcd } from '../../daemon/config.ts';
 import { externalEtcdRefusal } from '../../daemon/etcd/external.ts';
 import type { ClusterError } from '../../errors.ts';
-import type { BackupManifest } from '../../host/backup/files.ts';
-import { saveBackup } from '../../host/backup/save.ts';
 import { becomeDaemonUser } from './node-command-deps.ts';
 
 const timeoutMs = 600_000;

@@ -2,10 +2,11 @@
  * The cluster queries of node commands. They go through the local daemon, which has open connections. Without a daemon,
  * a voter queries the store directly. A worker asks the voters, and uses the store only if no voter supports the query.
  */
+
+import { type ClusterQueries, queryLocalDaemon } from '../../agent/node/cluster-queries.ts';
 import type { QuorumDeps } from '../../cluster/quorum-check.ts';
 import { etcdTlsPaths, type NodeConfig, storeEndpoints, storePrefix, withEtcd } from '../../daemon/config.ts';
 import { externalEtcdAdmin } from '../../daemon/etcd/external.ts';
-import { type ClusterQueries, queryLocalDaemon } from '../../host/cluster-queries.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Logger } from '../../ports/logger.ts';
 import type { Store } from '../../ports/store.ts';

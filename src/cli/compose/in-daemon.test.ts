@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
+import type { TaskRequest } from '../../base/tasks/request.ts';
 import type { Context } from '../../client/context.ts';
-import type { TaskRequest } from '../../host/tasks/request.ts';
 import { nodeCommandsInDaemon, type RunCli } from './in-daemon.ts';
 
 function start(request: TaskRequest, runCli: RunCli, isInstalled = false, signal?: AbortSignal) {

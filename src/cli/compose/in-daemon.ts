@@ -2,10 +2,11 @@
  * Runs the node commands of an update inside the daemon, which saves a start of Node.js for each (ADR 51). They are the
  * same commands as on the command line, with the task's output and signal in place of the process's.
  */
+
+import type { RunInDaemon } from '../../agent/node/task-registry.ts';
+import { calledByDaemon, isUpdateCommand } from '../../base/tasks/request.ts';
+import { type Consume, runInProcess } from '../../base/tasks/run.ts';
 import type { Context, Output } from '../../client/context.ts';
-import type { RunInDaemon } from '../../host/tasks/registry.ts';
-import { calledByDaemon, isUpdateCommand } from '../../host/tasks/request.ts';
-import { type Consume, runInProcess } from '../../host/tasks/run.ts';
 
 /** These leave the running release alone, and can be repeated after an interruption at any point. */
 const harmless = ['stage', 'verify', 'status'];

@@ -1,10 +1,10 @@
 /** Builds the dependencies of the node commands on this host. */
 
+import type { NodeCommandDeps } from '../../agent/node/node-commands.ts';
+import type { HostNodeCommands } from '../../agent/systemd/host-commands.ts';
 import type { Context } from '../../client/context.ts';
 import { admitReleases } from '../../daemon/admit-releases.ts';
 import { isInstalled, loadNodeConfig, type NodeConfig } from '../../daemon/config.ts';
-import type { NodeCommandDeps } from '../../host/commands/node-commands.ts';
-import type { HostNodeCommands } from '../../host/managers/systemd/host-commands.ts';
 import { createNodeCommandQueries } from './cluster-queries.ts';
 
 export interface HostTools {
@@ -23,8 +23,8 @@ export async function loadNodeCommandDeps(
   const { base, own, nodeId } = config;
   const [{ createSupervisorServiceManager, createSupervisorClient }, { createHooks }, { notifyLoggedInUsers }] =
     await Promise.all([
-      import('../../host/managers/supervisor/control-socket.ts'),
-      import('../../host/hooks.ts'),
+      import('../../supervisor/node/control-socket.ts'),
+      import('../../agent/node/hooks.ts'),
       import('../../base/wall.ts'),
     ]);
   const hooked = Object.keys(config.hooks).length > 0;
@@ -47,9 +47,9 @@ export async function loadNodeCommandDeps(
   if (isInstalled(config)) {
     await becomeDaemonUser();
     const [{ createHostNodeCommands }, { hostPaths }, { probeSystemd }] = await Promise.all([
-      import('../../host/managers/systemd/host-commands.ts'),
-      import('../../host/managers/systemd/host-paths.ts'),
-      import('../../host/managers/systemd/systemctl.ts'),
+      import('../../agent/systemd/host-commands.ts'),
+      import('../../systemd/host-paths.ts'),
+      import('../../systemd/systemctl.ts'),
     ]);
     const host = createHostNodeCommands({ ...deps, own, run: hostPaths().run, cancelled });
     return { config, deps, host, probeServiceManager: () => probeSystemd() };
@@ -68,8 +68,8 @@ export async function loadNodeCommandDeps(
 export async function becomeDaemonUser(): Promise<void> {
   if (process.geteuid?.() !== 0) return;
   const [{ lookUpUser }, { daemonUser }] = await Promise.all([
-    import('../../host/managers/systemd/as-owner.ts'),
-    import('../../host/managers/systemd/host-paths.ts'),
+    import('../../root/as-owner.ts'),
+    import('../../systemd/host-paths.ts'),
   ]);
   const { uid, gid } = lookUpUser(daemonUser);
   process.setgroups?.([gid]);

@@ -32,7 +32,7 @@ export async function selfTest(bundle: string, nodeVersion: string): Promise<str
     import('../commands/node.ts'),
     import('./audit-manual-command.ts'),
     import('./transfer.ts'),
-    import('../../host/commands/node-commands.ts'),
+    import('../../agent/node/node-commands.ts'),
   ]);
   // Every command parses its configuration, so the compile cache should have the parser.
   (await import('../../base/yaml-file.ts')).parseSettings('a:\n  - b: "c" # d\n    e: { f: 1 }\n', 'a sample');

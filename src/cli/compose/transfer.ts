@@ -1,9 +1,7 @@
 /** Copies releases to this host with rsync, for `node stage`, the supervisor and `dev up`. */
 import { rsync, sandboxedRsync } from '../../adapters/rsync/index.ts';
+import type { HostNodeCommands } from '../../agent/systemd/host-commands.ts';
 import type { NodeConfig } from '../../daemon/config.ts';
-import type { HostNodeCommands } from '../../host/managers/systemd/host-commands.ts';
-import { hostPaths } from '../../host/managers/systemd/host-paths.ts';
-import { rsyncUnits } from '../../host/managers/systemd/sandboxed-jobs.ts';
 import { findIntactRelease } from '../../release/install.ts';
 import { hasRuntime, isRuntimeImported } from '../../release/runtime.ts';
 import {
@@ -16,6 +14,8 @@ import {
 } from '../../release/stage.ts';
 import { releasePath } from '../../release/store.ts';
 import { removeTree } from '../../release/tree.ts';
+import { hostPaths } from '../../systemd/host-paths.ts';
+import { rsyncUnits } from '../../systemd/sandboxed-jobs.ts';
 
 export function stageHere(options: Omit<StageOptions, 'transfer'>): Promise<Staged> {
   return stageRelease({ transfer: rsync, ...options });

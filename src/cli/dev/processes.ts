@@ -3,9 +3,9 @@ import { type ChildProcess, spawn } from 'node:child_process';
 import { closeSync, existsSync, mkdirSync, openSync, readdirSync, readFileSync, realpathSync } from 'node:fs';
 import { basename, dirname, join, sep } from 'node:path';
 import { nodePaths } from '../../base/paths.ts';
-import { createSupervisorClient } from '../../host/managers/supervisor/control-socket.ts';
 import type { Clock } from '../../ports/clock.ts';
-import { stopServiceSupervisor } from '../../services/supervisor/control.ts';
+import { createSupervisorClient } from '../../supervisor/node/control-socket.ts';
+import { stopServiceSupervisor } from '../../supervisor/services/control.ts';
 import type { DevNode } from './layout.ts';
 
 /** The supervisor gives its daemon 10 s to stop. After this wait, the remaining processes are killed. */

@@ -11,8 +11,8 @@ import { asClusterError, ClusterError } from '../../errors.ts';
 import { saveCompileCache } from '../../release/compile-cache.ts';
 import { runSelfTest } from '../../release/self-test.ts';
 import { releasePath } from '../../release/store.ts';
-import { resumeServices } from '../../services/supervisor/control.ts';
-import { assignPort, nodeClaims } from '../../services/supervisor/ports.ts';
+import { resumeServices } from '../../supervisor/services/control.ts';
+import { assignPort, nodeClaims } from '../../supervisor/services/ports.ts';
 import { importHere } from '../compose/transfer.ts';
 import {
   type CreateDeps,

@@ -2,8 +2,8 @@ import { existsSync, mkdirSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, it, onTestFinished, vi } from 'vitest';
-import { hostPaths } from '../../host/managers/systemd/host-paths.ts';
-import { servicePaths } from '../../services/systemd/paths.ts';
+import { hostPaths } from '../../systemd/host-paths.ts';
+import { servicePaths } from '../../systemd/service-paths.ts';
 import { archiveServices } from './archive-node.ts';
 
 function createHost() {

@@ -5,10 +5,10 @@ import { dirname, join } from 'node:path';
 import { promisify } from 'node:util';
 import { isServiceName } from '../../base/service-names.ts';
 import { ClusterError } from '../../errors.ts';
-import { daemonUnit, type HostPaths } from '../../host/managers/systemd/host-paths.ts';
-import { showUnit, systemctl } from '../../host/managers/systemd/systemctl.ts';
 import type { Clock } from '../../ports/clock.ts';
-import { readyUnit, servicePaths, servicesOf } from '../../services/systemd/paths.ts';
+import { daemonUnit, type HostPaths } from '../../systemd/host-paths.ts';
+import { readyUnit, servicePaths, servicesOf } from '../../systemd/service-paths.ts';
+import { showUnit, systemctl } from '../../systemd/systemctl.ts';
 
 /** Allows time for a daemon that stops without a quorum. */
 const stopMs = 60_000;

@@ -6,8 +6,8 @@ import { nodePaths } from '../../base/paths.ts';
 import { readUserText } from '../../base/user-text.ts';
 import { isInstalled, loadNodeConfig, type NodeConfig } from '../../daemon/config.ts';
 import { ClusterError } from '../../errors.ts';
-import { asOwner, lookUpUser, type Owner } from '../../host/managers/systemd/as-owner.ts';
-import { daemonUser, type HostPaths } from '../../host/managers/systemd/host-paths.ts';
+import { asOwner, lookUpUser, type Owner } from '../../root/as-owner.ts';
+import { daemonUser, type HostPaths } from '../../systemd/host-paths.ts';
 import { refuseOnTrial, requireNode, requireRoot } from './preconditions.ts';
 
 export interface HostNode {

@@ -2,7 +2,7 @@ import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, it } from 'vitest';
 import { tempDir } from '../../../test/support/temp.ts';
-import { hostPaths } from '../../host/managers/systemd/host-paths.ts';
+import { hostPaths } from '../../systemd/host-paths.ts';
 import { addressesOf, checkEtcd, checkHost, joinAddress, nodeIdOf } from './host-check.ts';
 
 it('hostnames with the same first label give different node names', () => {

@@ -7,8 +7,8 @@ import { nodeIdPattern } from '../../base/address.ts';
 import { canLoseData } from '../../cluster/voters/etcd-versions.ts';
 import { findProgram } from '../../daemon/etcd/find.ts';
 import { ClusterError } from '../../errors.ts';
-import type { HostPaths } from '../../host/managers/systemd/host-paths.ts';
-import { type Systemctl, showUnit } from '../../host/managers/systemd/systemctl.ts';
+import type { HostPaths } from '../../systemd/host-paths.ts';
+import { type Systemctl, showUnit } from '../../systemd/systemctl.ts';
 import { requireRoot } from './preconditions.ts';
 
 /** Ports of an installed node: gRPC, admission, and etcd's standard ports. */

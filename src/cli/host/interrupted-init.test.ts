@@ -4,7 +4,7 @@ import { afterAll, describe, expect, it, vi } from 'vitest';
 import { removeDir, tempDir } from '../../../test/support/temp.ts';
 import type { ClusterStatus } from '../../cluster/control/status.ts';
 import { ClusterError } from '../../errors.ts';
-import { type HostPaths, hostPaths } from '../../host/managers/systemd/host-paths.ts';
+import { type HostPaths, hostPaths } from '../../systemd/host-paths.ts';
 import { fakeSession, fakeWorld } from '../testing/fakes.ts';
 import { markInitRunning, undoInterruptedInit } from './interrupted-init.ts';
 

@@ -7,9 +7,9 @@ import { dirname, join } from 'node:path';
 import { lockHolder, tryLock } from '../../base/lock.ts';
 import { type Context, withSession } from '../../client/context.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
-import { daemonUnit, type HostPaths } from '../../host/managers/systemd/host-paths.ts';
-import { type Systemctl, showUnit } from '../../host/managers/systemd/systemctl.ts';
 import type { Clock } from '../../ports/clock.ts';
+import { daemonUnit, type HostPaths } from '../../systemd/host-paths.ts';
+import { type Systemctl, showUnit } from '../../systemd/systemctl.ts';
 
 /** Allows time for the node's first start, because `init` may have been killed before it. */
 const answerMs = 60_000;

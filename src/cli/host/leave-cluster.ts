@@ -2,6 +2,7 @@
 import { rmSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { parse, stringify } from 'yaml';
+import { openTrialOf } from '../../agent/services/hold.ts';
 import { readUserText } from '../../base/user-text.ts';
 import { type Context, withSession } from '../../client/context.ts';
 import type { Session } from '../../client/session.ts';
@@ -10,9 +11,8 @@ import { refuseWithServices } from '../../cluster/members/instances.ts';
 import { leaveAnswerSchema } from '../../cluster/members/node-requests.ts';
 import type { NodeConfig } from '../../daemon/config.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
-import type { HostPaths } from '../../host/managers/systemd/host-paths.ts';
-import { openTrialOf } from '../../services/agent/hold.ts';
 import type { ServiceHost } from '../../services/service-host.ts';
+import type { HostPaths } from '../../systemd/host-paths.ts';
 import { askAsNode } from './ask-as-node.ts';
 
 /** The fields of a client configuration that say which nodes to contact. */

@@ -13,11 +13,11 @@ import { nodePaths } from '../../base/paths.ts';
 import { readUserTextOrNull } from '../../base/user-text.ts';
 import { parseSettings } from '../../base/yaml-file.ts';
 import { type Bootstrap, bootstrapPaths } from '../../cluster/members/bootstrap-files.ts';
-import { asOwner, type Owner } from '../../host/managers/systemd/as-owner.ts';
-import type { HostPaths } from '../../host/managers/systemd/host-paths.ts';
 import type { NodeRole } from '../../ports/membership.ts';
 import { saveTrustedKeys, trustedKeys } from '../../release/signed/admit.ts';
 import type { Signed } from '../../release/signed/keys.ts';
+import { asOwner, type Owner } from '../../root/as-owner.ts';
+import type { HostPaths } from '../../systemd/host-paths.ts';
 import type { NodeAddresses } from './host-check.ts';
 
 export interface KeyPair {

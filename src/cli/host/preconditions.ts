@@ -3,7 +3,7 @@ import { existsSync } from 'node:fs';
 import { nodePaths } from '../../base/paths.ts';
 import type { NodeConfig } from '../../daemon/config.ts';
 import { ClusterError } from '../../errors.ts';
-import type { HostPaths } from '../../host/managers/systemd/host-paths.ts';
+import type { HostPaths } from '../../systemd/host-paths.ts';
 
 /**
  * Throws ClusterError 'operator-needed'.

@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import { hostPaths } from '../../host/managers/systemd/host-paths.ts';
+import { hostPaths } from '../../systemd/host-paths.ts';
 import { parsePublicAddresses, setPublicAddresses } from './public-address.ts';
 
 it('public addresses lose their brackets and duplicates', () => {

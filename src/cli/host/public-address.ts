@@ -2,7 +2,7 @@
 import { isDeepStrictEqual } from 'node:util';
 import { publicAddressesMax, publicAddressSchema } from '../../cluster/members/records.ts';
 import { ClusterError } from '../../errors.ts';
-import type { HostPaths } from '../../host/managers/systemd/host-paths.ts';
+import type { HostPaths } from '../../systemd/host-paths.ts';
 import { changeNode, editNodeConfig } from './change-node.ts';
 
 /** Returns each address once, without brackets. Throws ClusterError 'usage'. */

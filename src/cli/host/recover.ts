@@ -17,6 +17,10 @@ import {
 } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { parse, parseDocument, stringify } from 'yaml';
+import { createAudit } from '../../agent/audit/audit.ts';
+import { appliedIndexOf, readDatabaseOrigin } from '../../agent/backup/database.ts';
+import type { SnapshotTool } from '../../agent/backup/snapshot-tool.ts';
+import { readSnapshot } from '../../agent/backup/verify.ts';
 import { readIssuingCas } from '../../api/trust.ts';
 import { writeJsonAtomic, writeTextAtomic } from '../../base/files.ts';
 import { nodePaths } from '../../base/paths.ts';
@@ -34,12 +38,6 @@ import {
 import type { ManagedEtcd } from '../../daemon/compose/context.ts';
 import type { NodeConfig } from '../../daemon/config.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
-import { createAudit } from '../../host/audit/audit.ts';
-import type { SnapshotTool } from '../../host/backup/snapshot-tool.ts';
-import { readSnapshot } from '../../host/backup/verify.ts';
-import { asOwnerAsync, type Owner } from '../../host/managers/systemd/as-owner.ts';
-import { daemonUnit, type HostPaths } from '../../host/managers/systemd/host-paths.ts';
-import { appliedIndexOf, readDatabaseOrigin } from '../../host/recover/database.ts';
 import {
   asideDir,
   endRecovery,
@@ -48,9 +46,11 @@ import {
   recoveryDir,
   swapIn,
   writeRecovery,
-} from '../../host/recover/progress.ts';
-import { restoreSnapshot } from '../../host/recover/restore.ts';
-import { type LogEntry, writesAfter } from '../../host/recover/wal.ts';
+} from '../../operator/recover/progress.ts';
+import { restoreSnapshot } from '../../operator/recover/restore.ts';
+import { type LogEntry, writesAfter } from '../../operator/recover/wal.ts';
+import { asOwnerAsync, type Owner } from '../../root/as-owner.ts';
+import { daemonUnit, type HostPaths } from '../../systemd/host-paths.ts';
 import { stopDaemon } from './archive-node.ts';
 import { createClusterFiles } from './new-cluster.ts';
 import { writeVoterFiles } from './node-files.ts';

@@ -5,9 +5,9 @@ import { formatDuration } from '../../client/duration.ts';
 import type { Session } from '../../client/session.ts';
 import type { NodeStatusView } from '../../cluster/control/status.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
-import { daemonUnit } from '../../host/managers/systemd/host-paths.ts';
-import { systemctl } from '../../host/managers/systemd/systemctl.ts';
 import type { NodeRole } from '../../ports/membership.ts';
+import { daemonUnit } from '../../systemd/host-paths.ts';
+import { systemctl } from '../../systemd/systemctl.ts';
 
 const pollMs = 500;
 /** A node that was registered counts as removed after it is missing from this many consecutive polls. */

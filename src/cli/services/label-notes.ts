@@ -1,7 +1,7 @@
 /** Says when a change of labels separates a service from its data. Pure. */
 
 import { listText } from '../../client/services/words.ts';
-import { leavingText } from '../../deploy/data-notes.ts';
+import { leavingText } from '../../deploy/2-preflight/data-notes.ts';
 import type { ServiceView } from '../../deploy/service-api.ts';
 import type { NodeInfo } from '../../ports/membership.ts';
 import type { Placement } from '../../ports/services.ts';

@@ -1,6 +1,7 @@
 /** `claudecluster rollback --local`: plans, asks, and rolls a service back on this host alone (ADR 53). */
 
 import { existsSync } from 'node:fs';
+import { createSystemdHost } from '../../agent/systemd/host.ts';
 import { readBootId } from '../../base/boot.ts';
 import { createDisk } from '../../base/files.ts';
 import { checkServiceName, deploymentId } from '../../base/service-names.ts';
@@ -11,16 +12,15 @@ import { plainOutput } from '../../client/services/error-line.ts';
 import { noteLine } from '../../client/services/plan-text.ts';
 import { isInstalled, loadNodeConfig, type NodeConfig } from '../../daemon/config.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
-import { hostPaths } from '../../host/managers/systemd/host-paths.ts';
-import { createHostDisk } from '../../host/managers/systemd/root-ports.ts';
-import { probeLoopback } from '../../services/agent/probe.ts';
-import { asRequestError } from '../../services/guard/requests.ts';
-import { type LocalPlan, planLocalRollback } from '../../services/local-rollback/choose-release.ts';
-import { markLocalRollback } from '../../services/local-rollback/mark.ts';
-import { type LocalResult, runLocalRollback } from '../../services/local-rollback/run.ts';
+import { markLocalRollback } from '../../guard/service/local-rollback-mark.ts';
+import { asRequestError } from '../../guard/service/requests.ts';
+import { type LocalPlan, planLocalRollback } from '../../operator/local-rollback/choose-release.ts';
+import { type LocalResult, runLocalRollback } from '../../operator/local-rollback/run.ts';
+import { probeLoopback } from '../../services/health/probe.ts';
 import type { ServiceHost } from '../../services/service-host.ts';
-import { createSupervisedHost } from '../../services/supervisor/host.ts';
-import { createSystemdHost } from '../../services/systemd/host.ts';
+import { createSupervisedHost } from '../../supervisor/services/host.ts';
+import { hostPaths } from '../../systemd/host-paths.ts';
+import { createHostDisk } from '../../systemd/program-ports.ts';
 import { withAuditEntries } from '../compose/audit-manual-command.ts';
 import { quiet } from '../compose/cluster-queries.ts';
 import { checkConsent, isConfirmed } from '../consent.ts';

@@ -7,11 +7,11 @@ import { clean, line } from '../../client/render/text.ts';
 import { noteLine } from '../../client/services/plan-text.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
 import type { ServiceSpec } from '../../ports/services.ts';
-import type { Problem } from '../../services/pack/field-types.ts';
-import { findManifest, manifestName } from '../../services/pack/manifest.ts';
-import { domain as domainField } from '../../services/pack/manifest-values.ts';
-import { type Proposal, proposeManifest } from '../../services/pack/propose.ts';
-import { refuseHome } from '../../services/pack/secrets.ts';
+import type { Problem } from '../../project/field-types.ts';
+import { findManifest, manifestName } from '../../project/manifest.ts';
+import { domain as domainField } from '../../project/manifest-values.ts';
+import { type Proposal, proposeManifest } from '../../project/propose.ts';
+import { refuseHome } from '../../project/secrets.ts';
 import type { ConsentOptions } from '../consent.ts';
 
 interface ProposalFlags {

@@ -11,8 +11,8 @@ import { parseOrNull } from '../../base/parse-as.ts';
 import type { Context } from '../../client/context.ts';
 import { ownVersion } from '../../client/own-version.ts';
 import { ClusterError } from '../../errors.ts';
+import { cacheDirectory } from '../../project/digest-cache.ts';
 import { runtimeArchive } from '../../release/runtime-archive.js';
-import { cacheDirectory } from '../../services/pack/digest-cache.ts';
 import type { RemoteResult, RootShell } from './root-shell.ts';
 
 export interface HostPackage {

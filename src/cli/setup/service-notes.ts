@@ -1,7 +1,7 @@
 /** Says which services start on the hosts that a setup adds or promotes, and which stay with their data. Pure. */
 import semver from 'semver';
 import { listText } from '../../client/services/words.ts';
-import { leavingText } from '../../deploy/data-notes.ts';
+import { leavingText } from '../../deploy/2-preflight/data-notes.ts';
 import type { NodeRole } from '../../ports/membership.ts';
 import { matchesAll, matchesPlacement } from '../../services/spec.ts';
 import type { Member } from './roles.ts';

@@ -10,9 +10,9 @@ import { listSavedClusters, type SavedCluster } from '../../client/saved-cluster
 import { loadClientConfig } from '../../daemon/config.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
 import type { Labels, Placement } from '../../ports/services.ts';
+import { findManifest, parseVariants, readManifestFile, type Variant } from '../../project/manifest.ts';
+import { proposeBuild } from '../../project/propose-build.ts';
 import { specPatterns } from '../../release/service-spec.ts';
-import { findManifest, parseVariants, readManifestFile, type Variant } from '../../services/pack/manifest.ts';
-import { proposeBuild } from '../../services/pack/propose-build.ts';
 import { nodeIdOf } from '../host/host-check.ts';
 import type { HostFacts } from './host-facts.ts';
 import { concurrency } from './probe.ts';

@@ -4,7 +4,7 @@ import type { FinishedBuild } from '../../deploy/builds/api.ts';
 import { asClusterError, ClusterError, isTransient } from '../../errors.ts';
 import type { BuildRecipe, BuildTicket } from '../../ports/builds.ts';
 import type { Progress } from '../../ports/transfer.ts';
-import type { PackedService } from '../../services/pack/pack.ts';
+import type { PackedService } from '../../project/pack.ts';
 import type { Context } from '../context.ts';
 import type { Meter } from '../meter.ts';
 import { clean, short } from '../render/text.ts';

@@ -2,7 +2,7 @@
 
 import { stripVTControlCharacters } from 'node:util';
 import type { UpdateRecord } from '../../cluster/update/record.ts';
-import { isUnfinished } from '../../deploy/jobs.ts';
+import { isUnfinished } from '../../deploy/model/jobs.ts';
 import type { RecordedJob } from '../../ports/deployment.ts';
 import { type Line, line, span } from '../render/text.ts';
 

@@ -1,7 +1,7 @@
 /** Reads services from the store, or else from the hosts that respond. Only commands that change nothing use this. */
 
 import type { ServiceDetail, ServiceView } from '../../deploy/service-api.ts';
-import type { Survey } from '../../deploy/survey.ts';
+import type { Survey } from '../../deploy/views/survey.ts';
 import { asClusterError, ClusterError, isStoreOutage } from '../../errors.ts';
 import { type Line, line } from '../render/text.ts';
 import type { Session } from '../session.ts';

@@ -1,6 +1,6 @@
 /** Renders the plan of a deployment: one sentence, then its warnings and refusals. */
 
-import { jobAt } from '../../deploy/jobs.ts';
+import { jobAt } from '../../deploy/model/jobs.ts';
 import type { DeployOptions, DeployPlan, PlannedHost } from '../../deploy/service-api.ts';
 import { webProcess } from '../../ports/services.ts';
 import { formatBytes } from '../duration.ts';

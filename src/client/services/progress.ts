@@ -1,8 +1,8 @@
 /** Shows a deployment host by host. A terminal and a pipe get the same lines; a terminal also shows the busy hosts. */
 
 import type { NodeTask, UpdateEvent, UpdateRecord } from '../../cluster/update/record.ts';
-import { isUnfinished, recordedJobs, runsAt } from '../../deploy/jobs.ts';
-import { withVersions } from '../../deploy/task-rules.ts';
+import { isUnfinished, recordedJobs, runsAt } from '../../deploy/model/jobs.ts';
+import { withVersions } from '../../deploy/model/task-rules.ts';
 import type { RecordedJob } from '../../ports/deployment.ts';
 import { inFlightPhases, type TaskPhase, type Waiting } from '../../rollout/record.ts';
 import { type Context, printLines, printRemark, wantsColor } from '../context.ts';

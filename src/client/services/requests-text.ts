@@ -1,8 +1,8 @@
 /** Renders the requests that a release had while it was deployed. */
 
 import type { UpdateRecord } from '../../cluster/update/record.ts';
-import { addComparisons } from '../../deploy/plan-errors.ts';
-import { isSharing } from '../../deploy/task-rules.ts';
+import { addComparisons } from '../../deploy/4-plan/plan-errors.ts';
+import { isSharing } from '../../deploy/model/task-rules.ts';
 import type { ReleaseRef } from '../../ports/release-info.ts';
 import type { Comparison, Figures, Tally, TrafficView } from '../../ports/traffic.ts';
 import {

@@ -2,8 +2,8 @@
 
 import { shellWord } from '../../base/shell.ts';
 import type { NodeTask, UpdateRecord } from '../../cluster/update/record.ts';
-import { isUnfinished, type JobMoment, recordedJobs, runsAt } from '../../deploy/jobs.ts';
-import type { HostFailure } from '../../deploy/record.ts';
+import { isUnfinished, type JobMoment, recordedJobs, runsAt } from '../../deploy/model/jobs.ts';
+import type { HostFailure } from '../../deploy/model/record.ts';
 import type { ServiceView } from '../../deploy/service-api.ts';
 import type { RecordedJob } from '../../ports/deployment.ts';
 import { checkResponseMark } from '../../ports/services.ts';

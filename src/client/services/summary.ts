@@ -4,7 +4,7 @@
  */
 
 import type { UpdateRecord } from '../../cluster/update/record.ts';
-import { recordedJobs } from '../../deploy/jobs.ts';
+import { recordedJobs } from '../../deploy/model/jobs.ts';
 import type { ClusterError } from '../../errors.ts';
 import type { Deployment } from '../../ports/deployment.ts';
 import { errorLines } from '../render/error.ts';

@@ -1,6 +1,6 @@
 /** Packs an application and brings its release to the leader, for the CLI and MCP. */
 import { ClusterError } from '../../errors.ts';
-import type { PackedService, PackOptions } from '../../services/pack/pack.ts';
+import type { PackedService, PackOptions } from '../../project/pack.ts';
 import type { Context } from '../context.ts';
 import { type Meter, noMeter } from '../meter.ts';
 import { pushToLeader } from '../push.ts';
@@ -15,7 +15,7 @@ export async function packApplication(
   meter = noMeter,
 ): Promise<PackedService> {
   const step = { verb: 'packing', subject: request.path === '.' ? '' : request.path };
-  const { packService } = await import('../../services/pack/pack.ts');
+  const { packService } = await import('../../project/pack.ts');
   try {
     return await meter.during(step, (onProgress) => packService({ ...request, cwd, onProgress }));
   } catch (error) {

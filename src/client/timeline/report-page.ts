@@ -1,7 +1,7 @@
 /** Renders an update as a self-contained HTML report, for a ticket or a post-mortem. */
 
 import type { UpdateEvent, UpdateRecord } from '../../cluster/update/record.ts';
-import { recordedJobs } from '../../deploy/jobs.ts';
+import { recordedJobs } from '../../deploy/model/jobs.ts';
 import type { Failure } from '../../rollout/record.ts';
 import { formatBytes, formatDuration } from '../duration.ts';
 import { eventText } from '../live-view.ts';

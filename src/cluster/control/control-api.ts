@@ -1,5 +1,5 @@
+import type { TargetNode } from '../../project/pack.ts';
 import type { RolloutSummary } from '../../rollout/journal/history.ts';
-import type { TargetNode } from '../../services/pack/pack.ts';
 import type {
   CertificateCheck,
   CertificateVerdict,

@@ -2,9 +2,9 @@
 import { keys } from '../../base/store-keys.ts';
 import type { Membership, NodeInfo } from '../../ports/membership.ts';
 import type { Store } from '../../ports/store.ts';
+import type { TargetNode } from '../../project/pack.ts';
 import { format2Needs, type NodeNeeds, protocol5Needs } from '../../release/service-spec.ts';
 import { parseRunningRecord } from '../../rollout/journal/stored-record.ts';
-import type { TargetNode } from '../../services/pack/pack.ts';
 import { createLabelReader, withLabels } from '../members/labels.ts';
 
 /** Returns what the node must update before it meets `needs`. An offline node counts with what it last reported. */

@@ -9,7 +9,7 @@ import type { VersionInfo } from '../../ports/release-info.ts';
 import type { Store } from '../../ports/store.ts';
 import { fieldsOfProtocol5, format2Needs } from '../../release/service-spec.ts';
 
-/** A part of deploy/definition.ts. */
+/** A part of deploy/model/definition.ts. */
 const definitionSchema = z.object({
   name: z.string(),
   current: z.string().nullable(),

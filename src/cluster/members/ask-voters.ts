@@ -5,12 +5,12 @@
  */
 import { join } from 'node:path';
 import { z } from 'zod';
+import { type ClusterQueries, queriesThrough } from '../../agent/node/cluster-queries.ts';
 import { isAddress } from '../../base/address.ts';
 import { readTextOrNull, writeJsonAtomic } from '../../base/files.ts';
 import { parseOrNull } from '../../base/parse-as.ts';
 import { nodePaths } from '../../base/paths.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
-import { type ClusterQueries, queriesThrough } from '../../host/cluster-queries.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Logger } from '../../ports/logger.ts';
 
@@ -23,7 +23,7 @@ const queryTimeoutMs = 12_000;
 /** A connection to one voter. The caller must close it. */
 export interface QueryConnection {
   address: string;
-  /** Sends and returns JSON text (host/cluster-queries.ts). Throws ClusterError. */
+  /** Sends and returns JSON text (agent/node/cluster-queries.ts). Throws ClusterError. */
   ask(json: string, timeoutMs: number): Promise<string>;
   close(): void;
 }

@@ -1,11 +1,11 @@
 /**
  * Stores the hashes of the latest lines of each node's audit log. Entries are only appended, so a log that was
- * rewritten on its host no longer matches them (host/audit/check.ts).
+ * rewritten on its host no longer matches them (agent/audit/check.ts).
  */
 import { z } from 'zod';
+import { type AuditHead, auditHeadSchema } from '../../agent/audit/line.ts';
 import { parseOrNull } from '../../base/parse-as.ts';
 import { keys } from '../../base/store-keys.ts';
-import { type AuditHead, auditHeadSchema } from '../../host/audit/line.ts';
 import type { Store } from '../../ports/store.ts';
 
 /** To hide a change, an attacker would have to displace this many entries, each with a new audit line. */

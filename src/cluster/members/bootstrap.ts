@@ -8,7 +8,7 @@ import { writeJsonAtomic } from '../../base/files.ts';
 import { parseOrNull } from '../../base/parse-as.ts';
 import { keys } from '../../base/store-keys.ts';
 import { ClusterError } from '../../errors.ts';
-import { isHalfRecovered } from '../../host/recover/progress.ts';
+import { isHalfRecovered } from '../../operator/recover/progress.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Store } from '../../ports/store.ts';
 import {

@@ -2,10 +2,11 @@
  * Looks up the role and approval of a calling node (P9). Voters read the store; workers ask a voter and cache the
  * answer.
  */
+
+import type { KnownNode } from '../../agent/node/cluster-queries.ts';
 import { parseOrNull } from '../../base/parse-as.ts';
 import { keys } from '../../base/store-keys.ts';
 import { within } from '../../base/within.ts';
-import type { KnownNode } from '../../host/cluster-queries.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Store } from '../../ports/store.ts';
 import { leaderRecordSchema, type MemberRecord, memberRecordSchema } from './records.ts';

@@ -3,10 +3,11 @@
  * Voters of 0.1.0 do not implement the stream. While no voter accepts it, a worker whose configuration has `etcd` uses
  * the store directly.
  */
+
+import type { ClusterQueries } from '../../agent/node/cluster-queries.ts';
 import { whenAborted, withSignals } from '../../base/signals.ts';
 import { within } from '../../base/within.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
-import type { ClusterQueries } from '../../host/cluster-queries.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Logger } from '../../ports/logger.ts';
 import {

@@ -3,11 +3,11 @@
  * from the time of each node's last heartbeat whether it is online.
  */
 import type { z } from 'zod';
+import type { KnownNode } from '../../agent/node/cluster-queries.ts';
 import { parseAs, parseOrNull } from '../../base/parse-as.ts';
 import { withSignals } from '../../base/signals.ts';
 import { keys } from '../../base/store-keys.ts';
 import { asClusterError } from '../../errors.ts';
-import type { KnownNode } from '../../host/cluster-queries.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Logger } from '../../ports/logger.ts';
 import type { Membership, NodeInfo } from '../../ports/membership.ts';

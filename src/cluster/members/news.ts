@@ -2,7 +2,7 @@
  * The cluster state that a voter sends to its workers with acknowledgements, including the nodes to copy releases from.
  */
 import { z } from 'zod';
-import type { Holder } from '../../host/trial/holders-file.ts';
+import type { Holder } from '../../guard/trial/holders-file.ts';
 import type { NodeInfo } from '../../ports/membership.ts';
 import { caSteps } from './ca-steps.ts';
 import { revocationSchema } from './revocations.ts';

@@ -1,4 +1,4 @@
-/** The record and the steps of an update. Programs get this form for deployments too (deploy/stored-form.ts). */
+/** The record and the steps of an update. Programs get this form for deployments too (deploy/5-record/stored-form.ts). */
 import type {
   Deployment,
   FailureNotes,

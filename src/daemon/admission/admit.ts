@@ -4,6 +4,7 @@
  * (cluster/voters/learners.ts).
  */
 
+import type { Audit } from '../../agent/audit/audit.ts';
 import { issueCert } from '../../api/ca.ts';
 import { readIssuingCas } from '../../api/trust.ts';
 import { seal } from '../../base/sealed.ts';
@@ -17,7 +18,6 @@ import { checkJoinToken, redeemToken } from '../../cluster/members/tokens.ts';
 import { joinAsLearner } from '../../cluster/voters/change.ts';
 import { refuseEtcd } from '../../cluster/voters/etcd-versions.ts';
 import { ClusterError } from '../../errors.ts';
-import type { Audit } from '../../host/audit/audit.ts';
 import type { Membership, NodeInfo, NodeRole } from '../../ports/membership.ts';
 import type { RaftAdmin } from '../../ports/raft.ts';
 import { type IssuerDeps, issueNodeCertificates } from '../certificates/issue.ts';

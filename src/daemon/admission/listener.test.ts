@@ -7,12 +7,12 @@ import { tlsFor } from '../../../test/support/grpc-fixture.ts';
 import { removeDir, tempDir } from '../../../test/support/temp.ts';
 import { waitFor } from '../../../test/support/wait.ts';
 import { systemClock } from '../../adapters/system-clock.ts';
+import type { AuditEvent } from '../../agent/audit/line.ts';
 import { createCa } from '../../api/ca.ts';
 import { freePorts } from '../../cli/dev/create.ts';
 import { createToken } from '../../cluster/members/tokens.ts';
 import { memoryStore } from '../../cluster/testing/memory-store.ts';
 import { ClusterError } from '../../errors.ts';
-import type { AuditEvent } from '../../host/audit/line.ts';
 import type { Logger } from '../../ports/logger.ts';
 import { runJoinListener } from './listener.ts';
 

@@ -4,6 +4,7 @@
  */
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { createServer, type Server } from 'node:https';
+import type { Audit } from '../../agent/audit/audit.ts';
 import { createPendingHandshakes, peerOf, trackHandshakes } from '../../api/pending-handshakes.ts';
 import { serveRenewedCertificates, type Tls } from '../../api/tls.ts';
 import { readTrust } from '../../api/trust.ts';
@@ -19,7 +20,6 @@ import {
 } from '../../cluster/members/node-requests.ts';
 import { listTokens } from '../../cluster/members/tokens.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
-import type { Audit } from '../../host/audit/audit.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Logger } from '../../ports/logger.ts';
 import type { Store } from '../../ports/store.ts';

@@ -11,7 +11,7 @@ import { keys } from '../../base/store-keys.ts';
 import { memoryStore } from '../../cluster/testing/memory-store.ts';
 import { validFor } from '../../deploy/domains/certificates/voter-keys.ts';
 import type { Logger } from '../../ports/logger.ts';
-import { isPeerCertificate } from '../../services/proxy/site.ts';
+import { isPeerCertificate } from '../../services/site.ts';
 import { advanceCaRotation } from './ca-rotation.ts';
 import { domainPki as pki } from './domain-pki.ts';
 import { createVault } from './vault.ts';

@@ -3,20 +3,20 @@
  * cluster checks its health, drains it, runs tasks and transfers releases.
  */
 
+import { lastChanges } from '../../agent/audit/files.ts';
+import type { ClusterQueries } from '../../agent/node/cluster-queries.ts';
+import { createHooks, type Hooks } from '../../agent/node/hooks.ts';
+import { createTaskRegistry, type RunInDaemon, type TaskRegistry } from '../../agent/node/task-registry.ts';
+import { callRootHelper } from '../../agent/systemd/helper-client.ts';
 import { createAgentService } from '../../api/agent-service.ts';
 import { cachedFor } from '../../base/cached.ts';
 import { nodePaths } from '../../base/paths.ts';
+import { calledByDaemon } from '../../base/tasks/request.ts';
 import { within } from '../../base/within.ts';
-import { lastChanges } from '../../host/audit/files.ts';
-import type { ClusterQueries } from '../../host/cluster-queries.ts';
-import { type VerificationResult, verifyNodeReleases } from '../../host/commands/verify.ts';
-import { createHooks, type Hooks } from '../../host/hooks.ts';
-import { callRootHelper } from '../../host/managers/systemd/helper-client.ts';
-import { hostPaths, sandboxOf } from '../../host/managers/systemd/host-paths.ts';
-import { runSandboxed } from '../../host/sandbox/client.ts';
-import { createTaskRegistry, type RunInDaemon, type TaskRegistry } from '../../host/tasks/registry.ts';
-import { calledByDaemon } from '../../host/tasks/request.ts';
+import { type VerificationResult, verifyNodeReleases } from '../../guard/commands/verify.ts';
 import { verifyRelease } from '../../release/store.ts';
+import { hostPaths, sandboxOf } from '../../systemd/host-paths.ts';
+import { runSandboxed } from '../../systemd/sandbox-client.ts';
 import { idleCheckMs, isInstalled } from '../config.ts';
 import { createFetchRights } from '../fetch-rights.ts';
 import type { NodeSocket } from '../node-socket.ts';

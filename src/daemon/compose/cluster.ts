@@ -4,6 +4,10 @@
  */
 
 import { createWebhookSender } from '../../adapters/webhooks.ts';
+import { saveBackup } from '../../agent/backup/save.ts';
+import type { ClusterQueries } from '../../agent/node/cluster-queries.ts';
+import { runNotificationHook } from '../../agent/node/hooks.ts';
+import { localReleases } from '../../agent/node/local-releases.ts';
 import type { GrpcClientPool } from '../../api/client-pool.ts';
 import { createControlClient } from '../../api/control-client.ts';
 import { refusalOfPem } from '../../api/revoked.ts';
@@ -28,12 +32,8 @@ import { createRaft, type RaftView } from '../../cluster/raft.ts';
 import { RollingUpdater } from '../../cluster/updater.ts';
 import { createDeployments, type Deployments } from '../../deploy/deployments.ts';
 import { createServiceGatherer } from '../../deploy/notifications/gather-services.ts';
-import { type KnownAddress, type Survey, surveyHosts } from '../../deploy/survey.ts';
+import { type KnownAddress, type Survey, surveyHosts } from '../../deploy/views/survey.ts';
 import { ClusterError } from '../../errors.ts';
-import { saveBackup } from '../../host/backup/save.ts';
-import type { ClusterQueries } from '../../host/cluster-queries.ts';
-import { runNotificationHook } from '../../host/hooks.ts';
-import { localReleases } from '../../host/local-releases.ts';
 import type { Store } from '../../ports/store.ts';
 import type { Delivery } from '../../ports/webhooks.ts';
 import { releasePath } from '../../release/store.ts';

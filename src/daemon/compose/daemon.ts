@@ -1,13 +1,13 @@
 /** The daemon process: its lock, signals and exit. node.ts assembles the node itself. */
 import type { Logger as Pino } from 'pino';
 import { systemClock } from '../../adapters/system-clock.ts';
+import type { RunInDaemon } from '../../agent/node/task-registry.ts';
+import { dropRequests } from '../../agent/systemd/helper-client.ts';
 import { makeDir } from '../../base/files.ts';
 import { nodePaths } from '../../base/paths.ts';
 import { stderrDestination } from '../../base/stderr.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
-import { dropRequests } from '../../host/managers/systemd/helper-client.ts';
-import type { RunInDaemon } from '../../host/tasks/registry.ts';
-import { isOnTrialOrProbation } from '../../host/trial/trial-view.ts';
+import { isOnTrialOrProbation } from '../../guard/trial/trial-view.ts';
 import { acquireDaemonLock, daemonLock, watchBase } from '../base-directory.ts';
 import { isInstalled, type NodeConfig } from '../config.ts';
 import { createLog, isJournal, withPriorities } from '../log.ts';

@@ -3,8 +3,8 @@ import { dirname, join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import { tempDir } from '../../../test/support/temp.ts';
 import { systemClock } from '../../adapters/system-clock.ts';
+import type { ClusterQueries } from '../../agent/node/cluster-queries.ts';
 import { nodePaths } from '../../base/paths.ts';
-import type { ClusterQueries } from '../../host/cluster-queries.ts';
 import { watchProgram } from '../etcd/find.ts';
 import { createEtcdFinder, exitsWithoutEtcd, requireEtcd, watchNextEtcd, withEtcdCheck } from './etcd-binary.ts';
 

@@ -1,9 +1,10 @@
 /** Checks a voter's etcd binary, which comes with the host and not with a release. */
+
+import type { ClusterQueries } from '../../agent/node/cluster-queries.ts';
 import { within } from '../../base/within.ts';
 import { requireEtcdRestarts } from '../../cluster/voters/etcd-versions.ts';
 import { ClusterError } from '../../errors.ts';
-import type { ClusterQueries } from '../../host/cluster-queries.ts';
-import { isOnTrialOrProbation } from '../../host/trial/trial-view.ts';
+import { isOnTrialOrProbation } from '../../guard/trial/trial-view.ts';
 import type { NextEtcd } from '../../ports/agent.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Raft } from '../../ports/raft.ts';

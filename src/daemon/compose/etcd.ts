@@ -6,7 +6,7 @@ import { createEtcdSnapshots } from '../../adapters/etcd/snapshot.ts';
 import { createEtcdStore } from '../../adapters/etcd/store.ts';
 import { prepareEtcdStart } from '../../cluster/members/bootstrap.ts';
 import { ClusterError } from '../../errors.ts';
-import { isOnTrialOrProbation } from '../../host/trial/trial-view.ts';
+import { isOnTrialOrProbation } from '../../guard/trial/trial-view.ts';
 import type { RaftAdmin } from '../../ports/raft.ts';
 import type { SnapshotSource, Store } from '../../ports/store.ts';
 import { etcdRevokedFile } from '../certificates/etcd-revoked.ts';

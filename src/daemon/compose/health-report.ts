@@ -1,15 +1,16 @@
 /** Builds a node's response to a health check. */
+
+import type { TaskRegistry } from '../../agent/node/task-registry.ts';
 import { recoveredGeneration } from '../../cluster/members/generation.ts';
-import { readEpoch } from '../../host/epoch.ts';
-import { createSupervisorClient } from '../../host/managers/supervisor/control-socket.ts';
-import { probeSystemd } from '../../host/managers/systemd/systemctl.ts';
-import type { TaskRegistry } from '../../host/tasks/registry.ts';
-import { readProbationView } from '../../host/trial/probation-lifecycle.ts';
-import { createRollbackReadinessCheck } from '../../host/trial/rollback-readiness.ts';
-import { readInstalled, readLastRollback, readTrialView } from '../../host/trial/trial-view.ts';
+import { readEpoch } from '../../guard/epoch.ts';
+import { readProbationView } from '../../guard/trial/probation-lifecycle.ts';
+import { createRollbackReadinessCheck } from '../../guard/trial/rollback-readiness.ts';
+import { readInstalled, readLastRollback, readTrialView } from '../../guard/trial/trial-view.ts';
 import type { LiveWait, NextEtcd, NodeHealth } from '../../ports/agent.ts';
 import type { DiskSpace } from '../../release/disk-space.ts';
 import { releaseHashes } from '../../release/store.ts';
+import { createSupervisorClient } from '../../supervisor/node/control-socket.ts';
+import { probeSystemd } from '../../systemd/systemctl.ts';
 import { isInstalled } from '../config.ts';
 import type { ReleaseVerifier } from '../release-verifier.ts';
 import { unhealthyReasons } from '../self-health.ts';

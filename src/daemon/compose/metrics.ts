@@ -5,7 +5,7 @@ import type { Journal } from '../../cluster/journal/journal.ts';
 import type { UpdateRecord } from '../../cluster/update/record.ts';
 import type { ServiceControl } from '../../deploy/service-api.ts';
 import { asClusterError } from '../../errors.ts';
-import { readTrialView } from '../../host/trial/trial-view.ts';
+import { readTrialView } from '../../guard/trial/trial-view.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Store } from '../../ports/store.ts';
 import type { WriteProbe } from '../write-probe.ts';

@@ -8,9 +8,9 @@
  */
 
 import { systemClock } from '../../adapters/system-clock.ts';
+import type { RunInDaemon } from '../../agent/node/task-registry.ts';
 import { canIssue } from '../../api/trust.ts';
 import { nodePaths } from '../../base/paths.ts';
-import type { RunInDaemon } from '../../host/tasks/registry.ts';
 import type { Logger } from '../../ports/logger.ts';
 import type { ReleaseRef } from '../../ports/release-info.ts';
 import { writeEtcdRevoked } from '../certificates/etcd-revoked.ts';

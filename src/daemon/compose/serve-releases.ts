@@ -1,9 +1,7 @@
 /** Serves transfers of this node's releases, within the configured disk reserve and push size. */
 import { rsync, sandboxedRsync } from '../../adapters/rsync/index.ts';
 import { systemClock } from '../../adapters/system-clock.ts';
-import { callRootHelper } from '../../host/managers/systemd/helper-client.ts';
-import { hostPaths } from '../../host/managers/systemd/host-paths.ts';
-import { rsyncUnits } from '../../host/managers/systemd/sandboxed-jobs.ts';
+import { callRootHelper } from '../../agent/systemd/helper-client.ts';
 import type { Transfer } from '../../ports/transfer.ts';
 import { type DiskSpace, readDiskSpace } from '../../release/disk-space.ts';
 import { holdsRuntime } from '../../release/runtime.ts';
@@ -17,6 +15,8 @@ import {
   serveRelease,
 } from '../../release/transfer.ts';
 import { removeTree } from '../../release/tree.ts';
+import { hostPaths } from '../../systemd/host-paths.ts';
+import { rsyncUnits } from '../../systemd/sandboxed-jobs.ts';
 import { admitReleases } from '../admit-releases.ts';
 import { isInstalled, type NodeConfig } from '../config.ts';
 

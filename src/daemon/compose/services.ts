@@ -1,41 +1,41 @@
 /** Assembles the services of a voter or worker: the host that runs them, their agent, and their transfers. */
 
 import { join } from 'node:path';
+import type { ClusterQueries } from '../../agent/node/cluster-queries.ts';
+import { createBuilds } from '../../agent/services/builds.ts';
+import { heldError } from '../../agent/services/hold.ts';
+import { createServiceNode, type ServiceNode } from '../../agent/services/node.ts';
+import { createOneOffs } from '../../agent/services/one-off.ts';
+import { requestLoopbackPage } from '../../agent/services/page-request.ts';
+import { createRequestLog } from '../../agent/services/request-log.ts';
+import { createServiceTransfers, type ServiceTransfersDeps } from '../../agent/services/transfers.ts';
+import { watchDirectories } from '../../agent/services/watch-files.ts';
+import { createSystemdHost } from '../../agent/systemd/host.ts';
+import { sandboxedListJobs } from '../../agent/systemd/sandboxed-lists.ts';
 import type { NodeServices } from '../../api/node-services.ts';
 import { transfersWith } from '../../api/transfer-client.ts';
 import { readBootId } from '../../base/boot.ts';
 import { nodePaths } from '../../base/paths.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
-import type { ClusterQueries } from '../../host/cluster-queries.ts';
-import { readHostPackage } from '../../host/managers/systemd/host-package.ts';
-import { hostPaths } from '../../host/managers/systemd/host-paths.ts';
-import { sandboxedListJobs } from '../../host/managers/systemd/sandboxed-lists.ts';
 import { runListJob } from '../../release/list-transfer.ts';
-import { createBuilds } from '../../services/agent/builds.ts';
-import { heldError } from '../../services/agent/hold.ts';
-import { createServiceNode, type ServiceNode } from '../../services/agent/node.ts';
-import { createOneOffs } from '../../services/agent/one-off.ts';
-import { requestLoopbackPage } from '../../services/agent/page-request.ts';
-import { probeLoopback } from '../../services/agent/probe.ts';
-import { createRequestLog } from '../../services/agent/request-log.ts';
-import { createServiceTransfers, type ServiceTransfersDeps } from '../../services/agent/transfers.ts';
-import { watchDirectories } from '../../services/agent/watch-files.ts';
 import { hasData } from '../../services/data.ts';
-import { parseProxySettings } from '../../services/proxy/settings.ts';
+import { probeLoopback } from '../../services/health/probe.ts';
+import { parseProxySettings } from '../../services/proxy-settings.ts';
 import {
   createRotationFiles,
   installedAskedFile,
   type RotationFiles,
   rotationDirOf,
   writeListen,
-} from '../../services/readiness/files.ts';
+} from '../../services/readiness-files.ts';
 import type { ServiceHost } from '../../services/service-host.ts';
 import { reachOf } from '../../services/sockets.ts';
-import { createSupervisedHost } from '../../services/supervisor/host.ts';
-import { supervisorPaths } from '../../services/supervisor/layout.ts';
-import { readinessAddress } from '../../services/supervisor/ports.ts';
-import { createSystemdHost } from '../../services/systemd/host.ts';
-import { servicePaths } from '../../services/systemd/paths.ts';
+import { createSupervisedHost } from '../../supervisor/services/host.ts';
+import { supervisorPaths } from '../../supervisor/services/layout.ts';
+import { readinessAddress } from '../../supervisor/services/ports.ts';
+import { readHostPackage } from '../../systemd/host-package.ts';
+import { hostPaths } from '../../systemd/host-paths.ts';
+import { servicePaths } from '../../systemd/service-paths.ts';
 import { isInstalled, type NodeConfig } from '../config.ts';
 import type { NodeContext } from './context.ts';
 import { transferOf } from './serve-releases.ts';

@@ -4,7 +4,7 @@ import { nodePaths } from '../../base/paths.ts';
 import { saveOtherVoters } from '../../cluster/members/generation.ts';
 import { othersOf } from '../../cluster/members/news.ts';
 import { asClusterError } from '../../errors.ts';
-import { type Holder, writeHolders } from '../../host/trial/holders-file.ts';
+import { type Holder, writeHolders } from '../../guard/trial/holders-file.ts';
 import type { Logger } from '../../ports/logger.ts';
 import type { NodeInfo } from '../../ports/membership.ts';
 
@@ -15,7 +15,7 @@ export interface HolderParts {
 }
 
 /**
- * Saves which nodes run which release, so that the guard can name one to copy from (host/trial/holders-file.ts). Never
+ * Saves which nodes run which release, so that the guard can name one to copy from (guard/trial/holders-file.ts). Never
  * throws.
  */
 export function rememberHolders({ base, nodeId, logger }: HolderParts, holders: readonly Holder[]): void {

@@ -11,7 +11,7 @@ import { keys } from '../../base/store-keys.ts';
 import { bootstrapPaths } from '../../cluster/members/bootstrap-files.ts';
 import type { UpdateRecord } from '../../cluster/update/record.ts';
 import { ClusterError } from '../../errors.ts';
-import { readHolders } from '../../host/trial/holders-file.ts';
+import { readHolders } from '../../guard/trial/holders-file.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Logger } from '../../ports/logger.ts';
 import type { NodeInfo } from '../../ports/membership.ts';

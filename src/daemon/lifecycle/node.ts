@@ -4,13 +4,13 @@
  * ../compose/ assembles the parts that parts.ts describes.
  */
 
+import { endProbationViaHelper } from '../../agent/systemd/host-commands.ts';
 import type { GrpcServer } from '../../api/server.ts';
 import { whenAborted, withSignals } from '../../base/signals.ts';
 import { asClusterError } from '../../errors.ts';
-import { endProbationViaHelper } from '../../host/managers/systemd/host-commands.ts';
-import { hostPaths } from '../../host/managers/systemd/host-paths.ts';
-import { watchProbation } from '../../host/trial/probation-lifecycle.ts';
-import { readTrial, writeHealthyMarker } from '../../host/trial/trial-view.ts';
+import { watchProbation } from '../../guard/trial/probation-lifecycle.ts';
+import { readTrial, writeHealthyMarker } from '../../guard/trial/trial-view.ts';
+import { hostPaths } from '../../systemd/host-paths.ts';
 import { idleCheckMs, isInstalled } from '../config.ts';
 import { unhealthyReasons } from '../self-health.ts';
 import { createReleaseCleanup } from './cleanup.ts';

@@ -1,5 +1,7 @@
 /** The parts that a node's lifecycle runs. compose/voter.ts and compose/worker.ts assemble them. */
 
+import type { Hooks } from '../../agent/node/hooks.ts';
+import type { TaskRegistry } from '../../agent/node/task-registry.ts';
 import type { GrpcServer } from '../../api/server.ts';
 import type { Backups } from '../../cluster/backups.ts';
 import type { Journal } from '../../cluster/journal/journal.ts';
@@ -11,8 +13,6 @@ import type { LiveMembership } from '../../cluster/members/membership.ts';
 import type { RaftView } from '../../cluster/raft.ts';
 import type { RollingUpdater } from '../../cluster/updater.ts';
 import type { Deployments } from '../../deploy/deployments.ts';
-import type { Hooks } from '../../host/hooks.ts';
-import type { TaskRegistry } from '../../host/tasks/registry.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Logger } from '../../ports/logger.ts';
 import type { ReleaseRef, VersionInfo } from '../../ports/release-info.ts';

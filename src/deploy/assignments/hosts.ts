@@ -5,10 +5,10 @@ import { outdatedPart } from '../../cluster/control/targets.ts';
 import type { NodeInfo } from '../../ports/membership.ts';
 import { type InstanceSummary, webProcess } from '../../ports/services.ts';
 import { matchesPlacement } from '../../services/spec.ts';
-import { type Definition, findRelease } from '../definition.ts';
 import { isOnline, summaryOf } from '../hosts.ts';
-import { selects, summarisedWeb } from '../processes.ts';
-import type { DeploymentRecord, HostTask } from '../record.ts';
+import { type Definition, findRelease } from '../model/definition.ts';
+import { selects, summarisedWeb } from '../model/processes.ts';
+import type { DeploymentRecord, HostTask } from '../model/record.ts';
 import type { AssignedHost, Assignments } from './stored.ts';
 
 /** The result of an `assign` whose assignment the host has stored. */

@@ -11,12 +11,12 @@ import type { ReleaseSettings } from '../../ports/deployment.ts';
 import type { NodeInfo } from '../../ports/membership.ts';
 import type { Assignment, Placement } from '../../ports/services.ts';
 import { isOpen } from '../../rollout/record.ts';
-import { isMemberList } from '../../services/guard/assignment.ts';
+import { isMemberList } from '../../services/assignment.ts';
 import { matchesPlacement } from '../../services/spec.ts';
-import { findRelease } from '../definition.ts';
 import { hasInstance, isOnline } from '../hosts.ts';
-import { selects, singletonsOf } from '../processes.ts';
-import { isDown } from '../record.ts';
+import { findRelease } from '../model/definition.ts';
+import { selects, singletonsOf } from '../model/processes.ts';
+import { isDown } from '../model/record.ts';
 import { type AssignmentInput, claimsOf, type Host, readHosts } from './hosts.ts';
 import { type AssignedHost, type Assignments, rivalsOf } from './stored.ts';
 

@@ -4,8 +4,8 @@ import { z } from 'zod';
 import { createPrefixReader } from '../../base/prefix-reader.ts';
 import { keys } from '../../base/store-keys.ts';
 import type { Store } from '../../ports/store.ts';
-import type { Definition } from '../definition.ts';
-import { needsAssignment } from '../processes.ts';
+import type { Definition } from '../model/definition.ts';
+import { needsAssignment } from '../model/processes.ts';
 
 const hostSchema = z.object({
   nodeId: z.string(),

@@ -3,9 +3,9 @@
 import type { NodeInfo } from '../../ports/membership.ts';
 import { webProcess } from '../../ports/services.ts';
 import { matchesPlacement } from '../../services/spec.ts';
-import { type Definition, findRelease } from '../definition.ts';
 import { isOnline, summaryOf } from '../hosts.ts';
-import { processesOf, selects, singletonsOf } from '../processes.ts';
+import { type Definition, findRelease } from '../model/definition.ts';
+import { processesOf, selects, singletonsOf } from '../model/processes.ts';
 import type { SingletonView } from '../service-api.ts';
 import { type Assignments, rivalsOf } from './stored.ts';
 

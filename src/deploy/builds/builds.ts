@@ -11,7 +11,7 @@ import type { BuildAdmission, BuildTicket } from '../../ports/builds.ts';
 import type { NodeInfo } from '../../ports/membership.ts';
 import { defaultRolloutOptions } from '../../rollout/record.ts';
 import type { ServiceRelease } from '../../services/messages.ts';
-import { type GatherDeps, gather, inspectTimeoutMs } from '../gather.ts';
+import { type GatherDeps, gather, inspectTimeoutMs } from '../1-gather/gather.ts';
 import { isOnline, pollReports, readNodes, summaryOf } from '../hosts.ts';
 import { deliverSecrets } from '../secrets/hosts.ts';
 import type { AdmitRequest, FinishedBuild } from './api.ts';

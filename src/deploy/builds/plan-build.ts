@@ -9,13 +9,13 @@ import { defaultPushBytesMax } from '../../release/disk-space.ts';
 import { platformsMax } from '../../services/messages/builds.ts';
 import { secretDigest } from '../../services/secrets/revisions.ts';
 import { matchesPlacement } from '../../services/spec.ts';
-import { manageable } from '../adopted.ts';
-import { asKnownRelease, type KnownRelease, noRelease } from '../definition.ts';
-import { missingOn, oneArchitectureAdvice } from '../host-system.ts';
+import { type DeployInput, scopeOfInput } from '../1-gather/input.ts';
+import { missingOn, oneArchitectureAdvice } from '../2-preflight/host-system.ts';
+import { preflight } from '../2-preflight/preflight.ts';
 import { hasInstance } from '../hosts.ts';
-import { type DeployInput, scopeOfInput } from '../input.ts';
-import { preflight } from '../preflight.ts';
-import { nameSome } from '../task-rules.ts';
+import { manageable } from '../model/adopted.ts';
+import { asKnownRelease, type KnownRelease, noRelease } from '../model/definition.ts';
+import { nameSome } from '../model/task-rules.ts';
 
 export interface BuildPlan {
   /** Equal keys share a release. */

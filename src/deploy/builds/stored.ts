@@ -7,7 +7,7 @@ import { z } from 'zod';
 import { parseAs } from '../../base/parse-as.ts';
 import { keys } from '../../base/store-keys.ts';
 import type { Compare, Op, Store } from '../../ports/store.ts';
-import { readDefinition, unlessRemoved } from '../definition.ts';
+import { readDefinition, unlessRemoved } from '../model/definition.ts';
 
 const text = z.string();
 

@@ -2,7 +2,7 @@
 import { keys } from '../../base/store-keys.ts';
 import { ClusterError } from '../../errors.ts';
 import type { Compare, Op, Store } from '../../ports/store.ts';
-import { createDefinitionReader, type Definition, findRelease } from '../definition.ts';
+import { createDefinitionReader, type Definition, findRelease } from '../model/definition.ts';
 import { ownerOf, refuseTaken } from './rules.ts';
 
 /** Parts of the transaction that writes the definition. */

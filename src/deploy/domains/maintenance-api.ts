@@ -1,7 +1,7 @@
 /** A request to begin or end the maintenance of a service, and its result. Every client loads this file. */
 import { z } from 'zod';
 import { serviceNameSchema } from '../../services/messages.ts';
-import { isMaintenanceMessage, maintenanceMessageMax } from '../../services/proxy/site.ts';
+import { isMaintenanceMessage, maintenanceMessageMax } from '../../services/site.ts';
 
 export const maintenanceMessageRule = `plain text of at most ${maintenanceMessageMax} characters, without control characters`;
 export const maintenanceMessageSchema = z.string().refine(isMaintenanceMessage, maintenanceMessageRule);

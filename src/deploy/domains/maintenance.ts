@@ -1,10 +1,10 @@
 /** Begins and ends the maintenance of a service. It is part of the definition, and reaches the proxies with their sites. */
 import { deployCommand } from '../../base/service-names.ts';
 import { ClusterError } from '../../errors.ts';
-import { type Amendment, amendDefinition } from '../amend-definition.ts';
-import type { Definition } from '../definition.ts';
-import type { GatherDeps } from '../gather.ts';
+import type { GatherDeps } from '../1-gather/gather.ts';
+import { type Amendment, amendDefinition } from '../5-record/amend-definition.ts';
 import { isOnline, readMembers, summaryOf } from '../hosts.ts';
+import type { Definition } from '../model/definition.ts';
 import type { MaintenanceRequest, MaintenanceResult } from './maintenance-api.ts';
 import { hostsOf } from './plan-sites.ts';
 import { domainsOf } from './rules.ts';

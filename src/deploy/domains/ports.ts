@@ -1,8 +1,8 @@
 /** How the parts of the leader that serve domains call each other. Both are created in ../deployments.ts. */
 import type { NodeInfo } from '../../ports/membership.ts';
 import type { Challenge, PeerCertificate, SealedCertificate } from '../../ports/proxy.ts';
-import type { Definition } from '../definition.ts';
-import type { DeploymentRecord, HostTask } from '../record.ts';
+import type { Definition } from '../model/definition.ts';
+import type { DeploymentRecord, HostTask } from '../model/record.ts';
 
 /** A domain that needs a certificate: a host of its service serves HTTPS. */
 export interface WantedDomain {

@@ -3,7 +3,7 @@ import { fakeServices, runningShop, type World } from '../../../test/support/fak
 import { keys } from '../../base/store-keys.ts';
 import { defaultProxySettings } from '../../ports/proxy.ts';
 import type { ServiceSpec } from '../../ports/services.ts';
-import { type Definition, newDefinition, noRelease, readDefinition } from '../definition.ts';
+import { type Definition, newDefinition, noRelease, readDefinition } from '../model/definition.ts';
 import { findRecipients } from '../secrets/hosts.ts';
 import type { DeployRequest } from '../service-api.ts';
 import { claimDomains, followDomains } from './claims.ts';

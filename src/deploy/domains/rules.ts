@@ -2,9 +2,9 @@
 
 import { type Refusal, refusal } from '../../base/refusal.ts';
 import { deployCommand } from '../../base/service-names.ts';
-import type { Definition } from '../definition.ts';
-import { type DeployInput, isUsersDeploy } from '../input.ts';
-import { hasWeb } from '../processes.ts';
+import { type DeployInput, isUsersDeploy } from '../1-gather/input.ts';
+import type { Definition } from '../model/definition.ts';
+import { hasWeb } from '../model/processes.ts';
 
 /** During a deployment, a service has the domains of before and after. */
 export function domainsOf({ domains = [], running }: Definition): string[] {

@@ -10,9 +10,9 @@ import { defaultProxySettings, type SealedCertificate, type Site } from '../../p
 import type { SiteSummary } from '../../ports/services.ts';
 import { emptyRelease } from '../../services/base-directory.ts';
 import type { ServiceAgent } from '../../services/messages.ts';
-import { isSite } from '../../services/proxy/site.ts';
-import { type Definition, type KnownRelease, newDefinition, noRelease } from '../definition.ts';
-import type { DeploymentRecord, HostTask } from '../record.ts';
+import { isSite } from '../../services/site.ts';
+import { type Definition, type KnownRelease, newDefinition, noRelease } from '../model/definition.ts';
+import type { DeploymentRecord, HostTask } from '../model/record.ts';
 import { urlsOf } from './addresses.ts';
 import { layoutOf } from './plan-sites.ts';
 import type { Certificates } from './ports.ts';

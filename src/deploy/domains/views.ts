@@ -2,10 +2,10 @@
 
 import type { NodeInfo } from '../../ports/membership.ts';
 import { assignedPorts } from '../../services/port-claims.ts';
-import type { Definition } from '../definition.ts';
 import { summaryOf } from '../hosts.ts';
+import type { Definition } from '../model/definition.ts';
+import { nameSome } from '../model/task-rules.ts';
 import type { ServiceView } from '../service-api.ts';
-import { nameSome } from '../task-rules.ts';
 import { servesHttps } from './addresses.ts';
 import type { DomainsView } from './certificates/api.ts';
 import type { LeaderCertificates } from './certificates/certificates.ts';

@@ -4,7 +4,7 @@ import { keys } from '../../base/store-keys.ts';
 import { append, lastNotifications } from '../../cluster/notifications/outbox.ts';
 import { memoryStore } from '../../cluster/testing/memory-store.ts';
 import type { UpdateRecord } from '../../cluster/update/record.ts';
-import type { DeploymentRecord } from '../record.ts';
+import type { DeploymentRecord } from '../model/record.ts';
 import type { InstanceView, ServiceView } from '../service-api.ts';
 import { createServiceGatherer } from './gather-services.ts';
 

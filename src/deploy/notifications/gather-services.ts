@@ -14,10 +14,10 @@ import { asClusterError } from '../../errors.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Logger } from '../../ports/logger.ts';
 import type { KeyValue, Store } from '../../ports/store.ts';
-import { readFormerHosts } from '../former-hosts.ts';
-import { awaitsApproval } from '../plan-one-way.ts';
+import { awaitsApproval } from '../4-plan/plan-one-way.ts';
+import type { ServiceJournal } from '../5-record/service-journal.ts';
+import { readFormerHosts } from '../7-reconcile/former-hosts.ts';
 import type { InstanceView, ServiceControl, ServiceView } from '../service-api.ts';
-import type { ServiceJournal } from '../service-journal.ts';
 import { readQuorum } from './quorum.ts';
 import {
   automaticRollback,

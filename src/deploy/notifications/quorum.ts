@@ -1,7 +1,7 @@
 /** Reports that a service has lost its quorum, and its return. */
 import type { NotificationDraft } from '../../cluster/notifications/notification.ts';
+import { nameSome } from '../model/task-rules.ts';
 import type { ServiceView } from '../service-api.ts';
-import { nameSome } from '../task-rules.ts';
 
 /**
  * Returns whether the loss counts as reported after these drafts.

@@ -6,11 +6,11 @@
 import type { NotificationDraft } from '../../cluster/notifications/notification.ts';
 import { crashCounting } from '../../ports/services.ts';
 import { emptyRelease } from '../../services/base-directory.ts';
-import { awaitsApproval, crossesFloor } from '../plan-one-way.ts';
-import type { DeploymentRecord } from '../record.ts';
+import { awaitsApproval, crossesFloor } from '../4-plan/plan-one-way.ts';
+import { waitCode } from '../4-plan/waits.ts';
+import type { DeploymentRecord } from '../model/record.ts';
+import { nameSome } from '../model/task-rules.ts';
 import type { InstanceView, ServiceView } from '../service-api.ts';
-import { nameSome } from '../task-rules.ts';
-import { waitCode } from '../waits.ts';
 
 const actionNouns: Record<string, string> = {
   deploy: 'deployment',

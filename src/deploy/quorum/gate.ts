@@ -8,15 +8,15 @@ import { failedStep, failureOf } from '../../rollout/plan.ts';
 import { chooseSuccessor, turns } from '../../rollout/quorum.ts';
 import { isOpen, type Wait } from '../../rollout/record.ts';
 import { waitFor } from '../../rollout/waits.ts';
+import { waitReason } from '../4-plan/waits.ts';
 import {
   type DeploymentRecord,
   type DeploymentStep,
   type HostTask,
   hostResponds,
   type ServiceObservation,
-} from '../record.ts';
-import { commandOf, isGated, operationOf, retires } from '../task-rules.ts';
-import { waitReason } from '../waits.ts';
+} from '../model/record.ts';
+import { commandOf, isGated, operationOf, retires } from '../model/task-rules.ts';
 import { findMember, type Member, objectionTo, turnOf } from './members.ts';
 import { hasBegun, holdsUpOutage, waitForGroup } from './together.ts';
 

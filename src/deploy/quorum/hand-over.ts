@@ -7,7 +7,7 @@ import { failureOf } from '../../rollout/plan.ts';
 import { currentTask, type StepOutcome } from '../../rollout/record.ts';
 import type { Change } from '../../rollout/strategy.ts';
 import type { DeploymentsDeps } from '../hosts.ts';
-import type { DeploymentRecord } from '../record.ts';
+import type { DeploymentRecord } from '../model/record.ts';
 
 /** It is never retried: the command may have worked although its response was lost. */
 export async function stepDown(

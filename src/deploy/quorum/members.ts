@@ -5,7 +5,7 @@ import type { Placement } from '../../ports/services.ts';
 import { countWithout, quorumOf, turns, type Vote } from '../../rollout/quorum.ts';
 import type { InstanceReport } from '../../services/messages.ts';
 import { matchesPlacement } from '../../services/spec.ts';
-import { reportedWeb } from '../processes.ts';
+import { reportedWeb } from '../model/processes.ts';
 
 /** A member that fails for less than this may only be in an election, ms. */
 const electionMs = 30_000;

@@ -5,13 +5,13 @@ import { deployCommand } from '../../base/service-names.ts';
 import type { Deployment } from '../../ports/deployment.ts';
 import { quorumOf } from '../../rollout/quorum.ts';
 import type { InstanceReport, MemberReport } from '../../services/messages.ts';
-import { findRelease, type KnownRelease } from '../definition.ts';
+import { type DeployInput, isUsersDeploy } from '../1-gather/input.ts';
+import { sparesWeb } from '../2-preflight/plan-processes.ts';
 import { isOnline, summaryOf } from '../hosts.ts';
-import { type DeployInput, isUsersDeploy } from '../input.ts';
-import { sparesWeb } from '../plan-processes.ts';
-import { reportedWeb } from '../processes.ts';
+import { findRelease, type KnownRelease } from '../model/definition.ts';
+import { reportedWeb } from '../model/processes.ts';
+import { nameSome } from '../model/task-rules.ts';
 import type { DeployPlan, PlannedHost } from '../service-api.ts';
-import { nameSome } from '../task-rules.ts';
 import { findMember, judgeMembers, type Member, membersInOutage, membersOf, objectionTo, turnOf } from './members.ts';
 
 const hashOf = ({ version }: KnownRelease): string => version.buildHash;

@@ -6,9 +6,9 @@ import { ClusterError } from '../../errors.ts';
 import type { MemberStatus } from '../../ports/quorum.ts';
 import type { ServiceSpec } from '../../ports/services.ts';
 import type { MemberReport } from '../../services/messages.ts';
-import { awaitsApproval } from '../plan-one-way.ts';
+import { awaitsApproval } from '../4-plan/plan-one-way.ts';
+import { waitCode } from '../4-plan/waits.ts';
 import type { DeployRequest } from '../service-api.ts';
-import { waitCode } from '../waits.ts';
 
 const names = ['h1', 'h2', 'h3'];
 const placed = (...hosts: string[]): Partial<ServiceSpec> => ({ hosts: { names: hosts, roles: [] } });

@@ -8,11 +8,11 @@ import { busyNodes, findNode, waited } from '../../rollout/observation.ts';
 import { failedStep, failureOf } from '../../rollout/plan.ts';
 import { isOpen, nodeOf } from '../../rollout/record.ts';
 import { waitFor } from '../../rollout/waits.ts';
-import { isAtMoment } from '../plan-one-way.ts';
-import { drainStep } from '../plan-rotation.ts';
-import type { DeploymentRecord, DeploymentStep, HostTask, ServiceObservation } from '../record.ts';
-import { commandOf, isDue, retires } from '../task-rules.ts';
-import { waitReason } from '../waits.ts';
+import { isAtMoment } from '../4-plan/plan-one-way.ts';
+import { drainStep } from '../4-plan/plan-rotation.ts';
+import { waitReason } from '../4-plan/waits.ts';
+import type { DeploymentRecord, DeploymentStep, HostTask, ServiceObservation } from '../model/record.ts';
+import { commandOf, isDue, retires } from '../model/task-rules.ts';
 import { findMember, type Member, membersInOutage, preventQuorum } from './members.ts';
 
 /** An unused hold expires after 30 s, ms. */

@@ -3,10 +3,17 @@
 import { countWithout } from '../../rollout/quorum.ts';
 import { releaseFailureKinds } from '../../rollout/record.ts';
 import { waitFor } from '../../rollout/waits.ts';
-import { seconds } from '../blame.ts';
-import type { DeploymentRecord, DeploymentStep, Host, HostFailure, HostTask, ServiceObservation } from '../record.ts';
-import { checkLogAdvice, isGated, isRevertible, limitsOf, mustCatchUp, timingOf } from '../task-rules.ts';
-import { waitReason } from '../waits.ts';
+import { seconds } from '../4-plan/blame.ts';
+import { waitReason } from '../4-plan/waits.ts';
+import type {
+  DeploymentRecord,
+  DeploymentStep,
+  Host,
+  HostFailure,
+  HostTask,
+  ServiceObservation,
+} from '../model/record.ts';
+import { checkLogAdvice, isGated, isRevertible, limitsOf, mustCatchUp, timingOf } from '../model/task-rules.ts';
 import { passGate, waitForMembers } from './gate.ts';
 import { findMember, objectionTo, othersHaveQuorum } from './members.ts';
 

@@ -4,10 +4,10 @@ import { asClusterError, type ErrorCode } from '../../errors.ts';
 import type { NodeInfo } from '../../ports/membership.ts';
 import { type InstanceReport, instanceCommands, type RunStatus } from '../../services/messages.ts';
 import { matchesPlacement } from '../../services/spec.ts';
-import { type Definition, findRelease } from '../definition.ts';
 import { type DeploymentsDeps, isOnline, pollReports, summaryOf } from '../hosts.ts';
-import { isRolledBackLocally } from '../local-rollbacks.ts';
-import { summarisedWeb } from '../processes.ts';
+import { type Definition, findRelease } from '../model/definition.ts';
+import { isRolledBackLocally } from '../model/local-rollbacks.ts';
+import { summarisedWeb } from '../model/processes.ts';
 import type { RunObservation } from './plan-schedule.ts';
 import type { ActiveRun, ScheduleName } from './record.ts';
 

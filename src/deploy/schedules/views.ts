@@ -1,8 +1,8 @@
 /** Describes schedules for clients, from their records. No host is asked. */
 
 import type { ScheduleSpec } from '../../ports/services.ts';
-import { type Definition, findRelease } from '../definition.ts';
-import type { GatherDeps } from '../gather.ts';
+import type { GatherDeps } from '../1-gather/gather.ts';
+import { type Definition, findRelease } from '../model/definition.ts';
 import type { RunView, ScheduleView, ServiceView } from '../service-api.ts';
 import { isChanged, nextDueMs } from './plan-schedule.ts';
 import { type HistoryEntry, noTotals, readHistory, type ScheduleRecord } from './record.ts';

@@ -6,9 +6,9 @@
 import { type Refusal, refusal } from '../../base/refusal.ts';
 import { generationOfEpoch } from '../../cluster/complete-recovery.ts';
 import { secretDigest } from '../../services/secrets/revisions.ts';
+import type { DeployInput } from '../1-gather/input.ts';
 import { type DeploymentsDeps, summaryOf } from '../hosts.ts';
-import type { DeployInput } from '../input.ts';
-import { nameSome } from '../task-rules.ts';
+import { nameSome } from '../model/task-rules.ts';
 
 /** Returns the revisions that may be newer than the store's, by nodeId. */
 export async function findNewerSecrets(

@@ -8,7 +8,7 @@ import type { QuarantineEntry } from '../../rollout/journal/quarantine.ts';
 import { releaseFailureKinds } from '../../rollout/record.ts';
 import { addTallies } from '../../services/errors.ts';
 import { tally } from '../../services/messages/reports.ts';
-import type { DeploymentRecord } from '../record.ts';
+import type { DeploymentRecord } from '../model/record.ts';
 
 const watchSchema = z.looseObject({
   /** The watched deployment, and the buildHashes of its release and of the one before it. */

@@ -5,7 +5,7 @@ import { append } from '../../cluster/notifications/outbox.ts';
 import { ClusterError } from '../../errors.ts';
 import type { ServiceSpec } from '../../ports/services.ts';
 import { defaultErrorLimits } from '../../ports/traffic.ts';
-import { readDefinition } from '../definition.ts';
+import { readDefinition } from '../model/definition.ts';
 import { automaticRollback } from '../notifications/service-drafts.ts';
 import type { DeployOptions } from '../service-api.ts';
 import { beginRollback } from './state.ts';

@@ -7,7 +7,7 @@
  */
 
 import { isRecord } from '../../base/strict-fields.ts';
-import { isRevision } from '../../host/trial/trial-file.ts';
+import { isRevision } from '../../guard/trial/trial-file.ts';
 import type { SealedSecret, SealedSecrets } from '../../ports/services.ts';
 
 export { isRevision };

@@ -3,7 +3,7 @@ import { html } from '../../client/render/html.ts';
 import type { Tree } from '../../client/render/tree.ts';
 import { deployPlanLines } from '../../client/services/plan-text.ts';
 import { versionText } from '../../client/services/words.ts';
-import { isBelowFloor } from '../../deploy/one-way.ts';
+import { isBelowFloor } from '../../deploy/2-preflight/one-way.ts';
 import type { DeployPlan, ServiceDetail } from '../../deploy/service-api.ts';
 import { type Access, aside, form, notice, withCode } from './elements.ts';
 

@@ -8,8 +8,8 @@ import type { Timeline } from '../../client/timeline/timeline.ts';
 import { describeWait, waitCode } from '../../client/waits.ts';
 import type { ControlAction } from '../../cluster/control/control-api.ts';
 import type { NodeTask, UpdateRecord } from '../../cluster/update/record.ts';
-import { awaitsApproval, crossesFloor } from '../../deploy/plan-one-way.ts';
-import { allowsRevert, withVersions } from '../../deploy/task-rules.ts';
+import { awaitsApproval, crossesFloor } from '../../deploy/4-plan/plan-one-way.ts';
+import { allowsRevert, withVersions } from '../../deploy/model/task-rules.ts';
 import type { Outcome, TaskPhase } from '../../rollout/record.ts';
 import { countDown, folded, form, notice, type Tone, whenOf, withCode } from './elements.ts';
 

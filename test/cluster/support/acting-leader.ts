@@ -5,6 +5,7 @@
 import { join } from 'node:path';
 import { createEtcdStore } from '../../../src/adapters/etcd/store.ts';
 import { systemClock as clock } from '../../../src/adapters/system-clock.ts';
+import { localReleases } from '../../../src/agent/node/local-releases.ts';
 import { GrpcClientPool } from '../../../src/api/client-pool.ts';
 import { loadTls } from '../../../src/api/tls.ts';
 import { keys } from '../../../src/base/store-keys.ts';
@@ -14,7 +15,6 @@ import { createMembership } from '../../../src/cluster/members/membership.ts';
 import { createRaft } from '../../../src/cluster/raft.ts';
 import { RollingUpdater } from '../../../src/cluster/updater.ts';
 import { loadNodeConfig } from '../../../src/daemon/config.ts';
-import { localReleases } from '../../../src/host/local-releases.ts';
 import type { Store } from '../../../src/ports/store.ts';
 import type { DevNode } from '../../support/dev-cluster.ts';
 import { silent, until } from './etcd.ts';

@@ -3,9 +3,9 @@ import * as https from 'node:https';
 import type { Socket } from 'node:net';
 import { expect, onTestFinished } from 'vitest';
 import { hostAndPort } from '../../../src/base/address.ts';
+import { askWorker } from '../../../src/guard/proxy/control.ts';
+import { applySiteCommand } from '../../../src/guard/proxy/store.ts';
 import type { ProxySettings, Site } from '../../../src/ports/proxy.ts';
-import { askWorker } from '../../../src/services/proxy/control.ts';
-import { applySiteCommand } from '../../../src/services/proxy/store.ts';
 import { patience } from '../../support/patience.ts';
 import { createTestCa, sealCertificate, slotRoute, startApp, startProxy, type TestProxy } from '../../support/proxy.ts';
 

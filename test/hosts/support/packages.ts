@@ -14,7 +14,7 @@ import {
 import { join } from 'node:path';
 import type { TestProject } from 'vitest/node';
 import { makePackages } from '../../../scripts/package.js';
-import { hostContract } from '../../../src/host/managers/systemd/host-package.ts';
+import { hostContract } from '../../../src/systemd/host-package.ts';
 import { makeBuild, stamp } from '../../support/builds.ts';
 import { repoRoot } from '../../support/cli.ts';
 import { removeDir, tempDir } from '../../support/temp.ts';

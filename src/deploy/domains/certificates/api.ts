@@ -5,8 +5,8 @@ import { hostAndPort, isAddress } from '../../../base/address.ts';
 import { isServiceName } from '../../../base/service-names.ts';
 import type { SealedSecret } from '../../../ports/services.ts';
 import { isDomain } from '../../../release/service-spec.ts';
-import { chainBytesMax } from '../../../services/proxy/site.ts';
 import { isSealedSecret } from '../../../services/secrets/format.ts';
+import { chainBytesMax } from '../../../services/site.ts';
 import { directoryFor, isLocalName } from './plan-certificate.ts';
 import type { CertificateRecord, StoredSettings } from './stored.ts';
 

@@ -1,7 +1,7 @@
 /** Validates certificates that others have issued. The client calls this before it encrypts a user's own key. */
 import { createPrivateKey, type KeyObject, X509Certificate } from 'node:crypto';
 import { ClusterError } from '../../../errors.ts';
-import { chainBytesMax } from '../../../services/proxy/site.ts';
+import { chainBytesMax } from '../../../services/site.ts';
 
 export const splitChain = (pem: string): string[] =>
   pem.match(/-----BEGIN CERTIFICATE-----[^-]*-----END CERTIFICATE-----/g) ?? [];

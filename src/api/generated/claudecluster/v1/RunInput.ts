@@ -2,7 +2,7 @@
 
 
 /**
- * The JSON fields have their types in src/services/one-off/protocol.ts.
+ * The JSON fields have their types in src/services/one-off-protocol.ts.
  */
 export interface RunInputInput {
   /**
@@ -22,7 +22,7 @@ export interface RunInputInput {
 }
 
 /**
- * The JSON fields have their types in src/services/one-off/protocol.ts.
+ * The JSON fields have their types in src/services/one-off-protocol.ts.
  */
 export interface RunInputMessage {
   /**

@@ -1,0 +1,124 @@
+/** Follows the process beside `web` (ADR 61) for the instance's monitor, which decides when to read and when to check. */
+import { orElse } from '../../base/files.ts';
+import { examine } from '../../services/health/checks.ts';
+import type { Probe } from '../../services/health/probe.ts';
+import type { BesideReport } from '../../services/messages.ts';
+import type { BesideProcess } from '../../services/service-host.ts';
+import type { reachOf } from '../../services/sockets.ts';
+import {
+  type Checks,
+  type DiskFacts,
+  excuseRateLimit,
+  type InstanceStatus,
+  intervalOf,
+  intervals,
+  judge,
+  never,
+  noChecks,
+  recordCheck,
+} from './instance-status.ts';
+import { createNotes, type NoteDeps } from './notes.ts';
+
+interface BesideDeps extends NoteDeps {
+  probe: Probe;
+  reachOf?: typeof reachOf;
+}
+
+/** No method throws or rejects. All but `exchange` and `observe` use what `observe` got last. */
+export interface BesideMonitor {
+  /** Call it when another process serves. It keeps the checks of the `former` one, and returns any of the new one. */
+  exchange(former: Checks, facts: DiskFacts): Checks | null;
+  observe(facts: DiskFacts, watchingSinceMs: number): BesideReport | undefined;
+  /** The interval between its checks, in ms. It is infinite if there is nothing to check. */
+  intervalMs(): number;
+  /** Returns null if no check is due. */
+  check(maxAgeMs: number): Promise<void> | null;
+  /** Why its latest check has not passed, or ''. */
+  lastSeen(): string;
+}
+
+/** A healthy process that has waited this long for its switch is in a pause, or was left behind. */
+const closelyMs = 30_000;
+
+/** @param committedLimitedMs returns when the committed release last answered 429 */
+export function createBesideMonitor(deps: BesideDeps, name: string, committedLimitedMs: () => number): BesideMonitor {
+  const { clock } = deps;
+  const notes = createNotes(deps, name);
+  let checks = noChecks('');
+  let now: (InstanceStatus & { process: BesideProcess }) | null = null;
+  let checking: { of: Checks; done: Promise<void> } | null = null;
+  let isTrialOpen = false;
+  let watchedSinceMs = never;
+
+  /** The guard's evidence needs the checks of a process that has never served. A trial's notes come first. */
+  const needsNotes = ({ process }: { process: BesideProcess }): boolean =>
+    process.updateId !== '' && process.incarnation !== '' && !process.ending && !isTrialOpen;
+
+  const checkOnce = async (before: NonNullable<typeof now>, mine: Checks): Promise<void> => {
+    const isNew = before.process.updateId !== '';
+    const excuse = (seen: string): string =>
+      excuseRateLimit(mine, seen, { nowMs: clock.nowMs(), isNew, committedLimitedMs: committedLimitedMs() });
+    const result = await notes.timed(examine(deps, name, before, false, excuse));
+    const { port } = before.process;
+    if (result.seen === '' && port !== null) mine.reach ??= orElse(() => deps.reachOf?.(port) ?? null, null);
+    recordCheck(mine, result.seen, clock.nowMs());
+    if (checking?.of === mine) checking = null;
+    // A share may last for hours, so a second check must confirm a failure.
+    const turned = before.process.share !== undefined && mine.failuresInRow > 1 && ({ turnedUnhealthy: true } as const);
+    if (now !== null && mine === checks && needsNotes(now))
+      notes.write(now.process, now, watchedSinceMs, { ...result, healthy: result.seen === '', ...turned });
+  };
+
+  return {
+    exchange(former, { process, beside }) {
+      const taken = checks.incarnation !== '' && checks.incarnation === process?.incarnation ? checks : null;
+      if (former.incarnation === beside?.process.incarnation) checks = former;
+      return taken;
+    },
+    observe({ beside, ...facts }, watchingSinceMs) {
+      now = null;
+      if (beside === undefined) return undefined;
+      const { process, spec } = beside;
+      const { release, secrets = '', updateId, incarnation, crashes, ending, share, askedAtMs } = process;
+      const nowMs = clock.nowMs();
+      [isTrialOpen, watchedSinceMs] = [facts.onTrial, watchingSinceMs];
+      if (checks.incarnation !== incarnation) checks = noChecks(incarnation);
+      // As on trial, one failed check counts against a process that has never had a request.
+      const own = { ...facts, process, spec, installed: release, onTrial: updateId !== '' && !share };
+      const itself = { ...own, isPrevious: false, switchingFrom: undefined };
+      const [state, reason] =
+        incarnation === ''
+          ? (['starting', 'not started'] as const)
+          : judge(itself, checks, { nowMs, watchingSinceMs, crash: '', stopped: false });
+      now = { ...itself, state, reason, healthyForMs: 0, isUnchecked: false, findings: {} };
+      if (state !== 'healthy' && checking !== null && needsNotes(now)) notes.keepFresh(process, now, watchingSinceMs);
+      const forMs = Math.max(0, nowMs - askedAtMs);
+      return {
+        release,
+        secrets,
+        updateId,
+        incarnation,
+        state,
+        reason,
+        forMs,
+        crashes,
+        ...(ending && { ending }),
+        ...(share && { share }),
+      };
+    },
+    intervalMs() {
+      if (now === null) return Number.POSITIVE_INFINITY;
+      const { process, spec } = now;
+      if (process.ending) return intervals.socket.trial;
+      const isAwaited = now.onTrial && clock.nowMs() - process.askedAtMs < closelyMs + (spec?.readyMs ?? 0);
+      return intervalOf({ ...now, onTrial: isAwaited || process.share !== undefined }, checks);
+    },
+    check(maxAgeMs) {
+      if (now === null || now.process.ending || now.process.incarnation === '') return null;
+      if (clock.nowMs() - checks.lastMs < maxAgeMs) return null;
+      if (checking?.of !== checks) checking = { of: checks, done: checkOnce(now, checks) };
+      return checking.done;
+    },
+    lastSeen: () => checks.seen,
+  };
+}

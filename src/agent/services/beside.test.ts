@@ -1,0 +1,307 @@
+import { mkdtempSync } from 'node:fs';
+import { join } from 'node:path';
+import { describe, expect, it, onTestFinished, vi } from 'vitest';
+import { steppedClock } from '../../../test/support/stepped-clock.ts';
+import { tempDir } from '../../../test/support/temp.ts';
+import { readBootId } from '../../base/boot.ts';
+import { createDisk } from '../../base/files.ts';
+import { readProcess } from '../../guard/service/files.ts';
+import { noFacts } from '../../guard/service/instance.ts';
+import type { Counters, ServiceGuardDeps, Upstream } from '../../guard/service/ports.ts';
+import { followWeb } from '../../guard/service/replica-requests.ts';
+import { applyRequest } from '../../guard/service/requests.ts';
+import { readBeside } from '../../guard/service/slots.ts';
+import { afterExit, beforeReplicaStart, beforeStart } from '../../guard/service/start.ts';
+import { watchTrial } from '../../guard/service/watch.ts';
+import type { Logger } from '../../ports/logger.ts';
+import { defaultProxySettings } from '../../ports/proxy.ts';
+import type { ServiceSpec } from '../../ports/services.ts';
+import type { Outcomes } from '../../ports/traffic.ts';
+import { createAnswer } from '../../sandbox/readiness/answers.ts';
+import { createServiceBase } from '../../services/base-directory.ts';
+import { addTallies, noRequests } from '../../services/errors.ts';
+import type { Probe } from '../../services/health/probe.ts';
+import { createRotationFiles } from '../../services/readiness-files.ts';
+import type { HostProxy, ServiceHost } from '../../services/service-host.ts';
+import { addServiceRelease } from '../../services/testing/service-tree.ts';
+import { createServiceNode } from './node.ts';
+
+const root = tempDir('beside');
+const logger: Logger = { debug() {}, info() {}, warn() {}, error() {}, child: () => logger };
+const nothing = async (): Promise<void> => {};
+const limits = { trialMs: 120_000, healthTimeoutMs: 60_000, bootsMax: 3 };
+const http = { kind: 'http', host: '127.0.0.1', port: null, path: '/healthz' } as const;
+
+/** The real agent and guard, with processes that exist only as records. Version 1 serves. */
+async function setUp(spec: Partial<ServiceSpec> = {}) {
+  const own = mkdtempSync(join(root, 'n'));
+  const base = join(own, 'shop');
+  createServiceBase(base);
+  const [clock, bootId] = [steppedClock(), readBootId()];
+  const start = async (): Promise<void> => {
+    beforeStart(guard);
+    await followWeb(guard);
+  };
+  const restart = vi.fn(start);
+  const guard: ServiceGuardDeps = {
+    ...{ service: 'shop', base, clock, bootId, disk: createDisk(), keyFile: join(own, 'key') },
+    releases: { verify: nothing, hash: nothing, import: nothing, prune: nothing, removeAll: nothing },
+    unit: {
+      restart,
+      async restartReplicas(names) {
+        for (const name of names) {
+          afterExit(guard, { how: 'requested', exitCode: null, signal: null }, name);
+          beforeReplicaStart(guard, name);
+        }
+      },
+      portOf: (_, slot) => (slot === 'web.1' ? 4001 : 4002),
+      watch: nothing,
+      logTail: () => [],
+      readNote: (): string => JSON.stringify(host.note.mock.lastCall?.[1] ?? null),
+      facts: () => noFacts,
+    },
+  };
+  const site = vi.fn<HostProxy['site']>(() => null);
+  const counters: Counters = { w1: {} };
+  const host = {
+    ...{ names: () => ['shop'], baseOf: () => base, inboxOf: () => base },
+    ...{ note: vi.fn(), facts: vi.fn(), logs: vi.fn(), job: vi.fn(), run: vi.fn(), secrets: vi.fn() },
+    request: (_, request) => applyRequest(guard, request),
+    process: () => readProcess(guard),
+    beside: vi.fn(() => readBeside(guard)),
+    proxy: {
+      ...{ settings: () => defaultProxySettings, call: vi.fn(async () => null as never), site, facts: vi.fn() },
+      ...{ counters: async () => ({ shop: structuredClone(counters) }), followRequests: vi.fn() },
+    },
+    listener: vi.fn<ServiceHost['listener']>(async () => ({ owner: 'service', ownPorts: [] })),
+    execCheck: vi.fn(async () => ''),
+  } satisfies ServiceHost;
+  const failing = new Set<number | null | undefined>();
+  const files = { dir: own, askedFile: join(own, 'asked'), bootId };
+  const deps = {
+    ...{ nodeId: 'n1', base: own, own, host, clock, logger, bootId, rotationFiles: createRotationFiles(files) },
+    ...{ touch: vi.fn(nothing), draining: () => false, storeEpoch: async () => 2, updateEnded: async () => false },
+    releases: { inspect: vi.fn(), stage: vi.fn() },
+    probe: vi.fn<Probe>(async ({ port }) => (failing.has(port) ? 'HTTP status 500' : '')),
+    reachOf: vi.fn((): 'outside' | 'loopback' => 'loopback'),
+  };
+  const node = createServiceNode(deps);
+  const end = new AbortController();
+  void node.run(end.signal);
+  onTestFinished(() => end.abort());
+  let fenced = { updateId: '', epoch: 2 };
+  let release = '';
+  const report = () => node.call('shop', 'report', {});
+  const startBeside = async (version: string): Promise<void> => {
+    fenced = { updateId: `d-${version}`, epoch: 2 };
+    release = addServiceRelease(base, {
+      v: 2,
+      version,
+      domain: ['shop.test'],
+      port: null,
+      health: http,
+      soakMs: 2_000,
+      ...spec,
+    });
+    await node.call('shop', 'startBeside', { ...fenced, release, bootsMax: 3 });
+    await clock.pass(1_000);
+  };
+  const activate = async (
+    beside = host.beside()?.incarnation ?? '',
+    more: { judge?: true; usual?: Outcomes } = {},
+  ): Promise<void> => {
+    await node.call('shop', 'hold', { ...fenced, held: true });
+    await node.call('shop', 'activate', { ...fenced, ...limits, release, beside, ...more });
+  };
+  const commit = async () => node.call('shop', 'commit', { ...fenced, incarnation: (await report()).incarnation });
+  const call = (command: 'rollback' | 'stopBeside') => node.call('shop', command, fenced);
+  await startBeside('1.0.0');
+  await activate();
+  await clock.pass(3_000);
+  await commit();
+  /** What users and load balancers see. */
+  const seen = async () => [node.summaries().shop?.state, await createAnswer({ ...deps, ...files })('shop')];
+  const commands = { report, startBeside, activate, commit, call };
+  return { ...deps, ...commands, node, guard, site, counters, end, failing, start, restart, seen };
+}
+
+describe('the process beside web', () => {
+  it('gets the traffic only if that incarnation passes a check at the switch', async () => {
+    const { startBeside, activate, report, failing, host, node } = await setUp();
+    await startBeside('2.0.0');
+    const { beside, incarnation } = await report();
+    expect(beside).toMatchObject({ state: 'healthy', updateId: 'd-2.0.0', crashes: 0 });
+    expect(node.summaries().shop?.beside).toEqual({ release: beside?.release, state: 'healthy' });
+    await expect(activate('another')).rejects.toMatchObject({ code: 'refused', detail: { seen: 'it was restarted' } });
+    failing.add(host.beside()?.port);
+    await expect(activate()).rejects.toMatchObject({ code: 'refused', detail: { seen: 'HTTP status 500' } });
+    expect(await report()).toMatchObject({ state: 'healthy', incarnation, trial: null });
+    failing.clear();
+    await activate();
+    await activate(beside?.incarnation);
+    expect(await report()).toMatchObject({ incarnation: beside?.incarnation, beside: { incarnation, updateId: '' } });
+  });
+
+  it('takes over without a flicker in either direction, and soaks only from its switch', async () => {
+    const { startBeside, activate, report, commit, call, clock, restart, start, seen } = await setUp();
+    await startBeside('2.0.0');
+    await clock.pass(3_000);
+    for (const change of [activate, () => call('rollback')]) {
+      restart.mockImplementationOnce(nothing);
+      await change();
+      expect(await report()).toMatchObject({ state: 'starting', reason: 'the traffic is about to move' });
+      expect(await seen()).toEqual(['healthy', 'in']);
+      await start();
+      expect(await seen()).toEqual(['healthy', 'in']);
+      expect(await report()).toMatchObject({ state: 'healthy', healthyForMs: 0 });
+      if (change === activate) await expect(commit()).rejects.toMatchObject({ code: 'refused' });
+    }
+  });
+
+  it('has its last check in the evidence, and tells the guard when it turns unhealthy on trial', async () => {
+    const { startBeside, activate, report, failing, host, clock, node } = await setUp();
+    await startBeside('2.0.0');
+    failing.add(host.beside()?.port);
+    await clock.pass(1_000);
+    await node.call('shop', 'stopBeside', { updateId: 'd-2.0.0', epoch: 2, cause: 'healthy-deadline' });
+    const after = await report();
+    expect(after.beside).toBeUndefined();
+    expect(after.lastBeside).toMatchObject({ lastCheck: 'HTTP status 500', excuse: null });
+    failing.clear();
+    await startBeside('3.0.0');
+    await activate();
+    failing.add(host.process()?.port);
+    await clock.pass(1_000);
+    expect(host.note.mock.lastCall?.[1]).toMatchObject({ healthy: false, turnedUnhealthy: true });
+  });
+
+  it('is not given up for one timeout, at the switch or on trial', async () => {
+    const { startBeside, activate, probe, host, clock, commit } = await setUp();
+    await startBeside('2.0.0');
+    probe.mockResolvedValueOnce('no response within 5s');
+    await expect(activate()).rejects.toMatchObject({ code: 'unavailable' });
+    await activate();
+    probe.mockResolvedValue('no response within 5s');
+    await clock.pass(3_000);
+    probe.mockResolvedValue('');
+    await clock.pass(3_000);
+    expect(host.note.mock.calls.filter(([, note]) => note.turnedUnhealthy)).toEqual([]);
+    await commit();
+  });
+
+  it('is checked six times a minute in a long pause, and is not looked for once it has ended', async () => {
+    const { startBeside, call, clock, probe, host } = await setUp();
+    await startBeside('2.0.0');
+    await clock.pass(120_000);
+    probe.mockClear();
+    await clock.pass(60_000);
+    expect(probe.mock.calls.length).toBeGreaterThanOrEqual(10);
+    expect(probe.mock.calls.length).toBeLessThanOrEqual(14);
+    await call('stopBeside');
+    await clock.pass(5_000);
+    for (const read of [host.beside, host.proxy.site]) read.mockClear();
+    await clock.pass(60_000);
+    expect([...host.beside.mock.calls, ...host.proxy.site.mock.calls]).toEqual([]);
+  });
+});
+
+describe('an instance with a domain', () => {
+  it("is checked as the proxy reaches it: on 127.0.0.1, in its slot, with the site's first domain", async () => {
+    const { probe, site, node, clock, host } = await setUp();
+    expect(probe.mock.lastCall?.[0]).toMatchObject({
+      host: '127.0.0.1',
+      isExact: true,
+      headers: { Host: 'shop.test' },
+    });
+    expect(host.listener).toHaveBeenLastCalledWith('shop', host.process()?.port, host.process()?.slot);
+    site.mockReturnValue({ domains: ['www.test', 'shop.test'], summary: { digest: 'abc' } });
+    await node.call('shop', 'peerCertificate', { epoch: 2, peer: { chain: '', ca: '' } });
+    expect(node.summaries().shop?.site).toEqual({ digest: 'abc' });
+    await clock.pass(12_000);
+    expect(probe.mock.lastCall?.[0].headers?.Host).toBe('www.test');
+  });
+
+  it.each([{ kind: 'process' }, { kind: 'exec', argv: ['true'] }] satisfies ServiceSpec['health'][])(
+    'must accept connections, also with a check of kind $kind',
+    async (health) => {
+      const { startBeside, report, host } = await setUp({ health });
+      host.listener.mockResolvedValue({ owner: 'nobody', ownPorts: [] });
+      await startBeside('2.0.0');
+      expect((await report()).beside).toMatchObject({
+        state: 'starting',
+        reason: expect.stringMatching(/^nothing listens/),
+      });
+    },
+  );
+
+  it('is reported as exposed if other machines can reach it, and may return to loopback', async () => {
+    const { startBeside, activate, commit, report, reachOf, clock, node } = await setUp();
+    for (const [version, reach, exposed] of [
+      ['2.0.0', 'outside', true],
+      ['3.0.0', 'loopback', undefined],
+    ] as const) {
+      reachOf.mockReturnValue(reach);
+      await startBeside(version);
+      await activate();
+      await clock.pass(3_000);
+      expect((await report()).loopbackOnly).toBeUndefined();
+      expect(node.summaries().shop?.exposed).toBe(exposed);
+      await commit();
+    }
+  });
+});
+
+describe('failed requests', () => {
+  /** Version 1 has failed 1 of 1,000 requests in web.2, and version 2 is healthy in web.1. The watcher runs. */
+  async function withTraffic() {
+    const all = await setUp({ readyMs: 2_000 });
+    const { guard, counters, site, clock, end } = all;
+    const serve = async (upstream: Upstream, requests: number, failures: number): Promise<void> => {
+      const sum = addTallies(counters.w1?.[upstream] ?? noRequests, { requests, failures });
+      counters.w1 = { ...counters.w1, [upstream]: sum };
+      await clock.pass(1_500);
+    };
+    site.mockReturnValue({ domains: ['shop.test'], summary: { digest: 'abc' } });
+    guard.unit.proxy = { route: nothing, openRequests: async () => 0, counters: async () => structuredClone(counters) };
+    guard.unit.watch = async () => void clock.sleep(1).then(() => watchTrial(guard, { signal: end.signal }));
+    await all.startBeside('2.0.0');
+    await serve('web.2', 1_000, 1);
+    return { ...all, serve };
+  }
+
+  it('are compared with the hour of other hosts if the leader sends it', async () => {
+    const { activate, report } = await withTraffic();
+    const usual = { requests: 500, failures: 50, abandoned: 7, waiting: 3 };
+    await activate(undefined, { judge: true, usual });
+    expect((await report()).requests?.before).toEqual(usual);
+  });
+
+  it("are compared with the previous release's last hour, and that release's own failures show an outage", async () => {
+    const { activate, serve, report, node } = await withTraffic();
+    await activate(undefined, { judge: true });
+    await serve('web.1', 100, 20);
+    expect((await report()).lastRollback?.why).toBe('20 of 100 requests got 5xx (20 %; 1.0.0: 0.1 %)');
+    expect(node.summaries().shop?.outageIn).toBeUndefined();
+    await serve('web.2', 100, 20);
+    expect(await report()).toMatchObject({ requestsAfter: { requests: 100, failures: 20 }, outageIn: 'd-2.0.0' });
+    expect(node.summaries().shop?.outageIn).toBe('d-2.0.0');
+  });
+
+  it('a share needs a passed check, survives one failed check, and ends with the second', async () => {
+    const { node, host, failing, probe, report, clock } = await withTraffic();
+    const { incarnation = '', port } = host.beside() ?? {};
+    const share = () => node.call('shop', 'share', { updateId: 'd-2.0.0', epoch: 2, incarnation, percent: 10 });
+    failing.add(port);
+    await expect(share()).rejects.toMatchObject({ code: 'refused' });
+    failing.clear();
+    await share();
+    await clock.pass(35_000);
+    probe.mockImplementation(async (asked) => (asked.port === port && failing.delete(port) ? 'HTTP status 500' : ''));
+    failing.add(port);
+    await clock.pass(2_000);
+    expect([failing.size, (await report()).beside]).toMatchObject([0, { state: 'healthy', share: 10 }]);
+    probe.mockImplementation(async (asked) => (asked.port === port ? 'HTTP status 500' : ''));
+    await clock.pass(3_000);
+    expect((await report()).lastBeside).toMatchObject({ cause: 'unhealthy', lastCheck: 'HTTP status 500' });
+  });
+});

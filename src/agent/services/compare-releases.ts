@@ -1,0 +1,57 @@
+/** Tells the leader what a release costs a host that has an earlier one, for the plan's estimate and its disk check. */
+import type { ServiceSpec } from '../../ports/services.ts';
+import { readList } from '../../release/hash.ts';
+import { type ListEntry, listPath, type ReleaseList } from '../../release/list.ts';
+import { loadList } from '../../release/stored-list.ts';
+import type { ReleaseChange, ServiceRelease } from '../../services/messages.ts';
+
+type Comparison = Omit<ServiceRelease, 'version' | 'spec'>;
+
+const blockBytes = 4096;
+const spaceOf = ({ kind, size }: ListEntry): number =>
+  kind === 'dir' ? blockBytes : Math.ceil(size / blockBytes) * blockBytes;
+
+/** A host links a file that has the same path, content, mode and time in the earlier release, and copies any other. */
+export function changeBetween(earlier: ReleaseList, { entries, records }: ReleaseList): ReleaseChange {
+  const files = new Map(earlier.entries.filter(({ kind }) => kind === 'file').map((entry) => [entry.path, entry]));
+  const contents = new Set([...files.values()].map(({ content }) => content));
+  const change = { from: earlier.hash, missingBytes: 0, addedBytes: records.length };
+  for (const entry of entries) {
+    const { content, mode, mtimeS } = files.get(entry.path) ?? {};
+    if (content === entry.content && mode === entry.mode && mtimeS === entry.mtimeS) continue;
+    change.addedBytes += spaceOf(entry);
+    if (entry.kind !== 'file' || contents.has(entry.content)) continue;
+    contents.add(entry.content);
+    change.missingBytes += entry.size;
+  }
+  return change;
+}
+
+export function writableBytesOf({ entries }: ReleaseList, writable: string[]): number {
+  const prefixes = writable.map((path) => `${listPath(path)}/`);
+  const isCopied = ({ path }: ListEntry): boolean => prefixes.some((prefix) => `${path}/`.startsWith(prefix));
+  return prefixes.length === 0 ? 0 : entries.filter(isCopied).reduce((sum, entry) => sum + spaceOf(entry), 0);
+}
+
+/**
+ * The function leaves out a release without a stored list, and throws like `loadList`. It keeps its last result, because
+ * each plan is made twice.
+ */
+export function createComparer() {
+  let last: { key: string; comparison: Comparison } | null = null;
+  return async (base: string, hash: string, { writable = [] }: ServiceSpec, others?: string[]): Promise<Comparison> => {
+    const key = JSON.stringify([base, hash, others]);
+    if (last?.key === key) return last.comparison;
+    const list = await loadList(base, hash);
+    const changes = others?.flatMap((other) => {
+      const earlier = readList(base, other);
+      return earlier === null ? [] : changeBetween(earlier, list);
+    });
+    const sizes = { sizeBytes: list.totalBytes, inodes: list.entries.length + 2 };
+    last = {
+      key,
+      comparison: { ...sizes, ...(changes && { changes, writableBytes: writableBytesOf(list, writable) }) },
+    };
+    return last.comparison;
+  };
+}

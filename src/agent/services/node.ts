@@ -1,0 +1,323 @@
+/**
+ * The services of one node, as its daemon sees them. A failing service never affects the node's own health.
+ * - commands.ts: the leader's commands that change an instance
+ * - unheld-commands.ts: its other commands, such as those for jobs, secrets and the proxy
+ * - hold.ts: one disruption at a time
+ * - monitor.ts, disk-facts.ts, instance-status.ts, checks.ts, probe.ts, watch-files.ts: the health of each instance
+ * - beside-monitor.ts: that of the process beside `web`
+ * - smoke.ts, smoke-page.ts, page-request.ts: the pages that a new process must answer first
+ * - member-monitor.ts: its role in the service's quorum
+ * - notes.ts: what the guard hears about it
+ * - replica-monitor.ts, replica-status.ts, worker-checks.ts: that of its processes other than `web`
+ * - outage.ts: trials that failed because of a dependency
+ * - rotation.ts: what load balancers hear about it
+ * - traffic.ts: its requests of the last hour, and its memory
+ * - announce.ts: extra heartbeats
+ * - transfers.ts, compare-releases.ts: fetching, receiving and serving releases
+ * - one-off.ts; builds.ts, build-relay.ts, build-messages.ts: a client's one-off command; its build
+ *
+ * On an installed host, a deployment continues through these files, in this order:
+ *   1. transfers.ts                          fetches the release into the inbox
+ *   2. ../systemd/host.ts                    writes each request into root's queue; systemd starts the helper
+ *   3. ../../root/programs/service-helper.ts    serves the queue as root, with ../../guard/service/requests.ts
+ *   4. ../../release/assemble.ts             builds the release
+ *   5. commands.ts                           takes the host hold, and requests the switch
+ *   6. ../../guard/commands/activate.ts       begins the trial and switches; ../../root/service/unit.ts restarts the service
+ *   7. ../../guard/service/start.ts                     runs before each start, from a unit of its own, and counts it
+ *   8. monitor.ts                            checks the new process, while ../../guard/service/watch.ts watches the deadlines
+ *   9. ../../guard/commands/commit.ts         ends the trial
+ */
+
+import { checkServiceName } from '../../base/service-names.ts';
+import { whenAborted } from '../../base/signals.ts';
+import { within } from '../../base/within.ts';
+import { asClusterError, ClusterError } from '../../errors.ts';
+import { readRevisions } from '../../guard/service/files.ts';
+import { readInstance } from '../../guard/service/instance.ts';
+import { readLocalRollback } from '../../guard/service/local-rollback-mark.ts';
+import type { Clock } from '../../ports/clock.ts';
+import type { ReleaseRef } from '../../ports/release-info.ts';
+import type { InstanceSummary } from '../../ports/services.ts';
+import type { Progress } from '../../ports/transfer.ts';
+import { readServiceVersion } from '../../release/service-tree.ts';
+import { releasePath } from '../../release/store.ts';
+import { releaseRef } from '../../release/version.ts';
+import { emptyRelease, emptyReleaseRef } from '../../services/base-directory.ts';
+import { minuteMs } from '../../services/messages/traffic.ts';
+import type { InstanceCommand, InstanceReport, ServiceAgent } from '../../services/messages.ts';
+import { digestsOf } from '../../services/secrets/revisions.ts';
+import type { HostRequest } from '../../services/service-host.ts';
+import { createAnnouncer } from './announce.ts';
+import { type CommandDeps, createChangeCommands, type Handlers } from './commands.ts';
+import { findMissingPackages } from './debian-packages.ts';
+import { createHostHold, type Holder, openTrialOf, ownUpdateOf } from './hold.ts';
+import { type InstanceStatus, intervals } from './instance-status.ts';
+import { createMonitor, filesOf, type Monitor, type MonitorDeps } from './monitor.ts';
+import type { RequestPage } from './page-request.ts';
+import { describeRotation } from './rotation.ts';
+import { createSmokeTests } from './smoke.ts';
+import { createTrafficRecorder, type RecorderDeps, type TrafficRecorder } from './traffic.ts';
+import { createUnheldCommands } from './unheld-commands.ts';
+
+export interface ServiceNodeDeps
+  extends CommandDeps,
+    Omit<MonitorDeps, 'onChange'>,
+    Pick<RecorderDeps, 'trafficFile' | 'onRequest'> {
+  /** The base directory of claudecluster itself. */
+  base: string;
+  releases: Handlers<'inspect' | 'stage'> & { progress?(service: string): Progress | null };
+  /** Without it, this host runs no smoke test. */
+  requestPage?: RequestPage;
+  draining(): boolean;
+  /** Resolves when a heartbeat that began after the call is recorded. */
+  touch(): Promise<void>;
+  /** Throws ClusterError 'refused' if this host cannot run services. Default: it can. */
+  requireSupport?(): void;
+}
+
+export interface ServiceNode extends ServiceAgent, Pick<TrafficRecorder, 'totals'> {
+  /** Checks the instances until `signal` aborts. Without services it sets no timer. Never rejects. */
+  run(signal: AbortSignal): Promise<void>;
+  /** For the heartbeat. Never throws. */
+  summaries(): Record<string, InstanceSummary>;
+  /** The deployment that holds the host. Never throws. */
+  heldBy(): Holder | null;
+  /** Finds the services that were added or removed without a command, as by a push or an adoption. Never throws. */
+  rescan(): void;
+}
+
+/**
+ * A report asks for a new check if the last one is older than this, and waits briefly for it. A deployment decides from
+ * reports, so they are fresher for a while after each of its steps on this host.
+ */
+const reportAgeMs = { deploying: 2_000, idle: intervals.socket.idle };
+const deploymentSteps: InstanceCommand[] = ['stage', 'hold', 'commit', 'operate'];
+const deployingMs = 60_000;
+const reportWaitMs = 300;
+/** A switch needs them for its baseline, and so that the requests until then count for the release that served them. */
+const needFreshCounts: InstanceCommand[] = ['hold', 'activate', 'share', 'requests'];
+
+export function createServiceNode(given: ServiceNodeDeps): ServiceNode {
+  const traffic: TrafficRecorder = createTrafficRecorder({
+    ...given,
+    summaries: () => monitors.summaries(),
+    isHeld: (service) => hold.deployment()?.service === service,
+    lagOf: (service) => monitorOf(service)?.member.lag(),
+    describe: (service, release) => describeRelease(given.host.baseOf(service), release),
+  });
+  const { requestPage } = given;
+  const deps = { traffic, smoke: requestPage && createSmokeTests({ ...given, requestPage }), ...given };
+  const { nodeId, host, clock, releases } = deps;
+  const announcer = createAnnouncer(clock, deps.touch);
+  const monitors = createMonitors({
+    ...deps,
+    onChange() {
+      announcer.changed();
+      traffic.wake();
+      // End a finished hold now: a later restart of the service must not look like part of it.
+      hold.expire();
+    },
+  });
+  const { rescan, monitorOf } = monitors;
+  const hold = createHostHold({
+    nodeId,
+    clock,
+    ownUpdate: () => ownUpdateOf(deps),
+    serviceOnTrial() {
+      for (const service of monitors.names()) {
+        const updateId = openTrialOf(host.baseOf(service));
+        if (updateId !== null) return { service, updateId };
+      }
+      return null;
+    },
+  });
+
+  const request = async (service: string, change: HostRequest): Promise<void> => {
+    try {
+      await host.request(service, change);
+    } finally {
+      rescan();
+      monitorOf(service)?.expectChange();
+      monitorOf(service)?.status();
+      await announcer.flush();
+    }
+  };
+
+  const announced = <T>(service: string, work: Promise<T>): Promise<T> =>
+    work.finally(() => {
+      rescan();
+      monitorOf(service)?.lookAgain();
+      return announcer.flush();
+    });
+
+  const deployingUntilMs = new WeakMap<Monitor, number>();
+  const reportAgeOf = (monitor: Monitor): number =>
+    clock.nowMs() < (deployingUntilMs.get(monitor) ?? 0) ? reportAgeMs.deploying : reportAgeMs.idle;
+
+  const handlers: Handlers = {
+    ...createChangeCommands(deps, { hold, monitorOf, request, announced }),
+    ...createUnheldCommands(deps, { announced, monitorOf }),
+    async report(service) {
+      hold.keepPlace(service);
+      if (monitorOf(service) === undefined) rescan();
+      const monitor = monitorOf(service);
+      monitor?.lookAgain();
+      const before = monitor?.status();
+      if (monitor && before?.onTrial === false) await within(clock, reportWaitMs, monitor.check(reportAgeOf(monitor)));
+      // Only a check proves the soak, and the next regular one may be half a second away.
+      else if (monitor && soakLeftMs(before, clock) === 0) await within(clock, reportWaitMs, monitor.check(0));
+      const staging = releases.progress?.(service);
+      const heldBy = hold.deployment() ?? ownUpdateOf(deps);
+      const report = { ...readReport(deps, service, monitor), heldBy, ...(staging && { staging }) };
+      // The end of a deployment follows such a report, and `claudecluster services` may follow that at once.
+      if (report.trial === null) await announcer.flush();
+      return report;
+    },
+    async facts(service, { requires, withData = true, withProxy, packages = [] }) {
+      const secrets = digestsOf(host.baseOf(service), readRevisions(host.baseOf(service)).committed);
+      const noProxy = { proxyProblem: { seen: `${nodeId} has no proxy`, next: 'run `claudecluster setup`' } };
+      const [facts, ofProxy, missingPackages] = await Promise.all([
+        host.facts(service, requires, withData),
+        withProxy && (host.proxy?.facts(service) ?? noProxy),
+        findMissingPackages(packages),
+      ]);
+      const lists = { ...(secrets.length > 0 && { secrets }), ...(missingPackages.length > 0 && { missingPackages }) };
+      return { ...facts, ...ofProxy, ...lists };
+    },
+    requests: async (service, { release, forMs }) => ({
+      seen: traffic.recent(service, release, forMs),
+      lastMinute: traffic.recent(service, release, Math.min(forMs, minuteMs)),
+      before: traffic.lastHour(service, release, forMs),
+    }),
+    inspect: releases.inspect,
+    async stage(service, asked, signal) {
+      if (asked.release === emptyRelease) return { bytesTransferred: 0 };
+      return releases.stage(service, asked, signal).finally(rescan);
+    },
+  };
+
+  rescan();
+  return {
+    async call(service, command, asked, limits) {
+      try {
+        checkServiceName(service);
+        if (command !== 'report') deps.requireSupport?.();
+        const deployed = deploymentSteps.includes(command) && monitorOf(service);
+        if (deployed) deployingUntilMs.set(deployed, clock.nowMs() + deployingMs);
+        if (needFreshCounts.includes(command) && monitorOf(service)?.summary().site) await traffic.refresh();
+        return await handlers[command](service, asked, limits?.signal);
+      } catch (thrown) {
+        const isSystemError = thrown instanceof Error && 'syscall' in thrown;
+        const { code, message, detail } = asClusterError(thrown, isSystemError ? 'disk' : 'internal');
+        throw new ClusterError(code, message, { ...detail, nodeId }, thrown);
+      }
+    },
+    async run(signal) {
+      await Promise.all([monitors.run(signal), traffic.run(signal)]);
+    },
+    traffic: traffic.report,
+    totals: traffic.totals,
+    summaries: monitors.summaries,
+    heldBy: hold.deployment,
+    rescan,
+  };
+}
+
+/** One monitor for each service that has a base directory. */
+function createMonitors(deps: MonitorDeps) {
+  const all = new Map<string, { monitor: Monitor; end: AbortController }>();
+  let running: AbortSignal | null = null;
+  const start = ({ monitor, end }: { monitor: Monitor; end: AbortController }): void => {
+    if (running?.aborted === false) void monitor.run(end.signal);
+  };
+  const listNames = (): string[] => {
+    try {
+      return deps.host.names();
+    } catch (thrown) {
+      deps.logger.warn({ error: asClusterError(thrown).message }, 'cannot list the services of this host');
+      return [...all.keys()];
+    }
+  };
+  return {
+    names: () => all.keys(),
+    monitorOf: (name: string) => all.get(name)?.monitor,
+    summaries: () => Object.fromEntries([...all].map(([name, { monitor }]) => [name, monitor.summary()])),
+    rescan(): void {
+      const names = listNames();
+      for (const [name, { end }] of all) {
+        if (names.includes(name)) continue;
+        end.abort();
+        all.delete(name);
+        deps.rotationFiles?.remove(name);
+        deps.onChange();
+      }
+      for (const name of names.filter((one) => !all.has(one))) {
+        const one = { monitor: createMonitor(deps, name), end: new AbortController() };
+        all.set(name, one);
+        start(one);
+      }
+    },
+    async run(signal: AbortSignal): Promise<void> {
+      running = signal;
+      for (const one of all.values()) start(one);
+      await whenAborted(signal);
+      for (const { end } of all.values()) end.abort();
+    },
+  };
+}
+
+function readReport(
+  deps: ServiceNodeDeps,
+  service: string,
+  monitor: Monitor | undefined,
+): Omit<InstanceReport, 'heldBy'> {
+  const { base, ...files } = filesOf(deps, service);
+  const { stopped, ...onDisk } = readInstance(base, { ...files, clock: deps.clock, note: monitor?.lastNote() ?? null });
+  const absent = { state: 'absent', reason: 'not deployed on this node', healthyForMs: 0, process: null } as const;
+  const now = monitor?.status();
+  const leftMs = soakLeftMs(now, deps.clock);
+  const { state, reason, healthyForMs, process, adopted, findings } = now ?? {
+    ...absent,
+    adopted: null,
+    findings: {},
+  };
+  const localRollback = readLocalRollback(base, onDisk.installed);
+  const smoke = deps.smoke?.report(service);
+  // The leader counts `ready` from when the last old process has ended.
+  const outdated = now?.outdated;
+  const release = describeRelease(base, (outdated ?? process)?.release ?? onDisk.installed);
+  return {
+    ...onDisk,
+    ...(outdated && onDisk.secrets && { secrets: { ...onDisk.secrets, running: outdated.secrets ?? '' } }),
+    ...findings,
+    state,
+    reason,
+    healthyForMs,
+    release,
+    incarnation: process?.incarnation ?? '',
+    port: process?.port ?? null,
+    rotation: monitor?.rotation.report() ?? describeRotation(deps, service),
+    ...(adopted !== null && { adopted }),
+    ...(localRollback && { localRollback }),
+    ...(smoke && { smoke }),
+    ...(leftMs !== null && { soakLeftMs: leftMs }),
+    ...(state === 'stopped' && !stopped && { startsAtBoot: true }),
+  };
+}
+
+/** Returns the time until a check can complete the soak of a trial, or null if no soak is running. */
+function soakLeftMs(now: InstanceStatus | undefined, clock: Clock): number | null {
+  const sinceMs = now?.findings.passingSince;
+  if (!now?.onTrial || now.spec === null || sinceMs === undefined || now.healthyForMs >= now.spec.soakMs) return null;
+  return Math.max(0, sinceMs + now.spec.soakMs - clock.nowMs());
+}
+
+function describeRelease(base: string, buildHash: string): ReleaseRef {
+  if (buildHash === emptyRelease) return emptyReleaseRef;
+  try {
+    return { ...releaseRef(readServiceVersion(releasePath(base, buildHash))), buildHash };
+  } catch {
+    // A damaged release must not hide its instance from the deployment that replaces it.
+    return { buildHash, version: 'unknown', gitCommit: '' };
+  }
+}

@@ -1,0 +1,244 @@
+/**
+ * Runs the smoke test of a deployment on this host (ADR 66). A new process of `web` passes no health check until it has
+ * passed that test, so it gets no traffic, no share and no commit. The test is in a file, and the next daemon continues it.
+ */
+import { join } from 'node:path';
+import { z } from 'zod';
+import { quietly, removeDurable, writeJsonAtomic } from '../../base/files.ts';
+import { nodePaths } from '../../base/paths.ts';
+import { within } from '../../base/within.ts';
+import { specOf } from '../../guard/service/files.ts';
+import { readFields } from '../../guard/trial/trial-file.ts';
+import type { Clock } from '../../ports/clock.ts';
+import type { ServiceSpec } from '../../ports/services.ts';
+import type { SmokeScope } from '../../ports/smoke.ts';
+import { type SmokeReport, smokeReport } from '../../services/messages/reports.ts';
+import type { CheckNote, ServiceHost, ServiceProcess } from '../../services/service-host.ts';
+import { openTrialOf } from './hold.ts';
+import type { RequestPage } from './page-request.ts';
+import { type Ask, describeResponse, isAnswered, isBroken, pageTimeoutMs, testPage } from './smoke-page.ts';
+
+export interface SmokeDeps {
+  /** The daemon's own directory. */
+  own: string;
+  bootId: string;
+  clock: Clock;
+  host: ServiceHost;
+  requestPage: RequestPage;
+}
+
+export interface SmokeOrder {
+  updateId: string;
+  release: string;
+  /** Default: the committed ones. */
+  secrets?: string;
+  scope: SmokeScope | undefined;
+  inPlace: boolean;
+}
+
+/** What a health check says instead of its success. */
+type Objection = Pick<CheckNote, 'seen' | 'excerpt' | 'webHealthy'>;
+
+/** No method throws or rejects. */
+export interface SmokeTests {
+  /** In place, it asks the old process. The returned function begins the test; a repeated order changes nothing. */
+  prepare(name: string, order: SmokeOrder): Promise<() => void>;
+  /** Takes each health check of a running `web`. The first one that passes starts the requests. */
+  afterCheck(name: string, process: ServiceProcess, spec: ServiceSpec, passed: boolean): Promise<Objection | null>;
+  report(name: string): SmokeReport | undefined;
+  /** For the guard, which keeps visitors from a process that starts in place. */
+  note(name: string): Pick<CheckNote, 'smoke'>;
+  forget(name: string): void;
+}
+
+const response = z.object({ status: z.int().nullable(), end: z.enum(['whole', 'stalled', 'cut']) });
+const stored = z.object({
+  report: smokeReport,
+  release: z.string(),
+  secrets: z.string().optional(),
+  domain: z.string(),
+  inPlace: z.boolean(),
+  /** Those that have not passed yet. In place, `before` is what the old process answered. */
+  pages: z.array(z.object({ page: z.string(), listed: z.boolean(), before: response.nullable() })),
+});
+
+type Test = z.infer<typeof stored> & {
+  running?: Promise<void> | undefined;
+  excerpt?: string[] | undefined;
+  /** In place: until when the previous release is expected back, to show whether it fails the page too. */
+  recheckUntilMs?: number;
+};
+
+/** A check waits this long for the pages, so that quick ones cost no further check, ms. */
+const checkWaitMs = 300;
+const recheckWithinMs = 300_000;
+
+export function createSmokeTests(deps: SmokeDeps): SmokeTests {
+  const { clock, host, bootId } = deps;
+  const tests = new Map<string, Test | undefined>();
+  const fileOf = (name: string): string => join(nodePaths(deps.own).data, `smoke-${name}.json`);
+  const testOf = (name: string): Test | undefined => {
+    if (!tests.has(name)) tests.set(name, stored.safeParse(readFields(fileOf(name))).data);
+    return tests.get(name);
+  };
+  /** The schema drops the excerpts, which may contain secrets. */
+  const save = (name: string, test: Test): void => {
+    if (testOf(name) === test) quietly(() => writeJsonAtomic(fileOf(name), stored.parse(test)));
+  };
+  const start = (name: string, test: Test, work: () => Promise<void>): Promise<void> => {
+    test.running ??= work().finally(() => {
+      test.running = undefined;
+      save(name, test);
+    });
+    return test.running;
+  };
+  const isRechecking = ({ recheckUntilMs = 0 }: Test): boolean => clock.nowMs() < recheckUntilMs;
+  const note: SmokeTests['note'] = (name) => {
+    const { inPlace, report } = testOf(name) ?? {};
+    return inPlace && report ? { smoke: { updateId: report.updateId, state: report.state } } : {};
+  };
+
+  return {
+    note,
+    async prepare(name, order) {
+      const { updateId, release, scope, inPlace } = order;
+      const isNew = (): boolean => testOf(name)?.report.updateId !== updateId;
+      const test = scope !== undefined && isNew() ? await newTest(deps, name, order) : null;
+      return () => {
+        if (test === null || !isNew()) return;
+        tests.set(name, test);
+        save(name, test);
+        if (!inPlace || openTrialOf(host.baseOf(name)) !== null) return;
+        // The guard may route to the new process before its first check.
+        const unchecked = { incarnation: '', healthy: false, seen: '', portTaken: false };
+        const atMs = clock.nowMs();
+        host.note(name, { ...unchecked, release, bootId, atMs, watchingSinceMs: atMs, ...note(name) });
+      };
+    },
+    async afterCheck(name, process, spec, passed) {
+      const test = testOf(name);
+      if (test === undefined || test.pages.length === 0) return null;
+      const { report, release, secrets } = test;
+      const startedBy = 'updateId' in process ? process.updateId : openTrialOf(host.baseOf(name));
+      if (process.release !== release || (secrets !== undefined && secrets !== (process.secrets ?? ''))) {
+        if (passed && startedBy === null && isRechecking(test))
+          void start(name, test, () => recheck(deps, name, test, process, spec));
+        return null;
+      }
+      if (startedBy !== report.updateId) return null;
+      if (passed && report.state !== 'failed' && test.running === undefined) {
+        const requests = start(name, test, () => run(deps, name, test, process, spec));
+        await within(clock, checkWaitMs, requests);
+      }
+      if (report.failure !== undefined) {
+        const { page, got } = report.failure;
+        return { seen: `GET ${page} got ${got}`, ...(test.excerpt && { excerpt: test.excerpt }) };
+      }
+      const [next] = test.pages;
+      if (next === undefined || (!passed && test.running === undefined)) return null;
+      // The time for the pages does not count against `ready`.
+      const seen = `waiting for a good response to GET ${next.page}`;
+      return { seen, webHealthy: true, ...(test.excerpt && { excerpt: test.excerpt }) };
+    },
+    report(name) {
+      const test = testOf(name);
+      return test && { ...test.report, ...(isRechecking(test) && { previous: 'awaited' }) };
+    },
+    forget(name) {
+      tests.delete(name);
+      quietly(() => removeDurable(fileOf(name)));
+    },
+  };
+}
+
+/** Returns null if there is nothing to ask. */
+async function newTest(deps: SmokeDeps, name: string, order: SmokeOrder): Promise<Test | null> {
+  const { host } = deps;
+  const { updateId, release, secrets, scope, inPlace } = order;
+  const spec = specOf(host.baseOf(name), release);
+  const domain = spec?.domain && (host.proxy?.site(name)?.domains[0] ?? spec.domain[0]);
+  if (!domain || spec.smoke === false) return null;
+  const listed = spec.smoke ?? [];
+  const old = host.process(name);
+  const all = new Set([...listed, ...(scope === 'all' && old?.state === 'running' ? ['/'] : [])]);
+  const pages: Test['pages'] = [];
+  // All pages together get the time of one, because the host hold expires.
+  const untilMs = deps.clock.nowMs() + pageTimeoutMs;
+  for (const page of [...all].toSorted((one, two) => Number(two === '/') - Number(one === '/'))) {
+    const leftMs = untilMs - deps.clock.nowMs();
+    const before = inPlace && leftMs > 0 ? await askerOf(deps, name, old, { domain, page })(leftMs) : null;
+    if (listed.includes(page) || !inPlace || isAnswered(before))
+      pages.push({ page, listed: listed.includes(page), before });
+  }
+  return pages.length === 0 ? null : { report: { updateId, state: 'due' }, release, secrets, domain, inPlace, pages };
+}
+
+/** The owner is confirmed for each request, so that a release cannot make the daemon ask another program. */
+function askerOf(
+  { host, requestPage }: SmokeDeps,
+  name: string,
+  process: ServiceProcess | null,
+  target: { domain: string; page: string },
+): Ask {
+  const isSame = (now?: ServiceProcess | null): boolean =>
+    now?.state === 'running' && now.incarnation === process?.incarnation;
+  const ask: Ask = async (timeoutMs) => {
+    if (!process?.port || !(isSame(host.process(name)) || isSame(host.beside?.(name)))) return null;
+    const { owner } = await host.listener(name, process.port, process.slot);
+    return owner === 'service' ? requestPage({ ...target, port: process.port, timeoutMs }) : null;
+  };
+  return (timeoutMs) => ask(timeoutMs).catch(() => null);
+}
+
+/** If the process ends meanwhile, its successor gets the remaining pages. */
+async function run(
+  deps: SmokeDeps,
+  name: string,
+  test: Test,
+  process: ServiceProcess,
+  spec: ServiceSpec,
+): Promise<void> {
+  const { clock, host } = deps;
+  const { report, domain, inPlace } = test;
+  report.state = 'running';
+  for (const { page, listed, before } of [...test.pages]) {
+    const askOld = async () =>
+      inPlace ? before : askerOf(deps, name, host.process(name), { domain, page })(pageTimeoutMs);
+    const ask: Ask = async (timeoutMs) => {
+      const got = await askerOf(deps, name, process, { domain, page })(timeoutMs);
+      test.excerpt = got?.excerpt;
+      return got;
+    };
+    const result = await testPage({ clock, spec, listed, ask, askOld });
+    if (result === 'gone') return;
+    if (result !== 'passed') {
+      const { attempts, got } = result;
+      // A dependency may have failed since the old process answered.
+      const latest = isBroken(got) && isAnswered(result.before) ? await askOld() : result.before;
+      if (isBroken(got) && latest !== null && isBroken(latest) && !isAnswered(latest)) report.previous = 'fails';
+      else if (inPlace && isBroken(got) && isAnswered(latest)) test.recheckUntilMs = clock.nowMs() + recheckWithinMs;
+      const gotBefore = result.before === null ? '' : describeResponse(result.before);
+      report.failure = { page, listed, attempts, got: describeResponse(got), gotBefore };
+      report.state = 'failed';
+      return;
+    }
+    test.pages.shift();
+  }
+  report.state = 'passed';
+}
+
+/** Gives the previous release, which has started again, the page that failed. The result decides only about the blame. */
+async function recheck(
+  deps: SmokeDeps,
+  name: string,
+  test: Test,
+  process: ServiceProcess,
+  spec: ServiceSpec,
+): Promise<void> {
+  const { page = '/', before = null } = test.pages[0] ?? {};
+  const ask = askerOf(deps, name, process, { domain: test.domain, page });
+  const result = await testPage({ clock: deps.clock, spec, listed: false, ask, askOld: async () => before });
+  if (result === 'gone') return;
+  if (result !== 'passed') test.report.previous = 'fails';
+  test.recheckUntilMs = 0;
+}

@@ -1,0 +1,342 @@
+/**
+ * Moves the releases of services between nodes. The daemon receives a release in the service's inbox, and the host
+ * imports it from there. It travels as a list with the missing contents, or by rsync if one side is too old for that.
+ * Hashing yields to the event loop, so heartbeats continue.
+ */
+
+import { existsSync } from 'node:fs';
+import { readdir } from 'node:fs/promises';
+import { join } from 'node:path';
+import { errorLine } from '../../base/process-output.ts';
+import { createKeyedQueue } from '../../base/queue.ts';
+import { isServiceName } from '../../base/service-names.ts';
+import { asClusterError, ClusterError } from '../../errors.ts';
+import { importList } from '../../guard/service/import.ts';
+import { readDamage } from '../../guard/trial/release-integrity.ts';
+import { readInstalled } from '../../guard/trial/trial-view.ts';
+import type { Clock } from '../../ports/clock.ts';
+import type { Logger } from '../../ports/logger.ts';
+import type { InstanceSummary } from '../../ports/services.ts';
+import type { OpenPipe, Progress, Transfer } from '../../ports/transfer.ts';
+import { purgeStale } from '../../release/cleanup.ts';
+import { defaultPushBytesMax } from '../../release/disk-space.ts';
+import { listCapability } from '../../release/exchange.ts';
+import { removeManifest } from '../../release/hash.ts';
+import { withPartialLock } from '../../release/install.ts';
+import {
+  fetchIntoInbox,
+  isResumable,
+  type RunListJob,
+  receiveIntoInbox,
+  serveList,
+} from '../../release/list-transfer.ts';
+import { incomingFiles, incomingPath, type ReceiveOptions } from '../../release/receive.ts';
+import { readServiceVersion, readSpec } from '../../release/service-tree.ts';
+import { stageRelease } from '../../release/stage.ts';
+import { releasePath, verifyRelease } from '../../release/store.ts';
+import { compareRelease } from '../../release/stored-list.ts';
+import {
+  finishPush,
+  finishWaitMs,
+  refusedExit,
+  type ServedRelease,
+  type ServeOptions,
+  serveLimitMs,
+  serveRelease,
+  withTimeLimit,
+} from '../../release/transfer.ts';
+import { discard, emptyTrash } from '../../release/trash.ts';
+import { removeTree } from '../../release/tree.ts';
+import { retryIfDamaged } from '../../release/upload.ts';
+import { emptyRelease } from '../../services/base-directory.ts';
+import type { InstanceCommands } from '../../services/messages.ts';
+import type { ServiceHost } from '../../services/service-host.ts';
+import type { Handlers } from './commands.ts';
+import { createComparer } from './compare-releases.ts';
+
+type StageRequest = InstanceCommands['stage']['request'];
+
+export interface ServiceTransfersDeps {
+  host: Pick<ServiceHost, 'names' | 'baseOf' | 'inboxOf' | 'request' | 'adoption'>;
+  nodeId: string;
+  /** The directory that contains all inboxes. */
+  inboxes: string;
+  transfer: Transfer;
+  /** Returns null if this host's package is too old for lists. */
+  listJobs(): RunListJob | null;
+  /** On a voter: the release that the cluster runs ('' if none), and the nodes that run a known release. */
+  locate?:
+    | ((service: string) => Promise<{ current: string; holdersOf(release: string): Promise<StageRequest['from'][]> }>)
+    | undefined;
+  clock: Clock;
+  logger: Logger;
+  reserveBytes: number | undefined;
+  pushBytesMax: number | undefined;
+  transfersWith(service: string, from: StageRequest['from']): OpenPipe;
+  /** Throws ClusterError 'refused' if this host cannot run services. */
+  requireSupport(): void;
+}
+
+type ServeRequest = Pick<ServeOptions, 'direction' | 'hash' | 'capabilities' | 'input' | 'output' | 'signal'> &
+  Pick<ReceiveOptions, 'isOnlyAttempt'>;
+
+export interface ServiceTransfers extends Handlers<'inspect' | 'stage'> {
+  /** Never rejects. */
+  serve(service: string, request: ServeRequest): Promise<ServedRelease>;
+  /** How far the service's running `stage` has come. Returns null if there is none, or if it has no figures. */
+  progress(service: string): Progress | null;
+  /** Throws as `finishPush`. */
+  finishPush(service: string, hash: string, capabilities: string): Promise<void>;
+  /** Protects the service's files for a build, until `forMs` has passed or the returned function is called. */
+  reserve(service: string, forMs: number): () => void;
+  /**
+   * Leaves out absent instances that are reserved, or have a pushed release that waits for its deployment. The leader
+   * would take them for the remains of a removed service.
+   */
+  withoutUploads(instances: Record<string, InstanceSummary>): Record<string, InstanceSummary>;
+  /**
+   * Removes the remains of interrupted transfers, and pushed releases of services that were never created. It leaves a
+   * service alone for an hour after a transfer. Never rejects.
+   */
+  cleanUp(exists: (service: string) => Promise<boolean>): Promise<void>;
+}
+
+const keepMs = 3_600_000;
+/** The time for the leader to fetch the release that an upload is compared with. */
+const catchUpMs = 300_000;
+/** A release that was imported this recently is not hashed again: its deployment follows its upload. */
+const freshMs = 300_000;
+
+export function createServiceTransfers(deps: ServiceTransfersDeps): ServiceTransfers {
+  const { nodeId, host, transfer, clock, logger, reserveBytes, pushBytesMax } = deps;
+  const startedMs = clock.nowMs();
+  const usedMs = new Map<string, number>();
+  /**
+   * The services whose release waits here for its deployment. A fetch of a pushed release shows that this has begun. The
+   * leader fetches a built one before that, so only its `stage` does.
+   */
+  const uploads = new Map<string, 'pushed' | 'built'>();
+  // One import must not delete the inbox copy of another.
+  const { run: inTurn } = createKeyedQueue();
+  const reservations = new Set<{ service: string; untilMs: number }>();
+  const isReserved = (service: string): boolean =>
+    [...reservations].some((one) => one.service === service && clock.nowMs() < one.untilMs);
+  const isIdle = (service: string): boolean =>
+    !isReserved(service) && clock.nowMs() - (usedMs.get(service) ?? startedMs) > keepMs;
+  /** On an installed host, root imports from the inbox. Without a sandbox, the inbox is the base directory itself. */
+  const hasSeparateInbox = (service: string): boolean => join(deps.inboxes, service) !== host.baseOf(service);
+  const openInbox = (service: string): { base: string; store: string } => {
+    deps.requireSupport();
+    usedMs.set(service, clock.nowMs());
+    return { base: host.inboxOf(service), store: host.baseOf(service) };
+  };
+
+  const compare = createComparer();
+  const progress = new Map<string, Progress>();
+  /** By service: the last upload that no `stage` has used. */
+  const imported = new Map<string, { hash: string; atMs: number }>();
+  // A lower limit applies to uploads only.
+  const fetchBytesMax = Math.max(pushBytesMax ?? 0, defaultPushBytesMax);
+
+  const isFresh = (service: string, hash: string): boolean => {
+    const last = imported.get(service);
+    return last?.hash === hash && clock.nowMs() - last.atMs < freshMs;
+  };
+
+  /** Root's helper starts while the transfer runs, and stays for the import. Importing the empty release does no more. */
+  const wakeHelper = (service: string): void => {
+    if (hasSeparateInbox(service)) host.request(service, { verb: 'import', release: emptyRelease }).catch(() => {});
+  };
+
+  const importFromInbox = (service: string, hash: string): Promise<void> => {
+    const { base } = openInbox(service);
+    return withPartialLock(base, hash, AbortSignal.timeout(finishWaitMs), async () => {
+      let resumes = false;
+      try {
+        // Without a sandbox an application can write to its release, so releases share no files.
+        if (!hasSeparateInbox(service) && existsSync(incomingFiles(base, hash).list))
+          await importList({ base, inbox: base, hash, bytesMax: fetchBytesMax, reserveBytes, share: false });
+        await host.request(service, { verb: 'import', release: hash });
+      } catch (thrown) {
+        resumes = isResumable(asClusterError(thrown));
+        throw thrown;
+      } finally {
+        // After a failure here, `cleanUp` removes them.
+        const tree = hasSeparateInbox(service)
+          ? [discard(base, releasePath(base, hash)), removeManifest(base, hash)]
+          : [];
+        await Promise.allSettled([...tree, resumes || removeTree(incomingPath(base, hash))]);
+        void emptyTrash(base);
+      }
+    });
+  };
+
+  const fetch = (service: string, { release: hash, from, timeoutMs }: StageRequest, signal?: AbortSignal) =>
+    retryIfDamaged(async (): Promise<number> => {
+      const { base, store } = openInbox(service);
+      const openPipe = deps.transfersWith(service, from);
+      const run = deps.listJobs();
+      if (run !== null) wakeHelper(service);
+      const options = { inbox: base, store, hash, bytesMax: fetchBytesMax, reserveBytes };
+      const onProgress = (now: Progress): void => void progress.set(service, now);
+      const bytes = await withTimeLimit(signal, timeoutMs, async (limit) => {
+        const byList = run && (await fetchIntoInbox(run, options, { openPipe, signal: limit, onProgress }));
+        if (byList !== null) return byList;
+        return (await stageRelease({ base, store, transfer, openPipe, timeoutMs, signal: limit, hash, reserveBytes }))
+          .bytesTransferred;
+      });
+      await importFromInbox(service, hash);
+      return bytes;
+    }).finally(() => progress.delete(service));
+
+  const stage = (service: string, request: StageRequest, signal?: AbortSignal): Promise<number> =>
+    inTurn(`${service}/${request.release}`, async () => {
+      const { release: hash, from, builtAt, asUpload } = request;
+      const store = host.baseOf(service);
+      // Only an import clears the guard's mark on a damaged release.
+      const isMarked = readDamage(store).some((one) => one.release === hash);
+      // A rollback returns to a release that was hashed when it arrived, and every hour since.
+      const isReadOnly = hasSeparateInbox(service) && host.adoption?.(service)?.asRoot !== true;
+      const verify = builtAt === undefined && isReadOnly && !isMarked ? compareRelease : verifyRelease;
+      if (asUpload) {
+        uploads.set(service, 'pushed');
+        usedMs.set(service, clock.nowMs());
+      } else if (uploads.get(service) === 'built') uploads.delete(service);
+      if (from.nodeId === nodeId) {
+        if (!isFresh(service, hash) || !existsSync(releasePath(store, hash))) await verify(store, hash);
+        else if (!asUpload) imported.delete(service);
+        return 0;
+      }
+      const isIntact =
+        !isMarked &&
+        (await verify(store, hash).then(
+          () => true,
+          () => false,
+        ));
+      if (!isIntact) {
+        const bytes = await fetch(service, request, signal);
+        if (asUpload) imported.set(service, { hash, atMs: clock.nowMs() });
+        return bytes;
+      }
+      const { builtAt: own } = readServiceVersion(releasePath(store, hash));
+      if (builtAt === undefined || builtAt === own || deps.listJobs() === null) return 0;
+      // Another leader has assigned its times. The copy works with them too.
+      return fetch(service, request, signal).catch(() => 0);
+    });
+
+  /**
+   * Returns the release that the cluster runs. A leader that lacks it fetches it first, so that unchanged files keep
+   * their times and need no upload. That is best effort.
+   */
+  const catchUp = async (service: string, hash: string, signal: AbortSignal): Promise<string> => {
+    const located = await deps.locate?.(service).catch(() => undefined);
+    if (located === undefined) return '';
+    for (const release of [hash, located.current]) {
+      if (release === '' || existsSync(releasePath(host.baseOf(service), release))) break;
+      const [from] = await located.holdersOf(release).catch(() => []);
+      if (from === undefined) continue;
+      await stage(service, { release, from, timeoutMs: catchUpMs }, signal).catch((thrown: unknown) => {
+        const error = asClusterError(thrown).message;
+        logger.warn({ service, release, error }, 'cannot fetch the running release; the upload sends all files');
+      });
+      break;
+    }
+    return located.current;
+  };
+
+  const serveAsList = (service: string, { direction, hash, input, output, signal, isOnlyAttempt }: ServeRequest) =>
+    withTimeLimit(signal, serveLimitMs, async (limit) => {
+      const run = deps.listJobs();
+      if (run === null) throw new ClusterError('usage', 'the package of this host transfers releases only with rsync');
+      const io = { input, output, signal: limit };
+      if (direction === 'pull') return run({ does: 'send', store: host.baseOf(service), hash }, io);
+      const { base: inbox, store } = openInbox(service);
+      // An upload that is refused must not create the service here.
+      if (existsSync(store)) wakeHelper(service);
+      const upload = {
+        current: await catchUp(service, hash, limit),
+        nowS: Math.floor(Date.parse(clock.wallIso()) / 1_000),
+      };
+      const bytesMax = pushBytesMax ?? defaultPushBytesMax;
+      await receiveIntoInbox(run, { inbox, store, hash, bytesMax, reserveBytes, upload, isOnlyAttempt }, io);
+    });
+
+  const cleanUpOne = async (service: string, exists: (service: string) => Promise<boolean>): Promise<void> => {
+    const inbox = join(deps.inboxes, service);
+    const installed = readInstalled(host.baseOf(service));
+    const isOrphan = (installed ?? emptyRelease) === emptyRelease && isIdle(service) && !(await exists(service));
+    if (!isIdle(service)) return;
+    usedMs.delete(service);
+    uploads.delete(service);
+    imported.delete(service);
+    if (hasSeparateInbox(service) || (isOrphan && installed === null)) await removeTree(inbox);
+    else await purgeStale(inbox, { reserveBytes });
+    // Only `services remove` deletes data, which an earlier service of this name may have left.
+    if (isOrphan && installed !== null) await host.request(service, { verb: 'remove', keepData: true });
+  };
+
+  return {
+    async inspect(service, { release, compareWith }) {
+      const base = host.baseOf(service);
+      const path = releasePath(base, release);
+      if (!isFresh(service, release) || !existsSync(path)) await compareRelease(base, release);
+      const spec = readSpec(path);
+      if (spec !== null)
+        return { version: readServiceVersion(path), spec, ...(await compare(base, release, spec, compareWith)) };
+      throw new ClusterError('not-found', `${service} has no such release`, {
+        next: `claudecluster services show ${service}`,
+      });
+    },
+    stage: async (service, request, signal) => ({ bytesTransferred: await stage(service, request, signal) }),
+    progress: (service) => progress.get(service) ?? null,
+    async serve(service, request) {
+      request.input.on('error', () => {});
+      request.output.on('error', () => {});
+      if (request.direction === 'push') uploads.set(service, isReserved(service) ? 'built' : 'pushed');
+      else if (uploads.get(service) === 'pushed') uploads.delete(service);
+      if (request.capabilities === listCapability) return serveList(request, () => serveAsList(service, request));
+      try {
+        const where = request.direction === 'pull' ? { base: host.baseOf(service) } : openInbox(service);
+        return await serveRelease({ ...request, ...where, transfer, reserveBytes, pushBytesMax });
+      } catch (thrown) {
+        request.output.end();
+        return { exitCode: refusedExit, stderr: errorLine(asClusterError(thrown, 'disk')) };
+      }
+    },
+    finishPush: (service, hash, capabilities) =>
+      inTurn(`${service}/${hash}`, async () => {
+        if (capabilities !== listCapability) await finishPush(openInbox(service).base, hash, pushBytesMax);
+        await importFromInbox(service, hash);
+        imported.set(service, { hash, atMs: clock.nowMs() });
+      }),
+    reserve(service, forMs) {
+      const reservation = { service, untilMs: clock.nowMs() + forMs };
+      reservations.add(reservation);
+      usedMs.set(service, clock.nowMs());
+      return () => {
+        if (reservations.delete(reservation) && clock.nowMs() < reservation.untilMs) usedMs.set(service, clock.nowMs());
+      };
+    },
+    withoutUploads(instances) {
+      for (const service of uploads.keys())
+        if ((instances[service]?.state ?? 'absent') !== 'absent') uploads.delete(service);
+      // After a first deployment that failed, the leader must see the site and the process beside to end them.
+      const shown = Object.entries(instances).filter(
+        ([name, { state, site, beside }]) =>
+          state !== 'absent' || site || beside || !(uploads.has(name) || isReserved(name)),
+      );
+      return Object.fromEntries(shown);
+    },
+    async cleanUp(exists) {
+      const warn = (thrown: unknown): void =>
+        logger.warn({ error: asClusterError(thrown).message }, 'cannot clean up the releases of a service');
+      try {
+        const inboxes = (await readdir(deps.inboxes).catch(() => [])).filter(isServiceName);
+        for (const service of new Set([...inboxes, ...host.names()])) await cleanUpOne(service, exists).catch(warn);
+        await emptyTrash(join(deps.inboxes, 'any'));
+      } catch (thrown) {
+        warn(thrown);
+      }
+    },
+  };
+}

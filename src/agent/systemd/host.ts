@@ -1,0 +1,346 @@
+/**
+ * The daemon's side of services on an installed host. It needs no group and no writable path that the daemon of an
+ * older package lacks, so services work as soon as the package is upgraded.
+ * - paths.ts, events.ts: what the daemon, root's programs and the package's scripts share
+ * - unit.ts: the guard's connection to systemd
+ * - replicas.ts, derived-unit.ts, slot-checks.ts: the units of its slots and its other processes
+ * - proxy*.ts: the proxy's units; host-proxy.ts: the daemon's access to them
+ * - launch.ts: the environment and the program of a service
+ * - credentials.ts, jobs.ts, runs.ts: its decrypted secrets, its jobs and its runs
+ * - builds.ts: the sandboxes of its builds
+ * - logs.ts, journal.ts: its log
+ * - listeners.ts, memory.ts: its ports and its memory
+ * - programs/, on-demand.ts: the package's programs
+ */
+
+import { chmodSync, existsSync, readdirSync, statSync } from 'node:fs';
+import { basename } from 'node:path';
+import { z } from 'zod';
+import { readBootId } from '../../base/boot.ts';
+import { errno, makeDir, orElse, quietly } from '../../base/files.ts';
+import { parseAs } from '../../base/parse-as.ts';
+import { nodePaths } from '../../base/paths.ts';
+import { createKeyedQueue } from '../../base/queue.ts';
+import { isServiceName } from '../../base/service-names.ts';
+import { asClusterError, ClusterError } from '../../errors.ts';
+import { readProcess, specOf, writeNote } from '../../guard/service/files.ts';
+import type { QueueRequest, VariablesAnswer } from '../../guard/service/host-request.ts';
+import { isRecycling } from '../../guard/service/recycling.ts';
+import { recordedReplicas } from '../../guard/service/replicas.ts';
+import { readRunStatus } from '../../guard/service/runs.ts';
+import { otherSlot, readBeside } from '../../guard/service/slots.ts';
+import { describeExit } from '../../guard/service/start.ts';
+import type { Clock } from '../../ports/clock.ts';
+import { defaultProxySettings, type ProxySettings } from '../../ports/proxy.ts';
+import type { Slot } from '../../ports/services.ts';
+import { readDiskSpace } from '../../release/disk-space.ts';
+import { discard, emptyTrash } from '../../release/trash.ts';
+import { readBuildEnd } from '../../root/service/builds.ts';
+import { isRunActive } from '../../root/service/runs.ts';
+import { createServiceInbox } from '../../services/base-directory.ts';
+import { hasData } from '../../services/data.ts';
+import { deploymentJob } from '../../services/job.ts';
+import { clipped, tail } from '../../services/messages/fields.ts';
+import { memberReport } from '../../services/messages/reports.ts';
+import type { JobStatus, LogPage, RunStatus } from '../../services/messages.ts';
+import { quorumLimitsMs, type ServiceHost, type ServiceProcess } from '../../services/service-host.ts';
+import { isSlot } from '../../services/spec.ts';
+import { readAdoption } from '../../systemd/adoption-record.ts';
+import { eventFile, readEvent, readHeldPort, readUnitStart, type UnitStart } from '../../systemd/events.ts';
+import { readHostPackage } from '../../systemd/host-package.ts';
+import type { HostPaths } from '../../systemd/host-paths.ts';
+import { findListener } from '../../systemd/listeners.ts';
+import { callOnDemand } from '../../systemd/on-demand.ts';
+import {
+  checkSocketOf,
+  checkUnit,
+  eventsOf,
+  logsSocket,
+  queueUnit,
+  replicaUnit,
+  type ServicePaths,
+  servicePaths,
+  servicesOf,
+  serviceUnit,
+  streamSocket,
+} from '../../systemd/service-paths.ts';
+import { systemctl } from '../../systemd/systemctl.ts';
+import { withAdoptedUnits } from './adopted-host.ts';
+import { callQueue, callRootHelper, dropRequestsIn, readAnswer } from './helper-client.ts';
+import { createHostProxy } from './host-proxy.ts';
+import { measureUnits } from './memory.ts';
+
+export interface SystemdHostDeps {
+  paths: HostPaths;
+  clock: Clock;
+  /** The disk reserve, in bytes. Default: see `readDiskSpace`. */
+  reserveBytes?: number | undefined;
+  /** From the node's configuration. Default: `defaultProxySettings`. */
+  proxy?: ProxySettings;
+}
+
+/** Root may have to copy and hash 60,000 files on a slow disk. */
+const workMs = 900_000;
+/** The time that systemd may take to start a program on a busy host. */
+const startMs = 5_000;
+/** The same for a unit with Node.js that a request starts. The leader's limits for `quorum` commands exceed the sum. */
+const onDemandMs = 18_000;
+const logsTimeoutMs = 30_000;
+/** Each query about a job starts a root program, so an answer about a running one is reused for this time. */
+const jobStatusMs = 2_000;
+
+/** From this contract on, the guard judges more than 5xx. */
+const outcomesContract = 4;
+const withoutUsual = ({ usual: _, ...request }: QueueRequest & { usual?: unknown }): QueueRequest => request;
+
+/** The check's server runs as the service, so its answer is untrusted. */
+const checkResponse = z.object({ answer: z.object({ failure: z.string().max(300) }) });
+
+const quorumResponse = z.object({
+  answer: z.object({ status: memberReport.shape.status, problem: clipped(300), output: tail }),
+});
+
+export function createSystemdHost(deps: SystemdHostDeps): ServiceHost {
+  const { paths: host, clock, reserveBytes } = deps;
+  const bootId = readBootId();
+  const of = (name: string): ServicePaths => servicePaths(host, name);
+  const send = createSender(deps);
+  const readVariables = createVariablesReader(send);
+  const names = (): string[] =>
+    existsSync(servicesOf(host.base)) ? readdirSync(servicesOf(host.base)).filter(isServiceName) : [];
+  const packaged: Parameters<typeof withAdoptedUnits>[0] = {
+    names,
+    baseOf: (name) => of(name).base,
+    runDirOf: (name) => of(name).runDir,
+    inboxOf(name) {
+      const { inbox } = of(name);
+      createServiceInbox(inbox);
+      // The sandbox receives as another user of the daemon's group.
+      for (const dir of [inbox, nodePaths(inbox).releases]) chmodSync(dir, 0o750);
+      return inbox;
+    },
+    async request(name, request) {
+      // Root refuses a field that it does not know.
+      const isUnknown = 'usual' in request && (readHostPackage(host.package)?.contract ?? 0) < outcomesContract;
+      await send(of(name), isUnknown ? withoutUsual(request) : request);
+      if (request.verb === 'remove')
+        await discard(of(name).inbox, of(name).inbox).then(() => void emptyTrash(of(name).inbox));
+    },
+    process: (name) => currentProcess(of(name), bootId, clock.nowMs()),
+    replicas(name) {
+      const paths = of(name);
+      const files = { ...paths, bootId };
+      return new Map(
+        recordedReplicas(files).flatMap((replica) => {
+          // The guard writes the next record before it deletes the events, so an old record is never read without them.
+          const start = readUnitStart(eventsOf(paths, replica));
+          const record = readProcess(files, replica);
+          if (record === null) return [];
+          return [[replica, withExit(paths, record, start, () => replicaUnit(name, replica), clock.nowMs())] as const];
+        }),
+      );
+    },
+    beside(name) {
+      const paths = of(name);
+      const record = readBeside({ ...paths, bootId });
+      if (record === null) return null;
+      const seen = withSlotExit(paths, record, record.slot, clock.nowMs());
+      const start = record.state === 'running' ? readUnitStart(eventsOf(paths, record.slot)) : null;
+      // The guard counts this crash before the next start.
+      const hasCrashed = start?.exit?.how === 'itself' && start.incarnation === record.incarnation;
+      return { ...record, ...seen, slot: record.slot, crashes: record.crashes + Number(hasCrashed) };
+    },
+    memory() {
+      const adopted = names().flatMap((name) => {
+        const unit = orElse(() => readAdoption(of(name).base), null)?.unit;
+        return unit === undefined ? [] : [[unit, name] as const];
+      });
+      return measureUnits(systemctl, new Map(adopted));
+    },
+    proxy: createHostProxy({
+      host,
+      settings: deps.proxy ?? defaultProxySettings,
+      send: (name, request) => send(of(name), request),
+      unitOf(name) {
+        const slot = readProcess({ ...of(name), bootId })?.slot;
+        return slot === undefined ? readEvent(of(name).events, 'unit') || serviceUnit(name) : replicaUnit(name, slot);
+      },
+    }),
+    note: (name, note) => writeNote(of(name).note, note),
+    async listener(name, port, replica) {
+      const events = eventsOf(of(name), replica);
+      const found = findListener('/proc/net', readUnitStart(events)?.uid ?? null, port, readHeldPort(events));
+      if (!isSlot(replica)) return found;
+      // Both slots run as the same user.
+      const other = readProcess({ ...of(name), bootId }, otherSlot(replica))?.port;
+      return { ...found, ownPorts: found.ownPorts.filter((one) => one !== other) };
+    },
+    async execCheck(name, timeoutMs, replica) {
+      if (readUnitStart(eventsOf(of(name), replica))?.exit !== null) return 'the service is not running';
+      const slot = isSlot(replica) ? replica : undefined;
+      const response = await callOnDemand(
+        checkSocketOf(of(name), slot),
+        basename(checkUnit(name, slot), '.service'),
+        { timeoutMs, replica },
+        timeoutMs + onDemandMs,
+      );
+      const parsed = parseAs(response, checkResponse);
+      const failure = 'value' in parsed ? parsed.value.answer.failure : 'cannot be run';
+      return failure && `the check failed: ${failure}`;
+    },
+    async quorum(name, request) {
+      const unit = basename(checkUnit(name), '.service');
+      const timeoutMs = quorumLimitsMs[request.command] + onDemandMs;
+      const parsed = parseAs(await callOnDemand(checkSocketOf(of(name)), unit, request, timeoutMs), quorumResponse);
+      if ('value' in parsed) return parsed.value.answer;
+      throw new ClusterError('service-manager', `${unit} gave no valid answer`);
+    },
+    async facts(name, requires, withData) {
+      const { base, envFile } = of(name);
+      const set = await readVariables(of(name));
+      const space = await readDiskSpace(host.base, reserveBytes);
+      return {
+        missing: requires.filter((one) => !set.names.includes(one)),
+        envFile,
+        envProblem: set.problem,
+        assignsPorts: false,
+        diskAvailableBytes: Math.max(0, space.freeBytes - space.reserveBytes),
+        ...(withData && hasData(base) && (await send<{ data: string[] }>(of(name), { verb: 'data' }))),
+      };
+    },
+    logs: async (query) =>
+      readAnswer<LogPage>(await callOnDemand(logsSocket(host), 'claudecluster-logs', query, logsTimeoutMs)),
+    job: createJobReader(deps, send),
+    async run(name, id) {
+      const known = readRunStatus({ ...of(name), bootId }, id);
+      if (known !== null) return known;
+      return isRunActive(of(name), id) ? { state: 'running', why: '' } : send<RunStatus>(of(name), { verb: 'run', id });
+    },
+    runSocket: (name, id) => streamSocket(of(name), id),
+    buildSocket: (name, id) => streamSocket(of(name), id),
+    buildEnd: (name, id) => readBuildEnd(of(name), id),
+    secrets(name, verb, request) {
+      // Root refuses other fields, such as the caller's epoch.
+      const { sealed, publicKey } = request as Record<string, unknown>;
+      return send(of(name), { verb, sealed, publicKey } as QueueRequest);
+    },
+  };
+  return withAdoptedUnits(packaged, host, (name, request) => send(of(name), request));
+}
+
+function createJobReader(
+  { paths: host, clock }: SystemdHostDeps,
+  send: ReturnType<typeof createSender>,
+): ServiceHost['job'] {
+  const running = new Map<string, { id: string; status: JobStatus; untilMs: number }>();
+  return async (name, updateId, kind) => {
+    const paths = servicePaths(host, name);
+    const id = deploymentJob(updateId, kind).id;
+    const last = running.get(name);
+    if (last?.id === id && clock.nowMs() < last.untilMs && readEvent(paths.events, 'job') === id) return last.status;
+    const status = await send<JobStatus>(paths, { verb: 'job', updateId, kind });
+    if (status.state === 'running') running.set(name, { id, status, untilMs: clock.nowMs() + jobStatusMs });
+    else running.delete(name);
+    return status;
+  };
+}
+
+/** Only root can read an environment file, so its answer is kept until the file changes. */
+function createVariablesReader(send: ReturnType<typeof createSender>) {
+  const known = new Map<string, { version: string; answer: VariablesAnswer }>();
+  return async (paths: ServicePaths): Promise<VariablesAnswer> => {
+    let version: string | null = null;
+    try {
+      const { dev, ino, size, ctimeNs } = statSync(paths.envFile, { bigint: true });
+      version = `${dev} ${ino} ${size} ${ctimeNs}`;
+    } catch (error) {
+      if (errno(error) === 'ENOENT') return { names: [], problem: '' };
+    }
+    const last = known.get(paths.name);
+    if (last?.version === version) return last.answer;
+    const answer = await send<VariablesAnswer>(paths, { verb: 'variables' });
+    if (version !== null && answer.problem === '') known.set(paths.name, { version, answer });
+    return answer;
+  };
+}
+
+/** Sends each service's requests in order. Only the first one needs the root helper, which opens the queue. */
+function createSender({ paths: { own, run }, clock }: SystemdHostDeps) {
+  const queue = createKeyedQueue();
+  // Someone may have stopped the queue of these services.
+  const unanswered = new Set<string>();
+  const deliver = async <T extends object>(
+    { name, requests, openMark }: ServicePaths,
+    request: QueueRequest,
+  ): Promise<T> => {
+    try {
+      // If this fails, writing the request reports the reason.
+      quietly(() => makeDir(requests));
+      // Any request that is still there came from an earlier daemon.
+      dropRequestsIn(requests);
+      if (unanswered.delete(name) || !existsSync(openMark))
+        await callRootHelper({ own, run, clock }, { verb: 'open-service', service: name });
+      return await callQueue<T>(
+        { run: servicesOf(run), clock },
+        { dir: requests, unit: queueUnit(name), workMs },
+        request,
+      );
+    } catch (thrown) {
+      if (asClusterError(thrown).code === 'service-manager') unanswered.add(name);
+      throw thrown;
+    }
+  };
+  return <T extends object>(paths: ServicePaths, request: QueueRequest): Promise<T> =>
+    queue.run(paths.name, () => deliver<T>(paths, request));
+}
+
+/** Combines the guard's record with what systemd has done since. */
+function currentProcess(paths: ServicePaths, bootId: string, nowMs: number): ServiceProcess | null {
+  const { name, base, runDir, events } = paths;
+  const start = readUnitStart(events);
+  let latest: ServiceProcess | null = readProcess({ base, runDir, bootId });
+  if (latest?.slot !== undefined) return withSlotExit(paths, latest, latest.slot, nowMs);
+  if (start !== null && start.incarnation === start.invocation) {
+    const { incarnation, release } = start;
+    const writtenMs = statSync(eventFile(events, 'started'), { throwIfNoEntry: false })?.mtimeMs ?? Date.now();
+    const startedAtMs = nowMs - Math.max(0, Math.round(Date.now() - writtenMs));
+    latest = {
+      incarnation,
+      release,
+      state: 'running',
+      why: '',
+      startedAtMs,
+      port: specOf(base, release)?.port ?? null,
+      // It has the credential that the guard wrote last.
+      ...(latest?.secrets && { secrets: latest.secrets }),
+    };
+  }
+  return latest && withExit(paths, latest, start, () => readEvent(events, 'unit') || serviceUnit(name), nowMs);
+}
+
+const withSlotExit = (paths: ServicePaths, latest: ServiceProcess, slot: Slot, nowMs: number): ServiceProcess =>
+  withExit(paths, latest, readUnitStart(eventsOf(paths, slot)), () => replicaUnit(paths.name, slot), nowMs);
+
+function withExit(
+  { base }: ServicePaths,
+  latest: ServiceProcess,
+  start: UnitStart | null,
+  unit: () => string,
+  nowMs: number,
+): ServiceProcess {
+  if (latest.state !== 'running') return latest;
+  if (start?.incarnation !== latest.incarnation) {
+    const why = `systemd has not started it; see systemctl status ${unit()}`;
+    if (nowMs - latest.startedAtMs < startMs) return latest;
+    // The monitor limits the wait for a successor.
+    return { ...latest, state: 'exited', why, ...(latest.first && { recycled: true }) };
+  }
+  if (start.exit === null) return latest;
+  const recycled = isRecycling(base, latest, start.exit) && ({ recycled: true } as const);
+  return {
+    ...latest,
+    ...recycled,
+    state: start.exit.how === 'by-hand' ? 'stopped' : 'exited',
+    why: describeExit(start.exit),
+  };
+}

@@ -1,0 +1,112 @@
+/** Tells the operator where the data of a service is, and when a change separates the service from it. Pure. */
+
+import { deployCommand } from '../../base/service-names.ts';
+import type { NodeInfo } from '../../ports/membership.ts';
+import { webProcess } from '../../ports/services.ts';
+import { matchesPlacement } from '../../services/spec.ts';
+import { awaitsPin, currentHasData, dataHostsOf, stillMembers, withoutMark } from '../1-gather/data-hosts.ts';
+import { type DeployInput, isUsersDeploy } from '../1-gather/input.ts';
+import { type Definition, findRelease } from '../model/definition.ts';
+import { selects } from '../model/processes.ts';
+import { nameSome } from '../model/task-rules.ts';
+import type { DeployPlan, PlannedHost, ServiceView } from '../service-api.ts';
+
+const maxInLine = 10;
+
+export const hostsLine = (names: string[]): string =>
+  `\`hosts: [${(names.length > maxInLine ? [names[0], '…', names.at(-1)] : names).join(', ')}]\``;
+
+const idsOf = (nodes: { nodeId: string }[]): string[] => nodes.map(({ nodeId }) => nodeId);
+
+function leftOutNotes(service: string, names: string[], members: NodeInfo[]): string[] {
+  const pinned = new Set(names);
+  const others = idsOf(members).filter((nodeId) => !pinned.has(nodeId));
+  const [first] = others;
+  if (first === undefined) return [];
+  return [
+    `${nameSome(others)} ${others.length === 1 ? 'is' : 'are'} left out, because the data of ${service} is on ${nameSome(names)} and is not copied. To include ${first} with separate, empty data, set ${hostsLine([...names, first])} in claudecluster.yaml and deploy`,
+  ];
+}
+
+const lostText = (service: string, names: string[]): string =>
+  `the data of ${service} was on ${nameSome(names.map(withoutMark))}, which left the cluster`;
+
+/** Returns undefined for a service without data. */
+export function dataViewOf(definition: Definition, members: NodeInfo[]): ServiceView['data'] {
+  const { current, hosts } = definition;
+  if (current === null || !(hosts.byData || currentHasData(definition))) return undefined;
+  const webHosts = findRelease(definition, current)?.settings.processes?.[webProcess]?.hosts;
+  return {
+    hosts: stillMembers(dataHostsOf(definition, members), members),
+    pinned: hosts.byData === true || awaitsPin(definition),
+    ...(webHosts && { webHosts }),
+  };
+}
+
+export function dataNotes(definition: Definition, members: NodeInfo[]): string[] {
+  const { name, current, hosts } = definition;
+  if (current === null || !hosts.byData) return [];
+  const names = stillMembers(hosts.names, members);
+  if (names.length === 0)
+    return [`${lostText(name, hosts.names)}; ${deployCommand(name)} starts it with empty data on the other nodes`];
+  return [...separateNotes(name, names), ...leftOutNotes(name, names, members)];
+}
+
+function separateNotes(service: string, names: string[]): string[] {
+  if (names.length < 2) return [];
+  return [
+    `each of ${nameSome(names)} has its own data, so visitors of ${service} may see different content. To run it on one host, set ${hostsLine(names.slice(0, 1))} in claudecluster.yaml`,
+  ];
+}
+
+export function dataPlanNotes(input: DeployInput, { service, action, order }: DeployPlan): string[] {
+  const { definition, target, hosts, members } = input;
+  if (!['deploy', 'rollback', 'start'].includes(action) || definition?.adopted !== undefined) return [];
+  const isUnknown = currentHasData(definition) === undefined && !target.settings.hasData;
+  const recorded = isUnknown ? [] : dataHostsOf(input.tombstone ?? definition, members);
+  const withData = stillMembers(recorded, members);
+  const notes = leavingNotes(input, order, new Set([...withData, ...(definition?.dataOn ?? [])]));
+  if (!target.settings.hasData) return notes;
+
+  const kept = new Set(withData);
+  const added = idsOf(members.filter((node) => matchesPlacement(hosts, node) && !kept.has(node.nodeId)));
+  if (recorded.length > 0 && added.length > 0) {
+    notes.push(
+      withData.length === 0
+        ? `${lostText(service, recorded)}, so it starts empty on ${nameSome(added)}`
+        : `${service} starts on ${nameSome(added)} without the data on ${nameSome(withData)}: each host has its own data`,
+    );
+  }
+  const reinstalled = order.filter(({ nodeId, from, does }) => does === 'change' && from === null && kept.has(nodeId));
+  if (definition?.current != null && reinstalled.length > 0)
+    notes.push(`${service} is missing on ${nameSome(idsOf(reinstalled))}. On a reinstalled host, it starts empty`);
+  if (!hosts.byData || !isUsersDeploy(input)) return notes;
+  const isFirst = withData.length === 0 || definition?.hosts.byData !== true;
+  return [
+    ...notes,
+    ...(isFirst ? separateNotes(service, hosts.names) : []),
+    ...leftOutNotes(service, hosts.names, members),
+  ];
+}
+
+/** An offline host loses the service when it returns, and a host may lose only `web`. */
+function leavingNotes(input: DeployInput, order: PlannedHost[], withData: ReadonlySet<string>): string[] {
+  const { definition, target, hosts, members, request } = input;
+  const current = findRelease(definition, definition?.current);
+  if (current === undefined) return [];
+  const retired = new Set(idsOf(order.filter(({ does }) => does === 'retire')));
+  const holders = members.filter(({ nodeId }) => withData.has(nodeId));
+  const leaves = (node: NodeInfo): boolean =>
+    retired.has(node.nodeId) || (!input.reports.has(node.nodeId) && !matchesPlacement(hosts, node));
+  const losesWeb = (node: NodeInfo): boolean =>
+    !leaves(node) && selects(current.settings, webProcess, node) && !selects(target.settings, webProcess, node);
+  const note = (what: string, nodes: NodeInfo[]): string[] =>
+    nodes.length === 0 ? [] : [leavingText(what, idsOf(nodes))];
+  return [
+    ...note(request.service, holders.filter(leaves)),
+    ...note(`the web process of ${request.service}`, holders.filter(losesWeb)),
+  ];
+}
+
+export const leavingText = (what: string, names: string[]): string =>
+  `this takes ${what} off ${nameSome(names)}, which ${names.length === 1 ? 'has' : 'have'} its data. The data stays there, and is not copied to another host`;

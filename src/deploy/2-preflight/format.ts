@@ -1,0 +1,101 @@
+/** Keeps a service away from nodes and packages that cannot read its format or its fields, or would ignore its floor (P11). Pure. */
+
+import { type Refusal, refusal } from '../../base/refusal.ts';
+import { deployCommand } from '../../base/service-names.ts';
+import { outdatedPart } from '../../cluster/control/targets.ts';
+import { servicesProtocol } from '../../cluster/update/features.ts';
+import type { Deployment, ReleaseSettings } from '../../ports/deployment.ts';
+import type { NodeInfo } from '../../ports/membership.ts';
+import type { TargetNode } from '../../project/pack.ts';
+import { fieldsOfProtocol5, format2Needs, type NodeNeeds, protocol5Needs } from '../../release/service-spec.ts';
+import { matchesPlacement } from '../../services/spec.ts';
+import { type DeployInput, isUsersDeploy } from '../1-gather/input.ts';
+import { hasInstance } from '../hosts.ts';
+import { type Definition, findRelease, type KnownRelease } from '../model/definition.ts';
+import { nameSome } from '../model/task-rules.ts';
+import type { PlannedHost } from '../service-api.ts';
+
+export const packageAdvice = (nodes: string): string =>
+  `run \`claudecluster setup\` to install the current package on ${nodes}`;
+
+const needsOf = (settings: ReleaseSettings): NodeNeeds =>
+  fieldsOfProtocol5(settings).length > 0 ? protocol5Needs : format2Needs;
+
+/** Returns the protocol that a running update of claudecluster must have, because its nodes may roll back. */
+export function protocolNeededBy(action: Deployment['action'], settings: ReleaseSettings | undefined): number {
+  const bringsFormat2 = (action === 'deploy' || action === 'rollback') && settings?.format === 2;
+  return bringsFormat2 ? needsOf(settings).protocol : servicesProtocol;
+}
+
+/**
+ * A user's deployment needs every node, by the same rule as packing. Anything else needs only the hosts that it changes,
+ * so that one older node elsewhere never blocks a rollback.
+ */
+export function refuseFormat(input: DeployInput, order: PlannedHost[]): Refusal[] {
+  const { request, target, members } = input;
+  const hasDomain = input.domains !== undefined;
+  const needsFormat2 = target.settings.format === 2 || hasDomain;
+  const hasFloor = input.definition?.floor !== undefined && request.action !== 'remove';
+  if ((!needsFormat2 && !hasFloor) || request.action === 'stop') return [];
+  const changed = new Set(order.filter(({ does }) => does === 'change').map(({ nodeId }) => nodeId));
+  const needs = needsOf(target.settings);
+  return members.flatMap((node) => {
+    const { nodeId } = node;
+    const part = (needsFormat2 && isUsersDeploy(input)) || changed.has(nodeId) ? outdatedPart(node, needs) : undefined;
+    if (part === undefined) return [];
+    const { seen, next } = describe(part, nodeId, request.service, target, reasonOf(hasDomain, hasFloor));
+    return refusal(part === 'release' ? 'protocol' : 'package', nodeId, seen, `${needs.version} or newer`, next);
+  });
+}
+
+/** Names the hosts that joined, returned or rolled back with something too old for the current release. */
+export function formatNotes(definition: Definition, members: NodeInfo[]): string[] {
+  const { name, current, hosts } = definition;
+  const release = findRelease(definition, current);
+  const hasFloor = definition.floor !== undefined;
+  if (release === undefined || (release.settings.format !== 2 && !hasFloor)) return [];
+  const own = members.filter((node) => hasInstance(node, name) || matchesPlacement(hosts, node));
+  return (['release', 'package', 'supervisor'] as const).flatMap((part) => {
+    const nodes = nameSome(
+      own.filter((node) => outdatedPart(node, needsOf(release.settings)) === part).map(({ nodeId }) => nodeId),
+    );
+    const { seen, next } = describe(part, nodes, name, release, reasonOf(definition.domains !== undefined, hasFloor));
+    return nodes === '' ? [] : `${seen}; ${next}`;
+  });
+}
+
+/** Returns what needs a newer host whatever the format of the release is, or null. */
+const reasonOf = (hasDomain: boolean, hasFloor: boolean): string | null =>
+  hasDomain ? 'a domain' : hasFloor ? 'a minimum version' : null;
+
+function describe(
+  part: NonNullable<TargetNode['outdated']>,
+  nodes: string,
+  service: string,
+  { version: { version }, settings }: KnownRelease,
+  reason: string | null,
+): Pick<Refusal, 'seen' | 'next'> {
+  const [what, remedy = ''] = {
+    release: ['claudecluster', 'run `claudecluster update`'],
+    package: ['the package', packageAdvice(nodes)],
+    supervisor: [
+      'the service supervisor',
+      `end \`supervise --services-of\` on ${nodes}, which restarts the services there`,
+    ],
+  }[part];
+  const isTooOld = `${what} on ${nodes} is too old for ${service} ${version}`;
+  const [field] = fieldsOfProtocol5(settings);
+  if (field === undefined && reason !== null) return { seen: `${isTooOld}, which has ${reason}`, next: remedy };
+  if (field !== undefined || settings.arch !== undefined || settings.packages !== undefined) {
+    // The setup also updates the release, and these fields need both.
+    const next = part === 'release' ? 'run `claudecluster setup`' : remedy;
+    return {
+      seen: `${isTooOld}, which has \`${field ?? (settings.arch === undefined ? 'packages' : 'build')}\``,
+      next,
+    };
+  }
+  return {
+    seen: `${isTooOld}, which has format 2`,
+    next: `${remedy}, or run ${deployCommand(service, '--format 1')}`,
+  };
+}

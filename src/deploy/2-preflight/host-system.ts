@@ -1,0 +1,94 @@
+/** What a release needs of a host's system: the architecture that it was built for, and its Debian packages. Pure. */
+
+import { type Refusal, refusal } from '../../base/refusal.ts';
+import type { NodeInfo } from '../../ports/membership.ts';
+import { matchesPlacement } from '../../services/spec.ts';
+import { type DeployInput, isUsersDeploy } from '../1-gather/input.ts';
+import { hasInstance, isOnline } from '../hosts.ts';
+import { type Definition, findRelease, type KnownRelease } from '../model/definition.ts';
+import { nameSome } from '../model/task-rules.ts';
+import type { DeployPlan } from '../service-api.ts';
+
+export const oneArchitectureAdvice =
+  'limit `hosts` in claudecluster.yaml to one architecture, by names or labels; `claudecluster nodes label` changes labels';
+const installAdvice = '`claudecluster setup` installs';
+
+/** Whether the node is known to have another architecture than the release was built for. */
+export const isForeign = ({ settings: { arch } }: KnownRelease, { platform }: NodeInfo): boolean =>
+  arch !== undefined && platform !== undefined && platform.arch !== arch;
+
+/** For a host that the deployment changes. */
+export function refuseSystem(input: DeployInput, node: NodeInfo): Refusal[] {
+  const { action } = input.request;
+  return action === 'restart' || action === 'secrets'
+    ? []
+    : [...refuseArchitecture(input, node), ...refusePackages(input, node)];
+}
+
+function refuseArchitecture({ request, target, stragglers }: DeployInput, { nodeId, platform }: NodeInfo): Refusal[] {
+  const { arch } = target.settings;
+  // A daemon reports its platform shortly after its start. The leader waits for that, but a user's fix must not.
+  if (arch === undefined || platform?.arch === arch || (platform === undefined && stragglers === null)) return [];
+  const release = `${request.service} ${target.version.version}`;
+  const seen = `${release} was built for ${arch}, and ${nodeId} is ${platform?.arch ?? 'of an unknown architecture'}`;
+  return [refusal('architecture', nodeId, seen, `a host with ${arch}`, oneArchitectureAdvice)];
+}
+
+/** A host may answer with any names. */
+export function missingOn({ facts, target }: DeployInput, nodeId: string): string[] {
+  return target.settings.packages?.filter((name) => facts.get(nodeId)?.missingPackages?.includes(name)) ?? [];
+}
+
+/**
+ * Only a package that a user's deployment adds is a reason to refuse, so that no fix or rollback waits for apt. The
+ * leader also leaves a new host alone: a failed trial would be final, while a refusal ends with the installation.
+ */
+function refusePackages(input: DeployInput, node: NodeInfo): Refusal[] {
+  const { definition, stragglers, request } = input;
+  const before = findRelease(definition, definition?.current)?.settings.packages ?? [];
+  const isNewHost = stragglers !== null && !hasInstance(node, request.service);
+  const missing = missingOn(input, node.nodeId).filter(
+    (name) => isNewHost || (isUsersDeploy(input) && !before.includes(name)),
+  );
+  if (missing.length === 0) return [];
+  const next = `run \`claudecluster setup\` in the application's directory, or on ${node.nodeId}: \`sudo apt install ${missing.join(' ')}\``;
+  const seen = `not installed: ${missing.join(', ')}`;
+  return [refusal('missing-packages', node.nodeId, seen, 'every package in `packages`', next)];
+}
+
+/** Names the hosts that are left out for their architecture, and those that lack packages without being refused. */
+export function systemPlanNotes(input: DeployInput, { action, order, refusals }: DeployPlan): string[] {
+  const planned = new Set(order.map(({ nodeId }) => nodeId));
+  const left = input.members.filter((node) => matchesPlacement(input.hosts, node) && !planned.has(node.nodeId));
+  const refused = new Set(refusals.filter(({ code }) => code === 'missing-packages').map(({ nodeId }) => nodeId));
+  const hosts = order
+    .filter(({ nodeId, does }) => does !== 'retire' && !refused.has(nodeId) && missingOn(input, nodeId).length > 0)
+    .map(({ nodeId }) => nodeId);
+  const names = nameSome([...new Set(hosts.flatMap((nodeId) => missingOn(input, nodeId)))]);
+  return [
+    ...(action === 'rollback' || action === 'start' ? foreignNotes(input.target, left) : []),
+    ...(hosts.length === 0 ? [] : [`packages are missing on ${nameSome(hosts)}; ${installAdvice} ${names}`]),
+  ];
+}
+
+/** Explains why a host that joined or got a label does not run the service. Heartbeats do not list packages. */
+export function systemNotes(definition: Definition, members: NodeInfo[]): string[] {
+  const { name, current, hosts, running, stopped } = definition;
+  const release = findRelease(definition, current);
+  if (release === undefined) return [];
+  const absent = members.filter((node) => isOnline(node) && matchesPlacement(hosts, node) && !hasInstance(node, name));
+  const waiting = namesOf(absent.filter((node) => !isForeign(release, node)));
+  const { packages } = release.settings;
+  const notes = foreignNotes(release, absent);
+  if (waiting !== '' && packages !== undefined && running === null && !stopped)
+    notes.push(`${name} starts on ${waiting} only with its packages; ${installAdvice} ${nameSome(packages)}`);
+  return notes;
+}
+
+function foreignNotes(release: KnownRelease, nodes: NodeInfo[]): string[] {
+  const names = namesOf(nodes.filter((node) => isForeign(release, node)));
+  const what = `${release.version.version}, which was built for ${release.settings.arch}`;
+  return names === '' ? [] : [`${names} cannot run ${what}; ${oneArchitectureAdvice}`];
+}
+
+const namesOf = (nodes: NodeInfo[]): string => nameSome(nodes.map(({ nodeId }) => nodeId));

@@ -1,0 +1,99 @@
+/** The warnings in the plan of a deployment. Pure. */
+
+import { type DeployInput, lacksSecrets, migratedByOf, scopeOfInput } from '../1-gather/input.ts';
+import { adoptionNotes } from '../model/adopted.ts';
+import { findRelease } from '../model/definition.ts';
+import { breaksOlderReleases } from '../model/jobs.ts';
+import { nameSome } from '../model/task-rules.ts';
+import { quorumNotes } from '../quorum/preflight.ts';
+import type { DeployPlan } from '../service-api.ts';
+import { dataPlanNotes } from './data-notes.ts';
+import { systemPlanNotes } from './host-system.ts';
+import { isBelowFloor, oneWayNotes } from './one-way.ts';
+import { overlapNotes } from './overlap.ts';
+import { plannedWeb, processPlanNotes, sparesWeb } from './plan-processes.ts';
+
+export function notesOf(input: DeployInput, plan: DeployPlan): string[] {
+  if (input.obstacles.length > 0) return [];
+  const { service, action, order, target } = plan;
+  const notes: string[] = [];
+  const later = order.filter(({ does }) => does === 'later').map(({ nodeId }) => nodeId);
+  if (later.length > 0) {
+    notes.push(
+      `offline, and ${action === 'restart' ? 'not restarted' : 'brought up to date later'}: ${later.join(', ')}`,
+    );
+    if (breaksOlderReleases(plan.jobs)) notes.push('the afterCommand does not run while a host is offline');
+  }
+  if (input.definition?.stopped === true) {
+    if (action === 'deploy') notes.push(`${service} is stopped, and this deployment starts it`);
+    if (action === 'rollback')
+      notes.push(`${service} stays stopped; \`claudecluster start ${service}\` starts ${target.version}`);
+    if (action === 'secrets') notes.push(`${service} is stopped, and gets the secrets when it starts`);
+  }
+  if (action === 'deploy' && input.target.settings.checksProcessOnly)
+    notes.push('without `port` or `health`, only the process is checked: a release that hangs counts as healthy');
+  if (input.request.options?.ignoreErrors)
+    notes.push('failed requests do not roll this change back, and `watch` does not apply; health checks still count');
+  if (input.unblocks.length > 0)
+    notes.push(`this lifts the block of ${nameSome(input.unblocks)}, which failed without these secrets`);
+  const migratedBy = migratedByOf(input);
+  if (action === 'rollback' && migratedBy !== undefined)
+    notes.push(`the database keeps the new schema: a rollback does not undo the releaseCommand of ${migratedBy}`);
+  const replaced = order
+    .filter(
+      ({ nodeId, from, does }) => from !== null && does === 'change' && lacksSecrets(input, input.reports.get(nodeId)),
+    )
+    .map(({ nodeId }) => nodeId);
+  if (action !== 'secrets' && action !== 'restart' && replaced.length > 0)
+    notes.push(`the stored secrets replace those on ${nameSome(replaced)}`);
+  const unlisted = order.map(({ nodeId }) => nodeId).filter((nodeId) => !input.facts.has(nodeId));
+  if (action === 'remove' && input.request.options?.keepData !== true && unlisted.length > 0)
+    notes.push(`any \`data\` directories on ${nameSome(unlisted)} are deleted too, but cannot be listed now`);
+  return [
+    ...notes,
+    ...dataPlanNotes(input, plan),
+    ...oneWayNotes(input, plan),
+    ...watchNotes(input, plan),
+    ...systemPlanNotes(input, plan),
+    ...processPlanNotes(input, plan),
+    ...overlapNotes(input, plan),
+    ...quorumNotes(input, plan),
+    ...(sparesWeb(input) || plan.overlap ? [] : readinessNotes(input, plan)),
+    ...adoptionNotes(scopeOfInput(input), input.members),
+  ];
+}
+
+function watchNotes(
+  { request, target, definition }: DeployInput,
+  { service, action, isNew, oneWay }: DeployPlan,
+): string[] {
+  const notes =
+    definition?.maintenance && action !== 'remove' ? [`${service} stays in maintenance, so its clients get 503`] : [];
+  const { watchMs, jobs } = target.settings;
+  const isChange = action === 'deploy' && !isNew && definition?.current !== target.version.buildHash;
+  if (watchMs === undefined || !isChange || request.options?.ignoreErrors) return notes;
+  const time = watchMs % 60_000 === 0 ? `${watchMs / 60_000}m` : `${watchMs / 1_000}s`;
+  let effect = 'rolls back if it fails';
+  if (breaksOlderReleases(jobs)) effect = 'only notifies if it fails, because it has an afterCommand';
+  if (isBelowFloor(findRelease(definition, definition?.current)?.version, oneWay?.below ?? definition?.floor))
+    effect = 'only notifies if it fails, because the upgrade is one-way';
+  return [...notes, `the leader watches this release for ${time} after the deployment, and ${effect}`];
+}
+
+/** Warns if a load balancer seems intended, but does not follow the readiness of a host that is about to restart. */
+function readinessNotes({ reports }: DeployInput, { service, action, order, rotation }: DeployPlan): string[] {
+  const serving = order.filter((host) => plannedWeb(host) === 'healthy');
+  if (action === 'stop' || action === 'remove' || serving.length < 2) return [];
+  const changed = serving.filter(({ does }) => does !== 'nothing').map(({ nodeId }) => nodeId);
+  const unasked = changed.filter((nodeId) => reports.get(nodeId)?.rotation?.asked === false);
+  const listens = (nodeId: string): boolean => reports.get(nodeId)?.rotation?.listens === true;
+  const off = (rotation?.drainMs ?? 0) > 0 ? unasked.filter((nodeId) => !listens(nodeId)) : [];
+  const ignored = unasked.filter(listens);
+  const risk = 'so a load balancer may send requests to an instance that restarts';
+  return [
+    ...(off.length > 0 ? [`\`services.listen\` is not set on ${nameSome(off)}, ${risk}`] : []),
+    ...(ignored.length > 0
+      ? [`nothing has asked ${nameSome(ignored)} for /ready/${service} in the last minute, ${risk}`]
+      : []),
+  ];
+}

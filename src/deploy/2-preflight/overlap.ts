@@ -1,0 +1,95 @@
+/** The part of a deployment's plan that says where `web` starts beside the old process, with its notes and refusals. Pure. */
+
+import { type Refusal, refusal } from '../../base/refusal.ts';
+import type { InstanceNotes } from '../../ports/deployment.ts';
+import type { NodeInfo } from '../../ports/membership.ts';
+import { webProcess } from '../../ports/services.ts';
+import { emptyRelease } from '../../services/base-directory.ts';
+import { type DeployInput, isUsersDeploy } from '../1-gather/input.ts';
+import { findRelease } from '../model/definition.ts';
+import { selects } from '../model/processes.ts';
+import { nameSome } from '../model/task-rules.ts';
+import type { DeployPlan, PlannedHost } from '../service-api.ts';
+import { plannedWeb, sparesWeb } from './plan-processes.ts';
+
+const restartsWeb = (input: DeployInput): boolean =>
+  input.request.action !== 'stop' && input.request.action !== 'remove' && !sparesWeb(input);
+
+/** Only a `deploy` takes `overlap: false` back. A lock that made it necessary is in the earlier releases too. */
+export function inheritsInPlace(input: DeployInput): boolean {
+  const { definition, reports, request } = input;
+  if (isUsersDeploy(input) || definition === null) return false;
+  if (definition.inPlace) return true;
+  if (request.action !== 'rollback') return false;
+  const running = new Set([definition.current, ...[...reports.values()].map(({ installed }) => installed)]);
+  return [...running].some((release) => {
+    const { overlap, overlaps, domain, port, quorum } = findRelease(definition, release)?.settings ?? {};
+    return overlap === false || (domain !== undefined && port === null && !quorum && !overlaps);
+  });
+}
+
+export const overlapsIn = (input: DeployInput): boolean =>
+  input.target.settings.overlaps === true && restartsWeb(input) && !inheritsInPlace(input);
+
+/** Whether the proxy holds or forwards the requests while `web` restarts in place. */
+export const isBehindProxy = ({ domains, target }: DeployInput): boolean =>
+  domains !== undefined && target.settings.domain !== undefined;
+
+/** Hosts may run different releases, so each task says whether its switch, and its revert, only move the traffic. */
+export function besideNotesOf(input: DeployInput, node: NodeInfo, from: string, to: string): InstanceNotes {
+  if (!overlapsIn(input) || to === emptyRelease) return {};
+  const { definition, target } = input;
+  const runsInSlot = (release: string): boolean | undefined => {
+    const { settings } = (release === target.version.buildHash ? target : findRelease(definition, release)) ?? {};
+    return settings && settings.overlaps === true && selects(settings, webProcess, node);
+  };
+  const back = from === emptyRelease ? undefined : runsInSlot(from);
+  return { beside: runsInSlot(to) === true, ...(back !== undefined && { revertsBeside: back }) };
+}
+
+export function overlapNotes(input: DeployInput, { service, action, order, overlap }: DeployPlan): string[] {
+  const changed = order.filter(({ does, from }) => does === 'change' && from !== null);
+  if (changed.length === 0 || !restartsWeb(input) || action === 'start') return [];
+  if (overlap) {
+    const tight = changed.flatMap(({ nodeId }) => {
+      const memory = input.facts.get(nodeId)?.memory;
+      return memory !== undefined && memory.availableBytes < memory.webBytes ? nodeId : [];
+    });
+    const remedy = 'add memory, or set `overlap: false` to restart in place';
+    return tight.length === 0 ? [] : [`too little free memory for a second instance on ${nameSome(tight)}: ${remedy}`];
+  }
+  if (!isBehindProxy(input)) return [];
+  const alone = order.filter(({ state, web = state }) => web === 'healthy').length < 2;
+  const meanwhile = alone ? 'lets its requests wait' : 'sends its requests to other hosts';
+  return [`${service} restarts in place, because ${whyInPlace(input)}; meanwhile the proxy ${meanwhile}`];
+}
+
+function whyInPlace({ target: { settings }, definition }: DeployInput): string {
+  if (settings.unit !== undefined || definition?.adopted !== undefined) return 'it runs under an adopted unit';
+  if (settings.quorum !== undefined) return 'it has `quorum`';
+  if (settings.overlaps) return 'its latest deployment has `overlap: false`';
+  return settings.port === null ? 'it has `overlap: false`' : 'it has a fixed `port`';
+}
+
+/** A canary share needs both releases behind the proxy at the same time. */
+export function refuseShare(input: DeployInput, order: PlannedHost[]): Refusal[] {
+  const { service, action, options } = input.request;
+  if (options?.canaryShare === undefined) return [];
+  const refuse = (seen: string, wanted: string, next = 'leave out --canary-share'): Refusal[] => [
+    refusal('canary-share', null, seen, wanted, next),
+  ];
+  const instead = 'use --canary instead, which pauses after the first host';
+  if (action !== 'deploy') return refuse(`a canary share for ${action}`, 'a deployment');
+  if (options.canary) return refuse('both --canary and --canary-share', 'one kind of canary', 'leave out one of them');
+  if (!isBehindProxy(input))
+    return refuse(`${service} has no domain`, 'a proxy that divides the clients', `add \`domain\`, or ${instead}`);
+  if (!overlapsIn(input))
+    return refuse(`${service} restarts in place, because ${whyInPlace(input)}`, 'two releases side by side', instead);
+  const changed = order.filter(({ does }) => does === 'change');
+  const isNoChange = changed.length === 0 && input.definition?.current != null;
+  if (isNoChange || changed.some((host) => host.from !== null && plannedWeb(host) === 'healthy')) {
+    const direct = changed.some(({ from }) => from && !findRelease(input.definition, from.buildHash)?.settings.domain);
+    return direct ? refuse(`the running release of ${service} has no domain`, 'clients that use the proxy') : [];
+  }
+  return refuse(`no host serves a previous release of ${service}`, 'a release for the other clients');
+}

@@ -1,0 +1,286 @@
+/** Observes the instances of one service. A few hosts are polled, and heartbeats describe the others (P12). */
+
+import type { NodeInfo } from '../../ports/membership.ts';
+import type { ReleaseRef } from '../../ports/release-info.ts';
+import type { InstanceSummary } from '../../ports/services.ts';
+import { findNode } from '../../rollout/observation.ts';
+import { inFlightPhases, isOpen } from '../../rollout/record.ts';
+import { noteAwait, type Timers, waitsAt } from '../../rollout/timers.ts';
+import { emptyRelease, emptyReleaseRef } from '../../services/base-directory.ts';
+import type { InstanceReport, JobStatus } from '../../services/messages.ts';
+import { asksToStop, endsWithJob, jobCandidates, latestJob } from '../4-plan/plan-job.ts';
+import { type DeploymentsDeps, isOnline, pollReports, readNodes, reportTimeoutMs, summaryOf } from '../hosts.ts';
+import { isUnfinished, jobMoments } from '../model/jobs.ts';
+import { reportedWeb, summarisedWeb } from '../model/processes.ts';
+import {
+  type DeploymentRecord,
+  type DeploymentStrategy,
+  type HostTask,
+  hostResponds,
+  type InstanceObservation,
+  type ServiceObservation,
+} from '../model/record.ts';
+import {
+  besideHosts,
+  isPaused,
+  isSharing,
+  isTargetBeside,
+  mustCatchUp,
+  runsTarget,
+  shouldServe,
+  startsBeside,
+  timingOf,
+} from '../model/task-rules.ts';
+import { createBystanderObserver } from './observe-requests.ts';
+import { createReportCache } from './report-cache.ts';
+
+/** Maximum number of deployed hosts that are polled because they are suspect, and because they are recent. */
+const maxRechecked = 8;
+/** Polling interval when the end of a soak is due, ms. */
+const duePollMs = 100;
+/** The number of hosts that are polled to confirm that they are in rotation, and that they can run a job. */
+const witnesses = 3;
+/** Polling interval for a running job. Each poll may start a program on its host, ms. */
+const jobPollMs = 1_000;
+const jobTimeoutMs = 5 * reportTimeoutMs;
+
+export function createInstanceObserver(deps: DeploymentsDeps, service: string): DeploymentStrategy['observe'] {
+  const { selfNodeId, raft, clock } = deps;
+  const observeJob = createJobObserver(deps);
+  const observeBystanders = createBystanderObserver(deps);
+  const cache = createReportCache();
+  return async (timers, record, busy) => {
+    const [members, leadership] = await Promise.all([readNodes(deps), raft.leadership()]);
+    const wanted = hostsToPoll(record, members, timers);
+    const watched = new Set(endsWithJob(record) ? [] : besideHosts(record));
+    const needed = members.filter(
+      (node) => isOnline(node) && !busy.has(node.nodeId) && (wanted.has(node.nodeId) || watched.has(node.nodeId)),
+    );
+    const askedAtMs = clock.nowMs();
+    const known = cache.valid({ record, timers, nodes: needed, wanted, nowMs: askedAtMs });
+    const { reports, errors } = await pollReports(
+      deps,
+      service,
+      needed.filter(({ nodeId }) => !known.has(nodeId)),
+    );
+    cache.note(record, reports, askedAtMs);
+    const nodes = members.map((node): InstanceObservation => {
+      const { nodeId, address, status } = node;
+      const instance = reports.get(nodeId) ?? known.get(nodeId);
+      return {
+        nodeId,
+        address,
+        status,
+        asked: reports.has(nodeId) || errors.has(nodeId),
+        healthError: errors.get(nodeId) ?? (isOnline(node) ? '' : 'offline'),
+        ...(instance === undefined ? {} : { instance, installed: installedOf(node, service, instance) }),
+        ...(isOnline(node) && statesOf(instance, summaryOf(node, service))),
+      };
+    });
+    runTimers(timers, record, nodes, { busy, nowMs: clock.nowMs() });
+    const job = record.deployment.jobs === undefined ? undefined : await observeJob(record, nodes, timers);
+    const bystanders = await observeBystanders(record, nodes);
+    const epoch = leadership.leader === selfNodeId && raft.isLeader() ? leadership.epoch : 0;
+    return {
+      self: selfNodeId,
+      epoch,
+      nodes,
+      waits: waitsOfReports(timers, askedAtMs, clock.nowMs()),
+      ...(job === undefined ? {} : { job }),
+      ...(bystanders && { bystanders }),
+    };
+  };
+}
+
+function statesOf(
+  report: InstanceReport | undefined,
+  summary: InstanceSummary | undefined,
+): Pick<InstanceObservation, 'instanceState' | 'webState' | 'healthyBeside'> {
+  const instanceState = (report ?? summary)?.state ?? 'absent';
+  const webState = report === undefined ? summarisedWeb(summary) : reportedWeb(report);
+  const { beside } = report ?? summary ?? {};
+  return {
+    instanceState,
+    ...(webState !== instanceState && { webState }),
+    ...(beside?.state === 'healthy' && { healthyBeside: beside.release }),
+  };
+}
+
+/** The observer returns the status of the unfinished job, and runs its timers. */
+function createJobObserver({ agents, clock }: DeploymentsDeps) {
+  let last: { key: string; atMs: number; status: JobStatus | undefined } | null = null;
+  return async (record: DeploymentRecord, nodes: InstanceObservation[], timers: Timers) => {
+    const job = latestJob(record);
+    if (job === null || !isUnfinished(job)) return undefined;
+    const key = `${record.id} ${job.kind}`;
+    if (last?.key !== key || last.status?.state !== 'running' || clock.nowMs() - last.atMs >= jobPollMs) {
+      const node = findNode({ nodes }, job.nodeId);
+      const status =
+        node &&
+        (await agents(node)
+          .call(record.service, 'job', { updateId: record.id, kind: job.kind }, { timeoutMs: jobTimeoutMs })
+          .catch(() => undefined));
+      last = { key, atMs: clock.nowMs(), status };
+    }
+    const { status } = last;
+    runTimer(timers, 'job-silent', status === undefined, clock.nowMs());
+    runTimer(timers, 'job-ignored', status?.state === 'none' || asksToStop(record), clock.nowMs());
+    return status;
+  };
+}
+
+/** One silent host delays all reports by seconds. A report proves a missed deadline only if it was requested after it. */
+function waitsOfReports(timers: Timers, askedAtMs: number, nowMs: number): ServiceObservation['waits'] {
+  const waits = { ...waitsAt(timers, nowMs) };
+  for (const [key, sinceMs] of timers) {
+    if (/^(?:health|ready|stable|unwell|beside):/.test(key)) waits[key] = Math.max(0, askedAtMs - sinceMs);
+  }
+  return waits;
+}
+
+function hostsToPoll(record: DeploymentRecord, members: NodeInfo[], timers: Timers): Set<string> {
+  const idsOf = (which: (task: HostTask) => boolean): string[] =>
+    record.tasks.filter(which).map(({ nodeId }) => nodeId);
+  const inFlight = idsOf(({ phase }) => inFlightPhases.includes(phase));
+  const job = latestJob(record);
+  if (job !== null && isUnfinished(job)) return new Set([job.nodeId]);
+  const always = [...inFlight, ...rotationWitnesses(record, members, inFlight), ...bystanders(record, inFlight)];
+  // The gate asks the members too, and both must agree on which hosts are silent.
+  if (record.deployment.quorum && inFlight.length === 0) always.push(...idsOf(isOpen));
+  if (record.revertBegun) return new Set(always);
+  const sources = record.tasks.some(({ phase }) => phase === 'pending') ? (record.deployment.sources ?? []) : [];
+  const deployed = idsOf((task) => task.phase === 'committed' && shouldServe(record, task));
+  const states = new Map(members.filter(isOnline).map((node) => [node.nodeId, summaryOf(node, record.service)?.state]));
+  const suspects = deployed.filter(
+    (nodeId) => timers.has(`unwell:${nodeId}`) || ['unhealthy', 'starting'].includes(states.get(nodeId) ?? ''),
+  );
+  // A heartbeat may be seconds old, so the latest hosts are asked before the next one begins and before the end.
+  const recent = inFlight.length === 0 ? deployed.slice(-maxRechecked) : [];
+  const forJobs = (inFlight.length === 0 ? jobMoments : []).flatMap((moment) =>
+    jobCandidates(record, moment)
+      .map(({ nodeId }) => nodeId)
+      .filter((nodeId) => states.has(nodeId))
+      .slice(0, witnesses),
+  );
+  return new Set([...always, ...sources, ...suspects.slice(0, maxRechecked), ...recent, ...forJobs]);
+}
+
+/** Before a failed deployment ends, untouched hosts are asked whether they have passed every check since its start. */
+function bystanders(record: DeploymentRecord, inFlight: string[]): string[] {
+  const isEnding = record.state !== 'running' || record.requested === 'abort';
+  return isEnding && inFlight.length === 0 ? (record.deployment.passingSince ?? []).map(([nodeId]) => nodeId) : [];
+}
+
+/** Heartbeats do not show the rotation, so the next host, the latest ones and a few that should serve are asked. */
+function rotationWitnesses(record: DeploymentRecord, members: NodeInfo[], inFlight: string[]): string[] {
+  if (record.deployment.rotation === undefined) return [];
+  const next = record.tasks.filter(({ phase }) => phase === 'staged').slice(0, 1);
+  const changed = record.tasks.filter(({ phase }) => phase === 'committed' || phase === 'rolled-back');
+  const healthy = members.filter(
+    (node) => summarisedWeb(summaryOf(node, record.service)) === 'healthy' && !inFlight.includes(node.nodeId),
+  );
+  return [...next, ...changed.slice(-maxRechecked), ...healthy.slice(-witnesses)].map(({ nodeId }) => nodeId);
+}
+
+/** Runs each timer for exactly as long as its condition holds. */
+function runTimers(
+  timers: Timers,
+  record: DeploymentRecord,
+  nodes: InstanceObservation[],
+  { busy, nowMs }: { busy: ReadonlySet<string>; nowMs: number },
+): void {
+  const paused = record.deployment.overlap === true && isPaused(record) && !isSharing(record);
+  for (const [nodeId, task] of new Map(record.tasks.map((one) => [one.nodeId, one]))) {
+    if (busy.has(nodeId)) continue;
+    const node = findNode({ nodes }, nodeId);
+    const report = node?.instance;
+    const conditions = {
+      silent: !hostResponds(node),
+      health: task.phase === 'activating' && report !== undefined,
+      ready: task.phase === 'activating' && report !== undefined && hasStarted(record, task, report),
+      stable: task.phase === 'trial' && report !== undefined,
+      rollback: task.phase === 'rolling-back',
+      unwell: task.incarnationTrial !== '' && report !== undefined && !isSteady(record, task, report),
+    };
+    for (const [timer, holds] of Object.entries(conditions)) runTimer(timers, `${timer}:${nodeId}`, holds, nowMs);
+    if (startsBeside(record, task)) runBesideTimers(timers, { record, task, report, paused }, nowMs);
+  }
+}
+
+/** `ready` counts only while the deployment waits for the process, so no limit runs during a pause. */
+function runBesideTimers(
+  timers: Timers,
+  {
+    record,
+    task,
+    report,
+    paused,
+  }: { record: DeploymentRecord; task: HostTask; report: InstanceReport | undefined; paused: boolean },
+  nowMs: number,
+): void {
+  const { nodeId, phase } = task;
+  const waits = isOpen(task) ? !paused : phase === 'draining' || phase === 'activating';
+  const exists = report !== undefined && !report.beside?.ending && isTargetBeside(record, task, report);
+  const isStarting = waits && exists && report.beside?.state !== 'healthy';
+  runTimer(timers, `beside:${nodeId}`, isStarting, nowMs);
+  runTimer(timers, `beside-hash:${nodeId}`, waits && report?.lastBeside?.verifying === true, nowMs);
+  if (exists || !waits) for (const timer of ['first', 'last']) timers.delete(`${timer}:startBeside:${nodeId}`);
+  if (!exists || report.beside?.share) timers.delete(`first:share:${nodeId}`);
+  // A start that is repeated after the host was held has its own limit.
+  if (isStarting) for (const timer of ['first:drain', 'first:activate', 'health']) timers.delete(`${timer}:${nodeId}`);
+}
+
+function runTimer(timers: Timers, key: string, holds: boolean, nowMs: number): void {
+  if (holds) noteAwait(timers, key, nowMs);
+  else timers.delete(key);
+}
+
+export function hasStarted(record: DeploymentRecord, task: HostTask, report: InstanceReport): boolean {
+  return report.incarnation !== task.incarnationBefore && runsTarget(record, task, report);
+}
+
+/** Whether the process that was checked is still healthy, or its successor has been healthy for a whole soak. */
+export function isSteady(record: DeploymentRecord, task: HostTask, report: InstanceReport): boolean {
+  if (report.state !== 'healthy') return false;
+  return report.incarnation === task.incarnationTrial || report.healthyForMs >= timingOf(record, task).soakMs;
+}
+
+function installedOf(node: NodeInfo, service: string, { release, installed }: InstanceReport): ReleaseRef {
+  if (release.buildHash === installed) return release;
+  const version = summaryOf(node, service)?.version ?? '';
+  return installed === emptyRelease ? emptyReleaseRef : { buildHash: installed, version, gitCommit: '' };
+}
+
+/** Returns the time until the first soak, drain or settling ends, in ms. */
+export function untilDueMs(observation: ServiceObservation, record: DeploymentRecord): number {
+  const exact: number[] = [];
+  const left: number[] = [];
+  for (const task of record.tasks.filter(({ phase }) => phase === 'trial')) {
+    const report = findNode(observation, task.nodeId)?.instance;
+    const { caughtUpForMs = 0 } = report?.member ?? {};
+    const behindMs = mustCatchUp(record, task) ? timingOf(record, task).soakMs - caughtUpForMs : 0;
+    if (behindMs > 0) exact.push(Math.max(duePollMs, behindMs, report?.soakLeftMs ?? 0));
+    // An older node tells only how long its checks have passed, as of the last one.
+    else if (report?.soakLeftMs !== undefined) exact.push(report.soakLeftMs);
+    else if (report?.state === 'healthy') left.push(timingOf(record, task).soakMs - report.healthyForMs);
+  }
+  // The next step may be a repeated stop, and a heartbeat takes longer than a poll.
+  if (observation.nodes.some(({ instance }) => instance?.beside?.ending || instance?.beside?.state === 'starting'))
+    exact.push(duePollMs);
+  const { drainMs = 0, settleMs = 0 } = record.deployment.rotation ?? {};
+  for (const { instance } of observation.nodes) {
+    const { state = 'out', forMs = 0 } = instance?.rotation ?? {};
+    const leftMs = { draining: drainMs, in: settleMs, out: 0 }[state] - forMs;
+    if (leftMs > 0) exact.push(leftMs);
+  }
+  return Math.min(...exact, Math.max(duePollMs, Math.min(...left) / 2));
+}
+
+/**
+ * A host checks a starting instance five times a second, and one in its soak twice. A drain ends at a known time, and the
+ * end of a staging wakes the loop.
+ */
+export function idlePollMs(waitKey: string): number {
+  if (waitKey.startsWith('health:')) return 200;
+  return /^(?:stable:|rotation-drain:|quorum:|staging$)/.test(waitKey) ? 500 : 0;
+}

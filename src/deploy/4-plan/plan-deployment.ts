@@ -1,0 +1,340 @@
+/** The planner's rules for a deployment as a whole: the order of hosts, when it stops, and how it ends. Pure. */
+
+import { busyNodes, findNode, waited } from '../../rollout/observation.ts';
+import { failureOf, planCanary, waitForAnswer } from '../../rollout/plan.ts';
+import { inFlightPhases, isOpen, releaseFailureKinds } from '../../rollout/record.ts';
+import { planStaging } from '../../rollout/staging.ts';
+import { waitFor } from '../../rollout/waits.ts';
+import { isSteady } from '../3-observe/observe.ts';
+import { hasWeb } from '../model/processes.ts';
+import {
+  type DeploymentRecord,
+  type DeploymentStep,
+  type DeploymentStrategy,
+  type HostFailure,
+  type HostTask,
+  hostResponds,
+  isDown,
+  observedWeb,
+  type ServiceObservation,
+} from '../model/record.ts';
+import {
+  checkLogAdvice,
+  isBackOnOldRelease,
+  isRevertible,
+  retires,
+  revertsOnStop,
+  shouldServe,
+  timingOf,
+  willRevert,
+} from '../model/task-rules.ts';
+import { nextMember, passGate } from '../quorum/gate.ts';
+import { joinGroup, startsNext } from '../quorum/together.ts';
+import { planEnd, planMember } from '../quorum/verdict.ts';
+import { planUnreachable, stopAt } from './plan-host.ts';
+import {
+  asksToStop,
+  awaitsFirstJob,
+  endsWithJob,
+  jobCandidates,
+  planJob,
+  planJobStart,
+  planLastJob,
+} from './plan-job.ts';
+import { isAtMoment, planFloorAtEnd, planOneWay, withFloorAdvice } from './plan-one-way.ts';
+import { isBesideStep, planFirstSwitch, planNextSwitch, planOverlappingHost, planStopBeside } from './plan-overlap.ts';
+import { drainStep, isLastInRotation, waitForOthers } from './plan-rotation.ts';
+import { planShare } from './plan-share.ts';
+import { waitReason } from './waits.ts';
+import { deploymentStepWaitReason } from './words.ts';
+
+export const deploymentRules: DeploymentStrategy['rules'] = {
+  planBetweenHosts: (observation, record) =>
+    stopBesideFirst(
+      observation,
+      record,
+      withFloorAdvice(record, planEnd(observation, record, planBetweenHosts(observation, record))),
+    ),
+  planActive: (observation, record, task) =>
+    planMember(observation, record, task, (now) => planOverlappingHost(observation, now, task)),
+  planAnother,
+  planTogether,
+  isAside: isBesideStep,
+  stepWaitReason: deploymentStepWaitReason,
+};
+
+/** However a deployment ends, it first stops the processes that do not serve. Before a last job, it has done so. */
+function stopBesideFirst(
+  observation: ServiceObservation,
+  record: DeploymentRecord,
+  step: DeploymentStep,
+): DeploymentStep {
+  if (step.kind !== 'finish' || endsWithJob(record)) return step;
+  const stopping = planStopBeside(observation, record, false);
+  return 'left' in stopping ? step : stopping;
+}
+
+/** Plans a further host in a deployment that overlaps. Its revert does not wait until the hosts in flight are done. */
+function planTogether(
+  observation: ServiceObservation,
+  record: DeploymentRecord,
+  active: HostTask[],
+): DeploymentStep | null {
+  if (!record.deployment.overlap) return joinGroup(observation, record);
+  if (!record.revertBegun && willRevert(record)) {
+    const isBack = ({ nodeId, phase }: HostTask): boolean => {
+      const report = findNode(observation, nodeId)?.instance;
+      return phase === 'rolling-back' && report?.trial === null && report.lastRollback?.updateId === record.id;
+    };
+    return active.every(isBack) && canRevert(record) ? { kind: 'revert' } : null;
+  }
+  if (record.state === 'stopping' || record.requested !== null || record.tasks.some(stopsRevert)) return null;
+  const planned = planNextSwitch(observation, record, active);
+  if (planned === null) {
+    const staging = record.revertBegun ? planStage(observation, record, record.tasks.filter(isOpen)) : null;
+    return staging?.kind === 'stage' ? staging : null;
+  }
+  if (!('next' in planned)) return planned;
+  if (!record.revertBegun && exceedsWebAtOnce(observation, record, planned.next)) return null;
+  return checkDeployed(observation, record) === null ? drainStep(observation, record, planned.next) : null;
+}
+
+/** Plans a further host while others are in flight (`atOnce`). */
+function planAnother(observation: ServiceObservation, record: DeploymentRecord, task: HostTask): DeploymentStep | null {
+  const { overlap, quorum } = record.deployment;
+  if (overlap || quorum || isAtMoment(observation, record, [task])) return null;
+  // A host also counts as in flight while its staging step returns, which is before the migration.
+  if (awaitsFirstJob(record)) return null;
+  const comesFirst = (other: HostTask): boolean =>
+    other.phase === 'pending' ||
+    (retires(task) && !retires(other) && (isOpen(other) || inFlightPhases.includes(other.phase)));
+  if (record.tasks.some(comesFirst) || isLastInRotation(observation, record, task)) return null;
+  if (exceedsWebAtOnce(observation, record, task)) return null;
+  return checkDeployed(observation, record) ?? beginHost(observation, record, task);
+}
+
+/** Many hosts with workers alone must not raise the number of hosts whose `web` is interrupted. */
+function exceedsWebAtOnce(observation: ServiceObservation, record: DeploymentRecord, task: HostTask): boolean {
+  const { webAtOnce } = record.deployment;
+  if (webAtOnce === undefined) return false;
+  const busy = busyNodes(observation);
+  const runsWeb = ({ nodeId }: HostTask): boolean => observedWeb(findNode(observation, nodeId)) !== 'absent';
+  const inFlight = record.tasks.filter(({ nodeId, phase }) => inFlightPhases.includes(phase) || busy.has(nodeId));
+  return runsWeb(task) && inFlight.filter(runsWeb).length >= webAtOnce;
+}
+
+const beginHost = (observation: ServiceObservation, record: DeploymentRecord, task: HostTask): DeploymentStep =>
+  waitForOthers(observation, record, task) ?? passGate(observation, record, task, drainStep(observation, record, task));
+
+function planBetweenHosts(observation: ServiceObservation, record: DeploymentRecord): DeploymentStep {
+  const busy = busyNodes({ ...observation, underWay: observation.underWay?.filter((one) => !isBesideStep(one)) ?? [] });
+  if (record.tasks.some(({ nodeId, phase }) => phase === 'committed' && busy.has(nodeId)) && !record.revertBegun)
+    return waitForAnswer(observation, deploymentStepWaitReason);
+  if (record.state === 'stopping') return planStop(record);
+  if (record.revertBegun && record.tasks.some(stopsRevert)) return finishRevert(record);
+  const open = record.tasks.filter(isOpen);
+  const asksRevert = record.requested === 'revert' && !record.revertBegun;
+  const job = planJob(observation, record);
+  // A job is stopped before a revert begins.
+  if (asksRevert && canRevert(record) && (job === null || job.kind === 'finish')) return { kind: 'revert' };
+  if (job !== null) return job;
+  if ((asksRevert || record.requested === 'abort') && open[0] !== undefined) return stopAt(record, open[0]);
+  return (
+    checkDeployed(observation, record) ??
+    checkProgress(observation, record, open) ??
+    planOpen(observation, record, open)
+  );
+}
+
+/** Returns null if all responding hosts have their release. */
+function planStage(observation: ServiceObservation, record: DeploymentRecord, open: HostTask[]): DeploymentStep | null {
+  const unstaged = open.filter(
+    ({ nodeId, phase }) => phase === 'pending' && hostResponds(findNode(observation, nodeId)),
+  );
+  if (unstaged.length > 0) {
+    const { sources = [] } = record.deployment;
+    // Hosts that have the release, and may lack only their secrets, must not wait for a source.
+    const needsSource = unstaged.some(({ nodeId, from, to }) => from?.buildHash !== to && !sources.includes(nodeId));
+    const mayWait = needsSource && record.deployment.isOriginal !== true;
+    // A host that failed may not have the release, so it is no source.
+    return planStaging(
+      { hasCopy: ({ instance }, release) => instance?.staged.includes(release) === true },
+      mayWait ? observation : { ...observation, waits: { ...observation.waits, source: Number.POSITIVE_INFINITY } },
+      { ...record, tasks: record.tasks.filter(({ phase }) => phase !== 'failed') },
+      unstaged,
+    );
+  }
+  return null;
+}
+
+function planOpen(observation: ServiceObservation, record: DeploymentRecord, open: HostTask[]): DeploymentStep {
+  const responds = ({ nodeId }: HostTask): boolean => hostResponds(findNode(observation, nodeId));
+  // Hosts that only have to move their traffic back wait for no staging.
+  const early = record.revertBegun ? planTogether(observation, record, []) : null;
+  const first = early ?? planStage(observation, record, open);
+  if (first !== null) return first;
+  const rankOf = (task: HostTask): number => {
+    if (!responds(task)) return retires(task) ? 4 : 2;
+    if (retires(task)) return 3;
+    return isDown(observedWeb(findNode(observation, task.nodeId))) ? 0 : 1;
+  };
+  const next = nextMember(observation, record) ?? open.toSorted((one, two) => rankOf(one) - rankOf(two))[0];
+  if (next === undefined) {
+    if (record.revertBegun) return finishRevert(record);
+    const stopping = planStopBeside(
+      observation,
+      record,
+      jobCandidates(record, 'after-hosts').length > 0 && !asksToStop(record),
+    );
+    if (!('left' in stopping)) return stopping;
+    return (
+      planFloorAtEnd(observation, record) ??
+      planClean(observation, record) ??
+      planLastJob(observation, record, stopping.left) ?? {
+        kind: 'finish',
+        outcome: 'committed',
+        operatorMust: null,
+      }
+    );
+  }
+  const share = planShare(observation, record);
+  if (share !== null) return share;
+  if (record.requested === 'pause')
+    return waitFor(observation, 'pause', null, waitReason('operator'), `paused, ${open.length} hosts to go`, 0);
+  const [jobHost] = jobCandidates(record, 'before-hosts');
+  if (jobHost !== undefined) {
+    const start = (): DeploymentStep =>
+      planJobStart(observation, record, 'before-hosts') ?? planUnreachable(observation, record, jobHost);
+    return record.deployment.oneWay?.at === 'release-command' ? planOneWay(observation, record, open, start) : start();
+  }
+  return (
+    planCanary(observation, record, open.length) ??
+    planOneWay(observation, record, startsNext(observation, record, next), () =>
+      planNextHost(observation, record, next),
+    )
+  );
+}
+
+/**
+ * A removal deletes the files before it ends, because a new service of the same name may follow at once. Nothing can
+ * stop it by then, and the next leader repeats the step.
+ */
+function planClean(observation: ServiceObservation, { kind, deployment }: DeploymentRecord): DeploymentStep | null {
+  const isDue = kind === 'update' && deployment.action === 'remove' && waited(observation, 'last:clean:') === 0;
+  return isDue ? { kind: 'clean' } : null;
+}
+
+function planNextHost(observation: ServiceObservation, record: DeploymentRecord, next: HostTask): DeploymentStep {
+  const planned = planFirstSwitch(observation, record);
+  if (planned !== null) return 'next' in planned ? drainStep(observation, record, planned.next) : planned;
+  return hostResponds(findNode(observation, next.nodeId))
+    ? beginHost(observation, record, next)
+    : planUnreachable(observation, record, next);
+}
+
+/** Stops if a deployed host has turned unhealthy, and waits while one proves itself after a restart. */
+function checkDeployed(observation: ServiceObservation, record: DeploymentRecord): DeploymentStep | null {
+  if (record.revertBegun) return null;
+  let waiting: DeploymentStep | null = null;
+  for (const task of record.tasks) {
+    const { nodeId } = task;
+    const report = findNode(observation, nodeId)?.instance;
+    if (task.phase !== 'committed' || report === undefined || !shouldServe(record, task)) continue;
+    if (report.state === 'stopped' || isSteady(record, task, report)) continue;
+    const { readyMs, soakMs } = timingOf(record, task);
+    const seen = report.reason || 'it was restarted';
+    // A member may fail its check during an election.
+    const hasFailed = report.state === 'unhealthy' && record.deployment.quorum === undefined;
+    if (hasFailed || waited(observation, `unwell:${nodeId}`) >= readyMs + soakMs) {
+      const wanted = `${record.service} to stay healthy on ${nodeId}`;
+      return planStop(
+        record,
+        failureOf(
+          task,
+          'stability',
+          `became unhealthy after its commit: ${seen}`,
+          wanted,
+          checkLogAdvice(record, nodeId),
+        ),
+      );
+    }
+    waiting ??= waitFor(
+      observation,
+      `unwell:${nodeId}`,
+      nodeId,
+      waitReason('updated-node-health', nodeId),
+      seen,
+      readyMs + soakMs,
+    );
+  }
+  return waiting;
+}
+
+/** Stops before the end, and before any host retires, if the deployment has succeeded nowhere. */
+function checkProgress(
+  observation: ServiceObservation,
+  record: DeploymentRecord,
+  open: HostTask[],
+): DeploymentStep | null {
+  const main = record.tasks.filter((task) => !retires(task) || record.deployment.action === 'remove');
+  if (record.revertBegun || main.some((task) => isOpen(task) || task.phase === 'committed')) return null;
+  const failures = main.flatMap(({ failure }) => failure ?? []);
+  const failure = failures.find(({ kind }) => releaseFailureKinds.includes(kind)) ?? failures[0];
+  if (failure !== undefined) return planStop(record, failure);
+  const [first] = main;
+  const isHealthy = ({ nodeId }: HostTask): boolean => {
+    const node = findNode(observation, nodeId);
+    return (hasWeb(record.deployment.settings) ? observedWeb(node) : node?.instanceState) === 'healthy';
+  };
+  if (first === undefined || open.length === 0 || main.some(isHealthy)) return null;
+  return planStop(
+    record,
+    failureOf(
+      first,
+      'unknown',
+      'no remaining host is healthy',
+      'a healthy host before others retire',
+      checkLogAdvice(record, first.nodeId),
+    ),
+  );
+}
+
+const canRevert = (record: DeploymentRecord): boolean =>
+  record.tasks.some((task) => task.phase === 'committed' && isRevertible(record, task));
+
+/** @param failure the reason, if the record does not have it yet */
+function planStop(record: DeploymentRecord, failure?: HostFailure): DeploymentStep {
+  const reason = failure === undefined ? {} : { failure };
+  if (revertsOnStop(record) && canRevert(record)) return { kind: 'revert', ...reason };
+  const { isFirst, action, beside } = record.deployment;
+  // The host may recover while the processes beside stop, and the deployment must not continue without them.
+  if (failure !== undefined && beside !== undefined && record.state === 'running') return { kind: 'overlap', failure };
+  const isRolledBack = !isFirst && action !== 'restart' && record.tasks.some(isBackOnOldRelease);
+  return { kind: 'finish', outcome: isRolledBack ? 'rolled-back' : 'failed', operatorMust: null, ...reason };
+}
+
+/** A revert passes hosts that are down or unreachable. It stops if the old release fails on a host that served. */
+function stopsRevert({ direction, phase, failure, stateBefore }: HostTask): boolean {
+  if (direction !== 'back' || failure === null) return false;
+  return (
+    failure.kind === 'operator' ||
+    failure.kind === 'quorum' ||
+    ((phase === 'rolled-back' || failure.beside === true) && !isDown(stateBefore) && failure.excused !== true)
+  );
+}
+
+function finishRevert(record: DeploymentRecord): DeploymentStep {
+  const left = record.tasks.filter(
+    ({ direction, phase, failure }) => direction === 'back' && phase !== 'committed' && failure?.postponed !== true,
+  );
+  const { service, failure } = record;
+  const { isFirst, action } = record.deployment;
+  if (left.length === 0) {
+    const hasFailed = isFirst && failure !== null && failure.kind !== 'operator';
+    return { kind: 'finish', outcome: hasFailed ? 'failed' : 'reverted', operatorMust: null };
+  }
+  const repair = action === 'secrets' ? 'start' : 'rollback';
+  const command = `claudecluster ${isFirst ? 'services remove' : repair} ${service}`;
+  const requiredAction = `the revert did not complete on ${left.map(({ nodeId }) => nodeId).join(', ')}: check \`claudecluster services show ${service}\`, then deploy a fixed release or run \`${command}\``;
+  return { kind: 'finish', outcome: 'failed', operatorMust: requiredAction };
+}

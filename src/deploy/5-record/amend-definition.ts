@@ -1,0 +1,45 @@
+/** Changes a definition outside a deployment, in one transaction with the notification about that. */
+import type { NotificationDraft } from '../../cluster/notifications/notification.ts';
+import { append, readState } from '../../cluster/notifications/outbox.ts';
+import { ClusterError } from '../../errors.ts';
+import type { Op } from '../../ports/store.ts';
+import type { GatherDeps } from '../1-gather/gather.ts';
+import { type Definition, definitionOp, readDefinition, unlessRemoved } from '../model/definition.ts';
+
+export interface Amendment {
+  definition: Definition;
+  notification?: NotificationDraft;
+  ops?: Op[];
+}
+
+const maxAttempts = 10;
+
+/**
+ * Applies `amend` again if another write came first. It returns null to change nothing, and is not called for a service
+ * that does not exist. Throws ClusterError 'stale-epoch' or 'unavailable'.
+ */
+export async function amendDefinition(
+  { store, clock, logger, journalOf }: GatherDeps,
+  service: string,
+  epoch: number,
+  amend: (definition: Definition) => Amendment | null,
+): Promise<void> {
+  for (let attempt = 0; attempt < maxAttempts; attempt++) {
+    const { definition, unchanged } = await readDefinition(store, service);
+    const existing = unlessRemoved(definition);
+    const amendment = existing && amend(existing);
+    if (amendment === null) return;
+    const { notification, ops = [] } = amendment;
+    const compares = [await journalOf(service).fence(epoch), unchanged];
+    const write = { compares, ops: [definitionOp(amendment.definition), ...ops] };
+    // A cluster has no outbox in its first seconds.
+    const outbox = notification && (await readState(store));
+    const written = outbox
+      ? await append(store, outbox, outbox.state, [notification], clock.wallIso(), write)
+      : await store.txn(compares, write.ops);
+    if (!written) continue;
+    if (notification) logger.info({ notice: notification.type, ...notification.data }, notification.text);
+    return;
+  }
+  throw new ClusterError('unavailable', `${service} keeps changing`, { next: 'try again in a few seconds' });
+}

@@ -1,0 +1,197 @@
+/** A deployment's part in the changes of its record: what the hosts report, what a revert restores, and blame. Pure. */
+
+import type { OverlapStep } from '../../ports/deployment.ts';
+import type { Comparison } from '../../ports/traffic.ts';
+import { addDurations, changeTask, phaseOf, stopFor, withoutEvents } from '../../rollout/change.ts';
+import { findNode } from '../../rollout/observation.ts';
+import { currentTask, isOpen, releaseFailureKinds } from '../../rollout/record.ts';
+import type { ChangeRules } from '../../rollout/strategy.ts';
+import { plainTally } from '../../services/errors.ts';
+import { errorLimitsFor, errorsReported, sumOfShares } from '../4-plan/plan-errors.ts';
+import { afterFloor, beforeFloor } from '../4-plan/plan-one-way.ts';
+import { deploymentStepWaitReason, deploymentWords } from '../4-plan/words.ts';
+import {
+  type DeploymentRecord,
+  type DeploymentStep,
+  type HostFailure,
+  type HostTask,
+  isDown,
+  type ServiceObservation,
+} from '../model/record.ts';
+import { isBackOnOldRelease, isRevertible, retires, withVersions } from '../model/task-rules.ts';
+import { handOverOf } from '../quorum/gate.ts';
+import { noteHandOver } from '../quorum/hand-over.ts';
+import { notStarted, recordJob } from './change-job.ts';
+
+export const deploymentChangeRules: ChangeRules<DeploymentRecord, ServiceObservation, DeploymentStep> = {
+  words: deploymentWords,
+  stepWaitReason: deploymentStepWaitReason,
+  beforeStep(record, step, observation) {
+    if (step.kind === 'floor') return withoutEvents(beforeFloor(record, step));
+    if (step.kind === 'overlap' && step.failure !== undefined)
+      return record.state === 'running' ? stopFor(record, step.failure) : withoutEvents(record);
+    if (step.kind === 'overlap') return withoutEvents(noteOverlap(record, step, observation));
+    if (step.kind !== 'job')
+      return withoutEvents(noteInstances(noteRequests(record, step, observation), step, observation));
+    return recordJob(record, step, step.does === 'record' ? step.status : notStarted);
+  },
+  afterStep(record, step, outcome, durations) {
+    if (step.kind === 'floor') return afterFloor(record, step);
+    if (step.kind === 'job' && outcome.kind === 'refused')
+      return recordJob(record, step, { ...notStarted, state: 'failed', why: `not started: ${outcome.failure.seen}` });
+    if (step.kind === 'stepDown' || step.kind === 'handedOver') return noteHandOver(record, step, outcome);
+    // The report shows how long the failed release ran.
+    return step.kind === 'rollback' ? withoutEvents(addDurations(record, step.nodeId, durations)) : null;
+  },
+  tolerates,
+  revertOf(record, task) {
+    const { secrets } = record.deployment;
+    return isRevertible(record, task)
+      ? { ...(secrets && { secretsBefore: secrets.revision }), ...besideOfRevert(task) }
+      : null;
+  },
+  // There is nothing to roll back after a restart, and an unreachable host is left to its guard.
+  mayAbandonTrial: true,
+  complete(before, change) {
+    let record = change.record.revertBegun && !before.revertBegun ? noteRevert(before, change.record) : change.record;
+    // A job's own state says what runs, and a write of its output must not end the wait for it.
+    if (record.intent?.kind === 'job') record = { ...record, intent: before.intent, waiting: before.waiting };
+    const { overlap, provenBy } = record.deployment;
+    const proof =
+      overlap && provenBy === undefined ? record.tasks.find(({ phase }) => phase === 'committed') : undefined;
+    if (proof !== undefined) record = { ...record, deployment: { ...record.deployment, provenBy: proof.nodeId } };
+    const quarantine = reasonToBlock(record);
+    if (quarantine !== null) record = { ...record, deployment: { ...record.deployment, blocked: true } };
+    return {
+      record,
+      events: change.events.map((event) => ({ ...event, text: withVersions(record, event.text) })),
+      quarantine,
+    };
+  },
+};
+
+/** An instance that did not serve before must not block the release that fixes the others. */
+function tolerates(record: DeploymentRecord, { nodeId, kind, postponed, kept, errors }: HostFailure): boolean {
+  // The next host could not roll back either.
+  if (kept) return false;
+  // Its visitors were served by other hosts, and each of those may get too few of them for a verdict.
+  if (errors !== undefined) return false;
+  return (
+    kind !== 'operator' && kind !== 'quorum' && (postponed === true || isDown(currentTask(record, nodeId).stateBefore))
+  );
+}
+
+/** A host whose old process still runs needs no staging, which would hash the release first. */
+function besideOfRevert({ beside, revertsBeside, keptOld }: HostTask): Partial<HostTask> {
+  if (beside === undefined) return {};
+  return { beside: revertsBeside === true, ...(revertsBeside && keptOld && { phase: 'staged' }) };
+}
+
+/** The state of a host before the new process starts there decides whether its failure is tolerated. */
+function noteOverlap(
+  record: DeploymentRecord,
+  { healthyAfterMs }: OverlapStep,
+  observation: ServiceObservation,
+): DeploymentRecord {
+  const { deployment } = record;
+  if (healthyAfterMs !== undefined) return { ...record, deployment: { ...deployment, beside: { healthyAfterMs } } };
+  const tasks = record.tasks.map((task) => {
+    const { instanceState: stateBefore = task.stateBefore } = findNode(observation, task.nodeId) ?? {};
+    return isOpen(task) && stateBefore && stateBefore !== task.stateBefore ? { ...task, stateBefore } : task;
+  });
+  return { ...record, tasks, deployment: { ...deployment, beside: {} } };
+}
+
+/** The tools for agents of release 0.5.0 pass `canaryRequests` on, and their schema allows no other counts. */
+const only5xx = ({ seen, before }: Comparison): Comparison => ({ seen: plainTally(seen), before: plainTally(before) });
+
+/** Records the requests that a share or a trial had, with the step that ends it. */
+function noteRequests(
+  record: DeploymentRecord,
+  step: DeploymentStep,
+  observation: ServiceObservation,
+): DeploymentRecord {
+  const { kind } = step;
+  if (kind !== 'drain' && kind !== 'commit' && kind !== 'rolledBack' && kind !== 'failed') return record;
+  const { deployment } = record;
+  const task = currentTask(record, step.nodeId);
+  const report = findNode(observation, step.nodeId)?.instance;
+  const hasShare = deployment.canaryShare !== undefined && deployment.beside?.healthyAfterMs !== undefined;
+  const endsShare =
+    hasShare &&
+    !deployment.canaryRequests &&
+    (kind === 'drain' || (kind === 'failed' && !tolerates(record, step.failure)));
+  const next = endsShare
+    ? { ...record, deployment: { ...deployment, canaryRequests: only5xx(sumOfShares(observation, record)) } }
+    : record;
+  const failed = kind === 'rolledBack' || kind === 'failed' ? errorsReported(record, report) : undefined;
+  const wasOnTrial = kind === 'commit' || kind === 'rolledBack';
+  const requests = failed?.requests ?? (wasOnTrial ? report?.requests : undefined);
+  if (requests === undefined || errorLimitsFor(record, task) === null) return next;
+  return changeTask(next, step.nodeId, {
+    requests,
+    ...(failed?.servedMs !== undefined && { servedMs: failed.servedMs }),
+  });
+}
+
+/** Records what the hosts report at a step. The state before a change may differ from the plan's. */
+function noteInstances(
+  record: DeploymentRecord,
+  step: DeploymentStep,
+  observation: ServiceObservation,
+): DeploymentRecord {
+  const { deployment } = record;
+  const reportOf = (nodeId: string) => findNode(observation, nodeId)?.instance;
+  if (step.kind === 'commit') {
+    const { loopbackOnly, exposed } = reportOf(step.nodeId) ?? {};
+    // Behind the proxy, loopback is the right address.
+    if (loopbackOnly && deployment.domains === undefined) return changeTask(record, step.nodeId, { loopbackOnly });
+    return exposed ? changeTask(record, step.nodeId, { exposed }) : record;
+  }
+  if (step.kind === 'revert' && deployment.overlap) {
+    const keepsOld = ({ nodeId, phase, from }: HostTask): boolean =>
+      phase === 'committed' && findNode(observation, nodeId)?.healthyBeside === from?.buildHash;
+    return { ...record, tasks: record.tasks.map((task) => (keepsOld(task) ? { ...task, keptOld: true } : task)) };
+  }
+  if (step.kind === 'finish' && step.outcome !== 'committed' && deployment.passingSince !== undefined) {
+    const unbroken = deployment.passingSince.filter(([nodeId, since]) => reportOf(nodeId)?.passingSince === since);
+    return { ...record, deployment: { ...deployment, served: unbroken.map(([nodeId]) => nodeId) } };
+  }
+  if (step.kind !== 'activate' && step.kind !== 'stepDown') return record;
+  const { instance, instanceState, installed } = findNode(observation, step.nodeId) ?? {};
+  const before = instanceState && {
+    stateBefore: instanceState,
+    ...(instance?.web !== undefined && { webBefore: instance.web }),
+  };
+  if (step.kind === 'stepDown') return changeTask(record, step.nodeId, { ...before });
+  // A hand-over may restart the former leader, as Patroni's does. That must not excuse the new release.
+  const hasHandedOver = handOverOf(currentTask(record, step.nodeId)) !== undefined;
+  const isFirstAttempt = phaseOf(record, step.nodeId) === 'draining' && instanceState !== undefined;
+  return changeTask(record, step.nodeId, {
+    ...(instance && installed && { incarnationBefore: instance.incarnation, from: installed }),
+    ...(isFirstAttempt && !hasHandedOver && before),
+    ...(isFirstAttempt && deployment.secrets && { secretsBefore: instance?.secrets?.committed ?? '' }),
+  });
+}
+
+function noteRevert(before: DeploymentRecord, record: DeploymentRecord): DeploymentRecord {
+  const untouched = before.tasks.filter(isOpen).map(({ nodeId }) => nodeId);
+  // A pause was meant for the new release. It must not keep hosts on a release that has failed.
+  const requested = record.requested === 'pause' ? null : record.requested;
+  return { ...record, requested, deployment: { ...record.deployment, untouched } };
+}
+
+/** Only a rollback that a node reported without an external cause blocks a release, and only if it stopped the deployment (P10). */
+function reasonToBlock(record: DeploymentRecord): HostFailure | null {
+  const { blocked, isCurrent, isOriginal } = record.deployment;
+  if (blocked === true || isCurrent === true || isOriginal === true || record.failure === null) return null;
+  for (const task of record.tasks) {
+    const { nodeId, phase, direction, failure, stateBefore } = task;
+    // Until the task has failed, the hash of a kept release may still show damage.
+    const isKept = phase === 'failed' && failure?.kept;
+    if (!(isBackOnOldRelease(task) || isKept) || direction !== 'forward' || failure === null || retires(task)) continue;
+    const counts = !isDown(stateBefore) || nodeId === record.failure.nodeId;
+    if (counts && releaseFailureKinds.includes(failure.kind)) return failure;
+  }
+  return null;
+}

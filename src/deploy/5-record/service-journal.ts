@@ -1,0 +1,105 @@
+/** The journal of one service. Its transactions also maintain the definition, the secrets, builds and blocks. */
+
+import { type Refusal, refusal } from '../../base/refusal.ts';
+import { keys } from '../../base/store-keys.ts';
+import { assertSupported, servicesProtocol } from '../../cluster/update/features.ts';
+import type { UpdateEvent } from '../../cluster/update/record.ts';
+import { ClusterError } from '../../errors.ts';
+import type { Compare, Op, Store } from '../../ports/store.ts';
+import { createRolloutJournal, type RolloutJournal } from '../../rollout/journal/journal.ts';
+import { parseRunningRecord } from '../../rollout/journal/stored-record.ts';
+import type { Companion } from '../../rollout/journal/write-queue.ts';
+import { protocolNeededBy } from '../2-preflight/format.ts';
+import { keepBuilds } from '../builds/stored.ts';
+import { claimDomains } from '../domains/claims.ts';
+import type { DeploymentsDeps } from '../hosts.ts';
+import { definitionAtBegin, definitionAtEnd, definitionOp, readDefinition } from '../model/definition.ts';
+import type { DeploymentRecord } from '../model/record.ts';
+import { pruneSecretsOps } from '../secrets/sets.ts';
+import { beginRollback } from '../watch/state.ts';
+import { storedForm } from './stored-form.ts';
+
+export type ServiceJournal = RolloutJournal<DeploymentRecord, UpdateEvent>;
+
+const kept = { records: 20, events: 15_000 };
+const keptBlocked = 100;
+
+/** Refuses during an update from or to a build below `needed`. `unchanged` holds until another update can have begun. */
+export async function checkOwnUpdate(
+  store: Store,
+  needed = servicesProtocol,
+): Promise<{ refusals: Refusal[]; unchanged: Compare }> {
+  const kv = await store.get(keys.update);
+  if (kv === null) return { refusals: [], unchanged: { key: keys.update, modRevision: 0 } };
+  const { id, protocol = 1 } = parseRunningRecord(kv.value);
+  const lack = protocol < servicesProtocol ? 'manage services' : 'read the settings of this release';
+  const seen = `update ${id} involves a build of claudecluster that cannot ${lack}`;
+  const refused = refusal('update-running', null, seen, `protocol ${needed}`, `\`claudecluster updates watch ${id}\``);
+  return {
+    refusals: protocol < needed ? [refused] : [],
+    unchanged: { key: keys.updateRecord(id), modRevision: 0 },
+  };
+}
+
+export function createServiceJournal(
+  { store, clock, selfNodeId, logger }: DeploymentsDeps,
+  name: string,
+): ServiceJournal {
+  const own = keys.journalOf(name);
+  const atBegin: Companion<DeploymentRecord> = async (record) => {
+    const { action, settings } = record.deployment;
+    const [{ definition, unchanged }, update] = await Promise.all([
+      readDefinition(store, name),
+      checkOwnUpdate(store, protocolNeededBy(action, settings)),
+    ]);
+    const [refused] = update.refusals;
+    if (refused !== undefined) throw new ClusterError('update-running', refused.seen, { next: refused.next });
+    const marks = [keys.deploying(name), keys.lastDeployment].map((put) => ({ put, value: JSON.stringify(record.id) }));
+    const claim = await claimDomains(store, name, definition, record.deployment.domains);
+    const builds = settings?.arch === undefined ? { compares: [], ops: [] } : await keepBuilds(store, name);
+    const rollback = beginRollback(definition, record);
+    const next = { ...definitionAtBegin(definition, record), ...(rollback && { watch: rollback.watch }) };
+    return {
+      compares: [unchanged, update.unchanged, ...claim.compares, ...builds.compares],
+      ops: [definitionOp(next), ...marks, ...claim.ops, ...builds.ops, ...(rollback ? [rollback.block] : [])],
+    };
+  };
+
+  const atEnd: Companion<DeploymentRecord> = async (record) => {
+    const { definition, unchanged } = await readDefinition(store, name);
+    const next = definitionAtEnd(definition ?? definitionAtBegin(null, record), record);
+    const ops: Op[] = [definitionOp(next), { remove: keys.deploying(name) }];
+    if (record.deployment.action === 'secrets' || next.removedAt !== null)
+      ops.push(...(await pruneSecretsOps(store, name, [next.secrets?.revision ?? ''])));
+    if (next.removedAt !== null && record.kind === 'update') ops.push({ remove: keys.builds(name) });
+    // Every blocked release has failed without the new secrets, which may be all that it lacked.
+    const hasNewSecrets = record.deployment.action === 'secrets' && record.outcome === 'committed';
+    if (next.removedAt !== null || hasNewSecrets) ops.push({ removeAll: own.quarantine });
+    else if (record.deployment.blocked === true || record.deployment.automatic !== undefined) {
+      const blocked = (await journal.quarantined()).sort((one, two) => (one.at < two.at ? 1 : -1));
+      ops.push(...blocked.slice(keptBlocked).map(({ buildHash }) => ({ remove: own.quarantined(buildHash) })));
+    }
+    return { compares: [unchanged], ops };
+  };
+
+  const journal: ServiceJournal = createRolloutJournal({
+    store,
+    clock,
+    selfNodeId,
+    logger,
+    keys: own,
+    kept,
+    noun: 'deployment',
+    quarantinedError: ({ version }) =>
+      new ClusterError('quarantined', `${name} ${version} has just been blocked`, {
+        wanted: 'a release that is not blocked',
+        next: `\`claudecluster services show ${name}\` shows the reason; deploy a fixed release, or repeat the command with --again`,
+      }),
+    encode: storedForm,
+    check: assertSupported,
+    isStoredInParts: () => true,
+    atBegin,
+    atEnd,
+  });
+  return journal;
+}

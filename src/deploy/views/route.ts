@@ -1,0 +1,96 @@
+/** Lets `Control` watch, show and steer deployments. The id of a deployment names its service, and so its journal. */
+
+import { serviceOfId } from '../../base/service-names.ts';
+import { recordRequest } from '../../cluster/control/control.ts';
+import type { Control, ControlAction } from '../../cluster/control/control-api.ts';
+import type { UpdateRecord } from '../../cluster/update/record.ts';
+import { asClusterError, ClusterError } from '../../errors.ts';
+import type { GatherDeps } from '../1-gather/gather.ts';
+import { approveCommand } from '../2-preflight/one-way.ts';
+import { awaitsApproval, crossesFloor } from '../4-plan/plan-one-way.ts';
+import { storedForm } from '../5-record/stored-form.ts';
+import type { DeploymentRecord } from '../model/record.ts';
+import { allowsRevert } from '../model/task-rules.ts';
+
+export function routeDeployments(deps: GatherDeps, control: Control, wake: (service: string) => void): Control {
+  const get = async (service: string, id: string): Promise<DeploymentRecord & UpdateRecord> => {
+    const record = await deps.journalOf(service).get(id);
+    if (record !== null) return storedForm(withCurrentWait(record, deps.clock.wallIso()));
+    throw new ClusterError('not-found', `there is no deployment ${id}`, {
+      seen: id,
+      next: `\`claudecluster services show ${service}\``,
+    });
+  };
+  return {
+    ...control,
+    getUpdate(id) {
+      const service = serviceOfId(id);
+      return service === null ? control.getUpdate(id) : get(service, id);
+    },
+    async *watch(id, after, signal) {
+      const service = serviceOfId(id);
+      if (service === null) return yield* control.watch(id, after, signal);
+      await get(service, id);
+      yield* deps.journalOf(service).follow(id, after, signal);
+    },
+    async controlUpdate(id, action, by, why) {
+      const service = serviceOfId(id);
+      if (service === null) return control.controlUpdate(id, action, by, why);
+      try {
+        const record = await deps.journalOf(service).request(id, (now) => {
+          if (action === 'revert') checkRevertible(now);
+          if (action === 'resume') checkResumable(now);
+          return recordRequest(now, action, by, why);
+        });
+        wake(service);
+        return storedForm(record);
+      } catch (thrown) {
+        throw asClusterError(thrown).code === 'not-found' ? endedError(await get(service, id), action) : thrown;
+      }
+    },
+  };
+}
+
+/** Deployers and page sessions may resume, so that is no approval. */
+function checkResumable(record: DeploymentRecord): void {
+  if (!awaitsApproval(record) || record.requested !== null) return;
+  throw new ClusterError('refused', `${record.id} waits for the approval of a one-way upgrade`, {
+    wanted: 'a pause or a canary',
+    next: `an operator continues it with \`${approveCommand(record.service)}\``,
+  });
+}
+
+/** The leader records a wait only when it changes, so a countdown must not begin at the recorded time. */
+function withCurrentWait(record: DeploymentRecord, now: string): DeploymentRecord {
+  if (record.waiting?.notedAt === undefined) return record;
+  const { notedAt, ...waiting } = record.waiting;
+  const ageMs = Math.min(Date.parse(now) - Date.parse(notedAt), waiting.atMostMs - waiting.waitedMs);
+  return { ...record, waiting: { ...waiting, waitedMs: waiting.waitedMs + Math.max(0, ageMs) } };
+}
+
+function checkRevertible(record: DeploymentRecord): void {
+  const { action, floor } = record.deployment;
+  if (crossesFloor(record)) {
+    throw new ClusterError('refused', `${record.id} cannot be reverted`, {
+      seen: `it replaces a version below the minimum version ${floor}`,
+      next: `\`claudecluster updates abort ${record.id}\`, then deploy a fixed release`,
+    });
+  }
+  if (record.kind === 'update' && allowsRevert(action)) return;
+  throw new ClusterError('refused', `${record.id} cannot be reverted`, {
+    seen: record.kind === 'update' ? `its action is ${action}` : 'it brings stragglers up to date',
+    wanted: 'the deployment of another release',
+    next: `\`claudecluster updates abort ${record.id}\``,
+  });
+}
+
+function endedError({ id, service, outcome }: DeploymentRecord, action: ControlAction): ClusterError {
+  return new ClusterError('not-found', `deployment ${id} has ended`, {
+    seen: `it has ended: ${outcome}`,
+    wanted: 'a running deployment',
+    next:
+      action === 'revert'
+        ? `return to the previous release: \`claudecluster rollback ${service}\``
+        : `\`claudecluster services show ${service}\``,
+  });
+}

@@ -1,0 +1,82 @@
+/**
+ * The access log is a named pipe, so no request reaches a disk or the journal. HAProxy never waits for it: it drops the
+ * lines that do not fit.
+ */
+import { execFileSync } from 'node:child_process';
+import { closeSync, constants, existsSync, openSync, readSync } from 'node:fs';
+import { orElse } from '../../base/files.ts';
+import { isServiceName } from '../../base/service-names.ts';
+import type { HostProxy, RequestEntry } from '../../services/service-host.ts';
+import type { ProxyHost, ProxyPaths } from './files.ts';
+import { parseBackend } from './maps.ts';
+import { logFields } from './render.ts';
+
+/** Reading in batches costs far less than waking up for each request. */
+const readEveryMs = 100;
+const openEveryMs = 1_000;
+/** The size of the pipe on an installed host. */
+const batchBytes = 1024 * 1024;
+
+/** Returns HAProxy's end of the pipe, where systemd does not provide it. Throws errno errors. */
+export function openLogPipe({ accessLog }: ProxyPaths): number {
+  if (!existsSync(accessLog)) execFileSync('mkfifo', ['-m', '600', accessLog], { stdio: 'ignore' });
+  return openSync(accessLog, constants.O_RDWR | constants.O_NONBLOCK);
+}
+
+/** Returns null for HAProxy's own messages, for unknown domains, and for a request that has another line. */
+export function parseEntry(line: string): RequestEntry | null {
+  const fields = line.replace(/[^\t -~]/g, '?').split('\t');
+  const [at, service, backend = '', server, forwarded, ending = '', code, bytes, duration] = fields;
+  const [client = '', host = '', method = '', path = '', query = ''] = fields.slice(9);
+  // A long path cuts off the query.
+  if (fields.length < logFields.length - 1 || !isServiceName(service) || server === 'again') return null;
+  const { upstream } = parseBackend(backend);
+  // The client ended it, at any step before the response's data.
+  const status = /^C[^DL]/.test(ending) ? 499 : Number(code) > 0 ? Number(code) : 502;
+  const own = server === '<lua.maintenance>' ? 'maintenance' : backend === 'router' ? 'unavailable' : 'proxy';
+  const elsewhere = /^[Ss][^DL]/.test(ending) ? 'unavailable' : 'peer';
+  return {
+    ...{ atMs: Number(at), service, upstream },
+    handledBy: upstream !== null ? 'instance' : backend.endsWith('.peers') ? elsewhere : own,
+    ...{ fromPeer: forwarded !== '-', client, method, host, path, query: query.slice(1), status },
+    ...{ bytes: Number(bytes), durationMs: Math.max(Number(duration), 0) },
+  };
+}
+
+/** `HostProxy.followRequests`. A pipe gives each line to one reader, so all followers share one. */
+export function createLogFollower(path: string, clock: ProxyHost['clock']): HostProxy['followRequests'] {
+  const followers = new Map<AbortSignal, ((entry: RequestEntry) => void)[]>();
+  let reading: AbortController | null = null;
+
+  const read = async (signal: AbortSignal): Promise<void> => {
+    const buffer = Buffer.allocUnsafe(batchBytes);
+    let fd: number | null = null;
+    let rest = '';
+    while (!signal.aborted) {
+      const pipe: number | null = fd ?? orElse(() => openSync(path, constants.O_RDONLY | constants.O_NONBLOCK), null);
+      // An empty pipe throws EAGAIN. One without a writer returns 0, and the next proxy may have another pipe.
+      const length: number = pipe === null ? 0 : orElse(() => readSync(pipe, buffer), -1);
+      if (length === 0 && pipe !== null) closeSync(pipe);
+      fd = length === 0 ? null : pipe;
+      const lines = (rest + buffer.toString('latin1', 0, Math.max(length, 0))).split('\n');
+      rest = lines.pop() ?? '';
+      const handlers = [...followers.values()].flat();
+      for (const entry of lines.map(parseEntry)) if (entry !== null) for (const onEntry of handlers) onEntry(entry);
+      await clock.sleep(fd === null ? openEveryMs : readEveryMs, signal);
+    }
+    if (fd !== null) closeSync(fd);
+  };
+
+  return (onEntry, signal) => {
+    if (signal.aborted) return;
+    followers.set(signal, [...(followers.get(signal) ?? []), onEntry]);
+    signal.addEventListener('abort', () => {
+      if (!followers.delete(signal) || followers.size > 0) return;
+      reading?.abort();
+      reading = null;
+    });
+    if (reading !== null) return;
+    reading = new AbortController();
+    void read(reading.signal);
+  };
+}

@@ -1,0 +1,160 @@
+/** Reads the state of a service from its files. It changes nothing, so the daemon can use it on root's directories. */
+import { join } from 'node:path';
+import { nodePaths } from '../../base/paths.ts';
+import type { TrialView } from '../../ports/agent.ts';
+import type { Clock } from '../../ports/clock.ts';
+import { emptyRelease } from '../../services/base-directory.ts';
+import type { InstanceReport, ServiceRollback } from '../../services/messages.ts';
+import type { CheckNote } from '../../services/service-host.ts';
+import type { RollbackRecord } from '../trial/evidence.ts';
+import { completeReleases, readDamage } from '../trial/release-integrity.ts';
+import { endedTrialFile, isCount, readFields, type Trial } from '../trial/trial-file.ts';
+import { openTrial, readInstalled, readLastRollback, readTrialView } from '../trial/trial-view.ts';
+import { reportCounts } from './counts.ts';
+import { readVerdict } from './damage.ts';
+import { diskFullCause, findExternalCause, type TrialFacts } from './external-cause.ts';
+import { isStopped, readProcess, readProgress, readRecord, readRevisions, runFile, specOf } from './files.ts';
+import { isBarred, readFloor } from './floor.ts';
+import type { InstanceFiles, UnitFacts } from './ports.ts';
+import { replicasOnTrial } from './replicas.ts';
+import { readTrialProcess } from './slots.ts';
+
+type Reader = InstanceFiles & { clock: Clock };
+export type ServiceRollbackRecord = RollbackRecord & ServiceRollback;
+
+export interface InstanceOnDisk
+  extends Pick<InstanceReport, 'trial' | 'excuse' | 'lastRollback' | 'installed' | 'staged' | 'changed' | 'secrets'>,
+    Pick<InstanceReport, 'lastBeside' | 'requests' | 'requestsAfter' | 'undecided' | 'floor'> {
+  /** By `claudecluster stop`. */
+  stopped: boolean;
+}
+
+export const noFacts: UnitFacts = { missing: [], envFile: '', envProblem: '', diskFull: false };
+
+/** A missing base directory reads as the empty release. `note` is the daemon's latest check. Throws errno errors. */
+export function readInstance(
+  base: string,
+  options: Omit<Reader, 'base'> & { note?: CheckNote | null },
+): InstanceOnDisk {
+  const reader = { ...options, base };
+  const trial = openTrial(base);
+  const installed = readInstalled(base) ?? emptyRelease;
+  const complete = completeReleases(base);
+  const changed = readDamage(base).flatMap(({ release, why }) => (complete.includes(release) ? { release, why } : []));
+  const floor = readFloor(base);
+  const secrets = { ...readRevisions(base), running: readProcess(reader)?.secrets ?? '' };
+  return {
+    trial: readTrialView(base, trialClock(reader), reader.bootId) ?? unfinishedRollback(trial, installed),
+    excuse: trial === null ? null : findExternalCause(observeTrial(reader, trial, options.note ?? null)),
+    lastRollback: readServiceRollback(reader),
+    ...readLastBeside(reader),
+    ...reportCounts(reader),
+    installed,
+    staged: [...new Set([...complete.filter((hash) => !changed.some((one) => one.release === hash)), emptyRelease])],
+    ...(changed.length > 0 && { changed }),
+    ...(floor && { floor }),
+    stopped: isStopped(base, installed),
+    ...(Object.values(secrets).some((revision) => revision !== '') ? { secrets } : {}),
+  };
+}
+
+/** Until a rollback has switched `dist`, its trial counts as open. A release without a trial would count as committed. */
+function unfinishedRollback(claimed: Trial | null, installed: string): TrialView | null {
+  if (claimed?.release !== installed || claimed.knownGood === installed) return null;
+  const { updateId, release, knownGood, epoch, bootsMax } = claimed;
+  return {
+    updateId,
+    release,
+    knownGood,
+    epoch,
+    bootsMax,
+    switched: true,
+    bootsUsed: bootsMax,
+    healthyInMs: 0,
+    commitInMs: 0,
+  };
+}
+
+/** The time from SIGKILL to the next start on a busy host. */
+const killMarginMs = 10_000;
+
+/** How long a trial that has not started yet has waited for the old process to stop. It is bounded (P3). */
+export function stopDelayMs(reader: Reader, trial: Trial): number {
+  const { base, clock, bootId } = reader;
+  const progress = readProgress(base, trial);
+  if (progress?.bootId !== bootId) return 0;
+  const isUnstarted = progress.bootsUsed === 0 && progress.startedAtMs === trial.startedAtMs;
+  if (!isUnstarted && !waitsInSlot(reader, trial)) return 0;
+  const allowedMs = (specOf(base, trial.knownGood)?.stopMs ?? 0) + killMarginMs;
+  return Math.max(0, Math.min(clock.nowMs() - progress.startedAtMs, allowedMs));
+}
+
+/** In a slot, the old process stops after the start has been counted. */
+function waitsInSlot(files: InstanceFiles, trial: Trial): boolean {
+  const start = readRecord(files);
+  if (start?.trialId !== trial.id || start.slot === undefined || start.isLeaving) return false;
+  return readRecord(files, start.slot)?.series !== start.slotSeries;
+}
+
+/** The clock of the trial's deadlines. It stands still while the old process stops. */
+export function trialClock(reader: Reader): Clock {
+  const nowMs = (): number => {
+    const trial = openTrial(reader.base);
+    const delayMs = trial === null ? 0 : stopDelayMs(reader, trial);
+    return reader.clock.nowMs() - delayMs;
+  };
+  return { ...reader.clock, nowMs };
+}
+
+/** Gathers what the files say about a trial. The guard adds the cause, the host's facts and the log. */
+export function observeTrial(reader: Reader, trial: Trial, note: CheckNote | null): TrialFacts {
+  const own = readTrialProcess(reader, trial);
+  const all = [...(own === null ? [] : [own]), ...replicasOnTrial(reader, trial.id).map(([, record]) => record)];
+  const rebooted = trial.bootId !== reader.bootId;
+  const current =
+    note?.release === trial.release && note.bootId === reader.bootId && (rebooted || note.atMs >= trial.startedAtMs);
+  return {
+    cause: null,
+    nowMs: reader.clock.nowMs(),
+    healthTimeoutMs: trial.healthTimeoutMs,
+    startedAtMs: own?.startedAtMs ?? null,
+    port: own?.port ?? null,
+    crashes: all.reduce((sum, { crashes }) => sum + crashes, 0),
+    modified: readDamage(reader.base).some((one) => one.release === trial.release),
+    portWasTaken: own?.portWasTaken ?? false,
+    rebooted,
+    stoppedManually: all.some(({ byHand }) => byHand),
+    note: current ? note : null,
+    facts: noFacts,
+    logTail: [],
+  };
+}
+
+/** The recorded rollbacks: the durable one, and its copy for a full disk. Only the guard writes these files. */
+export function readRollbackRecords(files: InstanceFiles): ServiceRollbackRecord[] {
+  return [nodePaths(files.base).lastRollback, runFile(files, 'last-rollback.json')]
+    .map((path) => readFields(path) as Partial<ServiceRollbackRecord>)
+    .filter((record): record is ServiceRollbackRecord => isCount(record.starts) && Array.isArray(record.logTail));
+}
+
+export function readLastBeside(files: InstanceFiles): Pick<InstanceReport, 'lastBeside'> {
+  const { trialId, ...record } = readFields(runFile(files, 'last-beside.json')) as Partial<ServiceRollbackRecord>;
+  if (trialId === undefined || !isCount(record.starts) || !Array.isArray(record.logTail)) return {};
+  return { lastBeside: { ...(record as ServiceRollback), ...readVerdict(files.base, trialId) } };
+}
+
+export function readServiceRollback(files: InstanceFiles): ServiceRollback | null {
+  const records = readRollbackRecords(files);
+  // A rollback switches `dist` before it moves its trial file, so the claimed trial comes first.
+  const ids = [nodePaths(files.base).trialEnding, join(files.base, endedTrialFile)].map((path) => readFields(path).id);
+  const [record] = [ids[0], '', ids[1]].flatMap((id) => records.filter((one) => one.trialId === id));
+  if (record !== undefined) {
+    const { trialId, epoch: _epoch, ...rollback } = record;
+    return { ...rollback, ...readVerdict(files.base, trialId) };
+  }
+  const bare = readLastRollback(files.base);
+  if (bare === null) return null;
+  const isKept = bare.release !== bare.knownGood && bare.release === readInstalled(files.base);
+  const kept = isKept && isBarred(files.base, bare.knownGood) && ({ kept: true } as const);
+  return { excuse: diskFullCause, starts: 0, lastCheck: '', ...bare, ...kept };
+}

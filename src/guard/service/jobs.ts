@@ -1,0 +1,159 @@
+/**
+ * Runs a job at most once. The mark `data/jobs/ID.json` is durable before the
+ * start, and later receives the result. A mark without a result or a process means that the result is unknown.
+ */
+
+import { join } from 'node:path';
+import { isBuildHash } from '../../base/build-hash.ts';
+import { orElse } from '../../base/files.ts';
+import { nodePaths } from '../../base/paths.ts';
+import { asClusterError, ClusterError } from '../../errors.ts';
+import type { Job } from '../../services/job.ts';
+import type { JobStatus } from '../../services/messages.ts';
+import {
+  listNumbered,
+  type NumberedFile,
+  pruneNumbered,
+  readNumbered,
+  writeNumbered,
+} from '../../services/numbered-files.ts';
+import { openRevision } from '../../services/secrets/revisions.ts';
+import { requireBuildHash } from '../commands/context.ts';
+import { isCount, isRevision, isText, readFields } from '../trial/trial-file.ts';
+import { environmentCause } from './external-cause.ts';
+import { runFile, specOf, writeRunFile } from './files.ts';
+import { requireNotBarred } from './floor.ts';
+import type { InstanceFiles, JobPlan, JobRunner, ServiceGuardDeps } from './ports.ts';
+import { factsOf, maskedTail } from './run.ts';
+import { describeExit, type ServiceExit } from './start.ts';
+
+const keptJobs = 40;
+const keptLines = 50;
+const noOutput = { lines: [], lineCount: 0 };
+
+const dirOf = (base: string): string => join(nodePaths(base).data, 'jobs');
+
+/** The release that a job runs in, and the revision of its secrets. */
+type JobInput = { release: string; secrets: string };
+
+function runnerOf({ unit, service }: ServiceGuardDeps): JobRunner {
+  if (unit.jobs !== undefined) return unit.jobs;
+  throw new ClusterError('refused', `this host cannot run commands of ${service}`);
+}
+
+/** Throws ClusterError 'unavailable' while another job runs, errno errors, and those of the service manager. */
+export async function startJob(deps: ServiceGuardDeps, job: Job, { release, secrets }: JobInput): Promise<void> {
+  const runner = runnerOf(deps);
+  const { id } = job;
+  if (readNumbered(dirOf(deps.base), id) !== null) return;
+  await requireNoJob(deps);
+  const plan = await planJob(deps, job, { release, secrets }).catch((thrown: unknown) => asClusterError(thrown));
+  if (plan instanceof ClusterError) return markNotStarted(deps, job, plan.message);
+  writeMark(deps, id, { ...job.origin, release, secrets, bootId: deps.bootId });
+  await runner.start(plan);
+}
+
+async function planJob(deps: ServiceGuardDeps, { id, name, argvIn }: Job, request: JobInput): Promise<JobPlan> {
+  const { release } = request;
+  requireBuildHash(release);
+  await deps.releases.verify(release);
+  const spec = specOf(deps.base, release);
+  const argv = spec?.name === deps.service ? argvIn(spec) : undefined;
+  if (spec === null || argv === undefined) throw new ClusterError('refused', `the release has no ${name}`);
+  requireNotBarred(deps, release);
+  const secrets = openRevision(deps, request.secrets);
+  const excuse = environmentCause(factsOf(deps, release, request.secrets));
+  if (excuse !== null) throw new ClusterError('refused', excuse.seen);
+  const dir = join(nodePaths(deps.base).releases, release);
+  return { id, name, release, dir, spec, argv, secrets };
+}
+
+function writeMark(deps: ServiceGuardDeps, id: string, fields: object): void {
+  writeNumbered(dirOf(deps.base), id, fields, deps.disk);
+  pruneNumbered(dirOf(deps.base), keptJobs, [unfinishedJob(deps)?.id ?? id], deps.disk);
+}
+
+function markNotStarted(deps: ServiceGuardDeps, { id, origin }: Job, why: string): void {
+  const result: JobStatus = { state: 'failed', why: `not started: ${why}`.slice(0, 500), ...noOutput };
+  writeMark(deps, id, { ...origin, ...result });
+}
+
+/** Ends a running job. One that has not started gets its mark, so that a late request cannot start it. */
+export async function stopJob(deps: ServiceGuardDeps, job: Job): Promise<void> {
+  const { id } = job;
+  const mark = readNumbered(dirOf(deps.base), id);
+  if (mark === null) markNotStarted(deps, job, 'the deployment was stopped');
+  else if (resultOf(deps, mark) === null && (await runnerOf(deps).isRunning(id))) await runnerOf(deps).stop(id);
+}
+
+/** Records how a job ended. Only the first call has an effect. Never throws. */
+export function afterJob(deps: ServiceGuardDeps, id: string, exit: ServiceExit): void {
+  const mark = readNumbered(dirOf(deps.base), id);
+  if (mark === null || resultOf(deps, mark) !== null) return;
+  const ended = { ...mark.fields, ...outcomeOf(exit), ...outputOf(deps, id) };
+  try {
+    writeNumbered(dirOf(deps.base), id, ended, deps.disk);
+  } catch {
+    // The job itself may have filled the disk.
+    writeRunFile(deps, 'last-job.json', { ...ended, id });
+  }
+}
+
+/** A job that was told to stop may exit with code 0 before its work is done. */
+export function outcomeOf(exit: ServiceExit): Pick<JobStatus, 'state' | 'why'> {
+  if (exit.how === 'by-hand') return { state: 'unknown', why: 'it was stopped by hand or by a shutdown of the host' };
+  if (exit.how === 'requested') return { state: 'failed', why: 'stopped before it finished' };
+  if (exit.how === 'itself' && exit.exitCode === 0 && exit.why === undefined) return { state: 'succeeded', why: '' };
+  return { state: 'failed', why: describeExit(exit).slice(0, 500) };
+}
+
+function outputOf(deps: ServiceGuardDeps, id: string): Pick<JobStatus, 'lines' | 'lineCount'> {
+  const { lines, lineCount } = orElse(() => runnerOf(deps).output(id), noOutput);
+  return { lines: maskedTail(deps, lines, keptLines), lineCount };
+}
+
+function resultOf(files: InstanceFiles, { id, fields }: NumberedFile): JobStatus | null {
+  const copy = readFields(runFile(files, 'last-job.json'));
+  const { state, why, lines, lineCount } = copy.id === id ? copy : fields;
+  if (state !== 'succeeded' && state !== 'failed' && state !== 'unknown') return null;
+  return isText(why, 500) && Array.isArray(lines) && isCount(lineCount) ? { state, why, lines, lineCount } : null;
+}
+
+/** Runs in the service's request queue, so it never sees a job between its mark and its start. Throws ClusterError. */
+export async function jobStatus(deps: ServiceGuardDeps, { id }: Job): Promise<JobStatus> {
+  const mark = readNumbered(dirOf(deps.base), id);
+  if (mark === null) return { state: 'none', why: '', ...noOutput };
+  if (resultOf(deps, mark) === null && (await runnerOf(deps).isRunning(id)))
+    return { state: 'running', why: '', ...outputOf(deps, id) };
+  // The job may have ended since the mark was read.
+  const result = resultOf(deps, readNumbered(dirOf(deps.base), id) ?? mark);
+  const rebooted = (mark.fields.bootId ?? deps.bootId) !== deps.bootId;
+  const why = rebooted ? 'the host rebooted while it ran' : 'it ended without a recorded result';
+  return result ?? { state: 'unknown', why, ...outputOf(deps, id) };
+}
+
+interface StartedJob {
+  id: string;
+  updateId: string;
+  release: string;
+  secrets: string;
+}
+
+/** The job that started last in this boot, unless it has a result. Its release and secrets must stay. */
+export function unfinishedJob(files: InstanceFiles): StartedJob | null {
+  const mark = listNumbered(dirOf(files.base)).find(({ fields }) => fields.bootId === files.bootId);
+  if (mark === undefined || resultOf(files, mark) !== null) return null;
+  const { updateId, release, secrets } = mark.fields;
+  return isText(updateId) && isBuildHash(release) && isRevision(secrets)
+    ? { id: mark.id, updateId, release, secrets }
+    : null;
+}
+
+/** Throws ClusterError 'unavailable' while a job of the service runs on this host. */
+export async function requireNoJob(deps: ServiceGuardDeps): Promise<void> {
+  const job = unfinishedJob(deps);
+  if (job === null || !(await runnerOf(deps).isRunning(job.id))) return;
+  throw new ClusterError('unavailable', `a command of deployment ${job.updateId} is still running on this host`, {
+    next: 'wait until it ends, or stop its process on the host',
+  });
+}

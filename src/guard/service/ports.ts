@@ -1,0 +1,213 @@
+/**
+ * The guard of a service: the daemon's guard and node commands, applied to the service's base directory. systemd's
+ * root programs, the service supervisor and the simulation share it. This file lists what they provide.
+ * - requests.ts: the daemon's requests
+ * - secret-commands.ts: those that need the host's private key
+ * - jobs.ts: commands that run at most once
+ * - runs.ts: the runs of schedules, and one-off commands
+ * - builds.ts: builds, with the secrets that they may see
+ * - start.ts, start-plan.ts: before each start, and after each exit
+ * - replicas.ts, replica-requests.ts, assignment.ts: the processes other than `web`
+ * - slots.ts, slot-requests.ts, slot-start.ts: two processes of `web` side by side
+ * - traffic.ts: which of them gets the proxy's requests
+ * - share.ts: a share of the clients for the process beside
+ * - counting.ts, counts.ts: the requests that a new release has failed
+ * - watch.ts: the deadline watcher
+ * - run.ts: one run of the guard, with the evidence of a rollback
+ * - floor.ts: the version below which nothing starts
+ * - external-cause.ts: failures that do not count against a release
+ * - verify.ts, damage.ts: damaged releases
+ * - files.ts, instance.ts: the state on disk, and the daemon's view of it
+ */
+
+import type { Disk } from '../../base/files.ts';
+import type { Clock } from '../../ports/clock.ts';
+import type { HealthCheckSpec, ServiceSpec, Slot } from '../../ports/services.ts';
+import type { Outcomes } from '../../ports/traffic.ts';
+import type { HostFacts, JobStatus } from '../../services/messages.ts';
+
+export interface UnitFacts extends Pick<HostFacts, 'missing' | 'envFile' | 'envProblem'> {
+  diskFull: boolean;
+  /** Another program listens on the service's port. Default: as in the daemon's last check. */
+  portTaken?: boolean;
+}
+
+/** What a process has for itself alone: its ports, and the inodes of the files that it has locked exclusively. */
+export interface Holdings {
+  ports: number[];
+  locks: string[];
+}
+
+export interface JobPlan {
+  /** 16 hex digits. */
+  id: string;
+  /** For its lines in the log. */
+  name: string;
+  release: string;
+  dir: string;
+  spec: ServiceSpec;
+  argv: string[];
+  /** Plain text, which must not reach a log or a disk. */
+  secrets: Record<string, string>;
+}
+
+/** Runs one job at a time as the service, and calls `afterJob` when it ends. The promises reject with ClusterError. */
+export interface JobRunner {
+  start(job: JobPlan): Promise<void>;
+  stop(id: string): Promise<void>;
+  /** True from `start` until `afterJob`, unless the job is lost. */
+  isRunning(id: string): Promise<boolean>;
+  /** At least its last 50 lines. The guard masks and shortens them. */
+  output(id: string): Pick<JobStatus, 'lines' | 'lineCount'>;
+}
+
+export interface RunPlan extends Omit<JobPlan, 'argv'> {
+  /** null for a one-off command, which has no timeout and gets its arguments through `ServiceHost.runSocket`. */
+  schedule: { argv: string[]; timeoutMs: number } | null;
+}
+
+/** Runs many runs at once as the service, and calls `afterRun` when one ends. The promises reject with ClusterError. */
+export interface RunRunner {
+  start(run: RunPlan): Promise<void>;
+  /** It does not wait for the end. */
+  stop(id: string): Promise<void>;
+  /** True from `start` until `afterRun`, unless the run is lost. */
+  isRunning(id: string): Promise<boolean>;
+}
+
+export interface BuildPlan {
+  id: string;
+  /** Only those that the request names. Plain text, which must not reach a log or a disk. */
+  secrets: Record<string, string>;
+  timeoutMs: number;
+  memoryBytes?: number;
+}
+
+/** Runs the builds of a service. The daemon starts one at a time on its host. The promises reject with ClusterError or errno errors. */
+export interface BuildRunner {
+  /** Returns when `ServiceHost.buildSocket` accepts a connection. The base directory exists. */
+  start(build: BuildPlan): Promise<void>;
+  stop(id: string): Promise<void>;
+}
+
+/** A process that can get requests: `web` in place, or a slot. */
+export type Upstream = 'web' | Slot;
+
+export interface Route {
+  /** With null, new requests go to other hosts, or wait. */
+  serves: Upstream | null;
+  /** The process passed a check before it got the traffic. Otherwise the proxy's own check must pass first. */
+  isChecked: boolean;
+  /** The release and the secrets of `web` in place. After a change, the proxy's earlier checks no longer count. */
+  version?: string;
+  /** The start that serves. The proxy's checks of an earlier one do not count for it. */
+  process?: {
+    incarnation: string;
+    /** Requests wait for its first passed check for this long. */
+    readyMs: number;
+    /** It is checked more often, and gets no request while it is unhealthy. */
+    isOnTrial: boolean;
+    /** Its release keeps crashing, so requests wait only if the previous start became healthy. */
+    isCrashing: boolean;
+  };
+  /** This percentage of the clients, chosen by a hash of their address, goes to another upstream while it is up. */
+  share?: { upstream: Upstream; percent: number };
+  /** All listen on 127.0.0.1. A change here may reload the proxy, so a release that overlaps always lists both slots. */
+  upstreams: Partial<Record<Upstream, { port: number; health: HealthCheckSpec }>>;
+}
+
+/**
+ * The requests of each upstream, by worker of the proxy. A reload adds a worker that starts at zero, and the old
+ * one counts on until it ends. A worker's name is never used again.
+ */
+export type Counters = Record<string, Partial<Record<Upstream, Outcomes>>>;
+
+/** One service in the proxy of its host. The promises reject with ClusterError. */
+export interface ServiceProxy {
+  /**
+   * Records the route for this boot, and returns when no new request follows the previous one. It works on a full disk,
+   * without a site, and while the proxy is down, which then starts with this route. Repeating it costs almost nothing.
+   */
+  route(route: Route): Promise<void>;
+  /** The requests and WebSockets that the upstream has not finished. 0 if the proxy does not run. */
+  openRequests(upstream: Upstream): Promise<number>;
+  /** Empty if the proxy does not run. Cheap enough for four calls a second. */
+  counters(): Promise<Counters>;
+  /** The requests whose response has not begun after `forMs`. It lists every connection, so call it rarely. */
+  waitingRequests?(upstream: Upstream, forMs: number): Promise<number>;
+  /** With a site, a release without `domain` gets a route too. Never throws. Default false. */
+  hasSite?(): boolean;
+}
+
+/** One service in its service manager. */
+export interface ServiceUnit {
+  /**
+   * Stops the service if it runs, then calls `beforeStart` and follows its plan, which may be to run nothing. Returns
+   * when the request is accepted. A request during the stop joins it. Throws ClusterError 'service-manager'.
+   */
+  restart(): Promise<void>;
+  /**
+   * Like `restart` for each of these replicas, with `beforeReplicaStart`. That runs only when all processes of the
+   * replica have ended, also before a restart after a crash. A `Slot` is such a name too, and `followSlot` follows each
+   * of its starts. Default: releases have only `web`.
+   */
+  restartReplicas?(names: string[]): Promise<void>;
+  /** Ensures that `watchTrial` runs. Throws ClusterError 'service-manager'. */
+  watch(): Promise<void>;
+  /** For a manager that polls for exits: calls `afterExit` for each process that has ended. */
+  refresh?(): Promise<void>;
+  /** The last lines that `web` or a replica of this release wrote, oldest first. */
+  logTail(release: string, replica?: string): string[];
+  /** The daemon's latest `CheckNote` as JSON, or null. */
+  readNote(): string | null;
+  /** With `slot`, `portTaken` is about the port of that slot. */
+  facts(spec: ServiceSpec, slot?: Slot): UnitFacts;
+  /** Of `web` in place, or of a slot. The ports may include those of the service's other processes. Default: none. */
+  holdings?(slot?: Slot): Holdings;
+  /** The paths of the locks that lie in the state directory, or in the writable copy of `release`. Never throws. */
+  lockedFiles?(locks: string[], release?: string): string[];
+  /** The value of PORT for `web`, or for a slot. It stays the same, and throws if none is free. Default: the manifest's. */
+  portOf?(spec: ServiceSpec, slot?: Slot): number | null;
+  /** Default: the host has no proxy. */
+  proxy?: ServiceProxy;
+  /** Default: jobs are refused. */
+  jobs?: JobRunner;
+  /** Default: runs are refused. */
+  runs?: RunRunner;
+  /** Default: builds are refused. */
+  builds?: BuildRunner;
+}
+
+/** The slow operations on a service's releases. All throw ClusterError. */
+export interface ServiceReleases {
+  /** Checks releases/<hash> before it is used (P7). With `readOnlyReleases` it may compare only what `lstat` shows. */
+  verify(hash: string): Promise<unknown>;
+  /** Hashes every file of releases/<hash>. */
+  hash(hash: string): Promise<unknown>;
+  /** Ensures that releases/<hash> is an intact copy of the release in the inbox. */
+  import(hash: string): Promise<unknown>;
+  /** Removes old releases, except those in use and those in `protect`. */
+  prune(protect: string[]): Promise<unknown>;
+  /** Deletes the base directory, and the `data` directories unless `keepData` is set. */
+  removeAll(keepData: boolean): Promise<unknown>;
+}
+
+export interface InstanceFiles {
+  base: string;
+  /** An existing directory for the files of this boot, best on a tmpfs. Default: `<base>/run`. */
+  runDir?: string;
+  bootId: string;
+}
+
+export interface ServiceGuardDeps extends InstanceFiles {
+  service: string;
+  clock: Clock;
+  /** The daemon must be able to read the files that it creates. */
+  disk: Disk;
+  unit: ServiceUnit;
+  releases: ServiceReleases;
+  /** The application cannot change its releases, so their damage can excuse a failed trial. Default false. */
+  readOnlyReleases?: boolean;
+  /** The host's private key, outside the base directory. Default: secrets are refused. */
+  keyFile?: string;
+}

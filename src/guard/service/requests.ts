@@ -1,0 +1,378 @@
+/** Carries out the daemon's requests for one service. Repeating a request has no further effect. */
+
+import { existsSync } from 'node:fs';
+import { join } from 'node:path';
+import { errno, quietly, removeDurable, writeJsonAtomic } from '../../base/files.ts';
+import { nodePaths } from '../../base/paths.ts';
+import { within } from '../../base/within.ts';
+import { asClusterError, ClusterError } from '../../errors.ts';
+import { webProcess } from '../../ports/services.ts';
+import { createServiceBase, emptyRelease } from '../../services/base-directory.ts';
+import { deploymentJob } from '../../services/job.ts';
+import type { Fenced } from '../../services/messages.ts';
+import { openRevision } from '../../services/secrets/revisions.ts';
+import type { HostRequest } from '../../services/service-host.ts';
+import { beginTrial } from '../commands/activate.ts';
+import { commitTrial } from '../commands/commit.ts';
+import {
+  guard,
+  otherTrialError,
+  requireBuildHash,
+  requireUpdateId,
+  type TrialCommandDeps,
+} from '../commands/context.ts';
+import { rollback } from '../commands/rollback.ts';
+import { refuseStaleEpoch } from '../epoch.ts';
+import { unmarkDamaged } from '../trial/release-integrity.ts';
+import { readFields } from '../trial/trial-file.ts';
+import { openTrial, readInstalled } from '../trial/trial-view.ts';
+import { applyBuildCommand } from './builds.ts';
+import { beginCounting, countRequests } from './counting.ts';
+import { awaitsResponses } from './counts.ts';
+import { hasInstalledSecrets, isStopped, readProcess, readRevisions, stopMark } from './files.ts';
+import { raiseFloor, requireNotBarred } from './floor.ts';
+import { readServiceRollback } from './instance.ts';
+import { requireNoJob, startJob, stopJob, unfinishedJob } from './jobs.ts';
+import type { ServiceGuardDeps } from './ports.ts';
+import {
+  assign,
+  endSuccession,
+  markForRestart,
+  markWebReplaced,
+  restartAfterTrial,
+  restartProcess,
+  startStoppedReplicas,
+} from './replica-requests.ts';
+import { readInstanceStart, readReplicas } from './replicas.ts';
+import { findTrialErrors, findUnhealthy, isSwitched, markHealthy, moveTrafficBack, runServiceGuard } from './run.ts';
+import { applyRunRequest, endAllRuns, stopScheduledRuns, unfinishedRuns } from './runs.ts';
+import { requireSoundShare, setShare } from './share.ts';
+import {
+  endBeforeRemoval,
+  endBeside,
+  prepareWithoutBeside,
+  requireOwnRelease,
+  startBeside,
+  stopBeside,
+  undoRestart,
+  vouch,
+} from './slot-requests.ts';
+import { isOutgoing, readBeside, readSlots, readTarget, versionsInSlots } from './slots.ts';
+import { readSmokeState } from './smoke.ts';
+import { drainMs, hasExecTrial, markOutgoing, restartInstance, routeTraffic, tryRouting } from './traffic.ts';
+import { hashBeforeImport, isMismatch, verifiesQuickly, verifyForUse, verifyRollbackTargets } from './verify.ts';
+
+type Request<V> = HostRequest & { verb: V };
+
+/** A comparison turns into a hash if the target differs or has no list, and a rollback must not wait for that, ms. */
+const compareWaitMs = 2_000;
+const byLeader = { cause: 'leader', why: 'requested by the leader' } as const;
+
+/**
+ * The caller runs one request at a time for each service, and the daemon has checked its epoch (P6). Throws
+ * ClusterError, with the codes of the node commands.
+ */
+export async function applyRequest(deps: ServiceGuardDeps, request: HostRequest): Promise<void> {
+  try {
+    if (request.verb === 'import') return await importRelease(deps, request.release);
+    if (request.verb === 'remove') return await remove(deps, request.keepData === true);
+    if (request.verb === 'floor') return raiseFloor(deps, request.below);
+    if (request.verb === 'assign') return await assign(deps, request);
+    if (request.verb === 'start-build' || request.verb === 'stop-build') return await applyBuildCommand(deps, request);
+    if ('id' in request) return await applyRunRequest(deps, request);
+    requireUpdateId(request.updateId);
+    if (request.verb === 'start-job' || request.verb === 'stop-job') {
+      if (!existsSync(deps.base)) createServiceBase(deps.base, deps.disk);
+      const job = deploymentJob(request.updateId, request.kind);
+      return await (request.verb === 'start-job' ? startJob(deps, job, request) : stopJob(deps, job));
+    }
+    if (request.verb === 'start-beside') return await startBeside(deps, request);
+    if (request.verb === 'stop-beside') return await stopBeside(deps, request);
+    if (request.verb === 'share') return await setShare(deps, request);
+    // A node that has never seen the service runs the empty release, so there is nothing to change.
+    if (request.verb !== 'activate' && !existsSync(deps.base)) return;
+    await deps.unit.refresh?.().catch(() => {});
+    if (request.verb === 'commit') await countRequests(deps);
+    await withCommands(deps, request.verb === 'rollback' ? drainMs.rollback : drainMs.request, (commands) => {
+      if (request.verb === 'activate') return activateRelease(deps, commands, request);
+      if (request.verb === 'commit') return commitRelease(deps, commands, request);
+      if (request.verb === 'rollback') return rollBack(deps, commands, request);
+      return operate(deps, commands, request.verb, request);
+    });
+    if (request.verb === 'stop') await stopScheduledRuns(deps);
+  } catch (thrown) {
+    throw asRequestError(
+      thrown,
+      `cannot ${request.verb.replace('floor', 'record the minimum version of').replace('share', 'share the clients of').replace('-beside', ' a process of').replace('-build', ' a build of').replace(/-.*/, ' a command of')} ${deps.service}`,
+    );
+  }
+}
+
+/** Turns an errno error into ClusterError 'disk' with this message. */
+export function asRequestError(thrown: unknown, message: string): ClusterError {
+  if (!/^E[A-Z]+$/.test(errno(thrown))) return asClusterError(thrown);
+  const detail = { seen: errno(thrown), next: 'free up disk space or make the disk writable' };
+  return new ClusterError('disk', message, detail, thrown);
+}
+
+async function prune(deps: ServiceGuardDeps, ...protect: string[]): Promise<unknown> {
+  // After a rollback, a replica may still finish its task in the release that failed.
+  const users = [unfinishedJob(deps), ...unfinishedRuns(deps), ...readReplicas(deps).values()];
+  const inUse = [...users, ...versionsInSlots(deps)].flatMap((one) => one?.release ?? []);
+  return deps.releases.prune([emptyRelease, ...protect, ...inUse]);
+}
+
+/**
+ * Adapts the node commands. Any of them may find an expired trial, and every rollback ends with a start.
+ * @param waitMs as in `restartInstance`
+ */
+async function withCommands(
+  deps: ServiceGuardDeps,
+  waitMs: number,
+  work: (commands: TrialCommandDeps) => Promise<void>,
+): Promise<void> {
+  const { base, service, clock, disk, bootId, unit } = deps;
+  let restartDue = false;
+  const commands: TrialCommandDeps = {
+    base,
+    service,
+    clock,
+    disk,
+    bootId,
+    nodeId: 'this node',
+    probation: false,
+    verifyRelease: (_base, hash) => verifyForUse(deps, hash),
+    prune: () => prune(deps),
+    guard(forced) {
+      const result = runServiceGuard(deps, 'verb', forced);
+      restartDue ||= result.rolledBack !== null;
+      return result;
+    },
+    serviceManager: {
+      armTrial: () => unit.watch(),
+      // The watcher ends when it finds no trial.
+      disarmTrial: async () => {},
+      async requestRestart() {
+        await (restartDue ? restartAfterTrial(deps) : restartInstance(deps, waitMs));
+        restartDue = false;
+      },
+    },
+  };
+  try {
+    if (isSwitched(deps)) await moveTrafficBack(deps);
+    await work(commands);
+  } finally {
+    if (restartDue) await restartAfterTrial(deps);
+  }
+}
+
+async function importRelease(deps: ServiceGuardDeps, release: string): Promise<void> {
+  requireBuildHash(release);
+  createServiceBase(deps.base, deps.disk);
+  if (release === emptyRelease) return;
+  await hashBeforeImport(deps);
+  await deps.releases.import(release);
+  quietly(() => unmarkDamaged(deps.base, release, deps.disk));
+  // A node that only stores releases for others never commits one.
+  await prune(deps, release).catch(() => {});
+}
+
+async function activateRelease(
+  deps: ServiceGuardDeps,
+  commands: TrialCommandDeps,
+  request: Request<'activate'>,
+): Promise<void> {
+  const { base, disk } = deps;
+  const { release, updateId, beside } = request;
+  if (!existsSync(base)) createServiceBase(base, disk);
+  const { committed } = readRevisions(base);
+  const secrets = release === emptyRelease || request.secrets === committed ? undefined : request.secrets;
+  // This runs once the release is verified, and only if a new trial follows.
+  const admit = async (): Promise<'unasked'> => {
+    requireOwnRelease(deps, release);
+    requireNotBarred(deps, release);
+    const version = { release, secrets: secrets ?? committed };
+    if (release !== emptyRelease) openRevision(deps, version.secrets);
+    if (beside !== undefined) requireSoundShare(deps);
+    await beginCounting(deps, { ...request, isShare: false }, beside === undefined ? null : readBeside(deps));
+    if (beside === undefined) await prepareWithoutBeside(deps, updateId, version);
+    else vouch(deps, updateId, version, beside);
+    if (readInstalled(base) === release) {
+      // A trial of secrets alone begins with its file, and would accept the marker of the release's own trial.
+      removeDurable(nodePaths(base).healthy, disk);
+      await deps.unit.watch();
+    }
+    recordOperation(deps, `start ${updateId}`, null);
+    removeDurable(nodePaths(base).lastExit, disk);
+    if (isStopped(base)) writeJsonAtomic(stopMark(base), { v: 1, except: release, secrets }, disk);
+    else removeDurable(stopMark(base), disk);
+    return 'unasked';
+  };
+  const { changed, trial } = await beginTrial({ ...commands, admit, secrets }, request);
+  if (changed || trial !== null || release === emptyRelease) return;
+  const isBeside = beside !== undefined && readBeside(deps)?.incarnation === beside;
+  await (isBeside ? operate(deps, commands, 'restart', request) : operate(deps, commands, 'start', { updateId }));
+}
+
+async function commitRelease(
+  deps: ServiceGuardDeps,
+  commands: TrialCommandDeps,
+  request: Request<'commit'>,
+): Promise<void> {
+  const checked = () => {
+    const latest = readInstanceStart(deps);
+    const runs = (latest?.state === 'running' || latest?.release === emptyRelease) && latest.isComplete;
+    return runs && latest.incarnation === request.incarnation && hasInstalledSecrets(deps.base, latest) ? latest : null;
+  };
+  const beforeCommit = (): void => {
+    // The watcher has counted on while the release was verified.
+    const { why: seen } = findTrialErrors(deps) ?? {};
+    if (seen !== undefined) throw new ClusterError('refused', `${deps.service} fails too many requests`, { seen });
+    if (awaitsResponses(deps, request.updateId, deps.clock.nowMs())) {
+      const next = 'wait until it responds; otherwise it rolls back automatically';
+      throw new ClusterError('refused', `${deps.service} has too many requests without a response`, { next });
+    }
+    // The request may have waited seconds for a hash since the daemon's check.
+    const { why } = findUnhealthy(deps, readProcess(deps)?.incarnation) ?? {};
+    if (why !== undefined) throw new ClusterError('refused', `${deps.service} is no longer healthy`, { seen: why });
+    if (checked() !== null) return;
+    throw new ClusterError('refused', `the process of ${deps.service} that passed the health checks has ended`, {
+      seen: readProcess(deps)?.why || 'it was restarted',
+      wanted: `incarnation ${request.incarnation}, running`,
+      next: 'wait until the service is healthy; otherwise it rolls back automatically',
+    });
+  };
+  const verifyRelease = async (_base: string, hash: string): Promise<void> => {
+    await verifyForUse(deps, hash);
+    await deps.unit.refresh?.().catch(() => {});
+  };
+  // The request itself says that this incarnation is healthy.
+  const healthy = checked();
+  if (healthy !== null) markHealthy(deps, healthy);
+  // A trial whose requests never reached the new process has proved nothing.
+  if (isSwitched(deps) || hasExecTrial(deps) || readSmokeState(deps) !== null) await routeTraffic(deps);
+  try {
+    const { changed } = await commitTrial({ ...commands, beforeCommit, verifyRelease }, request);
+    if (!changed) refuseIfRolledBack(deps, request.updateId);
+  } catch (thrown) {
+    if (!isMismatch(thrown)) throw thrown;
+    const { message: seen } = asClusterError(thrown);
+    if (deps.readOnlyReleases) {
+      guard(commands, { cause: 'boots', why: 'its files changed during the trial' });
+      throw new ClusterError('refused', `the release of ${deps.service} is damaged on this node`, { seen }, thrown);
+    }
+    const next = 'releases are read-only, so write to $STATE_DIRECTORY instead';
+    guard(commands, { cause: 'boots', why: `it wrote into its own release (${seen}); ${next}` });
+    throw new ClusterError('refused', `${deps.service} wrote into its own release`, { seen, next }, thrown);
+  }
+  if (!isStopped(deps.base)) quietly(() => removeDurable(stopMark(deps.base), deps.disk));
+  // Only a committed process can be the proxy's last resort.
+  await tryRouting(deps);
+  // A slot that ended during the commit waits for a rollback that will not come.
+  const web = readProcess(deps);
+  if (web?.slot !== undefined && web.state === 'exited') await deps.unit.restart();
+}
+
+/** The installed release does not show that a trial has failed if it changed only the secrets, or the floor kept it. */
+function refuseIfRolledBack(deps: ServiceGuardDeps, updateId: string): void {
+  const last = readServiceRollback(deps);
+  if (last?.updateId !== updateId || (last.release !== last.knownGood && !last.kept)) return;
+  const what = last.kept ? 'has failed' : 'has been rolled back';
+  throw new ClusterError('refused', `deployment ${updateId} ${what} on this node`, { seen: last.why });
+}
+
+async function rollBack(
+  deps: ServiceGuardDeps,
+  commands: TrialCommandDeps,
+  { updateId, epoch }: Fenced,
+): Promise<void> {
+  const trial = openTrial(deps.base);
+  if (trial?.updateId === updateId && isSwitched(deps)) {
+    refuseStaleEpoch(deps.base, epoch, commands.nodeId);
+    await moveTrafficBack(deps, byLeader);
+  }
+  // Otherwise the watcher has begun with that at the switch.
+  if (trial !== null && verifiesQuickly(deps))
+    await within(deps.clock, compareWaitMs, verifyRollbackTargets(deps, trial));
+  try {
+    await rollback(commands, { updateId, epoch });
+  } catch (thrown) {
+    if (asClusterError(thrown).code !== 'disk') throw thrown;
+    // A full disk has no room for the lock. The rollback itself only renames files (P3).
+    if (trial !== null && trial.updateId !== updateId) throw otherTrialError(commands, trial, updateId);
+    guard(commands, byLeader);
+    if (openTrial(deps.base) !== null) throw thrown;
+  }
+  // An earlier attempt may have died between its switch and its restart.
+  const latest = readProcess(deps);
+  const isCurrent = latest?.release === readInstalled(deps.base) && hasInstalledSecrets(deps.base, latest);
+  if (trial === null && (undoRestart(deps, updateId) || !isCurrent || isOutgoing(deps, latest)))
+    await restartInstance(deps, drainMs.rollback);
+}
+
+async function operate(
+  deps: ServiceGuardDeps,
+  commands: TrialCommandDeps,
+  action: 'restart' | 'stop' | 'start',
+  { updateId, process, beside }: { updateId: string; process?: string; beside?: string },
+): Promise<void> {
+  const { base, disk, service } = deps;
+  const key = `${action} ${updateId}`;
+  const latest = readProcess(deps);
+  const incarnation = latest?.incarnation ?? '';
+  const { keys, replaces } = readOperations(base);
+  const repeated = keys.includes(key);
+  // The latest operation is unfinished until the incarnation has changed.
+  if (repeated && (keys.at(-1) !== key || replaces !== incarnation)) return;
+  const trial = openTrial(base);
+  if (trial !== null) throw otherTrialError(commands, trial, updateId);
+  if (process !== undefined && isStopped(base))
+    throw new ClusterError('refused', `${service} is stopped`, { next: `claudecluster start ${service}` });
+  if (!repeated && action === 'start' && !isStopped(base)) {
+    await startStoppedReplicas(deps);
+    if (latest?.state === 'running' || latest?.idle === 'web') return recordOperation(deps, key, null);
+  }
+  // A restart would stop a process that cannot start again.
+  if (action !== 'stop') requireNotBarred(deps, readInstalled(base) ?? emptyRelease);
+  if (beside !== undefined) vouch(deps, updateId, readTarget(deps), beside);
+  if (!repeated) recordOperation(deps, key, incarnation);
+  if (process !== undefined && process !== webProcess) return restartProcess(deps, updateId, process);
+  // They restart after `web`.
+  if (action === 'restart' && process === undefined) markForRestart(deps, updateId);
+  if (action === 'stop') writeJsonAtomic(stopMark(base), { v: 1 }, disk);
+  else removeDurable(stopMark(base), disk);
+  if (action === 'stop') await endBeside(deps);
+  if (action === 'restart') endSuccession(deps, latest);
+  if (action === 'restart' && beside === undefined && latest?.slot !== undefined) markOutgoing(deps, incarnation);
+  await restartInstance(deps, drainMs.request, () => repeated && readProcess(deps)?.incarnation !== incarnation);
+  if (action === 'restart' && beside === undefined) markWebReplaced(deps, latest);
+}
+
+const operationsFile = (base: string): string => join(nodePaths(base).data, 'operations.json');
+
+/** The recent operations, oldest first, and the incarnation that the latest one replaces. */
+function readOperations(base: string): { keys: unknown[]; replaces: unknown } {
+  const { keys, replaces } = readFields(operationsFile(base));
+  return { keys: Array.isArray(keys) ? keys : [], replaces };
+}
+
+function recordOperation({ base, disk }: ServiceGuardDeps, key: string, replaces: string | null): void {
+  const keys = [...readOperations(base).keys, key].slice(-32);
+  writeJsonAtomic(operationsFile(base), { v: 1, keys, replaces }, disk);
+}
+
+async function remove(deps: ServiceGuardDeps, keepData: boolean): Promise<void> {
+  const installed = readInstalled(deps.base) ?? emptyRelease;
+  if (installed === emptyRelease && openTrial(deps.base) === null) await endBeforeRemoval(deps);
+  const records = [readProcess(deps), ...readReplicas(deps).values(), ...readSlots(deps).values()];
+  const runs = records.some((one) => one?.state === 'running');
+  if (installed !== emptyRelease || openTrial(deps.base) !== null || runs) {
+    throw new ClusterError('refused', `${deps.service} is still deployed on this node`, {
+      wanted: 'no installed release, trial or process',
+      next: `claudecluster services remove ${deps.service}`,
+    });
+  }
+  await requireNoJob(deps);
+  await endAllRuns(deps);
+  await deps.releases.removeAll(keepData);
+}

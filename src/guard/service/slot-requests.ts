@@ -1,0 +1,269 @@
+/** Starts and stops the process beside, vouches for it, and makes the slots follow a start of the instance (ADR 61). */
+import { orElse, quietly, removeDurable } from '../../base/files.ts';
+import { ClusterError } from '../../errors.ts';
+import type { ServiceSpec, Slot } from '../../ports/services.ts';
+import { readSpec } from '../../release/service-tree.ts';
+import { releasePath } from '../../release/store.ts';
+import { isWebHere } from '../../services/assignment.ts';
+import { createServiceBase } from '../../services/base-directory.ts';
+import { openRevision } from '../../services/secrets/revisions.ts';
+import type { HostRequest, ServiceProcess } from '../../services/service-host.ts';
+import { overlaps } from '../../services/spec.ts';
+import { requireBuildHash } from '../commands/context.ts';
+import { saveEpoch } from '../epoch.ts';
+import { readFields } from '../trial/trial-file.ts';
+import { openTrial } from '../trial/trial-view.ts';
+import { endCounting } from './counting.ts';
+import { readCounted } from './counts.ts';
+import { type ProcessRecord, readProcess, readRecord, readRevisions, runFile, specOf, writeRunFile } from './files.ts';
+import { requireNotBarred } from './floor.ts';
+import type { ServiceGuardDeps } from './ports.ts';
+import { recordBesideFailure } from './run.ts';
+import {
+  type BesideOrder,
+  chooseSlot,
+  isSameVersion,
+  orderFor,
+  otherSlot,
+  readBeside,
+  readFormer,
+  readOpenOrder,
+  readOrder,
+  readRejected,
+  readTarget,
+  recordedSlots,
+  recordOf,
+  type SlotOrder,
+  unorderedSlots,
+  type Version,
+} from './slots.ts';
+import { drain, routeTraffic, tryRouting } from './traffic.ts';
+import { verifyForUse } from './verify.ts';
+
+type Request<V> = HostRequest & { verb: V };
+
+/** A request waits at most this long, because the queue has others, ms. */
+const requestWaitMs = 2_000;
+
+/** Returns the settings of a verified release. Throws ClusterError 'release-invalid' if it is another service's. */
+export function requireOwnRelease({ base, service }: ServiceGuardDeps, release: string): ServiceSpec | null {
+  const spec = readSpec(releasePath(base, release));
+  if (spec === null || spec.name === service) return spec;
+  const detail = { seen: spec.name, wanted: service };
+  throw new ClusterError('release-invalid', 'the release belongs to another service', detail);
+}
+
+/** See the command `startBeside`. Throws ClusterError, and errno errors. */
+export async function startBeside(deps: ServiceGuardDeps, request: Request<'start-beside'>): Promise<void> {
+  const { base, disk, service, clock } = deps;
+  const { release, updateId, bootsMax } = request;
+  requireBuildHash(release);
+  createServiceBase(base, disk);
+  saveEpoch({ base, disk, nodeId: 'this node' }, request.epoch);
+  const trial = openTrial(base);
+  if (trial !== null)
+    throw new ClusterError('refused', `${service} is on trial on this node`, { seen: `deployment ${trial.updateId}` });
+  await verifyForUse(deps, release);
+  const spec = requireOwnRelease(deps, release);
+  requireNotBarred(deps, release);
+  if (spec === null || !overlaps(spec)) {
+    const wanted = 'a release with `domain`, and without `port` or `overlap: false`';
+    throw new ClusterError('refused', `this release of ${service} cannot run beside another`, { wanted });
+  }
+  const version = { release, secrets: request.secrets ?? readRevisions(base).committed };
+  openRevision(deps, version.secrets);
+  if (!isWebHere(base, spec)) return;
+  if (!(await hasSwitched(deps)))
+    throw new ClusterError('unavailable', `${service} is still moving its traffic on this node`, { next: 'try again' });
+  await deps.unit.refresh?.().catch(() => {});
+  const start = readRecord(deps);
+  const last = readOrder(deps);
+  // A late duplicate must not replace the rollback target.
+  const isDone = last?.updateId === updateId && last.series === start?.slotSeries && isSameVersion(last, version);
+  if (isDone) return;
+  if (readCounted(deps)?.order.updateId !== updateId) endCounting(deps);
+  const slot = start?.slot === undefined ? (readOpenOrder(deps)?.slot ?? 'web.2') : otherSlot(start.slot);
+  const kept = findKept(deps, request, version);
+  const order = { ...newOrder(deps, kept ?? { ...version, slot, series: clock.randomId(8) }), updateId, bootsMax };
+  if (kept === null || kept.series !== last?.series || last.updateId !== updateId)
+    writeOrder(deps, { ...order, heldBefore: orElse(() => deps.unit.holdings?.(start?.slot), undefined) });
+  // If the proxy needs a reload for this release, it happens now and not at the switch.
+  await tryRouting(deps);
+  if (recordOf(deps, order) === null) await deps.unit.restartReplicas?.([slot]);
+}
+
+/** The process beside, if it may stay for this request. */
+function findKept(deps: ServiceGuardDeps, request: Request<'start-beside'>, version: Version): SlotOrder | null {
+  const order = readOpenOrder(deps);
+  if (order === null) {
+    const former = readRejected(deps) === null ? readFormer(deps) : null;
+    return former !== null && !request.fresh && isSameVersion(former, version) ? former : null;
+  }
+  if (order.endingSinceMs !== undefined || !isSameVersion(order, version)) return null;
+  const record = recordOf(deps, order);
+  const crashes = (record?.crashes ?? 0) - order.crashesBefore;
+  if (record?.state === 'stopped' || crashes >= order.bootsMax) return null;
+  return order.updateId === request.updateId || (!request.fresh && crashes === 0) ? order : null;
+}
+
+/** A rollback moves the traffic before process.json follows. Until then, the slot that seems to be beside serves. */
+async function hasSwitched(deps: ServiceGuardDeps): Promise<boolean> {
+  const { clock } = deps;
+  for (const untilMs = clock.nowMs() + requestWaitMs; clock.nowMs() < untilMs; await clock.sleep(50)) {
+    const choice = chooseSlot(deps, readTarget(deps));
+    if (typeof choice?.series !== 'string' || choice.slot === readRecord(deps)?.slot) return true;
+  }
+  // The program that began the switch may have died.
+  await deps.unit.restart();
+  return false;
+}
+
+function newOrder(deps: ServiceGuardDeps, of: SlotOrder): BesideOrder {
+  const { clock, bootId } = deps;
+  const { slot, series, release, secrets = '' } = of;
+  const asked = { id: clock.randomId(8), bootId, updateId: '', bootsMax: 1, askedAtMs: clock.nowMs() };
+  return { slot, series, release, secrets, ...asked, crashesBefore: recordOf(deps, of)?.crashes ?? 0 };
+}
+
+/** Throws ClusterError 'disk'. */
+export function writeOrder(deps: ServiceGuardDeps, order: BesideOrder): void {
+  writeRunFile(deps, 'beside.json', order);
+  if (JSON.stringify(readOrder(deps)) === JSON.stringify(order)) return;
+  const next = 'free up disk space or make the disk writable';
+  throw new ClusterError('disk', `cannot record the second process of ${deps.service}`, { next });
+}
+
+/** See the command `stopBeside`. Throws ClusterError, and errno errors. */
+export async function stopBeside(deps: ServiceGuardDeps, { updateId, cause }: Request<'stop-beside'>): Promise<void> {
+  const { base, clock } = deps;
+  if (openTrial(base) !== null || !(await hasSwitched(deps))) return;
+  await deps.unit.refresh?.().catch(() => {});
+  const beside = readBeside(deps);
+  if (beside === null) return;
+  const open = readOpenOrder(deps);
+  if (open?.wasShared) {
+    quietly(() => removeDurable(runFile(deps, 'share.json'), deps.disk));
+    await tryRouting(deps);
+  }
+  // The watcher knows better why a share has failed.
+  const isRecorded = open?.wasShared && readFields(runFile(deps, 'last-beside.json')).trialId === open.id;
+  if (cause !== undefined && open !== null && open.endingSinceMs === undefined && !isRecorded) {
+    const why = cause === 'errors' && { why: 'it failed too many requests on all hosts together' };
+    await recordBesideFailure(deps, open, { updateId, cause, ...why });
+  }
+  const former = readFormer(deps) ?? (open?.wasShared && !open.isStopping ? open : null);
+  if (former === null) return endBeside(deps);
+  // A process must not stop while the proxy still sends it requests.
+  await routeTraffic(deps);
+  const { vouched: _vouched, endingSinceMs = clock.nowMs(), ...order } = open ?? newOrder(deps, former);
+  writeRunFile(deps, 'beside.json', { ...order, endingSinceMs });
+  const leftMs = endingSinceMs + (specOf(base, former.release)?.stopMs ?? 0) - clock.nowMs();
+  const isDrained = await drain(deps, former.slot, Math.min(leftMs, requestWaitMs));
+  if (isDrained || leftMs <= requestWaitMs) await endBeside(deps);
+}
+
+/** Stops the process beside at once. Throws ClusterError 'service-manager'. */
+export async function endBeside(deps: ServiceGuardDeps): Promise<void> {
+  const beside = readBeside(deps);
+  if (beside === null) return;
+  const { slot, series = '' } = beside;
+  const { vouched: _vouched, ...order } = readOpenOrder(deps) ?? newOrder(deps, { ...beside, series });
+  const ending: BesideOrder = { ...order, endingSinceMs: order.endingSinceMs ?? deps.clock.nowMs(), isStopping: true };
+  writeRunFile(deps, 'beside.json', ending);
+  // A full disk has no room for the mark, and a slot without an order ends too.
+  if (orderFor(deps, slot) !== null) removeDurable(runFile(deps, 'beside.json'), deps.disk);
+  await deps.unit.restartReplicas?.([slot]);
+}
+
+/**
+ * Lets the process beside have the traffic as soon as `version` is installed. Throws ClusterError 'refused' unless it is
+ * this incarnation of that version, and runs.
+ */
+export function vouch(deps: ServiceGuardDeps, updateId: string, version: Version, incarnation: string): void {
+  const open = readOpenOrder(deps);
+  const former = open === null ? readFormer(deps) : null;
+  const order = former === null ? open : newOrder(deps, former);
+  const record = order === null || order.endingSinceMs !== undefined ? null : recordOf(deps, order);
+  const runs = record?.state === 'running' && record.incarnation === incarnation && isSameVersion(record, version);
+  if (order !== null && runs) {
+    writeOrder(deps, vouchedOrder(deps, order, record, updateId));
+    return;
+  }
+  throw notBesideError(deps.service, record, `incarnation ${incarnation} of release ${version.release.slice(0, 12)}`);
+}
+
+export const notBesideError = (service: string, found: ServiceProcess | null, wanted: string): ClusterError =>
+  new ClusterError('refused', `the process of ${service} that passed the health checks has ended`, {
+    seen: found?.why || 'it was replaced or stopped',
+    wanted: `${wanted}, running beside`,
+    next: 'deploy again',
+  });
+
+function vouchedOrder(
+  deps: ServiceGuardDeps,
+  order: BesideOrder,
+  record: ProcessRecord,
+  updateId: string,
+): BesideOrder {
+  const { incarnation, crashes } = record;
+  const { incarnation: replaces = '', checked } = readProcess(deps) ?? {};
+  return { ...order, vouched: { updateId, incarnation, crashes, replaces, replacesChecked: checked === replaces } };
+}
+
+/** Before a trial without `beside`. A process that has served this version gets the traffic, and any other one ends. */
+export async function prepareWithoutBeside(deps: ServiceGuardDeps, updateId: string, version: Version): Promise<void> {
+  const former = readFormer(deps);
+  if (former !== null && former.incarnation === readOrder(deps)?.vouched?.replaces && isSameVersion(former, version))
+    return vouch(deps, updateId, version, former.incarnation);
+  await endBeside(deps);
+  if (readOrder(deps)?.vouched !== undefined) removeDurable(runFile(deps, 'beside.json'), deps.disk);
+}
+
+/** Vouches for the process that a restart of this deployment has replaced. Returns false if there is none. */
+export function undoRestart(deps: ServiceGuardDeps, updateId: string): boolean {
+  const order = readOrder(deps);
+  if (order?.vouched?.updateId !== updateId) return false;
+  const slot = otherSlot(order.slot);
+  const old = readProcess(deps, slot);
+  if (old?.state !== 'running' || old.incarnation !== order.vouched.replaces) return false;
+  if (!isSameVersion(old, readTarget(deps)) || !isSameVersion(old, order)) return false;
+  writeOrder(deps, vouchedOrder(deps, newOrder(deps, { ...old, slot, series: old.series ?? '' }), old, ''));
+  return true;
+}
+
+/** The slots that must start or end. One that runs the right thing is never among them. */
+export function outdatedSlots(deps: ServiceGuardDeps): Slot[] {
+  const serving = readRecord(deps)?.slot;
+  const order = serving === undefined ? null : orderFor(deps, serving);
+  const mustStart = order !== null && recordOf(deps, order)?.state !== 'running';
+  return [...(mustStart ? [order.slot] : []), ...unwantedSlots(deps)];
+}
+
+/** The slots that must end. The process that served before stays, for a rollback. */
+export const unwantedSlots = (deps: ServiceGuardDeps): Slot[] =>
+  recordedSlots(deps).filter((slot) => orderFor(deps, slot) === null && readFormer(deps)?.slot !== slot);
+
+/** Routes the traffic, and continues a start that has waited. Call it after each start of a slot. Throws ClusterError. */
+export async function followSlot(deps: ServiceGuardDeps): Promise<void> {
+  await tryRouting(deps);
+  const web = readProcess(deps);
+  if (web === null) return;
+  // In the second case, a guard may have died between its rollback and its restart.
+  const isDue = web.isLeaving
+    ? unorderedSlots(deps).length === 0
+    : web.slot !== undefined &&
+      web.state === 'exited' &&
+      openTrial(deps.base) === null &&
+      !isSameVersion(web, readTarget(deps));
+  if (isDue) await deps.unit.restart();
+}
+
+/** Ends the process beside before a removal, and waits briefly for that. */
+export async function endBeforeRemoval(deps: ServiceGuardDeps): Promise<void> {
+  const { clock } = deps;
+  if (readBeside(deps) === null) return;
+  await endBeside(deps);
+  const untilMs = clock.nowMs() + requestWaitMs;
+  while (readBeside(deps) !== null && clock.nowMs() < untilMs) await clock.sleep(50);
+  if (readBeside(deps) === null) quietly(() => removeDurable(runFile(deps, 'beside.json'), deps.disk));
+}

@@ -1,0 +1,44 @@
+/** Drafts the release of a directory that is ready to run: a project as it is, or the output of a build. */
+import type { ServiceSpec } from '../ports/services.ts';
+import { notesOnCheckout } from './checkout.ts';
+import { addWritableDirectories, checkDataDirectories, findDataSubdirectories } from './data-directories.ts';
+import type { Draft } from './draft.ts';
+import type { IsIgnored } from './ignore-rules.ts';
+import { preparePrograms } from './programs.ts';
+import { listTree, readTree, type Tree } from './read-tree.ts';
+import type { Host } from './target-nodes.ts';
+import { checkVirtualenv, relocateVirtualenv, virtualenvsIn } from './virtualenv.ts';
+
+interface ReleaseTarget {
+  manifest: Omit<ServiceSpec, 'version'>;
+  hosts: Host[];
+  isIgnored: IsIgnored;
+}
+
+/**
+ * The links to `data` leave the release, so the caller adds them after every step that follows links. Throws ClusterError
+ * 'release-invalid' or 'refused', or errno errors.
+ */
+export async function draftRelease(
+  tree: Tree,
+  { manifest, hosts, isIgnored }: ReleaseTarget,
+): Promise<{ draft: Draft; dataDirectories: string[]; notes: string[]; secretNotes: string[] }> {
+  const { project, archive } = tree;
+  const { v, data = [], writable = [], unit } = manifest;
+  const isBuilt = manifest.built !== undefined;
+  const notes = checkDataDirectories(project, data);
+  const { draft, notes: leftOutNotes } = await listTree(tree, isIgnored, data);
+  const virtualenvs = virtualenvsIn([...draft.entries.values()]);
+  const virtualenvNotes = virtualenvs.flatMap((name) => checkVirtualenv(project, name, hosts, isBuilt));
+  const { linkNotes, secretNotes } = await readTree(tree, draft, data);
+  const subdirectories = findDataSubdirectories(project, v === 2 && !unit ? data : [], isIgnored);
+  notes.push(...leftOutNotes, ...subdirectories.notes);
+  // The client has looked at the checkout that a build starts from.
+  if (!isBuilt) notes.push(...notesOnCheckout(project, [...draft.entries.values()], archive !== null));
+  notes.push(...virtualenvNotes, ...linkNotes, ...secretNotes);
+
+  for (const name of virtualenvs) relocateVirtualenv(draft, project, name);
+  addWritableDirectories(draft, writable);
+  notes.push(...preparePrograms(draft, manifest, hosts));
+  return { draft, dataDirectories: subdirectories.paths, notes, secretNotes };
+}

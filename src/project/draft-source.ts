@@ -1,0 +1,73 @@
+/** Drafts the source that a host builds: about what a fresh checkout has. Checks of the result wait for pack-built.ts. */
+import { existsSync, readdirSync } from 'node:fs';
+import { join, posix } from 'node:path';
+import { nodeDirectory } from '../services/build-protocol.ts';
+import type { BuildSettings } from './build-fields.ts';
+import { notesOnCheckout } from './checkout.ts';
+import { checkDataDirectories, findDataSubdirectories } from './data-directories.ts';
+import { addEntry, type Draft, fileInMemory, parentsOf } from './draft.ts';
+import { visible } from './field-types.ts';
+import { type IsIgnored, ignoreFile, readIgnoreRules } from './ignore-rules.ts';
+import { type Manifest, manifestNames } from './manifest.ts';
+import { isNamed, readProjectFile } from './project.ts';
+import { listTree, readTree, type Tree } from './read-tree.ts';
+
+const lockFiles = ['package-lock.json', 'pnpm-lock.yaml', 'yarn.lock', 'uv.lock', 'poetry.lock'];
+
+/** Throws ClusterError 'release-invalid' or 'refused', or errno errors. */
+export async function draftSource(
+  tree: Tree,
+  manifest: Manifest,
+  { output = '' }: BuildSettings,
+  isGitIgnored: IsIgnored,
+): Promise<{ draft: Draft; notes: string[]; secretNotes: string[] }> {
+  const { project, root, archive } = tree;
+  const isListed = readIgnoreRules(project, ['.npmrc']);
+  const isInstalled = (path: string): boolean =>
+    ['node_modules', nodeDirectory].includes(posix.basename(path)) ||
+    (path.endsWith('/') && ['pyvenv.cfg', 'conda-meta'].some((mark) => existsSync(join(root, path, mark))));
+  const isIgnored = (path: string): boolean => {
+    // The build host needs these to pack the release.
+    if (path === ignoreFile || manifestNames.includes(path)) return false;
+    // .env never travels, and its note is due although git ignores it.
+    return isListed(path) || (path !== '.env' && isGitIgnored(path)) || isInstalled(path);
+  };
+  const data = (manifest.data ?? []).map((path) => posix.join(output, path));
+  const checkedOut = data.filter((path) => ![...parentsOf(path), path].some((dir) => isIgnored(`${dir}/`)));
+  const notes = checkDataDirectories(project, checkedOut);
+  const { draft, notes: leftOutNotes } = await listTree(tree, isIgnored, data);
+  for (const name of lockFiles.filter((one) => existsSync(join(root, one)) && !draft.entries.has(one)))
+    notes.push(`${name} is ignored, so the build does not get it. If \`build\` needs it, commit it.`);
+  notes.push(...leftOutNotes, ...leaveOutLogins(draft, readIgnoreRules(project)));
+  removeEmptiedDirectories(draft);
+  const { secretNotes } = await readTree(tree, draft, data);
+  const subdirectories = findDataSubdirectories(project, checkedOut, isIgnored);
+  notes.push(...subdirectories.notes, ...notesOnCheckout(project, [...draft.entries.values()], archive !== null));
+  // By these placeholders, packing finds the directories again, even if the build writes into them.
+  for (const path of [...checkedOut.filter((dir) => existsSync(join(root, dir))), ...subdirectories.paths])
+    addEntry(draft, fileInMemory(`${path}/.gitkeep`, Buffer.alloc(0)));
+  return { draft, notes: [...notes, ...secretNotes], secretNotes };
+}
+
+/** A password or token that is written out, and not the name of a variable. */
+const npmLogin = /^[^#;\n]*(?:_auth(?:Token)?|_password|\bkey)\s*=\s*(?!["']?\$\{)\S|^[^#;\n]*:\/\/[^\s/$]+@/im;
+
+/** npm needs the settings of .npmrc to install what the lock file says, so only one with a login stays behind. */
+function leaveOutLogins({ root, entries }: Draft, isIgnoredInRelease: IsIgnored): string[] {
+  const paths = [...entries.keys()].filter(
+    (path) => isNamed(path, '.npmrc') && isIgnoredInRelease(path) && npmLogin.test(readProjectFile(root, path)),
+  );
+  for (const path of paths) entries.delete(path);
+  const remedy = `Write \${NPM_TOKEN} in its place, and list NPM_TOKEN in \`buildSecrets\`.`;
+  return paths.map((path) => `${visible(path)} is not uploaded: it has a token or password. ${remedy}`);
+}
+
+/** A checkout lacks a directory that has only ignored files, so it must not change the hash. */
+function removeEmptiedDirectories({ root, entries }: Draft): void {
+  const occupied = new Set<string>();
+  for (const { path, kind } of [...entries.values()].reverse()) {
+    const isEmptied = kind === 'directory' && !occupied.has(path);
+    if (isEmptied && readdirSync(join(root, path)).some((name) => name !== '.git')) entries.delete(path);
+    else occupied.add(posix.dirname(path));
+  }
+}

@@ -1,0 +1,46 @@
+/** Chooses the Node.js of a build from the manifest and the project's files. */
+import { existsSync } from 'node:fs';
+import { dirname, join, relative } from 'node:path';
+import { ClusterError } from '../errors.ts';
+import { type BuildSettings, parseNodeVersion } from './build-fields.ts';
+import { visible } from './field-types.ts';
+import { readPackageJson, readProjectFile } from './project.ts';
+
+/** nvm allows comments, and lines of the form key=value. */
+const versionIn = (text: string): string =>
+  text
+    .split(/[\r\n]+/)
+    .map((line) => line.replace(/#.*/, '').trim())
+    .filter((line) => line !== '' && !/^[\w-]+\s*=/.test(line))
+    .join('\n');
+
+/**
+ * Returns no version for a project that needs no Node.js. Throws ClusterError 'release-invalid'.
+ * @param repository the top of the project's work tree, up to which nvm would find a file too
+ */
+export function chooseNode(
+  root: string,
+  repository: string | null,
+  { node: runtime }: BuildSettings,
+): { node?: string; notes: string[] } {
+  if (runtime !== undefined) return { ...(runtime !== null && { node: runtime }), notes: [] };
+  const isNodeProject = existsSync(join(root, 'package.json'));
+  const upwards = (dir: string): string[] =>
+    !isNodeProject || repository === null || dir === repository ? [dir] : [dir, ...upwards(dirname(dir))];
+  const files = upwards(root).flatMap((dir) => ['.nvmrc', '.node-version'].map((name) => join(dir, name)));
+  const stated = [
+    ...files.map((file) => ({ place: relative(root, file), written: versionIn(readProjectFile(file, '')) })),
+    { place: 'engines.node of package.json', written: readPackageJson(root)?.engines?.node?.trim() ?? '' },
+  ].find(({ written }) => written !== '' && written !== 'system');
+  if (stated === undefined) {
+    const note = 'The build takes the newest LTS release of Node.js. To pin it, add a line such as `runtime: node 22`.';
+    return isNodeProject ? { node: 'lts/*', notes: [note] } : { notes: [] };
+  }
+  const node = stated.written.includes('\n') ? null : parseNodeVersion(stated.written);
+  if (node !== null) return { node, notes: [] };
+  throw new ClusterError('release-invalid', `${stated.place} names no version of Node.js`, {
+    seen: `"${visible(stated.written)}"`,
+    wanted: 'one version such as 22, 22.11.0 or lts/jod',
+    next: 'correct it, or add a line such as `runtime: node 22` to the manifest',
+  });
+}

@@ -1,0 +1,85 @@
+/** Describes the output of a build as a release. It runs in the build's sandbox, after the script has ended. */
+import { existsSync, lstatSync, readdirSync, realpathSync } from 'node:fs';
+import { join } from 'node:path';
+import { ClusterError } from '../errors.ts';
+import type { BuildOrder } from '../ports/builds.ts';
+import type { ReleaseSource } from '../release/list.ts';
+import { buildPath, nodeDirectory } from '../services/build-protocol.ts';
+import { addDataDirectories } from './data-directories.ts';
+import { parentsOf } from './draft.ts';
+import { draftRelease } from './draft-release.ts';
+import { visible } from './field-types.ts';
+import { ignoreFile, readIgnoreRules } from './ignore-rules.ts';
+import { findManifest, manifestNames, readManifestFile } from './manifest.ts';
+import type { Tree } from './read-tree.ts';
+import { stampDraft } from './stamp.ts';
+import { relocateActivate, virtualenvsIn } from './virtualenv.ts';
+
+/**
+ * The result refers to the files, which must stay until it is sent. Throws ClusterError 'release-invalid', 'refused' (a
+ * file changed meanwhile) or 'disk'.
+ * @param dir the top of the source. `nodeDirectory` is expected in its `recipe.output`.
+ */
+export async function packBuilt(
+  dir: string,
+  order: BuildOrder,
+  gitCommit: string,
+): Promise<{ source: ReleaseSource; notes: string[] }> {
+  try {
+    return await packOutput(dir, order, gitCommit);
+  } catch (thrown) {
+    if (!(thrown instanceof Error && 'syscall' in thrown)) throw thrown;
+    const next = `let \`build\` make that file readable, or list it in ${ignoreFile}`;
+    throw new ClusterError(
+      'disk',
+      'cannot pack the result of the build',
+      { seen: visible(thrown.message, 400), next },
+      thrown,
+    );
+  }
+}
+
+/** Returns the directory that becomes the release. Throws ClusterError 'release-invalid' or errno errors. */
+export function findOutput(dir: string, output: string | undefined): string {
+  if (output === undefined) return dir;
+  const invalid = (seen: string): ClusterError =>
+    new ClusterError('release-invalid', `buildOutput: the build left no files in ${output}`, {
+      seen,
+      next: 'name the directory that `build` writes, from the top of the project',
+    });
+  for (const path of [...parentsOf(output), output]) {
+    const stats = lstatSync(join(dir, path), { throwIfNoEntry: false });
+    if (!stats?.isDirectory()) throw invalid(`${path} ${stats ? 'is a file or a link' : 'does not exist'}`);
+  }
+  if (readdirSync(join(dir, output)).every((name) => name === nodeDirectory)) throw invalid('an empty directory');
+  return join(dir, output);
+}
+
+async function packOutput(dir: string, order: BuildOrder, gitCommit: string): ReturnType<typeof packBuilt> {
+  const project = findOutput(dir, order.recipe.output);
+  const manifestFile = project === dir ? null : findManifest(dir);
+  const tree: Tree = {
+    project,
+    root: realpathSync(project),
+    leftOut: manifestFile === null ? [] : manifestNames,
+    manifest: manifestFile === null ? undefined : readManifestFile(manifestFile),
+    bytesMax: order.bytesMax,
+    cacheDir: null,
+    git: async () => '',
+    archive: null,
+  };
+  const isListed = readIgnoreRules(dir);
+  const isIgnored = (path: string): boolean =>
+    `${path}/`.startsWith(`${nodeDirectory}/`) ? !order.spec.built?.node : isListed(path);
+  const target = { manifest: order.spec, hosts: order.hosts, isIgnored };
+  const { draft, dataDirectories, notes } = await draftRelease(tree, target);
+  // Installed hosts show the release at the path of its build.
+  if (dir !== buildPath) for (const name of virtualenvsIn([...draft.entries.values()])) relocateActivate(draft, name);
+  const lost = ['node_modules', '.venv', 'venv'].filter(
+    (name) => existsSync(join(project, name)) && isListed(`${name}/`),
+  );
+  notes.push(...lost.map((name) => `${ignoreFile} also applies after the build, so the release has no ${name}.`));
+  const spec = { ...order.spec, ...(dataDirectories.length > 0 && { dataDirectories }) };
+  addDataDirectories(draft, spec);
+  return { source: stampDraft(draft, spec, gitCommit).source, notes };
+}

@@ -1,0 +1,263 @@
+/**
+ * Describes a directory or an archive as a service's release, or as the source of its build, without copying a file.
+ * manifest.ts parses the manifest. draft-release.ts or draft-source.ts lists and hashes the files in a draft (draft.ts), and
+ * stamp.ts finishes it. pack-built.ts does the same for the output of a build. The other files here complete the draft and
+ * look for mistakes. The same files and version give the same hash, whatever their times and umask.
+ */
+import { existsSync, lstatSync, readdirSync, realpathSync, statSync } from 'node:fs';
+import { basename, join, resolve } from 'node:path';
+import { stringify } from 'yaml';
+import { ClusterError } from '../errors.ts';
+import type { BuildRecipe } from '../ports/builds.ts';
+import type { ServiceSpec } from '../ports/services.ts';
+import type { Progress } from '../ports/transfer.ts';
+import type { UnpackedArchive } from '../release/archive.ts';
+import { specPatterns } from '../release/service-spec.ts';
+import { addDataDirectories } from './data-directories.ts';
+import { cacheDirectory } from './digest-cache.ts';
+import { type Draft, follow, hashDraft } from './draft.ts';
+import { draftRelease } from './draft-release.ts';
+import { draftSource } from './draft-source.ts';
+import { checkEnvironment } from './environments.ts';
+import { visible } from './field-types.ts';
+import { readGitIgnore } from './git-ignore.ts';
+import { ignoreFile, readIgnoreRules } from './ignore-rules.ts';
+import { notesOnInherited } from './inherited-addresses.ts';
+import {
+  findManifest,
+  manifestName,
+  manifestNames,
+  parseVariants,
+  readManifestFile,
+  type Variant,
+} from './manifest.ts';
+import { notesOnManifest, notesOnScript } from './manifest-notes.ts';
+import { chooseNode } from './node-version.ts';
+import { askGit, findRepository, type Git, pathBelow, readPackageJson } from './project.ts';
+import { checkOneWayVersion } from './quorum-fields.ts';
+import type { Tree } from './read-tree.ts';
+import { notesOnEngines, notesOnNativeModules } from './runtime-notes.ts';
+import { refuseHome } from './secrets.ts';
+import { type Stamped, stampDraft } from './stamp.ts';
+import { chooseFormat, hostsOf, pushBytesMaxOf, type TargetNode } from './target-nodes.ts';
+import { notesOnDependencies } from './workspace.ts';
+
+export type { TargetNode };
+
+export interface PackOptions {
+  /** A directory, or a tar or zip file. */
+  path: string;
+  /** Default: the working directory. */
+  cwd?: string | undefined;
+  /** Default: from package.json, git or the content. */
+  version?: string | undefined;
+  /** For the home, cache and temporary directories, and for git. Default: that of this process. */
+  env?: NodeJS.ProcessEnv | undefined;
+  /** The manifest, if it is not the one in `path`. A relative path starts at `cwd`. */
+  manifest?: string | undefined;
+  /** The section of the manifest's `environments` to merge over its other fields. Default: none. */
+  environment?: string | undefined;
+  /** A manifest that is not saved in the project, such as a proposal. */
+  manifestText?: string | undefined;
+  /** The absolute path of a file that the command itself writes. It is left out. */
+  outputFile?: string | undefined;
+  /** The nodes of the cluster that the release is for. Default: unknown Linux hosts that read format 2. */
+  nodes?: TargetNode[] | undefined;
+  /** Default: the newest format that all `nodes` read. */
+  format?: 1 | undefined;
+  /** The largest size of the release. Default: the limit of `nodes`, or 2 GiB without any. */
+  pushBytesMax?: number | undefined;
+  /** Called for each file, so it must be cheap. The totals are 0 until all files are listed. */
+  onProgress?: ((progress: Progress) => void) | undefined;
+}
+
+export interface PackedService extends Stamped {
+  /** With it, these files are not the release, but the source that a host builds it from. */
+  recipe?: BuildRecipe;
+  /** The names of all environments in the manifest. */
+  environments: string[];
+  /** Sentences for the user. */
+  notes: string[];
+  /** Those of them that name a file which may have secrets. */
+  secretNotes: string[];
+  /** Removes the unpacked files of an archive, which `source` refers to. */
+  done(): Promise<void>;
+}
+
+/**
+ * Throws ClusterError 'usage', 'not-found' (no manifest), 'config' (an invalid one), 'refused' (a node is too old for
+ * it, or a file changed meanwhile), 'release-invalid' or 'disk', and then leaves nothing behind.
+ */
+export async function packService(options: PackOptions): Promise<PackedService> {
+  const path = resolve(options.cwd ?? '.', options.path);
+  const wanted = 'a directory, or a tar or zip archive of one';
+  const next = `name the directory that has ${manifestName}`;
+  if (!existsSync(path)) throw new ClusterError('usage', `${path} does not exist`, { wanted, next });
+  if (options.version !== undefined && !specPatterns.version.test(options.version)) {
+    throw new ClusterError('usage', 'invalid version', {
+      seen: `"${visible(options.version)}"`,
+      wanted: 'up to 64 letters, digits and . _ + ~ / @ : -, starting with a letter or digit',
+      next: 'use a version such as 1.8.0',
+    });
+  }
+  const { env = process.env, nodes = [], pushBytesMax = pushBytesMaxOf(nodes) } = options;
+  const archive = statSync(path).isDirectory()
+    ? null
+    : await (await import('../release/archive.ts')).unpackArchive(path, { wanted, next }, env, pushBytesMax);
+  const done = async (): Promise<void> => archive?.remove();
+  try {
+    const project = archive === null ? path : projectIn(archive.dir);
+    return { ...(await packProject(project, { ...options, path, env, nodes, pushBytesMax, archive })), done };
+  } catch (thrown) {
+    await done();
+    if (!(thrown instanceof Error && 'syscall' in thrown)) throw thrown;
+    const remedy = `make that file readable, or list it in ${ignoreFile}`;
+    throw new ClusterError('disk', `cannot pack ${path}`, { seen: visible(thrown.message, 400), next: remedy }, thrown);
+  }
+}
+
+/** An archive has the project at its top, or in its only directory. */
+function projectIn(unpacked: string): string {
+  const [only, ...others] = readdirSync(unpacked, { withFileTypes: true }).filter(
+    ({ name }) => !/^(__MACOSX$|\._|\.DS_Store$)/.test(name),
+  );
+  const project = only?.isDirectory() && others.length === 0 ? join(unpacked, only.name) : unpacked;
+  // These files are read before the links are checked, so they must not lead to other files of this machine.
+  for (const file of [findManifest(project), join(project, ignoreFile)]) {
+    if (file === null || lstatSync(file, { throwIfNoEntry: false })?.isFile() !== false) continue;
+    throw new ClusterError('release-invalid', `${basename(file)} in the archive is not a regular file`, {
+      next: 'replace it with a file',
+    });
+  }
+  return project;
+}
+
+interface LoadedManifest extends Omit<Variant, 'written'> {
+  environments: string[];
+  /** What the release has as its manifest, unless that is the project's file. */
+  content?: string | Buffer;
+}
+
+function loadManifest(project: string, options: PackOptions): LoadedManifest {
+  const { content, name, isInProject } = readManifest(project, options);
+  const [plain, ...others] = parseVariants(content, name);
+  const environments = others.flatMap(({ environment }) => environment ?? []);
+  checkEnvironment(options.environment, environments, name);
+  const { written, ...variant } = others.find(({ environment }) => environment === options.environment) ?? plain;
+  // A release has only its own settings, so the section of another environment does not change its hash.
+  if (others.length > 0) return { ...variant, environments, content: stringify(written, { schema: 'failsafe' }) };
+  return { ...variant, environments, ...(isInProject ? {} : { content }) };
+}
+
+function readManifest(
+  project: string,
+  options: PackOptions,
+): { content: string | Buffer; name: string; isInProject?: true } {
+  const { path, cwd = '.', manifest: given, manifestText } = options;
+  if (manifestText !== undefined) return { content: manifestText, name: manifestName };
+  if (given !== undefined) {
+    const file = resolve(cwd, given);
+    if (!existsSync(file) || statSync(file).isDirectory()) {
+      const next = `pass the path of a ${manifestName}, from the working directory`;
+      throw new ClusterError('usage', `--manifest: ${file} is not a file`, { next });
+    }
+    return { content: readManifestFile(file), name: given };
+  }
+  const file = findManifest(project);
+  if (file !== null) return { content: readManifestFile(file), name: basename(file), isInProject: true };
+  throw new ClusterError('not-found', `${path} has no ${manifestName}`, {
+    next: 'create it with two lines such as `name: shop` and `run: node server.js`, or pass --manifest FILE',
+  });
+}
+
+type FullOptions = PackOptions & {
+  env: NodeJS.ProcessEnv;
+  nodes: TargetNode[];
+  pushBytesMax: number;
+  archive: UnpackedArchive | null;
+};
+
+async function packProject(project: string, options: FullOptions): Promise<Omit<PackedService, 'done'>> {
+  const { env, nodes, pushBytesMax: bytesMax, outputFile, archive, onProgress } = options;
+  refuseHome(project, env);
+  const loaded = loadManifest(project, options);
+  const { manifest, build, environments, content } = loaded;
+  const format = chooseFormat({ ...manifest, ...(build && { built: { arch: '' } }) }, nodes, options.format);
+  const root = realpathSync(project);
+
+  // A repository in an archive is never asked, because its configuration can run programs.
+  const repository = archive === null ? findRepository(root) : null;
+  const hasGit = repository !== null || (archive === null && env.GIT_DIR !== undefined);
+  const git: Git = async (...args) => (hasGit ? askGit(root, args, env) : '');
+  // git works while the files are listed.
+  const [commit, version] = [git('rev-parse', 'HEAD'), options.version ?? findVersion(project, git)];
+  if (manifest.oneWay !== undefined) checkOneWayVersion(manifest.oneWay, await version);
+
+  const output = outputFile ? pathBelow(project, outputFile) : null;
+  const tree: Tree = {
+    project,
+    root,
+    leftOut: [...(output ? [output] : []), ...(content ? manifestNames : [])],
+    manifest: content,
+    bytesMax,
+    cacheDir: archive === null ? cacheDirectory(env) : null,
+    git,
+    archive,
+    onProgress,
+  };
+  const notes = [
+    ...format.notes,
+    ...notesOnInherited(loaded),
+    ...notesOnManifest(manifest),
+    ...notesOnScript(build?.script ?? ''),
+  ];
+  const specOf = async (draft: Draft, dataDirectories: string[] = []): Promise<ServiceSpec> => ({
+    v: format.v,
+    ...manifest,
+    ...(dataDirectories.length > 0 ? { dataDirectories } : {}),
+    version: (await version) ?? `0.0.0+${hashDraft(draft).slice(0, 8)}`,
+  });
+
+  if (build !== undefined) {
+    const { node, notes: nodeNotes } = chooseNode(root, repository, build);
+    const { node: _runtime, ...settings } = build;
+    const { draft, ...found } = await draftSource(
+      tree,
+      manifest,
+      build,
+      await readGitIgnore(root, repository, git, env),
+    );
+    return {
+      ...stampDraft(draft, await specOf(draft), await commit),
+      recipe: { ...settings, ...(node !== undefined && { node }) },
+      environments,
+      notes: [...notes, ...nodeNotes, ...found.notes],
+      secretNotes: found.secretNotes,
+    };
+  }
+
+  const hosts = hostsOf(manifest, nodes);
+  const target = { manifest: { v: format.v, ...manifest }, hosts, isIgnored: readIgnoreRules(project) };
+  const { draft, dataDirectories, ...found } = await draftRelease(tree, target);
+  notes.push(...found.notes);
+  const { dependencies = {}, engines } = (follow(draft, 'package.json') && readPackageJson(root)) ?? {};
+  notes.push(...notesOnDependencies(archive === null ? project : null, draft, Object.keys(dependencies)));
+  notes.push(...notesOnNativeModules([...draft.entries.values()], hosts));
+  // An adopted unit names its own Node.js.
+  if (manifest.unit === undefined) notes.push(...notesOnEngines(engines?.node ?? '', hosts));
+  const spec = await specOf(draft, dataDirectories);
+  addDataDirectories(draft, spec);
+  return { ...stampDraft(draft, spec, await commit), environments, notes, secretNotes: found.secretNotes };
+}
+
+/** Returns null if neither package.json nor git names one. Never rejects. */
+async function findVersion(project: string, git: Git): Promise<string | null> {
+  const declared = readPackageJson(project)?.version ?? '';
+  if (specPatterns.version.test(declared)) return declared;
+  const [commit, changes] = await Promise.all([
+    git('describe', '--tags', '--always'),
+    git('status', '--porcelain', '--untracked-files=no', '.'),
+  ]);
+  const described = changes === '' ? commit : `${commit}-dirty`;
+  return specPatterns.version.test(described) ? described : null;
+}

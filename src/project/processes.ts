@@ -1,0 +1,153 @@
+/** Gives each process of a manifest its settings. Those of `web` end at the top level, wherever they were written. */
+import { isRecord } from '../base/strict-fields.ts';
+import { type HealthCheckSpec, type ProcessSpec, type ServiceSpec, webProcess } from '../ports/services.ts';
+import { processesMax } from '../release/service-spec.ts';
+import { hasPort } from '../services/spec.ts';
+import { inside, type Place, refuse } from './field-types.ts';
+import type { ManifestFields, ProcessSettings } from './manifest-fields.ts';
+
+type Inherited = Pick<ProcessSpec, 'limits' | 'stopMs' | 'stopSignal'>;
+type Written = Record<string, unknown>;
+
+/**
+ * Records its problems in `at`.
+ * @param written the manifest as typed. It also has the fields that are missing from `fields` because they are invalid
+ */
+export function resolveProcesses(
+  fields: ManifestFields,
+  written: Written,
+  at: Place,
+): Inherited & Pick<ServiceSpec, 'run' | 'health' | 'web' | 'processes'> {
+  const { [webProcess]: web = {}, ...named } = fields.processes ?? {};
+  if (!('unit' in written)) checkWebFields(written, at);
+  const others = Object.entries(named).map(([name, own]): [string, ProcessSpec] => [
+    name,
+    resolveProcess(own, fields, placeOf(at, name)),
+  ]);
+  if (others.length > processesMax)
+    refuse(Object.keys(named), inside(at, 'processes'), `at most ${processesMax} processes beside \`web\``);
+  const { env = {}, expand = {} } = web.env ?? {};
+  const own = {
+    ...(web.hosts && { hosts: web.hosts }),
+    ...(hasKeys(env) && { env }),
+    ...(hasKeys(expand) && { expand }),
+  };
+  return {
+    ...resolveWeb(web, fields, written, at),
+    ...inherit(web, fields),
+    ...(hasKeys(own) && { web: own }),
+    ...(others.length > 0 && { processes: Object.fromEntries(others) }),
+  };
+}
+
+const hasKeys = (value: object): boolean => Object.keys(value).length > 0;
+const placeOf = (at: Place, name: string): Place => inside(inside(at, 'processes'), name);
+
+/** The fields under `processes.web`, as typed. */
+function writtenForWeb({ processes }: Written): Written {
+  const web = isRecord(processes) ? processes[webProcess] : undefined;
+  return isRecord(web) ? web : web === undefined ? {} : { run: web };
+}
+
+function inherit(own: ProcessSettings, service: ManifestFields): Inherited {
+  const { memory, cpu, ...counts } = { ...service.limits, ...own.limits };
+  const stopSignal = own.stopSignal ?? service.stopSignal ?? 'SIGTERM';
+  return {
+    limits: {
+      ...(memory === undefined ? {} : { memoryBytes: memory }),
+      ...(cpu === undefined ? {} : { cpuPercent: cpu }),
+      ...counts,
+    },
+    stopMs: own.stop ?? service.stop ?? 30_000,
+    ...(stopSignal === 'SIGTERM' ? {} : { stopSignal }),
+  };
+}
+
+/** A service has one command for `web`, or else other work and no field that only `web` can use. */
+function checkWebFields(written: Written, at: Place): void {
+  const web = writtenForWeb(written);
+  for (const field of ['run', 'health'].filter((one) => one in web && one in written))
+    refuse(web[field], inside(placeOf(at, webProcess), field), `\`${field}\` here or at the top level, but not both`);
+  if ('run' in written || 'run' in web) return;
+  const hasOtherWork = [written.processes, written.schedule].some((one) => (isRecord(one) ? hasKeys(one) : one));
+  if (hasKeys(web) || !hasOtherWork) {
+    const place = hasKeys(web) ? placeOf(at, webProcess) : at;
+    refuse('', inside(place, 'run'), 'a command such as `node server.js`, or a list of arguments');
+    return;
+  }
+  for (const field of ['port', 'health', 'socket', 'domain'].filter((one) => one in written))
+    refuse(written[field], inside(at, field), '`run` as well, because this field belongs to the process `web`');
+}
+
+/** @param value that of PORT in the `env` at this place */
+export function refuseOwnPort(value: string | undefined, { port, domain }: ManifestFields, at: Place): void {
+  if (value === undefined || (port ?? domain) === undefined) return;
+  const why = port === undefined ? 'the host chooses it; for a fixed one, write `port`' : '`port` sets it';
+  refuse(value, inside(inside(at, 'env'), 'PORT'), `no such variable, because ${why}`);
+}
+
+function resolveWeb(
+  own: ProcessSettings,
+  service: ManifestFields,
+  written: Written,
+  at: Place,
+): Pick<ServiceSpec, 'run' | 'health'> {
+  const [here, web] = [placeOf(at, webProcess), writtenForWeb(written)];
+  const { port = null } = service;
+  if ((own.count ?? 1) > 1)
+    refuse(web.count, inside(here, 'count'), "1, because replicas cannot share `port`; use the server's own workers");
+  if (own.singleton)
+    refuse(web.singleton, inside(here, 'singleton'), 'another process than `web`; for one host, name it in `hosts`');
+  refuseOwnPort(own.env?.env.PORT ?? own.env?.expand.PORT, service, here);
+
+  const run = own.run ?? service.run ?? [];
+  const given = own.health ?? service.health;
+  const health: HealthCheckSpec = given ?? { kind: hasPort({ port, ...service }) ? 'tcp' : 'process' };
+  const hasWeb = 'run' in web || 'run' in written;
+  if ((hasWeb || 'unit' in written) && health.kind === 'http' && !('port' in written)) {
+    const [typed, place] = [web.health ?? written.health, inside(own.health ? here : at, 'health')];
+    if (health.port === null && !written.domain)
+      refuse(typed, place, 'the field `port` as well, or a `domain` of its own, or a URL with a port');
+    else if (
+      health.port !== null &&
+      hasWeb &&
+      service.domain !== undefined &&
+      service.overlap !== false &&
+      !service.quorum
+    )
+      refuse(typed, place, 'only the path, because two releases cannot share a port; or `overlap: false`');
+  }
+  const isHealthInvalid = ('health' in web || 'health' in written) && given === undefined;
+  if (hasWeb && service.socket && (!('port' in written) || (health.kind !== 'http' && !isHealthInvalid))) {
+    refuse(
+      written.socket,
+      inside(at, 'socket'),
+      '`port` and an HTTP `health` as well, because a held port accepts connections while the service is down',
+    );
+  }
+  // The check follows the instance if its host assigns another port.
+  return { run, health: health.kind === 'http' && health.port === port ? { ...health, port: null } : health };
+}
+
+function resolveProcess(own: ProcessSettings, service: ManifestFields, at: Place): ProcessSpec {
+  const { run = [], count = 1, hosts, singleton, env: { env = {}, expand = {} } = {} } = own;
+  const health: HealthCheckSpec = own.health ?? { kind: 'process' };
+  if (singleton && count > 1) refuse(String(count), inside(at, 'count'), '1, because a singleton runs only once');
+  if (health.kind === 'http') {
+    const expected = "a URL with the process's own port, such as http://127.0.0.1:9000/up, or {exec: [bin/check]}";
+    if (health.port === null || health.port === service.port)
+      at.problems.push({ path: inside(at, 'health').path, actual: 'a check on the port of `web`', expected });
+    else if (count > 1)
+      refuse(String(count), inside(at, 'count'), '1, or an `exec` check, because replicas cannot share a port');
+  }
+  return {
+    run,
+    count,
+    ...(hosts && { hosts }),
+    ...(singleton && { singleton }),
+    env,
+    ...(hasKeys(expand) && { expand }),
+    health,
+    ...inherit(own, service),
+  };
+}

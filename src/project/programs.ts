@@ -1,0 +1,83 @@
+/** Checks the programs that a manifest starts. */
+import { posix } from 'node:path';
+import { ClusterError } from '../errors.ts';
+import { findScript } from '../services/expand.ts';
+import { runsOn, targetText } from './binary-target.ts';
+import { type Draft, type DraftEntry, follow, isFile } from './draft.ts';
+import { visible } from './field-types.ts';
+import { ignoreFile } from './ignore-rules.ts';
+import { commandsOf, type Manifest } from './manifest.ts';
+import { describeHosts, type Host } from './target-nodes.ts';
+
+/** npm and an activated virtual environment put these on the PATH. A host does not. */
+export const programDirectories = ['node_modules/.bin', '.venv/bin', 'venv/bin'];
+
+/** Makes them executable, because zip files and Windows lose that mode. Returns notes. Throws ClusterError 'release-invalid'. */
+export function preparePrograms(draft: Draft, manifest: Manifest, hosts: Host[]): string[] {
+  return commandsOf(manifest).flatMap(({ field, argv, variables }) => {
+    const [program = ''] = argv;
+    prepareProgram(draft, field, program, manifest.built !== undefined);
+    for (const started of programsIn(argv)) checkTarget(draft, field, started, hosts);
+    return variables.includes('PATH') ? [] : notesOnPath(draft, field, program);
+  });
+}
+
+const cannotRun = (field: string, program: string, detail: ClusterError['detail']): ClusterError =>
+  new ClusterError('release-invalid', `${field}: ${visible(program)} cannot run`, detail);
+
+const isRelative = (program: string): boolean => /^[^/$][^$]*$/.test(program) && program.includes('/');
+
+/** Returns null if the path leads to no file of the release. A link may lead to a program of the host. */
+function fileIn(draft: Draft, program: string): DraftEntry | null {
+  const found = follow(draft, posix.normalize(program));
+  return found !== null && found !== 'host' && isFile(found) ? found : null;
+}
+
+function prepareProgram(draft: Draft, field: string, program: string, isBuilt: boolean): void {
+  if (!isRelative(program)) return;
+  const path = posix.normalize(program);
+  const parent = follow(draft, posix.dirname(path));
+  if (parent === 'host') return;
+  const entry = parent === null ? undefined : draft.entries.get(posix.join(parent.path, posix.basename(path)));
+  if (entry === undefined || entry.kind === 'directory' || path.endsWith('/')) {
+    const next = `${isBuilt ? 'let `build` make it, inside any `buildOutput`' : 'build it first'}, and check ${ignoreFile} and \`data\``;
+    throw cannotRun(field, program, { seen: 'the release has no such file', next });
+  }
+  const file = fileIn(draft, program);
+  if (file === null) return;
+  if (file.traits?.script === 'crlf')
+    throw cannotRun(field, program, { seen: 'its first line ends with CRLF', next: 'save it with Unix line endings' });
+  file.kind = 'executable';
+}
+
+/** The programs that a command certainly starts, also through `env` or a script without conditions. */
+function programsIn(argv: string[]): string[] {
+  const script = argv[findScript(argv)];
+  const isPlain = !/\b(if|case|cd|test|uname)\b|\|\||[[(]/.test(script ?? '');
+  const commands = script === undefined ? [argv] : script.split(/[;&|\n]+/).map((one) => one.trim().split(/\s+/));
+  const isProgram = (word: string): boolean => !/^(exec|env|nice)$/.test(posix.basename(word)) && !/^\w+=/.test(word);
+  return isPlain ? commands.flatMap((words) => words.find(isProgram) ?? []) : [];
+}
+
+function checkTarget(draft: Draft, field: string, program: string, hosts: Host[]): void {
+  const target = isRelative(program) ? fileIn(draft, program)?.traits?.target : undefined;
+  if (target === undefined) return;
+  const unable = hosts.filter(({ arch }) => !runsOn(target, arch));
+  if (runsOn(target, undefined) && unable.length === 0) return;
+  const isMixed = unable.length < hosts.length;
+  throw cannotRun(field, program, {
+    seen: `a program for ${targetText(target)}`,
+    wanted: `a program for ${describeHosts(unable, ({ arch }) => `Linux ${arch}`) || 'Linux'}`,
+    next: isMixed ? 'limit `hosts` to one architecture' : 'build it for the hosts, for example in CI or in a container',
+  });
+}
+
+function notesOnPath(draft: Draft, field: string, program: string): string[] {
+  if (program === '' || program.includes('/')) return [];
+  const own = [...programDirectories, '.']
+    .map((bin) => `${bin}/${program}`)
+    .find((path) => follow(draft, path) === 'host' || fileIn(draft, path) !== null);
+  return own === undefined
+    ? []
+    : [`\`${field}\` starts the host's ${visible(program)}. For the one in the release, write ${visible(own)}.`];
+}

@@ -1,0 +1,76 @@
+/** The steps that a release and the source of a build share: listing the files, and reading them. */
+import type { Progress } from '../ports/transfer.ts';
+import type { UnpackedArchive } from '../release/archive.ts';
+import { openDigestCache } from './digest-cache.ts';
+import { addEntry, type Draft, type DraftEntry, fileInMemory, isFile } from './draft.ts';
+import { visible } from './field-types.ts';
+import { hashFiles } from './hash-files.ts';
+import { type IsIgnored, ignoreFile } from './ignore-rules.ts';
+import { prepareLinks } from './links.ts';
+import { manifestName } from './manifest.ts';
+import type { Git } from './project.ts';
+import { findPrivateKey, isNamedLikeSecret } from './secrets.ts';
+import { cannotUpload, selectFiles } from './select-files.ts';
+import { applyGitModes, markExecutables } from './windows-modes.ts';
+
+/** A directory to pack. */
+export interface Tree {
+  /** The path by which the user named it. */
+  project: string;
+  /** Its real path. */
+  root: string;
+  /** Relative paths that are not packed. */
+  leftOut: string[];
+  /** The manifest to add. Default: the directory has its own. */
+  manifest?: string | Buffer | undefined;
+  bytesMax: number;
+  /** For the digests of files. Null keeps none. */
+  cacheDir: string | null;
+  git: Git;
+  /** The archive that it was unpacked from. */
+  archive: UnpackedArchive | null;
+  onProgress?: ((progress: Progress) => void) | undefined;
+}
+
+/** Throws like `selectFiles`. */
+export async function listTree(
+  { root, leftOut, bytesMax, git, onProgress }: Tree,
+  isIgnored: IsIgnored,
+  data: string[],
+): Promise<{ draft: Draft; notes: string[] }> {
+  const listed = await selectFiles(root, { isIgnored, leftOut: [...data, ...leftOut], bytesMax, onProgress });
+  if (process.platform === 'win32') applyGitModes(listed.draft, await git('ls-files', '--stage', '-z'));
+  return listed;
+}
+
+/** Gives links their targets and files their digests, and adds the manifest. Throws like `prepareLinks` and `hashFiles`. */
+export async function readTree(
+  { project, root, manifest, cacheDir, archive, onProgress }: Tree,
+  draft: Draft,
+  data: string[],
+): Promise<{ linkNotes: string[]; secretNotes: string[] }> {
+  const linkNotes = prepareLinks(draft, project, data);
+  await hashFiles(draft, openDigestCache(root, cacheDir), onProgress);
+  if (process.platform === 'win32') markExecutables(draft, archive?.wasExecutable);
+  const secretNotes = findSecrets(root, [...draft.entries.values()]);
+  if (manifest !== undefined) addEntry(draft, fileInMemory(manifestName, Buffer.from(manifest)));
+  return { linkNotes, secretNotes };
+}
+
+/** Returns a note for each file that may have secrets. Throws ClusterError 'release-invalid' for a key of a cluster. */
+function findSecrets(root: string, entries: DraftEntry[]): string[] {
+  const notes: string[] = [];
+  for (const { path, sizeBytes, traits } of entries.filter(isFile)) {
+    if (isNamedLikeSecret(path))
+      notes.push(`${visible(path)} is uploaded. If it has secrets, list it in ${ignoreFile}.`);
+    // The certificates beside a key tell whose it is, so that is not cached.
+    const owner = traits?.hasKey ? findPrivateKey(root, path, sizeBytes) : null;
+    if (owner === 'cluster') {
+      const remedy = 'move it out of the deployed directory';
+      throw cannotUpload(path, 'a private key of a cluster', 'a release without such keys', remedy);
+    }
+    if (owner === 'other')
+      notes.push(`${visible(path)} has a private key and is uploaded. To leave it out, list it in ${ignoreFile}.`);
+  }
+  return notes;
+}

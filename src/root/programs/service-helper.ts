@@ -1,0 +1,182 @@
+/**
+ * Root's work on the releases of one service. Exit codes: 0 success, 1 failure (the reason is logged), 2 usage.
+ * - `service-helper.js serve NAME` serves the pending requests, and records the results of jobs and runs that have ended.
+ * - `service-helper.js watch NAME` watches the deadlines of the open trial.
+ * - `service-helper.js verify NAME` hashes the installed release and the rollback targets, and marks damaged ones.
+ */
+
+import { execFileSync } from 'node:child_process';
+import { existsSync, rmSync } from 'node:fs';
+import { join } from 'node:path';
+import { ClusterError } from '../../errors.ts';
+import {
+  parseQueueRequest,
+  type QueueRequest,
+  queueRequestBytesMax,
+  type VariablesAnswer,
+} from '../../guard/service/host-request.ts';
+import { importList } from '../../guard/service/import.ts';
+import { jobStatus } from '../../guard/service/jobs.ts';
+import type { ServiceReleases } from '../../guard/service/ports.ts';
+import { applyRequest } from '../../guard/service/requests.ts';
+import { runStatus } from '../../guard/service/runs.ts';
+import { applySecretCommand } from '../../guard/service/secret-commands.ts';
+import { readBeside } from '../../guard/service/slots.ts';
+import { watchTrial } from '../../guard/service/watch.ts';
+import { openTrial } from '../../guard/trial/trial-view.ts';
+import { removeStale } from '../../release/cleanup.ts';
+import { prune } from '../../release/prune.ts';
+import { incomingFiles } from '../../release/receive.ts';
+import { releasePath, verifyRelease } from '../../release/store.ts';
+import { compareRelease } from '../../release/stored-list.ts';
+import { discard, hasTrash } from '../../release/trash.ts';
+import { dataRoot, hasData, listData } from '../../services/data.ts';
+import { readEnvFile } from '../../services/env-file.ts';
+import { deploymentJob } from '../../services/job.ts';
+import { ensureCopy, pruneCopies } from '../../services/writable.ts';
+import { readAdoption } from '../../systemd/adoption-record.ts';
+import { daemonUser, hostPaths } from '../../systemd/host-paths.ts';
+import { createHostDisk, createRootLog, exitWith, rootClock } from '../../systemd/program-ports.ts';
+import { runProxySetup } from '../../systemd/proxy.ts';
+import { type ServicePaths, servicePaths, servicesOf, sweepUnit } from '../../systemd/service-paths.ts';
+import { runUnitProgram, systemctl } from '../../systemd/systemctl.ts';
+import { admitRequest, prepareAdoptedChecks, withAdoption } from '../adopted/guard.ts';
+import { asOwner, lookUpUser, openRegularFile } from '../as-owner.ts';
+import { importHostRelease } from '../import-release.ts';
+import { importLimits, readReleaseRules } from '../release-rules.ts';
+import { type QueueDeps, serveQueue } from '../request-queue.ts';
+import { withBuilds } from '../service/builds.ts';
+import { recordEndedJob } from '../service/jobs.ts';
+import { serveAndLinger } from '../service/linger.ts';
+import { applySiteRequest, endSite } from '../service/proxy-requests.ts';
+import { withReplicas } from '../service/replicas.ts';
+import { recordEndedRuns, withRuns } from '../service/runs.ts';
+import { createSystemdGuard, type SystemdGuard, withBoundedRefresh } from '../service/unit.ts';
+import { verifyService } from '../service/verify.ts';
+
+const host = hostPaths();
+const log = createRootLog(host.nodeConfig, rootClock.wallIso);
+
+function createReleases({ name, base, inbox, events, runDir, state }: ServicePaths): ServiceReleases {
+  // Other services see their releases read-only, so they can neither change a file unnoticed nor one that is shared.
+  const isReadOnly = (): boolean => readAdoption(base)?.asRoot !== true;
+  return {
+    async verify(hash) {
+      await (isReadOnly() ? compareRelease(base, hash) : verifyRelease(base, hash));
+      await ensureCopy(base, hash, 'writable');
+    },
+    hash: (hash) => verifyRelease(base, hash),
+    async import(hash) {
+      const limits = importLimits(readReleaseRules(host.nodeConfig));
+      const owner = lookUpUser(daemonUser);
+      const from = releasePath(inbox, hash);
+      // Older daemons, nodes and clients deliver a whole tree.
+      if (asOwner(owner, () => existsSync(from) || !existsSync(incomingFiles(inbox, hash).list))) {
+        await importHostRelease({ base, from, hash, owner, ...limits });
+      } else {
+        const open = (path: string): number => openRegularFile(path, owner, limits.receiver);
+        await importList({ base, inbox, hash, share: isReadOnly(), open, ...limits }, createHostDisk());
+      }
+      await ensureCopy(base, hash, 'writable');
+    },
+    async prune(protect) {
+      await prune(base, readReleaseRules(host.nodeConfig).keepReleases, protect);
+      await removeStale(base);
+      await pruneCopies(base);
+    },
+    async removeAll(keepData) {
+      if (!keepData && hasData(base)) removeDataAsService(name, state);
+      await endSite(host, name, systemctl);
+      await discard(base, base);
+      await runUnitProgram(join(host.package, 'service-units'), ['close', name]);
+      for (const dir of [events, runDir]) rmSync(dir, { recursive: true, force: true });
+    },
+  };
+}
+
+function removeDataAsService(name: string, state: string): void {
+  const unit = `claudecluster-remove-data@${name}.service`;
+  try {
+    // The unit has the time limit.
+    execFileSync('systemctl', ['start', unit]);
+  } catch (cause) {
+    const next = `see journalctl -u ${unit}, or pass --keep-data`;
+    throw new ClusterError('disk', `cannot delete the data of ${name}`, { seen: dataRoot(state), next }, cause);
+  }
+}
+
+async function work(guard: SystemdGuard, request: QueueRequest): Promise<object> {
+  await admitRequest(guard, request);
+  switch (request.verb) {
+    case 'variables': {
+      const { values, problem } = readEnvFile(guard.paths.envFile);
+      return { names: Object.keys(values).filter((name) => values[name] !== ''), problem } satisfies VariablesAnswer;
+    }
+    case 'data':
+      return { data: listData(guard.paths.state) };
+    case 'prepare-checks':
+      return prepareAdoptedChecks(guard, request.release).then(() => ({}));
+    case 'job':
+      return jobStatus(guard, deploymentJob(request.updateId, request.kind));
+    case 'run':
+      return runStatus(guard, request.id);
+    case 'hostKey':
+    case 'storeSecrets':
+    case 'shareSecrets':
+      return applySecretCommand(guard, request.verb, request);
+    case 'site':
+    case 'shareCertificates':
+    case 'peerCertificate':
+      return (await applySiteRequest(host, guard, request.verb, request)) ?? {};
+    case 'proxy':
+      return runProxySetup(host, guard.systemctl);
+    default:
+      return applyRequest(guard, request).then(() => ({}));
+  }
+}
+
+async function main([command, name]: string[]): Promise<number> {
+  if (name === undefined || (command !== 'serve' && command !== 'watch' && command !== 'verify')) {
+    process.stderr.write('usage: service-helper.js serve|watch|verify NAME\n');
+    return 2;
+  }
+  if (command === 'verify') return verifyService(servicePaths(host, name).base, log).then(() => 0);
+  // Drop root's supplementary groups, so that they do not apply while acting as the daemon's user.
+  process.setgroups?.([]);
+  const paths = servicePaths(host, name);
+  // Root may adopt the service while this process waits, so each request gets its own guard.
+  const createGuard = (): SystemdGuard =>
+    withBuilds(withRuns(withAdoption(withReplicas(createSystemdGuard(host, paths, createReleases(paths))))), {
+      reserveBytes: () => readReleaseRules(host.nodeConfig).diskReserveBytes,
+    });
+  if (command === 'watch') return watchTrial(withBoundedRefresh(createGuard()), { log }).then(() => 0);
+  let awaited: 'activate' | 'commit' | null = null;
+  const queue: QueueDeps<QueueRequest> = {
+    dir: paths.requests,
+    run: servicesOf(host.run),
+    owner: lookUpUser(daemonUser),
+    disk: createHostDisk(),
+    log,
+    bytesMax: queueRequestBytesMax,
+    parse: parseQueueRequest,
+    async work(request) {
+      if (['import', 'activate', 'remove'].includes(request.verb)) awaited = null;
+      const answer = await work(createGuard(), request);
+      if (request.verb === 'import' || request.verb === 'start-beside') awaited = 'activate';
+      if (request.verb === 'activate') awaited = 'commit';
+      return answer;
+    },
+  };
+  const guard = createGuard();
+  const serve = (): Promise<boolean> =>
+    serveQueue(queue).finally(() => Promise.all([recordEndedJob(guard), recordEndedRuns(guard)]));
+  // After the commit, the leader repeats `stop-beside` until the old process has ended.
+  const isUnfinished = (): boolean => openTrial(paths.base) !== null || readBeside(guard) !== null;
+  const expectsMore = (): boolean => awaited === 'activate' || (awaited === 'commit' && isUnfinished());
+  const served = await serveAndLinger({ dir: queue.dir, clock: rootClock, serve, expectsMore });
+  // The deletion waits until now, so that it takes nothing from the start of the new release.
+  if (hasTrash(paths.base)) await guard.systemctl(['start', '--no-block', sweepUnit]).catch(() => '');
+  return served ? 0 : 1;
+}
+
+exitWith(main(process.argv.slice(2)), (thrown) => log(`the service helper failed: ${String(thrown)}`));

@@ -1,0 +1,185 @@
+/**
+ * Gives each build a sandbox of its own (ADR 65). The package's script `service-build` watches the disk meanwhile, and
+ * cleans up after the end. Except for `readBuildEnd`, these functions run as root in the service's request queue.
+ */
+import { chmodSync, existsSync, mkdirSync, readdirSync, renameSync, rmSync, statfsSync } from 'node:fs';
+import { isIP } from 'node:net';
+import { freemem } from 'node:os';
+import { dirname, join } from 'node:path';
+import { orElse, quietly, readTextOrNull, writeTextAtomic } from '../../base/files.ts';
+import { ClusterError } from '../../errors.ts';
+import type { BuildPlan, BuildRunner } from '../../guard/service/ports.ts';
+import { readDiskSpace } from '../../release/disk-space.ts';
+import { discard } from '../../release/trash.ts';
+import { buildPath } from '../../services/build-protocol.ts';
+import { isRunId } from '../../services/job.ts';
+import type { BuildEnd } from '../../services/service-host.ts';
+import { credentialFile, writeCredential } from '../../systemd/credentials.ts';
+import { buildCachePath, type ServicePaths, streamSocket } from '../../systemd/service-paths.ts';
+import { formatSocket, readUnitFiles, unitFile, writeUnit } from './derived-unit.ts';
+import type { SystemdGuard } from './unit.ts';
+
+const unitOf = ({ name }: ServicePaths, id: string, type = 'service'): string =>
+  `claudecluster-build-${id}@${name}.${type}`;
+const watcherOf = ({ name }: ServicePaths, id: string): string => `claudecluster-build-watch@${name}:${id}.service`;
+const eventOf = ({ events }: ServicePaths, id: string, event: 'limits' | 'ended'): string =>
+  join(events, `build-${id}.${event}`);
+/** Only root can enter it. It has the cache, and the directory of a build. */
+const buildsOf = ({ base }: ServicePaths): string => join(base, 'builds');
+
+/** Shares of the available memory: for a build by default, and for one that asks for more. */
+const memoryShare = { default: 0.75, max: 0.9 };
+/** Less would not suffice for the build's program and a package manager. */
+const memoryBytesMin = 256 * 2 ** 20;
+/** The build's program keeps the cache smaller than this, unless it is killed or the script interferes. */
+const cacheMax = { bytes: 4 * 2 ** 30, shareOfDisk: 0.1 };
+
+export interface BuildHost {
+  /** The disk reserve, in bytes. Default: see `readDiskSpace`. */
+  reserveBytes(): number | undefined;
+  /** MemAvailable, in bytes. Default: that of this machine. */
+  availableBytes?(): number;
+  /** Default: /etc/resolv.conf. */
+  resolvConf?: string;
+}
+
+export function withBuilds(guard: SystemdGuard, host: BuildHost): SystemdGuard {
+  const builds: BuildRunner = {
+    start: (plan) => start(guard, host, plan),
+    // The command fails for a unit that is gone.
+    stop: async (id) => void (await guard.systemctl(['stop', '--no-block', unitOf(guard.paths, id)]).catch(() => '')),
+  };
+  return { ...guard, unit: { ...guard.unit, builds } };
+}
+
+async function start(guard: SystemdGuard, host: BuildHost, plan: BuildPlan): Promise<void> {
+  const { paths, systemctl, disk } = guard;
+  const { id, secrets } = plan;
+  if (readBuildEnd(paths, id) !== null || existsSync(eventOf(paths, id, 'limits'))) return;
+  await endAllBuilds(guard);
+  const { reserveBytes, spareBytes, cacheBytes } = await readDiskLimits(paths, host);
+  const { template, dropIns } = await readUnitFiles(guard, `claudecluster-build@${paths.name}.service`);
+  const { memoryBytes, swapBytes } = memoryLimits((host.availableBytes ?? freemem)(), plan.memoryBytes);
+  const settings = formatSettings(paths, { ...plan, memoryBytes, swapBytes, spareBytes }, linkLocalResolvers(host));
+  try {
+    createDirectories(paths, id);
+    writeTextAtomic(
+      eventOf(paths, id, 'limits'),
+      `${reserveBytes} ${Math.floor(cacheBytes / 1024)} ${memoryBytes}\n`,
+      disk,
+    );
+    writeCredential(guard, `build-${id}`, { secrets });
+    const socket = formatSocket('streams of a build', streamSocket(paths, id), { untilUnneeded: true });
+    writeUnit(guard, unitOf(paths, id, 'socket'), socket);
+    writeUnit(guard, unitOf(paths, id), [template, settings, ...dropIns].join('\n'));
+    await systemctl(['start', unitOf(paths, id)]).catch((cause: ClusterError) => {
+      const detail = { ...cause.detail, next: `on that host, see journalctl -u ${unitOf(paths, id)}` };
+      throw new ClusterError('service-manager', 'the sandbox of the build did not start', detail, cause);
+    });
+  } catch (thrown) {
+    await endAllBuilds(guard);
+    throw thrown;
+  }
+}
+
+/**
+ * A host runs one build at a time, so any other has lost its daemon or is ending. Stopping its watcher ends it, and waits
+ * until its cache is back. What remains then belongs to a build whose watcher has never started.
+ */
+async function endAllBuilds({ paths, systemctl }: SystemdGuard): Promise<void> {
+  await systemctl(['stop', 'claudecluster-build-watch@*.service']).catch(() => '');
+  for (const id of orElse(() => readdirSync(buildsOf(paths)), []).filter(isRunId)) {
+    const units = ['service', 'socket'].map((type) => unitFile(paths, unitOf(paths, id, type)));
+    for (const file of [credentialFile(paths, `build-${id}`), ...units, eventOf(paths, id, 'limits')])
+      rmSync(file, { force: true });
+    await discard(paths.base, join(buildsOf(paths), id));
+  }
+}
+
+/** Throws ClusterError 'disk' if the disk has only its reserve left. */
+async function readDiskLimits(
+  { base }: ServicePaths,
+  host: BuildHost,
+): Promise<Record<'reserveBytes' | 'spareBytes' | 'cacheBytes', number>> {
+  const { freeBytes, reserveBytes } = await readDiskSpace(base, host.reserveBytes());
+  if (freeBytes <= reserveBytes) {
+    throw new ClusterError('disk', 'not enough disk space for a build', {
+      seen: `${freeBytes} bytes free`,
+      wanted: `more than the ${reserveBytes} bytes reserved for the store and the daemon`,
+      next: 'free up disk space on this node, or lower diskReserveBytes',
+    });
+  }
+  const { blocks, bsize } = statfsSync(base);
+  const cacheBytes = Math.min(cacheMax.bytes, blocks * bsize * cacheMax.shareOfDisk);
+  return { reserveBytes, spareBytes: freeBytes - reserveBytes, cacheBytes };
+}
+
+/**
+ * A build never gets memory that the host's services use when it starts. If it asks for more, it may have the rest as
+ * swap. Throws ClusterError 'refused' if the default would be too little.
+ */
+function memoryLimits(availableBytes: number, wantedBytes?: number): { memoryBytes: number; swapBytes: number } {
+  const share = Math.floor(availableBytes * (wantedBytes ? memoryShare.max : memoryShare.default));
+  if (wantedBytes) return { memoryBytes: Math.min(wantedBytes, share), swapBytes: Math.max(0, wantedBytes - share) };
+  if (share >= memoryBytesMin) return { memoryBytes: share, swapBytes: 0 };
+  throw new ClusterError('refused', 'not enough available memory for a build', {
+    seen: `${Math.floor(share / 2 ** 20)} MiB to spare`,
+    wanted: `at least ${memoryBytesMin / 2 ** 20} MiB`,
+    next: 'add memory, or add swap and set `buildMemory`; or build elsewhere and deploy without `build`',
+  });
+}
+
+/** Some clouds have their name server at such an address. */
+function linkLocalResolvers({ resolvConf = '/etc/resolv.conf' }: BuildHost): string[] {
+  const text = orElse(() => readTextOrNull(resolvConf), null) ?? '';
+  return (text.match(/(?<=^nameserver[ \t]+)(?:169\.254\.|fe80:)[\da-f.:]+/gim) ?? []).filter((one) => isIP(one) !== 0);
+}
+
+/** The build takes the cache with it. Only `service-build` returns it, so no end of a build leaves one that is too large. */
+function createDirectories(paths: ServicePaths, id: string): void {
+  const dir = join(buildsOf(paths), id);
+  mkdirSync(dir, { recursive: true, mode: 0o700 });
+  quietly(() => renameSync(join(buildsOf(paths), 'cache'), join(dir, 'cache')));
+  for (const name of ['work', 'cache', 'tmp']) mkdirSync(join(dir, name), { recursive: true });
+  chmodSync(join(dir, 'tmp'), 0o1777);
+}
+
+function formatSettings(
+  paths: ServicePaths,
+  {
+    id,
+    timeoutMs,
+    memoryBytes,
+    swapBytes,
+    spareBytes,
+  }: Required<BuildPlan> & Record<'swapBytes' | 'spareBytes', number>,
+  resolvers: string[],
+): string {
+  const [socket, watcher, dir] = [unitOf(paths, id, 'socket'), watcherOf(paths, id), join(buildsOf(paths), id)];
+  // A timeout of 0 would mean no limit.
+  return `[Unit]
+Requires=${socket}
+BindsTo=${watcher}
+After=${socket} ${watcher}
+[Service]
+ExecStartPre=+/usr/lib/claudecluster/service-build own %i ${dirname(buildPath)} ${buildCachePath}
+LoadCredential=secrets:${credentialFile(paths, `build-${id}`)}
+BindPaths=${dir}/work:${dirname(buildPath)} ${dir}/cache:${buildCachePath} ${dir}/tmp:/tmp ${dir}/tmp:/var/tmp
+RuntimeMaxSec=${Math.max(1, timeoutMs)}ms
+MemoryMax=${memoryBytes}
+MemorySwapMax=${swapBytes}
+LimitFSIZE=${spareBytes}
+${resolvers.map((address) => `IPAddressAllow=${address}\n`).join('')}`;
+}
+
+/** See `ServiceHost.buildEnd`. `service-build` writes `disk`, or systemd's result, the memory limit and perhaps `host`. */
+export function readBuildEnd(paths: ServicePaths, id: string): BuildEnd | null {
+  const text = orElse(() => readTextOrNull(eventOf(paths, id, 'ended')), null);
+  if (text === null) return null;
+  const [result, limit, whose] = text.trim().split(' ');
+  if (result === 'disk' || result === 'timeout') return { cause: result };
+  if (whose === 'host') return { cause: 'host-memory' };
+  if (result === 'oom-kill') return { cause: 'memory', limitBytes: Number(limit) };
+  const why = result === 'success' ? 'it was stopped' : `it failed (${result})`;
+  return { cause: 'other', why: `${why}; see journalctl -u ${unitOf(paths, id)}` };
+}

@@ -1,0 +1,46 @@
+/** The settings that mount parts of a release in the service's units. */
+import { existsSync, lstatSync, mkdirSync, readdirSync, rmSync, symlinkSync } from 'node:fs';
+import { basename, dirname, join } from 'node:path';
+import { orElse, quietly } from '../../base/files.ts';
+import { nodePaths } from '../../base/paths.ts';
+import type { ServiceSpec } from '../../ports/services.ts';
+import { buildPath } from '../../services/build-protocol.ts';
+import { copyOf } from '../../services/writable.ts';
+import type { ServicePaths } from '../../systemd/service-paths.ts';
+
+/**
+ * Returns a drop-in, or '' if the release needs no mount. The service's user exists only while one of its units runs, so
+ * with `handOver` the unit gives it the copies of the `writable` directories before the start (ADR 52).
+ */
+export function prepareMounts(
+  paths: ServicePaths,
+  release: string,
+  { writable = [], built }: Pick<ServiceSpec, 'writable' | 'built'>,
+  { handOver }: { handOver: boolean },
+): string {
+  const { name, base } = paths;
+  // Only `ensureCopy` creates a source, after it has checked both paths. systemd skips a mount without one.
+  const lines = writable.map(
+    (path) => `BindPaths=-${join(copyOf(base, release), path)}:${join(nodePaths(base).releases, release, path)}`,
+  );
+  if (handOver && writable.length > 0)
+    lines.push(`ExecStartPre=-+/usr/lib/claudecluster/service-event own ${name} ${release} ${writable.join(' ')}`);
+  if (built) lines.push(`BindReadOnlyPaths=-${linkBuildPath(paths, release, built.output)}:${dirname(buildPath)}`);
+  return lines.length === 0 ? '' : `[Service]\n${lines.join('\n')}\n`;
+}
+
+/**
+ * Returns a directory in which the place of the build's output is a link to the release. In a second mount of the release
+ * itself, the relative links to `data` would break, and Node.js would load a module once for each of its two paths.
+ */
+function linkBuildPath({ base, runDir }: ServicePaths, release: string, output = ''): string {
+  const [views, { releases }] = [join(runDir, 'built'), nodePaths(base)];
+  const link = join(views, release, basename(buildPath), output);
+  if (lstatSync(link, { throwIfNoEntry: false }) !== undefined) return join(views, release);
+  for (const name of orElse(() => readdirSync(views), []))
+    if (!existsSync(join(releases, name))) rmSync(join(views, name), { recursive: true, force: true });
+  mkdirSync(dirname(link), { recursive: true, mode: 0o755 });
+  // The guards of several replicas run at once.
+  quietly(() => symlinkSync(join(releases, release), link));
+  return join(views, release);
+}

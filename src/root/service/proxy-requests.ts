@@ -1,0 +1,37 @@
+/** Changes the sites of an installed host as root, and has the proxy started for the first one and stopped after the last. */
+
+import { isProxyNeeded } from '../../guard/proxy/files.ts';
+import { applySiteCommand, removeSite } from '../../guard/proxy/store.ts';
+import { tryRouting } from '../../guard/service/traffic.ts';
+import type { SiteCommands } from '../../services/messages.ts';
+import type { HostPaths } from '../../systemd/host-paths.ts';
+import { installedProxy, readProxyState, runProxySetup } from '../../systemd/proxy.ts';
+import type { Systemctl } from '../../systemd/systemctl.ts';
+import type { SystemdGuard } from './unit.ts';
+
+async function followSites(host: HostPaths, systemctl: Systemctl): Promise<void> {
+  const proxy = installedProxy(host);
+  const isDue = isProxyNeeded(proxy) ? !proxy.isRunning() : readProxyState(host).settings !== null;
+  if (isDue) await runProxySetup(host, systemctl);
+}
+
+/** Throws ClusterError. A proxy that cannot start is no error, because the site's summary reports that. */
+export async function applySiteRequest<C extends keyof SiteCommands>(
+  host: HostPaths,
+  guard: SystemdGuard,
+  command: C,
+  request: SiteCommands[C]['request'],
+): Promise<SiteCommands[C]['result']> {
+  const applying = applySiteCommand(installedProxy(host), guard.service, command, request, guard.disk);
+  if (command !== 'site') return applying;
+  return applying.finally(async () => {
+    // An instance that runs without `domain` has no route yet.
+    await tryRouting(guard);
+    await followSites(host, guard.systemctl);
+  });
+}
+
+/** For a service that leaves this host. Throws ClusterError. */
+export async function endSite(host: HostPaths, name: string, systemctl: Systemctl): Promise<void> {
+  await removeSite(installedProxy(host), name).finally(() => followSites(host, systemctl));
+}

@@ -1,0 +1,71 @@
+/** Keeps a build's secrets out of its log, and finds them in its release. */
+import { readFileSync } from 'node:fs';
+import { StringDecoder } from 'node:string_decoder';
+import { orElse } from '../../base/files.ts';
+import { type ReleaseSource, shownPath } from '../../release/list.ts';
+import { inSlices } from '../../release/tree-hash.js';
+import { nodeDirectory } from '../../services/build-protocol.ts';
+import type { Variables } from '../../services/environment.ts';
+import { createMask } from '../../services/secrets/mask.ts';
+
+/** The passwords in the addresses of mirrors and proxies. A name without a password is a token. */
+export function passwordsIn(env: Variables): string[] {
+  const logins = Object.values(env).flatMap((value) => [...value.matchAll(/https?:\/\/(?:[^:/\s]*:)?([^/\s]+)@/gi)]);
+  return logins.flatMap(([, password = '']) => [password, orElse(() => decodeURIComponent(password), password)]);
+}
+
+const lineCharsMax = 64 * 1024;
+
+/** Yields the output as text. A secret may span two chunks, so with secrets each line waits for its end. */
+export async function* maskOutput(output: AsyncIterable<Buffer>, values: string[]): AsyncGenerator<string> {
+  const mask = createMask(values);
+  // Percent-encoding and JSON's escapes are the longest forms.
+  const formCharsMax = 6 * Math.max(0, ...values.map((value) => Buffer.byteLength(value)));
+  const decoder = new StringDecoder();
+  let pending = '';
+  for await (const chunk of output) {
+    pending += decoder.write(chunk);
+    const end =
+      values.length === 0 ? pending.length : Math.max(pending.lastIndexOf('\n'), pending.lastIndexOf('\r')) + 1;
+    if (end > 0) yield mask(pending.slice(0, end));
+    pending = pending.slice(end);
+    if (pending.length <= lineCharsMax + formCharsMax) continue;
+    const text = mask(pending);
+    yield text.slice(0, -formCharsMax);
+    pending = text.slice(-formCharsMax);
+  }
+  pending += decoder.end();
+  if (pending !== '') yield mask(pending);
+}
+
+/** Shorter values appear by chance. */
+const searchedCharsMin = 8;
+const searchedBytesMax = 16 * 1024 ** 2;
+const dependencies = /(^|\/)(node_modules|site-packages)\//;
+
+/** Returns a note for each secret that a file of the release contains. It does not read the dependencies. */
+export function findSecrets(source: ReleaseSource, secrets: Variables): Promise<string[]> {
+  return inSlices(searchInSteps(source, secrets));
+}
+
+function* searchInSteps({ list, locate }: ReleaseSource, secrets: Variables): Generator<void, string[]> {
+  const open = new Map(Object.entries(secrets).filter(([, value]) => value.length >= searchedCharsMin));
+  const notes: string[] = [];
+  for (const entry of list.entries) {
+    if (open.size === 0) break;
+    const { kind, path, size } = entry;
+    if (kind !== 'file' || size > searchedBytesMax || path.startsWith(nodeDirectory) || dependencies.test(path))
+      continue;
+    const place = locate(entry);
+    const content = 'content' in place ? place.content : readFileSync(place.file);
+    for (const [name, value] of open) {
+      if (!content.includes(value)) continue;
+      open.delete(name);
+      notes.push(
+        `${shownPath(path)} contains the secret ${name}. Releases are not encrypted, so remove it at the end of \`build\`.`,
+      );
+    }
+    yield;
+  }
+  return notes;
+}

@@ -1,0 +1,146 @@
+/** Prepares a command of a release. It runs as the service's user, inside the service's sandbox. */
+import { accessSync, closeSync, constants, openSync, readSync, statSync } from 'node:fs';
+import { join, resolve } from 'node:path';
+import { nodePaths } from '../base/paths.ts';
+import { readRevisions } from '../guard/service/files.ts';
+import { readInstalled } from '../guard/trial/trial-view.ts';
+import type { ServiceSpec } from '../ports/services.ts';
+import { readSpec } from '../release/service-tree.ts';
+import { createData } from '../services/data.ts';
+import { readEnvFile } from '../services/env-file.ts';
+import { defaultPath, memberVariables, serviceEnvironment } from '../services/environment.ts';
+import { expandArgv } from '../services/expand.ts';
+import { specOfProcess } from '../services/spec.ts';
+import { readCredential } from '../systemd/credentials.ts';
+import { readUnitStart } from '../systemd/events.ts';
+import type { HostPaths } from '../systemd/host-paths.ts';
+import { eventsOf, servicePaths } from '../systemd/service-paths.ts';
+
+export interface Launch {
+  cwd: string;
+  spec: ServiceSpec;
+  env: Record<string, string>;
+  secrets: Record<string, string>;
+}
+
+/**
+ * Reads the release of this unit's job, or the one that the guard selected. Creates its data directories, and builds its
+ * environment from that of the unit. Throws if it cannot be run.
+ * @param checked the replica whose health check this is
+ * @param named the release of a `quorum` command
+ */
+export function prepareLaunch(
+  host: HostPaths,
+  name: string,
+  unitEnv = process.env as Record<string, string>,
+  checked?: string,
+  named?: string,
+): Launch {
+  const paths = servicePaths(host, name);
+  const { base } = paths;
+  const { STATE_DIRECTORY: state = '', CREDENTIALS_DIRECTORY: credentials = '/nonexistent' } = unitEnv;
+  const { secrets = {}, revision = '', node, job, replica, port } = readCredential(credentials);
+  const start = readUnitStart(eventsOf(paths, checked));
+  const release = named ?? (job ?? replica ?? start)?.release;
+  const cwd = release === undefined ? nodePaths(base).dist : join(nodePaths(base).releases, release);
+  const whole = readSpec(cwd);
+  if (whole === null) throw new Error(`no release of ${name} is deployed on this host`);
+  const spec = job === undefined ? specOfProcess(whole, replica?.name ?? checked) : whole;
+  const unguarded = (named ?? job ?? replica) === undefined && start?.incarnation === start?.invocation;
+  if (unguarded && revision !== readRevisions(base).installed)
+    throw new Error(`the secrets of ${name} were not decrypted; see journalctl -u claudecluster-start@${name}`);
+  const envFile = join(credentials, 'env');
+  // Of the package's programs, a service needs only Node.js, and only if the host has none.
+  const fallback = join(host.package, 'bin');
+  const env = serviceEnvironment({
+    spec,
+    release: release ?? readInstalled(base) ?? '',
+    dir: cwd,
+    state,
+    envFile,
+    // A staged release asks the process that runs.
+    port: (named ? (port ?? spec.port) : (spec.port ?? port)) ?? null,
+    secrets,
+    host: { ...unitEnv, ...node, ...memberVariables(base), PATH: `${defaultPath('/usr/bin')}:${fallback}` },
+  });
+  // The job of an adopted service has the directory and the variables of its unit.
+  const { CLAUDECLUSTER_CODE: code } = unitEnv;
+  if (code !== undefined)
+    return { cwd: code, spec, secrets, env: { ...env, ...unitEnv, ...readEnvFile(envFile).values, ...secrets } };
+  createData(state, spec);
+  const path = (env.PATH ?? '').split(':').filter((dir) => dir !== fallback);
+  return { cwd, spec, secrets, env: { ...env, PATH: [...path, fallback].join(':') } };
+}
+
+/** Expands a command of the release. Throws if its program cannot be started. */
+export function resolveCommand(command: string[], { cwd, spec, env }: Launch): string[] {
+  const argv = expandArgv(command, env, spec.v);
+  const why = whyNotRunnable(argv[0] ?? '', cwd, env.PATH);
+  if (why !== '') throw new Error(`cannot run ${command[0]}: ${why}`);
+  return argv;
+}
+
+/**
+ * systemd and Node.js pass a socket as standard output, and Linux cannot open a socket as /dev/stdout. So the program
+ * gets a pipe, and `cat` passes its output on. `cat` is not its child, has none of its variables, and ends only when
+ * the pipe has no writer left.
+ * A here-document is the only pipe that a POSIX shell can keep open across `exec`.
+ */
+const pipeOutput = (fd: 1 | 2): string => `exec 4<<END
+
+END
+if [ -p /dev/fd/4 ] && read -r _ <&4; then
+  exec 5>/dev/fd/4
+  (trap '' TERM INT QUIT HUP USR1 USR2; /usr/bin/env -i /bin/cat <&4 >&${fd} 4<&- 5>&- &) && exec ${fd}>&5
+fi
+exec 4<&- 5>&-`;
+
+/**
+ * The command that becomes `argv`, with one stream for both outputs unless they are `separate`. With `hasSocket`, it
+ * moves a held socket from standard input to descriptor 3.
+ */
+export function throughPipe(argv: string[], { hasSocket = false, separate = false } = {}): string[] {
+  const pipes = separate ? [pipeOutput(1), pipeOutput(2)] : ['exec 2>&1', pipeOutput(1), 'exec 2>&1'];
+  const script = `${pipes.join('\n')}\nexec "$@"${hasSocket ? ' 3<&0 </dev/null' : ''}`;
+  return ['/bin/sh', '-c', script, 'claudecluster', ...argv];
+}
+
+const isInHome = (path: string): boolean => /^(\/home|\/root|~)\//.test(path);
+const homeHint = 'Services cannot access /home or /root, so nvm and pyenv there do not work.';
+
+/** Returns why `program` cannot be started and what to do, or '' if it can. */
+export function whyNotRunnable(program: string, cwd: string, path = ''): string {
+  const isPath = program.includes('/');
+  const candidates = (isPath ? [''] : path.split(':')).map((dir) => resolve(cwd, dir, program));
+  const found = candidates.find((file) => isFile(file, constants.X_OK));
+  if (found !== undefined) {
+    const interpreter = interpreterOf(found);
+    if (interpreter === '' || isFile(resolve(cwd, interpreter), constants.X_OK)) return '';
+    if (interpreter.endsWith('\r')) return 'it has Windows line endings. Save it with LF';
+    return `its interpreter ${interpreter} was not found. ${isInHome(interpreter) ? `${homeHint} ` : ''}Install it, or change the script's first line`;
+  }
+  if (candidates.some((file) => isFile(file))) return 'it is not executable. Run chmod +x on it, and deploy again';
+  if (!isPath && isFile(join(cwd, program))) return `not found in PATH. Write ./${program} for the file in the release`;
+  const hint = !isPath || isInHome(program) ? `${homeHint} ` : '';
+  return `not found${isPath ? '' : ' in PATH'}. ${hint}Install it for the whole host, or add it to the release`;
+}
+
+function isFile(path: string, access = constants.F_OK): boolean {
+  try {
+    accessSync(path, access);
+    return statSync(path).isFile();
+  } catch {
+    return false;
+  }
+}
+
+function interpreterOf(file: string): string {
+  if (!isFile(file, constants.R_OK)) return '';
+  const head = Buffer.alloc(256);
+  const fd = openSync(file, 'r');
+  try {
+    return /^#![ \t]*([^ \t\n]+)/.exec(head.toString('utf8', 0, readSync(fd, head)))?.[1] ?? '';
+  } finally {
+    closeSync(fd);
+  }
+}

@@ -1,0 +1,121 @@
+/** The host's end of a one-off command. It runs as the service's user, so the arguments and the streams never reach root. */
+import { once } from 'node:events';
+import type { Server, Socket } from 'node:net';
+import { constants } from 'node:os';
+import type { Readable } from 'node:stream';
+import { realTimers, within } from '../../base/within.ts';
+import { runStopMs } from '../../guard/service/runs.ts';
+import { type Command, type FrameKind, readFrames, writeFrame, written } from '../../services/one-off-protocol.ts';
+import { whyNotRunnable } from '../launch.ts';
+import { preparePipes, type Streams, type Surroundings, signalGroup, startOnTerminal } from './streams.ts';
+
+export interface OneOffHost extends Surroundings {
+  /** That of the release. */
+  version: string;
+  /** A program and its arguments that start the command. Default: none. */
+  wrapper?: string[];
+  /** Receives the id of the process that leads the command's session. */
+  onSpawn?(pid: number): void;
+}
+
+/** The daemon may have died after it requested the start. */
+const connectMs = 120_000;
+/** A socket that is not read shows the daemon's death only to a write. */
+const aliveEveryMs = 1_000;
+/** A process that the command left behind may keep its output open. */
+const lastOutput = { polls: 20, everyMs: 100 };
+
+/** The last line of a detached command in the log, which is the only place that shows its result. */
+export const detachedEnd = (id: string, code: number): string =>
+  `claudecluster: run ${id} ended with exit code ${code}`;
+
+export const shellCodeOf = (code: number | null, signal: string | null): number =>
+  code ?? 128 + constants.signals[signal as NodeJS.Signals];
+
+/** Accepts one connection, and closes the server. Returns null if none comes. Rejects if `signal` aborts. */
+export async function acceptDaemon(server: Server, signal?: AbortSignal): Promise<Socket | null> {
+  const accepted = await within(realTimers, connectMs, once(server, 'connection', { signal })).finally(() =>
+    server.close(),
+  );
+  return (accepted?.[0] as Socket | undefined)?.on('error', () => {}) ?? null;
+}
+
+/**
+ * Runs the command that arrives on the socket, and returns its exit code. For a detached command it returns the
+ * arguments instead, which the caller starts. Never rejects.
+ */
+export async function serveOneOff(socket: Socket, host: OneOffHost): Promise<number | string[]> {
+  const gone = new Promise<null>((resolve) => socket.once('close', () => resolve(null)));
+  const frames = readFrames(socket);
+  const { value: first } = await frames.next();
+  if (first?.kind !== 'command') return 1;
+  let streams: Streams | undefined;
+  void passInput(frames, () => streams);
+  let result: number | string[];
+  try {
+    const { argv, detach, terminal } = JSON.parse(first.data.toString()) as Command;
+    const why = whyNotRunnable(argv[0] ?? '', host.cwd, host.env.PATH);
+    if (why !== '') {
+      await writeFrame(socket, 'stderr', `claudecluster: cannot run ${argv[0]}: ${why}\n`);
+      result = why.startsWith('not found') ? 127 : 126;
+    } else if (detach) {
+      await writeFrame(socket, 'started', host.version);
+      result = argv;
+    } else {
+      const wrapped = [...(host.wrapper ?? []), ...argv];
+      streams = terminal ? startOnTerminal(wrapped, host, terminal) : (await preparePipes(host))(wrapped);
+      result = await follow(socket, gone, streams, host);
+    }
+  } catch (thrown) {
+    await writeFrame(socket, 'stderr', `claudecluster: cannot start the command: ${(thrown as Error).message}\n`);
+    result = 126;
+  }
+  for (const stream of [streams?.stdin, streams?.stdout, streams?.stderr]) stream?.destroy();
+  await writeFrame(socket, 'exit', String(typeof result === 'number' ? result : 0));
+  // If this end closed first, the daemon's next write would fail, and it would lose the output that it has not read.
+  await gone;
+  return result;
+}
+
+/** The daemon sends input only after the frame 'started'. */
+async function passInput(frames: ReturnType<typeof readFrames>, current: () => Streams | undefined): Promise<void> {
+  for await (const { kind, data } of frames) {
+    const streams = current();
+    if (streams === undefined || streams.stdin.destroyed) continue;
+    if (kind === 'stdin') await written(streams.stdin, data);
+    if (kind === 'endOfInput') streams.stdin.end();
+    if (kind === 'resize') streams.resize(JSON.parse(data.toString()));
+  }
+}
+
+/** Passes the output on until the command has ended, and ends it if the daemon is gone. Rejects if it did not start. */
+async function follow(socket: Socket, gone: Promise<null>, streams: Streams, host: OneOffHost): Promise<number> {
+  const { child } = streams;
+  const exited = once(child, 'exit') as Promise<[number | null, NodeJS.Signals]>;
+  if (child.pid === undefined) await exited;
+  else host.onSpawn?.(child.pid);
+  streams.stdin.on('error', () => {});
+  void writeFrame(socket, 'started', host.version);
+  let sending = 0;
+  const passOutput = async (kind: FrameKind, from: Readable): Promise<void> => {
+    for await (const chunk of from) {
+      sending += 1;
+      await writeFrame(socket, kind, chunk);
+      sending -= 1;
+    }
+  };
+  const drained = Promise.allSettled([passOutput('stdout', streams.stdout), passOutput('stderr', streams.stderr)]);
+  const alive = setInterval(() => socket.writableLength === 0 && writeFrame(socket, 'alive'), aliveEveryMs);
+  // The input stays open until the command has ended. It must not take half of a file for the whole.
+  if ((await Promise.race([exited, gone])) === null) {
+    streams.hangUp();
+    await within(realTimers, runStopMs, Promise.all([exited, drained]));
+    signalGroup(child, 'SIGKILL');
+  }
+  const [code, signal] = await exited;
+  clearInterval(alive);
+  // The time that a slow client takes does not count.
+  for (let idle = 0; idle < lastOutput.polls; idle += Number(sending === 0))
+    if ((await within(realTimers, lastOutput.everyMs, drained)) !== null) break;
+  return shellCodeOf(code, signal);
+}

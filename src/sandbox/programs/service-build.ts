@@ -1,0 +1,41 @@
+/** `service-build.js` runs in the sandbox of a build, and serves the one connection of the daemon. */
+import { createServer } from 'node:net';
+import { join } from 'node:path';
+import { errorLine } from '../../base/process-output.ts';
+import { ClusterError } from '../../errors.ts';
+import { buildPath } from '../../services/build-protocol.ts';
+import { readEnvFile } from '../../services/env-file.ts';
+import { defaultPath } from '../../services/environment.ts';
+import { writeFrame } from '../../services/one-off-protocol.ts';
+import { readCredential } from '../../systemd/credentials.ts';
+import { hostPaths } from '../../systemd/host-paths.ts';
+import { buildCachePath } from '../../systemd/service-paths.ts';
+import { serveBuild } from '../build/serve.ts';
+import { acceptDaemon } from '../one-off/serve.ts';
+
+async function main(credentials = '/nonexistent'): Promise<unknown> {
+  const socket = await acceptDaemon(createServer().listen({ fd: 3 }));
+  if (socket === null) throw new Error('the daemon did not send the build');
+  const envFile = join(credentials, 'env');
+  const { values, problem } = readEnvFile(envFile);
+  if (problem !== '') {
+    const detail = { seen: problem.replace(`${envFile}: `, ''), next: 'correct the file on that host' };
+    await writeFrame(
+      socket,
+      'failed',
+      errorLine(new ClusterError('refused', '/etc/claudecluster/build.env is invalid', detail)),
+    );
+    // Closing first could discard the frame, because the daemon's order is still unread.
+    return new Promise((resolve) => socket.resume().once('close', resolve));
+  }
+  // As for a service, the package's Node.js is the last resort.
+  const env = { PATH: `${defaultPath('/usr/bin')}:${join(hostPaths().package, 'bin')}`, ...values };
+  const { secrets = {} } = readCredential(credentials);
+  return serveBuild(socket, { workDir: buildPath, cacheDir: buildCachePath, secrets, env });
+}
+
+// The daemon has the result, and a failed script is no failure of the unit.
+main(process.env.CREDENTIALS_DIRECTORY).then(
+  () => process.exit(0),
+  (thrown: Error) => process.stderr.write(`${thrown.message}\n`, () => process.exit(1)),
+);

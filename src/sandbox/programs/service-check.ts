@@ -1,0 +1,60 @@
+/**
+ * `service-check.js NAME` runs the `exec` checks and the `quorum` commands of a release for the daemon, which never
+ * chooses a command line.
+ */
+import { createTail } from '../../base/process-output.ts';
+import { runTask } from '../../base/tasks/run.ts';
+import { isReplicaName } from '../../guard/service/replicas.ts';
+import { expandArgv } from '../../services/expand.ts';
+import { createMask } from '../../services/secrets/mask.ts';
+import { isSlot } from '../../services/spec.ts';
+import { hostPaths } from '../../systemd/host-paths.ts';
+import { serveOnDemand } from '../../systemd/on-demand.ts';
+import { servicePaths } from '../../systemd/service-paths.ts';
+import { prepareLaunch, throughPipe, whyNotRunnable } from '../launch.ts';
+import { createQuorumRunner, isQuorumRequest } from '../quorum-command.ts';
+
+const name = process.argv[2] ?? '';
+const runQuorumCommand = createQuorumRunner(servicePaths(hostPaths(), name).base, (lines) =>
+  process.stdout.write(lines.map((line) => `${line}\n`).join('')),
+);
+
+/** By replica. */
+const wasFailing = new Map<string | undefined, boolean>();
+
+/** Returns '' or why the check failed. Viewers see that text, so the check's output goes only to the log, once per outage. */
+async function check(timeoutMs: number, replica: string | undefined): Promise<string> {
+  const { cwd, spec, env, secrets } = prepareLaunch(hostPaths(), name, undefined, replica);
+  if (spec.health.kind !== 'exec') return 'the running release has no check command';
+  const argv = expandArgv(spec.health.argv, env, spec.v);
+  const why = whyNotRunnable(argv[0] ?? '', cwd, env.PATH);
+  if (why !== '') return `cannot be run: ${why}`.slice(0, 300);
+  // Secrets are masked before the output is shortened, so the tail has room for the longest one.
+  const output = createTail(128 * 1024);
+  const mask = createMask(Object.values(secrets));
+  const deps = { base: cwd, ownArgv: ['/usr/bin/claudecluster'], killAfterMs: 100 };
+  const status = await runTask(
+    deps,
+    { argv: throughPipe(argv), env, timeoutMs },
+    { onStdout: output.add, onStderr: output.add },
+  );
+  const failing = status.exitCode !== 0 || status.timedOut;
+  const lines =
+    failing && !wasFailing.get(replica) ? mask(output.text()).slice(-1_000).split('\n').filter(Boolean).slice(-5) : [];
+  for (const line of lines)
+    process.stdout.write(`health check${replica && !isSlot(replica) ? ` of ${replica}` : ''}: ${line}\n`);
+  wasFailing.set(replica, failing);
+  if (!failing) return '';
+  if (status.timedOut) return `no result within ${timeoutMs} ms`;
+  if (status.spawnError !== '') return 'cannot be run';
+  return status.signal === null ? `exit code ${status.exitCode}` : `killed by ${status.signal}`;
+}
+
+serveOnDemand(async (request) => {
+  if (isQuorumRequest(request))
+    return runQuorumCommand(prepareLaunch(hostPaths(), name, undefined, undefined, request.release), request);
+  const { timeoutMs, replica } = request as Record<string, unknown>;
+  if (replica !== undefined && (typeof replica !== 'string' || !isReplicaName(replica)))
+    return { failure: 'no such replica' };
+  return { failure: await check(Number(timeoutMs), replica) };
+});

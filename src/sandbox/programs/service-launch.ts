@@ -1,0 +1,30 @@
+/** `service-launch.js NAME` replaces itself with the service's program. Exit code 127: that program cannot be run. */
+import { writeSync } from 'node:fs';
+import { dirname } from 'node:path';
+import { pruneBytecode } from '../../services/environment.ts';
+import { hostPaths } from '../../systemd/host-paths.ts';
+import { portUnit } from '../../systemd/service-paths.ts';
+import { prepareLaunch, resolveCommand, throughPipe } from '../launch.ts';
+
+/** The package's Node.js has it; the oldest one that a release supports does not. */
+interface Execve {
+  execve(file: string, argv: string[], env: Record<string, string>): never;
+}
+
+try {
+  const name = process.argv[2] ?? '';
+  const launch = prepareLaunch(hostPaths(), name);
+  const { cwd, spec, env } = launch;
+  const argv = resolveCommand(spec.run, launch);
+  // The script service-launch has moved the socket to standard input.
+  const hasSocket = process.env.LISTEN_FDS !== undefined;
+  if (spec.socket && !hasSocket)
+    throw new Error(`systemd does not hold port ${spec.port}; see journalctl -u ${portUnit(name)}`);
+  pruneBytecode(process.env.STATE_DIRECTORY ?? '', dirname(cwd));
+  process.chdir(cwd);
+  // Node.js aborts if execve fails, as for a binary of another architecture. The shell reports that in one line.
+  (process as unknown as Execve).execve('/bin/sh', throughPipe(argv, { hasSocket }), env);
+} catch (thrown) {
+  writeSync(2, `${(thrown as Error).message}\n`);
+  process.exitCode = 127;
+}

@@ -1,0 +1,134 @@
+import { once } from 'node:events';
+import { type AddressInfo, createServer } from 'node:net';
+import { describe, expect, it, onTestFinished, vi } from 'vitest';
+import { jumpingClock } from '../../../test/support/jumping-clock.ts';
+import { noChecks, provedMs, recordCheck, recordGap } from '../../agent/services/instance-status.ts';
+import type { ServiceSpec } from '../../ports/services.ts';
+import { checkHealth, healthOf } from './checks.ts';
+import { loopbackAddresses, probeLoopback } from './probe.ts';
+
+async function ask(response: string | null, path: string | null = '/healthz', timeoutMs = 5_000, headers = {}) {
+  let request = '';
+  const server = createServer((socket) => {
+    socket
+      .on('error', () => {})
+      .on('data', (data) => {
+        request += data;
+        if (response !== null) socket.end(response);
+      });
+  });
+  await once(server.listen(0, '127.0.0.1'), 'listening');
+  onTestFinished(() => void server.close());
+  const { port } = server.address() as AddressInfo;
+  const excerpt: string[] = [];
+  const onExcerpt = (lines: string[]) => excerpt.push(...lines);
+  const seen = await probeLoopback({ host: '127.0.0.1', port, path, timeoutMs, headers, onExcerpt });
+  return { seen: seen.replace(String(port), 'PORT'), request, excerpt };
+}
+
+describe('a health check', () => {
+  it.each([
+    ['', 'HTTP/1.0 200 OK\r\n\r\n'],
+    ['', 'HTTP/1.1 103 Early Hints\r\nLink: x\r\n\r\nHTTP/1.1 204\r\n\r\n'],
+    ['HTTP status 500 for Host 127.0.0.1:PORT', 'HTTP/1.1 500 secret\r\n\r\nHTTP/1.1 200 OK\r\n'],
+    ['the response is not HTTP', 'secret\n'],
+    ['the response is not HTTP', 'x'.repeat(1_000_000)],
+    ['the connection closed without a response', ''],
+  ])('reports "%s" for response %#', async (seen, response) => {
+    expect((await ask(response)).seen).toBe(seen);
+  });
+
+  it.each([
+    [301, 'redirects are not followed'],
+    [400, 'set health.host to a name'],
+    [403, 'health.headers'],
+  ])('names the Host and the remedy for status %i, and nothing of the response', async (status, remedy) => {
+    const response = `HTTP/1.1 ${status} secret\r\nlocation: /secret\r\n\r\nsecret`;
+    const { seen, excerpt } = await ask(response, '/', 5_000, { Host: 'shop.example.com' });
+    expect(seen).toMatch(new RegExp(`^HTTP status ${status} for Host shop.example.com; .*${remedy}`));
+    expect(seen).not.toContain('secret');
+    expect(excerpt).toEqual(['Location: /secret', 'body: secret']);
+  });
+
+  it.each([
+    ['body: hunter2', 'Transfer-Encoding: chunked\r\n\r\n3\r\nhun\r\n4;x=y\r\nter2\r\n0\r\n\r\n'],
+    ['body: ü[31m', '\r\nü\x1b[31m'],
+    [`body: ${'x'.repeat(800)}…`, `\r\n${'x'.repeat(1_000_000)}`],
+  ])('passes on the start of body %#', async (line, rest) => {
+    expect((await ask(`HTTP/1.1 500 Oops\r\n${rest}`)).excerpt).toEqual([line]);
+  });
+
+  it.each([
+    [1, undefined, /Connection: close\r\n\r\n$/],
+    [2, undefined, /\r\nX-Forwarded-Proto: https\r\n/],
+    [2, { host: 'a.example', 'x-forwarded-proto': '' }, /1\r\nhost: a.example\r\nUser-Agent[^X]*$/],
+  ])('of format %i with the headers %j sends %s', async (v, given, request) => {
+    const health = healthOf({ v, health: { kind: 'http', headers: given } } as unknown as ServiceSpec);
+    expect((await ask('', '/', 5_000, 'headers' in health ? health.headers : {})).request).toMatch(request);
+  });
+
+  it('accepts a silent server over TCP, but not over HTTP', async () => {
+    expect((await ask(null, null)).seen).toBe('');
+    expect((await ask(null, '/', 10)).seen).toBe('no response within 0.01s');
+  });
+
+  it('encodes its path', async () => {
+    expect((await ask('', '/a b\r\nü')).request).toMatch(/^GET \/a%20b%0d%0a%c3%bc HTTP/);
+  });
+
+  it('knows only loopback addresses', () => {
+    expect(loopbackAddresses('localhost')).toEqual(['127.0.0.1', '::1']);
+    expect(['192.0.2.1', '127.example.invalid', ''].flatMap(loopbackAddresses)).toEqual([]);
+  });
+
+  it.each([
+    ['other', 'another process listens on port 3000; shop listens on 8080', true],
+    ['nobody', 'nothing listens on port 3000; shop listens on 8080', false],
+  ] as const)('sends nothing if the port belongs to %s', async (owner, seen, portTaken) => {
+    const deps = { host: { listener: async () => ({ owner, ownPorts: [8080] }), execCheck: vi.fn() }, probe: vi.fn() };
+    expect(await checkHealth(deps, { name: 'shop', health: { kind: 'tcp' }, port: 3000, ownsSocket: false })).toEqual({
+      seen,
+      portTaken,
+    });
+    expect(deps.probe).not.toHaveBeenCalled();
+  });
+});
+
+it('behind the proxy, a check on another port tries only the address that the proxy checks', async () => {
+  const asked: object[] = [];
+  const probe = async (request: object): Promise<string> => {
+    asked.push(request);
+    return '';
+  };
+  const health = { kind: 'http', host: '127.0.0.1', port: 9000, path: '/up' } as const;
+  await checkHealth(
+    { host: {} as never, probe },
+    { name: 'shop', health, port: 80, ownsSocket: true, isProxied: true },
+  );
+  expect(asked).toMatchObject([80, 9000].map((port) => ({ port, isExact: true })));
+});
+
+describe('a stall of the daemon', () => {
+  it('repeats the `exec` check whose response it has missed', async () => {
+    const clock = jumpingClock();
+    const late = () => clock.sleep(35_000).then(() => Promise.reject(new Error('no answer')));
+    const host = { listener: vi.fn(), execCheck: vi.fn().mockImplementationOnce(late).mockResolvedValue('') };
+    const health = { kind: 'exec' } as ServiceSpec['health'];
+    const request = { name: 'shop', health, port: null, ownsSocket: false };
+    expect(await checkHealth({ host, clock, probe: vi.fn() }, request)).toMatchObject({ seen: '' });
+  });
+
+  it.each([
+    ['pauses the soak', 35_000, '', 201_000],
+    ['restarts the soak if it lasts for over a minute', 61_000, '', 1_000],
+    ['keeps nothing of the soak if the next check fails', 35_000, 'HTTP status 500', 0],
+  ])('%s', (_, gapMs, seen, wantedMs) => {
+    const checks = noChecks('a');
+    for (const atMs of [0, 200_000]) recordCheck(checks, '', atMs);
+    recordGap(checks, gapMs);
+    expect(provedMs(checks)).toBe(0);
+    recordCheck(checks, seen, 200_000 + gapMs);
+    recordCheck(checks, '', 201_000 + gapMs);
+    expect(provedMs(checks)).toBe(wantedMs);
+  });
+});

@@ -1,0 +1,137 @@
+/**
+ * One health check of one instance. It connects to loopback addresses only. Its reason never contains anything that the
+ * application sent except an HTTP status code.
+ */
+
+import type { InstanceStatus } from '../../agent/services/instance-status.ts';
+import type { SmokeTests } from '../../agent/services/smoke.ts';
+import { asClusterError } from '../../errors.ts';
+import type { Clock } from '../../ports/clock.ts';
+import type { HealthCheckSpec, ServiceSpec } from '../../ports/services.ts';
+import type { ServiceHost } from '../service-host.ts';
+import { checkTimeoutMs, type Probe, refused } from './probe.ts';
+
+export interface CheckResult {
+  /** Why the check failed; '' if it passed. */
+  seen: string;
+  portTaken: boolean;
+  /** Parts of the response, which may contain secrets. */
+  excerpt?: string[];
+  /** The process is healthy, but its smoke test has not ended. */
+  webHealthy?: true;
+}
+
+export interface CheckRequest {
+  name: string;
+  /** A replica or a slot. Default: `web`. */
+  replica?: string | undefined;
+  health: HealthCheckSpec;
+  /** The instance's own port. */
+  port: number | null;
+  /** This process was recently seen to own its socket. Finding the owner costs more than the check. */
+  ownsSocket: boolean;
+  /** The proxy connects to `port` on 127.0.0.1, so that must work whatever the check is. */
+  isProxied?: boolean;
+}
+
+interface Checker {
+  host: Pick<ServiceHost, 'listener' | 'execCheck'>;
+  probe: Probe;
+  /** Default: a check is not repeated after a stall. */
+  clock?: Pick<Clock, 'nowMs'>;
+  smoke?: SmokeTests | undefined;
+}
+
+/**
+ * The check of a release, with the defaults of its format. Applications behind a proxy redirect without these headers.
+ * @param domains those of the host's site. A release without `domain` may not know them, so it keeps its Host.
+ */
+export function healthOf({ v, health, domain }: ServiceSpec, domains: string[] = []): HealthCheckSpec {
+  if (v === 1 || health.kind !== 'http') return health;
+  const host = domain && (domains[0] ?? domain[0]);
+  return { ...health, headers: { ...(host && { Host: host }), 'X-Forwarded-Proto': 'https', ...health.headers } };
+}
+
+/**
+ * Checks a process of `web`, if it runs. Never rejects.
+ * @param excuse gets the reason of the health check itself, and returns the one that counts
+ */
+export async function examine(
+  deps: Checker,
+  name: string,
+  now: InstanceStatus,
+  ownsSocket: boolean,
+  excuse: (seen: string) => string = (seen) => seen,
+): Promise<CheckResult> {
+  const { process, switchingFrom, reason } = now;
+  const spec = now.isPrevious ? switchingFrom : now.spec;
+  const failed = { seen: reason || 'not running', portTaken: false };
+  if (!spec || process === null) return failed;
+  const { port, state, idle, slot } = process;
+  if (idle === 'web') return { seen: '', portTaken: false };
+  try {
+    const request = { name, replica: slot, port, ownsSocket, isProxied: spec.domain !== undefined };
+    if (state === 'running') {
+      const result = await checkHealth(deps, { ...request, health: healthOf(spec, now.site?.domains) });
+      result.seen = excuse(result.seen);
+      const objection = deps.smoke && (await deps.smoke.afterCheck(name, process, spec, result.seen === ''));
+      return objection ? { ...objection, portTaken: result.portTaken } : result;
+    }
+    if (!now.onTrial || port === null) return failed;
+    // Most applications exit at once if their port is taken.
+    return { ...failed, portTaken: (await deps.host.listener(name, port, slot)).owner === 'other' };
+  } catch (thrown) {
+    return { seen: `cannot run the health check: ${asClusterError(thrown).message}`, portTaken: false };
+  }
+}
+
+/** Throws ClusterError if the host cannot run the check. */
+export async function checkHealth(deps: Checker, request: CheckRequest): Promise<CheckResult> {
+  const { health, port, isProxied } = request;
+  const usesOwnPort = health.kind === 'tcp' || (health.kind === 'http' && (health.port ?? port) === port);
+  if (!isProxied || usesOwnPort) return runCheck(deps, request);
+  const ofPort = await runCheck(deps, { ...request, health: { kind: 'tcp' } });
+  return ofPort.seen === '' ? runCheck(deps, { ...request, isProxied: false, isExact: true }) : ofPort;
+}
+
+async function runCheck(
+  { host, probe, clock }: Checker,
+  { name, replica, health, port: ownPort, ownsSocket, isProxied, isExact }: CheckRequest & { isExact?: true },
+): Promise<CheckResult> {
+  const result = (seen: string, portTaken = false): CheckResult => ({ seen, portTaken });
+  if (health.kind === 'process') return result('');
+  if (health.kind === 'exec') {
+    const sinceMs = clock?.nowMs() ?? 0;
+    const run = (): Promise<string> => host.execCheck(name, checkTimeoutMs, replica);
+    const seen = await run().catch((thrown: unknown) => {
+      // The host reports a slow command itself. After a stall, our timer fires before the host's response is read.
+      if (clock !== undefined && clock.nowMs() - sinceMs > checkTimeoutMs) return run();
+      throw thrown;
+    });
+    if (seen === '' || ownPort === null) return result(seen);
+    return result(seen, (await host.listener(name, ownPort, replica)).owner === 'other');
+  }
+  const target = health.kind === 'http' ? health : { host: 'localhost', port: null, path: null, headers: {} };
+  const port = target.port ?? ownPort;
+  if (port === null) return result('the release has no port to check');
+  if (!ownsSocket) {
+    // The owner comes first, so that a release cannot make the daemon send requests to another program.
+    const { owner, ownPorts } = await host.listener(name, port, replica);
+    const others = ownPorts.filter((one) => one !== port).slice(0, 3);
+    const instead = others.length === 0 ? '' : `; ${name} listens on ${others.join(', ')}`;
+    if (owner === 'other') return result(`another process listens on port ${port}${instead}`, true);
+    if (owner === 'nobody') return result(`nothing listens on port ${port}${instead}`);
+  }
+  const excerpt: string[] = [];
+  const seen = await probe({
+    ...target,
+    // The proxy's own check tries only this address.
+    ...(isExact && { isExact }),
+    ...(isProxied && { host: '127.0.0.1', isExact: true }),
+    port,
+    timeoutMs: checkTimeoutMs,
+    onExcerpt: (lines) => excerpt.push(...lines),
+  });
+  const where = isProxied ? `127.0.0.1:${port}; the proxy connects there` : `loopback port ${port}`;
+  return { ...result(seen === refused ? `${refused} on ${where}` : seen), ...(excerpt[0] && { excerpt }) };
+}

@@ -1,0 +1,59 @@
+/** Validates a site. Its values reach the proxy's configuration, and root distrusts the daemon. Builtins only. */
+import { isIP } from 'node:net';
+import { isRecord } from '../base/strict-fields.ts';
+import type { PeerCertificate, Site } from '../ports/proxy.ts';
+import { type Check, domainsMax, isDomain, matches, specPatterns } from '../release/service-spec.ts';
+import { isPort } from './proxy-settings.ts';
+import { isSealedSecret } from './secrets/format.ts';
+
+export const forwardToMax = 4;
+export const acceptFromMax = 1_000;
+export const chainBytesMax = 16 * 1024;
+
+const listOf =
+  (max: number, check: Check): Check =>
+  (value) =>
+    Array.isArray(value) && value.length <= max && value.every(check);
+const shaped =
+  (fields: Record<string, Check>): Check =>
+  (value) =>
+    isRecord(value) && Object.entries(fields).every(([name, check]) => check(value[name]));
+
+export const isNodeId = matches(specPatterns.nodeId);
+export const isThumbprint = matches(/^[\w-]{43}$/);
+export const isHost: Check = (value) =>
+  isNodeId(value) || (matches(/^[\da-f:.]+$/i)(value) && isIP(String(value)) === 6);
+export const maintenanceMessageMax = 500;
+export const isMaintenanceMessage: Check = (value) =>
+  typeof value === 'string' && value.length <= maintenanceMessageMax && /^(\n|[^\p{Cc}\p{Cs}])*$/u.test(value);
+const isChain: Check = (value) =>
+  typeof value === 'string' &&
+  value.length <= chainBytesMax &&
+  /^(-----BEGIN CERTIFICATE-----\n[A-Za-z0-9+/=\n]+-----END CERTIFICATE-----\n)+$/.test(value);
+
+/** During a deployment, a site has the domains of before and after. */
+const perDomain = (check: Check): Check => listOf(2 * domainsMax, check);
+
+const siteFields: Record<keyof Site, Check> = {
+  digest: matches(/^[0-9a-f]{16}$/),
+  domains: perDomain(isDomain),
+  forwardTo: listOf(
+    forwardToMax,
+    shaped({
+      nodeId: isNodeId,
+      host: isHost,
+      port: isPort,
+    }),
+  ),
+  acceptFrom: listOf(acceptFromMax, isNodeId),
+  certificates: perDomain(
+    shaped({ domain: isDomain, id: matches(/^[0-9a-f]{64}$/), chain: isChain, key: isSealedSecret }),
+  ),
+  challenges: perDomain(shaped({ domain: isDomain, thumbprint: isThumbprint })),
+  maintenance: (value) => value === undefined || shaped({ message: isMaintenanceMessage })(value),
+};
+
+export const isSite = (value: unknown): value is Site => shaped(siteFields)(value);
+
+export const isPeerCertificate = (value: unknown): value is PeerCertificate =>
+  shaped({ chain: isChain, ca: isChain })(value);

@@ -1,0 +1,169 @@
+/** The daemon's ServiceHost on a node without systemd. It reads files, and sends changes to the service supervisor. */
+import { freemem } from 'node:os';
+import { resolve } from 'node:path';
+import { readBootId } from '../../base/boot.ts';
+import { errorOfReply } from '../../base/error-reply.ts';
+import { errno, makeDir, quietly } from '../../base/files.ts';
+import { exchangeLine } from '../../base/line-socket.ts';
+import { asClusterError, ClusterError } from '../../errors.ts';
+import { createLogFollower } from '../../guard/proxy/access-log.ts';
+import { createCountersReader } from '../../guard/proxy/counters-socket.ts';
+import { readSite } from '../../guard/proxy/files.ts';
+import { readProcess, writeNote } from '../../guard/service/files.ts';
+import { readReplicas } from '../../guard/service/replicas.ts';
+import { readBeside } from '../../guard/service/slots.ts';
+import { fieldsOf } from '../../guard/trial/trial-file.ts';
+import type { Clock } from '../../ports/clock.ts';
+import type { Logger } from '../../ports/logger.ts';
+import { defaultProxySettings } from '../../ports/proxy.ts';
+import { slots } from '../../ports/services.ts';
+import { readDiskSpace } from '../../release/disk-space.ts';
+import { createServiceBase } from '../../services/base-directory.ts';
+import { listData } from '../../services/data.ts';
+import { envFacts } from '../../services/env-file.ts';
+import { membersOf, recordedFamily, scanProcesses, usageOf } from '../../services/process-tracking.ts';
+import { quorumLimitsMs, type ServiceHost } from '../../services/service-host.ts';
+import { readBuildEnd } from './builds.ts';
+import { hasNodeSupervisor, hasServiceSupervisor, startServiceSupervisor } from './control.ts';
+import { proxyPaths, serviceNames, servicePaths, supervisorPaths } from './layout.ts';
+import { readLog } from './log-files.ts';
+import { findListener, proxyAddresses } from './ports.ts';
+import { type Message, messageLengthMax, replySchema, requestTimeoutMs } from './protocol.ts';
+import { findProxyProblem } from './proxy.ts';
+import { runSocket } from './runs.ts';
+
+export interface SupervisedHostDeps {
+  /** The node's base directory. */
+  base: string;
+  /** The arguments that start claudecluster. */
+  program: readonly string[];
+  clock: Clock;
+  logger: Logger;
+  /** Releases kept for each service in addition to those in use. Default 3. */
+  keepReleases?: number | undefined;
+  reserveBytes?: number | undefined;
+}
+
+const startTimeoutMs = 30_000;
+const seenMs = 100;
+const startRetryMs = 5_000;
+
+/** The service supervisor starts at the first request, or when the node turns out to have services. */
+export function createSupervisedHost(deps: SupervisedHostDeps): ServiceHost {
+  const { clock, keepReleases = 3 } = deps;
+  const base = resolve(deps.base);
+  const bootId = readBootId();
+  const pathsOf = (name: string) => servicePaths(base, name);
+  const { ensureRunning, ask } = createClient({ ...deps, base });
+  return {
+    names() {
+      const names = serviceNames(base);
+      if (names.length > 0) ensureRunning();
+      return names;
+    },
+    baseOf: (name) => pathsOf(name).base,
+    inboxOf(name) {
+      makeDir(supervisorPaths(base).services);
+      createServiceBase(pathsOf(name).base);
+      return pathsOf(name).base;
+    },
+    async request(service, request) {
+      await ask({ cmd: 'request', service, request, keepReleases }, requestTimeoutMs);
+    },
+    process(name) {
+      const latest = readProcess({ base: pathsOf(name).base, bootId });
+      if (latest === null || ensureRunning() || (latest.state !== 'running' && latest.idle !== 'web')) return latest;
+      const { idle: _idle, ...rest } = latest;
+      return { ...rest, state: 'exited', why: 'the service supervisor is not running' };
+    },
+    beside: (name) => readBeside({ base: pathsOf(name).base, bootId }),
+    replicas: (name) => readReplicas({ base: pathsOf(name).base, bootId }),
+    async memory() {
+      const table = scanProcesses();
+      const bytesOf = (name: string): number => {
+        const replicas = [undefined, ...slots, ...readReplicas({ base: pathsOf(name).base, bootId }).keys()];
+        const members = replicas.flatMap((replica) => membersOf(recordedFamily(pathsOf(name), replica), table));
+        return usageOf([...new Set(members)]).usedBytes;
+      };
+      return new Map(serviceNames(base).map((name) => [name, bytesOf(name)]));
+    },
+    proxy: {
+      settings: () => proxyAddresses(base) ?? defaultProxySettings,
+      call: async (service, cmd, request) => JSON.parse(await ask({ cmd, service, request }, requestTimeoutMs)),
+      site: (name) => readSite(proxyPaths(base), name),
+      counters: createCountersReader(proxyPaths(base).counters),
+      followRequests: createLogFollower(proxyPaths(base).accessLog, clock),
+      async facts(name) {
+        const proxyProblem = findProxyProblem(base);
+        const web = recordedFamily(pathsOf(name), readProcess({ base: pathsOf(name).base, bootId })?.slot);
+        const memory = { availableBytes: freemem(), webBytes: usageOf(membersOf(web, scanProcesses())).usedBytes };
+        return { memory, ...(proxyProblem && { proxyProblem }) };
+      },
+    },
+    note: (name, note) => writeNote(pathsOf(name).note, note),
+    listener: async (name, port, replica) => findListener(pathsOf(name), port, replica),
+    execCheck: (service, timeoutMs, replica) => ask({ cmd: 'check', service, timeoutMs, replica }, timeoutMs + 5_000),
+    quorum: async (service, request) =>
+      JSON.parse(await ask({ cmd: 'quorum', service, request }, quorumLimitsMs[request.command] + 5_000)),
+    async facts(name, requires) {
+      // The plan tells the user to create the environment file in this directory.
+      quietly(() => makeDir(supervisorPaths(base).services));
+      const { freeBytes, reserveBytes } = await readDiskSpace(base, deps.reserveBytes);
+      const diskAvailableBytes = Math.max(0, freeBytes - reserveBytes);
+      const { envFile, state } = pathsOf(name);
+      return { ...envFacts(envFile, requires), assignsPorts: true, diskAvailableBytes, data: listData(state) };
+    },
+    job: async (service, updateId, kind) =>
+      JSON.parse(await ask({ cmd: 'job', service, updateId, kind }, requestTimeoutMs)),
+    run: async (service, id) => JSON.parse(await ask({ cmd: 'run', service, id }, requestTimeoutMs)),
+    runSocket: (name, id) => runSocket(pathsOf(name).base, id),
+    buildSocket: (name, id) => runSocket(pathsOf(name).base, id),
+    buildEnd: (name, id) => readBuildEnd(pathsOf(name).base, id),
+    secrets: async (service, cmd, request) => JSON.parse(await ask({ cmd, service, request }, requestTimeoutMs)),
+    logs: async (query) => readLog(pathsOf(query.service).log, query, clock.wallIso()),
+  };
+}
+
+function createClient({ base, program, clock, logger }: SupervisedHostDeps) {
+  const paths = supervisorPaths(base);
+  let nextStartMs = 0;
+  let seenUntilMs = 0;
+  /** Returns whether it runs already. Idle monitors ask together, and share one answer. */
+  const ensureRunning = (): boolean => {
+    if (clock.nowMs() < seenUntilMs) return true;
+    if (hasServiceSupervisor(base)) {
+      seenUntilMs = clock.nowMs() + seenMs;
+      return true;
+    }
+    if (clock.nowMs() >= nextStartMs && hasNodeSupervisor(base)) {
+      nextStartMs = clock.nowMs() + startRetryMs;
+      logger.info({ log: paths.log }, 'starting the service supervisor');
+      startServiceSupervisor(base, program);
+    }
+    return false;
+  };
+  const exchange = async (message: Message, timeoutMs: number) => {
+    const untilMs = clock.nowMs() + Math.min(timeoutMs, startTimeoutMs);
+    while (ensureRunning() || hasNodeSupervisor(base)) {
+      try {
+        return replySchema.parse(
+          fieldsOf(await exchangeLine(paths.socket, JSON.stringify(message), timeoutMs, messageLengthMax)),
+        );
+      } catch (cause) {
+        if (!['ENOENT', 'ECONNREFUSED'].includes(errno(cause)) || clock.nowMs() >= untilMs) {
+          const detail = { seen: asClusterError(cause).message, next: `see ${paths.log}` };
+          throw new ClusterError('unavailable', 'the service supervisor did not respond', detail, cause);
+        }
+      }
+      await clock.sleep(50);
+    }
+    const next = 'start the node with `claudecluster dev up` or `claudecluster supervise`';
+    throw new ClusterError('service-manager', 'a node without a supervisor cannot run services', { next });
+  };
+  const ask = async (message: Message, timeoutMs: number): Promise<string> => {
+    const reply = await exchange(message, timeoutMs);
+    if ('result' in reply) return reply.result;
+    throw errorOfReply(reply.error);
+  };
+  return { ensureRunning, ask };
+}

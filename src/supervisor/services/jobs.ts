@@ -1,0 +1,67 @@
+/** Runs the jobs of one service, as its job unit does on an installed host. The guard records them. */
+import { asClusterError } from '../../errors.ts';
+import type { JobPlan, JobRunner } from '../../guard/service/ports.ts';
+import type { ServiceExit } from '../../guard/service/start.ts';
+import { type Launched, type LaunchOptions, launch } from './launch.ts';
+import { leftoverGraceMs, shutdownGraceMs } from './runner.ts';
+
+export interface JobDeps {
+  /** Returns the options that would start the release itself. */
+  prepare(plan: JobPlan): Promise<LaunchOptions>;
+  ended(id: string, exit: ServiceExit): void;
+}
+
+interface Job {
+  id: string;
+  launched: Launched;
+  stopMs: number;
+  output: { lines: string[]; lineCount: number };
+  how: ServiceExit['how'];
+  /** null once the result is recorded. */
+  running: Promise<void> | null;
+}
+
+const keptLines = 50;
+
+export function createJobs({ prepare, ended }: JobDeps): JobRunner & { close(): Promise<void> } {
+  let latest: Job | null = null;
+  const find = (id: string): Job | null => (latest?.id === id ? latest : null);
+
+  const follow = async (job: Job): Promise<void> => {
+    const exit = { ...(await job.launched.exited), how: job.how };
+    await job.launched.end(() => leftoverGraceMs);
+    ended(job.id, exit);
+    job.running = null;
+  };
+  const end = async (job: Job | null, how: ServiceExit['how']): Promise<void> => {
+    if (job === null || job.running === null) return;
+    job.how = how;
+    await job.launched.end(() => Math.min(job.stopMs, shutdownGraceMs));
+    await job.running;
+  };
+
+  return {
+    async start(plan) {
+      let options: LaunchOptions;
+      try {
+        options = await prepare(plan);
+      } catch (thrown) {
+        const why = `not started: ${asClusterError(thrown).message}`;
+        return ended(plan.id, { how: 'never-ran', exitCode: null, signal: null, why });
+      }
+      const output: Job['output'] = { lines: [], lineCount: 0 };
+      const onLines = (lines: string[]): void => {
+        output.lines = [...output.lines, ...lines].slice(-keptLines);
+        output.lineCount += lines.length;
+        options.onLines(lines.map((line) => `${plan.name}: ${line}`));
+      };
+      const launched = launch({ ...options, argv: plan.argv, mark: `${options.mark}/job`, onLines });
+      latest = { id: plan.id, launched, stopMs: plan.spec.stopMs, output, how: 'itself', running: null };
+      latest.running = follow(latest);
+    },
+    stop: (id) => end(find(id), 'requested'),
+    isRunning: async (id) => (find(id)?.running ?? null) !== null,
+    output: (id) => find(id)?.output ?? { lines: [], lineCount: 0 },
+    close: () => end(latest, 'by-hand'),
+  };
+}

@@ -1,0 +1,116 @@
+/**
+ * The log of a service: numbered files with one JSON line for each line of output. Files are never renamed, so a cursor
+ * (`FILE:OFFSET`) stays valid across rotations and restarts. `before:FILE:OFFSET` reads backwards.
+ */
+import { appendFileSync, createReadStream, rmSync, statSync } from 'node:fs';
+import { join } from 'node:path';
+import { buffer } from 'node:stream/consumers';
+import { quietly } from '../../base/files.ts';
+import { ClusterError } from '../../errors.ts';
+import { fieldsOf, isText } from '../../guard/trial/trial-file.ts';
+import { isSelected } from '../../services/log-sources.ts';
+import type { LogLine, LogPage, LogQuery } from '../../services/messages.ts';
+import { namesIn } from './layout.ts';
+
+const keptFiles = 10;
+const pageBytes = 900_000;
+const fileOf = (dir: string, number: number): string => join(dir, `${number}.jsonl`);
+
+function fileNumbers(dir: string): number[] {
+  const names = namesIn(dir).filter((name) => /^\d+\.jsonl$/.test(name));
+  return names.map((name) => Number.parseInt(name, 10)).sort((a, b) => a - b);
+}
+
+/** Creates the only writer of a log. It never throws: on a full disk the lines are lost. */
+export function createLogWriter(dir: string, fileBytes = 2 * 1024 * 1024): (lines: LogLine[]) => void {
+  let current = fileNumbers(dir).at(-1) ?? 1;
+  // A crash or a failed write may have left half a line.
+  let clean = false;
+  const append = (lines: LogLine[]): void => {
+    if ((statSync(fileOf(dir, current), { throwIfNoEntry: false })?.size ?? 0) >= fileBytes) {
+      current += 1;
+      rmSync(fileOf(dir, current - keptFiles), { force: true });
+    }
+    const text = `${clean ? '' : '\n'}${lines.map((line) => `${JSON.stringify(line)}\n`).join('')}`;
+    clean = false;
+    appendFileSync(fileOf(dir, current), text, { mode: 0o600 });
+    clean = true;
+  };
+  return (lines) => {
+    for (let at = 0; at < lines.length; at += 1000) quietly(() => append(lines.slice(at, at + 1000)));
+  };
+}
+
+interface Entry {
+  line: LogLine;
+  offset: number;
+  bytes: number;
+}
+
+/** `nowIso` is the host's wall clock. Throws ClusterError 'usage' for an invalid cursor. */
+export async function readLog(dir: string, query: LogQuery, nowIso: string): Promise<LogPage> {
+  const sinceMs = Date.parse(nowIso) - (query.sinceMs ?? Number.POSITIVE_INFINITY);
+  const matches = ({ line }: Entry): boolean =>
+    (query.release ?? line.release) === line.release && isSelected(query, line) && Date.parse(line.at) >= sinceMs;
+  const lines: LogLine[] = [];
+  let bytes = 0;
+  /** Adds the matching entries to the page. Returns the first one that does not fit. */
+  const fill = (entries: Entry[]): Entry | null => {
+    for (const entry of entries.filter(matches)) {
+      bytes += entry.bytes;
+      if (lines.length >= query.limit || bytes > pageBytes) return entry;
+      lines.push(entry.line);
+    }
+    return null;
+  };
+  const before = /^before:(\d{1,12}):(\d{1,12})$/.exec(query.cursor ?? '');
+  if (query.cursor && before === null) return { lines, ...(await readForwards(dir, query.cursor, fill)) };
+  const { cursor, earlier } = await readBackwards(dir, before?.slice(1).map(Number) ?? [], fill);
+  return { lines: lines.reverse(), cursor, more: false, ...(earlier && lines.length < query.limit ? { earlier } : {}) };
+}
+
+type Fill = (entries: Entry[]) => Entry | null;
+
+async function readForwards(dir: string, from: string, fill: Fill): Promise<Omit<LogPage, 'lines'>> {
+  if (!/^\d{1,12}:\d{1,12}$/.test(from))
+    throw new ClusterError('usage', 'invalid log cursor', { next: 'read the log again without a cursor' });
+  const [first = 0, offset = 0] = from.split(':').map(Number);
+  let cursor = from;
+  for (const number of fileNumbers(dir).filter((one) => one >= first)) {
+    const { entries, end } = await readEntries(fileOf(dir, number), number === first ? offset : 0);
+    const next = fill(entries);
+    cursor = `${number}:${next?.offset ?? end}`;
+    if (next !== null) return { cursor, more: true };
+  }
+  return { cursor, more: false };
+}
+
+async function readBackwards(
+  dir: string,
+  [last = Number.POSITIVE_INFINITY, endOffset = 0]: number[],
+  fill: Fill,
+): Promise<Pick<LogPage, 'cursor' | 'earlier'>> {
+  let cursor = '';
+  for (const number of fileNumbers(dir).reverse()) {
+    if (number > last) continue;
+    const { entries, end } = await readEntries(fileOf(dir, number), 0);
+    cursor ||= `${number}:${end}`;
+    const next = fill(entries.filter(({ offset }) => number < last || offset < endOffset).reverse());
+    if (next !== null) return { cursor, earlier: `before:${number}:${next.offset + next.bytes}` };
+  }
+  return { cursor: cursor || '0:0' };
+}
+
+/** Reads the complete lines from `start` on. A file that was rotated away meanwhile is empty. */
+async function readEntries(file: string, start: number): Promise<{ entries: Entry[]; end: number }> {
+  const data = await buffer(createReadStream(file, { start })).catch(() => Buffer.alloc(0));
+  const entries: Entry[] = [];
+  let from = 0;
+  for (let to = data.indexOf('\n'); to >= 0; from = to + 1, to = data.indexOf('\n', from)) {
+    const { at, release, version, process, job, text } = fieldsOf(data.toString('utf8', from, to)) ?? {};
+    if (!isText(at) || !isText(release) || !isText(version) || !isText(text, 65_536)) continue;
+    const writer = { ...(isText(process) && { process }), ...(isText(job) && { job }) };
+    entries.push({ line: { at, release, version, ...writer, text }, offset: start + from, bytes: to - from });
+  }
+  return { entries, end: start + from };
+}

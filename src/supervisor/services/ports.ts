@@ -1,0 +1,86 @@
+/** The TCP ports of instances that share one machine. */
+import { existsSync, readlinkSync } from 'node:fs';
+import { basename, dirname, join } from 'node:path';
+import { isSameProcess } from '../../base/boot.ts';
+import { orElse, readOrEmpty } from '../../base/files.ts';
+import type { Holder } from '../../guard/service/holdings.ts';
+import type { Clock } from '../../ports/clock.ts';
+import type { ProxySettings } from '../../ports/proxy.ts';
+import { claimedPort, claimPort } from '../../services/port-claims.ts';
+import { membersOf, recordedFamily, scanProcesses } from '../../services/process-tracking.ts';
+import type { ServiceHost } from '../../services/service-host.ts';
+import { listeningSockets } from '../../services/sockets.ts';
+import { namesIn, type ServicePaths } from './layout.ts';
+
+/**
+ * Returns the port of an instance, of one of its slots (NAME/SLOT) or of the node itself, and claims one at first use.
+ * The nodes of a local cluster share their claims, so a stopped instance keeps its port. Throws errno errors or
+ * ClusterError 'unavailable'.
+ */
+export const assignPort = (nodeBase: string, name: string, clock: Clock): number =>
+  claimPort(...claimOf(nodeBase, name), clock);
+
+function claimOf(nodeBase: string, name: string): [dir: string, owner: string] {
+  const shared = existsSync(join(dirname(nodeBase), 'dev.json'));
+  return [join(shared ? dirname(nodeBase) : nodeBase, 'service-ports'), `${basename(nodeBase)}:${name}`];
+}
+
+/** No service has these names. The ports are not in config.yaml, where 0.1.0 would refuse them. */
+export const nodeClaims = { readiness: '.readiness', http: '.http', https: '.https', peer: '.peer' };
+
+function addressOf(nodeBase: string, name: string): string | null {
+  const port = claimedPort(...claimOf(nodeBase, name));
+  return port === null ? null : `127.0.0.1:${port}`;
+}
+
+/** The address that `dev up` has assigned, or null. */
+export const readinessAddress = (nodeBase: string): string | null => addressOf(nodeBase, nodeClaims.readiness);
+
+/** The addresses that `dev up` has assigned, or null. */
+export function proxyAddresses(nodeBase: string): ProxySettings | null {
+  const [http, https, peer] = [nodeClaims.http, nodeClaims.https, nodeClaims.peer].map((one) =>
+    addressOf(nodeBase, one),
+  );
+  return http && https && peer ? { http, https, peer, trusted: [] } : null;
+}
+
+/** Finds out whether `web` or the replica owns every socket that listens on the port. */
+export function findListener(
+  paths: ServicePaths,
+  port: number,
+  replica?: string,
+): Awaited<ReturnType<ServiceHost['listener']>> {
+  const before = listeningSockets();
+  const heldInode = readOrEmpty(paths.socket);
+  const family = recordedFamily(paths, replica);
+  const socketsOf = (members: { pid: number }[]) => {
+    const open = openFilesOf(members);
+    return before.filter((one) => one.inode === heldInode || open.has(`socket:[${one.inode}]`));
+  };
+  // The main process usually has the port, which saves a scan of all processes.
+  const ofMain = socketsOf(family.main !== null && isSameProcess(family.main) ? [family.main] : []);
+  const onPort = before.filter((one) => one.port === port);
+  const isClear = onPort.length > 0 && onPort.every((one) => ofMain.includes(one));
+  const own = isClear ? ofMain : socketsOf(membersOf(family, scanProcesses()));
+  const ownPorts = [...new Set(own.map((one) => one.port))];
+  const foreign = onPort.filter((one) => !own.includes(one));
+  // The socket of a service that exited during the scan is not that of another program.
+  if (foreign.some(({ inode }) => listeningSockets().some((one) => one.inode === inode)))
+    return { owner: 'other', ownPorts };
+  return { owner: ownPorts.includes(port) ? 'service' : 'nobody', ownPorts };
+}
+
+/** Of `web` in place, or of a slot. */
+export function holderOf(paths: ServicePaths, slot?: string): Holder {
+  const members = membersOf(recordedFamily(paths, slot), scanProcesses());
+  const open = openFilesOf(members);
+  return {
+    ownsSocket: ({ inode }) => open.has(`socket:[${inode}]`),
+    ownsProcess: (pid) => members.some((one) => one.pid === pid),
+  };
+}
+
+function openFilesOf(members: { pid: number }[]): Set<string> {
+  const links = members.flatMap(({ pid }) => namesIn(`/proc/${pid}/fd`).map((fd) => `/proc/${pid}/fd/${fd}`));
+  return new Set(links.map((link) => orElse(() => readlinkSync(link), '')));
+}

@@ -1,0 +1,305 @@
+/** Keeps `web`, one of its slots, or one replica of a service running, as its systemd unit does on an installed host. */
+import { fstatSync, mkdirSync, rmSync, writeFileSync } from 'node:fs';
+import { totalmem } from 'node:os';
+import { dirname, relative } from 'node:path';
+import { quietly } from '../../base/files.ts';
+import { whenAborted } from '../../base/signals.ts';
+import { within } from '../../base/within.ts';
+import { asClusterError } from '../../errors.ts';
+import { readProcess, specOf } from '../../guard/service/files.ts';
+import type { ServiceGuardDeps } from '../../guard/service/ports.ts';
+import { followWeb } from '../../guard/service/replica-requests.ts';
+import { followSlot } from '../../guard/service/slot-requests.ts';
+import { logTailLines } from '../../guard/service/stack-traces.ts';
+import {
+  afterExit,
+  beforeReplicaStart,
+  beforeStart,
+  describeExit,
+  type ServiceExit,
+  type StartPlan,
+} from '../../guard/service/start.ts';
+import { openTrial } from '../../guard/trial/trial-view.ts';
+import type { Logger } from '../../ports/logger.ts';
+import { releasePath } from '../../release/store.ts';
+import { createQuorumRunner, noResult } from '../../sandbox/quorum-command.ts';
+import { createData, linkData } from '../../services/data.ts';
+import {
+  defaultPath,
+  memberVariables,
+  nodeVariables,
+  pruneBytecode,
+  serviceEnvironment,
+} from '../../services/environment.ts';
+import type { LogLine } from '../../services/messages.ts';
+import {
+  type ExceededLimit,
+  exceededLimit,
+  familyFiles,
+  membersOf,
+  type ProcessRow,
+} from '../../services/process-tracking.ts';
+import { createMask } from '../../services/secrets/mask.ts';
+import type { QuorumRequest, QuorumResult } from '../../services/service-host.ts';
+import { isSlot, specOfProcess } from '../../services/spec.ts';
+import { copyOf, ensureCopy } from '../../services/writable.ts';
+import { type HeldSocket, holdSocket } from './held-socket.ts';
+import { type Launched, type LaunchOptions, launch } from './launch.ts';
+import type { ServicePaths } from './layout.ts';
+
+export interface RunnerDeps {
+  guard: ServiceGuardDeps;
+  paths: ServicePaths;
+  logger: Logger;
+  /** Added to the environment of every process. */
+  env: Record<string, string>;
+  writeLog(lines: LogLine[]): void;
+  /** A replica or a slot. Default: `web`. */
+  replica?: string;
+}
+
+export type Planned = Pick<NonNullable<StartPlan['run']>, 'dir' | 'spec' | 'secrets' | 'port'>;
+
+interface Run extends Planned {
+  release: string;
+  runQuorumCommand: ReturnType<typeof createQuorumRunner>;
+  options: LaunchOptions;
+  launched: Launched;
+  startedAtMs: number;
+  /** The limit that it is being killed for, or ''. */
+  exceeded: ExceededLimit | null;
+  lastCheck: string;
+}
+
+const backoff = { minMs: 250, maxMs: 10_000, resetAfterMs: 10_000 };
+/** `dev down` waits at most this long for a service. */
+export const shutdownGraceMs = 10_000;
+/** The time to stop for processes whose main process has exited. */
+export const leftoverGraceMs = 2_000;
+/** A new process is measured often for this long. */
+const youngMs = 15_000;
+
+export class Runner {
+  private readonly deps: RunnerDeps;
+  private readonly files: ReturnType<typeof familyFiles>;
+  /** Aborts to end the current run or pause. */
+  private interrupt = new AbortController();
+  private loop: Promise<void> | null = null;
+  private closed = false;
+  private run: Run | null = null;
+  private socket: HeldSocket | null = null;
+  private check: Promise<string> | null = null;
+  /** The evidence is kept in memory, because the disk may be full. */
+  private tail = { release: '', lines: [] as string[] };
+
+  constructor(deps: RunnerDeps) {
+    this.deps = deps;
+    this.files = familyFiles(deps.paths, deps.replica);
+  }
+
+  restart(): void {
+    this.interrupt.abort();
+    this.loop ??= this.keepRunning();
+  }
+
+  async close(): Promise<void> {
+    this.closed = true;
+    this.interrupt.abort();
+    await Promise.all([this.loop, this.check]);
+    await this.holdPort(null);
+  }
+
+  /**
+   * Creates the directories of a release, and returns the options that start it. Throws errno errors or ClusterError.
+   * @param writer names its lines in the log
+   */
+  async prepare(
+    release: string,
+    { dir, spec, secrets, port }: Planned,
+    writer: Pick<LogLine, 'process' | 'job'> = {},
+  ): Promise<LaunchOptions> {
+    const { paths, guard } = this.deps;
+    const { clock } = guard;
+    const mask = createMask(Object.values(secrets));
+    const onLines = (lines: string[]): void => {
+      const at = clock.wallIso();
+      this.deps.writeLog(lines.map((line) => ({ at, release, version: spec.version, ...writer, text: mask(line) })));
+    };
+    quietly(() => mkdirSync(paths.state, { recursive: true, mode: 0o700 }));
+    // The link is relative, because the directory of a local cluster can be moved.
+    if (spec.data !== undefined) linkData(paths.base, relative(paths.base, paths.state));
+    createData(paths.state, spec);
+    // Without mounts, only a copy of the whole release can have writable directories.
+    await ensureCopy(paths.base, release, 'release');
+    const cwd = spec.writable === undefined ? dir : copyOf(paths.base, release);
+    for (const used of [dir, copyOf(paths.base, release)]) pruneBytecode(paths.state, dirname(used));
+    const host = { PATH: defaultPath(), ...nodeVariables(paths.nodeConfig), ...memberVariables(paths.base) };
+    const own = serviceEnvironment({ ...paths, spec, release, dir: cwd, port, secrets, host });
+    const env = { ...own, ...this.deps.env };
+    return { argv: spec.run, format: spec.v, cwd, env, limits: spec.limits, mark: this.files.mark, clock, onLines };
+  }
+
+  logTail(release: string): string[] {
+    return this.tail.release === release ? this.tail.lines : [];
+  }
+
+  /** Kills the service if it exceeds a limit. An older service is searched for new processes only if `thorough`. */
+  enforceLimits(table: () => ProcessRow[], thorough: boolean): void {
+    const { run } = this;
+    if (run === null || run.exceeded !== null) return;
+    const { family } = run.launched;
+    if (thorough || this.deps.guard.clock.nowMs() - run.startedAtMs < youngMs)
+      family.known = membersOf(family, table());
+    else if (run.spec.limits.memoryBytes === undefined) return;
+    run.exceeded = exceededLimit(family.known, { memoryBytes: totalmem() / 2, tasks: 1024, ...run.spec.limits });
+    if (run.exceeded !== null) void run.launched.end(() => 0);
+  }
+
+  /** Returns '' or why the check failed. Its output goes to the log, which viewers cannot read. */
+  execCheck(timeoutMs: number): Promise<string> {
+    this.check ??= this.runCheck(timeoutMs).finally(() => {
+      this.check = null;
+    });
+    return this.check;
+  }
+
+  isRunning(): boolean {
+    return this.run !== null;
+  }
+
+  /** The command gets the port and the secrets of the running process. Throws like `prepare`. */
+  async runQuorumCommand(request: QuorumRequest): Promise<QuorumResult> {
+    const { run } = this;
+    const { base } = this.deps.paths;
+    const { release } = request;
+    if (run === null) return noResult('the service is not running');
+    if (release === run.release) {
+      const { cwd, env } = run.options;
+      return run.runQuorumCommand({ ...run, cwd, env: { ...env, ...memberVariables(base) } }, request);
+    }
+    const staged = specOf(base, release);
+    if (staged === null) return noResult('the release is not on this host');
+    const planned = { ...run, dir: releasePath(base, release), spec: specOfProcess(staged) };
+    return run.runQuorumCommand({ ...planned, ...(await this.prepare(release, planned)) }, request);
+  }
+
+  private async runCheck(timeoutMs: number): Promise<string> {
+    const { run } = this;
+    if (run === null) return 'the service is not running';
+    if (run.spec.health.kind !== 'exec') return 'the running release has no exec check';
+    let output: string[] = [];
+    const onLines = (lines: string[]): void => {
+      output = [...output, ...lines].slice(-5);
+    };
+    const check = launch({ ...run.options, argv: run.spec.health.argv, mark: `${run.options.mark}/check`, onLines });
+    const exit = await within(run.options.clock, timeoutMs, check.exited);
+    await check.end(() => 0);
+    const status = exit === null ? `no result within ${timeoutMs} ms` : describeExit({ how: 'itself', ...exit });
+    const failure = exit?.exitCode === 0 ? '' : `the check failed: ${status}`;
+    if (failure !== '' && failure !== run.lastCheck) run.options.onLines(output.map((line) => `health check: ${line}`));
+    run.lastCheck = failure;
+    return failure;
+  }
+
+  private async keepRunning(): Promise<void> {
+    const { guard, logger } = this.deps;
+    let pauseMs = backoff.minMs;
+    while (!this.closed) {
+      this.interrupt = new AbortController();
+      const { signal } = this.interrupt;
+      const sinceMs = guard.clock.nowMs();
+      await this.runOnce(signal).catch((thrown: unknown) =>
+        logger.error({ seen: String(thrown) }, 'cannot start; retrying'),
+      );
+      const hasRecycled = readProcess(guard, this.deps.replica)?.recycled;
+      if (hasRecycled || guard.clock.nowMs() - sinceMs >= backoff.resetAfterMs || openTrial(guard.base) !== null)
+        pauseMs = backoff.minMs;
+      await guard.clock.sleep(pauseMs, signal);
+      pauseMs = signal.aborted ? backoff.minMs : Math.min(2 * pauseMs, backoff.maxMs);
+    }
+  }
+
+  private async runOnce(signal: AbortSignal): Promise<void> {
+    const { guard, logger, replica } = this.deps;
+    const ended = (exit: ServiceExit): void => afterExit(guard, exit, replica);
+    const {
+      release,
+      run: planned,
+      why,
+      notes,
+    } = replica === undefined ? beforeStart(guard) : beforeReplicaStart(guard, replica);
+    logger.info({ release, notes }, why || 'starting');
+    if (replica === undefined || isSlot(replica))
+      void (replica === undefined ? followWeb : followSlot)(guard).catch((thrown: unknown) =>
+        logger.error({ seen: String(thrown) }, 'cannot start the other processes'),
+      );
+    if (this.tail.release !== release) this.tail = { release, lines: [] };
+    const run = await this.start(release, planned).catch((thrown: unknown) => {
+      ended({
+        how: 'itself',
+        exitCode: null,
+        signal: null,
+        why: `cannot start: ${asClusterError(thrown).message}`,
+      });
+      throw thrown;
+    });
+    if (run === null) return whenAborted(signal);
+    this.run = run;
+    const exit = await Promise.race([run.launched.exited, whenAborted(signal).then(() => null)]);
+    this.run = null;
+    if (exit !== null) {
+      if (run.exceeded !== null) run.options.onLines([`claudecluster: killed: ${run.exceeded.why}`]);
+      const ranMs = guard.clock.nowMs() - run.startedAtMs;
+      ended({ how: 'itself', ...exit, ranMs, ...run.exceeded });
+    }
+    const graceMs = exit === null ? run.spec.stopMs : Math.min(run.spec.stopMs, leftoverGraceMs);
+    const first = run.spec.v === 1 ? undefined : (run.spec.stopSignal ?? 'SIGTERM');
+    const found = await run.launched.end(() => (this.closed ? Math.min(graceMs, shutdownGraceMs) : graceMs), first);
+    quietly(() => rmSync(this.files.main));
+    if (exit === null) ended({ how: this.closed ? 'by-hand' : 'requested', exitCode: null, signal: 'SIGTERM' });
+    else if (exit.exitCode === 0 && found > 0) {
+      run.options.onLines(['claudecluster: the program forked into the background; `run` must stay in the foreground']);
+    }
+  }
+
+  /** The port stays open between two processes. null frees it. */
+  private async holdPort(port: number | null): Promise<void> {
+    if ((port === null) === (this.socket === null)) return;
+    const { paths } = this.deps;
+    this.socket?.close();
+    this.socket = null;
+    if (port === null) return quietly(() => rmSync(paths.socket));
+    this.socket = await holdSocket(port, (fd) => quietly(() => writeFileSync(paths.socket, String(fstatSync(fd).ino))));
+  }
+
+  private async start(release: string, planned: StartPlan['run']): Promise<Run | null> {
+    await this.holdPort(planned?.spec.socket ? planned.port : null);
+    if (planned === null) return null;
+    const { guard, replica } = this.deps;
+    const { clock } = guard;
+    const { tail } = this;
+    const prepared = await this.prepare(
+      release,
+      planned,
+      replica === undefined || isSlot(replica) ? {} : { process: replica },
+    );
+    const onLines = (lines: string[]): void => {
+      tail.lines = [...tail.lines, ...lines].slice(-logTailLines);
+      prepared.onLines(lines);
+    };
+    const options = { ...prepared, onLines };
+    const launched = launch({ ...options, socket: this.socket?.descriptor() });
+    quietly(() => writeFileSync(this.files.main, JSON.stringify(launched.family.main)));
+    const runQuorumCommand = createQuorumRunner(guard.base, prepared.onLines);
+    return {
+      ...planned,
+      release,
+      runQuorumCommand,
+      options,
+      launched,
+      startedAtMs: clock.nowMs(),
+      exceeded: null,
+      lastCheck: '',
+    };
+  }
+}

@@ -1,0 +1,222 @@
+/** One service in the service supervisor: connects its runners, its request queue and its watcher to the guard. */
+
+import { statfsSync } from 'node:fs';
+import { readBootId } from '../../base/boot.ts';
+import { createDisk, orElse, quietly, readTextOrNull } from '../../base/files.ts';
+import { createQueue } from '../../base/queue.ts';
+import { asClusterError, ClusterError } from '../../errors.ts';
+import { createServiceProxy } from '../../guard/proxy/route.ts';
+import { applySiteCommand, removeSite } from '../../guard/proxy/store.ts';
+import { findLockedFiles, readHoldings } from '../../guard/service/holdings.ts';
+import { afterJob, jobStatus } from '../../guard/service/jobs.ts';
+import type { ServiceGuardDeps, ServiceUnit } from '../../guard/service/ports.ts';
+import { recordedReplicas } from '../../guard/service/replicas.ts';
+import { applyRequest } from '../../guard/service/requests.ts';
+import { afterRun, runStatus } from '../../guard/service/runs.ts';
+import { applySecretCommand } from '../../guard/service/secret-commands.ts';
+import { recordedSlots } from '../../guard/service/slots.ts';
+import { afterExit } from '../../guard/service/start.ts';
+import { tryRouting } from '../../guard/service/traffic.ts';
+import { watchTrial } from '../../guard/service/watch.ts';
+import type { Clock } from '../../ports/clock.ts';
+import type { Logger } from '../../ports/logger.ts';
+import type { Slot } from '../../ports/services.ts';
+import { prune } from '../../release/prune.ts';
+import { verifyRelease } from '../../release/store.ts';
+import { discard, emptyTrash } from '../../release/trash.ts';
+import { removeData } from '../../services/data.ts';
+import { envFacts } from '../../services/env-file.ts';
+import { deploymentJob } from '../../services/job.ts';
+import type { SiteCommands } from '../../services/messages.ts';
+import { hasPort } from '../../services/spec.ts';
+import { copyOf, ensureCopy, pruneCopies } from '../../services/writable.ts';
+import { createSupervisedBuilds } from './builds.ts';
+import { childArgv } from './control.ts';
+import { createJobs } from './jobs.ts';
+import type { LaunchOptions } from './launch.ts';
+import { servicePaths, supervisorPaths } from './layout.ts';
+import { createLogWriter } from './log-files.ts';
+import { assignPort, findListener, holderOf } from './ports.ts';
+import type { Message } from './protocol.ts';
+import type { SupervisedProxy } from './proxy.ts';
+import { type Planned, Runner } from './runner.ts';
+import { createRuns } from './runs.ts';
+
+type QueuedMessage = Exclude<Message, { cmd: 'check' | 'quorum' }>;
+
+export interface SupervisedService {
+  /** By the name of the replica or slot; undefined for `web`. */
+  runners: ReadonlyMap<string | undefined, Runner>;
+  /** Continues from the state that an earlier supervisor left on disk. */
+  resume(): void;
+  /** Messages run in order. Throws ClusterError. */
+  handle(message: QueuedMessage): Promise<string>;
+  close(): Promise<void>;
+}
+
+export interface ServiceDeps {
+  /** The node's base directory. */
+  base: string;
+  /** The arguments that start claudecluster. */
+  program: readonly string[];
+  clock: Clock;
+  logger: Logger;
+  env: Record<string, string>;
+  proxy: SupervisedProxy;
+}
+
+export function createSupervisedService(deps: ServiceDeps, service: string): SupervisedService {
+  const { clock, env, proxy } = deps;
+  const logger = deps.logger.child({ service });
+  const paths = servicePaths(deps.base, service);
+  const { base } = paths;
+  const closed = new AbortController();
+  const ports = new Map<Slot | undefined, number>();
+  let keep = 0;
+  const messages = createQueue();
+  const watchers = createQueue();
+
+  const claimPort = (slot?: Slot): number => {
+    try {
+      const port = ports.get(slot) ?? assignPort(deps.base, slot ? `${service}/${slot}` : service, clock);
+      ports.set(slot, port);
+      return port;
+    } catch (thrown) {
+      throw asClusterError(thrown, 'disk');
+    }
+  };
+  const prepareJob = (plan: Omit<Planned, 'port'> & { release: string }, writer = {}): Promise<LaunchOptions> =>
+    runner.prepare(plan.release, { ...plan, port: ports.get(undefined) ?? null }, writer);
+  const jobs = createJobs({
+    prepare: prepareJob,
+    ended: (id, exit) => afterJob(guard, id, exit),
+  });
+  const runs = createRuns({
+    base,
+    prepare: (plan) => prepareJob(plan, { job: plan.name }),
+    ended: (id, exit) => afterRun(guard, id, exit),
+  });
+  const builds = createSupervisedBuilds({
+    base,
+    clock,
+    env,
+    argv: () => [...childArgv(deps.base, deps.program), '--build'],
+  });
+  const unit: ServiceUnit = {
+    jobs,
+    runs,
+    builds,
+    proxy: createServiceProxy(proxy.host, service),
+    restart: async () => runner.restart(),
+    restartReplicas: async (names) => restartReplicas(names),
+    async watch() {
+      void watchers
+        .run(() => watchTrial(guard, { signal: closed.signal, log: (line) => logger.warn({}, line) }))
+        .catch((thrown: unknown) => logger.error({ seen: String(thrown) }, 'the deadline watcher failed'));
+    },
+    logTail: (release, replica) => runners.get(replica)?.logTail(release) ?? [],
+    readNote: () => readTextOrNull(paths.note),
+    portOf(spec, slot) {
+      if (!hasPort(spec)) return null;
+      return slot === undefined ? (ports.get(undefined) ?? null) : claimPort(slot);
+    },
+    holdings: (slot) => readHoldings(holderOf(paths, slot)),
+    lockedFiles: (locks, release) =>
+      findLockedFiles(locks, { state: paths.state, copy: release && copyOf(base, release) }, clock),
+    facts(spec, slot) {
+      const port = hasPort(spec) ? ports.get(slot) : undefined;
+      return {
+        ...envFacts(paths.envFile, spec.requires, { ...spec.env, ...spec.expand }),
+        diskFull: isDiskFull(base),
+        portTaken: port !== undefined && findListener(paths, port, slot).owner === 'other',
+      };
+    },
+  };
+  const verify = (hash: string): Promise<void> =>
+    verifyRelease(base, hash).then(() => ensureCopy(base, hash, 'release'), explainChange);
+  const guard: ServiceGuardDeps = {
+    base,
+    service,
+    clock,
+    unit,
+    bootId: readBootId(),
+    disk: createDisk(),
+    keyFile: supervisorPaths(deps.base).keyFile,
+    releases: {
+      verify,
+      hash: verify,
+      // The daemon fetches releases directly into the base directory.
+      import: verify,
+      prune: (protect) => prune(base, keep, protect).then(() => pruneCopies(base)),
+      async removeAll(keepData) {
+        await Promise.all([jobs.close(), builds.close()]);
+        await removeSite(proxy.host, service).finally(proxy.follow);
+        // The base directory goes last, so that the leader repeats an interrupted removal.
+        if (!keepData) await removeData(paths.state);
+        await discard(base, base);
+      },
+    },
+  };
+  const shared = { guard, paths, env, writeLog: createLogWriter(paths.log) };
+  const runner = new Runner({ ...shared, logger });
+  const runners = new Map<string | undefined, Runner>([[undefined, runner]]);
+  const restartReplicas = (names: string[]): void => {
+    for (const replica of closed.signal.aborted ? [] : names) {
+      const own = runners.get(replica) ?? new Runner({ ...shared, replica, logger: logger.child({ replica }) });
+      runners.set(replica, own);
+      own.restart();
+    }
+  };
+  const changeSite = async <C extends keyof SiteCommands>(command: C, request: object): Promise<string> => {
+    const asked = request as SiteCommands[C]['request'];
+    const result = await applySiteCommand(proxy.host, service, command, asked, guard.disk).finally(proxy.follow);
+    if (command === 'site') await tryRouting(guard);
+    return JSON.stringify(result);
+  };
+  const carryOut = async (message: QueuedMessage): Promise<string> => {
+    if (closed.signal.aborted) throw new ClusterError('unavailable', 'the service supervisor is stopping');
+    if (message.cmd === 'job')
+      return JSON.stringify(await jobStatus(guard, deploymentJob(message.updateId, message.kind)));
+    if (message.cmd === 'run') return JSON.stringify(await runStatus(guard, message.id));
+    if (message.cmd === 'hostKey' || message.cmd === 'storeSecrets' || message.cmd === 'shareSecrets')
+      return JSON.stringify(applySecretCommand(guard, message.cmd, message.request));
+    if (message.cmd !== 'request') return changeSite(message.cmd, message.request);
+    keep = message.keepReleases;
+    if (message.request.verb === 'activate' || message.request.verb === 'start-job') claimPort();
+    await applyRequest(guard, message.request).finally(() => void emptyTrash(base));
+    return '';
+  };
+
+  return {
+    runners,
+    resume() {
+      quietly(claimPort);
+      void builds.close();
+      const replicas = [...recordedSlots(guard), ...orElse(() => recordedReplicas(guard), [])];
+      for (const name of [undefined, ...replicas])
+        afterExit(guard, { how: 'by-hand', exitCode: null, signal: 'SIGKILL' }, name);
+      runner.restart();
+      restartReplicas(replicas.filter((name) => !runners.has(name)));
+      void unit.watch();
+    },
+    handle: (message) => messages.run(() => carryOut(message)),
+    async close() {
+      closed.abort();
+      const commands = messages.drained().then(() => Promise.all([jobs.close(), runs.close(), builds.close()]));
+      await Promise.all([...[...runners.values()].map((one) => one.close()), commands, watchers.drained()]);
+    },
+  };
+}
+
+/** Without a sandbox, the likely cause of a changed release is its own application. The message names the files. */
+function explainChange(thrown: unknown): never {
+  const { code, message } = asClusterError(thrown);
+  if (code !== 'verify-failed') throw thrown;
+  const next = 'if the application writes there, list that directory in `writable` or `data`; then deploy again';
+  throw new ClusterError(code, message, { next }, thrown);
+}
+
+function isDiskFull(dir: string): boolean {
+  const { bavail, bsize, files, ffree } = statfsSync(dir);
+  return bavail * bsize < 1024 * 1024 || (files > 0 && ffree < 16);
+}

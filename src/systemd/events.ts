@@ -1,0 +1,89 @@
+/**
+ * The files that the guard exchanges with the script `service-event`, one line of words each. Only root writes them.
+ * - plan: the guard's choice for the next start
+ * - started, ended: what systemd did
+ * - requested: the current stop is ours
+ * - marked: the release last announced in the journal
+ * - held: the port that systemd holds for the service
+ * - job, job-stopped: the job whose result is not recorded yet, and the last one that we stopped
+ * - stop: the first signal of a stop, and the ms until the other processes get SIGTERM. `service-stop` reads it
+ * - unit: the adopted unit that runs the service
+ */
+
+import { join } from 'node:path';
+import { isBuildHash } from '../base/build-hash.ts';
+import { readTextOrNull } from '../base/files.ts';
+import type { ServiceExit, StartPlan } from '../guard/service/start.ts';
+import type { OutOfMemory } from '../ports/services.ts';
+import { killedForMemory } from '../services/out-of-memory.ts';
+
+export interface UnitStart {
+  invocation: string;
+  /** It equals `invocation` if the service started without its guard. */
+  incarnation: string;
+  release: string;
+  uid: number | null;
+  /** null while it runs. */
+  exit: ServiceExit | null;
+}
+
+type EventName =
+  | 'plan'
+  | 'started'
+  | 'ended'
+  | 'requested'
+  | 'marked'
+  | 'held'
+  | 'job'
+  | 'job-stopped'
+  | 'stop'
+  | 'unit';
+
+export const eventFile = (events: string, name: EventName): string => join(events, name);
+
+const wordsOf = (path: string): string[] => (readTextOrNull(path) ?? '').trim().split(' ');
+
+/** The first word of the file, or '' if it is missing. */
+export const readEvent = (events: string, name: EventName): string => wordsOf(eventFile(events, name))[0] ?? '';
+
+export const readHeldPort = (events: string): number | null => Number(readEvent(events, 'held')) || null;
+
+export const parseUid = (text = ''): number | null => (/^\d+$/.test(text) ? Number(text) : null);
+
+/** The version is untrusted and becomes part of a journal entry. */
+export function formatPlan({ incarnation, release, run }: StartPlan): string {
+  return run === null
+    ? `${incarnation} none\n`
+    : `${incarnation} ${release} ${run.spec.version.replace(/\p{C}/gu, '?')}\n`;
+}
+
+/** Returns the start that followed the guard's latest run, or null if there was none. */
+export function readUnitStart(events: string): UnitStart | null {
+  const [invocation = '', incarnation = '', release, uid] = wordsOf(eventFile(events, 'started'));
+  if (!isBuildHash(release)) return null;
+  const [ended, ...status] = wordsOf(eventFile(events, 'ended'));
+  const exit = ended === invocation ? { ...parseExit(status), incarnation } : null;
+  return { invocation, incarnation, release, uid: parseUid(uid), exit };
+}
+
+/** Reads the word that `service-memory` prints. An adopted unit and an older package have none. */
+export function parseMemory(word = ''): OutOfMemory {
+  const limitBytes = Number(/^memory=(\d+)$/.exec(word)?.[1]);
+  return limitBytes > 0 ? { cause: 'limit', limitBytes } : { cause: word === 'memory=host' ? 'host' : 'unknown' };
+}
+
+/** After `how` come systemd's SERVICE_RESULT, EXIT_CODE and EXIT_STATUS, then the word about memory or two times in µs. */
+function parseExit([how, result, code, status, ...details]: string[]): ServiceExit {
+  const exitCode = code === 'exited' ? Number(status) : null;
+  const signal = code === 'killed' || code === 'dumped' ? `SIG${status}` : null;
+  if (how === 'requested' || how === 'by-hand') return { how, exitCode, signal };
+  const msOf = (name: string): number => Number(details.find((one) => one.startsWith(name))?.split('=')[1]) / 1_000;
+  const ranMs = msOf('ExecMainExit') - msOf('ExecMainStart');
+  return {
+    how: 'itself',
+    exitCode,
+    signal,
+    ...(ranMs > 0 && { ranMs }),
+    ...(result === 'oom-kill' && killedForMemory(parseMemory(details[0]))),
+  };
+}

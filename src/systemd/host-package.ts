@@ -1,0 +1,57 @@
+/**
+ * The installed package and its contract with a release's daemon: requests and answers, the health marker and the start
+ * procedure. A release declares the contract that it needs as `claudecluster.host` in its package.json, inside the
+ * hashed tree.
+ */
+import { existsSync } from 'node:fs';
+import { join } from 'node:path';
+import { z } from 'zod';
+import { readTextOrNull } from '../base/files.ts';
+import { ClusterError } from '../errors.ts';
+import { fieldsOf, readFields } from '../guard/trial/trial-file.ts';
+import type { HostPackage } from '../ports/membership.ts';
+
+/**
+ * The contract version that this package provides, as in packaging/package.json. Contract 2 adds services, contract 3
+ * format 2 of their releases and their lists, and contract 4 the fields and requests of protocol 5.
+ */
+export const hostContract = 4;
+
+/** Throws ClusterError 'refused' if the release in `dir` needs a newer contract, or declares none. */
+export function requireHostContract(dir: string, ours = hostContract): void {
+  const manifest = fieldsOf(readTextOrNull(join(dir, 'package.json')) ?? '') ?? {};
+  const needs = fieldsOf(JSON.stringify(manifest.claudecluster ?? {}))?.host;
+  if (typeof needs === 'number' && needs >= 1 && needs <= ours) return;
+  const version = String(manifest.version ?? '').slice(0, 40);
+  if (typeof needs === 'number' && needs > ours) {
+    throw new ClusterError('refused', `release ${version} needs a newer package on this host`, {
+      seen: `contract ${ours}`,
+      wanted: `contract ${needs}`,
+      next: `run \`claudecluster setup\` from a client of ${version}; or apt install the claudecluster package of ${version} on every host, then update`,
+    });
+  }
+  throw new ClusterError('refused', `release ${version} cannot run on an installed host`, {
+    seen: 'no claudecluster.host in its package.json: it is older than the package',
+    next: 'use a newer release',
+  });
+}
+
+const programs = z.looseObject({ version: z.string(), contract: z.int() });
+
+/**
+ * Reads the versions of the programs in the package directory `home`, which no release can change. Returns null if they
+ * are missing or invalid, which can happen during a package upgrade.
+ */
+export function readHostPackage(home: string): HostPackage | null {
+  const own = readPrograms(home);
+  if (own === null) return null;
+  const previous = join(home, 'previous');
+  const guard = existsSync(join(previous, 'in-charge')) ? readPrograms(previous) : own;
+  if (guard === null) return null;
+  const contract = Math.min(own.contract, guard.contract);
+  return { package: own.version, helper: own.version, guard: guard.version, contract };
+}
+
+function readPrograms(dir: string): z.infer<typeof programs> | null {
+  return programs.safeParse(readFields(join(dir, 'host.json'))).data ?? null;
+}
