@@ -87,7 +87,7 @@ function parseUncached<T>(text: string, schema: z.ZodType<T>): { value: T } | { 
   },
   { file: 'src/base/parse-as.ts', old: 'JSON.parse(text)', new: 'globalThis.simValue(text)', passesValues: true },
   {
-    file: 'src/guard/trial/trial-file.ts',
+    file: 'src/base/strict-fields.ts',
     old: 'export function fieldsOf(text: string): Fields | null {',
     new: `const knownFields = new Map<string, Fields | null>();
 export function fieldsOf(text: string): Fields | null {

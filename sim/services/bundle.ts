@@ -75,7 +75,7 @@ export const shortcuts: Replacement[] = [
   ofRelease('readServiceVersion', 'dir', 'VersionInfo'),
   {
     file: 'src/deploy/model/definition.ts',
-    old: "import { parseAs } from '../base/parse-as.ts';",
+    old: "import { parseAs } from '../../base/parse-as.ts';",
     new: 'const parseAs = (text) => ({ value: globalThis.simValue(text) });',
   },
   {

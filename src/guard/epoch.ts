@@ -7,8 +7,8 @@ import { identify } from '../base/boot.ts';
 import { createDisk, type Disk, errno, readTextOrNull, writeJsonAtomic } from '../base/files.ts';
 import { inheritLock, type LockAttempt, tryLock } from '../base/lock.ts';
 import { nodePaths } from '../base/paths.ts';
+import { fieldsOf, isCount } from '../base/strict-fields.ts';
 import { ClusterError } from '../errors.ts';
-import { fieldsOf, isCount } from './trial/trial-file.ts';
 
 /**
  * Returns the saved epoch, or 0 if there is none. Throws ClusterError 'operator-needed' if the file is invalid:

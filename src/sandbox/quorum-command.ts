@@ -2,9 +2,8 @@
 import { randomUUID } from 'node:crypto';
 import { isBuildHash } from '../base/build-hash.ts';
 import { createTail } from '../base/process-output.ts';
-import { isRecord } from '../base/strict-fields.ts';
+import { fieldsOf, isRecord } from '../base/strict-fields.ts';
 import { runTask } from '../base/tasks/run.ts';
-import { fieldsOf } from '../guard/trial/trial-file.ts';
 import type { MemberStatus } from '../ports/quorum.ts';
 import { readMembers } from '../services/assignment.ts';
 import { expandArgv } from '../services/expand.ts';

@@ -1,5 +1,5 @@
 /** Decides whether a release fails too many requests. Pure, and builtins only: the guard, the daemon and the leader share it. */
-import { isCount } from '../guard/trial/trial-file.ts';
+import { isCount } from '../base/strict-fields.ts';
 import type { ServiceSpec } from '../ports/services.ts';
 import { type Comparison, defaultErrorLimits, type ErrorLimits, type Outcomes, type Tally } from '../ports/traffic.ts';
 

@@ -2,7 +2,7 @@
 import { existsSync, readdirSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { type Disk, quietly, readOrEmpty, removeDurable, removeStrayTmp, writeJsonAtomic } from '../base/files.ts';
-import { fieldsOf, isCount } from '../guard/trial/trial-file.ts';
+import { fieldsOf, isCount } from '../base/strict-fields.ts';
 
 export interface NumberedFile {
   /** Hex digits. */

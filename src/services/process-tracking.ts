@@ -5,7 +5,7 @@
 
 import { asIdentity, type ProcessIdentity, readBootId, statFields } from '../base/boot.ts';
 import { quietly, readOrEmpty } from '../base/files.ts';
-import { readFields } from '../guard/trial/trial-file.ts';
+import { readFields } from '../base/strict-fields.ts';
 import type { Clock } from '../ports/clock.ts';
 import type { OutOfMemory, ServiceLimits } from '../ports/services.ts';
 import { namesIn, type ServicePaths } from '../supervisor/services/layout.ts';

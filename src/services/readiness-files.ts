@@ -9,7 +9,7 @@ import { chmodSync, existsSync, renameSync, rmSync, writeFileSync } from 'node:f
 import { join } from 'node:path';
 import { isAddress } from '../base/address.ts';
 import { makeDir, quietly, readOrEmpty, writeTextAtomic } from '../base/files.ts';
-import { isCount, isText, readFields } from '../guard/trial/trial-file.ts';
+import { isCount, isText, readFields } from '../base/strict-fields.ts';
 import type { HostPaths } from '../systemd/host-paths.ts';
 import type { Rotation } from './messages.ts';
 

@@ -2,8 +2,8 @@
 import { mkdirSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { createDisk, readTextOrNull, writeJsonAtomic } from '../base/files.ts';
+import { fieldsOf } from '../base/strict-fields.ts';
 import type { ServiceGuardDeps } from '../guard/service/ports.ts';
-import { fieldsOf } from '../guard/trial/trial-file.ts';
 import { nodeVariables } from '../services/environment.ts';
 import { storedValues } from '../services/secrets/revisions.ts';
 import type { ServicePaths } from './service-paths.ts';

@@ -7,8 +7,8 @@ import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { z } from 'zod';
 import { readTextOrNull } from '../base/files.ts';
+import { fieldsOf, readFields } from '../base/strict-fields.ts';
 import { ClusterError } from '../errors.ts';
-import { fieldsOf, readFields } from '../guard/trial/trial-file.ts';
 import type { HostPackage } from '../ports/membership.ts';
 
 /**

@@ -3,8 +3,8 @@
 import { spawnSync } from 'node:child_process';
 import { errno } from '../base/files.ts';
 import { describeTimeout } from '../base/program-limit.ts';
+import { fieldsOf } from '../base/strict-fields.ts';
 import { ClusterError } from '../errors.ts';
-import { fieldsOf } from '../guard/trial/trial-file.ts';
 
 export interface JournalEntry {
   cursor: string;

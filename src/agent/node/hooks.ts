@@ -6,9 +6,9 @@
 import { join } from 'node:path';
 import { errno, quietly, readOrEmpty, removeDurable, writeJsonAtomic } from '../../base/files.ts';
 import { nodePaths } from '../../base/paths.ts';
+import { fieldsOf } from '../../base/strict-fields.ts';
 import { runTask } from '../../base/tasks/run.ts';
 import { ClusterError } from '../../errors.ts';
-import { fieldsOf } from '../../guard/trial/trial-file.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Logger } from '../../ports/logger.ts';
 import type { Delivery } from '../../ports/webhooks.ts';

@@ -2,8 +2,8 @@
 import { z } from 'zod';
 import { isBuildHash } from '../../base/build-hash.ts';
 import { errorIn } from '../../base/process-output.ts';
+import { fieldsOf } from '../../base/strict-fields.ts';
 import { ClusterError, type ErrorCode } from '../../errors.ts';
-import { fieldsOf } from '../../guard/trial/trial-file.ts';
 import type { BuildResult } from '../../ports/builds.ts';
 
 const notesMax = 20;

@@ -5,6 +5,7 @@ import { isBuildHash } from '../../base/build-hash.ts';
 import { createDisk, type Disk } from '../../base/files.ts';
 import { takeCommandLock } from '../../base/lock.ts';
 import { nodePaths } from '../../base/paths.ts';
+import { isIdentifier } from '../../base/strict-fields.ts';
 import { ClusterError } from '../../errors.ts';
 import type { TrialView } from '../../ports/agent.ts';
 import type { Clock } from '../../ports/clock.ts';
@@ -13,7 +14,6 @@ import type { Admit } from '../../release/signed/admit.ts';
 import { saveEpoch } from '../epoch.ts';
 import { type GuardResult, runGuard } from '../trial/guard.ts';
 import type { RollbackCause, Trial } from '../trial/trial-file.ts';
-import { isIdentifier } from '../trial/trial-file.ts';
 import { readInstalled, readTrialView } from '../trial/trial-view.ts';
 
 /** What the commands need to change one base directory. They know neither the quorum nor the store. */

@@ -4,8 +4,7 @@
  */
 import { isBuildHash } from '../../base/build-hash.ts';
 import { isServiceName } from '../../base/service-names.ts';
-import { type FieldCheck, parseStrictly } from '../../base/strict-fields.ts';
-import { isCount, isIdentifier } from '../trial/trial-file.ts';
+import { type FieldCheck, isCount, isIdentifier, parseStrictly } from '../../base/strict-fields.ts';
 import type { TrialRequest } from './activate.ts';
 import type { CommitRequest } from './commit.ts';
 

@@ -1,10 +1,11 @@
 /** `node rollback`: runs the guard's rollback at the request of the leader or an operator. */
 import { join } from 'node:path';
 import { readBootId } from '../../base/boot.ts';
+import { readFields } from '../../base/strict-fields.ts';
 import { ClusterError } from '../../errors.ts';
 import { refuseStaleEpoch } from '../epoch.ts';
 import type { GuardResult } from '../trial/guard.ts';
-import { lastCommitFile, readFields, type Trial } from '../trial/trial-file.ts';
+import { lastCommitFile, type Trial } from '../trial/trial-file.ts';
 import { readHealthyMarker, readInstalled, readLastRollback, readTrial } from '../trial/trial-view.ts';
 import {
   exclusively,

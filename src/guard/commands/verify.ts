@@ -15,12 +15,12 @@ import {
   writeJsonAtomic,
 } from '../../base/files.ts';
 import { nodePaths } from '../../base/paths.ts';
+import { isCount, readFields } from '../../base/strict-fields.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
 import type { DamageView } from '../../ports/agent.ts';
 import type { Clock } from '../../ports/clock.ts';
 import { noteCommitted } from '../../release/committed.ts';
 import { completeReleases, type Damage, markDamaged, readDamage, unmarkDamaged } from '../trial/release-integrity.ts';
-import { isCount, readFields } from '../trial/trial-file.ts';
 import { openTrial, readInstalled } from '../trial/trial-view.ts';
 
 export interface VerificationDeps {

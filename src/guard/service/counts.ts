@@ -7,6 +7,7 @@
 import { join } from 'node:path';
 import { isBuildHash } from '../../base/build-hash.ts';
 import { nodePaths } from '../../base/paths.ts';
+import { isCount, isText, readFields } from '../../base/strict-fields.ts';
 import {
   type Comparison,
   defaultErrorLimits,
@@ -31,7 +32,6 @@ import {
   withPeak,
 } from '../../services/errors.ts';
 import type { InstanceReport, ServiceRollback } from '../../services/messages.ts';
-import { isCount, isText, readFields } from '../trial/trial-file.ts';
 import { runFile, specOf } from './files.ts';
 import type { Counters, InstanceFiles } from './ports.ts';
 

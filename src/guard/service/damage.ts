@@ -6,12 +6,12 @@ import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { isBuildHash } from '../../base/build-hash.ts';
 import { nodePaths } from '../../base/paths.ts';
+import { readFields } from '../../base/strict-fields.ts';
 import type { InstanceSummary } from '../../ports/services.ts';
 import { committedHere } from '../../release/committed.ts';
 import { emptyRelease } from '../../services/base-directory.ts';
 import type { ServiceRollback } from '../../services/messages.ts';
 import { readDamage } from '../trial/release-integrity.ts';
-import { readFields } from '../trial/trial-file.ts';
 import { readInstalled } from '../trial/trial-view.ts';
 
 /** The installed release, and the three that a host keeps for a rollback. */

@@ -5,6 +5,7 @@ import { join } from 'node:path';
 import { isBuildHash } from '../../base/build-hash.ts';
 import { orElse, quietly, readOrEmpty, writeJsonAtomic } from '../../base/files.ts';
 import { nodePaths } from '../../base/paths.ts';
+import { fieldsOf, isCount, isRevision, isText, readFields } from '../../base/strict-fields.ts';
 import type { OutOfMemory, ServiceSpec } from '../../ports/services.ts';
 import { smokeStates } from '../../ports/smoke.ts';
 import { readSpec } from '../../release/service-tree.ts';
@@ -14,14 +15,9 @@ import { isSlot } from '../../services/spec.ts';
 import type { GuardResult } from '../trial/guard.ts';
 import {
   committedTrialFile,
-  fieldsOf,
-  isCount,
-  isRevision,
-  isText,
   parseTrial,
   progressOf,
   progressPath,
-  readFields,
   type Trial,
   type TrialProgress,
 } from '../trial/trial-file.ts';

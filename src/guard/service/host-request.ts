@@ -1,6 +1,7 @@
 /** Validates the daemon's requests for a service, for root's queue and for the service supervisor. Builtins only. */
 
 import { isPartName } from '../../base/service-names.ts';
+import { isCount } from '../../base/strict-fields.ts';
 import type { JobKind } from '../../ports/services.ts';
 import { isFloor } from '../../release/floor.ts';
 import { assignmentFields } from '../../services/assignment.ts';
@@ -17,7 +18,6 @@ import {
 import type { HostRequest } from '../../services/service-host.ts';
 import { isPeerCertificate, isSite } from '../../services/site.ts';
 import { parseFields, requestBytesMax, requestFields } from '../commands/helper-request.ts';
-import { isCount } from '../trial/trial-file.ts';
 
 type Commands = SecretCommands & SiteCommands;
 type CommandRequest = { [C in keyof Commands]: { verb: C } & Commands[C]['request'] }[keyof Commands];

@@ -1,6 +1,7 @@
 /** Reads the state of a service from its files. It changes nothing, so the daemon can use it on root's directories. */
 import { join } from 'node:path';
 import { nodePaths } from '../../base/paths.ts';
+import { isCount, readFields } from '../../base/strict-fields.ts';
 import type { TrialView } from '../../ports/agent.ts';
 import type { Clock } from '../../ports/clock.ts';
 import { emptyRelease } from '../../services/base-directory.ts';
@@ -8,7 +9,7 @@ import type { InstanceReport, ServiceRollback } from '../../services/messages.ts
 import type { CheckNote } from '../../services/service-host.ts';
 import type { RollbackRecord } from '../trial/evidence.ts';
 import { completeReleases, readDamage } from '../trial/release-integrity.ts';
-import { endedTrialFile, isCount, readFields, type Trial } from '../trial/trial-file.ts';
+import { endedTrialFile, type Trial } from '../trial/trial-file.ts';
 import { openTrial, readInstalled, readLastRollback, readTrialView } from '../trial/trial-view.ts';
 import { reportCounts } from './counts.ts';
 import { readVerdict } from './damage.ts';

@@ -7,6 +7,7 @@ import { join } from 'node:path';
 import { isBuildHash } from '../../base/build-hash.ts';
 import { orElse } from '../../base/files.ts';
 import { nodePaths } from '../../base/paths.ts';
+import { isCount, isRevision, isText, readFields } from '../../base/strict-fields.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
 import type { Job } from '../../services/job.ts';
 import type { JobStatus } from '../../services/messages.ts';
@@ -19,7 +20,6 @@ import {
 } from '../../services/numbered-files.ts';
 import { openRevision } from '../../services/secrets/revisions.ts';
 import { requireBuildHash } from '../commands/context.ts';
-import { isCount, isRevision, isText, readFields } from '../trial/trial-file.ts';
 import { environmentCause } from './external-cause.ts';
 import { runFile, specOf, writeRunFile } from './files.ts';
 import { requireNotBarred } from './floor.ts';

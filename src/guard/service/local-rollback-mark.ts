@@ -5,7 +5,7 @@
 import { join } from 'node:path';
 import { type Disk, writeJsonAtomic } from '../../base/files.ts';
 import { nodePaths } from '../../base/paths.ts';
-import { isText, readFields } from '../trial/trial-file.ts';
+import { isText, readFields } from '../../base/strict-fields.ts';
 
 interface Mark {
   /** Has the form of a deployment's id. */

@@ -4,6 +4,7 @@ import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { errno, quietly, removeDurable, writeJsonAtomic } from '../../base/files.ts';
 import { nodePaths } from '../../base/paths.ts';
+import { readFields } from '../../base/strict-fields.ts';
 import { within } from '../../base/within.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
 import { webProcess } from '../../ports/services.ts';
@@ -24,7 +25,6 @@ import {
 import { rollback } from '../commands/rollback.ts';
 import { refuseStaleEpoch } from '../epoch.ts';
 import { unmarkDamaged } from '../trial/release-integrity.ts';
-import { readFields } from '../trial/trial-file.ts';
 import { openTrial, readInstalled } from '../trial/trial-view.ts';
 import { applyBuildCommand } from './builds.ts';
 import { beginCounting, countRequests } from './counting.ts';

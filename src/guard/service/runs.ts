@@ -9,6 +9,7 @@ import { join } from 'node:path';
 import { isBuildHash } from '../../base/build-hash.ts';
 import { quietly } from '../../base/files.ts';
 import { nodePaths } from '../../base/paths.ts';
+import { isCount, isRevision, isText } from '../../base/strict-fields.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
 import { emptyRelease } from '../../services/base-directory.ts';
 import { oneOffJob } from '../../services/log-sources.ts';
@@ -23,7 +24,6 @@ import {
 import { isOutOfMemory } from '../../services/out-of-memory.ts';
 import { openRevision } from '../../services/secrets/revisions.ts';
 import type { RunRequest } from '../../services/service-host.ts';
-import { isCount, isRevision, isText } from '../trial/trial-file.ts';
 import { openTrial, readInstalled } from '../trial/trial-view.ts';
 import { environmentCause } from './external-cause.ts';
 import { isStopped, readRevisions, specOf } from './files.ts';

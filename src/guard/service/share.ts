@@ -1,10 +1,10 @@
 /** Gives the process beside a share of the clients, and takes it away if that process fails (ADR 66). */
 import { existsSync } from 'node:fs';
 import { removeDurable } from '../../base/files.ts';
+import { readFields } from '../../base/strict-fields.ts';
 import { ClusterError } from '../../errors.ts';
 import type { HostRequest } from '../../services/service-host.ts';
 import { saveEpoch } from '../epoch.ts';
-import { readFields } from '../trial/trial-file.ts';
 import { openTrial } from '../trial/trial-view.ts';
 import { beginCounting } from './counting.ts';
 import { findErrors, isAbout, readCounted } from './counts.ts';

@@ -1,5 +1,6 @@
 /** Starts and stops the process beside, vouches for it, and makes the slots follow a start of the instance (ADR 61). */
 import { orElse, quietly, removeDurable } from '../../base/files.ts';
+import { readFields } from '../../base/strict-fields.ts';
 import { ClusterError } from '../../errors.ts';
 import type { ServiceSpec, Slot } from '../../ports/services.ts';
 import { readSpec } from '../../release/service-tree.ts';
@@ -11,7 +12,6 @@ import type { HostRequest, ServiceProcess } from '../../services/service-host.ts
 import { overlaps } from '../../services/spec.ts';
 import { requireBuildHash } from '../commands/context.ts';
 import { saveEpoch } from '../epoch.ts';
-import { readFields } from '../trial/trial-file.ts';
 import { openTrial } from '../trial/trial-view.ts';
 import { endCounting } from './counting.ts';
 import { readCounted } from './counts.ts';

@@ -12,12 +12,13 @@ import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { isBuildHash } from '../../base/build-hash.ts';
 import { nodePaths } from '../../base/paths.ts';
+import { isCount, isRevision, isText, readFields } from '../../base/strict-fields.ts';
 import { type ServiceSpec, type Slot, slots } from '../../ports/services.ts';
 import { isWebHere } from '../../services/assignment.ts';
 import { emptyRelease } from '../../services/base-directory.ts';
 import type { BesideProcess, ServiceProcess } from '../../services/service-host.ts';
 import { isSlot, overlaps } from '../../services/spec.ts';
-import { endedTrialFile, isCount, isRevision, isText, readFields, type Trial } from '../trial/trial-file.ts';
+import { endedTrialFile, type Trial } from '../trial/trial-file.ts';
 import { openTrial, readInstalled } from '../trial/trial-view.ts';
 import {
   isStopped,

@@ -3,12 +3,13 @@
 import { join } from 'node:path';
 import { quietly, writeJsonAtomic } from '../../base/files.ts';
 import { nodePaths } from '../../base/paths.ts';
+import { readFields } from '../../base/strict-fields.ts';
 import { crashCounting, type OutOfMemory } from '../../ports/services.ts';
 import { isWebHere } from '../../services/assignment.ts';
 import { emptyRelease } from '../../services/base-directory.ts';
 import { hasProcesses, isSlot, specOfProcess } from '../../services/spec.ts';
 import type { GuardDeps, GuardResult } from '../trial/guard.ts';
-import { readFields, type Trial } from '../trial/trial-file.ts';
+import type { Trial } from '../trial/trial-file.ts';
 import { openTrial, readInstalled } from '../trial/trial-view.ts';
 import { environmentCause } from './external-cause.ts';
 import {

@@ -2,12 +2,12 @@
 import { existsSync } from 'node:fs';
 import { isBuildHash } from '../../base/build-hash.ts';
 import { quietly, removeDurable, writeJsonAtomic } from '../../base/files.ts';
+import { readFields } from '../../base/strict-fields.ts';
 import { asClusterError } from '../../errors.ts';
 import { committedHere } from '../../release/committed.ts';
 import { emptyRelease } from '../../services/base-directory.ts';
 import { completeReleases, markDamaged, readDamage, unmarkDamaged } from '../trial/release-integrity.ts';
 import type { Trial } from '../trial/trial-file.ts';
-import { readFields } from '../trial/trial-file.ts';
 import { openTrial, readInstalled } from '../trial/trial-view.ts';
 import { damagedTrialFile, isOnDisk, neededReleases, summariseDamage, unverifiedFile } from './damage.ts';
 import type { ServiceGuardDeps, ServiceReleases } from './ports.ts';

@@ -9,6 +9,7 @@
  * 6. Any other release starts, and is verified if it repeatedly fails to become healthy.
  */
 import { join } from 'node:path';
+import { fieldsOf, isCount } from '../../base/strict-fields.ts';
 import {
   type Decision,
   distHash,
@@ -38,8 +39,6 @@ import {
   convertFile,
   convertingDir,
   deadlines,
-  fieldsOf,
-  isCount,
   isHealthy,
   parseTrial,
   progressFile,

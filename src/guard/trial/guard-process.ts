@@ -6,9 +6,9 @@ import { join } from 'node:path';
 import { quietly } from '../../base/files.ts';
 import { nodePaths } from '../../base/paths.ts';
 import { describeTimeout } from '../../base/program-limit.ts';
+import { fieldsOf } from '../../base/strict-fields.ts';
 import type { GuardResult } from './guard.ts';
 import { completeReleases } from './release-integrity.ts';
-import { fieldsOf } from './trial-file.ts';
 
 export interface GuardAnswer {
   result: GuardResult;

@@ -6,7 +6,7 @@
 import { dirname, join } from 'node:path';
 import { isBuildHash } from '../../base/build-hash.ts';
 import { createDisk, type Disk, readOrEmpty, writeJsonAtomic } from '../../base/files.ts';
-import { fieldsOf } from './trial-file.ts';
+import { fieldsOf } from '../../base/strict-fields.ts';
 
 /** Relative to the base. */
 export const holdersFile = join('data', 'holders.json');

@@ -6,7 +6,7 @@
 
 import { join } from 'node:path';
 import { isBuildHash } from '../../base/build-hash.ts';
-import { fieldsOf, isCount, isText } from './trial-file.ts';
+import { fieldsOf, isCount, isText } from '../../base/strict-fields.ts';
 
 export interface Probation {
   v: 1;

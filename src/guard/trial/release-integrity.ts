@@ -9,9 +9,9 @@ import { dirname, join } from 'node:path';
 import { isBuildHash } from '../../base/build-hash.ts';
 import { createDisk, type Disk, quietly, removeDurable, writeJsonAtomic } from '../../base/files.ts';
 import { nodePaths } from '../../base/paths.ts';
+import { fieldsOf, readFields } from '../../base/strict-fields.ts';
 import { checkServiceTree, isCompleteServiceTree, serviceOfBase } from '../../release/service-tree.ts';
 import { hashServiceTreeSync, hashTreeSync } from '../../release/tree-hash.js';
-import { fieldsOf, readFields } from './trial-file.ts';
 
 /** Lists the releases that have all files needed to start, newest first. It does not verify their content. */
 export function completeReleases(base: string): string[] {

@@ -7,7 +7,7 @@
  */
 import { join } from 'node:path';
 import { isBuildHash } from '../../base/build-hash.ts';
-import { readOrEmpty } from '../../base/files.ts';
+import { type Fields, fieldsOf, isCount, isRevision, isText, readFields } from '../../base/strict-fields.ts';
 
 export interface Trial {
   v: 1;
@@ -103,33 +103,6 @@ export const lastCommitFile = join('data', 'last-commit.json');
 /** The record of a pending conversion of a plain `dist/` into a link, and the old directory during it. */
 export const convertFile = 'convert.json';
 export const convertingDir = 'dist.converting';
-
-export const isText = (value: unknown, max = 200): value is string => typeof value === 'string' && value.length <= max;
-export const isCount = (value: unknown): value is number =>
-  typeof value === 'number' && Number.isSafeInteger(value) && value >= 0;
-/** The form of an update's id and of an incarnation. */
-export const isIdentifier = (value: unknown): boolean =>
-  typeof value === 'string' && /^[A-Za-z0-9][A-Za-z0-9._:-]{0,99}$/.test(value);
-export const isRevision = (value: unknown): value is string =>
-  typeof value === 'string' && /^([0-9a-f]{16,64})?$/.test(value);
-
-type Fields = Record<string, unknown>;
-
-/** The fields of a JSON object, or null for any other text. */
-export function fieldsOf(text: string): Fields | null {
-  try {
-    const value: unknown = JSON.parse(text);
-    return typeof value === 'object' && value !== null && !Array.isArray(value) ? (value as Fields) : null;
-  } catch {
-    return null;
-  }
-}
-
-/** The fields of a JSON file. A missing, unreadable or corrupt file has none. */
-export function readFields(path: string): Fields {
-  const text = readOrEmpty(path);
-  return (text === null ? null : fieldsOf(text)) ?? {};
-}
 
 /** The buildHash in a field of a JSON file, or null. Never throws. */
 export function readHashField(path: string, field: string): string | null {

@@ -5,6 +5,7 @@ import { join } from 'node:path';
 import { readBootId } from '../../base/boot.ts';
 import { makeDir, readLinkHash, readOrEmpty, readTextOrNull, writeJsonAtomic } from '../../base/files.ts';
 import { nodePaths } from '../../base/paths.ts';
+import { readFields } from '../../base/strict-fields.ts';
 import { ClusterError } from '../../errors.ts';
 import type { RollbackView, TrialView } from '../../ports/agent.ts';
 import type { Clock } from '../../ports/clock.ts';
@@ -20,7 +21,6 @@ import {
   parseTrial,
   progressOf,
   progressPath,
-  readFields,
   type Trial,
 } from './trial-file.ts';
 

@@ -5,9 +5,9 @@
 import { readdirSync } from 'node:fs';
 import { readTextOrNull, writeTextAtomic } from '../../base/files.ts';
 import { isServiceName } from '../../base/service-names.ts';
+import { isCount } from '../../base/strict-fields.ts';
 import { ClusterError } from '../../errors.ts';
 import { readProcess } from '../../guard/service/files.ts';
-import { isCount } from '../../guard/trial/trial-file.ts';
 import {
   type AdoptionRecord,
   adoptedFiles,

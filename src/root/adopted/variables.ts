@@ -2,7 +2,7 @@
 import { mkdirSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { createDisk, writeJsonAtomic, writeTextAtomic } from '../../base/files.ts';
-import { readFields } from '../../guard/trial/trial-file.ts';
+import { readFields } from '../../base/strict-fields.ts';
 import type { ServiceSpec } from '../../ports/services.ts';
 import { formatEnvFile, readEnvFile } from '../../services/env-file.ts';
 import { memberVariables, nodeVariables, releaseVariables, type Variables } from '../../services/environment.ts';

@@ -6,8 +6,9 @@ import { execFileSync } from 'node:child_process';
 import { join } from 'node:path';
 import { type Disk, quietly, readTextOrNull, writeJsonAtomic } from '../../base/files.ts';
 import { nodePaths } from '../../base/paths.ts';
+import { isCount, readFields } from '../../base/strict-fields.ts';
 import { holdersFile, parseHolders, writeHolders } from '../../guard/trial/holders-file.ts';
-import { isCount, parseMarker, readFields } from '../../guard/trial/trial-file.ts';
+import { parseMarker } from '../../guard/trial/trial-file.ts';
 import { daemonUnit, type HostPaths } from '../../systemd/host-paths.ts';
 import { type Owner, readSmall } from '../as-owner.ts';
 

@@ -1,6 +1,7 @@
 /** Answers the daemon's log queries. It can read the whole journal, and returns only the lines of services. */
+
+import { isCount, isText } from '../../base/strict-fields.ts';
 import { ClusterError } from '../../errors.ts';
-import { isCount, isText } from '../../guard/trial/trial-file.ts';
 import type { LogQuery } from '../../services/messages.ts';
 import { createMask } from '../../services/secrets/mask.ts';
 import { readMasks } from '../../systemd/credentials.ts';

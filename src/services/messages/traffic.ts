@@ -1,6 +1,6 @@
 /** What a voter asks a node about its last hour. Times are ages, so the clocks of the two may differ. */
 import { z } from 'zod';
-import { isCount } from '../../guard/trial/trial-file.ts';
+import { isCount } from '../../base/strict-fields.ts';
 import { type Counts, responseBoundsMs } from '../../ports/traffic.ts';
 import { amount, releaseRef, serviceNameSchema } from './fields.ts';
 

@@ -6,8 +6,7 @@
  * - mask.ts: hides values in output
  */
 
-import { isRecord } from '../../base/strict-fields.ts';
-import { isRevision } from '../../guard/trial/trial-file.ts';
+import { isRecord, isRevision } from '../../base/strict-fields.ts';
 import type { SealedSecret, SealedSecrets } from '../../ports/services.ts';
 
 export { isRevision };

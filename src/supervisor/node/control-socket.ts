@@ -5,8 +5,8 @@
 import { errno } from '../../base/files.ts';
 import { exchangeLine, type LineServer, serveLines } from '../../base/line-socket.ts';
 import { nodePaths } from '../../base/paths.ts';
+import { fieldsOf } from '../../base/strict-fields.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
-import { fieldsOf } from '../../guard/trial/trial-file.ts';
 import type { ServiceManager } from '../../ports/service-manager.ts';
 
 export type SupervisorRequest =

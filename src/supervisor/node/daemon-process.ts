@@ -21,9 +21,9 @@ import {
 } from '../../base/boot.ts';
 import { makeDir, quietly, removeDurable, writeJsonAtomic } from '../../base/files.ts';
 import { nodePaths } from '../../base/paths.ts';
+import { readFields } from '../../base/strict-fields.ts';
 import { within } from '../../base/within.ts';
 import { startLine } from '../../guard/trial/evidence.ts';
-import { readFields } from '../../guard/trial/trial-file.ts';
 import type { Clock } from '../../ports/clock.ts';
 
 export interface Exit {
