@@ -60,7 +60,7 @@ function prepareRollback(bench: Pick<BenchContext, 'dir'>, guardFile: string): (
     // An unreadable trial is rolled back immediately, regardless of its deadlines.
     writeFileSync(join(base, 'trial.json'), '{');
     const args = ['--require', meter, guardFile, 'check', '--base', base];
-    // A node starts its guard without NODE_* variables (ADR 1). NODE_EXTRA_CA_CERTS would double the cost.
+    // A node starts its guard without NODE_* variables (design/releases.md). NODE_EXTRA_CA_CERTS would double the cost.
     const { stdout, stderr } = spawnSync(process.execPath, args, { encoding: 'utf8', env: {} });
     const { release, damaged, action } = JSON.parse(stdout) as Record<string, unknown>;
     if (action !== 'rolled-back' || release !== good || damaged !== null)

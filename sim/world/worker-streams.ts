@@ -1,6 +1,6 @@
 /**
- * Streams from workers to voters (ADR 19). The voter's end is the real code. The worker makes one call per report, and
- * switches voters if its voter closes the stream, exits or does not respond.
+ * Streams from workers to voters (design/membership.md). The voter's end is the real code. The worker makes one call
+ * per report, and switches voters if its voter closes the stream, exits or does not respond.
  */
 import { keys } from '../../src/base/store-keys.ts';
 import { agreedProtocol } from '../../src/cluster/journal/agreed-protocol.ts';

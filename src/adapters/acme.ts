@@ -1,4 +1,7 @@
-/** The requests of an ACME client (RFC 8555, 9773), for one domain at a time and HTTP-01. ADR 63 says why it is ours. */
+/**
+ * The requests of an ACME client (RFC 8555, 9773), for one domain at a time and HTTP-01. design/traffic.md says why it
+ * is ours.
+ */
 import { createPublicKey, sign } from 'node:crypto';
 import { z } from 'zod';
 import { parseAs, parseOrNull } from '../base/parse-as.ts';

@@ -1,6 +1,6 @@
 /**
- * What one node may do on another (ADR 27): read status, fetch releases, report its state and make requests about
- * itself. Only the leader may send update commands. The caller's membership is checked on every call.
+ * What one node may do on another (design/access.md): read status, fetch releases, report its state and make requests
+ * about itself. Only the leader may send update commands. The caller's membership is checked on every call.
  */
 
 import type { KnownNode } from '../agent/node/cluster-queries.ts';

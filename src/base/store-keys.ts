@@ -37,7 +37,7 @@ export const keys = {
   /** Only operators set labels, so they are not part of a record that the node writes (P9). */
   labels: `${root}/labels/`,
   labelsOf: (nodeId: string): string => `${root}/labels/${nodeId}`,
-  /** The voter hold (ADR 14). */
+  /** The voter hold (design/membership.md). */
   voterHold: `${root}/by-hand`,
   /** The state of a CA rotation (daemon/certificates/ca-rotation.ts). */
   cas: `${root}/cas`,

@@ -1,4 +1,4 @@
-/** An update or a deployment needs confirmation, either at the prompt or by a flag (docs/internals/adr/0017). */
+/** An update or a deployment needs confirmation, either at the prompt or by a flag (design/rollouts.md). */
 import { checkHashPrefix } from '../base/build-hash.ts';
 import { shellWord } from '../base/shell.ts';
 import type { Context, GlobalOptions } from '../client/context.ts';

@@ -38,7 +38,7 @@ export interface Dialog<Result> {
   follow(record: UpdateRecord): Promise<Result>;
 }
 
-/** Nothing starts without consent (docs/internals/adr/0017). Throws what the dialog or the start throws. */
+/** Nothing starts without consent (design/rollouts.md). Throws what the dialog or the start throws. */
 export async function runRollout<Result>(
   { plan, start }: Planned<RolloutPlan>,
   isDryRun: boolean,

@@ -1,6 +1,6 @@
 /**
- * Completes the recovery of a cluster (ADR 35): removes the former cluster's state from the store before a leader is
- * elected. Every voter also records on disk which generation of the cluster (`founding`) it belongs to.
+ * Completes the recovery of a cluster (design/membership.md): removes the former cluster's state from the store before
+ * a leader is elected. Every voter also records on disk which generation of the cluster (`founding`) it belongs to.
  */
 import { parseOrNull } from '../base/parse-as.ts';
 import { keys } from '../base/store-keys.ts';

@@ -225,7 +225,7 @@ describe('a quorum check with missing responses (P1)', () => {
   });
 });
 
-describe('the voter hold for a manual trial (P1, ADR 14)', () => {
+describe('the voter hold for a manual trial (P1)', () => {
   const hand = { updateId: 'by-hand-1', epoch: 1 };
   const holder = (held: Record<string, string>) =>
     held[keys.voterHold] === undefined ? null : parseVoterHold(held[keys.voterHold] ?? '');

@@ -1,6 +1,6 @@
 /**
  * A running node corrects its own state. It resets a stored epoch that the cluster never reached (P6). It releases its
- * voter hold once it is healthy and not on trial, however the trial ended (P1, ADR 14).
+ * voter hold once it is healthy and not on trial, however the trial ended (P1, design/membership.md).
  */
 import { readTextOrNull } from '../base/files.ts';
 import { tryLock, unlockWithRetry } from '../base/lock.ts';

@@ -1,7 +1,8 @@
 /**
- * The voter hold reserves the only voter that may stop, join or leave outside an update (P1, ADR 14). Without it, two
- * operators on two hosts could each stop a voter. It is a plain key without a lease, because a node revokes its lease
- * when it stops. It is written and removed with compare-and-swap. An update keeps its own reservation in its record.
+ * The voter hold reserves the only voter that may stop, join or leave outside an update (P1, design/membership.md).
+ * Without it, two operators on two hosts could each stop a voter. It is a plain key without a lease, because a node
+ * revokes its lease when it stops. It is written and removed with compare-and-swap. An update keeps its own reservation
+ * in its record.
  */
 
 import { keys } from '../base/store-keys.ts';

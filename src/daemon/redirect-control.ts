@@ -34,7 +34,7 @@ export function workerControl(
   return redirectingControl(redirectError);
 }
 
-/** Redirects clients from an excluded voter to the recovered cluster (ADR 35). */
+/** Redirects clients from an excluded voter to the recovered cluster (design/membership.md). */
 export function excludedVoterControl(nodeId: string, where: VoterExclusion): Control & ServiceControl {
   const detail = {
     nodeId,

@@ -1,6 +1,7 @@
 /**
  * Stores the highest epoch that this node has seen, and refuses commands from former leaders with a lower one (P6). An
- * epoch is saved only if the store confirms it (ADR 15): a mistyped number would make the node refuse every leader.
+ * epoch is saved only if the store confirms it (design/rollouts.md): a mistyped number would make the node refuse every
+ * leader.
  */
 import { dirname } from 'node:path';
 import { identify } from '../base/boot.ts';

@@ -1,5 +1,5 @@
 /**
- * deploy, rollback and restart: plan a deployment, start it once the client confirms the plan (docs/internals/adr/0017),
+ * deploy, rollback and restart: plan a deployment, start it once the client confirms the plan (design/rollouts.md),
  * and follow it.
  */
 import type { CallToolResult } from '@modelcontextprotocol/server';

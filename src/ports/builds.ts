@@ -1,6 +1,6 @@
 /**
- * A build on a host (ADR 65). The client lists the source, the leader chooses a host, and that host's sandbox runs the
- * script and packs an ordinary release. All texts come from a deployer or from the build, and are untrusted.
+ * A build on a host (design/hosts.md). The client lists the source, the leader chooses a host, and that host's sandbox
+ * runs the script and packs an ordinary release. All texts come from a deployer or from the build, and are untrusted.
  */
 import type { Platform } from './membership.ts';
 import type { ServiceSpec } from './services.ts';

@@ -50,7 +50,7 @@ export interface Deployment {
   serving?: string[];
   /** The domains of the service after this deployment. Absent if it has none. */
   domains?: string[];
-  /** `web` starts beside the old process on all hosts, before the first one switches (ADR 61). */
+  /** `web` starts beside the old process on all hosts, before the first one switches (design/traffic.md). */
   overlap?: true;
   /** Its release could overlap, but obeys the `overlap: false` of a later one. */
   inPlace?: true;

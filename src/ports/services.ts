@@ -158,7 +158,10 @@ export interface ServiceSpec {
   built?: { arch: string; output?: string; node?: true };
 }
 
-/** The two places in which a release that overlaps runs `web` (ADR 61). Each has the files and the unit of a replica. */
+/**
+ * The two places in which a release that overlaps runs `web` (design/traffic.md). Each has the files and the unit of a
+ * replica.
+ */
 export const slots = ['web.1', 'web.2'] as const;
 export type Slot = (typeof slots)[number];
 

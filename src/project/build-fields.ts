@@ -1,4 +1,6 @@
-/** The fields of a manifest that describe a build on a host (ADR 65). They are not part of the release's spec. */
+/**
+ * The fields of a manifest that describe a build on a host (design/hosts.md). They are not part of the release's spec.
+ */
 import validRange from 'semver/ranges/valid.js';
 import type { BuildRecipe } from '../ports/builds.ts';
 import { isDataPath } from '../release/service-spec.ts';

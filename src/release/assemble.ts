@@ -1,6 +1,6 @@
 /**
- * Builds a service's release from what receive.ts wrote, and from the service's earlier releases (ADR 54). On an
- * installed host root runs this. It trusts none of these files, and hashes each one that enters the release.
+ * Builds a service's release from what receive.ts wrote, and from the service's earlier releases (design/releases.md).
+ * On an installed host root runs this. It trusts none of these files, and hashes each one that enters the release.
  */
 import {
   chmodSync,

@@ -1,7 +1,7 @@
 /**
- * The transfer of a service's release (ADR 54). The sender sends the list, the receiver asks for the contents that it
- * lacks, and the sender sends them. This file has the messages and the sender; receive.ts has the receiver. Both run in
- * the sandboxes of an installed host, so they use only Node.js builtins.
+ * The transfer of a service's release (design/releases.md). The sender sends the list, the receiver asks for the
+ * contents that it lacks, and the sender sends them. This file has the messages and the sender; receive.ts has the
+ * receiver. Both run in the sandboxes of an installed host, so they use only Node.js builtins.
  */
 import { closeSync, openSync, readSync } from 'node:fs';
 import type { Readable, Writable } from 'node:stream';

@@ -1,6 +1,6 @@
 /**
- * The release of a service as a list of its directories, links and files (ADR 54). Root's programs use this file, so it
- * uses only Node.js builtins.
+ * The release of a service as a list of its directories, links and files (design/releases.md). Root's programs use this
+ * file, so it uses only Node.js builtins.
  *
  * The encoding is a header, the records that the tree's hash covers, the stamp, and one time for each record.
  */

@@ -1,5 +1,5 @@
 /**
- * The Node.js runtime of a release on an installed host (docs/internals/adr/0025). `runtime.json`, which the release
+ * The Node.js runtime of a release on an installed host (design/hosts.md). `runtime.json`, which the release
  * hash covers, has its SHA-256 for each architecture. The executable is `<base>/runtimes/<sha256>/node`.
  *
  * stage.ts fetches a runtime, and root imports it in root/import-release.ts. Daemons of `dev up` run

@@ -262,7 +262,7 @@ const reflink: CloneFile = (from, to) => copyFile(from, to, constants.COPYFILE_F
 /**
  * Clones (reflinks) the files of `release` that are missing in `into`, which costs neither time nor space. It stops at
  * the first error and never copies, because a copy may not be needed; the transfer copies equal files itself
- * (docs/internals/adr/0012). No inode is shared (P7), and the transfer still compares every file by content.
+ * (design/releases.md). No inode is shared (P7), and the transfer still compares every file by content.
  * Never throws.
  */
 export async function seedByClone(into: string, release: string, clone: CloneFile = reflink): Promise<void> {

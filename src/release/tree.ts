@@ -15,7 +15,7 @@ export function below(root: string | Buffer, path: Buffer): Buffer {
 const isMissing = (error: unknown): boolean => ['ENOENT', 'ENOTDIR'].includes(errno(error));
 
 /**
- * On an installed host, received directories belong to the receiving user (docs/internals/adr/0026). Their mode cannot
+ * On an installed host, received directories belong to the receiving user (design/hosts.md). Their mode cannot
  * be changed, but the group permissions suffice. If they do not, the next operation fails.
  */
 function ignoreDenied(error: unknown): void {

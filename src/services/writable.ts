@@ -1,6 +1,6 @@
 /**
- * The copies of a release that its application may change, in `<base>/writable/<buildHash>` (ADR 52). A copy lasts as
- * long as its release is on the disk. Root's programs use this file, so it uses only Node.js builtins.
+ * The copies of a release that its application may change, in `<base>/writable/<buildHash>` (design/instances.md). A
+ * copy lasts as long as its release is on the disk. Root's programs use this file, so it uses only Node.js builtins.
  */
 import { execFile } from 'node:child_process';
 import { chmodSync, existsSync, lstatSync, mkdirSync, mkdtempSync, readdirSync, renameSync } from 'node:fs';

@@ -197,7 +197,7 @@ describe('leadership on three voters', { timeout: 60_000 }, () => {
     const { any: store, raft } = leaderOf();
     await expect(quorumCheck({ store, raft, clock }, 'n1')).resolves.toBeUndefined();
     await etcd.members[2]?.member.stop();
-    // A voter that does not respond makes the result unknown, which does not permit a stop (ADR 15).
+    // A voter that does not respond makes the result unknown, which does not permit a stop (design/rollouts.md).
     await expect(quorumCheck({ store, raft, clock }, 'n1')).rejects.toMatchObject({
       code: 'unavailable',
       message: expect.stringContaining('no answer from n3: cannot confirm that n1 is safe to stop'),

@@ -1,6 +1,6 @@
 /**
  * The supervisor of the installed release takes over from the previous one while the daemon keeps running
- * (docs/internals/adr/0018).
+ * (design/releases.md).
  */
 import { copyFileSync, existsSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';

@@ -1,4 +1,4 @@
-/** Workers in a real cluster (ADR 19) report to any voter and never connect to the store. */
+/** Workers in a real cluster (design/membership.md) report to any voter and never connect to the store. */
 import { readdirSync, readFileSync, readlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';

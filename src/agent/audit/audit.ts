@@ -1,7 +1,7 @@
 /**
- * Writes a node's audit log (ADR 32). An operator's change waits for its line, and is refused if the write fails.
- * Update commands, rollbacks and refusals are written in the background. Each kind of refusal is written once in four
- * hours and then counted, so a flood of them neither fills the disk nor displaces other lines.
+ * Writes a node's audit log (design/access.md). An operator's change waits for its line, and is refused if the write
+ * fails. Update commands, rollbacks and refusals are written in the background. Each kind of refusal is written once in
+ * four hours and then counted, so a flood of them neither fills the disk nor displaces other lines.
  */
 import { writeFileSync } from 'node:fs';
 import { createDisk, errno } from '../../base/files.ts';

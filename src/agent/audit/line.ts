@@ -1,6 +1,6 @@
 /**
  * One line of a node's audit log: the request, the caller and the outcome. Each line contains the hash of the previous
- * one, so any change or removal is detectable (ADR 32). Pure.
+ * one, so any change or removal is detectable (design/access.md). Pure.
  */
 import { createHash } from 'node:crypto';
 import { z } from 'zod';

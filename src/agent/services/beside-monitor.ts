@@ -1,4 +1,7 @@
-/** Follows the process beside `web` (ADR 61) for the instance's monitor, which decides when to read and when to check. */
+/**
+ * Follows the process beside `web` (design/traffic.md) for the instance's monitor, which decides when to read and when
+ * to check.
+ */
 import { orElse } from '../../base/files.ts';
 import { examine } from '../../services/health/checks.ts';
 import type { Probe } from '../../services/health/probe.ts';

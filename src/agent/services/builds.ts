@@ -1,6 +1,6 @@
 /**
- * The builds of a host's daemon (ADR 65). It keeps the leader's orders in memory, runs one build at a time for the client
- * that has its ticket, and imports the result like an upload. build-relay.ts passes the streams.
+ * The builds of a host's daemon (design/hosts.md). It keeps the leader's orders in memory, runs one build at a time for
+ * the client that has its ticket, and imports the result like an upload. build-relay.ts passes the streams.
  */
 import { createQueue } from '../../base/queue.ts';
 import { whenAborted } from '../../base/signals.ts';

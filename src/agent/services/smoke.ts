@@ -1,6 +1,7 @@
 /**
- * Runs the smoke test of a deployment on this host (ADR 66). A new process of `web` passes no health check until it has
- * passed that test, so it gets no traffic, no share and no commit. The test is in a file, and the next daemon continues it.
+ * Runs the smoke test of a deployment on this host (design/traffic.md). A new process of `web` passes no health check
+ * until it has passed that test, so it gets no traffic, no share and no commit. The test is in a file, and the next
+ * daemon continues it.
  */
 import { join } from 'node:path';
 import { z } from 'zod';

@@ -1,6 +1,7 @@
 /**
- * Records the requests of this host's services for an hour (ADR 67). It samples the proxy's counters and follows its
- * log, but only while a service has a site. The guard reads the counters itself, so no rollback depends on this.
+ * Records the requests of this host's services for an hour (design/traffic.md). It samples the proxy's counters and
+ * follows its log, but only while a service has a site. The guard reads the counters itself, so no rollback depends on
+ * this.
  * - traffic-service.ts: credits the counts to releases
  * - traffic-hour.ts: keeps them, also across a restart of the daemon
  */

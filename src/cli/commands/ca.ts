@@ -1,6 +1,6 @@
 /**
  * `claudecluster ca …`: rotates the CAs of a running cluster, for example after a voter was compromised
- * (docs/internals/adr/0038). The client drives the rotation step by step. The cluster stores the progress
+ * (design/access.md). The client drives the rotation step by step. The cluster stores the progress
  * (daemon/certificates/ca-rotation.ts).
  */
 import { rmSync, writeFileSync } from 'node:fs';

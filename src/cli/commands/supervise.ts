@@ -22,7 +22,7 @@ interface SuperviseOptions extends GlobalOptions {
 export const register: Register = (program) => {
   withGlobals(program.command('supervise'))
     .description('run the guard and keep the daemon running on a host without systemd')
-    // Only a supervisor passes this flag, to its successor (docs/internals/adr/0018). Other releases depend on its
+    // Only a supervisor passes this flag, to its successor (design/releases.md). Other releases depend on its
     // name.
     .addOption(new Option('--take-over', 'take over from the supervisor that started this one').hideHelp())
     .addOption(new Option('--services-of <base>', 'supervise the services of a node instead of its daemon').hideHelp())

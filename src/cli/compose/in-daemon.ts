@@ -1,6 +1,6 @@
 /**
- * Runs the node commands of an update inside the daemon, which saves a start of Node.js for each (ADR 51). They are the
- * same commands as on the command line, with the task's output and signal in place of the process's.
+ * Runs the node commands of an update inside the daemon, which saves a start of Node.js for each (design/rollouts.md).
+ * They are the same commands as on the command line, with the task's output and signal in place of the process's.
  */
 
 import type { RunInDaemon } from '../../agent/node/task-registry.ts';

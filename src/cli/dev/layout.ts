@@ -93,7 +93,7 @@ export function nodeConfigText(cluster: DevCluster, node: DevNode, externalEtcd?
     heartbeatMs: cluster.heartbeatMs,
     ...(cluster.certificateLifeMs === undefined ? {} : { certificates: { lifeMs: cluster.certificateLifeMs } }),
     tls,
-    // A worker has no access to the store, and no certificate for it (ADR 19).
+    // A worker has no access to the store, and no certificate for it (design/membership.md).
     ...(node.etcd ? { etcd: externalEtcd ?? { ...node.etcd, others, tls: etcdTls(node) } } : { voters }),
   });
 }

@@ -1,4 +1,4 @@
-/** `claudecluster rollback --local`: plans, asks, and rolls a service back on this host alone (ADR 53). */
+/** `claudecluster rollback --local`: plans, asks, and rolls a service back on this host alone (design/instances.md). */
 
 import { existsSync } from 'node:fs';
 import { createSystemdHost } from '../../agent/systemd/host.ts';

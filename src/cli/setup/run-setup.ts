@@ -1,5 +1,5 @@
 /**
- * `claudecluster setup`, from top to bottom (docs/internals/adr/0064). Its files, in the order of a run:
+ * `claudecluster setup`, from top to bottom (design/membership.md). Its files, in the order of a run:
  * - logins.ts, ssh-process.ts: a RootShell for each host, over the user's ssh
  * - survey.ts, host-facts.ts: what the hosts and the cluster report
  * - roles.ts, addresses.ts, probe.ts: names, roles, and the addresses that really work

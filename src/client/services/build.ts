@@ -1,4 +1,6 @@
-/** Has a host build a packed source, unless the leader has its release already (ADR 65). For the CLI and MCP. */
+/**
+ * Has a host build a packed source, unless the leader has its release already (design/hosts.md). For the CLI and MCP.
+ */
 import { isUnknownCall } from '../../api/errors.ts';
 import type { FinishedBuild } from '../../deploy/builds/api.ts';
 import { asClusterError, ClusterError, isTransient } from '../../errors.ts';

@@ -1,7 +1,7 @@
 /**
  * Implements the Control API for the CLI and MCP. Any voter serves reads and event streams from the replicated store.
  * For a request that only the leader can serve, it names the leader, and the client connects there with its own
- * certificate (ADR 27). src/api/control-client.ts implements the same interface on the client.
+ * certificate (design/access.md). src/api/control-client.ts implements the same interface on the client.
  */
 
 import { isBuildHash } from '../../base/build-hash.ts';

@@ -1,8 +1,8 @@
 /**
- * The workers attached to this voter (ADR 19). Each worker has one stream to one voter, which keeps its record in the
- * store. The voter closes a stream when the worker stops reporting or the voter has no lease. It rewrites records after
- * a new lease, or when the store differs from what it wrote. worker-record.ts writes a single record; news.ts defines
- * what workers receive.
+ * The workers attached to this voter (design/membership.md). Each worker has one stream to one voter, which keeps its
+ * record in the store. The voter closes a stream when the worker stops reporting or the voter has no lease. It rewrites
+ * records after a new lease, or when the store differs from what it wrote. worker-record.ts writes a single record;
+ * news.ts defines what workers receive.
  */
 import { withSignals } from '../../base/signals.ts';
 import { keys } from '../../base/store-keys.ts';

@@ -1,9 +1,9 @@
 /**
  * The generation of a cluster (`founding` in files and messages) starts at 1 and grows with every `claudecluster
  * recover`. A voter that finds a later generation is excluded, because two clusters with one ID must not serve side by
- * side (ADR 35). data/founding.json has this node's generation, as last read from the store. data/fellows.json lists
- * the other voters, which it asks at startup, before its store responds. data/stood-down.json records a later
- * generation and where it runs; the node does not serve while that file exists.
+ * side (design/membership.md). data/founding.json has this node's generation, as last read from the store.
+ * data/fellows.json lists the other voters, which it asks at startup, before its store responds. data/stood-down.json
+ * records a later generation and where it runs; the node does not serve while that file exists.
  */
 import { join } from 'node:path';
 import { z } from 'zod';

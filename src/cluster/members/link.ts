@@ -1,7 +1,7 @@
 /**
- * A worker's link to its cluster (ADR 19): a stream of reports to one voter, and to another when that stream ends.
- * Voters of 0.1.0 do not implement the stream. While no voter accepts it, a worker whose configuration has `etcd` uses
- * the store directly.
+ * A worker's link to its cluster (design/membership.md): a stream of reports to one voter, and to another when that
+ * stream ends. Voters of 0.1.0 do not implement the stream. While no voter accepts it, a worker whose configuration has
+ * `etcd` uses the store directly.
  */
 
 import type { ClusterQueries } from '../../agent/node/cluster-queries.ts';

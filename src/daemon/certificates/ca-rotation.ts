@@ -1,6 +1,7 @@
 /**
  * CA rotation in a running cluster. One record in the store holds the current step, and every node follows it
- * (follow-ca-rotation.ts). The next step begins only when every online node has completed the previous one (ADR 38).
+ * (follow-ca-rotation.ts). The next step begins only when every online node has completed the previous one
+ * (design/access.md).
  */
 import { z } from 'zod';
 import { checkTrust, fingerprint, type Issuer, issuers, readTrust, type Trust, trustSchema } from '../../api/trust.ts';

@@ -1,6 +1,6 @@
 /**
  * Renews a node's certificates long before they expire, without a restart: at each handshake etcd reads the files, and
- * our own connections read `tls`. A voter issues its own certificates; a worker asks a voter (ADR 34).
+ * our own connections read `tls`. A voter issues its own certificates; a worker asks a voter (design/access.md).
  */
 import { readFileSync } from 'node:fs';
 import { isPem } from '../../api/pem-files.ts';

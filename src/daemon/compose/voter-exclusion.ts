@@ -1,5 +1,6 @@
 /**
- * Asks the other voters whether the cluster was recovered without this one, and takes it out of service if so (ADR 35).
+ * Asks the other voters whether the cluster was recovered without this one, and takes it out of service if so
+ * (design/membership.md).
  */
 
 import type { GrpcClientPool } from '../../api/client-pool.ts';

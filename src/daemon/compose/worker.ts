@@ -1,4 +1,4 @@
-/** Assembles a worker: the parts of every node, and a link to its voters instead of a store (ADR 19). */
+/** Assembles a worker: the parts of every node, and a link to its voters instead of a store (design/membership.md). */
 
 import { createGrpcServer } from '../../api/server.ts';
 import { connectVoter } from '../../api/voter-client.ts';

@@ -1,6 +1,6 @@
 /**
  * Keeps a stall of the only voter from deciding a user's request. The stall ends its lease, so it counts as an offline
- * host until it has elected itself again (ADR 6).
+ * host until it has elected itself again (design/membership.md).
  */
 import { outlastStall } from '../../base/stall.ts';
 import { keys } from '../../base/store-keys.ts';

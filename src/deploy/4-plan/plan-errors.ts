@@ -1,6 +1,6 @@
 /**
- * The leader's rules for failed requests (ADR 66). Pure. The guard decides on its host. The leader says which hosts are
- * judged, and whether the release is to blame.
+ * The leader's rules for failed requests (design/traffic.md). Pure. The guard decides on its host. The leader says
+ * which hosts are judged, and whether the release is to blame.
  */
 
 import type { Comparison, ErrorLimits, Outcomes } from '../../ports/traffic.ts';

@@ -1,5 +1,5 @@
 /**
- * The planner's rules for a deployment that overlaps (ADR 61). Pure.
+ * The planner's rules for a deployment that overlaps (design/traffic.md). Pure.
  * `web` starts beside the old process on all hosts, and must be healthy everywhere. Then one host switches its traffic
  * and soaks, and the others follow together. At the end, every process that does not serve stops.
  * The hosts' reports say what runs beside, so starts and stops are not recorded, and any leader can repeat them.

@@ -1,4 +1,7 @@
-/** The leader's rules for the smoke test (ADR 66). Pure. The host runs it, and is not healthy until it has passed. */
+/**
+ * The leader's rules for the smoke test (design/traffic.md). Pure. The host runs it, and is not healthy until it has
+ * passed.
+ */
 
 import type { SmokeFailure, SmokeScope } from '../../ports/smoke.ts';
 import type { SmokeReport } from '../../services/messages/reports.ts';

@@ -1,5 +1,5 @@
 /**
- * Decides which host runs each singleton, and which hosts need another `Assignment` (ADR 58). Pure.
+ * Decides which host runs each singleton, and which hosts need another `Assignment` (design/instances.md). Pure.
  * A singleton goes through three states on a host: granted, stopping, and gone. It is granted to a host only while it is
  * gone on all others, so it never runs twice.
  */

@@ -1,7 +1,7 @@
 /**
- * The leader's part of a build (ADR 65). `admitBuild` checks the request like a deployment (plan-build.ts), and names a
- * release to reuse or a host. The client runs the build on that host. `finishBuild` then fetches the release, checks it,
- * and records it (stored.ts), so that an ordinary deployment can follow.
+ * The leader's part of a build (design/hosts.md). `admitBuild` checks the request like a deployment (plan-build.ts),
+ * and names a release to reuse or a host. The client runs the build on that host. `finishBuild` then fetches the
+ * release, checks it, and records it (stored.ts), so that an ordinary deployment can follow.
  */
 
 import { refusal, refusedBy } from '../../base/refusal.ts';

@@ -1,6 +1,6 @@
 /**
- * Brings each host's site up to date (ADR 63). The leader computes the sites from the definitions, compares their
- * digests with the heartbeats, and sends those that differ.
+ * Brings each host's site up to date (design/traffic.md). The leader computes the sites from the definitions, compares
+ * their digests with the heartbeats, and sends those that differ.
  * - rules.ts: which service has which domain (pure)
  * - plan-sites.ts: the site of each host (pure)
  * - share-keys.ts: keys of certificates, from host to host

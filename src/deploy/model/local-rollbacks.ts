@@ -1,6 +1,7 @@
 /**
- * Hosts on which root ran `rollback --local` (ADR 53). Such a host keeps its release until a user's `deploy` or
- * `rollback` is committed. The host reports the id of its local rollback, and the definition says which have ended. Pure.
+ * Hosts on which root ran `rollback --local` (design/instances.md). Such a host keeps its release until a user's
+ * `deploy` or `rollback` is committed. The host reports the id of its local rollback, and the definition says which
+ * have ended. Pure.
  */
 
 import type { Deployment } from '../../ports/deployment.ts';

@@ -1,5 +1,5 @@
 /**
- * The planner's rules before a member stops: whose turn it is, the gate, and the hand-over (ADR 68). Pure.
+ * The planner's rules before a member stops: whose turn it is, the gate, and the hand-over (design/rollouts.md). Pure.
  * They keep no state beyond the record, so the next leader of the cluster continues at any step.
  */
 

@@ -1,4 +1,7 @@
-/** Judges the members of a service with `quorum` by their reports: who counts, and who may stop (ADR 68). Pure. */
+/**
+ * Judges the members of a service with `quorum` by their reports: who counts, and who may stop (design/rollouts.md).
+ * Pure.
+ */
 
 import type { NodeInfo } from '../../ports/membership.ts';
 import type { Placement } from '../../ports/services.ts';

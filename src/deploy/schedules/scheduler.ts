@@ -1,5 +1,6 @@
 /**
- * Runs the schedules of all services on the leader (ADR 59). One step of a schedule goes through these files:
+ * Runs the schedules of all services on the leader (design/instances.md). One step of a schedule goes through these
+ * files:
  *   1. record.ts          reads its record
  *   2. hosts.ts           asks the hosts of its runs, and finds a healthy host if a run may begin
  *   3. plan-schedule.ts   decides (pure)

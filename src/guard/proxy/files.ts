@@ -1,5 +1,5 @@
 /**
- * Drives HAProxy on one host (ADR 62), for systemd and for the supervisor of `dev up`. Builtins only.
+ * Drives HAProxy on one host (design/traffic.md), for systemd and for the supervisor of `dev up`. Builtins only.
  * - store.ts: the leader's commands, and the files before a start. Only it and certificates.ts handle private keys
  * - route.ts: the guard's `ServiceProxy`
  * - counters.ts, counters-socket.ts, access-log.ts: what the proxy reports about requests

@@ -1,4 +1,4 @@
-/** Starts and stops the builds of a service (ADR 65). The script never passes through here. */
+/** Starts and stops the builds of a service (design/hosts.md). The script never passes through here. */
 import { ClusterError } from '../../errors.ts';
 import { createServiceBase } from '../../services/base-directory.ts';
 import { openRevision } from '../../services/secrets/revisions.ts';

@@ -1,6 +1,6 @@
 /**
- * Reads what the guard has counted of a new release's requests, and judges it (ADR 66). It changes nothing, so the
- * daemon uses it too. counting.ts writes both files:
+ * Reads what the guard has counted of a new release's requests, and judges it (design/traffic.md). It changes nothing,
+ * so the daemon uses it too. counting.ts writes both files:
  * - data/counting.json says what to count. It outlasts a reboot, as a trial does.
  * - counts.json has the counts of this boot.
  */

@@ -1,6 +1,6 @@
 /**
- * The files that record damage to a service's releases, and the hash that a failed trial still waits for (ADR 55).
- * verify.ts writes the results, and the daemon reads them.
+ * The files that record damage to a service's releases, and the hash that a failed trial still waits for
+ * (design/releases.md). verify.ts writes the results, and the daemon reads them.
  */
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';

@@ -1,6 +1,7 @@
 /**
- * The floor of a service on this host: no release below it starts (ADR 69). It is the name of an empty file in the base
- * directory, such as `floor-3.5`. So it cannot be half-written, it needs no free block, and the highest one counts.
+ * The floor of a service on this host: no release below it starts (design/instances.md). It is the name of an empty
+ * file in the base directory, such as `floor-3.5`. So it cannot be half-written, it needs no free block, and the
+ * highest one counts.
  */
 import { readdirSync } from 'node:fs';
 import { join } from 'node:path';

@@ -1,6 +1,6 @@
 /**
  * A worker *recycles* when it exits with 0 after some work, and expects to be started again. Its successor continues its
- * incarnation, so the trial, the soak and the count of crashes do not notice the change (ADR 57).
+ * incarnation, so the trial, the soak and the count of crashes do not notice the change (design/instances.md).
  */
 import type { ServiceProcess } from '../../services/service-host.ts';
 import { specOf } from './files.ts';

@@ -1,5 +1,6 @@
 /**
- * Reads which replicas a host should run, and which it does run (ADR 57). It changes nothing, so the daemon uses it too.
+ * Reads which replicas a host should run, and which it does run (design/instances.md). It changes nothing, so the
+ * daemon uses it too.
  *
  * The guard's record of `web` decides for the whole instance, also on a host without `web`: replicas get its release and
  * its secrets, so one start is counted and one rollback moves them all. Each replica has a record of its own from before

@@ -1,7 +1,7 @@
 /**
- * Runs schedules and one-off commands in the committed release, many at once (ADR 60). As with a job, a mark precedes
- * the start and later receives the result. Only `readRunStatus` and `unfinishedRuns` may be called outside the service's
- * request queue.
+ * Runs schedules and one-off commands in the committed release, many at once (design/instances.md). As with a job, a
+ * mark precedes the start and later receives the result. Only `readRunStatus` and `unfinishedRuns` may be called
+ * outside the service's request queue.
  */
 
 import { existsSync } from 'node:fs';

@@ -1,4 +1,4 @@
-/** Gives the process beside a share of the clients, and takes it away if that process fails (ADR 66). */
+/** Gives the process beside a share of the clients, and takes it away if that process fails (design/traffic.md). */
 import { existsSync } from 'node:fs';
 import { removeDurable } from '../../base/files.ts';
 import { readFields } from '../../base/strict-fields.ts';

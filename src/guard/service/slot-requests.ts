@@ -1,4 +1,7 @@
-/** Starts and stops the process beside, vouches for it, and makes the slots follow a start of the instance (ADR 61). */
+/**
+ * Starts and stops the process beside, vouches for it, and makes the slots follow a start of the instance
+ * (design/traffic.md).
+ */
 import { orElse, quietly, removeDurable } from '../../base/files.ts';
 import { readFields } from '../../base/strict-fields.ts';
 import { ClusterError } from '../../errors.ts';

@@ -1,4 +1,4 @@
-/** The part of a start that concerns the slots (ADR 61). No function throws for a disk error. */
+/** The part of a start that concerns the slots (design/traffic.md). No function throws for a disk error. */
 import { asClusterError } from '../../errors.ts';
 import type { Slot } from '../../ports/services.ts';
 import { releasePath } from '../../release/store.ts';

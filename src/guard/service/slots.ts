@@ -1,6 +1,6 @@
 /**
- * Reads what the two slots of `web` should run, and what they do run (ADR 61). It changes nothing, so the daemon uses it
- * too. The files, with their writers:
+ * Reads what the two slots of `web` should run, and what they do run (design/traffic.md). It changes nothing, so the
+ * daemon uses it too. The files, with their writers:
  * - process.json (`beforeStart`) names the slot that serves
  * - beside.json (the request queue; the watcher ends a share that has failed) has the order for the other slot
  * - share.json (the request queue, and the watcher once it fails) gives that slot a part of the clients

@@ -1,4 +1,7 @@
-/** Tells the proxy which process of `web` gets the requests. The route is derived from the files alone (ADR 61). */
+/**
+ * Tells the proxy which process of `web` gets the requests. The route is derived from the files alone
+ * (design/traffic.md).
+ */
 
 import { orElse } from '../../base/files.ts';
 import { within } from '../../base/within.ts';

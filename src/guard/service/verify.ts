@@ -1,4 +1,4 @@
-/** Verifies the releases of a service, and marks the damaged ones (P7, ADR 55). */
+/** Verifies the releases of a service, and marks the damaged ones (P7, design/releases.md). */
 import { existsSync } from 'node:fs';
 import { isBuildHash } from '../../base/build-hash.ts';
 import { quietly, removeDurable, writeJsonAtomic } from '../../base/files.ts';

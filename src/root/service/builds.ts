@@ -1,6 +1,7 @@
 /**
- * Gives each build a sandbox of its own (ADR 65). The package's script `service-build` watches the disk meanwhile, and
- * cleans up after the end. Except for `readBuildEnd`, these functions run as root in the service's request queue.
+ * Gives each build a sandbox of its own (design/hosts.md). The package's script `service-build` watches the disk
+ * meanwhile, and cleans up after the end. Except for `readBuildEnd`, these functions run as root in the service's
+ * request queue.
  */
 import { chmodSync, existsSync, mkdirSync, readdirSync, renameSync, rmSync, statfsSync } from 'node:fs';
 import { isIP } from 'node:net';

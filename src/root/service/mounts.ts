@@ -10,7 +10,7 @@ import type { ServicePaths } from '../../systemd/service-paths.ts';
 
 /**
  * Returns a drop-in, or '' if the release needs no mount. The service's user exists only while one of its units runs, so
- * with `handOver` the unit gives it the copies of the `writable` directories before the start (ADR 52).
+ * with `handOver` the unit gives it the copies of the `writable` directories before the start (design/instances.md).
  */
 export function prepareMounts(
   paths: ServicePaths,

@@ -1,5 +1,6 @@
 /**
- * The program in a build's sandbox (ADR 65). It runs as the build's user, and speaks protocol.ts to the daemon.
+ * The program in a build's sandbox (design/hosts.md). It runs as the build's user, and speaks protocol.ts to the
+ * daemon.
  *
  * source.ts receives the source, node.ts fetches Node.js, variables.ts makes the environment, script.ts runs the script,
  * and cache.ts bounds what stays for the next build.

@@ -1,8 +1,8 @@
 /**
  * Upgrades the supervisor itself, which would otherwise be the oldest code on its node. When a release is committed,
  * past probation and healthy, its supervisor takes over the running daemon. The original supervisor stays as the
- * parent: it forwards a stop, and resumes control if the successor exits, hangs or returns control (ADR 18). A node
- * therefore always has a supervisor (P3).
+ * parent: it forwards a stop, and resumes control if the successor exits, hangs or returns control
+ * (design/releases.md). A node therefore always has a supervisor (P3).
  */
 import { existsSync, lstatSync } from 'node:fs';
 import { join } from 'node:path';

@@ -1,6 +1,6 @@
 /**
- * Obtains, stores and renews the certificates of domains on the leader (ADR 63). For each domain it reads the record,
- * plans one step, carries it out and stores the result, until nothing is due.
+ * Obtains, stores and renews the certificates of domains on the leader (design/traffic.md). For each domain it reads
+ * the record, plans one step, carries it out and stores the result, until nothing is due.
  * - stored.ts: the records in the store
  * - plan-certificate.ts: the next step (pure)
  * - steps.ts: the local CA, the check of a name, and the ACME order
