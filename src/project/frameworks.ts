@@ -2,7 +2,7 @@
 import { existsSync, readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { readPackageJson, readProjectFile } from './project.ts';
-import { requiresPython } from './propose-build.ts';
+import { requiresPython } from './propose-python.ts';
 
 export interface Framework {
   name: string;

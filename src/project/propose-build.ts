@@ -2,7 +2,8 @@
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { decodeText } from '../base/user-text.ts';
-import { readPackageJson, readProjectFile, readStart } from './project.ts';
+import { readPackageJson, readStart } from './project.ts';
+import { pythonLines } from './propose-python.ts';
 import { findWorkspace } from './workspace.ts';
 
 export interface ProposedBuild {
@@ -92,27 +93,3 @@ function nodeLines(dir: string, { isUnattended }: BuildChoice): string[] {
 
 /** A lock file may be too large for `readProjectFile`. */
 const startOf = (dir: string, name: string): string => decodeText(readStart(join(dir, name), 1024));
-
-function pythonLines(dir: string, { isUnattended }: BuildChoice): string[] {
-  const create = 'python3 -m venv .venv';
-  const withTool = (tool: string, args: string): string[] => [
-    create,
-    'python3 -m venv .tools',
-    `.tools/bin/pip install ${tool}`,
-    `.tools/bin/${tool} ${args}`,
-    'rm -r .tools',
-  ];
-  if (has(dir, 'uv.lock')) return withTool('uv', 'sync --frozen --no-dev');
-  // The project's own scripts exist only if it is installed too.
-  const hasScripts = /^\[(project|tool\.poetry)\.scripts]/m.test(readProjectFile(dir, 'pyproject.toml'));
-  if (has(dir, 'poetry.lock')) return withTool('poetry', `install --only main${hasScripts ? '' : ' --no-root'}`);
-  // It is no lock file, and a directory that a script has built has one too.
-  if (isUnattended || !has(dir, 'requirements.txt')) return [];
-  return [create, '.venv/bin/pip install -r requirements.txt'];
-}
-
-/** Whether the project's dependencies include this package of Python. */
-export const requiresPython = (dir: string, name: string): boolean =>
-  ['requirements.txt', 'pyproject.toml'].some((file) =>
-    new RegExp(`^[^#\\n]*\\b${name}\\b`, 'im').test(readProjectFile(dir, file)),
-  );
