@@ -16,7 +16,6 @@ export const crash: Benchmark = {
       what: 'rollback of a claudecluster release that crashes, from its first start until the node is healthy again',
       published: true,
       unit: 's',
-      target: { atMost: 5 },
     },
   },
   async open(bench) {

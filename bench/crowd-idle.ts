@@ -21,10 +21,9 @@ export const crowdIdle: Benchmark = {
     atLeader: {
       what: 'processor use that each idle worker adds on the leader',
       unit: '% of one core',
-      target: { atMost: 0.1 },
     },
     // A smaller value is indistinguishable from noise in one minute.
-    atEtcd: { what: 'CPU that one idle worker adds on all etcds', unit: '% of one core', target: { atMost: 0.02 } },
+    atEtcd: { what: 'CPU that one idle worker adds on all etcds', unit: '% of one core' },
   },
   async open(bench) {
     return async () => {

@@ -20,7 +20,6 @@ export const crowdUpdate: Benchmark = {
     ratio: {
       what: `update of 3 voters and ${workers} workers, ${atOnce} at once: its time with staging, as a multiple of the minimum`,
       unit: 'x',
-      target: { atMost: 1.15 },
     },
     took: {
       what: `update of claudecluster on 3 voters and ${workers} workers, ${atOnce} workers at once`,

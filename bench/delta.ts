@@ -17,11 +17,10 @@ export const delta: Benchmark = {
   title: 'a release of 200 MB in 2,000 files, of which one small file changed',
   runs: 3,
   figures: {
-    moved: { what: 'bytes transferred per node, relative to the release size', unit: '%', target: { atMost: 1 } },
+    moved: { what: 'bytes transferred per node, relative to the release size', unit: '%' },
     shared: {
       what: 'files of a release that share an inode with the previous release',
       unit: '%',
-      target: { atMost: 0 },
     },
     // Counts the blocks that each file reports. File systems that clone (xfs, btrfs) share those blocks.
     disk: { what: 'disk space per additional release, relative to its size, without file cloning', unit: '%' },

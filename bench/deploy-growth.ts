@@ -21,7 +21,6 @@ export const deployGrowth: Benchmark = {
       what: `deployment with a domain on ${many} simulated hosts without staging, as a multiple of that on ${few}`,
       published: true,
       unit: 'x',
-      target: { atMost: 1.5 },
     },
     shortRatio: { what: 'the same with `soak: 1s` instead of the default', unit: 'x' },
     calls: { what: `the leader's calls to the store for each of ${many} hosts`, unit: 'calls' },

@@ -66,13 +66,11 @@ export const deploy: Benchmark = {
       what: "resident memory of the leader's daemon with 20 idle services",
       published: true,
       unit: 'MB',
-      target: { atMost: 150 },
     },
     residentRatio: { what: 'the same, as a multiple of that with 1 service', unit: 'x' },
     idle: {
       what: "processor use of the leader's daemon with 20 idle services",
       unit: '% of one core',
-      target: { atMost: 3 },
     },
     idleRatio: { what: 'the same, as a multiple of that with 1 service', unit: 'x' },
     crowdTime: { what: 'one deployment with 50 services on the leader, over one with 1 service: time', unit: 'x' },

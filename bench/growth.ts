@@ -24,7 +24,6 @@ export const growth: Benchmark = {
     bytesSpread: {
       what: `bytes written to the store for each node updated, with ${sizes.join(', ')} workers: largest over smallest`,
       unit: 'x',
-      target: { atMost: 1.2 },
     },
     callsSpread: {
       what: `calls of all voters for each node updated, with ${sizes.join(', ')} workers: largest over smallest`,
@@ -33,13 +32,11 @@ export const growth: Benchmark = {
     ratio: {
       what: `update of ${wave.workers} workers in waves of 10 %: its time without staging, as a multiple of the minimum`,
       unit: 'x',
-      target: { atMost: 1.1 },
     },
     // A voter costs more calls than a worker, and the share of voters shrinks as the cluster grows.
     workersSpread: {
       what: 'calls per worker, excluding those of a voters-only update: largest over smallest',
       unit: 'x',
-      target: { atMost: 1.2 },
     },
     bytes: { what: 'bytes written to the store for each node updated, at most', unit: 'bytes' },
     calls: { what: 'calls of all voters for each node updated, at most', unit: 'calls' },

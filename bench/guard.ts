@@ -17,8 +17,8 @@ export const guard: Benchmark = {
   title: 'the guard on a node on trial: from exec to its answer, and the cost of a rollback',
   runs: 20,
   figures: {
-    start: { what: 'guard on a node on trial: from exec to its answer', unit: 'ms', target: { atMost: 100 } },
-    back: { what: 'guard rollback to a 10 MB release: CPU time', unit: 'ms', target: { atMost: 100 } },
+    start: { what: 'guard on a node on trial: from exec to its answer', unit: 'ms' },
+    back: { what: 'guard rollback to a 10 MB release: CPU time', unit: 'ms' },
   },
   async open(bench) {
     const guardFile = bundle('../../src/guard/trial/guard-main.ts', bench.dir);

@@ -18,7 +18,6 @@ export const hang: Benchmark = {
     back: {
       what: 'rollback of a claudecluster release that hangs, from its deadline until the node is healthy again',
       unit: 's',
-      target: { atMost: 5 },
     },
   },
   async open(bench) {

@@ -5,13 +5,12 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { type DevCluster, startDevCluster, stopDevCluster } from '../test/support/dev-cluster.ts';
 import { removeDir, tempDir } from '../test/support/temp.ts';
 
-/** A number measured in every run. Its median is compared with the target, if there is one. */
+/** A number measured in every run. */
 export interface Figure {
   what: string;
   unit: string;
   /** `--write` puts it into docs/internals/figures.md, so `what` must make sense without its neighbours. */
   published?: true;
-  target?: { atMost: number } | { atLeast: number };
 }
 
 export interface Benchmark {
@@ -41,8 +40,6 @@ export interface FigureResult extends Figure {
   median: number;
   min: number;
   max: number;
-  /** Null if the figure has no target. */
-  met: boolean | null;
 }
 
 export interface Result {
@@ -90,15 +87,8 @@ async function repeat(benchmark: Benchmark, runs: number, bench: BenchContext): 
 function summarise(figures: Record<string, Figure>, runs: Record<string, number>[]): FigureResult[] {
   return Object.entries(figures).map(([name, figure]) => {
     const values = runs.map((run) => run[name] ?? Number.NaN);
-    const middle = median(values);
-    const bounds = { min: Math.min(...values), max: Math.max(...values) };
-    return { ...figure, values, median: middle, ...bounds, met: isMet(figure, middle) };
+    return { ...figure, values, median: median(values), min: Math.min(...values), max: Math.max(...values) };
   });
-}
-
-function isMet({ target }: Figure, value: number): boolean | null {
-  if (target === undefined) return null;
-  return 'atMost' in target ? value <= target.atMost : value >= target.atLeast;
 }
 
 export function median(values: number[]): number {

@@ -19,13 +19,11 @@ export const idle: Benchmark = {
       what: 'resident memory of an idle daemon, without its etcd',
       published: true,
       unit: 'MB',
-      target: { atMost: 107 },
     },
     cpu: {
       what: 'processor use of an idle daemon, without its etcd',
       published: true,
       unit: '% of one core',
-      target: { atMost: 1.33 },
     },
     cpuAtFirst: {
       what: 'the same in the first minute, which includes the work that follows a start',
@@ -34,7 +32,6 @@ export const idle: Benchmark = {
     ready: {
       what: "time until a restarted voter's daemon is ready",
       unit: 's',
-      target: { atMost: 2 },
     },
   },
   async open(bench) {

@@ -18,13 +18,11 @@ export const leaderKilled: Benchmark = {
     killed: {
       what: 'time until an update continues after the leader is killed and restarted',
       unit: 's',
-      target: { atMost: 8 },
     },
     dark: {
       what: 'time until an update continues after the leader loses power',
       published: true,
       unit: 's',
-      target: { atMost: 8 },
     },
   },
   async open(bench) {

@@ -1,4 +1,4 @@
-/** The command line of `npm run bench`. A missed target is reported but does not fail the command. */
+/** The command line of `npm run bench`. */
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
@@ -40,7 +40,7 @@ const help = `Usage: npm run bench -- [--only NAME]… [--runs N] [--json] [--wr
   --runs N      override each benchmark's number of runs
   --json        print the results as one JSON document on stdout
   --write       update the figures that are published in docs/internals/figures.md
-Exit codes: 0 measured (also when a target is missed) · 1 a benchmark could not be measured · 2 usage
+Exit codes: 0 measured · 1 a benchmark could not be measured · 2 usage
 `;
 
 /** Returns the exit code. */

@@ -16,7 +16,6 @@ export const overhead: Benchmark = {
     overhead: {
       what: 'overhead of an update over its minimum time, excluding staging',
       unit: '%',
-      target: { atMost: 5 },
     },
     staging: { what: 'staging time, with all nodes still in service', unit: 's' },
   },

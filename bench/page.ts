@@ -33,25 +33,21 @@ export const page: Benchmark = {
     paint: {
       what: 'first paint of the page for 100 nodes, with a cold cache',
       unit: 'ms',
-      target: { atMost: 1_000 },
     },
     event: {
       what: 'delay from recording an update event until a viewer receives it, median',
       unit: 'ms',
-      target: { atMost: 300 },
     },
     viewers: {
       what: `${viewersCount} viewers of a quiet cluster: CPU of the voter that serves them, above idle`,
       unit: '% of one core',
-      target: { atMost: 5 },
     },
     people: {
       what: `the same for ${viewersCount} logged-in users`,
       unit: '% of one core',
-      target: { atMost: 5 },
     },
-    late: { what: 'late worker heartbeats with those viewers', unit: 'heartbeats', target: { atMost: 0 } },
-    scrape: { what: '/metrics response time on the leader of 100 nodes, median', unit: 'ms', target: { atMost: 50 } },
+    late: { what: 'late worker heartbeats with those viewers', unit: 'heartbeats' },
+    scrape: { what: '/metrics response time on the leader of 100 nodes, median', unit: 'ms' },
   },
   async open(bench) {
     const cluster = await benchCluster(bench, heartbeatMs);

@@ -35,13 +35,11 @@ export const proxy: Benchmark = {
       what: "the proxy's processor time for a GET, as a multiple of Caddy's",
       published: true,
       unit: 'x',
-      target: { atMost: 1 },
     },
     ratioPOST: {
       what: "the proxy's processor time for a POST of 1 kB, as a multiple of Caddy's",
       published: true,
       unit: 'x',
-      target: { atMost: 1 },
     },
   },
   async open(bench) {

@@ -5,10 +5,10 @@ import { withResults } from './report.ts';
 const result = (name: string, median: number): Result => ({
   name,
   title: name,
-  figures: [{ what: `time of ${name}`, unit: 's', values: [median], median, min: median, max: median, met: null }],
+  figures: [{ what: `time of ${name}`, unit: 's', values: [median], median, min: median, max: median }],
 });
 const table = (names: string) => `<!-- figures: ${names} -->\n<!-- end of figures -->\n`;
-const medians = (page: string) => [...page.matchAll(/time of (\S+) \(s\) \|[^|]*\| (\S+)/g)].map((row) => row.slice(1));
+const medians = (page: string) => [...page.matchAll(/time of (\S+) \(s\) \| (\S+)/g)].map((row) => row.slice(1));
 
 describe('the page of figures', () => {
   const empty = `${table('gap gap-disk')}text between\n${table('deploy')}`;

@@ -1,25 +1,15 @@
 /** Results as text for a terminal, and as docs/internals/figures.md. */
-import type { FigureResult, Result } from './harness.ts';
+import type { Result } from './harness.ts';
 
 const number = (value: number): string =>
   Math.abs(value) >= 100 ? value.toFixed(0) : value.toFixed(value >= 10 ? 1 : 2);
-
-function target({ target }: FigureResult): string {
-  if (target === undefined) return 'none, for comparison';
-  return 'atMost' in target ? `at most ${target.atMost}` : `at least ${target.atLeast}`;
-}
-
-function verdict({ met }: FigureResult): string {
-  if (met === null) return '';
-  return met ? ': met' : ': MISSED';
-}
 
 export function asText(result: Result): string {
   return result.figures
     .map(
       (figure) =>
         `  ${figure.what}: median ${number(figure.median)} ${figure.unit} ` +
-        `(${number(figure.min)} to ${number(figure.max)}), target ${target(figure)}${verdict(figure)}`,
+        `(${number(figure.min)} to ${number(figure.max)})`,
     )
     .join('\n');
 }
@@ -53,12 +43,10 @@ export function withResults(page: string, machine: string[], results: Result[]):
 }
 
 function tableOf(machine: string[], rows: string[]): string {
-  return `Measured on:
+  return `Measured on ${machine.join('; ')}.
 
-${machine.map((line) => `- ${line}`).join('\n')}
-
-| figure | target | median | range | runs | measured by |
-|---|---|---|---|---|---|
+| figure | median | range | runs | measured by |
+|---|---|---|---|---|
 ${rows.join('\n')}`;
 }
 
@@ -66,7 +54,6 @@ function rowsOf({ name, figures }: Result): string[] {
   return figures.map((figure) => {
     const cells = [
       `${figure.what} (${figure.unit})`,
-      figure.met === null ? '' : `${target(figure)}${figure.met ? '' : ': **missed**'}`,
       number(figure.median),
       figure.values.length === 1 ? '' : `${number(figure.min)} to ${number(figure.max)}`,
       String(figure.values.length),

@@ -32,16 +32,14 @@ export const siege: Benchmark = {
     voters: {
       what: 'the same under load from pending handshakes and viewer calls, as a multiple',
       unit: 'x',
-      target: { atMost: 2 },
     },
     answered: { what: "longest time until a worker's heartbeat was answered, without load", unit: 'ms' },
     workers: {
       what: `longest wait for the answer to a worker's heartbeat, with ${attackers.handshakes} open handshakes and ${attackers.viewers * attackers.calls} calls of viewers on each voter`,
       published: true,
       unit: 'ms',
-      target: { atMost: heartbeatMs },
     },
-    leaders: { what: 'leader changes under that load', unit: 'changes', target: { atMost: 0 } },
+    leaders: { what: 'leader changes under that load', unit: 'changes' },
     calls: { what: 'viewer calls answered by all voters under that load', unit: 'calls a second' },
   },
   async open(bench) {

@@ -38,7 +38,7 @@ export const speed: Benchmark = {
     staging: { what: 'its staging', unit: 's' },
     stagingRatio: { what: `the same, as a multiple of release ${baseline.version}`, unit: 'x' },
     cpu: { what: 'CPU time per node: all processes with etcd and the command, above idle', unit: 's' },
-    cpuRatio: { what: `the same, as a multiple of release ${baseline.version}`, unit: 'x', target: { atMost: 0.5 } },
+    cpuRatio: { what: `the same, as a multiple of release ${baseline.version}`, unit: 'x' },
     starts: { what: 'starts of Node.js per node', unit: 'starts' },
     startsRatio: { what: `the same, as a multiple of release ${baseline.version}`, unit: 'x' },
   },

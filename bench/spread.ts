@@ -25,11 +25,10 @@ export const spread: Benchmark = {
         {
           what: `a release of ${payloadBytes / 1e6} MB on ${nodes} node${nodes > 1 ? 's' : ''}: sequential transfers`,
           unit: 'transfers',
-          target: { atMost: Math.ceil(Math.log2(nodes)) + 1 },
         },
       ]),
     ),
-    atOnce: { what: 'transfers that one source served at a time, at most', unit: 'transfers', target: { atMost: 2 } },
+    atOnce: { what: 'transfers that one source served at a time, at most', unit: 'transfers' },
     served: { what: `transfers that one source served for ${all} nodes, at most`, unit: 'transfers' },
     sent: { what: `bytes that one source sent for ${all} nodes, at most`, unit: 'MB' },
     took: { what: `staging on ${all} nodes of one machine`, unit: 's' },

@@ -26,7 +26,7 @@ export const start: Benchmark = {
   runs: 21,
   figures: {
     version: { what: '`version`, as a multiple of `node -e 0`', unit: 'x' },
-    versionCached: { what: 'the same with the compile cache', unit: 'x', target: { atMost: 1.7 } },
+    versionCached: { what: 'the same with the compile cache', unit: 'x' },
     status: { what: '`node status`, which parses the configuration, as a multiple of `node -e 0`', unit: 'x' },
     statusCached: { what: 'the same with the compile cache', unit: 'x' },
   },

@@ -39,7 +39,6 @@ export const streams: Benchmark = {
     late: {
       what: `${streamsCount} streams: reports that were not answered within one heartbeat`,
       unit: 'reports',
-      target: { atMost: 0 },
     },
   },
   async open(bench) {

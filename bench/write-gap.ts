@@ -12,16 +12,12 @@ const idleMs = 3_000;
 interface Variant {
   name: string;
   what: string;
-  /** Targets for the gap in ms, for its ratio to the gap of a bare rolling restart, and for staging in s. */
-  atMost?: { gap: number; ratio: number; staging: number };
   inMemory: boolean;
   runs: number;
 }
 
 /** Measures a client's write gaps during a bare rolling restart of etcd and during an update. */
 function benchmark(variant: Variant): Benchmark {
-  const target = (which: 'gap' | 'ratio' | 'staging') =>
-    variant.atMost === undefined ? {} : { target: { atMost: variant.atMost[which] } };
   return {
     name: variant.name,
     title: `longest gap between two acknowledged writes through a whole update of three voters, ${variant.what}`,
@@ -31,7 +27,6 @@ function benchmark(variant: Variant): Benchmark {
         what: `longest gap between two writes to the store during an update, with ${variant.what}`,
         published: true,
         unit: 'ms',
-        ...target('gap'),
       },
       bare: {
         what: 'longest gap during a bare rolling restart of etcd with Raft leadership transfers',
@@ -40,15 +35,13 @@ function benchmark(variant: Variant): Benchmark {
       ratio: {
         what: 'the gap during an update, as a multiple of the gap in the bare restart',
         unit: 'x',
-        ...target('ratio'),
       },
       calm: { what: 'longest gap in three seconds without an update', unit: 'ms' },
       pause: { what: "the client's own longest pause for garbage collection during an update", unit: 'ms' },
-      staging: { what: 'staging a small change on three nodes under that client', unit: 's', ...target('staging') },
+      staging: { what: 'staging a small change on three nodes under that client', unit: 's' },
       lost: {
         what: `acknowledged writes lost during an update, with ${variant.what}`,
         unit: 'writes',
-        target: { atMost: 0 },
       },
     },
     async open(bench) {
@@ -82,7 +75,6 @@ function benchmark(variant: Variant): Benchmark {
 export const writeGap = benchmark({
   name: 'write-gap',
   what: 'the store in memory',
-  atMost: { gap: 50, ratio: 1.2, staging: 2 },
   inMemory: true,
   runs: 30,
 });

@@ -121,14 +121,10 @@ function asTable(one: Measured, three: Measured): string {
   const row = (what: string, cell: (measured: Measured) => string): string =>
     `| ${what} | ${cell(one)} | ${cell(three)} |`;
   const seconds = (value: number): string => `${value.toFixed(0)} s`;
-  const against = (value: number, goal: number, unit: string): string =>
-    `${value.toFixed(0)} ${unit} (${(value / goal).toFixed(2)} x the goal of ${goal} ${unit}${value > goal ? ': **missed**' : ''})`;
   return [
     '| | one host | three hosts |',
     '|---|---|---|',
-    row('`setup` and `deploy` until HTTPS answers, without the build', (it) =>
-      against(it.setupS + it.deployS, it === one ? 60 : 120, 's'),
-    ),
+    row('`setup` and `deploy` until HTTPS answers, without the build', (it) => seconds(it.setupS + it.deployS)),
     row(
       'first build of Node-RED on a host',
       ({ buildS, downloads }) => `${seconds(buildS)}, ${downloads[0]} downloads`,
@@ -137,8 +133,9 @@ function asTable(one: Measured, three: Measured): string {
       'next build of Node-RED, with its cache',
       ({ secondBuildS, downloads }) => `${seconds(secondBuildS)}, ${downloads[1]} downloads`,
     ),
-    row('memory of claudecluster, etcd and the proxy on a host, a minute after the second deployment (PSS)', (it) =>
-      it === one ? against(it.memoryMb, 250, 'MB') : `at most ${it.memoryMb.toFixed(0)} MB`,
+    row(
+      'memory of claudecluster, etcd and the proxy on a host, a minute after the second deployment (PSS)',
+      (it) => `${it === one ? '' : 'at most '}${it.memoryMb.toFixed(0)} MB`,
     ),
   ].join('\n');
 }

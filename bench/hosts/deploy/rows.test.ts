@@ -11,17 +11,17 @@ const costs = (seconds: number, cpuSeconds: number): Costs => ({
 
 const table = (...columns: Column[]): string => deploymentTable(columns, 100_000, 'figures');
 
-it('the comparison of deployments judges each goal by the ratio to the script', () => {
+it('the comparison of deployments gives each figure with its ratio to the script', () => {
   const text = table({ method: claudecluster, nodeRed: costs(22, 27) }, { method: script, nodeRed: costs(20, 20) });
-  expect(text).toContain('one changed file | 22.0 s (1.10 x) | 20.0 s | 1.15 x: met |');
-  expect(text).toContain('| 27.0 s (1.35 x) | 20.0 s | 1.3 x: **missed** |');
+  expect(text).toContain('one changed file | 22.0 s (1.10 x) | 20.0 s |\n');
+  expect(text).toContain('| 27.0 s (1.35 x) | 20.0 s |');
   expect(text).not.toContain('disk');
 });
 
-it('the comparison of deployments judges no ratio without the script, and memory by the largest process', () => {
+it('the comparison of deployments gives no ratio without the script, and the memory of each process', () => {
   const peaks = { client: 120e6, daemon: 310e6 };
   const manyFiles = { cpuSeconds: 9, firstPeaks: peaks, changePeaks: peaks };
   const text = table({ method: claudecluster, nodeRed: costs(22, 27), manyFiles });
-  expect(text).toContain('one changed file | 22.0 s |  |');
-  expect(text).toContain('| client 120, daemon 310 MB | 300 MB: **missed** |');
+  expect(text).toContain('one changed file | 22.0 s |\n');
+  expect(text).toContain('| client 120, daemon 310 MB |');
 });
