@@ -168,7 +168,6 @@ async function runOn(
     happened: [...notes, ...(record === null ? [] : [summary(record)])].join('; '),
     healthyMs: healthyAtMs - (injector.firstFaultMs() ?? healthyAtMs),
     gapMs: report.longestGapMs,
-    writes: report.acknowledged,
     promises: running.promises,
   });
 }

@@ -8,7 +8,6 @@ export interface Row {
   healthyMs: number;
   /** The longest time between two acknowledged writes, in ms. */
   gapMs: number;
-  writes: number;
   promises: string;
 }
 
@@ -40,13 +39,13 @@ export function sectionText(section: string, rows: Row[]): string {
   const cell = (text: string): string => text.replaceAll('|', '\\|');
   const lines = rows.map(
     (row) =>
-      `| ${cell(row.fault)} | ${cell(row.happened)} | ${(row.healthyMs / 1000).toFixed(1)} s | ${gapText(row.gapMs)} | 0 of ${row.writes} | ${row.promises} |`,
+      `| ${cell(row.fault)} | ${cell(row.happened)} | ${(row.healthyMs / 1000).toFixed(1)} s | ${gapText(row.gapMs)} | ${row.promises} |`,
   );
   return [
     `### ${section}`,
     '',
-    '| fault | what happened | time to healthy | longest write gap | acknowledged writes lost | promise |',
-    '|---|---|---|---|---|---|',
+    '| fault | what happened | time to healthy | longest write gap | promise |',
+    '|---|---|---|---|---|',
     ...lines,
     '',
   ].join('\n');
