@@ -9,14 +9,21 @@ const leftOut = ['.gitignore', '.venv', 'node_modules', '__pycache__'];
 const codeOrLink = /^```.*?^```|`[^`\n]*`|(?<=\]\()(?!\w+:)([^)#\s]+)/gms;
 
 /**
- * The pages of the three folders of docs/ move to the top of `out`, because the alerts of earlier releases link to them
- * there. All other files keep their paths. Throws if a link leads nowhere.
+ * The pages of docs/ and of its folders move to the top of `out`, because the alerts of earlier releases link to
+ * them there. The index becomes index.md, beside the project's README.md. All other files keep their paths.
+ * Throws if a link leads nowhere.
  * @param {string} repo
  * @param {string} out
  */
 export async function copyManual(repo, out) {
   /** @param {string} path */
-  const packaged = (path) => join(out, path.replace(/^docs(\/(guides|operating|internals))?(\/|$)/, ''));
+  const packaged = (path) =>
+    join(
+      out,
+      path === 'docs/README.md'
+        ? 'index.md'
+        : path.replace(/^docs(\/(guides|reference|operating|internals))?(\/|$)/, ''),
+    );
   // The loop also visits the paths that it adds.
   const paths = new Set(roots);
   for (const path of paths) {

@@ -10,6 +10,7 @@ const longerFiles = [
   'service-process',
   'service-settings',
   'transfers',
+  'tutorial',
 ].map((name) => `test/hosts/${name}.test.ts`);
 
 /**

@@ -1,8 +1,9 @@
 /**
  * Checks the documentation's commands against the command line, and its links and paths against the repository.
- * test/hosts/first-steps.test.ts runs the commands of install.md, and journey.test.ts those of the README.
+ * test/hosts/first-steps.test.ts runs the commands of install.md, tutorial.test.ts those of the tutorial, and
+ * journey.test.ts those of the README.
  */
-import { basename } from 'node:path';
+import { basename, relative } from 'node:path';
 import { describe, expect, it } from 'vitest';
 import { run } from '../../src/cli/testing/fakes.ts';
 import { allPages, brokenLinks, missingLines, missingPaths, readDocument, repositoryPaths } from './manual.ts';
@@ -55,24 +56,24 @@ describe('the documentation', () => {
     expect([...brokenLinks(page, text), ...missingPaths(text, paths)]).toEqual([]);
   });
 
-  it('has a link in the README to every page for users', () => {
-    const readme = readDocument('README.md');
-    const forUsers = pages.filter((page) => /^docs\/(guides|operating)\//.test(page));
-    expect(forUsers.filter((page) => !readme.includes(`](${page})`))).toEqual([]);
+  it('has a link in the index to every page for users', () => {
+    const index = readDocument('docs/README.md');
+    const forUsers = pages.filter((page) => /^docs\/(tutorial|guides|reference|operating)\b/.test(page));
+    expect(forUsers.filter((page) => !index.includes(`](${relative('docs', page)})`))).toEqual([]);
   });
 
   it('gives no two pages the same name, because the package puts them into one directory', () => {
-    const names = manual.filter((page) => page.startsWith('docs/')).map((page) => basename(page));
+    const names = manual.filter((page) => /^docs\/(\w+\/)?[^/]+$/.test(page)).map((page) => basename(page));
     expect(names.filter((name, at) => names.indexOf(name) !== at)).toEqual([]);
   });
 
-  it('has a README of at most 120 lines whose first screen has the demo, the tests and the two commands', () => {
+  it('has a README of at most 120 lines whose first screen has the two commands, the demo and the tests', () => {
     const lines = readDocument('README.md').split('\n');
     expect(lines.length).toBeLessThanOrEqual(120);
     const commands = lines
       .slice(0, 20)
       .flatMap((line) => /^(npm (run )?|claudecluster )\w+(?= )/.exec(line)?.[0] ?? []);
-    expect(commands).toEqual(['npm run demo', 'npm test', 'claudecluster setup', 'claudecluster deploy']);
+    expect(commands).toEqual(['claudecluster setup', 'claudecluster deploy', 'npm run demo', 'npm test']);
   });
 
   it('fails its check for a wrong link, heading or path', () => {
