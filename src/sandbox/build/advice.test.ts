@@ -16,7 +16,19 @@ it.each([
   [1, 'error: externally-managed-environment', 'virtual environment'],
   [127, 'node: error while loading shared libraries: libatomic.so.1: cannot open shared object file', 'that library'],
   [137, 'Killed', '`buildMemory`'],
-  [134, 'FATAL ERROR: Reached heap limit Allocation failed - JavaScript heap out of memory', '`buildMemory`'],
+  [134, 'FATAL ERROR: Reached heap limit Allocation failed - JavaScript heap out of memory', '`buildMemory: 4096M`'],
+  [
+    134,
+    'Mark-Compact 380.1 (390.5) -> 379.2 (391.0) MB\nJavaScript heap out of memory',
+    '`export NODE_OPTIONS=--max-old-space-size=768`',
+  ],
+  [2, 'tar: a/b: Cannot open: Function not implemented', '`bsdtar`'],
+  [
+    2,
+    'error: No interpreter found for Python 3.14 in managed installations or search path',
+    '--python /usr/bin/python3',
+  ],
+  [1, 'Current Python version (3.11.2) is not allowed by the project (>=3.14).', '`requires-python`'],
   [2, 'error TS2322', 'fix the cause'],
 ])('a build that exits with %i after %j gets the advice %j', (exitCode, output, advice) => {
   expect(adviseOn({ exitCode, output: `${output}\n`, hasNode: false })).toContain(advice);

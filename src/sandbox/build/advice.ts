@@ -16,7 +16,16 @@ const moreMemory = 'the build probably ran out of memory: raise `buildMemory` in
 
 /** The first match counts. */
 const symptoms: [RegExp, string][] = [
-  [/JavaScript heap out of memory|Killed signal terminated program|\bsignal:? SIGKILL/, moreMemory],
+  [/Killed signal terminated program|\bsignal:? SIGKILL/, moreMemory],
+  // The sandbox cannot filter the modes of openat2, which newer versions of GNU tar need, so it blocks the call.
+  [
+    /\btar: .*Function not implemented/,
+    `this host's tar cannot unpack in the sandbox: use \`bsdtar\` in its place, ${install('libarchive-tools')}`,
+  ],
+  [
+    /No interpreter found for Python|project's Python requirement|Python version .* is not (allowed|supported) by the project/,
+    "a build has only the host's Python: allow its version in `requires-python`, lock again, and give `uv sync` the option `--python /usr/bin/python3`",
+  ],
   [/ensurepip is not\s+available|No module named '?(ensurepip|venv)/, install('python3-venv')],
   [/Python\.h: No such file/, install('build-essential', 'python3-dev')],
   [/pg_config executable not found|libpq-fe\.h: No such file/, install('build-essential', 'python3-dev', 'libpq-dev')],
@@ -54,7 +63,17 @@ function adviseOnProgram(program: string, hasNode: boolean): string {
   return `add ${program} to the project's dependencies, or its Debian package to \`packages\` in the manifest and run \`claudecluster setup\``;
 }
 
+/** Node.js limits its heap to a part of the memory without swap, so `buildMemory` alone may change nothing. */
+function adviseOnHeap(output: string): string {
+  // V8 prints its last collections, as in "380.1 (390.5) -> 379.2 (391.0) MB".
+  const usedMiB = Number([...output.matchAll(/-> (\d+)\.\d \([\d.]+\) MB/g)].at(-1)?.[1] ?? 1536);
+  const heapMiB = Math.ceil((2 * usedMiB) / 384) * 384 || 384;
+  const line = `export NODE_OPTIONS=--max-old-space-size=${heapMiB}`;
+  return `the heap of Node.js is full: begin \`build\` with \`${line}\`, and set \`buildMemory: ${(heapMiB / 3) * 4}M\` or more in the manifest. A host with less available memory needs swap`;
+}
+
 export function adviseOn({ exitCode, output, hasNode }: Failure): string {
+  if (output.includes('JavaScript heap out of memory')) return adviseOnHeap(output);
   if (exitCode === 137) return moreMemory;
   const missing = [
     ...output.matchAll(/: ([\w./+-]{1,100}): (?:command )?not found$|spawn ([\w.+-]{1,100}) ENOENT/gm),

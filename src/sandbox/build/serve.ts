@@ -19,6 +19,7 @@ import type { Variables } from '../../services/environment.ts';
 import { readFrames, writeFrame } from '../../services/one-off-protocol.ts';
 import { createMask } from '../../services/secrets/mask.ts';
 import { buildCache, closeCache, emptyDirectory, openCache } from './cache.ts';
+import { takeHomeFiles } from './home-files.ts';
 import { installNode, moveNodeInto } from './node.ts';
 import { runScript } from './script.ts';
 import { findSecrets, passwordsIn } from './secrets.ts';
@@ -103,6 +104,7 @@ async function build(
     const output = findOutput(workDir, recipe.output);
     if (recipe.node !== undefined) await moveNodeInto(output, cache.node);
     const { source, notes } = await packBuilt(workDir, order, gitCommit);
+    notes.push(...(await takeHomeFiles(cache, recipe.output)));
     return { source, notes: [...notes, ...(await findSecrets(source, host.secrets))] };
   } finally {
     for (const line of await closeCache(cache).catch(() => [])) await say(line);
