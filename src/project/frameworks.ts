@@ -1,6 +1,7 @@
 /** What a proposal knows about common servers. docs/guides/frameworks.md has complete manifests for some of them. */
 import { existsSync, readdirSync } from 'node:fs';
 import { join } from 'node:path';
+import { findJars } from './jar.ts';
 import { readPackageJson, readProjectFile } from './project.ts';
 import { requiresPython } from './propose-python.ts';
 
@@ -8,6 +9,8 @@ export interface Framework {
   name: string;
   /** Its usual port. The proposed command makes it listen on PORT. */
   port: number;
+  /** No known option makes it listen on PORT. */
+  hasFixedPort?: true;
   /** The command, for a project that names none. */
   start?: string;
   /** It replaces the start script of package.json too. */
@@ -165,6 +168,21 @@ const springBoot: Detect = (dir) => {
   const jar = jars.find((path) => /^[\w./-]+(?<!-plain|-sources|-javadoc)\.jar$/.test(path));
   return { name: 'Spring Boot', port: 8080, ...(jar && { start: `java -jar ${jar} --server.port=$PORT` }) };
 };
+
+/** For a project with exactly one executable jar. Projects in other languages carry jars too, so ask this last. */
+export function detectJar(dir: string): Framework | null {
+  const [jar, ...others] = findJars(dir);
+  if (jar === undefined || others.length > 0) return null;
+  const [path, port] = [jar.path.replace(/[^\p{L}\p{N}_./+-]/gu, '\\$&'), 8080];
+  if (jar.mainClass.startsWith('org.springframework.boot.'))
+    return { name: 'Spring Boot', port, start: `java -jar ${path} --server.port=$PORT` };
+  if (jar.mainClass.startsWith('io.quarkus.'))
+    return { name: 'Quarkus', port, start: `java -Dquarkus.http.port=$PORT -jar ${path}` };
+  const notes = [
+    `The proposal assumes that the jar listens on ${port}, or reads PORT. If it does not, correct \`port\`.`,
+  ];
+  return { name: 'Java', port, hasFixedPort: true, start: `java -jar ${path}`, notes };
+}
 
 /** These say only that the project is a server. */
 const library: Detect = (dir, line) => {

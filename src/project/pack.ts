@@ -20,6 +20,7 @@ import { draftRelease } from './draft-release.ts';
 import { draftSource } from './draft-source.ts';
 import { checkEnvironment } from './environments.ts';
 import { visible } from './field-types.ts';
+import { adviseOnManifest } from './first-manifest.ts';
 import { readGitIgnore } from './git-ignore.ts';
 import { ignoreFile, readIgnoreRules } from './ignore-rules.ts';
 import { notesOnInherited } from './inherited-addresses.ts';
@@ -34,6 +35,7 @@ import {
 import { notesOnManifest, notesOnScript } from './manifest-notes.ts';
 import { chooseNode } from './node-version.ts';
 import { askGit, findRepository, type Git, pathBelow, readPackageJson } from './project.ts';
+import { checkPythonVersion } from './python-version.ts';
 import { checkOneWayVersion } from './quorum-fields.ts';
 import type { Tree } from './read-tree.ts';
 import { notesOnEngines, notesOnNativeModules } from './runtime-notes.ts';
@@ -166,7 +168,7 @@ function readManifest(
   const file = findManifest(project);
   if (file !== null) return { content: readManifestFile(file), name: basename(file), isInProject: true };
   throw new ClusterError('not-found', `${path} has no ${manifestName}`, {
-    next: 'create it with two lines such as `name: shop` and `run: node server.js`, or pass --manifest FILE',
+    next: `${adviseOnManifest(project)}, or pass --manifest FILE`,
   });
 }
 
@@ -219,6 +221,7 @@ async function packProject(project: string, options: FullOptions): Promise<Omit<
   });
 
   if (build !== undefined) {
+    notes.push(...checkPythonVersion(root, build.script, hostsOf(manifest, nodes)));
     const { node, notes: nodeNotes } = chooseNode(root, repository, build);
     const { node: _runtime, ...settings } = build;
     const { draft, ...found } = await draftSource(

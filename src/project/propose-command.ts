@@ -9,6 +9,8 @@ import type { ProposedBuild } from './propose-build.ts';
 const scriptCall =
   /(?<=^|&& |; )((?:\w+=\S* )*)(?:npm|pnpm|yarn) (?:run(?:-script)? )?([\w:.-]+)(?: --(?= ))?(?= |;|$)/g;
 
+const pythonRunner = /(?<=^|\s)(?:uv|poetry) run (?:--(?:frozen|locked|no-sync|no-dev)? )*(?!-)(\S+\.py\b)?/g;
+
 /** Replaces `npm start` and `npm run NAME` with their scripts, because a host may have no npm. */
 export function resolveScripts(
   dir: string,
@@ -29,7 +31,11 @@ export function resolveScripts(
       notes.push(...hooks.map((hook) => `The script ${hook} of package.json is left out. ${remedy}`));
       return variables + resolve(script);
     });
-  return { line: resolve(line), notes };
+  // The release has the virtual environment, but not the tool that made it.
+  const direct = build?.bins.includes('.venv/bin')
+    ? line.replace(pythonRunner, (_, script?: string) => (script ? `python ${script}` : ''))
+    : line;
+  return { line: resolve(direct), notes };
 }
 
 /** A shell splits a variable that is a whole word, such as $JAVA_OPTS, and drops it if it is empty. */

@@ -6,7 +6,9 @@ import { isPartName, isServiceName, partNameRule } from '../base/service-names.t
 import { isRecord } from '../base/strict-fields.ts';
 import { findPasteArtifact } from '../base/user-text.ts';
 import { processesMax } from '../release/service-spec.ts';
-import { detectFramework, type Framework } from './frameworks.ts';
+import { isPhp } from './first-manifest.ts';
+import { detectFramework, detectJar, type Framework } from './frameworks.ts';
+import { proposeJava } from './jar.ts';
 import { readPackageJson, readProjectFile, readStart } from './project.ts';
 import { type BuildChoice, type ProposedBuild, proposeBuild } from './propose-build.ts';
 import { commandOf, resolveScripts } from './propose-command.ts';
@@ -56,16 +58,19 @@ export function proposeManifest(dir: string, options: ProposalOptions = {}): Pro
       : fromStartScript(dir);
   // A worker shares its project with a server, but none of the server's settings.
   const hasNoWeb = declared !== null && declared.line === undefined;
-  const framework = hasNoWeb
+  const detected = hasNoWeb
     ? null
     : detectFramework(dir, resolveScripts(dir, declared?.line ?? '').line, build !== null, options.domain?.[0]);
-  const guess =
-    (isBuilt || framework?.buildOutput ? null : declared) ??
-    fromFramework(framework) ??
+  const known =
+    (isBuilt || detected?.buildOutput ? null : declared) ??
+    fromFramework(detected) ??
     fromMainFile(dir, build) ??
     fromPyproject(dir, build) ??
     fromExecutable(dir);
-  if (guess === null) return null;
+  const framework = known === null ? detectJar(dir) : detected;
+  const guess = known ?? fromFramework(framework);
+  // Only Heroku's buildpack has the servers that this script starts.
+  if (guess === null || guess.line?.includes('heroku-php-')) return null;
   // Without its virtual environment, this directory cannot have been built.
   if (options.build?.isUnattended && guess.line?.startsWith('.venv/') && !existsSync(join(dir, '.venv')))
     return proposeManifest(dir, { ...options, build: { isUnattended: false } });
@@ -77,14 +82,21 @@ export function proposeManifest(dir: string, options: ProposalOptions = {}): Pro
   const { PORT, ...variables } = command?.variables ?? {};
   const found = web === null ? null : findPort(dir, web.line, framework?.port ?? (guess.listens && 3000));
   // Behind the proxy the host chooses the port, so that two releases can run side by side.
-  const port = domain === undefined || found?.isFixed ? found?.port : undefined;
+  const port = domain === undefined || found?.isFixed || framework?.hasFixedPort ? found?.port : undefined;
   const { health, env: defaults, stopSignal, ...settings } = framework?.fields ?? {};
   // Other processes would inherit these from the top level.
   const own = present({ env: others.length > 0 ? variables : undefined, stopSignal });
   const isApart = others.length > 0 && Object.keys(own).length > 0;
+  const java = [guess.line, ...procfile.lines.values()].some((line) => /(^|\s)java\s/.test(line ?? ''))
+    ? proposeJava(dir)
+    : null;
+  // Scripts deploy such projects to hosts with another Java, for which `packages` would be refused.
+  const keepsJava = options.build === undefined || (options.build.isUnattended && known !== null);
+  const packages = [...(build?.packages ?? []), ...(keepsJava ? [] : (java?.packages ?? []))];
   const fields = present({
     name: proposeName(dir),
     ...(build && buildFieldsOf(build, framework)),
+    packages: packages.length > 0 ? packages : undefined,
     run: command?.run,
     domain: domain?.length === 1 ? domain[0] : domain,
     port,
@@ -103,8 +115,10 @@ export function proposeManifest(dir: string, options: ProposalOptions = {}): Pro
     },
   });
   const hints = web === null ? [] : [port || domain ? '' : '# port: 3000\n', health ? '' : '# health: /healthz\n'];
-  const notes = [procfile, web, ...others, release, framework, proxied].flatMap((part) => part?.notes ?? []);
-  if (build?.packages.length) notes.push('`claudecluster setup` installs `packages` on hosts that lack them.');
+  const notes = [procfile, web, ...others, release, framework, proxied, java].flatMap((part) => part?.notes ?? []);
+  if (keepsJava && java?.packages.length)
+    notes.push(`If the hosts have no Java, add \`packages: [${java.packages}]\`.`);
+  if (packages.length > 0) notes.push('`claudecluster setup` installs `packages` on hosts that lack them.');
   return {
     source: guess.source,
     hasWeb: web !== null,
@@ -113,13 +127,12 @@ export function proposeManifest(dir: string, options: ProposalOptions = {}): Pro
   };
 }
 
-function buildFieldsOf({ lines, packages }: ProposedBuild, framework: Framework | null): Fields {
+function buildFieldsOf({ lines }: ProposedBuild, framework: Framework | null): Fields {
   const all = [...lines, ...(framework?.afterInstall ?? [])];
   const isShort = all.length <= 2 && all.join().length < 60;
   return {
     build: isShort ? all.join(' && ') : `${all.join('\n')}\n`,
     buildOutput: framework?.buildOutput,
-    packages: packages.length > 0 ? packages : undefined,
   };
 }
 
@@ -237,13 +250,20 @@ function readProcfile(dir: string): { lines: Map<string, string>; notes: string[
   return { lines, notes };
 }
 
-const fromStartScript = (dir: string): Guess | null =>
-  readPackageJson(dir)?.scripts?.start?.trim() ? { source: 'package.json', line: 'npm start' } : null;
+function fromStartScript(dir: string): Guess | null {
+  if (!readPackageJson(dir)?.scripts?.start?.trim()) return null;
+  const buildsAssets = /\b(vite|webpack|encore|mix|gulp|grunt|parcel|wp-scripts|watch)\b/.test(
+    resolveScripts(dir, 'npm start').line,
+  );
+  return buildsAssets && isPhp(dir) ? null : { source: 'package.json', line: 'npm start' };
+}
 
 const fromFramework = (framework: Framework | null): Guess | null =>
   framework?.start === undefined ? null : { source: `the files of ${framework.name}`, line: framework.start };
 
 function fromMainFile(dir: string, build: ProposedBuild | null): Guess | null {
+  // Beside PHP, index.js and app.js are for the browser.
+  if (isPhp(dir) && !existsSync(join(dir, 'server.js'))) return null;
   const project = readPackageJson(dir);
   const built = build !== null && project?.scripts?.build ? project.main : undefined;
   const main = project && (firstPresent(dir, ['server.js', project.main ?? '', 'index.js', 'app.js']) ?? built);
@@ -266,9 +286,12 @@ function fromPyproject(dir: string, build: ProposedBuild | null): Guess | null {
   return line === undefined ? null : { source, line };
 }
 
+/** Hidden files, the tools of Java's and PHP's frameworks, and files that are executable only by accident. */
+const notAServer = /^\.|^(mvnw|gradlew|artisan|spark|yii|craft|index\.php|composer\.phar)$|\.(jar|bat|cmd)$/;
+
 function fromExecutable(dir: string): Guess | null {
   const files = readdirSync(dir, { withFileTypes: true }).filter(
-    (entry) => entry.isFile() && !entry.name.startsWith('.'),
+    (entry) => entry.isFile() && !notAServer.test(entry.name),
   );
   const isExecutable = (name: string): boolean =>
     process.platform === 'win32'

@@ -10,10 +10,11 @@ import {
   writeFileSync,
 } from 'node:fs';
 import { join } from 'node:path';
-import { crc32, gzipSync } from 'node:zlib';
+import { gzipSync } from 'node:zlib';
 import { Header, type HeaderData } from 'tar/header';
 import { afterAll, expect, it, onTestFinished, vi } from 'vitest';
 import { removeDir, tempDir } from '../../test/support/temp.ts';
+import { zipOf } from '../../test/support/zip.ts';
 import { unpackArchive } from './archive.ts';
 
 const root = tempDir('unpack');
@@ -45,27 +46,6 @@ function tarOf(...entries: TarEntry[]): Buffer {
     return block;
   });
   return Buffer.concat([...blocks, Buffer.alloc(1024)]);
-}
-
-interface ZipEntry {
-  name: string | Buffer;
-  text?: string;
-  mode?: number;
-}
-
-/** Stores the entries uncompressed, and without the flag for UTF-8. */
-function zipOf(...entries: ZipEntry[]): Buffer {
-  const words = (...values: number[]): Buffer => Buffer.from(Uint32Array.from(values).buffer);
-  let [files, directory] = [Buffer.alloc(0), Buffer.alloc(0)];
-  for (const { text = '', mode = 0, ...entry } of entries) {
-    const name = Buffer.from(entry.name);
-    const common = Buffer.concat([Buffer.alloc(10), words(crc32(text), text.length, text.length, name.length)]);
-    const place = Buffer.concat([Buffer.alloc(6), words(mode << 16, files.length)]);
-    directory = Buffer.concat([directory, Buffer.from('PK\x01\x02\0\0'), common, place, name]);
-    files = Buffer.concat([files, Buffer.from('PK\x03\x04'), common, name, Buffer.from(text)]);
-  }
-  const end = words(0x06054b50, 0, entries.length * 0x10001, directory.length, files.length);
-  return Buffer.concat([files, directory, end, Buffer.alloc(2)]);
 }
 
 it('a tar from macOS is unpacked with its modes and links', async () => {

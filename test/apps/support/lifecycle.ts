@@ -35,6 +35,8 @@ export interface Application {
   logLine: RegExp;
   /** Checks one host with real requests, after each step. */
   expectServing(request: Client, version: Version, step: Step): Promise<void>;
+  /** Defines tests that follow the steps. */
+  moreCases?(): void;
 }
 
 export type Step = 'first' | 'change' | 'broken' | 'rollback' | 'reboot';
@@ -122,5 +124,7 @@ export function describeLifecycle(application: Application): void {
       }
       await waitForState(at(0), recipe.name, 'healthy');
     });
+
+    application.moreCases?.();
   });
 }

@@ -97,7 +97,10 @@ async function bootstrap(tree: string, suite: string): Promise<void> {
 /** Installs with apt inside the tree, because debootstrap cannot unpack some packages in the right order. */
 async function install(tree: string, names: string[]): Promise<void> {
   const env = { ...process.env, DEBIAN_FRONTEND: 'noninteractive' };
-  const apt = (...words: string[]) => run('chroot', [tree, 'apt-get', '-qq', ...words], { maxBuffer: 1 << 26, env });
+  // Java's package needs /proc. The mount ends with its namespace.
+  const inTree = ['--pid', '--fork', `--mount-proc=${tree}/proc`, 'chroot', tree];
+  const apt = (...words: string[]) =>
+    run('unshare', [...inTree, 'apt-get', '-qq', ...words], { maxBuffer: 1 << 26, env });
   copyFileSync('/etc/resolv.conf', join(tree, 'etc/resolv.conf'));
   // A server that its package starts here would listen on the real machine's network.
   const policy = join(tree, 'usr/sbin/policy-rc.d');

@@ -1,0 +1,38 @@
+/** Tells the user of a project that gets no proposal how to write its manifest, in the project's own language. */
+import { existsSync, readdirSync } from 'node:fs';
+import { join } from 'node:path';
+import { orElse } from '../base/files.ts';
+import { namesText, visible } from './field-types.ts';
+import { findJars } from './jar.ts';
+
+export const isPhp = (dir: string): boolean =>
+  ['composer.json', 'index.php', 'public/index.php', 'web/index.php'].some((path) => existsSync(join(dir, path)));
+
+const create = (run: string): string => `create it with two lines such as \`name: shop\` and \`run: ${run}\``;
+const php = 'copy the manifest and apache.conf from the recipe for PHP in docs/guides/frameworks.md#php';
+
+/** By the name of a file. Projects in any language have a package.json for their assets, so that comes last. */
+const languages: [RegExp, string][] = [
+  [/^META-INF$/, 'put the jar itself into a directory and deploy that directory'],
+  [
+    /^(pom\.xml|build\.(gradle(\.kts)?|sbt))$|\.([jw]ar|java)$/,
+    'build an executable jar, which has a Main-Class, and deploy again',
+  ],
+  [/^(go\.mod|Cargo\.toml)$|\.(go|[cf]sproj|sln)$/, `compile the program for the hosts, then ${create('./shop')}`],
+  [/^mix\.exs$/, `run \`mix release\`, then ${create('_build/prod/rel/shop/bin/shop start')}`],
+  [/^Gemfile$|\.rb$/, create('bundle exec ruby app.rb')],
+  [/^(pyproject\.toml|requirements\.txt|Pipfile)$|\.py$/, create('python3 app.py')],
+  [/\.php$/, php],
+  [/^deno\.jsonc?$/, create('deno run -A main.ts')],
+  [/^(package\.json|server\.js)$/, create('node server.js')],
+];
+
+export function adviseOnManifest(dir: string): string {
+  if (isPhp(dir)) return php;
+  const jars = findJars(dir).map(({ path }) => visible(path));
+  const forJar = create(`java -jar ${jars[0]}`);
+  if (jars.length > 0) return jars.length === 1 ? forJar : `keep only one of ${namesText(jars)}, or ${forJar}`;
+  const names = orElse(() => readdirSync(dir), []);
+  const known = languages.find(([file]) => names.some((name) => file.test(name)));
+  return known?.[1] ?? 'create it with `name: shop`, and `run` with the command that starts the application';
+}
