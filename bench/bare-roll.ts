@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import { createEtcdMaintenance } from '../src/adapters/etcd/maintenance.ts';
 import { systemClock } from '../src/adapters/system-clock.ts';
 import { loadTls } from '../src/api/tls.ts';
-import { etcdTlsPaths, loadNodeConfig } from '../src/daemon/config.ts';
+import { etcdTlsPaths, loadNodeConfig } from '../src/config/node.ts';
 import type { RaftAdmin, RaftMember } from '../src/ports/raft.ts';
 import type { DevCluster } from '../test/support/dev-cluster.ts';
 import { waitFor } from '../test/support/wait.ts';

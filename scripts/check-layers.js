@@ -15,8 +15,8 @@ Prints each violation with its file, line and rule. Exit codes: 0 no violations,
 /** The layers, from top to bottom. A folder may import from itself and from lower layers, but not from its siblings. */
 const layerOrder = [
   ['cli', 'mcp', 'web'],
-  ['client'],
-  ['daemon'],
+  ['client', 'daemon'],
+  ['config'],
   ['api'],
   ['deploy'],
   ['cluster'],
@@ -112,7 +112,8 @@ function violatedRule(from, to) {
   // The daemon itself serves the HTTP front end.
   if (composes && other === 'web') return null;
   if (layerOf(other) < layerOf(folder)) return `${folder} may not import upwards`;
-  return layerOf(other) === layerOf(folder) && !composes ? `${folder} and ${other} may not import each other` : null;
+  const mayCombine = composes && folder === 'cli';
+  return layerOf(other) === layerOf(folder) && !mayCombine ? `${folder} and ${other} may not import each other` : null;
 }
 
 /**

@@ -69,6 +69,11 @@ describe('the layer check', () => {
       says: /time and randomness must come from a port here/,
     },
     {
+      rule: 'a client that imports the daemon',
+      files: { 'src/client/connect.ts': "import '../daemon/log.ts';\n", 'src/daemon/log.ts': empty },
+      says: /client and daemon may not import each other/,
+    },
+    {
       rule: 'an import between two front ends',
       files: { 'src/mcp/tools.ts': "import '../cli/cli.ts';\n", 'src/cli/cli.ts': empty },
       says: /mcp and cli may not import each other/,

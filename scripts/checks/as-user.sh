@@ -21,6 +21,6 @@ if ! as_user node --version; then
 fi
 as_user npm run demo
 as_user "PATH=$scratch/bin:$PATH" npx vitest run --config test/vitest.config.ts \
-  src/base/ src/cli/ src/daemon/ src/agent/audit/ src/agent/backup/ src/agent/node/ src/guard/commands/ \
+  src/base/ src/cli/ src/config/ src/daemon/ src/agent/audit/ src/agent/backup/ src/agent/node/ src/guard/commands/ \
   src/guard/trial/ src/operator/ src/root/ src/sandbox/task/ src/supervisor/node/ src/systemd/ \
   src/release/ scripts/ "$@"

@@ -12,7 +12,7 @@ import { withoutSecrets as hideSecrets } from '../agent/audit/secrets.ts';
 import { nodePaths } from '../base/paths.ts';
 import { type Context, configFile, type GlobalOptions, withSession } from '../client/context.ts';
 import { ownVersion } from '../client/own-version.ts';
-import { isInstalled, loadNodeConfig, type NodeConfig } from '../daemon/config.ts';
+import { isInstalled, loadNodeConfig, type NodeConfig } from '../config/node.ts';
 import { asClusterError } from '../errors.ts';
 import { lookUpUser, openRegularFile } from '../root/as-owner.ts';
 import { daemonUnit, daemonUser, guardUnit, helperUnit } from '../systemd/host-paths.ts';

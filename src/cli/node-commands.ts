@@ -37,7 +37,7 @@ export async function stage(ctx: Context, options: NodeCommandOptions, given: st
   const timeoutMs = parseDuration(options.timeout ?? '10m', '--timeout');
   const [{ isInstalled, loadNodeConfig }, { admitReleases }, { stageForRoot, stageHere }, commands] = await Promise.all(
     [
-      import('../daemon/config.ts'),
+      import('../config/node.ts'),
       import('../daemon/admit-releases.ts'),
       import('./compose/transfer.ts'),
       import('../agent/node/node-commands.ts'),
@@ -114,7 +114,7 @@ export async function rollback(ctx: Context, options: NodeCommandOptions): Promi
 
 export async function clearHold(ctx: Context, options: NodeCommandOptions, holder: string): Promise<object> {
   const [{ loadNodeConfig }, { withStore }, { forceReleaseVoterHold }] = await Promise.all([
-    import('../daemon/config.ts'),
+    import('../config/node.ts'),
     import('./compose/cluster-queries.ts'),
     import('../cluster/voter-hold.ts'),
   ]);
@@ -131,7 +131,7 @@ export async function status(ctx: Context, options: NodeCommandOptions): Promise
 
 export async function renew(ctx: Context, options: NodeCommandOptions): Promise<object> {
   const [{ loadNodeConfig }, { requestRenewal }] = await Promise.all([
-    import('../daemon/config.ts'),
+    import('../config/node.ts'),
     import('../agent/node/cluster-queries.ts'),
   ]);
   const { own, nodeId } = loadNodeConfig(configFile(ctx, options, 'node'));

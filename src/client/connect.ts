@@ -8,7 +8,7 @@ import { loadProto } from '../api/proto.ts';
 import { loadTls } from '../api/tls.ts';
 import { transfersWith } from '../api/transfer-client.ts';
 import { watchResilient } from '../api/watch-resilient.ts';
-import { loadClientConfig } from '../daemon/config.ts';
+import { loadClientConfig } from '../config/client.ts';
 import type { Clock } from '../ports/clock.ts';
 import type { Transfer } from '../ports/transfer.ts';
 import { pushRelease } from '../release/transfer.ts';

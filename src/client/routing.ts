@@ -7,7 +7,7 @@ import type { Tls } from '../api/tls.ts';
 import { createTunnels } from '../api/tunnel-client.ts';
 import { connectThrough, proxyAddress, proxyFor } from '../base/proxy.ts';
 import { longestStallMs } from '../base/stall.ts';
-import type { ClientConfig } from '../daemon/config.ts';
+import type { ClientConfig } from '../config/client.ts';
 import { asClusterError, ClusterError, isStoreOutage } from '../errors.ts';
 import type { Clock } from '../ports/clock.ts';
 import { firstVoter } from './first-voter.ts';

@@ -3,7 +3,7 @@ import { dirname, join } from 'node:path';
 import { afterEach, beforeEach, expect, it } from 'vitest';
 import { parse, stringify } from 'yaml';
 import { removeDir, tempDir } from '../../test/support/temp.ts';
-import { loadClientConfig } from '../daemon/config.ts';
+import { loadClientConfig } from '../config/client.ts';
 import { configDirectory, defaultClusterName } from './cluster-directory.ts';
 import { findSavedCluster, listSavedClusters, removeCluster, saveCluster, selectCluster } from './saved-clusters.ts';
 import { operatorFileOf } from './testing/operator-file.ts';

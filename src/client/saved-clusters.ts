@@ -6,7 +6,7 @@ import type { Identity } from '../api/identity.ts';
 import { loadTls } from '../api/tls.ts';
 import { lifetimeOf } from '../api/validity.ts';
 import { readTextOrNull, removeDurable, removeStrayTmp, writeTextAtomic } from '../base/files.ts';
-import { type ClientConfig, loadClientConfig, parseClientConfig } from '../daemon/config.ts';
+import { type ClientConfig, loadClientConfig, parseClientConfig } from '../config/client.ts';
 import { asClusterError, ClusterError } from '../errors.ts';
 import {
   clusterFile,

@@ -3,7 +3,7 @@ import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { createFixture } from '../../test/support/grpc-fixture.ts';
 import { jumpingClock } from '../../test/support/jumping-clock.ts';
 import { loadProto } from '../api/proto.ts';
-import type { ClientConfig } from '../daemon/config.ts';
+import type { ClientConfig } from '../config/client.ts';
 import { ClusterError } from '../errors.ts';
 import { pushToLeader } from './push.ts';
 import { createRouting } from './routing.ts';

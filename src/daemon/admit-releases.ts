@@ -1,6 +1,7 @@
 /** Decides which releases a node with this configuration accepts. */
+
+import { isInstalled, type NodeConfig } from '../config/node.ts';
 import { type Admit, createAdmit } from '../release/signed/admit.ts';
-import { isInstalled, type NodeConfig } from './config.ts';
 
 export function admitReleases(config: Pick<NodeConfig, 'base' | 'own' | 'releases'>): Admit {
   const { base, releases } = config;

@@ -2,7 +2,7 @@ import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, expect, it } from 'vitest';
 import { removeDir, tempDir } from '../../test/support/temp.ts';
-import { loadNodeConfig } from './config.ts';
+import { loadNodeConfig } from '../config/node.ts';
 import { followIngress } from './ingress.ts';
 
 const dir = tempDir('ingress');

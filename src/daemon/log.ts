@@ -1,7 +1,7 @@
 /** A node's log: JSON lines on standard error, each with the nodeId. */
 import { fstatSync } from 'node:fs';
 import { type DestinationStream, type Logger, pino } from 'pino';
-import type { NodeConfig } from './config.ts';
+import type { NodeConfig } from '../config/node.ts';
 
 /**
  * Creates the logger. Another node's id is logged as `about`, because JSON parsers keep only the last of duplicate

@@ -7,8 +7,8 @@ import { isPem } from '../api/pem-files.ts';
 import { issuingKeysFile } from '../api/trust.ts';
 import { nodePaths } from '../base/paths.ts';
 import { shellWord } from '../base/shell.ts';
+import type { NodeConfig } from '../config/node.ts';
 import { ClusterError } from '../errors.ts';
-import type { NodeConfig } from './config.ts';
 
 export interface InsecurePath {
   path: string;

@@ -8,7 +8,7 @@ import { loadTls } from '../../src/api/tls.ts';
 import type { LivePem } from '../../src/base/live-tls.ts';
 import { keys } from '../../src/base/store-keys.ts';
 import type { HostLogLine } from '../../src/client/services/logs.ts';
-import { loadClientConfig } from '../../src/daemon/config.ts';
+import { loadClientConfig } from '../../src/config/client.ts';
 import { application, clientOf, deployArgs, eventually } from '../support/applications.ts';
 import { type DevNode, startDevCluster } from '../support/dev-cluster.ts';
 import { forwardPort, startProxy } from '../support/gateways.ts';

@@ -21,7 +21,7 @@ import { type PrepareRecoveryDeps, prepareRecovery, switchOver } from '../../src
 import { prepareEtcdStart } from '../../src/cluster/members/bootstrap.ts';
 import { bootstrapPaths } from '../../src/cluster/members/bootstrap-files.ts';
 import { readGeneration } from '../../src/cluster/members/generation.ts';
-import { etcdTlsPaths, loadNodeConfig } from '../../src/daemon/config.ts';
+import { etcdTlsPaths, loadNodeConfig } from '../../src/config/node.ts';
 import { etcdArgv } from '../../src/daemon/etcd/argv.ts';
 import { createEtcdMember } from '../../src/daemon/etcd/member.ts';
 import { freshDir } from '../../src/operator/recover/progress.ts';

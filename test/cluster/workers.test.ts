@@ -10,7 +10,7 @@ import { keys } from '../../src/base/store-keys.ts';
 import { importHere } from '../../src/cli/compose/transfer.ts';
 import type { NodeStatusView } from '../../src/cluster/control/status.ts';
 import type { NodeRecord } from '../../src/cluster/members/records.ts';
-import { loadNodeConfig } from '../../src/daemon/config.ts';
+import { loadNodeConfig } from '../../src/config/node.ts';
 import type { Store } from '../../src/ports/store.ts';
 import { makeBuild } from '../support/builds.ts';
 import { cli } from '../support/cli.ts';

@@ -39,7 +39,7 @@ export const register: Register = (program) => {
 };
 
 async function nodeConfig(ctx: Context, options: GlobalOptions) {
-  return (await import('../../daemon/config.ts')).loadNodeConfig(configFile(ctx, options, 'node'));
+  return (await import('../../config/node.ts')).loadNodeConfig(configFile(ctx, options, 'node'));
 }
 
 async function verify(ctx: Context, options: GlobalOptions): Promise<ExitCode> {

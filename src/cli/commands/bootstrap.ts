@@ -32,7 +32,7 @@ export const register: Register = (program) => {
 
 async function bootstrap(ctx: Context, options: BootstrapOptions): Promise<ExitCode> {
   const [{ loadNodeConfig }, { bootstrapPaths, bootstrapSchema }, { identityOfPem }] = await Promise.all([
-    import('../../daemon/config.ts'),
+    import('../../config/node.ts'),
     import('../../cluster/members/bootstrap-files.ts'),
     import('../../api/identity.ts'),
   ]);

@@ -155,7 +155,7 @@ async function startRotation(
     await Promise.all([
       import('../host/new-cluster.ts'),
       import('../../base/sealed.ts'),
-      import('../../daemon/config.ts'),
+      import('../../config/client.ts'),
       import('../../api/tls.ts'),
       import('../../api/trust.ts'),
     ]);

@@ -8,7 +8,7 @@ import { checkClusterName, defaultClusterName, requireClusterFile } from '../../
 import { type Context, type GlobalOptions, printRemark, printResult } from '../../client/context.ts';
 import { type ExitCode, exit } from '../../client/exit-codes.ts';
 import { line, table } from '../../client/render/text.ts';
-import type { ClientConfig } from '../../daemon/config.ts';
+import type { ClientConfig } from '../../config/client.ts';
 import { ClusterError } from '../../errors.ts';
 import { type Register, refuseUnknownSubcommand, withGlobals } from '../register.ts';
 
@@ -83,7 +83,7 @@ async function add(ctx: Context, name: string, file: string, options: AddOptions
   checkClusterName(name);
   const [{ findSavedCluster, saveCluster }, { parseClientConfig }] = await Promise.all([
     loadSaved(),
-    import('../../daemon/config.ts'),
+    import('../../config/client.ts'),
   ]);
   const from = file === '-' ? 'standard input' : resolve(ctx.cwd, file);
   const operatorFile = await readOperatorFile(ctx, file);

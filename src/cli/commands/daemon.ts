@@ -18,7 +18,7 @@ export const daemonCommand = (runCli: RunCli): { register: Register } => ({
 });
 
 async function daemon(ctx: Context, options: GlobalOptions, runCli: RunCli): Promise<ExitCode> {
-  const { isInstalled, loadNodeConfig } = await import('../../daemon/config.ts');
+  const { isInstalled, loadNodeConfig } = await import('../../config/node.ts');
   const { runDaemon } = await import('../../daemon/compose/daemon.ts');
   const { nodeCommandsInDaemon } = await import('../compose/in-daemon.ts');
   const config = loadNodeConfig(configFile(ctx, options));

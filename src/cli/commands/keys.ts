@@ -189,7 +189,7 @@ async function findNodeBase(ctx: Context, options: KeyOptions): Promise<{ base: 
   const { base, nodeConfig } = hostPaths();
   const named = options.config ?? ctx.env.CLAUDECLUSTER_CONFIG;
   if (!named && !existsSync(nodeConfig) && existsSync(base)) return { base, isNode: false };
-  const { loadNodeConfig } = await import('../../daemon/config.ts');
+  const { loadNodeConfig } = await import('../../config/node.ts');
   return { base: loadNodeConfig(configFile(ctx, options, 'node')).base, isNode: true };
 }
 

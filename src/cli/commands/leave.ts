@@ -31,7 +31,7 @@ async function leave(ctx: Context, options: LeaveOptions): Promise<ExitCode> {
     await Promise.all([
       import('../../systemd/host-paths.ts'),
       import('../host/archive-node.ts'),
-      import('../../daemon/config.ts'),
+      import('../../config/node.ts'),
     ]);
   const paths = hostPaths();
   requireNode(paths);

@@ -3,7 +3,7 @@ import { stringify } from 'yaml';
 import { inlineConfig } from '../../base/inline-config.ts';
 import { configFile } from '../../client/context.ts';
 import { fakeServices, fakeServiceView } from '../../client/testing/services.ts';
-import { loadClientConfig } from '../../daemon/config.ts';
+import { loadClientConfig } from '../../config/client.ts';
 import { fakeSession, fakeStatus, fakeWorld, run } from '../testing/fakes.ts';
 
 afterEach(() => void vi.unstubAllEnvs());

@@ -110,7 +110,7 @@ async function routeTo(ctx: Context, config: string, voters: { address: string }
   const addresses = voters.map(({ address }) => address);
   const local = addresses.find((address) => address === '127.0.0.1:7420');
   if (local === undefined) return { addresses };
-  const destination = (await import('../../daemon/config.ts')).loadClientConfig(config).ssh?.[local];
+  const destination = (await import('../../config/client.ts')).loadClientConfig(config).ssh?.[local];
   const remark =
     destination === undefined
       ? `On another computer, add this line to the file: ssh: {"${local}": USER@HOST}`

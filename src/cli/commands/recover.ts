@@ -82,7 +82,7 @@ async function runRecovery(ctx: Context, options: RecoverOptions): Promise<ExitC
 /** Throws ClusterError 'operator-needed' or 'refused' if this host cannot run a recovery. */
 async function loadRecoverDeps(): Promise<RecoverDeps> {
   const [{ loadNodeConfig, isInstalled }, { daemonUser, hostPaths }, { lookUpUser }] = await Promise.all([
-    import('../../daemon/config.ts'),
+    import('../../config/node.ts'),
     import('../../systemd/host-paths.ts'),
     import('../../root/as-owner.ts'),
   ]);

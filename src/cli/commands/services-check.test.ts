@@ -4,7 +4,7 @@ import { afterAll, expect, it, vi } from 'vitest';
 import { writeProject } from '../../../test/support/project.ts';
 import { removeDir, tempDir } from '../../../test/support/temp.ts';
 import { fakeServices } from '../../client/testing/services.ts';
-import { loadClientConfig } from '../../daemon/config.ts';
+import { loadClientConfig } from '../../config/client.ts';
 import type { MemberAnswer } from '../../deploy/service-api.ts';
 import { fakeSession, fakeWorld, run } from '../testing/fakes.ts';
 

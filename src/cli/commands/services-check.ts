@@ -156,7 +156,7 @@ function processLines({ run, web, processes, hosts: all }: ServiceSpec): Line[] 
 
 /** Only `--live` reads a configuration, so the command would silently check another manifest than the one that the user named. */
 async function refuseManifestInConfig({ cwd }: Context, file: string): Promise<void> {
-  const { refuseManifest } = await import('../../daemon/config.ts');
+  const { refuseManifest } = await import('../../config/file.ts');
   const { readProjectFile } = await import('../../project/project.ts');
   refuseManifest(readProjectFile(resolve(cwd, file), ''), file);
 }

@@ -7,7 +7,7 @@ import { nodePaths } from '../../base/paths.ts';
 import { stderrDestination } from '../../base/stderr.ts';
 import { type Context, configFile, type GlobalOptions } from '../../client/context.ts';
 import { type ExitCode, exit } from '../../client/exit-codes.ts';
-import type { NodeConfig } from '../../daemon/config.ts';
+import type { NodeConfig } from '../../config/node.ts';
 import { asClusterError } from '../../errors.ts';
 import type { Logger } from '../../ports/logger.ts';
 import { type Register, withGlobals } from '../register.ts';
@@ -40,7 +40,7 @@ async function supervise(ctx: Context, options: SuperviseOptions): Promise<ExitC
   if (options.servicesOf !== undefined) return superviseServices(ctx, options.servicesOf, options.hash);
   const [{ loadNodeConfig }, { runSupervisor }, { predecessorOf }, { convertDist }, { importerOf }] = await Promise.all(
     [
-      import('../../daemon/config.ts'),
+      import('../../config/node.ts'),
       import('../../supervisor/node/supervise.ts'),
       import('../../supervisor/node/handover.ts'),
       import('../../operator/convert-dist.ts'),

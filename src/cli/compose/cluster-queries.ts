@@ -5,7 +5,7 @@
 
 import { type ClusterQueries, queryLocalDaemon } from '../../agent/node/cluster-queries.ts';
 import type { QuorumDeps } from '../../cluster/quorum-check.ts';
-import { etcdTlsPaths, type NodeConfig, storeEndpoints, storePrefix, withEtcd } from '../../daemon/config.ts';
+import { etcdTlsPaths, type NodeConfig, storeEndpoints, storePrefix, withEtcd } from '../../config/node.ts';
 import { externalEtcdAdmin } from '../../daemon/etcd/external.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Logger } from '../../ports/logger.ts';

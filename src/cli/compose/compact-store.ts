@@ -10,7 +10,7 @@ import { keys } from '../../base/store-keys.ts';
 import type { Context } from '../../client/context.ts';
 import { type Compacted, compactStore } from '../../cluster/compact-store.ts';
 import { readVoterHold } from '../../cluster/voter-hold.ts';
-import { etcdTlsPaths, withEtcd } from '../../daemon/config.ts';
+import { etcdTlsPaths, withEtcd } from '../../config/node.ts';
 import { externalEtcdRefusal } from '../../daemon/etcd/external.ts';
 import { otherMembers } from '../../daemon/etcd/other-members.ts';
 import { ownNode } from './backup.ts';

@@ -3,8 +3,8 @@
 import type { NodeCommandDeps } from '../../agent/node/node-commands.ts';
 import type { HostNodeCommands } from '../../agent/systemd/host-commands.ts';
 import type { Context } from '../../client/context.ts';
+import { isInstalled, loadNodeConfig, type NodeConfig } from '../../config/node.ts';
 import { admitReleases } from '../../daemon/admit-releases.ts';
-import { isInstalled, loadNodeConfig, type NodeConfig } from '../../daemon/config.ts';
 import { createNodeCommandQueries } from './cluster-queries.ts';
 
 export interface HostTools {

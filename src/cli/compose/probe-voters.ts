@@ -13,8 +13,8 @@ import {
   readOtherVoters,
 } from '../../cluster/members/generation.ts';
 import type { RecoverFacts } from '../../cluster/members/may-recover.ts';
+import { etcdTlsPaths, type NodeConfig } from '../../config/node.ts';
 import type { ManagedEtcd } from '../../daemon/compose/context.ts';
-import { etcdTlsPaths, type NodeConfig } from '../../daemon/config.ts';
 import { otherMembers } from '../../daemon/etcd/other-members.ts';
 
 /** Long enough for an election to finish, in ms. */

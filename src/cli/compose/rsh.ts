@@ -6,7 +6,7 @@ import { runRsh } from '../../adapters/rsync/rsh.ts';
 import { loadTls } from '../../api/tls.ts';
 import { openTransferPipe, type TransferPipe, type TransferRequest } from '../../api/transfer-client.ts';
 import type { ExitCode } from '../../client/exit-codes.ts';
-import { type ClientConfig, loadClientConfig } from '../../daemon/config.ts';
+import { type ClientConfig, loadClientConfig } from '../../config/client.ts';
 import { ClusterError } from '../../errors.ts';
 
 /** @param endpoint HOST:PORT, or NODE@HOST:PORT to accept only that node */

@@ -28,7 +28,7 @@ export async function selfTest(bundle: string, nodeVersion: string): Promise<str
   await Promise.all([
     import('../../daemon/compose/daemon.ts'),
     import('../../adapters/etcd/store.ts'),
-    import('../../daemon/config.ts'),
+    import('../../config/client.ts'),
     import('../commands/node.ts'),
     import('./audit-manual-command.ts'),
     import('./transfer.ts'),

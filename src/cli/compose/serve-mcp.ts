@@ -7,7 +7,7 @@ import { whenAborted } from '../../base/signals.ts';
 import { readPemFile } from '../../base/user-text.ts';
 import type { Context, McpListening } from '../../client/context.ts';
 import { ownVersion } from '../../client/own-version.ts';
-import { loadClientConfig } from '../../daemon/config.ts';
+import { loadClientConfig } from '../../config/client.ts';
 import { ClusterError } from '../../errors.ts';
 import { serveMcpHttp } from '../../mcp/http.ts';
 

@@ -4,7 +4,7 @@ import { outOfScope } from '../../api/service-rights.ts';
 import { loadTls } from '../../api/tls.ts';
 import { whenAborted } from '../../base/signals.ts';
 import type { Context } from '../../client/context.ts';
-import { loadClientConfig } from '../../daemon/config.ts';
+import { loadClientConfig } from '../../config/client.ts';
 import { serveUi } from '../../web/ui/serve.ts';
 
 /** @param show called with each single-use login URL */

@@ -1,7 +1,7 @@
 /** Copies releases to this host with rsync, for `node stage`, the supervisor and `dev up`. */
 import { rsync, sandboxedRsync } from '../../adapters/rsync/index.ts';
 import type { HostNodeCommands } from '../../agent/systemd/host-commands.ts';
-import type { NodeConfig } from '../../daemon/config.ts';
+import type { NodeConfig } from '../../config/node.ts';
 import { findIntactRelease } from '../../release/install.ts';
 import { hasRuntime, isRuntimeImported } from '../../release/runtime.ts';
 import {

@@ -5,7 +5,7 @@
 import { loadProto } from '../../api/proto.ts';
 import { loadTls } from '../../api/tls.ts';
 import { connectVoter } from '../../api/voter-client.ts';
-import type { NodeConfig } from '../../daemon/config.ts';
+import type { NodeConfig } from '../../config/node.ts';
 import { asClusterError, type ErrorCode } from '../../errors.ts';
 
 /** Allows time for the voter to transfer Raft leadership before it responds. */

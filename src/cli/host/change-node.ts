@@ -4,7 +4,7 @@ import { writeTextAtomic } from '../../base/files.ts';
 import { tryLock } from '../../base/lock.ts';
 import { nodePaths } from '../../base/paths.ts';
 import { readUserText } from '../../base/user-text.ts';
-import { isInstalled, loadNodeConfig, type NodeConfig } from '../../daemon/config.ts';
+import { isInstalled, loadNodeConfig, type NodeConfig } from '../../config/node.ts';
 import { ClusterError } from '../../errors.ts';
 import { asOwner, lookUpUser, type Owner } from '../../root/as-owner.ts';
 import { daemonUser, type HostPaths } from '../../systemd/host-paths.ts';

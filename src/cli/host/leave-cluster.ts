@@ -9,7 +9,7 @@ import type { Session } from '../../client/session.ts';
 import type { ClusterStatus } from '../../cluster/control/status.ts';
 import { refuseWithServices } from '../../cluster/members/instances.ts';
 import { leaveAnswerSchema } from '../../cluster/members/node-requests.ts';
-import type { NodeConfig } from '../../daemon/config.ts';
+import type { NodeConfig } from '../../config/node.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
 import type { ServiceHost } from '../../services/service-host.ts';
 import type { HostPaths } from '../../systemd/host-paths.ts';

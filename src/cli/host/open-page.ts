@@ -13,7 +13,7 @@ import { loadTls, type Tls } from '../../api/tls.ts';
 import { isLoopback } from '../../base/address.ts';
 import { parseAs } from '../../base/parse-as.ts';
 import { type Context, withSession } from '../../client/context.ts';
-import { loadClientConfig } from '../../daemon/config.ts';
+import { loadClientConfig } from '../../config/client.ts';
 import { ClusterError } from '../../errors.ts';
 
 const answerMs = 10_000;

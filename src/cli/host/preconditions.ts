@@ -1,7 +1,7 @@
 /** What several commands that change this host require of it. */
 import { existsSync } from 'node:fs';
 import { nodePaths } from '../../base/paths.ts';
-import type { NodeConfig } from '../../daemon/config.ts';
+import type { NodeConfig } from '../../config/node.ts';
 import { ClusterError } from '../../errors.ts';
 import type { HostPaths } from '../../systemd/host-paths.ts';
 

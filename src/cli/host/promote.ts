@@ -26,8 +26,8 @@ import {
   type PromoteRequest,
 } from '../../cluster/members/node-requests.ts';
 import { parseToken } from '../../cluster/members/tokens.ts';
+import { loadClientConfig } from '../../config/client.ts';
 import { readKeys } from '../../daemon/certificates/own-files.ts';
-import { loadClientConfig } from '../../daemon/config.ts';
 import type { ServiceView } from '../../deploy/service-api.ts';
 import { asClusterError, ClusterError, errorCodes } from '../../errors.ts';
 import type { Logger } from '../../ports/logger.ts';

@@ -15,9 +15,9 @@ import {
   type ReadvertiseRequest,
   readvertiseAnswerSchema,
 } from '../../cluster/members/node-requests.ts';
+import { certificateLifeMs, type NodeConfig } from '../../config/node.ts';
 import { issueNodeCertificates } from '../../daemon/certificates/issue.ts';
 import { readKeys, requestsFor, writeCertificates } from '../../daemon/certificates/own-files.ts';
-import { certificateLifeMs, type NodeConfig } from '../../daemon/config.ts';
 import { findNextEtcd } from '../../daemon/etcd/find.ts';
 import { isOnlyMember } from '../../daemon/etcd/other-members.ts';
 import { ClusterError, type ErrorCode } from '../../errors.ts';

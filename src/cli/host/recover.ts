@@ -35,8 +35,8 @@ import {
   readGeneration,
   saveGeneration,
 } from '../../cluster/members/generation.ts';
+import type { NodeConfig } from '../../config/node.ts';
 import type { ManagedEtcd } from '../../daemon/compose/context.ts';
-import type { NodeConfig } from '../../daemon/config.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
 import {
   asideDir,

@@ -11,7 +11,7 @@ import { lifetimeOf } from '../../api/validity.ts';
 import { hostAndPort } from '../../base/address.ts';
 import { nodePaths } from '../../base/paths.ts';
 import type { Context } from '../../client/context.ts';
-import { loadNodeConfig } from '../../daemon/config.ts';
+import { loadNodeConfig } from '../../config/node.ts';
 import { ClusterError } from '../../errors.ts';
 import type { Clock } from '../../ports/clock.ts';
 import { asOwner, lookUpUser } from '../../root/as-owner.ts';

@@ -6,7 +6,7 @@ import { removeDir, tempDir } from '../../../test/support/temp.ts';
 import { type Ca, createCa, issueCert } from '../../api/ca.ts';
 import { loadTls } from '../../api/tls.ts';
 import { createDisk, type DiskHook } from '../../base/files.ts';
-import { loadClientConfig } from '../../daemon/config.ts';
+import { loadClientConfig } from '../../config/client.ts';
 import { fakeSession, fakeWorld } from '../testing/fakes.ts';
 import { renewOperator } from './renew-operator.ts';
 

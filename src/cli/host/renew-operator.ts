@@ -9,7 +9,7 @@ import { createDisk, renameDurable, writeTextAtomic } from '../../base/files.ts'
 import { inlineConfig } from '../../base/inline-config.ts';
 import { readUserText } from '../../base/user-text.ts';
 import { type Context, withSession } from '../../client/context.ts';
-import { loadClientConfig } from '../../daemon/config.ts';
+import { loadClientConfig } from '../../config/client.ts';
 import { ClusterError } from '../../errors.ts';
 
 const dayMs = 86_400_000;

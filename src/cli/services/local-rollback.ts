@@ -10,7 +10,7 @@ import { type ExitCode, exit, exitOfError } from '../../client/exit-codes.ts';
 import { type Line, line, short, span } from '../../client/render/text.ts';
 import { plainOutput } from '../../client/services/error-line.ts';
 import { noteLine } from '../../client/services/plan-text.ts';
-import { isInstalled, loadNodeConfig, type NodeConfig } from '../../daemon/config.ts';
+import { isInstalled, loadNodeConfig, type NodeConfig } from '../../config/node.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
 import { markLocalRollback } from '../../guard/service/local-rollback-mark.ts';
 import { asRequestError } from '../../guard/service/requests.ts';

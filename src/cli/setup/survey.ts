@@ -7,7 +7,7 @@ import { loadTls } from '../../api/tls.ts';
 import { savedClusterNames } from '../../client/cluster-directory.ts';
 import { type Context, withSession } from '../../client/context.ts';
 import { listSavedClusters, type SavedCluster } from '../../client/saved-clusters.ts';
-import { loadClientConfig } from '../../daemon/config.ts';
+import { loadClientConfig } from '../../config/client.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
 import type { Labels, Placement } from '../../ports/services.ts';
 import { findManifest, parseVariants, readManifestFile, type Variant } from '../../project/manifest.ts';

@@ -12,12 +12,12 @@ import { createAuthorities, issuingKeysOf } from '../../cli/host/new-cluster.ts'
 import type { CaStep } from '../../cluster/members/ca-steps.ts';
 import type { News } from '../../cluster/members/news.ts';
 import { memoryStore } from '../../cluster/testing/memory-store.ts';
+import { loadNodeConfig } from '../../config/node.ts';
 import { ClusterError } from '../../errors.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Logger } from '../../ports/logger.ts';
 import type { NodeInfo } from '../../ports/membership.ts';
 import type { Store } from '../../ports/store.ts';
-import { loadNodeConfig } from '../config.ts';
 import { advanceCaRotation } from './ca-rotation.ts';
 import { createWorkerCaRotation, followCaRotation, type VoterRotationDeps } from './follow-ca-rotation.ts';
 import { readAuthorities } from './own-files.ts';

@@ -4,7 +4,7 @@ import { createRequest } from '../../api/ca.ts';
 import { isPem, type TlsPaths } from '../../api/pem-files.ts';
 import { writeTextAtomic } from '../../base/files.ts';
 import { readPemText } from '../../base/user-text.ts';
-import type { NodeConfig } from '../config.ts';
+import type { NodeConfig } from '../../config/node.ts';
 
 /** One value per certificate: a path, a key or a request. */
 export type PerCertificate<T> = { node: T; etcd?: T; peer?: T };

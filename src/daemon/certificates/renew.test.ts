@@ -10,11 +10,11 @@ import { lifetimeOf } from '../../api/validity.ts';
 import { keys } from '../../base/store-keys.ts';
 import { exchangeWithVoters } from '../../cluster/members/ask-voters.ts';
 import { memoryStore } from '../../cluster/testing/memory-store.ts';
+import { loadNodeConfig } from '../../config/node.ts';
 import { ClusterError } from '../../errors.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Logger } from '../../ports/logger.ts';
 import type { KeyValue } from '../../ports/store.ts';
-import { loadNodeConfig } from '../config.ts';
 import {
   createRenewal,
   issueAsMember,

@@ -12,11 +12,11 @@ import { keys } from '../../base/store-keys.ts';
 import type { VoterExchange } from '../../cluster/members/ask-voters.ts';
 import { type RenewAnswer, type RenewRequest, renewAnswerSchema } from '../../cluster/members/node-requests.ts';
 import { memberRecordSchema } from '../../cluster/members/records.ts';
+import { certificateLifeMs, etcdTlsPaths, type NodeConfig } from '../../config/node.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Logger } from '../../ports/logger.ts';
 import type { Store } from '../../ports/store.ts';
-import { certificateLifeMs, etcdTlsPaths, type NodeConfig } from '../config.ts';
 import { issueNodeCertificates, type NodeCertificateRequest, type NodeCertificates } from './issue.ts';
 import { readKeys, requestsFor, writeCertificates } from './own-files.ts';
 

@@ -30,6 +30,7 @@ import { type ClusterNotification, cloudEvent, messageFor } from '../../cluster/
 import type { Receiver } from '../../cluster/notifications/receivers.ts';
 import { createRaft, type RaftView } from '../../cluster/raft.ts';
 import { RollingUpdater } from '../../cluster/updater.ts';
+import { certificateLifeMs, isInstalled, type NodeConfig } from '../../config/node.ts';
 import { createDeployments, type Deployments } from '../../deploy/deployments.ts';
 import { createServiceGatherer } from '../../deploy/notifications/gather-services.ts';
 import { type KnownAddress, type Survey, surveyHosts } from '../../deploy/views/survey.ts';
@@ -43,7 +44,6 @@ import { changeMembers } from '../admission/change-members.ts';
 import { admitReleases } from '../admit-releases.ts';
 import { saveDeps } from '../backup.ts';
 import { openPageSession, renewClientCertificate } from '../certificates/clients.ts';
-import { certificateLifeMs, isInstalled, type NodeConfig } from '../config.ts';
 import { composeCertificatePorts } from './certificate-ports.ts';
 import type { NodeContext, StoreContext } from './context.ts';
 import type { Stores } from './etcd.ts';

@@ -9,11 +9,11 @@ import { createRevoked, type Revoked } from '../../api/revoked.ts';
 import { loadPems, loadTls, type Tls } from '../../api/tls.ts';
 import { type NodePaths, nodePaths } from '../../base/paths.ts';
 import { type BootstrapPaths, bootstrapPaths } from '../../cluster/members/bootstrap-files.ts';
+import { type ConfigWithEtcd, type EtcdConfig, etcdTlsPaths, type NodeConfig, withEtcd } from '../../config/node.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Logger } from '../../ports/logger.ts';
 import type { ReleaseRef, VersionInfo } from '../../ports/release-info.ts';
 import { readVersion, releaseRef } from '../../release/version.ts';
-import { type ConfigWithEtcd, type EtcdConfig, etcdTlsPaths, type NodeConfig, withEtcd } from '../config.ts';
 import type { NodeState } from '../lifecycle/parts.ts';
 import { createSystemdNotifier, type SystemdNotifier } from '../systemd-notify.ts';
 

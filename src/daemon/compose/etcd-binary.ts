@@ -3,12 +3,12 @@
 import type { ClusterQueries } from '../../agent/node/cluster-queries.ts';
 import { within } from '../../base/within.ts';
 import { requireEtcdRestarts } from '../../cluster/voters/etcd-versions.ts';
+import type { NodeConfig } from '../../config/node.ts';
 import { ClusterError } from '../../errors.ts';
 import { isOnTrialOrProbation } from '../../guard/trial/trial-view.ts';
 import type { NextEtcd } from '../../ports/agent.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Raft } from '../../ports/raft.ts';
-import type { NodeConfig } from '../config.ts';
 import { toNextEtcd, watchProgram } from '../etcd/find.ts';
 
 /** Finds the etcd that the next start would use. It runs the program again only when the file has changed. */

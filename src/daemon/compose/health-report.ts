@@ -2,6 +2,7 @@
 
 import type { TaskRegistry } from '../../agent/node/task-registry.ts';
 import { recoveredGeneration } from '../../cluster/members/generation.ts';
+import { isInstalled } from '../../config/node.ts';
 import { readEpoch } from '../../guard/epoch.ts';
 import { readProbationView } from '../../guard/trial/probation-lifecycle.ts';
 import { createRollbackReadinessCheck } from '../../guard/trial/rollback-readiness.ts';
@@ -11,7 +12,6 @@ import type { DiskSpace } from '../../release/disk-space.ts';
 import { releaseHashes } from '../../release/store.ts';
 import { createSupervisorClient } from '../../supervisor/node/control-socket.ts';
 import { probeSystemd } from '../../systemd/systemctl.ts';
-import { isInstalled } from '../config.ts';
 import type { ReleaseVerifier } from '../release-verifier.ts';
 import { unhealthyReasons } from '../self-health.ts';
 import type { NodeContext } from './context.ts';

@@ -3,10 +3,10 @@
 import { GrpcClientPool } from '../../api/client-pool.ts';
 import { createControlClient } from '../../api/control-client.ts';
 import { documentFor } from '../../api/redact.ts';
+import { isInstalled, type NodeConfig } from '../../config/node.ts';
 import { asClusterError } from '../../errors.ts';
 import type { PageClient } from '../../web/ui/site.ts';
 import type { VoterPage } from '../../web/ui/voter-page.ts';
-import { isInstalled, type NodeConfig } from '../config.ts';
 import type { NodeContext } from './context.ts';
 
 /** This voter's own API. `control` also accepts the ids of deployments. */

@@ -5,10 +5,10 @@ import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { makeRelease } from '../../../test/support/minimal-releases.ts';
 import { person, ringOf } from '../../../test/support/signing.ts';
 import { removeDir, tempDir } from '../../../test/support/temp.ts';
+import type { NodeConfig } from '../../config/node.ts';
 import { defaultPushBytesMax } from '../../release/disk-space.ts';
 import { trustKeys } from '../../release/signed/admit.ts';
 import { partialPath } from '../../release/store.ts';
-import type { NodeConfig } from '../config.ts';
 import { composeReleases } from './serve-releases.ts';
 
 const hash = 'a'.repeat(64);

@@ -2,6 +2,7 @@
 import { rsync, sandboxedRsync } from '../../adapters/rsync/index.ts';
 import { systemClock } from '../../adapters/system-clock.ts';
 import { callRootHelper } from '../../agent/systemd/helper-client.ts';
+import { isInstalled, type NodeConfig } from '../../config/node.ts';
 import type { Transfer } from '../../ports/transfer.ts';
 import { type DiskSpace, readDiskSpace } from '../../release/disk-space.ts';
 import { holdsRuntime } from '../../release/runtime.ts';
@@ -18,7 +19,6 @@ import { removeTree } from '../../release/tree.ts';
 import { hostPaths } from '../../systemd/host-paths.ts';
 import { rsyncUnits } from '../../systemd/sandboxed-jobs.ts';
 import { admitReleases } from '../admit-releases.ts';
-import { isInstalled, type NodeConfig } from '../config.ts';
 
 export interface OwnReleases {
   /** The serving end of a transfer. Never rejects. */

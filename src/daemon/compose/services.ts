@@ -16,6 +16,7 @@ import type { NodeServices } from '../../api/node-services.ts';
 import { transfersWith } from '../../api/transfer-client.ts';
 import { readBootId } from '../../base/boot.ts';
 import { nodePaths } from '../../base/paths.ts';
+import { isInstalled, type NodeConfig } from '../../config/node.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
 import { runListJob } from '../../release/list-transfer.ts';
 import { hasData } from '../../services/data.ts';
@@ -36,7 +37,6 @@ import { readinessAddress } from '../../supervisor/services/ports.ts';
 import { readHostPackage } from '../../systemd/host-package.ts';
 import { hostPaths } from '../../systemd/host-paths.ts';
 import { servicePaths } from '../../systemd/service-paths.ts';
-import { isInstalled, type NodeConfig } from '../config.ts';
 import type { NodeContext } from './context.ts';
 import { transferOf } from './serve-releases.ts';
 

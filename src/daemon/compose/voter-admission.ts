@@ -3,12 +3,12 @@
 import type { JoinRequest } from '../../cluster/members/node-requests.ts';
 import { finishVoterChanges } from '../../cluster/voters/finish.ts';
 import { watchLearners } from '../../cluster/voters/learners.ts';
+import { certificateLifeMs, idleCheckMs } from '../../config/node.ts';
 import { asClusterError } from '../../errors.ts';
 import { trustedKeys } from '../../release/signed/admit.ts';
 import { admit } from '../admission/admit.ts';
 import { runJoinListener } from '../admission/listener.ts';
 import { moveOnlyMember } from '../admission/readvertise.ts';
-import { certificateLifeMs, idleCheckMs } from '../config.ts';
 import { followOtherMembers } from '../etcd/other-members.ts';
 import type { VoterCore } from './cluster.ts';
 import type { StoreContext } from './context.ts';

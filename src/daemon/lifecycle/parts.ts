@@ -12,13 +12,13 @@ import type { Heartbeat, HeartbeatLoop } from '../../cluster/members/heartbeat.t
 import type { LiveMembership } from '../../cluster/members/membership.ts';
 import type { RaftView } from '../../cluster/raft.ts';
 import type { RollingUpdater } from '../../cluster/updater.ts';
+import type { NodeConfig } from '../../config/node.ts';
 import type { Deployments } from '../../deploy/deployments.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Logger } from '../../ports/logger.ts';
 import type { ReleaseRef, VersionInfo } from '../../ports/release-info.ts';
 import type { Store } from '../../ports/store.ts';
 import type { Renewal } from '../certificates/renew.ts';
-import type { NodeConfig } from '../config.ts';
 import type { EtcdMember } from '../etcd/member.ts';
 import type { ReleaseVerifier } from '../release-verifier.ts';
 import type { SelfFacts } from '../self-health.ts';

@@ -10,11 +10,12 @@ import { checkClusterId, confirmMember, prepareEtcdStart } from '../../cluster/m
 import { isNamed } from '../../cluster/members/bootstrap-files.ts';
 import { holdersOf } from '../../cluster/members/news.ts';
 import { registerMember } from '../../cluster/members/registration.ts';
+import type { NodeConfig } from '../../config/node.ts';
 import { asClusterError } from '../../errors.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Logger } from '../../ports/logger.ts';
 import type { ChangedKey, Store, Watch } from '../../ports/store.ts';
-import { ingressOf, type NodeConfig } from '../config.ts';
+import { ingressOf } from '../ingress.ts';
 import { rememberHolders, rememberOtherVoters } from './known-nodes.ts';
 import type { RoleLifecycle, VoterParts } from './parts.ts';
 import { attemptStep, shutdownStepMs } from './shutdown.ts';

@@ -14,7 +14,7 @@ import { createLeadership } from '../../../src/cluster/leadership/leadership.ts'
 import { createMembership } from '../../../src/cluster/members/membership.ts';
 import { createRaft } from '../../../src/cluster/raft.ts';
 import { RollingUpdater } from '../../../src/cluster/updater.ts';
-import { loadNodeConfig } from '../../../src/daemon/config.ts';
+import { loadNodeConfig } from '../../../src/config/node.ts';
 import type { Store } from '../../../src/ports/store.ts';
 import type { DevNode } from '../../support/dev-cluster.ts';
 import { silent, until } from './etcd.ts';

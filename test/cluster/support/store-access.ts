@@ -4,7 +4,7 @@ import { createEtcdMaintenance } from '../../../src/adapters/etcd/maintenance.ts
 import type { EtcdStoreOptions } from '../../../src/adapters/etcd/store.ts';
 import { systemClock as clock } from '../../../src/adapters/system-clock.ts';
 import { loadPems } from '../../../src/api/tls.ts';
-import { etcdTlsPaths, loadNodeConfig, storeEndpoints, storePrefix, withEtcd } from '../../../src/daemon/config.ts';
+import { etcdTlsPaths, loadNodeConfig, storeEndpoints, storePrefix, withEtcd } from '../../../src/config/node.ts';
 import { externalEtcdAdmin } from '../../../src/daemon/etcd/external.ts';
 import type { RaftAdmin } from '../../../src/ports/raft.ts';
 import type { DevNode } from '../../support/dev-cluster.ts';

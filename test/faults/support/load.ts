@@ -2,7 +2,7 @@
 import { type ChildProcess, spawn } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
 import { join } from 'node:path';
-import { etcdTlsPaths, loadNodeConfig } from '../../../src/daemon/config.ts';
+import { etcdTlsPaths, loadNodeConfig } from '../../../src/config/node.ts';
 import type { DevCluster } from '../../support/dev-cluster.ts';
 
 /** s: 150 writes a second by 50 clients, m: 1,000 by 200; a run lasts a minute and writes 1 kB each time. */

@@ -2,7 +2,9 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, describe, expect, it } from 'vitest';
-import { ingressOf, loadClientConfig, loadNodeConfig } from './config.ts';
+import { ingressOf } from '../daemon/ingress.ts';
+import { loadClientConfig } from './client.ts';
+import { loadNodeConfig } from './node.ts';
 
 const dir = mkdtempSync(join(tmpdir(), 'claudecluster-config-'));
 afterAll(() => rmSync(dir, { recursive: true, force: true }));

@@ -1,41 +1,20 @@
-/**
- * Parses config.yaml of a node or a client (CLI, MCP); all other code trusts the resulting types. Required values are
- * checked strictly. Unknown keys only cause a warning, because after a rollback the older release must start with the
- * newer one's configuration (P11).
- */
-import { readFileSync } from 'node:fs';
+/** The configuration of a node. All other code trusts the resulting type. */
+
 import { dirname, resolve } from 'node:path';
-import { isDeepStrictEqual } from 'node:util';
 import { z } from 'zod';
-import { isPem } from '../api/pem-files.ts';
-import { addressPattern, hostAndPort, nodeIdPattern } from '../base/address.ts';
-import { orElse } from '../base/files.ts';
-import { inlineConfig, readInlineConfig } from '../base/inline-config.ts';
-import { sshDestination } from '../base/ssh.ts';
-import { decodeText, encodingOf, findPasteArtifact } from '../base/user-text.ts';
-import { lineOf, parseSettings } from '../base/yaml-file.ts';
-import { type NodeRecord, publicAddressesMax, publicAddressSchema } from '../cluster/members/records.ts';
+import { hostAndPort } from '../base/address.ts';
+import { publicAddressesMax, publicAddressSchema } from '../cluster/members/records.ts';
 import { ClusterError } from '../errors.ts';
-import { defaultProxySettings } from '../ports/proxy.ts';
 import { releaseLimits } from '../release/limits.ts';
 import { releaseRules } from '../release/signed/admit.ts';
 import { parseProxySettings } from '../services/proxy-settings.ts';
-import { proxyAddresses } from '../supervisor/services/ports.ts';
-import { dropUnknownKeys } from './unknown-keys.ts';
+import { absolutePem, absoluteTls, checkSettings, hostPort, nodeId, readSettings, tlsSchema } from './file.ts';
 
-export const hostPort = z.string().regex(addressPattern, 'host:port');
 const fixedHostPort = hostPort.refine((address) => {
   const { port } = hostAndPort(address);
   return port >= 1 && port <= 65_535;
 }, 'host:port with a port from 1 to 65535');
 export const ms = z.int().positive();
-
-export const tlsSchema = z.strictObject({
-  /** PEM files; relative paths are relative to the configuration file. */
-  ca: z.string(),
-  cert: z.string(),
-  key: z.string(),
-});
 
 const managedEtcd = z.strictObject({
   /** host:port for clients and for peers; both TLS. */
@@ -103,7 +82,6 @@ export const backupSchema = z.strictObject({
   required: z.boolean().default(false),
 });
 
-const nodeId = z.string().regex(nodeIdPattern, 'lower-case letters, digits and dashes, as a host name label');
 const hook = z.strictObject({
   /** The command: no shell, argv[0] is looked up in PATH. */
   argv: z.array(z.string().min(1)).min(1),
@@ -209,78 +187,6 @@ export type NodeConfig = Omit<z.infer<typeof nodeConfigSchema>, 'own'> & {
 /** The configuration of a node that connects to the store directly. */
 export type ConfigWithEtcd = NodeConfig & { etcd: EtcdConfig };
 
-const destination = z.string().refine((given) => orElse(() => sshDestination(given), null), '[USER@]HOST[:PORT]');
-
-const clientConfigSchema = z.strictObject({
-  /** gRPC addresses of nodes; any of them will do. */
-  addresses: z.array(hostPort).min(1),
-  /** The nodeIds that may answer at these addresses. Default: any node of the cluster. */
-  nodes: z.array(nodeId).min(1).optional(),
-  /**
-   * Connect only to these addresses, through `https_proxy` if it is set. The voter that responds relays to the other
-   * nodes. Default: true for an app-deployer, otherwise false.
-   */
-  relay: z.boolean().optional(),
-  /** Destinations for ssh, by address. The client uses them if it cannot connect to the address. They imply `relay`. */
-  ssh: z.record(hostPort, destination).optional(),
-  /** Destinations for ssh of all hosts, by nodeId. Only `setup` uses them. */
-  hosts: z.record(nodeId, destination).optional(),
-  tls: tlsSchema,
-});
-export type ClientConfig = z.infer<typeof clientConfigSchema> & { file: string; warnings: string[] };
-
-interface Settings {
-  value: object;
-  text: string;
-  encoding: string;
-}
-
-/** Other tools take their manifest with --config. Throws ClusterError 'config' if `text` is that of a service. */
-export function refuseManifest(text: string, file: string): void {
-  if (!/^(run|unit):/m.test(text) || /^tls:/m.test(text)) return;
-  throw new ClusterError('config', `${file} is the manifest of a service, not the configuration of a cluster`, {
-    wanted: 'in --config or CLAUDECLUSTER_CONFIG, the file with the addresses of the cluster and your certificate',
-    next: '`deploy` finds claudecluster.yaml in the directory that it deploys; for another one, pass --manifest FILE',
-  });
-}
-
-function readSettings(file: string): Settings {
-  let bytes: Buffer;
-  try {
-    bytes = file === inlineConfig ? readInlineConfig() : readFileSync(file);
-  } catch (cause) {
-    throw new ClusterError(
-      'config',
-      `cannot read ${file}`,
-      { seen: (cause as Error).message, next: 'pass --config FILE or set CLAUDECLUSTER_CONFIG' },
-      cause,
-    );
-  }
-  const text = decodeText(bytes);
-  refuseManifest(text, file);
-  return { value: parseSettings(text, file), text, encoding: encodingOf(bytes) };
-}
-
-/** Validates the settings. Unknown keys are dropped, each with a warning. */
-function check<T>(schema: z.ZodType<T>, { value, text }: Settings, file: string): { config: T; warnings: string[] } {
-  const { known, warnings } = dropUnknownKeys(schema, value);
-  warnings.push(...replaceUnknownValues(known));
-  const odd = findPasteArtifact(text);
-  // An invisible character in pasted text can hide a setting or change its value.
-  if (odd !== null && (warnings.length > 0 || JSON.stringify(value).includes('\ufffd'))) warnings.push(odd);
-  const parsed = schema.safeParse(known);
-  if (parsed.success) return { config: parsed.data, warnings: warnings.map((text) => `${file}: ${text}`) };
-  const issue = parsed.error.issues[0];
-  const where = issue?.path.join('.') || '(top)';
-  // A missing key may be present under a mistyped name.
-  const causes = [...new Set([lineOf(text, issue?.path ?? []), ...warnings, odd ?? ''])].filter(Boolean);
-  const seen = causes.length === 0 ? {} : { seen: causes.join('; ') };
-  throw new ClusterError('config', `${file}: ${where}: ${issue?.message ?? 'invalid value'}`, {
-    ...seen,
-    next: 'see docs/operating/reference.md, "Configuration"',
-  });
-}
-
 function replaceUnknownValues(value: unknown): string[] {
   if (typeof value !== 'object' || value === null) return [];
   const settings = value as Record<string, unknown>;
@@ -292,19 +198,11 @@ function replaceUnknownValues(value: unknown): string[] {
   });
 }
 
-function absoluteTls<T extends { ca: string; cert: string; key: string }>(paths: T, dir: string): T {
-  const at = (given: string): string => absolutePem(given, dir);
-  return { ...paths, ca: at(paths.ca), cert: at(paths.cert), key: at(paths.key) };
-}
-
-/** A client's file may contain the certificates inline, so that its owner needs only one file. */
-const absolutePem = (given: string, dir: string): string => (isPem(given) ? given : resolve(dir, given));
-
 /** Reads a node's configuration; all paths in the result are absolute. Throws ClusterError 'config'. */
 export function loadNodeConfig(path: string): NodeConfig {
   const file = resolve(path);
   const settings = readSettings(file);
-  const { config, warnings } = check(nodeConfigSchema, settings, file);
+  const { config, warnings } = checkSettings(nodeConfigSchema, settings, file, replaceUnknownValues);
   if (settings.encoding !== 'UTF-8') {
     warnings.push(
       `${file}: the encoding is ${settings.encoding}; save it as UTF-8, because releases up to 0.4.0 cannot start with it`,
@@ -393,44 +291,7 @@ export const certificateLifeMs = (config: Pick<NodeConfig, 'base' | 'own' | 'cer
 export const idleCheckMs = ({ heartbeatMs }: Pick<NodeConfig, 'heartbeatMs'>, shortestMs = 1_000): number =>
   Math.min(Math.max(shortestMs, heartbeatMs / 2), 2_500);
 
-/** What the leader needs to know about requests to domains on this node. Undefined if everything has its default. */
-export function ingressOf(config: NodeConfig): NodeRecord['ingress'] {
-  const proxy = (isInstalled(config) ? null : proxyAddresses(config.base)) ?? parseProxySettings(config.proxy);
-  const ingress = {
-    ...(config.publicAddress && { publicAddresses: config.publicAddress }),
-    ...(!isDeepStrictEqual(proxy, defaultProxySettings) && { proxy }),
-  };
-  return Object.keys(ingress).length === 0 ? undefined : ingress;
-}
-
 /** The certificates that this node presents to etcd. */
 export function etcdTlsPaths(config: Pick<NodeConfig, 'etcd' | 'tls'>): NodeConfig['tls'] {
   return config.etcd?.tls ?? config.tls;
-}
-
-/** Reads what a client needs from a client's or from a node's configuration. Throws ClusterError 'config'. */
-export function loadClientConfig(path: string): ClientConfig {
-  const file = path === inlineConfig ? path : resolve(path);
-  const settings = readSettings(file);
-  if ('nodeId' in settings.value) {
-    const { nodeId, advertise, voters = [], voterIds, tls, warnings } = loadNodeConfig(file);
-    const nodes = voters.length === 0 ? [nodeId] : voterIds && [nodeId, ...voterIds];
-    // A worker's daemon only redirects to the voters, and it may be down.
-    return { file, addresses: [advertise, ...voters], ...(nodes && { nodes }), tls, warnings };
-  }
-  return checkClientConfig(settings, file);
-}
-
-/** Like `loadClientConfig`, for the text of a client's own `file`. */
-export function parseClientConfig(text: string, file: string): ClientConfig {
-  refuseManifest(text, file);
-  return checkClientConfig({ value: parseSettings(text, file), text, encoding: 'UTF-8' }, file);
-}
-
-function checkClientConfig(settings: Settings, file: string): ClientConfig {
-  const { config, warnings } = check(clientConfigSchema, settings, file);
-  for (const address of Object.keys(config.ssh ?? {}).filter((one) => !config.addresses.includes(one))) {
-    warnings.push(`${file}: ssh.${address} is ignored: it is not one of \`addresses\``);
-  }
-  return { ...config, file, warnings, tls: absoluteTls(config.tls, dirname(file)) };
 }
