@@ -148,7 +148,7 @@ describe('a build with the real program', () => {
     const build = await host.prepare('echo "with $TOKEN"; rev in.txt > out.txt', source, { memoryBytes: 2 ** 28 });
     const { release, bytesTransferred } = await build.run();
     expect(readFileSync(join(releasePath(host.base, release), 'out.txt')).length).toBeGreaterThanOrEqual(2 << 20);
-    expect(host.builds.result('shop', build.id)).toBe(release);
+    expect(host.builds.result('shop', build.id)).toEqual({ release, notes: [] });
     expect(bytesTransferred).toBeGreaterThan(1 << 20);
     expect(build.output()).toMatch(/^with (?!hunter2)/m);
     expect(host.state.requests[0]).toMatchObject({ verb: 'start-build', names: ['TOKEN'], memoryBytes: 2 ** 28 });

@@ -214,7 +214,9 @@ export const readReleaseRows: Reader<ReleaseRow[]> = reader(releaseRows, 'a list
 export const readDeployPlan: Reader<DeployPlan> = reader(deployPlan, "a deployment's plan");
 export const readBuildAdmission: Reader<BuildAdmission> = reader(
   z.union([
-    z.looseObject({ reuse: z.looseObject({ release: z.string(), builtAt: z.string() }) }),
+    z.looseObject({
+      reuse: z.looseObject({ release: z.string(), builtAt: z.string(), notes: z.array(z.string()).exactOptional() }),
+    }),
     z.looseObject({
       ticket: z.looseObject({ id: z.string(), node: z.looseObject({ nodeId: z.string(), address: z.string() }) }),
     }),

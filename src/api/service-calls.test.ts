@@ -387,7 +387,7 @@ it("the leader's commands and their results lose no field, and the audit log get
       { state: 'failed', why: 'not started', durationMs: 0, notStarted: true, outOfMemory: { cause: 'host' } },
     ],
     prepareBuild: [{ epoch: 3, order, secrets: revision }, null],
-    buildResult: [{ id: order.id }, { release: hash }],
+    buildResult: [{ id: order.id }, { release: hash, notes: ['A note.'] }],
     member: [
       { release: hash, withOutput: true },
       {

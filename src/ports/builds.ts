@@ -37,8 +37,10 @@ export interface BuildTicket {
   node: { nodeId: string; address: string };
 }
 
-/** The leader has the release of an equal request, or names the host that builds it. */
-export type BuildAdmission = { reuse: { release: string; builtAt: string } } | { ticket: BuildTicket };
+/** The leader has the release of an equal request, with the notes of its build, or names the host that builds it. */
+export type BuildAdmission =
+  | { reuse: { release: string; builtAt: string; notes?: string[] } }
+  | { ticket: BuildTicket };
 
 /** What the leader gives the build host, and its daemon the sandbox. */
 export interface BuildOrder extends Pick<BuildRequest, 'recipe' | 'source'> {

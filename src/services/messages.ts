@@ -332,7 +332,7 @@ export const instanceCommands = {
   /** Names the release that a build has imported. Throws 'not-found' for a build that is unknown or has not succeeded. */
   buildResult: {
     request: z.object({ id: buildIdSchema }),
-    result: z.object({ release: hash }),
+    result: z.object({ release: hash, notes: z.array(z.string()).exactOptional() }),
     timeoutMs: 30_000,
     readOnly: true,
   },

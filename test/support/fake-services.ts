@@ -124,7 +124,7 @@ class FakeHost {
   /** By id. A run lasts until the test ends it. */
   readonly runs = new Map<string, RunStatus>();
   /** By id. A build has a release once the test has run it. */
-  readonly builds = new Map<string, { order: BuildOrder; secrets: string; release?: string }>();
+  readonly builds = new Map<string, { order: BuildOrder; secrets: string; release?: string; notes?: string[] }>();
   readonly instances = new Map<string, Instance>();
   /** The digests of each stored revision. */
   private readonly digests = new Map<string, [string, string][]>();
@@ -263,9 +263,9 @@ class FakeHost {
       run: ({ id }) => this.runs.get(id) ?? { state: 'none', why: '' },
       prepareBuild: ({ order, secrets }) => this.builds.set(order.id, { order, secrets }),
       buildResult: ({ id }) => {
-        const release = this.builds.get(id)?.release;
+        const { release, notes } = this.builds.get(id) ?? {};
         if (release === undefined) throw new ClusterError('not-found', `there is no finished build ${id}`);
-        return { release };
+        return { release, ...(notes && { notes }) };
       },
       hostKey: () => ({ publicKey: this.publicKey }),
       storeSecrets: ({ sealed }) => {

@@ -38,7 +38,7 @@ interface Entry {
   state: 'prepared' | 'started' | 'ended';
   /** When it is forgotten. */
   untilMs: number;
-  release?: string;
+  result?: BuildResult;
   unreserve(): void;
 }
 
@@ -113,7 +113,7 @@ export function createBuilds(deps: BuildDeps): BuildOrders & { run: RunBuild } {
       entry.untilMs = Number.POSITIVE_INFINITY;
       try {
         const result = await inTurn(io, () => build(deps, entry, io));
-        entry.release = result.release;
+        entry.result = result;
         deps.logger.info({ service, id, release: result.release }, 'built a release');
         return result;
       } catch (thrown) {
@@ -128,7 +128,7 @@ export function createBuilds(deps: BuildDeps): BuildOrders & { run: RunBuild } {
     },
     result(service, id) {
       const entry = find(service, id);
-      if (entry?.release !== undefined) return entry.release;
+      if (entry?.result !== undefined) return entry.result;
       const seen = entry ? 'it has not succeeded' : 'it ended over an hour ago, or the daemon has restarted';
       throw notFound(`${nodeId} has no result of build ${id} of ${service}`, seen);
     },

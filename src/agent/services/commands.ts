@@ -5,7 +5,7 @@ import { admitEpoch, refuseStaleEpoch } from '../../guard/epoch.ts';
 import { isStopped } from '../../guard/service/files.ts';
 import { heldSingletons } from '../../guard/service/replicas.ts';
 import { readInstalled } from '../../guard/trial/trial-view.ts';
-import type { BuildOrder } from '../../ports/builds.ts';
+import type { BuildOrder, BuildResult } from '../../ports/builds.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Outcomes } from '../../ports/traffic.ts';
 import { readAssignment } from '../../services/assignment.ts';
@@ -33,8 +33,8 @@ export type Handlers<C extends InstanceCommand = InstanceCommand> = {
 export interface BuildOrders {
   /** Throws ClusterError 'refused', or 'unavailable' if another host should be tried. The caller has checked the epoch. */
   prepare(service: string, order: BuildOrder, secrets: string): Promise<void>;
-  /** Returns the release of a build that has succeeded. Throws ClusterError 'not-found'. */
-  result(service: string, id: string): string;
+  /** Returns the result of a build that has succeeded. Throws ClusterError 'not-found'. */
+  result(service: string, id: string): BuildResult;
   /** Whether a build of the service is about to start, waits or runs. */
   isActive(service: string): boolean;
 }

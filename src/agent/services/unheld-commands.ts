@@ -71,7 +71,7 @@ export function createUnheldCommands(
       await builds().prepare(service, order, secrets);
       return null;
     },
-    buildResult: async (service, { id }) => ({ release: builds().result(service, id) }),
+    buildResult: async (service, { id }) => builds().result(service, id),
     async floor(service, { epoch, below }) {
       await admit(epoch);
       await announced(service, host.request(service, { verb: 'floor', below }));

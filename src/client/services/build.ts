@@ -54,11 +54,11 @@ export async function buildApplication(
     .during({ verb: 'preparing', subject: 'the build' }, admit)
     .catch(explainOlderLeader);
   if ('reuse' in admission) {
-    const { release, builtAt } = admission.reuse;
+    const { release, builtAt, notes = [] } = admission.reuse;
     view.record({ state: 'reused', nodeId: null, durationMs: 0 });
     const reused = `release ${short(release)}, built on ${builtAt.slice(0, 10)} from the same source`;
     await view.say(clean(`Reusing ${reused}. To build again, add --rebuild.`));
-    return { release, bytesTransferred: 0, notes: [] };
+    return { release, bytesTransferred: 0, notes: notes.filter((note) => !packed.notes.includes(note)) };
   }
   const { id, node } = admission.ticket;
   await view.say(clean(`Building ${spec.name} ${spec.version} on ${node.nodeId}.`));

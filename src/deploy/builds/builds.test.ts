@@ -218,6 +218,16 @@ describe('the build host', () => {
 });
 
 describe('a release is reused', () => {
+  it('with the notes of its build, as far as they fit into the store', async () => {
+    const world = await runningShop();
+    const ticket = await ticketFor(world);
+    const notes = ['pnpm skipped a script.', ...Array(19).fill('x'.repeat(1_000))];
+    Object.assign(world.host(ticket.node.nodeId).builds.get(ticket.id) ?? {}, { notes });
+    await finish(world, ticket);
+    const rest = 'The build had more notes. To see them, add --rebuild.';
+    expect(await admit(world)).toMatchObject({ reuse: { notes: [...notes.slice(0, 4), rest] } });
+  });
+
   it('for the same source, manifest and build secrets only', async () => {
     const world = await runningShop();
     await setSecret(world, 'NPM_TOKEN');

@@ -16,7 +16,7 @@ import { isOnline, pollReports, readNodes, summaryOf } from '../hosts.ts';
 import { deliverSecrets } from '../secrets/hosts.ts';
 import type { AdmitRequest, FinishedBuild } from './api.ts';
 import { type BuildPlan, noBuildHost, planBuild, specDigest, unbuiltRelease } from './plan-build.ts';
-import { type Builds, changeBuilds, readBuilds, type StoredResult, type StoredTicket } from './stored.ts';
+import { type Builds, changeBuilds, notesToKeep, readBuilds, type StoredResult, type StoredTicket } from './stored.ts';
 
 /** How many hosts are asked to build, and how many whether they have a release (P12). */
 const maxBuildHosts = 5;
@@ -36,7 +36,9 @@ export async function admitBuild(deps: GatherDeps, request: AdmitRequest): Promi
   const earlier = rebuild ? undefined : results.find(({ key }) => key === plan.key);
   if (earlier !== undefined) {
     if (await bringToLeader(deps, service, earlier))
-      return { reuse: { release: earlier.release, builtAt: earlier.builtAt } };
+      return {
+        reuse: { release: earlier.release, builtAt: earlier.builtAt, ...(earlier.notes && { notes: earlier.notes }) },
+      };
     await refuseBlocked(deps, plan, earlier);
   }
   if (plan.refusals.length > 0) throw refusedBy(plan);
@@ -66,8 +68,14 @@ export async function finishBuild(deps: GatherDeps, build: FinishedBuild): Promi
   )
     return { release: existing };
 
-  const { version } = await fetchResult(deps, build, ticket);
-  const own = { key: ticket.key, release: version.buildHash, builtAt: deps.clock.wallIso(), nodeId };
+  const { version, notes } = await fetchResult(deps, build, ticket);
+  const own = {
+    key: ticket.key,
+    release: version.buildHash,
+    builtAt: deps.clock.wallIso(),
+    nodeId,
+    ...(notes.length > 0 && { notes }),
+  };
   const written = await change(deps, service, epoch, (builds) => withResult(builds, ticket, own, known));
   const release = written.results.find(({ key }) => key === ticket.key)?.release ?? own.release;
   deps.logger.info({ service, nodeId, release, epoch }, 'build finished');
@@ -141,7 +149,11 @@ function unknownBuild({ service, id, nodeId }: FinishedBuild): ClusterError {
   });
 }
 
-async function fetchResult(deps: GatherDeps, build: FinishedBuild, ticket: StoredTicket): Promise<ServiceRelease> {
+async function fetchResult(
+  deps: GatherDeps,
+  build: FinishedBuild,
+  ticket: StoredTicket,
+): Promise<ServiceRelease & { notes: string[] }> {
   const { service, id, nodeId } = build;
   const nodes = await readNodes(deps);
   const host = nodes.find((node) => node.nodeId === nodeId);
@@ -150,7 +162,10 @@ async function fetchResult(deps: GatherDeps, build: FinishedBuild, ticket: Store
   const found = await deps
     .agents(host)
     .call(service, 'buildResult', { id })
-    .then(({ release }) => fetchFrom(deps, service, release, host, leader))
+    .then(async ({ release, notes = [] }) => ({
+      ...(await fetchFrom(deps, service, release, host, leader)),
+      notes: notesToKeep(notes),
+    }))
     .catch((thrown: unknown) => {
       const error = asClusterError(thrown);
       if (error.code !== 'unavailable') throw error;

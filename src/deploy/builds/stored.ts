@@ -11,7 +11,13 @@ import { readDefinition, unlessRemoved } from '../model/definition.ts';
 
 const text = z.string();
 
-const resultSchema = z.looseObject({ key: text, release: text, builtAt: text, nodeId: text });
+const resultSchema = z.looseObject({
+  key: text,
+  release: text,
+  builtAt: text,
+  nodeId: text,
+  notes: z.array(text).exactOptional(),
+});
 export type StoredResult = z.infer<typeof resultSchema>;
 
 const ticketSchema = z.looseObject({
@@ -35,6 +41,18 @@ const keptResults = 20;
 const keptTickets = 20;
 /** An operator may build a service and never deploy it. This outlasts the longest build. */
 const orphanSeconds = 2 * 24 * 3_600;
+
+const notesBytesMax = 4_000;
+
+/** Returns the first notes of a build. All results of a service share one value, which must stay small. */
+export function notesToKeep(notes: string[]): string[] {
+  let bytes = 0;
+  const end = notes.findIndex((note) => {
+    bytes += Buffer.byteLength(JSON.stringify(note));
+    return bytes > notesBytesMax;
+  });
+  return end < 0 ? notes : [...notes.slice(0, end), 'The build had more notes. To see them, add --rebuild.'];
+}
 
 /** A value that this build cannot read counts as empty, which only costs another build. */
 export async function readBuilds(store: Store, service: string): Promise<{ builds: Builds; unchanged: Compare }> {
