@@ -9,10 +9,11 @@ import { addEntry, type Draft, fileInMemory, parentsOf } from './draft.ts';
 import { visible } from './field-types.ts';
 import { type IsIgnored, ignoreFile, readIgnoreRules } from './ignore-rules.ts';
 import { type Manifest, manifestNames } from './manifest.ts';
+import { packageManagers } from './package-managers.ts';
 import { isNamed, readProjectFile } from './project.ts';
 import { listTree, readTree, type Tree } from './read-tree.ts';
 
-const lockFiles = ['package-lock.json', 'pnpm-lock.yaml', 'yarn.lock', 'uv.lock', 'poetry.lock'];
+const lockFiles = [...packageManagers.flatMap((manager) => manager.lockFiles), 'uv.lock', 'poetry.lock'];
 
 /** Throws ClusterError 'release-invalid' or 'refused', or errno errors. */
 export async function draftSource(

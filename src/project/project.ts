@@ -45,13 +45,19 @@ export function readStart(file: string, bytesMax: number): Buffer {
 }
 
 const text = z.string().optional().catch(undefined);
+const devEngine = z.object({ name: text, version: text });
 const packageSchema = z.object({
   name: text,
   version: text,
   main: text,
+  module: text,
   scripts: z.record(z.string(), text).optional().catch(undefined),
-  engines: z.object({ node: text }).optional().catch(undefined),
+  engines: z.record(z.string(), text).optional().catch(undefined),
   packageManager: text,
+  devEngines: z
+    .object({ packageManager: z.union([devEngine, z.array(devEngine)]) })
+    .optional()
+    .catch(undefined),
   devDependencies: z.record(z.string(), z.unknown()).optional().catch(undefined),
   workspaces: z.unknown().optional(),
   dependencies: z.record(z.string(), z.unknown()).optional().catch(undefined),

@@ -1,8 +1,8 @@
-/** Proposes `build` from a project's lock files. It relies only on what a build has: Node.js with npm, and python3. */
+/** Proposes `build` from a project's lock files. It relies only on what a build has: Node.js, its package managers and python3. */
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
-import { decodeText } from '../base/user-text.ts';
-import { readPackageJson, readStart } from './project.ts';
+import { chooseManager, type ManagerUse } from './choose-manager.ts';
+import { readPackageJson } from './project.ts';
 import { pythonLines } from './propose-python.ts';
 import { findWorkspace } from './workspace.ts';
 
@@ -12,6 +12,7 @@ export interface ProposedBuild {
   packages: string[];
   /** The directories into which it installs programs. */
   bins: string[];
+  notes: string[];
 }
 
 export interface BuildChoice {
@@ -20,6 +21,8 @@ export interface BuildChoice {
    * that it is a source: by a lock file, and by having nothing installed.
    */
   isUnattended: boolean;
+  /** Whether a host may build with the package of 0.5.0, which provides only npm. Default false. */
+  hasOlderHosts?: boolean | undefined;
 }
 
 const has = (dir: string, path: string): boolean => existsSync(join(dir, path));
@@ -39,7 +42,8 @@ const otherLanguages = [
 export function proposeBuild(dir: string, choice: BuildChoice): ProposedBuild | null {
   if (otherLanguages.some((file) => has(dir, file))) return null;
   if (choice.isUnattended && (has(dir, 'node_modules') || hasVirtualenv(dir))) return null;
-  const [node, python] = [nodeLines(dir, choice), pythonLines(dir, choice)];
+  const use = chooseManager(dir);
+  const [node, python] = [nodeLines(dir, use, choice), pythonLines(dir, choice)];
   // A source has no virtual environment, so a build that does not make one would lose it.
   if (python.length === 0 && (node.length === 0 || hasVirtualenv(dir) || has(dir, 'manage.py'))) return null;
   if (node.length === 0 && has(dir, 'node_modules')) return null;
@@ -50,46 +54,22 @@ export function proposeBuild(dir: string, choice: BuildChoice): ProposedBuild | 
       ...(python.length > 0 ? ['python3-venv'] : []),
     ],
     bins: [...(node.length > 0 ? ['node_modules/.bin'] : []), ...(python.length > 0 ? ['.venv/bin'] : [])],
+    notes: node.length > 0 ? use.notes : [],
   };
 }
 
 const hasVirtualenv = (dir: string): boolean => ['.venv', 'venv'].some((name) => has(dir, `${name}/pyvenv.cfg`));
 
-function nodeLines(dir: string, { isUnattended }: BuildChoice): string[] {
+function nodeLines(dir: string, use: ManagerUse, { isUnattended, hasOlderHosts }: BuildChoice): string[] {
   const project = readPackageJson(dir);
   if (project === null) return [];
-  const lines = (tool: string, install: string): string[] => [
-    `${tool} ${install}`,
-    ...(project.scripts?.build ? [`${tool} run build`] : []),
-  ];
-  const [, named, version] = /^(npm|pnpm|yarn)@(\d+\.\d+\.\d+)/.exec(project.packageManager ?? '') ?? [];
-  const lockFiles = {
-    pnpm: ['pnpm-lock.yaml'],
-    yarn: ['yarn.lock'],
-    npm: ['package-lock.json', 'npm-shrinkwrap.json'],
-  };
-  const locked = Object.entries(lockFiles).flatMap(([name, files]) =>
-    files.some((file) => has(dir, file)) ? name : [],
-  );
-  const manager = locked.find((name) => name === named) ?? locked[0];
-  const pinned = manager === named ? version : undefined;
-  if (manager === 'npm') return lines('npm', 'ci');
-  if (manager === 'pnpm') {
-    const format = /^lockfileVersion: ['"]?(\d+)/m.exec(startOf(dir, 'pnpm-lock.yaml'))?.[1];
-    const major = format === '5' ? 7 : format === '6' ? 8 : 10;
-    return lines(`npx --yes pnpm@${pinned ?? major}`, 'install --frozen-lockfile');
-  }
-  if (manager === 'yarn') {
-    if (!startOf(dir, 'yarn.lock').includes('__metadata:'))
-      return lines(`npx --yes yarn@${pinned ?? 1}`, 'install --frozen-lockfile');
-    // A release starts without Yarn, so it needs node_modules.
-    const yarn = `npx --yes --package @yarnpkg/cli-dist@${pinned ?? 4} yarn`;
-    return ['export YARN_NODE_LINKER=node-modules', ...lines(yarn, 'install --immutable')];
-  }
+  const { manager, major, range, lockFile } = use;
   const needsPackages = Object.keys({ ...project.dependencies, ...project.devDependencies }).length > 0;
   const isSource = !isUnattended && needsPackages && !has(dir, 'node_modules') && findWorkspace(dir) === null;
-  return isSource ? lines('npm', 'install') : [];
+  if (lockFile === undefined && !isSource) return [];
+  return [
+    ...(hasOlderHosts && manager.name !== 'npm' ? [`npm install -g "${manager.packageOf(major)}@${range}"`] : []),
+    ...manager.install(major, lockFile !== undefined),
+    ...(project.scripts?.build ? [`${manager.name} run build`] : []),
+  ];
 }
-
-/** A lock file may be too large for `readProjectFile`. */
-const startOf = (dir: string, name: string): string => decodeText(readStart(join(dir, name), 1024));

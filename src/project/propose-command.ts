@@ -7,7 +7,7 @@ import { readPackageJson } from './project.ts';
 import type { ProposedBuild } from './propose-build.ts';
 
 const scriptCall =
-  /(?<=^|&& |; )((?:\w+=\S* )*)(?:npm|pnpm|yarn) (?:run(?:-script)? )?([\w:.-]+)(?: --(?= ))?(?= |;|$)/g;
+  /(?<=^|&& |; )((?:\w+=\S* )*)(?:npm|pnpm|yarn|bun) (?:run(?:-script)? )?([\w:.-]+)(?: --(?= ))?(?= |;|$)/g;
 
 const pythonRunner = /(?<=^|\s)(?:uv|poetry) run (?:--(?:frozen|locked|no-sync|no-dev)? )*(?!-)(\S+\.py\b)?/g;
 
@@ -44,7 +44,8 @@ const splitsVariable = (line: string): boolean =>
 
 /** Guesses where a build will install a program. Returns undefined for one of the host. */
 function plannedBin(dir: string, program: string, { bins }: ProposedBuild): string | undefined {
-  if (!/^[\w.-]+$/.test(program) || /^(node|np[mx]|(ba)?sh|env|exec|cd|nice)$/.test(program)) return undefined;
+  if (!/^[\w.-]+$/.test(program) || /^(node|p?np[mx]|yarn|bunx?|(ba)?sh|env|exec|cd|nice)$/.test(program))
+    return undefined;
   const { dependencies, devDependencies } = readPackageJson(dir) ?? {};
   if (/^python[\d.]*$/.test(program)) return bins.find((bin) => bin.startsWith('.venv'));
   return program in { ...dependencies, ...devDependencies } ? bins[0] : bins.at(-1);

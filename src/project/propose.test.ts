@@ -172,17 +172,17 @@ it.each<[string, Files, object]>([
   [
     'pnpm, with a large lock file',
     { ...app(), 'pnpm-lock.yaml': `lockfileVersion: '6.0'\n${'#'.repeat(2 ** 21)}` },
-    { script: 'npx --yes pnpm@8 install --frozen-lockfile' },
+    { script: 'pnpm install --frozen-lockfile' },
   ],
   [
     'the package manager that package.json names',
     { ...app({}, { packageManager: 'yarn@1.22.22+sha512.a' }), 'yarn.lock': '', 'pnpm-lock.yaml': '' },
-    { script: 'npx --yes yarn@1.22.22 install --frozen-lockfile' },
+    { script: 'yarn install --frozen-lockfile' },
   ],
   [
     'Yarn 4',
     { ...app(), 'yarn.lock': '__metadata:' },
-    { script: expect.stringMatching(/node-modules\n.*--immutable/) },
+    { script: expect.stringMatching(/node-modules\s.*--immutable/) },
   ],
   [
     'Next.js',

@@ -73,7 +73,7 @@ export function proposeManifest(dir: string, options: ProposalOptions = {}): Pro
   if (guess === null || guess.line?.includes('heroku-php-')) return null;
   // Without its virtual environment, this directory cannot have been built.
   if (options.build?.isUnattended && guess.line?.startsWith('.venv/') && !existsSync(join(dir, '.venv')))
-    return proposeManifest(dir, { ...options, build: { isUnattended: false } });
+    return proposeManifest(dir, { ...options, build: { ...options.build, isUnattended: false } });
   const web = hasNoWeb ? null : splitLine(dir, guess.line ?? '', build);
   const release = resolveScripts(dir, releaseLine, build);
   const domain = web !== null && options.domain?.length ? options.domain : undefined;
@@ -115,7 +115,9 @@ export function proposeManifest(dir: string, options: ProposalOptions = {}): Pro
     },
   });
   const hints = web === null ? [] : [port || domain ? '' : '# port: 3000\n', health ? '' : '# health: /healthz\n'];
-  const notes = [procfile, web, ...others, release, framework, proxied, java].flatMap((part) => part?.notes ?? []);
+  const notes = [build, procfile, web, ...others, release, framework, proxied, java].flatMap(
+    (part) => part?.notes ?? [],
+  );
   if (keepsJava && java?.packages.length)
     notes.push(`If the hosts have no Java, add \`packages: [${java.packages}]\`.`);
   if (packages.length > 0) notes.push('`claudecluster setup` installs `packages` on hosts that lack them.');
@@ -265,6 +267,9 @@ function fromMainFile(dir: string, build: ProposedBuild | null): Guess | null {
   // Beside PHP, index.js and app.js are for the browser.
   if (isPhp(dir) && !existsSync(join(dir, 'server.js'))) return null;
   const project = readPackageJson(dir);
+  // `bun init` names its TypeScript file there.
+  if (project?.module?.match(/^[\w./-]+\.tsx?$/) && build?.lines.some((line) => line.startsWith('bun ')))
+    return { source: 'package.json', line: `bun ${project.module}` };
   const built = build !== null && project?.scripts?.build ? project.main : undefined;
   const main = project && (firstPresent(dir, ['server.js', project.main ?? '', 'index.js', 'app.js']) ?? built);
   return main ? { source: 'package.json', line: `node ${main}` } : null;

@@ -24,6 +24,7 @@ import { tempDir } from './temp.ts';
 
 export interface BuildInput extends Partial<Omit<BuildRecipe, 'secrets'>> {
   script: string;
+  run?: string[];
   files?: Record<string, string>;
   secrets?: Record<string, string>;
   /** The host's variables, and those of the manifest. */
@@ -67,9 +68,9 @@ export function createBuildProgram(): BuildProgram {
   }
 
   async function build(input: BuildInput): Promise<BuildOutcome> {
-    const { files = {}, secrets = {}, env = {}, manifestEnv = {}, cancelAt, ...settings } = input;
+    const { files = {}, secrets = {}, env = {}, manifestEnv = {}, run = ['/bin/true'], cancelAt, ...settings } = input;
     const path = mkdtempSync(join(root, 'source-'));
-    writeServiceTree(path, { v: 2, run: ['/bin/true'], env: manifestEnv }, files);
+    writeServiceTree(path, { v: 2, run, env: manifestEnv }, files);
     const list = listOfTree({ path, tree: hashServiceTreeSync(path) });
     const recipe = { timeoutMs: 600_000, ...settings, secrets: Object.keys(secrets) };
     const built = { arch: process.arch, ...(recipe.node !== undefined && { node: true as const }) };

@@ -91,7 +91,8 @@ async function upload(
   const { checkDomainFlag, offerManifest } = await import('../services/offer-manifest.ts');
   const nodes = await session.control.targets();
   const canBuild = options.format === undefined && nodes.every(({ outdated }) => outdated === undefined);
-  const proposed = await offerManifest(ctx, path, { ...options, canBuild });
+  const hasOlderHosts = nodes.some(({ outdatedFor5 }) => outdatedFor5 !== null);
+  const proposed = await offerManifest(ctx, path, { ...options, canBuild, hasOlderHosts });
   if (proposed === null) return null;
   const report = async (text: string): Promise<void> => (options.verbose ? ctx.stderr.write(`${text}\n`) : undefined);
   await report(`packing ${clean(path)}`);

@@ -21,6 +21,8 @@ interface ProposalFlags {
   domain?: string;
   /** Whether the cluster builds. Default true. */
   canBuild?: boolean;
+  /** As in `BuildChoice`. */
+  hasOlderHosts?: boolean;
 }
 
 /** Names may have commas or spaces between them. Throws ClusterError 'usage'. */
@@ -65,8 +67,12 @@ function directoryWithoutManifest(ctx: Context, path: string, options: ProposalF
   return dir;
 }
 
-function propose(ctx: Context, dir: string, { domain, canBuild = true }: ProposalFlags): Proposal | null {
-  const build = canBuild ? { isUnattended: !ctx.canAsk && domain === undefined } : undefined;
+function propose(
+  ctx: Context,
+  dir: string,
+  { domain, canBuild = true, hasOlderHosts }: ProposalFlags,
+): Proposal | null {
+  const build = canBuild ? { isUnattended: !ctx.canAsk && domain === undefined, hasOlderHosts } : undefined;
   return proposeManifest(dir, { build, domain: parseDomains(domain ?? '') });
 }
 

@@ -47,12 +47,21 @@ const symptoms: [RegExp, string][] = [
     /ENOTFOUND|EAI_AGAIN|Temporary failure in name resolution/,
     'the build host cannot resolve a name: check its network, or set a mirror or a proxy in /etc/claudecluster/build.env',
   ],
+  [
+    /ERR_PNPM_(OUTDATED_LOCKFILE|LOCKFILE_|FROZEN_LOCKFILE)|YN0028|lockfile needs to be updated|lockfile is frozen|are in sync/,
+    "the lock file does not fit: install on your computer to update it, and name your manager's version in `packageManager` in package.json",
+  ],
+  [/version of pnpm requires at least Node/, 'raise the version of Node.js in `runtime`, .nvmrc or `engines.node`'],
+  [
+    /claudecluster: cannot fetch /,
+    'check the version in `packageManager` or `devEngines` in package.json, and that the npm registry or its mirror has that package',
+  ],
 ];
 
 function adviseOnProgram(program: string, hasNode: boolean): string {
-  if (/^(node|npm|npx|corepack|pnpm|yarn)$/.test(program) && !hasNode)
+  if (/^(node|npm|npx|corepack|pnpm|yarn|bunx?)$/.test(program) && !hasNode)
     return 'add `runtime: node 24`, or your version, to the manifest';
-  if (/^(corepack|pnpm|yarn)$/.test(program)) return `begin \`build\` with \`npm install -g ${program}\``;
+  if (/^(corepack|pnpm|yarn|bun)$/.test(program)) return `begin \`build\` with \`npm install -g ${program}\``;
   if (/^(make|cc|gcc|g\+\+|c\+\+)$/.test(program)) return install(...compiler);
   if (program === 'python3') return install('python3-venv');
   if (/^(python|pip3?)$/.test(program))

@@ -15,11 +15,13 @@ export function buildCache(root: string) {
     nodeArchives: join(root, 'node'),
     /** XDG_CACHE_HOME. */
     other: join(root, 'other'),
-    /** It lasts for one build, with the three directories below. /tmp may be in memory. */
+    /** It lasts for one build, with the directories below. /tmp may be in memory. */
     scratch,
     home: join(scratch, 'home'),
     temporary: join(scratch, 'tmp'),
     node: join(scratch, 'node'),
+    managers: join(scratch, 'managers'),
+    launchers: join(scratch, 'managers', 'bin'),
   };
 }
 

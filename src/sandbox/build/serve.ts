@@ -2,8 +2,8 @@
  * The program in a build's sandbox (design/hosts.md). It runs as the build's user, and speaks protocol.ts to the
  * daemon.
  *
- * source.ts receives the source, node.ts fetches Node.js, variables.ts makes the environment, script.ts runs the script,
- * and cache.ts bounds what stays for the next build.
+ * source.ts receives the source, node.ts fetches Node.js, variables.ts makes the environment, with-managers.ts runs the
+ * script, and cache.ts bounds what stays for the next build.
  */
 import type { Socket } from 'node:net';
 import { PassThrough, Writable } from 'node:stream';
@@ -21,10 +21,10 @@ import { createMask } from '../../services/secrets/mask.ts';
 import { buildCache, closeCache, emptyDirectory, openCache } from './cache.ts';
 import { takeHomeFiles } from './home-files.ts';
 import { installNode, moveNodeInto } from './node.ts';
-import { runScript } from './script.ts';
 import { findSecrets, passwordsIn } from './secrets.ts';
 import { receiveSource } from './source.ts';
 import { buildVariables } from './variables.ts';
+import { runWithManagers } from './with-managers.ts';
 
 export interface BuildHost {
   /** The script runs here. The directory is created or emptied, so it may be a mount point. */
@@ -97,33 +97,33 @@ async function build(
   try {
     const gitCommit = await receiveSource(order, cache.sources, workDir, upload);
     const env = buildVariables(order, host, cache);
-    await withinTimeout(order, upload.signal, async (signal) => {
+    const managerNotes = await withinTimeout(order, upload.signal, async (signal) => {
       if (recipe.node !== undefined) await installNode(recipe.node, { cache, env, signal, say });
-      await runScript(recipe, { cwd: workDir, env, hidden, signal, log, onSpawn });
+      return runWithManagers(order, { top: workDir, cache }, { cwd: workDir, env, hidden, signal, log, onSpawn });
     });
     const output = findOutput(workDir, recipe.output);
     if (recipe.node !== undefined) await moveNodeInto(output, cache.node);
     const { source, notes } = await packBuilt(workDir, order, gitCommit);
     notes.push(...(await takeHomeFiles(cache, recipe.output)));
-    return { source, notes: [...notes, ...(await findSecrets(source, host.secrets))] };
+    return { source, notes: [...managerNotes, ...notes, ...(await findSecrets(source, host.secrets))] };
   } finally {
     for (const line of await closeCache(cache).catch(() => [])) await say(line);
   }
 }
 
 /** Aborts `work` at the timeout. The daemon and root watch the disk, because only they know its reserve. */
-async function withinTimeout(
+async function withinTimeout<T>(
   { recipe: { timeoutMs } }: BuildOrder,
   signal: AbortSignal,
-  work: (signal: AbortSignal) => Promise<void>,
-): Promise<void> {
+  work: (signal: AbortSignal) => Promise<T>,
+): Promise<T> {
   const endMs = performance.now() + timeoutMs;
   const check = async (): Promise<ClusterError | null> => {
     if (performance.now() < endMs) return null;
     const next = 'raise `buildTimeout` in the manifest. A script must not start a server or watch for changes';
     return new ClusterError('release-invalid', `the build did not finish within ${timeoutMs / 1_000}s`, { next });
   };
-  await withPeriodicCheck(signal, check, work);
+  return withPeriodicCheck(signal, check, work);
 }
 
 function masked({ code, message, detail }: ClusterError, mask: (text: string) => string): ClusterError {

@@ -4,6 +4,7 @@ import { join } from 'node:path';
 import type { BuildOrder } from '../../ports/builds.ts';
 import { defaultPath, type Variables } from '../../services/environment.ts';
 import type { BuildCache } from './cache.ts';
+import { shareMirror } from './registry.ts';
 
 const defaults: Variables = {
   CI: 'true',
@@ -13,13 +14,15 @@ const defaults: Variables = {
   npm_config_fund: 'false',
   COREPACK_ENABLE_DOWNLOAD_PROMPT: '0',
   PIP_DISABLE_PIP_VERSION_CHECK: '1',
+  // With that cache, later builds would skip install scripts, and lack what they write outside their package.
+  pnpm_config_side_effects_cache: 'false',
   // A release must not point into the cache, which the application cannot read and other hosts do not have.
   YARN_ENABLE_GLOBAL_CACHE: 'false',
   UV_PYTHON_DOWNLOADS: 'never',
   UV_LINK_MODE: 'copy',
 };
 
-/** Also writes the one setting that has no variable into the build's home. Throws errno errors. */
+/** Also writes the settings that have no variable into the build's home. Throws errno errors. */
 export function buildVariables(
   { spec, recipe }: BuildOrder,
   host: { env: Variables; secrets: Variables },
@@ -34,9 +37,10 @@ export function buildVariables(
   const config = join(cache.home, '.config');
   // Before version 11, pnpm shares its variables with npm, which warns about those that it does not know.
   mkdirSync(join(config, 'pnpm'), { recursive: true });
-  writeFileSync(join(config, 'pnpm', 'rc'), `store-dir=${kept('pnpm')}\n`);
+  writeFileSync(join(config, 'pnpm', 'rc'), `store-dir=${kept('pnpm')}\nside-effects-cache=false\n`);
   return {
     ...chosen,
+    ...shareMirror(chosen, cache.home),
     CLAUDECLUSTER_SERVICE: spec.name,
     CLAUDECLUSTER_VERSION: spec.version,
     // The manifest's directories are meant for the application, and the build cannot write to them.
@@ -47,9 +51,10 @@ export function buildVariables(
     npm_config_cache: kept('npm'),
     pnpm_config_store_dir: kept('pnpm'),
     YARN_GLOBAL_FOLDER: kept('yarn'),
+    BUN_INSTALL_CACHE_DIR: kept('bun'),
     COREPACK_HOME: kept('corepack'),
     PIP_CACHE_DIR: kept('pip'),
     UV_CACHE_DIR: kept('uv'),
-    ...(recipe.node !== undefined && { PATH: `${join(cache.node, 'bin')}:${chosen.PATH}` }),
+    ...(recipe.node !== undefined && { PATH: `${join(cache.node, 'bin')}:${cache.launchers}:${chosen.PATH}` }),
   };
 }
