@@ -29,6 +29,25 @@ describe('a cron expression', () => {
     expect(cronProblem('0 24 * * *')).toContain('the hour cannot be "24"');
   });
 
+  it.each([
+    ['0 3 */1 * 1', '0 3 * * 1', '0 3 1-31/1 * 1'],
+    ['0 3 */2 * MON', '0 3 */2 * +MON', '0 3 1-31/2 * MON'],
+    ['0 3 13 * */2', '0 3 13 * +*/2', '0 3 13 * 0-6/2'],
+  ])('is not "%s", which cron reads differently, and a stored one keeps its times', (at, both, either) => {
+    expect(cronProblem(at)).toContain(`"${both}" if day and weekday must both match, as in cron, or "${either}"`);
+    expect([both, either].map(cronProblem)).toEqual([null, null]);
+    expect(timesAfter('2027-03-01', 40, at)).toEqual(timesAfter('2027-03-01', 40, either));
+  });
+
+  it('needs both the day and a weekday with a plus', () => {
+    expect(timesAfter('2027-03-01', 2, '0 3 */2 * +MON')).toEqual(['2027-03-01T03:00', '2027-03-15T03:00']);
+    expect(timesAfter('2027-03-01', 2, '0 3 13 * +*/2')).toEqual(['2027-03-13T03:00', '2027-04-13T03:00']);
+  });
+
+  it.each(['0 3 */2 * *', '0 3 * * */2', '0 3 */1 * */1'])('may be %s, which cron reads alike', (at) => {
+    expect(cronProblem(at)).toBeNull();
+  });
+
   it('is refused if it is never due', () => {
     expect(cronProblem('0 0 30 2 *')).toContain('a day that exists');
   });

@@ -9,12 +9,30 @@ const minuteMs = 60_000;
 
 const inUtc = (at: string): Cron => new Cron(at, { mode, utcOffset: 0 });
 
+/**
+ * If the day or the weekday begins with a star and a step, cron wants both to match, and the library either one. Stored
+ * schedules and older leaders follow the library, so a manifest must say which it means.
+ */
+function ambiguityOf(at: string): string | null {
+  const [minute, hour, day = '', month, weekday = ''] = at.trim().split(/\s+/);
+  const { starDOM, starDOW, useAndLogic } = new CronPattern(at);
+  const days = [day, weekday];
+  if (starDOM || starDOW || useAndLogic || days.every((one) => one === '*/1')) return null;
+  if (!days.some((one) => one.startsWith('*'))) return null;
+  const written = (first: string, second: string): string => `"${minute} ${hour} ${first} ${month} ${second}"`;
+  const both = day === '*/1' ? written('*', weekday) : written(day, weekday === '*/1' ? '*' : `+${weekday}`);
+  const either = written(day.replace('*', '1-31'), weekday.replace('*', '0-6'));
+  return `${both} if day and weekday must both match, as in cron, or ${either} if one is enough`;
+}
+
 /** Returns what was expected instead, or null if `at` is valid and is ever due. */
 export function cronProblem(at: string): string | null {
   const { valid, field, value }: { valid: boolean; field?: string; value?: string } = Cron.validate(at, { mode });
   // The library takes a text with a colon for a single date.
   if (valid && !at.includes(':'))
-    return inUtc(at).nextRun(new Date(0)) === null ? 'a cron expression with a day that exists in its month' : null;
+    return inUtc(at).nextRun(new Date(0)) === null
+      ? 'a cron expression with a day that exists in its month'
+      : ambiguityOf(at);
   const fields = 'five cron fields (minute hour day month weekday) such as "0 3 * * *"';
   const wrong = field === undefined ? '' : `; the ${field === 'dayOfWeek' ? 'weekday' : field} cannot be "${value}"`;
   return `${fields}, or @hourly, @daily, @weekly, @monthly or @yearly${wrong}`;
