@@ -10,6 +10,7 @@ import { createLogins, type LoginOptions, type Logins } from './logins.ts';
 const programs = {
   ssh: `case $1 in -G) echo 'hostname 203.0.113.7'; printf '%s\\n' "$SETTING"; exit ;; esac
 echo "$*" >> "$DIR/calls"
+[ -z "$FORCED" ] || { echo 'a banner' >&2; echo "$FORCED"; echo; exit 142; }
 case "$NEEDS_PROMPT $*" in
   *ControlMaster=no*) ;;
   yes*BatchMode*) echo 'Host key verification failed.' >&2; exit 255 ;;
@@ -82,6 +83,15 @@ it('the address of a host is that of ssh, unless a jump host is between them', a
   expect((await logins.open('server')).addresses).toEqual(['203.0.113.7']);
   await shellOf({ SETTING: 'proxyjump gate' });
   expect((await logins.open('server')).addresses).toEqual([]);
+});
+
+it('a cloud image that refuses root is tried once, and the error names the user that it wants', async () => {
+  const FORCED = 'Please login as the user "ubuntu" rather than the user "root".';
+  const shell = await shellOf({ FORCED }, { canAsk: true });
+  await expect(shell(['true'])).rejects.toMatchObject({
+    detail: { seen: `a banner\n${FORCED}`, next: 'run setup with ubuntu@server instead; it uses sudo' },
+  });
+  expect(calls()).toHaveLength(1);
 });
 
 it('without a terminal, a login that needs a prompt fails in the words of ssh', async () => {

@@ -40,7 +40,8 @@ const loginMs = 120_000;
 /** After this time the user sees what the server has printed so far. */
 const slowLoginMs = 5_000;
 /** With these errors of ssh, a prompt would not help. */
-const hopelessPattern = /timed out|Could not resolve|Connection refused|No route|unreachable|HAS CHANGED/;
+const hopelessPattern =
+  /Please login as|timed out|Could not resolve|Connection refused|No route|unreachable|HAS CHANGED/;
 
 export const interrupted = (): ClusterError => new ClusterError('unavailable', 'setup was interrupted');
 
@@ -180,15 +181,21 @@ async function readConfig(ssh: SshProcess): Promise<Map<string, string>> {
   return new Map([...ssh.output.stdout.matchAll(/^(\w+) (.*?)\r?$/gm)].map(([, key = '', value = '']) => [key, value]));
 }
 
+/** A forced command, such as that of a cloud image for root, explains itself on standard output. */
 function loginError(destination: string, { output }: SshProcess, canAsk: boolean): ClusterError {
-  const seen = lastLines(output.stderr, 15) || 'no answer';
-  const command = `ssh ${sshDestination(destination).join(' ').replace('-- ', '')}`;
-  const next = seen.includes('HAS CHANGED')
-    ? 'find out why its host key has changed; only if you expected that, remove the old key with ssh-keygen -R'
-    : seen.includes('Host key verification failed')
-      ? `compare its host key and accept it: ${command}`
-      : `check that this works${canAsk ? '' : ' without a prompt'}: ${command}`;
+  const seen = [lastLines(output.stderr, 15), lastLines(output.stdout, 5)].join('\n').trim() || 'no answer';
+  const next = loginAdvice(destination, seen, canAsk);
   return new ClusterError('unavailable', `ssh cannot log in to ${destination}`, { seen, next });
+}
+
+function loginAdvice(destination: string, seen: string, canAsk: boolean): string {
+  const command = `ssh ${sshDestination(destination).join(' ').replace('-- ', '')}`;
+  const user = /Please login as the user "([a-z_][\w.-]*)"/.exec(seen)?.[1];
+  if (seen.includes('HAS CHANGED'))
+    return 'find out why its host key has changed; only if you expected that, remove the old key with ssh-keygen -R';
+  if (seen.includes('Host key verification failed')) return `compare its host key and accept it: ${command}`;
+  if (user !== undefined) return `run setup with ${user}@${destination.replace(/^.*@/, '')} instead; it uses sudo`;
+  return `check that this works${canAsk ? '' : ' without a prompt'}: ${command}`;
 }
 
 const passwordError = (destination: string, wasRejected: boolean): ClusterError =>
