@@ -1,4 +1,4 @@
-/** What Debian 12's pebble cannot show: renewal information and rate limits. test/cluster/acme.test.ts has the rest. */
+/** Single answers of a CA. acme.test.ts and acme-boulder.test.ts in test/cluster have whole orders. */
 import { once } from 'node:events';
 import { createServer } from 'node:https';
 import type { AddressInfo } from 'node:net';
@@ -49,6 +49,12 @@ it('reads the renewal window, and orders without `replaces` if the CA refuses th
   expect(await acme.createOrder('shop.example', 'key.serial')).toBe(`${at}/order/1`);
   const identifiers = [{ type: 'dns', value: 'shop.example' }];
   expect(orders).toEqual([{ identifiers, replaces: 'key.serial' }, { identifiers }]);
+});
+
+it('keeps `replaces`, which exempts from rate limits, if the CA only lacks the account for a moment', async () => {
+  orderAnswers = [[400, problem('accountDoesNotExist')]];
+  await expect(acme.createOrder('shop.example', 'key.serial')).rejects.toMatchObject({ code: 'not-found' });
+  expect(orders.at(-1)).toHaveProperty('replaces');
 });
 
 it.each<[string, Answer, object]>([

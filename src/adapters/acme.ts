@@ -45,31 +45,36 @@ const windowSchema = z.object({
 
 const base64url = (value: object): string => Buffer.from(JSON.stringify(value)).toString('base64url');
 const problemTypeOf = ({ text }: Reply): string => parseOrNull(text, problemSchema)?.type.split(':').at(-1) ?? '';
+/** The CA could not authenticate the request, so the reply says nothing about its content. */
+const isUnread = (reply: Reply): boolean => ['accountDoesNotExist', 'badNonce'].includes(problemTypeOf(reply));
 
-/** The text reaches terminals and chats, so it is one short line. */
+/** The text reaches terminals and chats, so it is one line. It has room for the link that unpauses an account. */
 function describeProblem({ type, detail, subproblems }: z.infer<typeof problemSchema>): string {
   const details = [detail, ...subproblems.map((one) => one.detail)].join(' ');
   return `${type.split(':').at(-1)}: ${details}`
     .replace(/[\p{C}\s]+/gu, ' ')
     .trim()
-    .slice(0, 600);
+    .slice(0, 900);
 }
 
+/** A date is compared with the CA's clock, because the leader's may differ. */
 function retryAfterOf(reply: Reply): number | null {
   const value = reply.header('retry-after') ?? '';
-  const ms = /^\d+$/.test(value) ? Number(value) * 1_000 : Date.parse(value) - Date.now();
-  return ms > 0 ? ms : null;
+  const nowMs = Date.parse(reply.header('date') ?? '') || Date.now();
+  const ms = /^\d+$/.test(value) ? Number(value) * 1_000 : Date.parse(value) - nowMs;
+  return Number.isNaN(ms) ? null : Math.max(ms, 0);
 }
 
-function succeeded(reply: Reply): Reply {
+/** @param lagTypes the further problems with which a lagging replica answers this request */
+function succeeded(reply: Reply, lagTypes: string[] = []): Reply {
   const { status, text } = reply;
   if (status >= 200 && status < 300) return reply;
-  const problem = parseOrNull(text, problemSchema);
+  const [problem, type] = [parseOrNull(text, problemSchema), problemTypeOf(reply)];
   const message = `${new URL(reply.url).host} answered HTTP ${status}${problem?.type ? `, ${describeProblem(problem)}` : ''}`;
-  if (status === 429) throw new AcmeError('unavailable', message, retryAfterOf(reply) ?? 3_600_000);
-  // Another request may have finalized the order, so `orderNotReady` does not mean that it has failed.
-  const mayPass = status >= 500 || status === 408 || ['badNonce', 'orderNotReady'].includes(problemTypeOf(reply));
-  throw new AcmeError(mayPass ? 'unavailable' : 'refused', message, retryAfterOf(reply));
+  if (status === 429) throw new AcmeError('unavailable', message, retryAfterOf(reply) ?? 3_600_000, 'rateLimited');
+  const mayLag = (status === 404 && type !== '') || ['accountDoesNotExist', ...lagTypes].includes(type);
+  const mayPass = status >= 500 || status === 408 || type === 'badNonce';
+  throw new AcmeError(mayPass ? 'unavailable' : mayLag ? 'not-found' : 'refused', message, retryAfterOf(reply), type);
 }
 
 function bodyOf<T>(reply: Reply, schema: z.ZodType<T>): T {
@@ -148,9 +153,12 @@ export function createAcme(account: AcmeAccount, signal: AbortSignal, env: NodeJ
   const register = async () => {
     const jwk = createPublicKey(key).export({ format: 'jwk' });
     const contact = email === undefined ? [] : [`mailto:${email}`];
-    const reply = await postAs({ jwk }, (await readDirectory()).newAccount, { termsOfServiceAgreed: true, contact });
+    const { newAccount } = await readDirectory();
+    const create = (fields: object) => postAs({ jwk }, newAccount, { termsOfServiceAgreed: true, ...fields });
+    // An address that the CA does not take must not stop an order, for a new account or an existing one.
+    const first = await create({ contact });
+    const reply = problemTypeOf(first) === 'invalidContact' ? await create({ contact: [] }) : first;
     const [kid, known] = [locationOf(reply), bodyOf(reply, accountSchema)];
-    // An address that the CA does not take must not stop a renewal.
     if (reply.status === 200 && String(known.contact ?? []) !== String(contact))
       await postAs({ kid }, kid, { contact });
     return { kid, orders: known.orders };
@@ -177,7 +185,7 @@ export function createAcme(account: AcmeAccount, signal: AbortSignal, env: NodeJ
       if (replaces !== null && renewalInfo !== undefined) {
         const reply = await post(newOrder, { identifiers, replaces });
         // The CA refuses `replaces` for a certificate of another account, or one that an order has replaced already.
-        if (![400, 403, 404, 409].includes(reply.status)) return locationOf(reply);
+        if (isUnread(reply) || ![400, 403, 404, 409].includes(reply.status)) return locationOf(reply);
       }
       return locationOf(await post(newOrder, { identifiers }));
     },
@@ -212,26 +220,29 @@ export function createAcme(account: AcmeAccount, signal: AbortSignal, env: NodeJ
       const challenge = authorization.challenges.find(({ type }) => type === 'http-01');
       if (status !== 'pending' || !['pending', 'valid'].includes(authorization.status)) {
         const problem = challenge?.error ?? error;
-        throw new AcmeError(
-          'refused',
-          `the CA ended the order: ${problem ? describeProblem(problem) : 'it has expired'}`,
-        );
+        const message = `the CA ended the order: ${problem ? describeProblem(problem) : 'it has expired'}`;
+        // The reason is in the authorization, which may come from an older replica than the order.
+        const mayLag = !problem && authorization.status === 'pending';
+        throw new AcmeError(mayLag ? 'not-found' : 'refused', message, null, problem?.type.split(':').at(-1));
       }
       if (authorization.status === 'valid') return { next: 'wait', retryAfterMs: null };
       if (challenge === undefined) throw new AcmeError('refused', 'the CA offers no HTTP-01 challenge');
-      if (challenge.status === 'pending') return { next: 'answer', url: challenge.url };
+      if (challenge.status === 'pending')
+        return { next: 'answer', url: challenge.url, retryAfterMs: retryAfterOf(second) };
       return { next: 'wait', retryAfterMs: retryAfterOf(second) };
     },
 
     async answer(to) {
       const reply = await post(to, {});
-      // Some CAs refuse a second answer. The order shows whether the challenge has failed.
-      if (reply.status !== 400) succeeded(reply);
+      // CAs refuse a second answer, as after a change of the leader. The order shows whether the challenge has failed.
+      if (isUnread(reply) || ![400, 409].includes(reply.status)) succeeded(reply);
     },
 
     async finalize(to, csr) {
       const der = Buffer.from(csr.replace(/-----[A-Z ]+-----/g, ''), 'base64');
-      succeeded(await post(to, { csr: der.toString('base64url') }));
+      const reply = await post(to, { csr: der.toString('base64url') });
+      // Let's Encrypt reads the order and then its authorization again, and either may still look pending.
+      return retryAfterOf(succeeded(reply, ['orderNotReady', 'unauthorized']));
     },
 
     download: async (to) => succeeded(await post(to)).text,

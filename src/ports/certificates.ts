@@ -11,19 +11,30 @@ export interface AcmeAccount {
   key: string;
 }
 
-/** What an order needs next, and the URL for it. */
+/** What an order needs next, and the URL for it. A CA may still show a step that it has accepted already. */
 export type OrderState =
-  | { next: 'answer' | 'finalize' | 'download'; url: string }
+  | { next: 'answer' | 'finalize' | 'download'; url: string; retryAfterMs?: number | null }
   | { next: 'wait'; retryAfterMs: number | null };
 
-/** The code is 'refused' if the CA has decided against the request, and 'unavailable' if it may still succeed. */
+/**
+ * The code is 'refused' if the CA has decided against the request, and 'unavailable' if it may still succeed. With
+ * 'not-found', the CA lacks something that it has confirmed before: its replica lags, or the order has expired.
+ */
 export class AcmeError extends ClusterError {
   /** How long the CA wants no further request, or null. */
   readonly retryAfterMs: number | null;
+  /** The last part of the type of the CA's problem, such as 'rateLimited', or ''. */
+  readonly type: string;
 
-  constructor(code: 'refused' | 'unavailable', message: string, retryAfterMs: number | null = null) {
+  constructor(
+    code: 'refused' | 'unavailable' | 'not-found',
+    message: string,
+    retryAfterMs: number | null = null,
+    type = '',
+  ) {
     super(code, message);
     this.retryAfterMs = retryAfterMs;
+    this.type = type;
   }
 }
 
@@ -37,7 +48,8 @@ export interface Acme {
   readOrder(url: string): Promise<OrderState>;
   /** Asks the CA to validate the HTTP-01 challenge. */
   answer(url: string): Promise<void>;
-  finalize(url: string, csr: string): Promise<void>;
+  /** Returns how long the CA expects to need, in ms, or null. */
+  finalize(url: string, csr: string): Promise<number | null>;
   /** Returns the chain as PEM. */
   download(url: string): Promise<string>;
   /** When the CA wants a certificate renewed (RFC 9773), or null if it does not offer that. */
@@ -51,6 +63,12 @@ export interface DomainCheck {
   /** A DNS server's address, with an optional port. Default: those of the host. */
   resolver: string | undefined;
   port: number;
+}
+
+export interface CheckProblem {
+  text: string;
+  /** False if the CA may well succeed, for instance because only the leader cannot reach the domain. */
+  isCertain: boolean;
 }
 
 export interface CertificateFacts {
@@ -107,7 +125,7 @@ export interface CertificatePorts {
   defaultDirectory: string | null;
   acme(account: AcmeAccount, signal: AbortSignal): Acme;
   /** Fetches a random token from every address of the domain. Returns what went wrong, or nothing. Never rejects. */
-  checkDomain(check: DomainCheck, signal: AbortSignal): Promise<string[]>;
+  checkDomain(check: DomainCheck, signal: AbortSignal): Promise<CheckProblem[]>;
   pki: Pki;
   vault: Vault;
 }

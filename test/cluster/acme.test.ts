@@ -29,7 +29,12 @@ let leader: ReturnType<typeof cluster.elect>;
 let aheadMs = 0;
 let atStart = { orders: 0, certificates: 0 };
 
-const clock = { ...systemClock, wallIso: () => new Date(Date.now() + aheadMs).toISOString() };
+const clock = {
+  ...systemClock,
+  wallIso: () => new Date(Date.now() + aheadMs).toISOString(),
+  // pebble has no replicas to wait for. acme-boulder.test.ts checks the pauses.
+  sleep: (ms: number, signal?: AbortSignal) => systemClock.sleep(Math.min(ms, 100), signal),
+};
 const portsOf = (store: Store, env: NodeJS.ProcessEnv = {}): CertificatePorts => ({
   defaultDirectory: null,
   acme: (account, signal) => createAcme(account, signal, env),
@@ -144,6 +149,15 @@ it('nothing is ordered while a name has no address, a dead one or a foreign one'
   await expectOrdered(0);
   await repair(addresses);
   await obtain('moved.example');
+  await expectOrdered(1);
+});
+
+it('a name that only the CA can reach, as behind NAT, gets its certificate', async () => {
+  const silent = createServer((_, response) => response.destroy());
+  const checkPort = await listen(silent, '127.0.0.2');
+  await leader.certificates.change({ do: 'configure', settings: { checkPort } }, leader.epoch);
+  await pebble.setAddresses('nat.example', ['127.0.0.2']);
+  await obtain('nat.example');
   await expectOrdered(1);
 });
 

@@ -65,7 +65,7 @@ export const register: Register = (program) => {
       'claudecluster domains settings --directory https://ca.corp.example/acme/directory --ca-bundle root.pem',
     )
     .runs(settings);
-  command('renew', 'get a new certificate now, or repeat a failed attempt now')
+  command('renew', 'get a new certificate now, even if the check of the domain fails')
     .argument('<DOMAIN>', 'the domain')
     .examples('claudecluster domains renew shop.example.com')
     .runs((ctx, domain: string, options: DomainOptions) => request(ctx, 'renew', domain, options));

@@ -1,4 +1,4 @@
-import { expect, it, vi } from 'vitest';
+import { describe, expect, it, vi } from 'vitest';
 import { certificateCluster } from '../../../../test/support/certificate-leader.ts';
 import { fakeCertificatePorts, fakeChain } from '../../../../test/support/fake-certificates.ts';
 import { steppedClock } from '../../../../test/support/stepped-clock.ts';
@@ -16,7 +16,7 @@ async function start(changes: Partial<CertificatePorts> = {}) {
     findOrder: async () => null,
     readOrder: async () => ({ next: 'download' as const, url: 'chain' }),
     answer: async () => undefined,
-    finalize: async () => undefined,
+    finalize: async () => null,
     download: async () => fakeChain({ name: domain, fromMs: wallMs(), untilMs: wallMs() + 90 * dayMs, serial: 1 }),
     renewalWindow: vi.fn<Acme['renewalWindow']>(async () => null),
   };
@@ -144,4 +144,67 @@ it("a user's own certificate is never renewed, and is served until an automatic 
   await round(1, domain);
   expect(ca.createOrder.mock.calls).toEqual([[domain, null]]);
   expect(await types()).toEqual(['domain.expiring', 'domain.recovered']);
+});
+
+describe('a failing check', () => {
+  const failing = (isCertain: boolean) => async () => [{ text: 'no token', isCertain }];
+  const refused = new AcmeError('refused', 'caa: forbidden');
+
+  it('does not delay a renewal, which is repeated like any refused order', async () => {
+    const { round, idOf, ports, ca, certificates } = await start();
+    await round(0, domain);
+    const first = await idOf();
+    ports.checkDomain = failing(true);
+    ca.createOrder.mockRejectedValueOnce(refused);
+    await round(60 * dayMs, domain);
+    await round(minuteMs, domain);
+    expect([await idOf(), ca.createOrder.mock.calls.length]).toEqual([first, 2]);
+    await round(minuteMs, domain);
+    expect(await idOf()).not.toBe(first);
+    expect((await certificates.view()).of('shop', domain)).toMatchObject({
+      state: 'valid',
+      dns: { state: 'unchecked' },
+    });
+  });
+
+  it('does not keep a certificate expired', async () => {
+    const { round, ports, ca } = await start();
+    await round(0, domain);
+    ports.checkDomain = failing(true);
+    await round(100 * dayMs, domain);
+    expect(ca.createOrder).toHaveBeenCalledTimes(2);
+  });
+
+  it('does not delay the first certificate if it is uncertain, as behind NAT', async () => {
+    const { round, idOf } = await start({ checkDomain: failing(false) });
+    await round(0, domain);
+    expect(await idOf()).toBeDefined();
+  });
+
+  it('prevents the first order if it is certain, except once for each `renew`', async () => {
+    const { round, ca, certificates, epoch } = await start({ checkDomain: failing(true) });
+    ca.createOrder.mockRejectedValue(refused);
+    for (const orders of [0, 1, 2]) {
+      await round(1, domain);
+      await round(2 * dayMs, domain);
+      expect(ca.createOrder).toHaveBeenCalledTimes(orders);
+      await certificates.change({ do: 'renew', service: 'shop', domain }, epoch);
+    }
+  });
+
+  it("leads to ever fewer orders, shows the CA's reason, and does not delay the order after a repair", async () => {
+    const { round, ca, ports, idOf, recordOf, wallMs } = await start({ checkDomain: failing(false) });
+    const [startMs, hours] = [wallMs(), [] as number[]];
+    ca.createOrder.mockImplementation(async () => {
+      hours.push((wallMs() - startMs) / (60 * minuteMs));
+      throw refused;
+    });
+    for (let half = 0; half <= 161; half++) await round(half && 30 * minuteMs, domain);
+    expect(hours).toEqual([0, 1, 2, 4, 8, 16, 32, 56, 80]);
+    expect((await recordOf(domain)).failure?.seen).toMatch(/no token.*caa: forbidden/);
+    ca.createOrder.mockResolvedValue('order');
+    ports.checkDomain = async () => [];
+    await round(5 * minuteMs, domain);
+    expect(await idOf()).toBeDefined();
+  });
 });

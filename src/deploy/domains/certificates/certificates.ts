@@ -4,6 +4,7 @@
  * - stored.ts: the records in the store
  * - plan-certificate.ts: the next step (pure)
  * - steps.ts: the local CA, the check of a name, and the ACME order
+ * - poll-ca.ts: the waits for the CA within one step
  * - alerts.ts: notifications (pure)
  * - voter-keys.ts: the keys of the account and the CAs
  * - api.ts, change.ts, own-certificate.ts: `claudecluster domains`

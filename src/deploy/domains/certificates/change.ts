@@ -87,5 +87,5 @@ function renewing(record: CertificateRecord, nowMs: number): CertificateRecord {
       seen: failure.seen,
       next: 'the leader tries again then',
     });
-  return { ...record, renew: true, failure: failure && { ...failure, retryAtMs: nowMs } };
+  return { ...record, renew: true, overrule: true, failure: failure && { ...failure, retryAtMs: nowMs } };
 }

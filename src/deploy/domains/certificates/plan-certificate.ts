@@ -113,6 +113,23 @@ function mustWait({ record: { failure }, settings, directory, nowMs }: Certifica
   return failure.settings === settings.revision || failure.heldBy === directory;
 }
 
+export const isRenewal = ({ record: { certificate }, nowMs }: CertificateInput): boolean =>
+  certificate !== undefined && certificate.untilMs > nowMs;
+
+/**
+ * Whether to order although the check has failed. The check only saves failed validations, so it never delays a renewal.
+ * Other such orders are an hour apart at first, which is the fifth failure that Let's Encrypt allows. They slow down to
+ * one a day, because it pauses an account that keeps failing.
+ */
+export function overrulesCheck(input: CertificateInput, isCertain: boolean): boolean {
+  const { certificate, overrule, overruled, failure } = input.record;
+  if (overrule || isRenewal(input)) return true;
+  if (isCertain && certificate === undefined) return false;
+  if (overruled === undefined || overruled.atMs > input.nowMs + 5 * minuteMs) return true;
+  const failingMs = overruled.atMs - (failure?.sinceMs ?? overruled.atMs);
+  return input.nowMs - overruled.atMs >= Math.min(Math.max(failingMs, 60 * minuteMs), dayMs);
+}
+
 export interface Problem {
   seen: string;
   next: string;

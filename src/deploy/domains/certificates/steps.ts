@@ -1,7 +1,7 @@
 /** Carries out the steps of plan-certificate.ts that need a CA or the hosts. Each returns the record to store. */
 import { isIP } from 'node:net';
 import { asClusterError, ClusterError } from '../../../errors.ts';
-import { type Acme, AcmeError, type CertificateFacts } from '../../../ports/certificates.ts';
+import { type Acme, AcmeError, type CertificateFacts, type CheckProblem } from '../../../ports/certificates.ts';
 import type { NodeInfo } from '../../../ports/membership.ts';
 import { certificateContext } from '../../../ports/proxy.ts';
 import type { SealedSecret } from '../../../ports/services.ts';
@@ -13,12 +13,15 @@ import {
   type CertificateInput,
   dayMs,
   failureAfter,
+  isRenewal,
   minuteMs,
   obtainedMax,
+  overrulesCheck,
   type Problem,
   renewalTime,
   type Step,
 } from './plan-certificate.ts';
+import { pollCa } from './poll-ca.ts';
 import type { CertificateRecord, StoredCertificate } from './stored.ts';
 import { type CertificateDeps, type OpenVoterKey, validFor } from './voter-keys.ts';
 
@@ -33,8 +36,8 @@ export interface Attempt extends CertificateInput {
 export type RunStep = (step: Step, attempt: Attempt) => Promise<CertificateRecord | null>;
 
 const localDays = 365;
-/** An order is polled for this long, and then counts as a failure that is retried. */
-const pollingMs = minuteMs;
+/** Time for the CA's replicas to show a request of an earlier attempt. */
+const settleMs = 10_000;
 const recordsMax = 10;
 
 export function createStepRunner(deps: CertificateDeps, delivery: SiteDelivery, openKey: OpenVoterKey): RunStep {
@@ -77,13 +80,15 @@ export function createStepRunner(deps: CertificateDeps, delivery: SiteDelivery, 
     await deliverChallenge(attempt);
     const check = { domain, thumbprint: account, resolver: settings.resolver, port: settings.checkPort ?? 80 };
     const problems = settings.skipCheck ? [] : await ports.checkDomain(check, attempt.signal);
-    if (problems.length > 0) {
-      const dns = { ok: false, atMs: nowMs, records: recordsFor(domain, attempt.hosts) };
+    const [ok, isCertain] = [problems.length === 0, problems.some((one) => one.isCertain)];
+    const dns = { ok, atMs: nowMs, records: ok ? [] : recordsFor(domain, attempt.hosts) };
+    if (!ok && !overrulesCheck(attempt, isCertain))
       return { ...record, dns, failure: failureAfter(attempt, wrongDns(record, problems)) };
-    }
+    if (!ok) logger.info({ domain, epoch, problems }, 'the check of the domain failed, ordering anyway');
+    const overruled = ok ? record.overruled : { atMs: nowMs };
     const { csr, privateKey } = await ports.pki.createRequest(domain);
     const order = { directory, account, epoch, csr, key: await sealForHosts(attempt, privateKey) };
-    return { ...record, order, dns: settings.skipCheck ? undefined : { ok: true, atMs: nowMs, records: [] } };
+    return { ...record, order, overruled, overrule: undefined, dns: settings.skipCheck ? undefined : dns };
   };
 
   const createOrder = async (directory: string, attempt: Attempt): Promise<CertificateRecord> => {
@@ -94,7 +99,11 @@ export function createStepRunner(deps: CertificateDeps, delivery: SiteDelivery, 
     // The CA may have accepted an earlier request whose answer was never stored.
     const mayExist = order.epoch !== attempt.epoch || record.failure !== undefined;
     const replaces = certificate?.authority === directory ? certificate.renewalId : null;
-    const url = (mayExist ? await acme.findOrder(domain) : null) ?? (await acme.createOrder(domain, replaces));
+    const url = await pollCa(clock, attempt.signal, async () => {
+      await attempt.fence();
+      const found = mayExist ? await acme.findOrder(domain) : null;
+      return { result: found ?? (await acme.createOrder(domain, replaces)) };
+    });
     return { ...record, order: { ...order, url } };
   };
 
@@ -104,29 +113,30 @@ export function createStepRunner(deps: CertificateDeps, delivery: SiteDelivery, 
     const { order } = record;
     if (order?.url === undefined) return record;
     const acme = await acmeFor(directory, attempt);
-    const deadlineMs = clock.nowMs() + pollingMs;
-    for (let pauseMs = 250; !signal.aborted; pauseMs = Math.min(2 * pauseMs, 4_000)) {
-      const state = await acme.readOrder(order.url);
-      if (state.next === 'download') {
-        const facts = await ports.pki
-          .inspect(await acme.download(state.url), record.domain, order.csr)
-          .catch((thrown) => {
-            const { code, message } = asClusterError(thrown);
-            throw code === 'refused' ? new AcmeError(code, message) : thrown;
-          });
-        return withCertificate(attempt, facts, { key: order.key, source: 'acme', authority: directory, askAtMs: 0 });
-      }
-      if (state.next === 'answer') await deliverChallenge(attempt);
+    const { url, csr, key } = order;
+    // Let's Encrypt shows a challenge as pending while it validates it, and a replica may show a finalized order as
+    // ready. A second finalization would fail the order, so each request is sent once.
+    const sent = new Set<string>();
+    let mayBeFinalized = order.epoch !== attempt.epoch || record.failure !== undefined;
+    const chain = await pollCa(clock, signal, async () => {
+      const state = await acme.readOrder(url);
+      if (state.next === 'download') return { result: await acme.download(state.url) };
+      const mustSettle = mayBeFinalized && state.next === 'finalize';
+      mayBeFinalized = false;
+      if (mustSettle) return { retryAfterMs: settleMs };
+      if (state.next === 'answer' && !sent.has('answer')) await deliverChallenge(attempt);
       await attempt.fence();
+      if (state.next === 'wait' || sent.has(state.next)) return { retryAfterMs: state.retryAfterMs ?? null };
       if (state.next === 'answer') await acme.answer(state.url);
-      if (state.next === 'finalize') await acme.finalize(state.url, order.csr);
-      const askedMs = state.next === 'wait' ? state.retryAfterMs : null;
-      const waitMs = Math.max(pauseMs, askedMs ?? 0);
-      if (clock.nowMs() + waitMs > deadlineMs)
-        throw new AcmeError('unavailable', 'the CA has not completed the order yet', askedMs);
-      await clock.sleep(waitMs, signal);
-    }
-    return record;
+      const retryAfterMs = state.next === 'finalize' ? await acme.finalize(state.url, csr) : null;
+      sent.add(state.next);
+      return { retryAfterMs };
+    });
+    const facts = await ports.pki.inspect(chain, record.domain, csr).catch((thrown) => {
+      const { code, message } = asClusterError(thrown);
+      throw code === 'refused' ? new AcmeError(code, message) : thrown;
+    });
+    return withCertificate(attempt, facts, { key, source: 'acme', authority: directory, askAtMs: 0 });
   };
 
   const askRenewal = async (directory: string, attempt: Attempt): Promise<CertificateRecord> => {
@@ -163,10 +173,7 @@ export function createStepRunner(deps: CertificateDeps, delivery: SiteDelivery, 
     } catch (thrown) {
       const error = asClusterError(thrown);
       if (error.code === 'stale-epoch' || attempt.signal.aborted) throw error;
-      const problem = problemOf(error, attempt.record);
-      const failure = failureAfter({ ...attempt, nowMs: Date.parse(clock.wallIso()) }, problem);
-      const ended = problem.isRefusal ? { order: undefined } : {};
-      return { ...attempt.record, ...ended, failure };
+      return withFailure({ ...attempt, nowMs: Date.parse(clock.wallIso()) }, problemOf(error, attempt.record));
     }
   };
 }
@@ -179,25 +186,52 @@ function withCertificate(
   const { kind, service, domain, dns, alerted } = record;
   const certificate = { ...facts, ...origin, renewAtMs: renewalTime(facts, null) };
   const obtainedMs = [...record.obtainedMs, nowMs].slice(-obtainedMax);
-  return { kind, service, domain, certificate, dns, obtainedMs, alerted };
+  // The CA has disproved a failed check.
+  return { kind, service, domain, certificate, dns: dns?.ok ? dns : undefined, obtainedMs, alerted };
 }
+
+function withFailure(attempt: Attempt, problem: Problem): CertificateRecord {
+  const { record } = attempt;
+  if (!problem.isRefusal) return { ...record, failure: failureAfter(attempt, problem) };
+  if (record.overruled === undefined || record.dns?.ok !== false || isRenewal(attempt))
+    return { ...record, order: undefined, failure: failureAfter(attempt, problem) };
+  // `overrulesCheck` spaces these orders. The checks continue meanwhile, so that the leader soon notices a repair.
+  const failure = failureAfter(attempt, { ...problem, isRefusal: false });
+  return { ...record, order: undefined, overruled: { ...record.overruled, refusal: problem.seen }, failure };
+}
+
+/** By the type of the CA's problem. */
+const remedies = new Map([
+  ['caa', 'allow this CA in the CAA records of the domain'],
+  ['dns', 'correct the public DNS records of the domain'],
+  ['connection', 'open port 80 to the CA, in every firewall and NAT router'],
+  ['unauthorized', 'check the DNS records, and that any CDN passes /.well-known/acme-challenge/ to port 80'],
+]);
 
 function problemOf(error: ClusterError, { domain }: CertificateRecord): Problem {
   const { code, message, detail } = error;
   const seen = detail.seen === undefined ? message : `${message}: ${detail.seen}`;
   if (!(error instanceof AcmeError)) return { seen, next: detail.next ?? "see the leader's log" };
+  const { type, retryAfterMs } = error;
+  if (code === 'refused') {
+    const remedy = remedies.get(type) ?? 'remove the cause, if the CA names one';
+    return { seen, next: `${remedy}; then run: claudecluster domains renew ${domain}`, isRefusal: true, retryAfterMs };
+  }
   const next =
-    code === 'refused'
-      ? `remove the cause, and check that port 80 is open to the CA; then run: claudecluster domains renew ${domain}`
+    type === 'rateLimited'
+      ? "the leader tries again when the CA's limit allows it"
       : 'the leader tries again; if this lasts, check its connection to the CA and `claudecluster domains settings`';
-  return { seen, next, isRefusal: code === 'refused', retryAfterMs: error.retryAfterMs };
+  return { seen, next, retryAfterMs };
 }
 
-const wrongDns = ({ service, domain }: CertificateRecord, problems: string[]): Problem => ({
-  seen: `${domain} does not lead to the proxies of ${service}: ${problems.join('; ')}`,
+const wrongDns = ({ service, domain, overruled }: CertificateRecord, problems: CheckProblem[]): Problem => ({
+  seen:
+    `${domain} does not lead to the proxies of ${service}: ${problems.map(({ text }) => text).join('; ')}` +
+    (overruled?.refusal === undefined ? '' : `. The last order failed too: ${overruled.refusal}`),
   next:
     `point every A and AAAA record of ${domain} to a host of ${service}, and open port 80. ` +
-    'If only the leader cannot reach these addresses: claudecluster domains settings --check off',
+    'Behind a CDN or NAT, pass /.well-known/acme-challenge/ to that port instead, ' +
+    `and order despite this check: claudecluster domains renew ${domain}`,
 });
 
 /** The lines of a zone file. A name has either addresses or one alias. */

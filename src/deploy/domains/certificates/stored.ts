@@ -78,6 +78,10 @@ const recordSchema = z.object({
     .optional(),
   /** The last check, with the records to create if it failed. */
   dns: z.object({ ok: z.boolean(), atMs: ms, records: z.array(text) }).optional(),
+  /** The last order that was placed although the check had failed, and why the CA refused it. */
+  overruled: z.object({ atMs: ms, refusal: text.optional() }).optional(),
+  /** An operator wants the next order placed even if the check fails. */
+  overrule: z.boolean().optional(),
   failure: failureSchema.optional(),
   /** An operator has asked for a new certificate. */
   renew: z.boolean().optional(),
