@@ -4,6 +4,7 @@ import { join } from 'node:path';
 import { orElse } from '../base/files.ts';
 import { namesText, visible } from './field-types.ts';
 import { findJars } from './jar.ts';
+import { readProjectFile } from './project.ts';
 
 export const isPhp = (dir: string): boolean =>
   ['composer.json', 'index.php', 'public/index.php', 'web/index.php'].some((path) => existsSync(join(dir, path)));
@@ -29,6 +30,8 @@ const languages: [RegExp, string][] = [
 
 export function adviseOnManifest(dir: string): string {
   if (isPhp(dir)) return php;
+  if (readProjectFile(dir, 'package.json').includes('"@sveltejs/adapter-auto"'))
+    return 'run `npx sv add sveltekit-adapter=adapter:node`, so that SvelteKit builds a server, and deploy again';
   const jars = findJars(dir).map(({ path }) => visible(path));
   const forJar = create(`java -jar ${jars[0]}`);
   if (jars.length > 0) return jars.length === 1 ? forJar : `keep only one of ${namesText(jars)}, or ${forJar}`;

@@ -13,6 +13,8 @@ export interface Framework {
   hasFixedPort?: true;
   /** The command, for a project that names none. */
   start?: string;
+  /** Matches a command that is meant for development. `start` takes its place. */
+  development?: RegExp;
   /** It replaces the start script of package.json too. */
   isBuildOutput?: boolean;
   /** The commands that `build` needs after the installation. */
@@ -40,8 +42,16 @@ const installServer = (dir: string, line: string, server: string): string[] =>
 const pipIn = (dir: string): string =>
   has(dir, 'uv.lock') ? '.venv/bin/python -m ensurepip\n.venv/bin/python -m pip' : '.venv/bin/pip';
 
+/** Matches a command with its path and arguments. `command` is a pattern. */
+const callOf = (command: string): RegExp => new RegExp(String.raw`(?:npx |\S*/)?\b${command}(?: +[^\s;&|]+)*`);
+
 const nextJs: Detect = (dir, line, isSource) => {
-  const framework = { name: 'Next.js', port: 3000, fields: { health: '/', writable: ['.next'] } };
+  const framework = {
+    name: 'Next.js',
+    port: 3000,
+    development: callOf('next dev'),
+    fields: { health: '/', writable: ['.next'] },
+  };
   // The standalone build copies package.json with its start script, but not the program that the script starts.
   if (has(dir, '.next') && readProjectFile(dir, 'server.js').includes('__NEXT_PRIVATE_STANDALONE_CONFIG')) {
     const notes = ['Each build replaces this directory. Keep the manifest in your project, and pass --manifest FILE.'];
@@ -143,7 +153,7 @@ const builtServers = [
   { name: 'Astro', builder: '@astrojs/node', file: 'dist/server/entry.mjs', port: 4321, env: { HOST: '0.0.0.0' } },
 ];
 
-const builtServer: Detect = (dir, _, isSource) => {
+const builtServer: Detect = (dir, _, isSource, domain) => {
   const { dependencies, devDependencies } = readPackageJson(dir) ?? {};
   const found = builtServers.find(
     ({ builder, file, beside = file }) =>
@@ -151,7 +161,25 @@ const builtServer: Detect = (dir, _, isSource) => {
   );
   if (found === undefined) return null;
   const { name, port, file, env } = found;
-  return { name, port, start: `node ${file}`, fields: { health: '/', ...(env && { env }) } };
+  // SvelteKit takes https and the Host header for its origin, which is right behind the proxy for each domain.
+  const origin = `Over plain HTTP, SvelteKit refuses forms with 403. Add \`ORIGIN: http://HOST:${port}\` to \`env\`.`;
+  return {
+    name,
+    port,
+    start: `node ${file}`,
+    development: callOf('(?:astro|vite|nux[ti]) (?:dev|preview)'),
+    fields: { health: '/', ...(env && { env }) },
+    notes: name === 'SvelteKit' && domain === undefined ? [origin] : [],
+  };
+};
+
+/** `nest start` deletes dist and compiles again, which fails in a read-only release. */
+const nestJs: Detect = (dir, line) => {
+  const development = callOf('nest start');
+  if (!development.test(line)) return null;
+  const script = readPackageJson(dir)?.scripts?.['start:prod']?.trim();
+  const start = script && !development.test(script) ? script : 'node dist/main';
+  return { name: 'NestJS', port: 3000, start, development };
 };
 
 /** Gradle also builds a jar without dependencies, whose name ends with -plain. */
@@ -194,7 +222,17 @@ const library: Detect = (dir, line) => {
 };
 
 export function detectFramework(dir: string, line: string, isSource: boolean, domain?: string): Framework | null {
-  for (const detect of [django, railsOrRack, nextJs, nodeRed, builtServer, springBoot, flaskOrFastApi, library]) {
+  for (const detect of [
+    django,
+    railsOrRack,
+    nestJs,
+    nextJs,
+    nodeRed,
+    builtServer,
+    springBoot,
+    flaskOrFastApi,
+    library,
+  ]) {
     const framework = detect(dir, line, isSource, domain);
     if (framework !== null) return framework;
   }

@@ -74,7 +74,7 @@ export function proposeManifest(dir: string, options: ProposalOptions = {}): Pro
   // Without its virtual environment, this directory cannot have been built.
   if (options.build?.isUnattended && guess.line?.startsWith('.venv/') && !existsSync(join(dir, '.venv')))
     return proposeManifest(dir, { ...options, build: { ...options.build, isUnattended: false } });
-  const web = hasNoWeb ? null : splitLine(dir, guess.line ?? '', build);
+  const web = hasNoWeb ? null : splitLine(dir, guess.line ?? '', build, framework);
   const release = resolveScripts(dir, releaseLine, build);
   const domain = web !== null && options.domain?.length ? options.domain : undefined;
   const proxied = web && domain && onLoopback(dir, web.line, framework?.name);
@@ -154,9 +154,24 @@ interface SplitLine {
   notes: string[];
 }
 
+type Resolved = Pick<SplitLine, 'line' | 'notes'>;
+
+function forProduction({ line, notes }: Resolved, framework: Framework | null): Resolved {
+  const { start, development } = framework ?? {};
+  const found = development?.exec(line)?.[0];
+  if (found === undefined || start === undefined) return { line, notes };
+  const note = `\`${found}\` is for development, so the proposal runs \`${start}\`.`;
+  return { line: line.replace(found, () => start), notes: [...notes, note] };
+}
+
 /** Variables before a single command belong in `env`. */
-function splitLine(dir: string, written: string, build: ProposedBuild | null): SplitLine {
-  const { line, notes } = resolveScripts(dir, written, build);
+function splitLine(
+  dir: string,
+  written: string,
+  build: ProposedBuild | null,
+  framework: Framework | null = null,
+): SplitLine {
+  const { line, notes } = forProduction(resolveScripts(dir, written, build), framework);
   const [, assignments = '', command = line] = /^((?:\w+=[\w./:@,=-]* +)+)([^;&|=\s][^;&|]*)$/.exec(line) ?? [];
   const pairs = [...assignments.matchAll(/(\w+)=(\S*)/g)].map(([, name = '', value = '']) => [name, value]);
   return { line, run: commandOf(dir, command, build), variables: Object.fromEntries(pairs), notes };
