@@ -30,7 +30,7 @@ import { createUnblocker } from './7-reconcile/unblock.ts';
 import { createAssigner } from './assignments/assigner.ts';
 import type { Definition } from './model/definition.ts';
 import type { DeploymentRecord, DeploymentStep, DeploymentStrategy } from './model/record.ts';
-import { besideHosts, withVersions } from './model/task-rules.ts';
+import { besideHosts } from './model/task-rules.ts';
 import { createMemberObserver } from './quorum/ask.ts';
 import { secretsOp } from './secrets/sets.ts';
 import type { DeployRequest, StagingView } from './service-api.ts';
@@ -130,7 +130,7 @@ export function createDeployer(deps: GatherDeps, service: string, onChange: () =
     try {
       await journal.change(id, epoch, (now) => {
         const ended = finish(now, 'failed', null);
-        return { ...ended, events: [{ kind: 'step', nodeId: null, text: withVersions(now, text) }, ...ended.events] };
+        return { ...ended, events: [{ kind: 'step', nodeId: null, text }, ...ended.events] };
       });
     } catch (thrown) {
       if (asClusterError(thrown).code !== 'not-found') throw thrown;

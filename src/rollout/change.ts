@@ -86,9 +86,9 @@ export function createChanges<R extends Rollout, O extends RolloutObservation, S
       return complete(record, changeOf());
     },
     noteWaiting(record, waiting) {
-      const leftS = Math.ceil((waiting.atMostMs - waiting.waitedMs) / 1000);
+      const leftS = Math.ceil(Math.max(0, waiting.atMostMs - waiting.waitedMs) / 1000);
       const left = waiting.atMostMs > 0 ? `, at most ${leftS} s more` : '';
-      const text = `waiting for ${words.describeWait(waiting)}: ${waiting.seen}${left}`;
+      const text = `waiting for ${words.describeWait(waiting, record)}: ${waiting.seen}${left}`;
       const events: EventDraft[] =
         words.showsWait?.(waiting) === false ? [] : [{ kind: 'waiting', nodeId: waiting.nodeId, text, waiting }];
       return complete(record, { record: { ...record, waiting }, events, quarantine: null });

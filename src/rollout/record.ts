@@ -244,6 +244,8 @@ export interface Waiting {
   nodeId: string | null;
   /** The kind of wait. 0.1.0 and 0.4.0 do not write it, so read it with `waitCode`. */
   code?: string;
+  /** The nodes, releases and names in its text, in an order that `code` fixes. Releases up to 0.5.0 do not write them. */
+  values?: string[];
   /** A fixed text that released builds compare, such as "n2 to be healthy on 1f3c…". Show `describeWait` instead. */
   what: string;
   /** The current state, as text for people. */
@@ -335,17 +337,21 @@ export function describeFailure(failure: Failure): string {
   return `${failure.nodeId}: ${failure.kind} failed: ${failure.seen}; wanted: ${failure.wanted}`;
 }
 
+/** Returns what people call the release whose hash begins with `hash`. */
+export type NameRelease = (hash: string) => string;
+export const shortHash: NameRelease = (hash) => hash.slice(0, 12);
+
 /** Describes a step for events and logs. */
-export function describeStep(step: Step): string {
+export function describeStep(step: Step, nameRelease = shortHash): string {
   switch (step.kind) {
     case 'stage':
-      return `stage ${step.release.slice(0, 12)} on ${step.nodes.map((node) => node.nodeId).join(', ')} from ${step.from}`;
+      return `stage ${nameRelease(step.release)} on ${step.nodes.map((node) => node.nodeId).join(', ')} from ${step.from}`;
     case 'canaryPassed':
       return 'the canary period has passed; continuing';
     case 'drain':
       return `drain ${step.nodeId}`;
     case 'activate':
-      return `activate ${step.release.slice(0, 12)} on ${step.nodeId}`;
+      return `activate ${nameRelease(step.release)} on ${step.nodeId}`;
     case 'trial':
       return `${step.nodeId} is on trial`;
     case 'commit':

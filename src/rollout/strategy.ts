@@ -91,7 +91,7 @@ export interface Words<R extends Rollout, S extends AnyStep> {
   /** What people call such a rollout. */
   noun: string;
   describeStep(step: S): string;
-  describeWait(waiting: StoredWait): string;
+  describeWait(waiting: StoredWait, record: R): string;
   /** The event of a step that begins while its host is in `phase`, or null for none. Default: `describeStep`. */
   stepEvent?(record: R, step: S, phase: TaskPhase | null): string | null;
   /** What follows the name of a host that has reached its phase. Default: the engine's words. */

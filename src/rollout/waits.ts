@@ -1,22 +1,22 @@
 /** What a rollout waits for. A wait has a code for programs and a description for people. Pure. */
 
 import { type RolloutObservation, waited } from './observation.ts';
-import { describeStep, type Step, type Wait } from './record.ts';
+import { describeStep, type NameRelease, type Step, shortHash, type Wait } from './record.ts';
 
 /**
  * Kinds of wait, by code. `$1` to `$3` stand for values such as a node or a release.
  *
  * `what` is stored in the record and MUST NOT CHANGE: 0.1.0 and 0.4.0 compare it, and they write no code (P11).
- * `shown` replaces it in text for people.
+ * `shown` replaces it in text for people. `release` is the number of the value that is the short hash of a release.
  */
-export type WaitTexts<Code extends string> = Record<Code, { what: string; shown?: string }>;
+export type WaitTexts<Code extends string> = Record<Code, { what: string; shown?: string; release?: number }>;
 
 const commonTexts = {
   // A step that is in progress or is being retried. The first one ends in free text, so it is matched first.
   'step-rollback': { what: 'roll back $1: $2', shown: '$1 to start its rollback ($2)' },
-  'step-stage': { what: 'stage $1 on $2 from $3', shown: '$2 to fetch $1 from $3' },
+  'step-stage': { what: 'stage $1 on $2 from $3', shown: '$2 to fetch $1 from $3', release: 1 },
   'step-drain': { what: 'drain $1', shown: '$1 to start draining' },
-  'step-activate': { what: 'activate $1 on $2', shown: '$2 to activate $1' },
+  'step-activate': { what: 'activate $1 on $2', shown: '$2 to activate $1', release: 1 },
   'step-trial': { what: '$1 is on trial', shown: 'the trial of $1 to be recorded' },
   'step-commit': { what: 'commit $1', shown: '$1 to commit' },
   'step-record-revert': { what: '$1 went there by itself', shown: 'the automatic rollback of $1 to be recorded' },
@@ -24,8 +24,8 @@ const commonTexts = {
   // A pause or a canary.
   operator: { what: 'an operator to resume' },
   // Staging.
-  staging: { what: '$1 to be staged' },
-  source: { what: 'a node that has $1' },
+  staging: { what: '$1 to be staged', release: 1 },
+  source: { what: 'a node that has $1', release: 1 },
   // The gates before a node is taken out of service.
   reachable: { what: '$1 to answer', shown: '$1 to respond' },
   'updated-node-health': {
@@ -34,14 +34,15 @@ const commonTexts = {
   },
   // A node in flight.
   'host-hold': { what: '$1 to finish its change of $2' },
-  health: { what: '$1 to be healthy on $2' },
-  stability: { what: '$1 to be stable on $2' },
+  health: { what: '$1 to be healthy on $2', release: 2 },
+  stability: { what: '$1 to be stable on $2', release: 2 },
   rollback: { what: '$1 to run its known-good release again' },
 };
 
 /** What a wait is for, as this build writes it. */
 export interface WaitReason {
   code: string;
+  values: string[];
   what: string;
 }
 
@@ -49,6 +50,7 @@ export interface WaitReason {
 export interface StoredWait {
   what: string;
   code?: string | undefined;
+  values?: string[] | undefined;
 }
 
 const placeholder = /\$(\d)/g;
@@ -56,8 +58,18 @@ const placeholder = /\$(\d)/g;
 const fill = (template: string, values: readonly string[]): string =>
   template.replace(placeholder, (_, position) => values[Number(position) - 1] ?? '');
 
+/**
+ * Reads a record of a release up to 0.5.0, which stores the values of a wait only in its text. Returns null if `what` is
+ * not a text of this kind.
+ */
+function parseReleasedWait(what: string, code: string, template: string): string[] | null {
+  // Only lists of nodes and the reason for a rollback contain spaces, so a node named "drain" is not read as a step.
+  const value = code === 'step-rollback' ? '(.*?)' : '((?:\\S+, )*\\S*)';
+  return new RegExp(`^${template.replace(placeholder, value)}$`, 's').exec(what)?.slice(1) ?? null;
+}
+
 export interface Waits<Code extends string> {
-  /** Returns the code and the stored text of a new wait. */
+  /** Returns the code, the values and the stored text of a new wait. */
   waitReason(code: Code, ...values: string[]): WaitReason;
   /**
    * Returns the code of a wait. 0.1.0 and 0.4.0 write a wait without a code and may drop it when they pass one on, so a
@@ -65,7 +77,7 @@ export interface Waits<Code extends string> {
    */
   waitCode(waiting: StoredWait): Code;
   /** Returns text for people that fits after "waiting for". An unknown wait is shown as it was stored. */
-  describeWait(waiting: StoredWait): string;
+  describeWait(waiting: StoredWait, nameRelease?: NameRelease): string;
 }
 
 /** Adds a strategy's kinds of wait to those of every rollout. 'unknown' is any other, such as one of a newer build. */
@@ -74,24 +86,21 @@ export function createWaits<Own extends string>(
 ): Waits<Own | keyof typeof commonTexts | 'unknown'> {
   type Code = Own | keyof typeof commonTexts | 'unknown';
   const texts = { ...commonTexts, ...own, unknown: { what: '$1' } } as WaitTexts<Code>;
-  /** Returns the values in a stored text, or null if it is not the text of `code`. */
-  const valuesIn = (what: string, code: Code): string[] | null => {
-    // Only lists of nodes and the reason for a rollback contain spaces, so a node named "drain" is not read as a step.
-    const value = code === 'step-rollback' ? '(.*?)' : '((?:\\S+, )*\\S*)';
-    return new RegExp(`^${texts[code].what.replace(placeholder, value)}$`, 's').exec(what)?.slice(1) ?? null;
-  };
+  const codes = Object.keys(texts) as Code[];
   const waitCode = ({ code, what }: StoredWait): Code => {
-    if (code !== undefined && Object.hasOwn(texts, code)) return code as Code;
-    return (Object.keys(texts) as Code[]).find((one) => valuesIn(what, one) !== null) ?? 'unknown';
+    if (code !== undefined) return Object.hasOwn(texts, code) ? (code as Code) : 'unknown';
+    return codes.find((one) => parseReleasedWait(what, one, texts[one].what) !== null) ?? 'unknown';
   };
   return {
-    waitReason: (code, ...values) => ({ code, what: fill(texts[code].what, values) }),
+    waitReason: (code, ...values) => ({ code, values, what: fill(texts[code].what, values) }),
     waitCode,
-    describeWait(waiting) {
+    describeWait(waiting, nameRelease = shortHash) {
       const code = waitCode(waiting);
-      const { shown } = texts[code];
-      const values = shown === undefined ? null : valuesIn(waiting.what, code);
-      return values === null ? waiting.what : fill(shown ?? '', values);
+      if (code === 'unknown') return waiting.what;
+      const { what, shown = what, release } = texts[code];
+      const values = waiting.values ?? parseReleasedWait(waiting.what, code, what);
+      const named = values?.map((value, index) => (index + 1 === release ? nameRelease(value) : value));
+      return named === undefined ? waiting.what : fill(shown, named);
     },
   };
 }
@@ -130,11 +139,12 @@ export function waitFor(
   observation: RolloutObservation,
   key: string,
   nodeId: string | null,
-  { code, what }: WaitReason,
+  { code, values, what }: WaitReason,
   seen: string,
   atMostMs: number,
 ): Wait {
-  return { kind: 'await', key, waiting: { nodeId, code, what, seen, waitedMs: waited(observation, key), atMostMs } };
+  const waitedMs = waited(observation, key);
+  return { kind: 'await', key, waiting: { nodeId, code, values, what, seen, waitedMs, atMostMs } };
 }
 
 /** Waits for another disruption of the host. That one has its own deadlines, so this wait has no limit. */

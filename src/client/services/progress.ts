@@ -2,7 +2,7 @@
 
 import type { NodeTask, UpdateEvent, UpdateRecord } from '../../cluster/update/record.ts';
 import { isUnfinished, recordedJobs, runsAt } from '../../deploy/model/jobs.ts';
-import { withVersions } from '../../deploy/model/task-rules.ts';
+import { releaseNamesOf } from '../../deploy/model/task-rules.ts';
 import type { RecordedJob } from '../../ports/deployment.ts';
 import { inFlightPhases, type TaskPhase, type Waiting } from '../../rollout/record.ts';
 import { type Context, printLines, printRemark, wantsColor } from '../context.ts';
@@ -236,7 +236,7 @@ export function waitText(record: UpdateRecord, waiting: Waiting, ageMs = 0): str
   const { service } = record;
   if (waitCode(waiting) === 'approval') return `One-way upgrade: ${waiting.seen}`;
   if (waitCode(waiting) !== 'operator')
-    return `waiting for ${withVersions(record, describeWait(waiting))}: ${waiting.seen}`;
+    return `waiting for ${describeWait(waiting, releaseNamesOf(record))}: ${waiting.seen}`;
   if (waiting.atMostMs > 0) {
     const left = secondsText(waiting.atMostMs - waiting.waitedMs - ageMs);
     const canary = waiting.nodeId === null ? waiting.seen : `Canary on ${waiting.nodeId}`;

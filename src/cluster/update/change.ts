@@ -15,7 +15,7 @@ import { describeUpdateStep, type NodeTask, type UpdateRecord, type UpdateStep }
 import { describeWait, updateStepWaitReason } from './waits.ts';
 
 export const updateChangeRules: ChangeRules<UpdateRecord, Observation, UpdateStep> = {
-  words: { noun: 'update', describeStep: describeUpdateStep, describeWait },
+  words: { noun: 'update', describeStep: describeUpdateStep, describeWait: (waiting) => describeWait(waiting) },
   stepWaitReason: updateStepWaitReason,
   beforeStep(record, step, observation) {
     // Only voters are reserved, because workers do not count towards the quorum (P1).

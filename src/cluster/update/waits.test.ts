@@ -121,7 +121,9 @@ describe('the reason for a wait', () => {
   it.each(Object.entries(released))(
     '%s keeps its released text, and is recognised without a code (P11)',
     (code, [reason, what]) => {
-      expect(reason).toEqual({ code, what });
+      expect(reason).toEqual({ code, what, values: expect.any(Array) });
+      expect(describeWait({ code, what })).toBe(describeWait(reason));
+      expect(describeWait({ ...reason, what: 'never read' })).toBe(describeWait(reason));
       expect(waitCode({ what })).toBe(code);
       expect(describeWait({ what })).toBe(describeWait(reason));
     },
@@ -132,7 +134,7 @@ describe('the reason for a wait', () => {
   });
 
   it('is unknown and shown unchanged if a newer build introduced it', () => {
-    const newer = { code: 'window', what: 'the maintenance window' };
+    const newer = { code: 'window', values: ['n2'], what: 'the maintenance window' };
     expect(waitCode(newer)).toBe('unknown');
     expect(describeWait(newer)).toBe('the maintenance window');
   });

@@ -6,7 +6,7 @@ export const deploymentWaitTexts = {
   'rotation-drain': { what: 'the load balancer to drain $1' },
   settle: { what: '$1 to settle in the load balancer' },
   rotation: { what: 'a host other than $1 to be in rotation' },
-  beside: { what: '$1 to be healthy beside the old process' },
+  beside: { what: '$1 to be healthy beside the old process', release: 1 },
   'beside-stop': { what: 'the processes that do not serve to stop' },
   'old-stop': { what: 'the old process on $1 to stop' },
   approval: { what: 'an operator to approve the one-way upgrade' },
@@ -17,7 +17,7 @@ export const deploymentWaitTexts = {
   job: { what: '$1 to end on $2' },
 };
 
-export const { waitReason, waitCode } = createWaits(deploymentWaitTexts);
+export const { waitReason, waitCode, describeWait } = createWaits(deploymentWaitTexts);
 
 /** Says why a process may take long to stop, and which field of the manifest limits that. */
 export function describeStop(stopMs: number, settings?: { processes?: unknown }): string {

@@ -2,16 +2,17 @@
 
 import { currentTask, describeStep, type TaskPhase } from '../../rollout/record.ts';
 import type { Words } from '../../rollout/strategy.ts';
-import { commonWaits, stepWaitReason, type WaitReason } from '../../rollout/waits.ts';
+import { stepWaitReason, type WaitReason } from '../../rollout/waits.ts';
 import { emptyRelease } from '../../services/base-directory.ts';
 import { isBelowFloor } from '../2-preflight/one-way.ts';
 import type { DeploymentRecord, DeploymentStep, HostTask } from '../model/record.ts';
-import { operationOf, retires, shouldServe } from '../model/task-rules.ts';
+import { operationOf, releaseNamesOf, retires, shouldServe } from '../model/task-rules.ts';
+import { describeWait, waitReason } from './waits.ts';
 
 export const deploymentWords: Words<DeploymentRecord, DeploymentStep> = {
   noun: 'deployment',
   describeStep: describeDeploymentStep,
-  describeWait: commonWaits.describeWait,
+  describeWait: (waiting, record) => describeWait(waiting, releaseNamesOf(record)),
   stepEvent,
   phaseEvent,
   // A command in progress has had its own event, and events must not grow with the time that it takes (P12).
@@ -57,12 +58,12 @@ export function deploymentStepWaitReason(step: DeploymentStep): WaitReason {
     case 'stepDown':
     case 'handedOver':
     case 'overlap':
-      return commonWaits.waitReason('unknown', describeDeploymentStep(step));
+      return waitReason('unknown', describeDeploymentStep(step));
     case 'startBeside':
     case 'share':
     case 'failBeside':
     case 'stopBeside':
-      return commonWaits.waitReason('response');
+      return waitReason('response');
     default:
       return stepWaitReason(step);
   }
@@ -78,9 +79,10 @@ function secretsText({ from, to, direction }: HostTask): string | null {
 
 /** Repeated steps get no event, nor do those that only announce the next one. */
 function stepEvent(record: DeploymentRecord, step: DeploymentStep, phase: TaskPhase | null): string | null {
+  const nameRelease = releaseNamesOf(record);
   switch (step.kind) {
     case 'stage':
-      return step.attempt === 1 && step.release !== emptyRelease ? describeStep(step) : null;
+      return step.attempt === 1 && step.release !== emptyRelease ? describeStep(step, nameRelease) : null;
     case 'drain':
       if (phase !== 'staged') return null;
       return step.drainMs === undefined
@@ -89,12 +91,14 @@ function stepEvent(record: DeploymentRecord, step: DeploymentStep, phase: TaskPh
     case 'activate': {
       if (phase !== 'draining') return null;
       const task = currentTask(record, step.nodeId);
-      if (step.beside !== undefined) return `move the traffic of ${step.nodeId} to ${step.release.slice(0, 12)}`;
+      if (step.beside !== undefined) return `move the traffic of ${step.nodeId} to ${nameRelease(step.release)}`;
       const [action, secrets] = [actionOf(record, task), secretsText(task)];
       const { process } = record.deployment;
       if (action !== null)
         return `${action} ${process === undefined ? '' : `${process} of `}${record.service} on ${step.nodeId}`;
-      return secrets === null ? describeStep(step) : `restart ${record.service} on ${step.nodeId} with ${secrets}`;
+      return secrets === null
+        ? describeStep(step, nameRelease)
+        : `restart ${record.service} on ${step.nodeId} with ${secrets}`;
     }
     case 'rollback':
       if (phase === 'rolling-back') return null;

@@ -18,7 +18,7 @@ import {
   isDown,
   type ServiceObservation,
 } from '../model/record.ts';
-import { isBackOnOldRelease, isRevertible, retires, withVersions } from '../model/task-rules.ts';
+import { isBackOnOldRelease, isRevertible, retires } from '../model/task-rules.ts';
 import { handOverOf } from '../quorum/gate.ts';
 import { noteHandOver } from '../quorum/hand-over.ts';
 import { notStarted, recordJob } from './change-job.ts';
@@ -62,11 +62,7 @@ export const deploymentChangeRules: ChangeRules<DeploymentRecord, ServiceObserva
     if (proof !== undefined) record = { ...record, deployment: { ...record.deployment, provenBy: proof.nodeId } };
     const quarantine = reasonToBlock(record);
     if (quarantine !== null) record = { ...record, deployment: { ...record.deployment, blocked: true } };
-    return {
-      record,
-      events: change.events.map((event) => ({ ...event, text: withVersions(record, event.text) })),
-      quarantine,
-    };
+    return { record, events: change.events, quarantine };
   },
 };
 

@@ -3,7 +3,7 @@
 import { deployCommand } from '../../base/service-names.ts';
 import type { UpdateOptions } from '../../cluster/update/options.ts';
 import type { Deployment, ReleaseTiming, RotationTiming } from '../../ports/deployment.ts';
-import { commitMarginMs, type Rollout } from '../../rollout/record.ts';
+import { commitMarginMs, type NameRelease, type Rollout, shortHash } from '../../rollout/record.ts';
 import { emptyRelease } from '../../services/base-directory.ts';
 import type { InstanceReport } from '../../services/messages.ts';
 import type { DeploymentRecord, HostTask } from './record.ts';
@@ -163,22 +163,20 @@ export function checkLogAdvice(record: DeploymentRecord, nodeId: string): string
   return `check \`claudecluster logs ${record.service} --node ${nodeId}\`, fix the cause, then run ${commandOf(record)} again`;
 }
 
-/**
- * Replaces short hashes by the versions that the plan showed. It works on finished texts, because hosts and stored waits
- * name releases by hash. Updates keep their hashes.
- */
-export function withVersions(
-  { deployment, target, tasks }: Rollout & Partial<Pick<DeploymentRecord, 'deployment'>>,
-  text: string,
-): string {
-  if (deployment === undefined) return text;
-  return text.replace(/(?<![\w(-])[0-9a-f]{12}(?![\w-])/g, (short) => {
+/** Names the releases of a deployment by the versions that its plan showed. Updates keep their hashes. */
+export function releaseNamesOf({
+  deployment,
+  target,
+  tasks,
+}: Rollout & Partial<Pick<DeploymentRecord, 'deployment'>>): NameRelease {
+  if (deployment === undefined) return shortHash;
+  return (hash) => {
     const releases = [target, ...tasks.flatMap(({ from }) => from ?? [])];
-    const { version = '', buildHash } = releases.find((one) => one.buildHash.startsWith(short)) ?? {};
-    if (version === '' || buildHash === emptyRelease) return short;
+    const { version = '', buildHash } = releases.find((one) => one.buildHash.startsWith(hash)) ?? {};
+    if (version === '' || buildHash === emptyRelease) return shortHash(hash);
     const isAmbiguous = releases.some((one) => one.version === version && one.buildHash !== buildHash);
-    return isAmbiguous ? `${version} (${short})` : version;
-  });
+    return isAmbiguous ? `${version} (${shortHash(hash)})` : version;
+  };
 }
 
 /** Lists names in a message that stays short in a large cluster. */

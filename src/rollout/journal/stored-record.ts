@@ -38,7 +38,7 @@ const common = {
   lastEvent: z.int(),
   epoch: z.number(),
   protocol: z.int().nonnegative().optional(),
-  waiting: z.looseObject({ code: z.string().optional() }).nullish(),
+  waiting: z.looseObject({ code: z.string().optional(), values: z.array(z.string()).optional() }).nullish(),
 };
 const record = z.looseObject({ v: z.literal(1), ...common, tasks: z.array(taskSchema) });
 const headSchema = z.looseObject({ v: z.literal(2), ...common, set: z.string().min(1), nodes: z.int() });

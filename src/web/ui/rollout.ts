@@ -9,7 +9,7 @@ import { describeWait, waitCode } from '../../client/waits.ts';
 import type { ControlAction } from '../../cluster/control/control-api.ts';
 import type { NodeTask, UpdateRecord } from '../../cluster/update/record.ts';
 import { awaitsApproval, crossesFloor } from '../../deploy/4-plan/plan-one-way.ts';
-import { allowsRevert, withVersions } from '../../deploy/model/task-rules.ts';
+import { allowsRevert, releaseNamesOf } from '../../deploy/model/task-rules.ts';
 import type { Outcome, TaskPhase } from '../../rollout/record.ts';
 import { countDown, folded, form, notice, type Tone, whenOf, withCode } from './elements.ts';
 
@@ -89,7 +89,7 @@ export function waitOf(record: UpdateRecord): Tree {
   const { waiting, endedAt } = record;
   if (waiting === null || endedAt !== '') return null;
   const limit = waiting.atMostMs === 0 ? '' : html`, at most ${countDown(waiting.atMostMs - waiting.waitedMs)} more`;
-  return html`<p>Waiting for ${withVersions(record, describeWait(waiting))}: ${withVersions(record, waiting.seen)}${limit}.</p>`;
+  return html`<p>Waiting for ${describeWait(waiting, releaseNamesOf(record))}: ${waiting.seen}${limit}.</p>`;
 }
 
 const controls: Record<ControlAction, { label: string; question: string; applies(record: UpdateRecord): boolean }> = {
