@@ -152,10 +152,16 @@ export function fromStatus(like: unknown, peer: string): ClusterError {
   return new ClusterError(code, `${peer}: ${describeStatus(like, name)}`, detail, like);
 }
 
+const isRefused = ({ code, details }: StatusLike): boolean =>
+  code === status.UNAVAILABLE && details.includes('ECONNREFUSED');
+
+/** Checks whether the call failed because nothing listens on the node's port. */
+export const isConnectionRefused = ({ cause }: ClusterError): boolean => isStatusLike(cause) && isRefused(cause);
+
 /** Summarises the failure for an operator. The library's original text goes into `seen`. */
 function describeStatus(like: StatusLike, name: string): string {
   if (like.code === status.DEADLINE_EXCEEDED) return 'did not answer in time';
-  if (like.code === status.UNAVAILABLE && like.details.includes('ECONNREFUSED')) return 'refuses connections';
+  if (isRefused(like)) return 'refuses connections';
   if (like.code === status.UNAVAILABLE && /ECONNRESET|socket hang up/.test(like.details))
     return 'dropped the connection';
   return `the call failed (${name}: ${clip(like.details, 300)})`;

@@ -69,14 +69,20 @@ export function refusal(code: RefusalCode, nodeId: string | null, seen: string, 
   return { code, nodeId, seen, wanted, next };
 }
 
-/**
- * Converts a plan's refusals into one error. The message lists all of them, and the details are the first one's (P8).
- */
-export function refusedBy(plan: { refusals: Refusal[] }): ClusterError {
-  const lines = plan.refusals.map((one) => `${one.nodeId ?? 'cluster'}: ${one.code}: ${one.seen}`);
-  const [first] = plan.refusals;
-  return new ClusterError('refused', `preflight refused: ${lines.join('; ')}`, {
-    ...(first?.nodeId == null ? {} : { nodeId: first.nodeId }),
-    ...(first === undefined ? {} : { seen: `${first.code}: ${first.seen}`, wanted: first.wanted, next: first.next }),
-  });
+/** The message lists all refusals, and the details are the first one's (P8). Other processes get a plain ClusterError. */
+export class PreflightError extends ClusterError {
+  readonly refusals: Refusal[];
+
+  constructor(refusals: Refusal[]) {
+    const lines = refusals.map((one) => `${one.nodeId ?? 'cluster'}: ${one.code}: ${one.seen}`);
+    const [first] = refusals;
+    super('refused', `preflight refused: ${lines.join('; ')}`, {
+      ...(first?.nodeId == null ? {} : { nodeId: first.nodeId }),
+      ...(first === undefined ? {} : { seen: `${first.code}: ${first.seen}`, wanted: first.wanted, next: first.next }),
+    });
+    this.refusals = refusals;
+  }
 }
+
+/** Converts a plan's refusals into one error. */
+export const refusedBy = (plan: { refusals: Refusal[] }): ClusterError => new PreflightError(plan.refusals);

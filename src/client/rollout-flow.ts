@@ -87,7 +87,7 @@ export async function planDeployment(
   };
 }
 
-/** A leader refuses an option that it does not know, but only by its name in the request. */
+/** Reads the answer of a released leader. It refuses an option that it does not know only in the text of a usage error. */
 function explainOlderLeader({ service, options }: DeployRequest, thrown: unknown): never {
   const { code, detail } = asClusterError(thrown);
   if (code !== 'usage' || !detail.seen?.startsWith('options: ')) throw thrown;

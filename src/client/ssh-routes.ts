@@ -3,6 +3,7 @@
  * through ssh. All sessions share them, because the MCP server opens a session for each call. Only a call starts a
  * login, and failed logins are spaced out, so that fail2ban or a firewall's rate limit does not lock the user out.
  */
+
 import { createHash } from 'node:crypto';
 import { setMaxListeners } from 'node:events';
 import {
@@ -14,6 +15,7 @@ import {
   type OwnChannel,
   RouteError,
 } from '../api/channel.ts';
+import { isConnectionRefused } from '../api/errors.ts';
 import type { Tls } from '../api/tls.ts';
 import { windowBytes } from '../api/transfer-client.ts';
 import { hostAndPort, isLoopback } from '../base/address.ts';
@@ -224,7 +226,7 @@ function createRoute(
     const direct = isLoopback(hostAndPort(address).host) ? null : await tryDirectly(wasDirect ? 2000 : headStartMs);
     if (direct instanceof ClusterError) {
       // The port is open, so the daemon is down, and ssh would find the same.
-      if (wasDirect && direct.message.includes('refuses connections')) throw direct;
+      if (wasDirect && isConnectionRefused(direct)) throw direct;
     } else if (direct !== null && direct !== 'silent') return direct;
     for (const one of [pause, pauses.get(destination)]) if (one && clock.nowMs() < one.untilMs) throw one.error;
     try {

@@ -111,19 +111,25 @@ const homeHint = 'Services cannot access /home or /root, so nvm and pyenv there 
 /** Returns why `program` cannot be started and what to do, or '' if it can. */
 export function whyNotRunnable(program: string, cwd: string, path = ''): string {
   const isPath = program.includes('/');
-  const candidates = (isPath ? [''] : path.split(':')).map((dir) => resolve(cwd, dir, program));
-  const found = candidates.find((file) => isFile(file, constants.X_OK));
+  const found = candidatesFor(program, cwd, path).find((file) => isFile(file, constants.X_OK));
   if (found !== undefined) {
     const interpreter = interpreterOf(found);
     if (interpreter === '' || isFile(resolve(cwd, interpreter), constants.X_OK)) return '';
     if (interpreter.endsWith('\r')) return 'it has Windows line endings. Save it with LF';
     return `its interpreter ${interpreter} was not found. ${isInHome(interpreter) ? `${homeHint} ` : ''}Install it, or change the script's first line`;
   }
-  if (candidates.some((file) => isFile(file))) return 'it is not executable. Run chmod +x on it, and deploy again';
+  if (programExists(program, cwd, path)) return 'it is not executable. Run chmod +x on it, and deploy again';
   if (!isPath && isFile(join(cwd, program))) return `not found in PATH. Write ./${program} for the file in the release`;
   const hint = !isPath || isInHome(program) ? `${homeHint} ` : '';
   return `not found${isPath ? '' : ' in PATH'}. ${hint}Install it for the whole host, or add it to the release`;
 }
+
+const candidatesFor = (program: string, cwd: string, path: string): string[] =>
+  (program.includes('/') ? [''] : path.split(':')).map((dir) => resolve(cwd, dir, program));
+
+/** Whether a shell would find the program, even if it cannot run it. */
+export const programExists = (program: string, cwd: string, path = ''): boolean =>
+  candidatesFor(program, cwd, path).some((file) => isFile(file));
 
 function isFile(path: string, access = constants.F_OK): boolean {
   try {

@@ -65,16 +65,16 @@ export function formatEnvFile(values: Record<string, string>): string {
     .join('');
 }
 
-/** A missing file sets nothing. A problem begins with the path. Never throws. */
-export function readEnvFile(path: string): EnvFile {
+/** A missing file sets nothing. A problem begins with `prefix`. Never throws. */
+export function readEnvFile(path: string, prefix = `${path}: `): EnvFile {
   try {
     const stats = statSync(path);
     if (!stats.isFile() || stats.size > maxBytes)
-      return { values: {}, problem: `${path}: expected a file of at most 128 KiB` };
+      return { values: {}, problem: `${prefix}expected a file of at most 128 KiB` };
     const { values, problem } = parseEnvFile(readFileSync(path, 'utf8'));
-    return { values, problem: problem && `${path}: ${problem}` };
+    return { values, problem: problem && `${prefix}${problem}` };
   } catch (error) {
-    return { values: {}, problem: errno(error) === 'ENOENT' ? '' : `${path}: cannot be read (${errno(error)})` };
+    return { values: {}, problem: errno(error) === 'ENOENT' ? '' : `${prefix}cannot be read (${errno(error)})` };
   }
 }
 

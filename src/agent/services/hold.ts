@@ -145,6 +145,7 @@ export function ownUpdateOf({
   own: string;
   draining(): boolean;
 }): Holder | null {
+  // The released format of the lock has the command and its update in one field.
   const activating = /^activate (.+)$/.exec(lockHolder(nodePaths(own).commandLock)?.what ?? '')?.[1];
   const updateId = activating ?? openTrialOf(base) ?? (draining() ? '' : null);
   return updateId === null ? null : { service: 'claudecluster', updateId };

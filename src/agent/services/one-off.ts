@@ -47,7 +47,8 @@ export function createOneOffs(deps: OneOffDeps): RunOneOff {
       await clock.sleep(resultWait.everyMs);
       status = await host.run(service, id);
     }
-    if (status.why !== 'out of memory') {
+    // A released guard may record only these words.
+    if (status.outOfMemory === undefined && status.why !== 'out of memory') {
       const detail = { nodeId, seen: status.why || status.state, next: `claudecluster logs ${service} --job run` };
       throw new ClusterError('unavailable', `the command ended on ${nodeId} without an exit code`, detail);
     }

@@ -215,6 +215,7 @@ async function revoke({ shellOf, voter }: Run, token: string): Promise<void> {
 async function withToken(run: Run, host: PlannedHost, words: string[]): Promise<void> {
   const create = ['token', 'create', '--role', host.role, '--node', host.nodeId, '--ttl', '15m'];
   const { token } = await askHost(shellOn(run, run.voter), create, z.object({ token: z.string() }));
+  // The host may have a released package, whose `join` reports this wait only as a line of text.
   const onLine = (text: string): void => void (text.startsWith('waiting for an operator') && report(run, text));
   for (let attempt = 1; ; attempt++) {
     try {

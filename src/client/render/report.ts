@@ -86,8 +86,8 @@ export function failureLines(failure: Failure): Line[] {
 
 const maxUserWidth = 11;
 /**
- * Extracts "ann" from "operator/ann (as root@host1)" or the older "root@host1 (operator/ann)". `--json` has the full
- * value.
+ * Reads `by` of released records: "ann" from "operator/ann (as root@host1)" or the older "root@host1 (operator/ann)".
+ * `--json` has the full value.
  */
 export const userOf = (by: string): string => {
   const [, identity = by] = /^([\w-]+\/[^ ]+) \(as /.exec(by) ?? /\((\w+\/[^ )]+)\)$/.exec(by) ?? [];

@@ -35,6 +35,7 @@ export const plainOutput = (text: string): string => clean(stripVTControlCharact
  * @param output the lines of a replica all begin with its name. So does the result, unless `seen` has that name
  */
 export function errorLine(output: readonly string[], seen = ''): string {
+  // The evidence in released records names the replica only in this prefix.
   const [prefix = '', replica = ''] = /^([a-z][\w-]*\.\d+): /.exec(output[0] ?? '') ?? [];
   if (prefix === '' || !output.every((text) => text.startsWith(prefix))) return findError(output);
   const found = findError(output.map((text) => text.slice(prefix.length)));

@@ -203,6 +203,7 @@ function rolledBackText(record: UpdateRecord, task: NodeTask): string {
     : `stopped${after}: it has no earlier release`;
 }
 
+/** In released records, only this mark tells the response to a check from the application's output. */
 const isResponse = (text: string): boolean => text.startsWith(checkResponseMark);
 
 const responseLines = ({ evidence, smoke }: HostFailure): Line[] =>

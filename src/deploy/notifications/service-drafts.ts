@@ -104,7 +104,7 @@ export function healthChanged(
   const process = ['unhealthy', 'stopped', 'starting'].flatMap(
     (worst) => first.processes?.find((one) => one.state === worst) ?? [],
   )[0];
-  // The reason of a replica begins with its name.
+  // In a released node's record, only the beginning of the reason shows that it is about a replica.
   const why = first.reason || first.state;
   const reason = process === undefined || why.startsWith(process.name) ? why : `${process.name}: ${why}`;
   const state =

@@ -12,7 +12,16 @@ import { findRelease, type KnownRelease } from '../model/definition.ts';
 import { reportedWeb } from '../model/processes.ts';
 import { nameSome } from '../model/task-rules.ts';
 import type { DeployPlan, PlannedHost } from '../service-api.ts';
-import { findMember, judgeMembers, type Member, membersInOutage, membersOf, objectionTo, turnOf } from './members.ts';
+import {
+  findMember,
+  judgeMembers,
+  type Member,
+  membersInOutage,
+  membersOf,
+  objectionTo,
+  othersHaveQuorum,
+  turnOf,
+} from './members.ts';
 
 const hashOf = ({ version }: KnownRelease): string => version.buildHash;
 
@@ -171,7 +180,7 @@ const isRunning = ({ reports }: DeployInput, { nodeId, state }: Member): boolean
 function refuseStop({ request, stragglers }: DeployInput, members: Member[], nodeId: string, seen: string): Refusal {
   const { service } = request;
   const missing = members.find((one) => one.nodeId !== nodeId && one.problem !== null);
-  const culprit = seen.startsWith(`${nodeId}:`) || stragglers !== null ? nodeId : (missing?.nodeId ?? null);
+  const culprit = othersHaveQuorum(members, nodeId) || stragglers !== null ? nodeId : (missing?.nodeId ?? null);
   const next =
     members.length === 2 && missing === undefined
       ? 'two members have no quorum without each other: add a third one, or pass --accept-downtime'

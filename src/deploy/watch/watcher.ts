@@ -2,7 +2,9 @@
  * Watches a release after its deployment, and rolls it back once if it fails. The definition has the whole state
  * (state.ts), so the next leader continues. verdict.ts judges the requests.
  */
+
 import pMap from 'p-map';
+import { PreflightError } from '../../base/refusal.ts';
 import { keys } from '../../base/store-keys.ts';
 import type { NotificationType } from '../../cluster/notifications/notification.ts';
 import { asClusterError } from '../../errors.ts';
@@ -141,14 +143,14 @@ export function createWatcher(
       await start(request, { updateId: watch.updateId, ...verdict });
       return null;
     } catch (thrown) {
-      const { code, detail } = asClusterError(thrown);
+      const { code } = asClusterError(thrown);
       // The text of a refusal may quote the application, so only its code goes into a notification.
-      const why = code === 'refused' ? detail.seen?.split(':')[0] : code;
+      const why = thrown instanceof PreflightError ? thrown.refusals[0]?.code : code;
       if (refused.updateId !== watch.updateId) refused = { updateId: watch.updateId, sinceMs: clock.nowMs() };
       // The failure itself may have caused an election, or a gap in a member's answers.
       const mayOpen = why === 'quorum-unsafe' && clock.nowMs() - refused.sinceMs < defaultRolloutOptions.gateTimeoutMs;
       if ((code !== 'refused' || mayOpen) && !isLast) throw thrown;
-      return notRolledBack(`the rollback was refused (${why})`);
+      return notRolledBack(`the rollback was refused${why === 'refused' ? '' : ` (${why})`}`);
     }
   };
 

@@ -24,7 +24,7 @@ export const damagedTrialFile = (base: string): string => join(nodePaths(base).d
 
 export const isOnDisk = (base: string, release: string): boolean => existsSync(join(nodePaths(base).releases, release));
 
-/** Leaves out the beginning of a failed verification's message, which only names the release. */
+/** Reads the record of a released guard, which has the differences only at the end of the verification's message. */
 const differencesIn = (why: string): string => why.replace(/^the tree does not match release \w+: /, '');
 
 /** The installed release and the rollback targets. Never throws. */

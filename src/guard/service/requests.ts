@@ -68,6 +68,30 @@ type Request<V> = HostRequest & { verb: V };
 const compareWaitMs = 2_000;
 const byLeader = { cause: 'leader', why: 'requested by the leader' } as const;
 
+/** What each request does, in words that fit between "cannot" and the name of the service. */
+const actions: Record<HostRequest['verb'], string> = {
+  import: 'import',
+  activate: 'activate',
+  commit: 'commit',
+  rollback: 'rollback',
+  restart: 'restart',
+  stop: 'stop',
+  start: 'start',
+  assign: 'assign',
+  remove: 'remove',
+  floor: 'record the minimum version of',
+  share: 'share the clients of',
+  'start-beside': 'start a process of',
+  'stop-beside': 'stop a process of',
+  'start-build': 'start a build of',
+  'stop-build': 'stop a build of',
+  'start-job': 'start a command of',
+  'stop-job': 'stop a command of',
+  'start-run': 'start a command of',
+  'stop-run': 'stop a command of',
+  'start-one-off': 'start a command of',
+};
+
 /**
  * The caller runs one request at a time for each service, and the daemon has checked its epoch (P6). Throws
  * ClusterError, with the codes of the node commands.
@@ -101,10 +125,7 @@ export async function applyRequest(deps: ServiceGuardDeps, request: HostRequest)
     });
     if (request.verb === 'stop') await stopScheduledRuns(deps);
   } catch (thrown) {
-    throw asRequestError(
-      thrown,
-      `cannot ${request.verb.replace('floor', 'record the minimum version of').replace('share', 'share the clients of').replace('-beside', ' a process of').replace('-build', ' a build of').replace(/-.*/, ' a command of')} ${deps.service}`,
-    );
+    throw asRequestError(thrown, `cannot ${actions[request.verb]} ${deps.service}`);
   }
 }
 

@@ -6,7 +6,7 @@ import type { Readable } from 'node:stream';
 import { realTimers, within } from '../../base/within.ts';
 import { runStopMs } from '../../guard/service/runs.ts';
 import { type Command, type FrameKind, readFrames, writeFrame, written } from '../../services/one-off-protocol.ts';
-import { whyNotRunnable } from '../launch.ts';
+import { programExists, whyNotRunnable } from '../launch.ts';
 import { preparePipes, type Streams, type Surroundings, signalGroup, startOnTerminal } from './streams.ts';
 
 export interface OneOffHost extends Surroundings {
@@ -57,7 +57,7 @@ export async function serveOneOff(socket: Socket, host: OneOffHost): Promise<num
     const why = whyNotRunnable(argv[0] ?? '', host.cwd, host.env.PATH);
     if (why !== '') {
       await writeFrame(socket, 'stderr', `claudecluster: cannot run ${argv[0]}: ${why}\n`);
-      result = why.startsWith('not found') ? 127 : 126;
+      result = programExists(argv[0] ?? '', host.cwd, host.env.PATH) ? 126 : 127;
     } else if (detach) {
       await writeFrame(socket, 'started', host.version);
       result = argv;

@@ -16,10 +16,10 @@ import { acceptDaemon } from '../one-off/serve.ts';
 async function main(credentials = '/nonexistent'): Promise<unknown> {
   const socket = await acceptDaemon(createServer().listen({ fd: 3 }));
   if (socket === null) throw new Error('the daemon did not send the build');
-  const envFile = join(credentials, 'env');
-  const { values, problem } = readEnvFile(envFile);
+  // The path of systemd's copy would mislead the user.
+  const { values, problem } = readEnvFile(join(credentials, 'env'), '');
   if (problem !== '') {
-    const detail = { seen: problem.replace(`${envFile}: `, ''), next: 'correct the file on that host' };
+    const detail = { seen: problem, next: 'correct the file on that host' };
     await writeFrame(
       socket,
       'failed',

@@ -91,22 +91,22 @@ export function runningVersion(service: ServiceView): string {
   return mixedReleasesText(service) || versionText(release);
 }
 
-const changeWords: Record<DeploymentSummary['action'], [done: string, attempt: string]> = {
-  deploy: ['Deployed VERSION', 'Deployment of VERSION'],
-  rollback: ['Rolled back to VERSION', 'Rollback to VERSION'],
+const changeWords = (version: string): Record<DeploymentSummary['action'], [done: string, attempt: string]> => ({
+  deploy: [`Deployed ${version}`, `Deployment of ${version}`],
+  rollback: [`Rolled back to ${version}`, `Rollback to ${version}`],
   restart: ['Restarted', 'Restart'],
   stop: ['Stopped', 'Stop'],
   start: ['Started', 'Start'],
   remove: ['Removed', 'Removal'],
   secrets: ['Changed secrets', 'Change of secrets'],
-};
+});
 
 /** "Deployed 1.9.0", "Deployment of 1.9.0", "Restart" */
 export function changeText({ action, target, outcome, kind }: DeploymentSummary): string {
   const version = versionText(target);
   if (kind === 'straggler') return `Catch-up to ${version}`;
-  const [done, attempt] = changeWords[action] ?? [action, action];
-  return (outcome === 'committed' ? done : attempt).replace('VERSION', () => version);
+  const [done, attempt] = changeWords(version)[action] ?? [action, action];
+  return outcome === 'committed' ? done : attempt;
 }
 
 export const hasFailed = (deployment: Pick<DeploymentSummary, 'outcome'> | null): boolean =>
