@@ -35,6 +35,7 @@ const dirOf = (base: string): string => join(nodePaths(base).data, 'jobs');
 
 /** The release that a job runs in, and the revision of its secrets. */
 type JobInput = { release: string; secrets: string };
+type PreparedCommand = Pick<JobPlan, 'release' | 'dir' | 'secrets'>;
 
 function runnerOf({ unit, service }: ServiceGuardDeps): JobRunner {
   if (unit.jobs !== undefined) return unit.jobs;
@@ -60,12 +61,16 @@ async function planJob(deps: ServiceGuardDeps, { id, name, argvIn }: Job, reques
   const spec = specOf(deps.base, release);
   const argv = spec?.name === deps.service ? argvIn(spec) : undefined;
   if (spec === null || argv === undefined) throw new ClusterError('refused', `the release has no ${name}`);
+  return { id, name, spec, argv, ...prepareCommand(deps, release, request.secrets) };
+}
+
+/** Opens the secrets of a job or a run. Throws ClusterError if the release is barred or lacks a variable. */
+export function prepareCommand(deps: ServiceGuardDeps, release: string, revision: string): PreparedCommand {
   requireNotBarred(deps, release);
-  const secrets = openRevision(deps, request.secrets);
-  const excuse = environmentCause(factsOf(deps, release, request.secrets));
-  if (excuse !== null) throw new ClusterError('refused', excuse.seen);
-  const dir = join(nodePaths(deps.base).releases, release);
-  return { id, name, release, dir, spec, argv, secrets };
+  const secrets = openRevision(deps, revision);
+  const cause = environmentCause(factsOf(deps, release, revision));
+  if (cause !== null) throw new ClusterError('refused', cause.seen);
+  return { release, dir: join(nodePaths(deps.base).releases, release), secrets };
 }
 
 function writeMark(deps: ServiceGuardDeps, id: string, fields: object): void {
@@ -107,6 +112,17 @@ export function outcomeOf(exit: ServiceExit): Pick<JobStatus, 'state' | 'why'> {
   return { state: 'failed', why: describeExit(exit).slice(0, 500) };
 }
 
+/** The result of a job or a run that has neither a result in its mark nor a process. */
+export function lostResult({ bootId }: InstanceFiles, { fields }: NumberedFile): Pick<JobStatus, 'state' | 'why'> {
+  const rebooted = (fields.bootId ?? bootId) !== bootId;
+  return { state: 'unknown', why: rebooted ? 'the host rebooted while it ran' : 'it ended without a recorded result' };
+}
+
+/** The exit of a job or a run whose host failed to prepare it. */
+export function neverRan(thrown: unknown): ServiceExit {
+  return { how: 'never-ran', exitCode: null, signal: null, why: `not started: ${asClusterError(thrown).message}` };
+}
+
 function outputOf(deps: ServiceGuardDeps, id: string): Pick<JobStatus, 'lines' | 'lineCount'> {
   const { lines, lineCount } = orElse(() => runnerOf(deps).output(id), noOutput);
   return { lines: maskedTail(deps, lines, keptLines), lineCount };
@@ -127,9 +143,7 @@ export async function jobStatus(deps: ServiceGuardDeps, { id }: Job): Promise<Jo
     return { state: 'running', why: '', ...outputOf(deps, id) };
   // The job may have ended since the mark was read.
   const result = resultOf(deps, readNumbered(dirOf(deps.base), id) ?? mark);
-  const rebooted = (mark.fields.bootId ?? deps.bootId) !== deps.bootId;
-  const why = rebooted ? 'the host rebooted while it ran' : 'it ended without a recorded result';
-  return result ?? { state: 'unknown', why, ...outputOf(deps, id) };
+  return result ?? { ...lostResult(deps, mark), ...outputOf(deps, id) };
 }
 
 interface StartedJob {

@@ -22,15 +22,11 @@ import {
   writeNumbered,
 } from '../../services/numbered-files.ts';
 import { isOutOfMemory } from '../../services/out-of-memory.ts';
-import { openRevision } from '../../services/secrets/revisions.ts';
 import type { RunRequest } from '../../services/service-host.ts';
 import { openTrial, readInstalled } from '../trial/trial-view.ts';
-import { environmentCause } from './external-cause.ts';
 import { isStopped, readRevisions, specOf } from './files.ts';
-import { requireNotBarred } from './floor.ts';
-import { outcomeOf } from './jobs.ts';
+import { lostResult, outcomeOf, prepareCommand } from './jobs.ts';
 import type { InstanceFiles, RunPlan, RunRunner, ServiceGuardDeps } from './ports.ts';
-import { factsOf } from './run.ts';
 import type { ServiceExit } from './start.ts';
 
 /** The time from SIGTERM to SIGKILL when a run is stopped or times out. */
@@ -107,9 +103,7 @@ export async function runStatus(deps: ServiceGuardDeps, id: string): Promise<Run
   // The run may have ended since the mark was read.
   const mark = readMark(deps, id);
   if (mark === null) return { state: 'none', why: '' };
-  const rebooted = (mark.fields.bootId ?? deps.bootId) !== deps.bootId;
-  const why = rebooted ? 'the host rebooted while it ran' : 'it ended without a recorded result';
-  return resultOf(mark) ?? recordResult(deps, mark, { state: 'unknown', why });
+  return resultOf(mark) ?? recordResult(deps, mark, lostResult(deps, mark));
 }
 
 function recordResult(deps: ServiceGuardDeps, { kind, id }: Mark, result: RunStatus): RunStatus {
@@ -179,11 +173,7 @@ function planRun(deps: ServiceGuardDeps, request: RunRequest, release: string, r
     const next = `run the command on the host, as the user of ${spec.unit}`;
     throw new ClusterError('refused', `${service} runs under the host's own ${spec.unit}`, { next });
   }
-  requireNotBarred(deps, release);
-  const secrets = openRevision(deps, revision);
-  const cause = environmentCause(factsOf(deps, release, revision));
-  if (cause !== null) throw new ClusterError('refused', cause.seen);
-  const plan = { id: request.id, release, dir: join(nodePaths(base).releases, release), spec, secrets };
+  const plan = { id: request.id, spec, ...prepareCommand(deps, release, revision) };
   if (request.verb !== 'start-run') return { ...plan, name: oneOffJob, schedule: null };
   const { schedule: name, timeoutMs } = request;
   if (isStopped(base, release, revision)) throw new ClusterError('refused', `${service} is stopped on this host`);

@@ -1,11 +1,12 @@
 /** Connects the guard of a service to its adopted unit, in place of the package's own. It runs as root. */
+
 import { join } from 'node:path';
 import { writeTextAtomic } from '../../base/files.ts';
 import { nodePaths } from '../../base/paths.ts';
-import { asClusterError, ClusterError } from '../../errors.ts';
+import { ClusterError } from '../../errors.ts';
 import { isStopped, readProcess, specOf } from '../../guard/service/files.ts';
 import type { QueueRequest } from '../../guard/service/host-request.ts';
-import { afterJob } from '../../guard/service/jobs.ts';
+import { afterJob, neverRan } from '../../guard/service/jobs.ts';
 import type { JobPlan } from '../../guard/service/ports.ts';
 import type { StartPlan } from '../../guard/service/start.ts';
 import { tryRouting } from '../../guard/service/traffic.ts';
@@ -40,8 +41,7 @@ export function withAdoption(packaged: SystemdGuard): SystemdGuard {
     try {
       await prepareJob(guard, record, await admitRelease(guard, record, job.release), job);
     } catch (thrown) {
-      const why = `not started: ${asClusterError(thrown).message}`;
-      return afterJob(guard, job.id, { how: 'never-ran', why, exitCode: null, signal: null });
+      return afterJob(guard, job.id, neverRan(thrown));
     }
     await unit.jobs?.start(job);
   };

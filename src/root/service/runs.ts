@@ -7,7 +7,7 @@
 import { existsSync, lstatSync, readdirSync, rmSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { orElse, readTextOrNull, writeTextAtomic } from '../../base/files.ts';
-import { asClusterError } from '../../errors.ts';
+import { neverRan } from '../../guard/service/jobs.ts';
 import type { RunPlan, RunRunner } from '../../guard/service/ports.ts';
 import { afterRun, runStopMs, timedOut } from '../../guard/service/runs.ts';
 import type { ServiceExit } from '../../guard/service/start.ts';
@@ -60,8 +60,7 @@ async function start(guard: SystemdGuard, plan: RunPlan): Promise<void> {
     if (schedule === null) writeUnit(guard, unitOf(paths, id, 'socket'), socket);
     writeUnit(guard, unitOf(paths, id), complete(formatUnit(paths, plan)));
   } catch (thrown) {
-    const why = `not started: ${asClusterError(thrown).message}`;
-    afterRun(guard, id, { how: 'never-ran', exitCode: null, signal: null, why });
+    afterRun(guard, id, neverRan(thrown));
     return removeFiles(paths, id);
   }
   // The daemon connects to a one-off command next. systemd may have accepted a start that failed or timed out, so only

@@ -1,5 +1,5 @@
 /** Runs the jobs of one service, as its job unit does on an installed host. The guard records them. */
-import { asClusterError } from '../../errors.ts';
+import { neverRan } from '../../guard/service/jobs.ts';
 import type { JobPlan, JobRunner } from '../../guard/service/ports.ts';
 import type { ServiceExit } from '../../guard/service/start.ts';
 import { type Launched, type LaunchOptions, launch } from './launch.ts';
@@ -46,8 +46,7 @@ export function createJobs({ prepare, ended }: JobDeps): JobRunner & { close(): 
       try {
         options = await prepare(plan);
       } catch (thrown) {
-        const why = `not started: ${asClusterError(thrown).message}`;
-        return ended(plan.id, { how: 'never-ran', exitCode: null, signal: null, why });
+        return ended(plan.id, neverRan(thrown));
       }
       const output: Job['output'] = { lines: [], lineCount: 0 };
       const onLines = (lines: string[]): void => {

@@ -1,4 +1,5 @@
 /** Runs the schedules and one-off commands of one service, as their units do on an installed host. */
+
 import { once } from 'node:events';
 import { createServer, type Socket } from 'node:net';
 import { totalmem } from 'node:os';
@@ -7,7 +8,7 @@ import { readBootId, readStat } from '../../base/boot.ts';
 import { shortPath } from '../../base/line-socket.ts';
 import { nodePaths } from '../../base/paths.ts';
 import { within } from '../../base/within.ts';
-import { asClusterError } from '../../errors.ts';
+import { neverRan } from '../../guard/service/jobs.ts';
 import type { RunPlan, RunRunner } from '../../guard/service/ports.ts';
 import { runStopMs, timedOut } from '../../guard/service/runs.ts';
 import type { ServiceExit } from '../../guard/service/start.ts';
@@ -63,7 +64,7 @@ export function createRuns({ base, prepare, ended }: RunDeps): RunRunner & { clo
         });
         running.set(id, { over: run.over, recorded });
       } catch (thrown) {
-        ended(id, { ...noStatus, how: 'never-ran', why: `not started: ${asClusterError(thrown).message}` });
+        ended(id, neverRan(thrown));
       }
     },
     stop: async (id) => running.get(id)?.over.abort({ ...noStatus, how: 'requested' }),
