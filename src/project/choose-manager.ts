@@ -1,13 +1,14 @@
 /** Finds a project's package manager and its version. The client proposes from it, and a build provides it. */
 import { existsSync } from 'node:fs';
 import { dirname, join } from 'node:path';
+import satisfies from 'semver/functions/satisfies.js';
 import minVersion from 'semver/ranges/min-version.js';
 import subset from 'semver/ranges/subset.js';
 import validRange from 'semver/ranges/valid.js';
 import { orElse } from '../base/files.ts';
 import { decodeText } from '../base/user-text.ts';
 import { isCalledIn, type PackageManager, packageManagers } from './package-managers.ts';
-import { readPackageJson, readStart } from './project.ts';
+import { readPackageJson, readProjectFile, readStart } from './project.ts';
 
 /** How a project uses one manager. */
 export interface ManagerUse {
@@ -84,7 +85,7 @@ export function chooseManager(dir: string, top = dir): ManagerUse & { notes: str
     locked.find(({ manager, root }) => manager.traces.some((path) => existsSync(join(root, path)))) ??
     locked[0] ??
     (uses.find(({ manager }) => manager.name === 'npm') as ManagerUse);
-  const notes = notesOnLockFiles(uses, chosen.manager.name);
+  const notes = [...notesOnLockFiles(uses, chosen.manager.name), ...notesOnVersion(chosen)];
   const other = uses.find(({ namedBy }) => namedBy !== undefined);
   if (other !== undefined && chosen.namedBy === undefined) {
     const { name } = other.manager;
@@ -95,10 +96,20 @@ export function chooseManager(dir: string, top = dir): ManagerUse & { notes: str
   return { ...chosen, notes };
 }
 
+/** pnpm records its version in node_modules, which a build does not get. */
+function notesOnVersion({ manager: { name, traces }, root, range, pinnedBy }: ManagerUse): string[] {
+  const state = traces.map((path) => readProjectFile(root, path)).join('\n');
+  const version = new RegExp(`packageManager"?: "?${name}@(\\d+\\.\\d+\\.\\d+)`).exec(state)?.[1];
+  if (pinnedBy !== undefined || version === undefined || satisfies(version, range)) return [];
+  return [
+    `You installed with ${name} ${version}, but the build takes ${name} ${range}. To get your version, add \`"packageManager": "${name}@${version}"\` to package.json.`,
+  ];
+}
+
 /** Names the lock files that no manager in a build's script reads. */
 export function notesOnLockFiles(uses: ManagerUse[], script: string): string[] {
-  // npm often only fetches another manager.
-  const commands = script.replace(/\bnpx\b|\bnpm (?=[^\n;&]*(-g|--global)\b)/g, '');
+  // npm often only fetches another manager, or runs a script.
+  const commands = script.replace(/\bnpx\b|\b(npm|bun) run\b|\bnpm (?=[^\n;&]*(-g|--global)\b)/g, '');
   const called = uses.filter(({ manager }) => isCalledIn(commands, manager));
   const used = called.find(({ lockFile }) => lockFile !== undefined) ?? called[0];
   const unused = uses.filter((use) => use.lockFile !== undefined && use.root === used?.root && !called.includes(use));

@@ -15,6 +15,8 @@ it.each([
   [1, 'npm error syscall spawn git ENOENT', '[git]'],
   [1, 'error: externally-managed-environment', 'virtual environment'],
   [127, 'node: error while loading shared libraries: libatomic.so.1: cannot open shared object file', 'that library'],
+  [1, 'npm error code EBADDEVENGINES', 'without npx'],
+  [1, 'ERR_PNPM_OUTDATED_LOCKFILE Cannot install with "frozen-lockfile"', 'the lock file does not fit'],
   [137, 'Killed', '`buildMemory`'],
   [134, 'FATAL ERROR: Reached heap limit Allocation failed - JavaScript heap out of memory', '`buildMemory: 4096M`'],
   [

@@ -51,6 +51,10 @@ const symptoms: [RegExp, string][] = [
     /ERR_PNPM_(OUTDATED_LOCKFILE|LOCKFILE_|FROZEN_LOCKFILE)|YN0028|lockfile needs to be updated|lockfile is frozen|are in sync/,
     "the lock file does not fit: install on your computer to update it, and name your manager's version in `packageManager` in package.json",
   ],
+  [
+    /EBADDEVENGINES/,
+    'call the package manager that `devEngines` in package.json names, without npx, and set `runtime` to its Node.js',
+  ],
   [/version of pnpm requires at least Node/, 'raise the version of Node.js in `runtime`, .nvmrc or `engines.node`'],
   [
     /claudecluster: cannot fetch /,

@@ -50,6 +50,8 @@ export async function runWithManagers(
   });
   restoreLock();
 
+  // A query knows nothing of these flags.
+  const hasOwnPolicy = /--(ignore|dangerously-allow-all)-scripts(?!=false)/.test(recipe.script);
   const skipped: string[] = [];
   for (const use of uses) {
     let answer = '';
@@ -57,7 +59,7 @@ export async function runWithManagers(
       if (answer.length < searchedLengthMax) answer += text;
     };
     const { query } = use.manager.skippedScripts;
-    if (query && hasInstalled(use, recipe.script)) await shell(query, { cwd: use.root, log: collect });
+    if (query && !hasOwnPolicy && hasInstalled(use, recipe.script)) await shell(query, { cwd: use.root, log: collect });
     skipped.push(...describeSkipped(use, stripVTControlCharacters(`${output}\n${answer}`)));
   }
   if (failure) {
