@@ -1,6 +1,7 @@
 /** One run of a daemon: the real service node and the real deployments, on simulated ports. */
 
 import { createServiceNode, type ServiceNode, type ServiceNodeDeps } from '../../src/agent/services/node.ts';
+import type { ProbeRequest } from '../../src/agent/services/probe.ts';
 import { serviceOfId } from '../../src/base/service-names.ts';
 import { keys } from '../../src/base/store-keys.ts';
 import { clockSkews } from '../../src/cluster/members/clock-skew.ts';
@@ -13,7 +14,6 @@ import type { Logger } from '../../src/ports/logger.ts';
 import type { NodeInfo } from '../../src/ports/membership.ts';
 import type { InstanceSummary } from '../../src/ports/services.ts';
 import { isEnded } from '../../src/rollout/record.ts';
-import type { ProbeRequest } from '../../src/services/health/probe.ts';
 import type { ServiceAgent } from '../../src/services/messages.ts';
 import { createRotationFiles } from '../../src/services/readiness-files.ts';
 import { fakeCertificatePorts } from '../../test/support/fake-certificates.ts';

@@ -3,11 +3,10 @@
  * to check.
  */
 import { orElse } from '../../base/files.ts';
-import { examine } from '../../services/health/checks.ts';
-import type { Probe } from '../../services/health/probe.ts';
 import type { BesideReport } from '../../services/messages.ts';
 import type { BesideProcess } from '../../services/service-host.ts';
 import type { reachOf } from '../../services/sockets.ts';
+import { examine } from './checks.ts';
 import {
   type Checks,
   type DiskFacts,
@@ -21,6 +20,7 @@ import {
   recordCheck,
 } from './instance-status.ts';
 import { createNotes, type NoteDeps } from './notes.ts';
+import type { Probe } from './probe.ts';
 
 interface BesideDeps extends NoteDeps {
   probe: Probe;

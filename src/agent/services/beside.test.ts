@@ -20,11 +20,11 @@ import type { Outcomes } from '../../ports/traffic.ts';
 import { createAnswer } from '../../sandbox/readiness/answers.ts';
 import { createServiceBase } from '../../services/base-directory.ts';
 import { addTallies, noRequests } from '../../services/errors.ts';
-import type { Probe } from '../../services/health/probe.ts';
 import { createRotationFiles } from '../../services/readiness-files.ts';
 import type { HostProxy, ServiceHost } from '../../services/service-host.ts';
 import { addServiceRelease } from '../../services/testing/service-tree.ts';
 import { createServiceNode } from './node.ts';
+import type { Probe } from './probe.ts';
 
 const root = tempDir('beside');
 const logger: Logger = { debug() {}, info() {}, warn() {}, error() {}, child: () => logger };

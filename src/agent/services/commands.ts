@@ -11,13 +11,13 @@ import type { Outcomes } from '../../ports/traffic.ts';
 import { readAssignment } from '../../services/assignment.ts';
 import { emptyRelease } from '../../services/base-directory.ts';
 import { plainTally, tallyOf, withPeak } from '../../services/errors.ts';
-import { isTimeout } from '../../services/health/probe.ts';
 import type { Fenced, InstanceCommand, InstanceCommands } from '../../services/messages.ts';
 import type { HostRequest, ServiceHost } from '../../services/service-host.ts';
 import { instanceStopMs } from '../../services/spec.ts';
 import { type HostHold, heldError, openTrialOf } from './hold.ts';
 import type { InstanceStatus } from './instance-status.ts';
 import { filesOf, type Monitor } from './monitor.ts';
+import { isTimeout } from './probe.ts';
 import type { InstanceRotation } from './rotation.ts';
 import type { SmokeTests } from './smoke.ts';
 

@@ -12,10 +12,10 @@ import {
   type ServiceSpec,
 } from '../../ports/services.ts';
 import { emptyRelease } from '../../services/base-directory.ts';
-import { checkTimeoutMs, isHttpStatus, isRateLimit, isRefusal, isTimeout } from '../../services/health/probe.ts';
 import type { InstanceReport } from '../../services/messages.ts';
 import type { BesideProcess, CheckNote, ServiceProcess } from '../../services/service-host.ts';
 import type { reachOf } from '../../services/sockets.ts';
+import { checkTimeoutMs, isHttpStatus, isRateLimit, isRefusal, isTimeout } from './probe.ts';
 
 export interface DiskFacts {
   process: ServiceProcess | null;

@@ -7,11 +7,10 @@ import { specOf } from '../../guard/service/files.ts';
 import { readServiceRollback } from '../../guard/service/instance.ts';
 import type { InstanceFiles } from '../../guard/service/ports.ts';
 import type { InstanceSummary } from '../../ports/services.ts';
-import { type CheckResult, examine } from '../../services/health/checks.ts';
-import { isRateLimit, type Probe } from '../../services/health/probe.ts';
 import type { CheckNote, ServiceHost, ServiceProcess } from '../../services/service-host.ts';
 import type { reachOf } from '../../services/sockets.ts';
 import { createBesideMonitor } from './beside-monitor.ts';
+import { type CheckResult, examine } from './checks.ts';
 import { createFactsReader } from './disk-facts.ts';
 import {
   announcedOf,
@@ -34,6 +33,7 @@ import {
 import { createMemberMonitor, type MemberMonitor } from './member-monitor.ts';
 import { createNotes, type NoteDeps } from './notes.ts';
 import { createOutageDetector } from './outage.ts';
+import { isRateLimit, type Probe } from './probe.ts';
 import { createReplicaMonitor } from './replica-monitor.ts';
 import { InstanceRotation, type RotationDeps } from './rotation.ts';
 import type { WatchFiles } from './watch-files.ts';

@@ -20,13 +20,13 @@ import { partialPath } from '../../release/store.ts';
 import { removeTree } from '../../release/tree.ts';
 import { createAnswer } from '../../sandbox/readiness/answers.ts';
 import { createServiceBase, createServiceInbox, emptyRelease } from '../../services/base-directory.ts';
-import type { Probe } from '../../services/health/probe.ts';
 import { nodeTrafficSchema } from '../../services/messages/traffic.ts';
 import { createRotationFiles } from '../../services/readiness-files.ts';
 import { sealSecret } from '../../services/secrets/seal.ts';
 import type { QuorumResult, ServiceHost } from '../../services/service-host.ts';
 import { addServiceRelease, writeServiceTree } from '../../services/testing/service-tree.ts';
 import { createServiceNode } from './node.ts';
+import type { Probe } from './probe.ts';
 import { createServiceTransfers } from './transfers.ts';
 import type { WatchFiles } from './watch-files.ts';
 

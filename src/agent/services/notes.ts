@@ -1,8 +1,8 @@
 /** Passes the checks of a new release on to the guard, which reads an old note as a daemon that is away. */
 
 import type { Clock } from '../../ports/clock.ts';
-import type { CheckResult } from '../../services/health/checks.ts';
 import type { CheckNote, ServiceHost, ServiceProcess } from '../../services/service-host.ts';
+import type { CheckResult } from './checks.ts';
 import type { InstanceStatus } from './instance-status.ts';
 import type { SmokeTests } from './smoke.ts';
 

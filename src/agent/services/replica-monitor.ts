@@ -15,10 +15,9 @@ import {
 import type { Clock } from '../../ports/clock.ts';
 import { type InstanceSummary, type ServiceSpec, webProcess } from '../../ports/services.ts';
 import { assignmentFile, readAssignment } from '../../services/assignment.ts';
-import { type CheckResult, checkHealth, healthOf } from '../../services/health/checks.ts';
-import type { Probe } from '../../services/health/probe.ts';
 import type { ServiceHost, ServiceProcess } from '../../services/service-host.ts';
 import { hasProcesses, specOfProcess } from '../../services/spec.ts';
+import { type CheckResult, checkHealth, healthOf } from './checks.ts';
 import {
   countRestarts,
   excuseRateLimit,
@@ -30,6 +29,7 @@ import {
   recordCheck,
   recordGap,
 } from './instance-status.ts';
+import type { Probe } from './probe.ts';
 import { combine, judgeReplica, mergeCrashes, type ReplicaStatus } from './replica-status.ts';
 import { checkWorker } from './worker-checks.ts';
 

@@ -2,10 +2,10 @@
 import { orElse } from '../../base/files.ts';
 import { minWorkMs } from '../../guard/service/recycling.ts';
 import type { Clock } from '../../ports/clock.ts';
-import type { CheckResult } from '../../services/health/checks.ts';
-import { isTimeout } from '../../services/health/probe.ts';
 import type { ServiceProcess } from '../../services/service-host.ts';
+import type { CheckResult } from './checks.ts';
 import type { Checks } from './instance-status.ts';
+import { isTimeout } from './probe.ts';
 
 interface Worker {
   /** That of `asOneProcess`. */

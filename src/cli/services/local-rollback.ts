@@ -1,6 +1,7 @@
 /** `claudecluster rollback --local`: plans, asks, and rolls a service back on this host alone (design/instances.md). */
 
 import { existsSync } from 'node:fs';
+import { probeLoopback } from '../../agent/services/probe.ts';
 import { createSystemdHost } from '../../agent/systemd/host.ts';
 import { readBootId } from '../../base/boot.ts';
 import { createDisk } from '../../base/files.ts';
@@ -16,7 +17,6 @@ import { markLocalRollback } from '../../guard/service/local-rollback-mark.ts';
 import { asRequestError } from '../../guard/service/requests.ts';
 import { type LocalPlan, planLocalRollback } from '../../operator/local-rollback/choose-release.ts';
 import { type LocalResult, runLocalRollback } from '../../operator/local-rollback/run.ts';
-import { probeLoopback } from '../../services/health/probe.ts';
 import type { ServiceHost } from '../../services/service-host.ts';
 import { createSupervisedHost } from '../../supervisor/services/host.ts';
 import { hostPaths } from '../../systemd/host-paths.ts';

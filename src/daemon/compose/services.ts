@@ -7,6 +7,7 @@ import { heldError } from '../../agent/services/hold.ts';
 import { createServiceNode, type ServiceNode } from '../../agent/services/node.ts';
 import { createOneOffs } from '../../agent/services/one-off.ts';
 import { requestLoopbackPage } from '../../agent/services/page-request.ts';
+import { probeLoopback } from '../../agent/services/probe.ts';
 import { createRequestLog } from '../../agent/services/request-log.ts';
 import { createServiceTransfers, type ServiceTransfersDeps } from '../../agent/services/transfers.ts';
 import { watchDirectories } from '../../agent/services/watch-files.ts';
@@ -20,7 +21,6 @@ import { isInstalled, type NodeConfig } from '../../config/node.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
 import { runListJob } from '../../release/list-transfer.ts';
 import { hasData } from '../../services/data.ts';
-import { probeLoopback } from '../../services/health/probe.ts';
 import { parseProxySettings } from '../../services/proxy-settings.ts';
 import {
   createRotationFiles,

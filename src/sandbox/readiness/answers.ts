@@ -4,14 +4,14 @@
  */
 
 import { existsSync } from 'node:fs';
+import { checkHealth, healthOf } from '../../agent/services/checks.ts';
+import { isRateLimit, type Probe } from '../../agent/services/probe.ts';
 import { quietly } from '../../base/files.ts';
 import { within } from '../../base/within.ts';
 import { specOf } from '../../guard/service/files.ts';
 import { readInstalled } from '../../guard/trial/trial-view.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { HealthCheckSpec } from '../../ports/services.ts';
-import { checkHealth, healthOf } from '../../services/health/checks.ts';
-import { isRateLimit, type Probe } from '../../services/health/probe.ts';
 import type { Rotation } from '../../services/messages.ts';
 import {
   askedPrecisionMs,

@@ -5,10 +5,10 @@
  * - files.ts: what it shares with the daemon
  */
 import { createServer, type Socket } from 'node:net';
+import { probeLoopback } from '../../agent/services/probe.ts';
 import { listenAt } from '../../base/address.ts';
 import { isServiceName } from '../../base/service-names.ts';
 import { asClusterError } from '../../errors.ts';
-import { probeLoopback } from '../../services/health/probe.ts';
 import { readListen } from '../../services/readiness-files.ts';
 import { type Answer, type AnswerDeps, createAnswer } from './answers.ts';
 

@@ -2,9 +2,9 @@ import { once } from 'node:events';
 import { type AddressInfo, createServer } from 'node:net';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { jumpingClock } from '../../../test/support/jumping-clock.ts';
-import { noChecks, provedMs, recordCheck, recordGap } from '../../agent/services/instance-status.ts';
 import type { ServiceSpec } from '../../ports/services.ts';
 import { checkHealth, healthOf } from './checks.ts';
+import { noChecks, provedMs, recordCheck, recordGap } from './instance-status.ts';
 import { loopbackAddresses, probeLoopback } from './probe.ts';
 
 async function ask(response: string | null, path: string | null = '/healthz', timeoutMs = 5_000, headers = {}) {

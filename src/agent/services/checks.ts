@@ -3,13 +3,13 @@
  * application sent except an HTTP status code.
  */
 
-import type { InstanceStatus } from '../../agent/services/instance-status.ts';
-import type { SmokeTests } from '../../agent/services/smoke.ts';
 import { asClusterError } from '../../errors.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { HealthCheckSpec, ServiceSpec } from '../../ports/services.ts';
-import type { ServiceHost } from '../service-host.ts';
+import type { ServiceHost } from '../../services/service-host.ts';
+import type { InstanceStatus } from './instance-status.ts';
 import { checkTimeoutMs, type Probe, refused } from './probe.ts';
+import type { SmokeTests } from './smoke.ts';
 
 export interface CheckResult {
   /** Why the check failed; '' if it passed. */
