@@ -21,7 +21,8 @@ const layerOrder = [
   ['deploy'],
   ['cluster'],
   ['operator', 'supervisor'],
-  ['agent', 'root', 'sandbox'],
+  ['root', 'sandbox'],
+  ['agent'],
   ['systemd', 'project'],
   ['guard'],
   ['services', 'rollout'],
@@ -42,6 +43,22 @@ const unknownToDeploy =
 const roots = [/^src\/daemon\/compose\//, /^src\/cli\/compose\//];
 /** The guard's entry point. It may depend only on our own files and Node.js builtins. */
 const guardEntry = 'src/guard/trial/guard-main.ts';
+/** Each file in this folder is a program that the package runs as root. */
+const rootPrograms = 'src/root/programs/';
+/** The only folders that they may load, directly or not. docs/operating/security.md sends reviewers there. */
+const rootFolders = ['root', 'systemd', 'guard', 'services', 'release', 'base', 'ports', 'errors.ts'];
+/**
+ * The only libraries that they may load: yaml for root's own config.yaml, semver for the stamp of a release of
+ * claudecluster, and zod for its signature. The other programs load none.
+ * @type {Record<string, string[]>}
+ */
+const rootLibraries = {
+  'helper.ts': ['yaml', 'semver', 'zod'],
+  'service-helper.ts': ['yaml', 'semver'],
+  'service-proxy.ts': ['yaml'],
+};
+/** Only an operator's commands share code with root's programs. */
+const aboveRoot = ['cli', 'operator'];
 /** Folders that must get time, timers and randomness through ports. */
 const timeless = [/^src\/rollout\//, /^src\/cluster\/update\//, /^src\/guard\/trial\//];
 const timeNames =
@@ -65,23 +82,28 @@ function modules(root, dir) {
 }
 
 /**
- * The imports of one file: `{ specifier, line }`, static, dynamic and re-exports, types too.
+ * The imports of one file: static, dynamic and re-exports, types too. A computed specifier is ''.
  * @param {string} file
  * @param {string} text
  */
 function importsOf(file, text) {
   const { module, errors } = parseSync(file, text);
   if (errors[0] !== undefined) throw new Error(`${file}: ${errors[0].message}`);
-  /** @type {{ specifier: string, line: number }[]} */
+  /** @type {{ specifier: string, line: number, loads: boolean }[]} */
   const found = [];
   /** @type {(specifier: string, start: number) => void} */
-  const add = (specifier, start) => found.push({ specifier, line: text.slice(0, start).split('\n').length });
+  const add = (specifier, start) =>
+    found.push({
+      specifier,
+      line: text.slice(0, start).split('\n').length,
+      loads: !/^(import|export) type /.test(text.slice(start, start + 12)),
+    });
   for (const one of module.staticImports) add(one.moduleRequest.value, one.start);
   for (const one of module.staticExports)
     for (const entry of one.entries) if (entry.moduleRequest) add(entry.moduleRequest.value, one.start);
   for (const one of module.dynamicImports) {
     const literal = /^['"](.*)['"]$/s.exec(text.slice(one.moduleRequest.start, one.moduleRequest.end));
-    if (literal?.[1] !== undefined) add(literal[1], one.start);
+    add(literal?.[1] ?? '', one.start);
   }
   return found;
 }
@@ -107,6 +129,7 @@ function violatedRule(from, to) {
   if (layerOf(folder) < 0) return `${folder}/ has no layer in scripts/check-layers.js`;
   if (layerOf(other) < 0) return `${other}/ has no layer in scripts/check-layers.js`;
   if (folder === other) return null;
+  if (other === 'root' && !aboveRoot.includes(folder)) return `only ${aboveRoot.join(' and ')} may import root`;
   if (folder === 'rollout' && unknownToRollout.test(to)) return 'rollout knows neither Raft nor services';
   if (folder === 'deploy' && unknownToDeploy.test(to)) return "deploy may not use the update's strategy";
   // The daemon itself serves the HTTP front end.
@@ -152,12 +175,17 @@ export function check(root) {
   const graph = new Map();
   /** @type {Map<string, { specifier: string, say: (rule: string) => void }[]>} */
   const outside = new Map();
+  /** @type {Graph} What each file loads at run time, with libraries. */
+  const loaded = new Map();
   /** @type {string[]} */
   const broken = [];
   for (const file of files) {
     const text = readFileSync(join(root, file), 'utf8');
     const own = [];
-    for (const { specifier, line } of importsOf(file, text)) {
+    loaded.set(file, []);
+    for (const { specifier, line, loads } of importsOf(file, text)) {
+      const to = specifier.startsWith('.') ? relative(root, resolve(root, dirname(file), specifier)) : specifier;
+      if (loads) loaded.get(file)?.push(to);
       /** @param {string} rule */
       const report = (rule) => broken.push(`${file}:${line}: imports '${specifier}': ${rule}`);
       if (!specifier.startsWith('.')) {
@@ -166,7 +194,6 @@ export function check(root) {
           report('use the clock port here');
         continue;
       }
-      const to = relative(root, resolve(root, dirname(file), specifier));
       if (known.has(to)) own.push(to);
       if (file.startsWith('src/') && to.startsWith('src/')) {
         const rule = violatedRule(file, to);
@@ -190,7 +217,27 @@ export function check(root) {
       if (!specifier.startsWith('node:')) report('the guard may import only Node.js builtins and our own files');
     }
   }
+  for (const file of files) if (file.startsWith(rootPrograms)) broken.push(...checkRootProgram(loaded, file));
   for (const cycleFiles of findCycles(graph)) broken.push(`${cycleFiles[0]}: import cycle: ${cycleFiles.join(' -> ')}`);
+  return broken;
+}
+
+/**
+ * Returns one line for each folder or library that a program of root must not load, with the imports that lead there.
+ * @param {Graph} loaded
+ * @param {string} entry
+ */
+function checkRootProgram(loaded, entry) {
+  const libraries = rootLibraries[entry.slice(rootPrograms.length)] ?? [];
+  const chains = new Map([[entry, entry]]);
+  const broken = [];
+  for (const [file, chain] of chains) {
+    for (const to of loaded.get(file) ?? []) {
+      if (to.startsWith('node:') || libraries.includes(to) || chains.has(to)) continue;
+      if (loaded.has(to) && rootFolders.includes(folderOf(to))) chains.set(to, `${chain} -> ${to}`);
+      else broken.push(`${chain}: root may not load ${to || 'a computed name'}`);
+    }
+  }
   return broken;
 }
 

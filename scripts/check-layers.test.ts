@@ -100,6 +100,30 @@ describe('the layer check', () => {
       says: /^src\/base\/files\.ts:1: imports 'zod': the guard may import only Node\.js builtins and our own files$/,
     },
     {
+      rule: 'a library that a program of root loads indirectly, although another one may',
+      files: {
+        'src/root/programs/helper.ts': "import '../../base/a.ts';\n",
+        'src/root/programs/service-helper.ts': "import '../../base/a.ts';\n",
+        'src/base/a.ts': "import type { T } from 'pino';\nexport const load = () => import('zod');\n",
+      },
+      says: /^src\/root\/programs\/service-helper\.ts -> src\/base\/a\.ts: root may not load zod$/,
+    },
+    {
+      rule: "the daemon's code in a program of root",
+      files: { 'src/root/programs/new.ts': "import '../../agent/a.ts';\n", 'src/agent/a.ts': empty },
+      says: /root may not load src\/agent\/a\.ts/,
+    },
+    {
+      rule: 'a computed import in a program of root',
+      files: { 'src/root/programs/new.ts': 'import(process.argv[2]);\n' },
+      says: /root may not load a computed name/,
+    },
+    {
+      rule: "root's code in the daemon",
+      files: { 'src/daemon/a.ts': "import '../root/a.ts';\n", 'src/root/a.ts': empty },
+      says: /only cli and operator may import root/,
+    },
+    {
       rule: 'a clock in the pure core',
       files: { 'src/cluster/update/plan-update.ts': 'export const at = () => Date.now();\n' },
       says: /^src\/cluster\/update\/plan-update\.ts:1: Date\.now: time and randomness must come from a port here$/,

@@ -1,10 +1,10 @@
 /** The releases of simulated applications. Their files are real enough for the guard, but nothing hashes them. */
 import { createHash } from 'node:crypto';
-import type { Upstream } from '../../src/guard/service/ports.ts';
 import type { JobKind, Placement, ProcessSpec, ScheduleSpec, ServiceSpec } from '../../src/ports/services.ts';
 import { metadataDir, serviceStamp, specFile } from '../../src/release/service-tree.ts';
 import { serviceStampFile } from '../../src/release/tree-hash.js';
 import type { ServiceRelease } from '../../src/services/messages.ts';
+import type { Upstream } from '../../src/services/service-host.ts';
 import { type DirNode, type DiskNode, newDir } from '../world/disk.ts';
 import type { Random } from '../world/random.ts';
 import type { Features } from './features.ts';

@@ -1,6 +1,6 @@
 /** Answers the requests of smoke tests, and checks that a release whose `/` fails gets no visitor. */
 import type { PageResponse } from '../../src/agent/services/page-request.ts';
-import type { Upstream } from '../../src/guard/service/ports.ts';
+import type { Upstream } from '../../src/services/service-host.ts';
 import type { App, Instance, SmokeChecker } from './types.ts';
 
 /** Some of the releases that fail all requests. The others are left to the verdict on errors. */

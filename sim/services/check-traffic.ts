@@ -1,7 +1,7 @@
 /** Sends requests to the domains of services, and checks which processes get them and that none fails. */
 
-import type { Upstream } from '../../src/guard/service/ports.ts';
 import { emptyRelease } from '../../src/services/base-directory.ts';
+import type { Upstream } from '../../src/services/service-host.ts';
 import { matchesPlacement } from '../../src/services/spec.ts';
 import { createRandom, type Random } from '../world/random.ts';
 import { assignedProcesses } from './check-processes.ts';

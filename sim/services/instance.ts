@@ -1,13 +1,13 @@
 /** One service on one host: the real guard, between models of the service manager and of the application. */
 import { createDisk, switchLink } from '../../src/base/files.ts';
 import { afterJob } from '../../src/guard/service/jobs.ts';
-import type { ServiceGuardDeps, UnitFacts, Upstream } from '../../src/guard/service/ports.ts';
+import type { ServiceGuardDeps, UnitFacts } from '../../src/guard/service/ports.ts';
 import { applyRequest } from '../../src/guard/service/requests.ts';
 import { afterRun } from '../../src/guard/service/runs.ts';
 import { watchTrial } from '../../src/guard/service/watch.ts';
 import { noteCommitted } from '../../src/release/committed.ts';
 import { createServiceBase } from '../../src/services/base-directory.ts';
-import type { CheckNote, HostRequest } from '../../src/services/service-host.ts';
+import type { CheckNote, HostRequest, Upstream } from '../../src/services/service-host.ts';
 import { isSlot } from '../../src/services/spec.ts';
 import type { SimDisk } from '../world/disk.ts';
 import { clockOf } from '../world/ports.ts';

@@ -1,7 +1,7 @@
 /** The steady load on one instance, as the workers of its proxy count it. It is counted in bulk and has no noise. */
 
-import type { Counters, Upstream } from '../../src/guard/service/ports.ts';
 import type { Tally } from '../../src/ports/traffic.ts';
+import type { Counters, Upstream } from '../../src/services/service-host.ts';
 import type { Instance, Load } from './types.ts';
 
 interface Worker {

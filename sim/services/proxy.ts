@@ -2,13 +2,14 @@
 import { createHash } from 'node:crypto';
 import { ClusterError } from '../../src/errors.ts';
 import { checkGridMs, checks } from '../../src/guard/proxy/health-script.ts';
-import type { Route, ServiceGuardDeps, ServiceProxy, Upstream } from '../../src/guard/service/ports.ts';
+import type { Route, ServiceGuardDeps, ServiceProxy } from '../../src/guard/service/ports.ts';
 import { certificateContext, type SealedCertificate, type Site } from '../../src/ports/proxy.ts';
 import type { SiteSummary } from '../../src/ports/services.ts';
 import { createServiceBase } from '../../src/services/base-directory.ts';
 import type { SiteCommands } from '../../src/services/messages.ts';
 import { ensureHostKey } from '../../src/services/secrets/host-key.ts';
 import { openSecret, wrapKey } from '../../src/services/secrets/seal.ts';
+import type { Upstream } from '../../src/services/service-host.ts';
 import type { Proc } from '../world/scheduler.ts';
 import type { App, Instance, InstanceProxy } from './types.ts';
 

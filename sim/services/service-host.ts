@@ -2,7 +2,6 @@
 
 import { readProcess } from '../../src/guard/service/files.ts';
 import { jobStatus } from '../../src/guard/service/jobs.ts';
-import type { Upstream } from '../../src/guard/service/ports.ts';
 import { readReplicas } from '../../src/guard/service/replicas.ts';
 import { asRequestError } from '../../src/guard/service/requests.ts';
 import { runStatus } from '../../src/guard/service/runs.ts';
@@ -11,7 +10,7 @@ import { readBeside } from '../../src/guard/service/slots.ts';
 import { routeTraffic } from '../../src/guard/service/traffic.ts';
 import { defaultProxySettings } from '../../src/ports/proxy.ts';
 import { deploymentJob } from '../../src/services/job.ts';
-import type { HostProxy, RequestEntry, ServiceHost } from '../../src/services/service-host.ts';
+import type { HostProxy, RequestEntry, ServiceHost, Upstream } from '../../src/services/service-host.ts';
 import type { Proc } from '../world/scheduler.ts';
 import { upstreams } from './applications.ts';
 import { type Host, type Instance, required } from './types.ts';

@@ -7,7 +7,6 @@ import type { Deployments } from '../../src/deploy/deployments.ts';
 import type { Definition } from '../../src/deploy/model/definition.ts';
 import type { DeployRequest } from '../../src/deploy/service-api.ts';
 import type {
-  Counters,
   JobPlan,
   Route,
   RunPlan,
@@ -15,7 +14,6 @@ import type {
   ServiceProxy,
   ServiceReleases,
   UnitFacts,
-  Upstream,
 } from '../../src/guard/service/ports.ts';
 import type { ServiceExit } from '../../src/guard/service/start.ts';
 import type { Trial } from '../../src/guard/trial/trial-file.ts';
@@ -23,7 +21,14 @@ import type { NodeRole } from '../../src/ports/membership.ts';
 import type { Site } from '../../src/ports/proxy.ts';
 import type { InstanceSummary, JobKind, Labels, SiteSummary } from '../../src/ports/services.ts';
 import type { InstanceCommand, Rotation, SiteCommands } from '../../src/services/messages.ts';
-import type { CheckNote, HostRequest, QuorumRequest, QuorumResult } from '../../src/services/service-host.ts';
+import type {
+  CheckNote,
+  Counters,
+  HostRequest,
+  QuorumRequest,
+  QuorumResult,
+  Upstream,
+} from '../../src/services/service-host.ts';
 import type { SimDisk } from '../world/disk.ts';
 import type { Network } from '../world/network.ts';
 import type { Random } from '../world/random.ts';

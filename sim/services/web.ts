@@ -1,9 +1,10 @@
 /** A model of the service manager's units of `web`, for one instance in one boot: the one in place, and the two slots. */
 import { readProcess } from '../../src/guard/service/files.ts';
-import type { ServiceGuardDeps, Upstream } from '../../src/guard/service/ports.ts';
+import type { ServiceGuardDeps } from '../../src/guard/service/ports.ts';
 import { followWeb } from '../../src/guard/service/replica-requests.ts';
 import { followSlot } from '../../src/guard/service/slot-requests.ts';
 import { afterExit, beforeReplicaStart, beforeStart, type ServiceExit } from '../../src/guard/service/start.ts';
+import type { Upstream } from '../../src/services/service-host.ts';
 import type { Event, Proc } from '../world/scheduler.ts';
 import type { Release } from './applications.ts';
 import { isWrongPassword } from './check-secrets.ts';

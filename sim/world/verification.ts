@@ -10,7 +10,7 @@ import type { Host, World } from './types.ts';
 
 type LastResult = ReturnType<ReleaseVerifier['lastResult']>;
 
-/** Hashes the release, which takes its time. Throws as src/release/store.ts does. */
+/** Hashes the release, which takes its time. Throws as src/release/verify.ts does. */
 export async function verifyOn(world: World, host: Host, proc: Proc, hash: string): Promise<void> {
   await world.sched.later(proc, world.timing.int(5, 60), () => undefined);
   if (damaged(host, hash) === 'missing') throw new ClusterError('not-found', `${hash}: missing`);

@@ -2,9 +2,9 @@
 import { PassThrough, type Readable, Writable } from 'node:stream';
 import type { ServerDuplexStream, UntypedHandleCall } from '@grpc/grpc-js';
 import type { TaskRegistry } from '../agent/node/task-registry.ts';
+import { requireUpdateCommand } from '../agent/node/task-rights.ts';
 import { errorLine } from '../base/process-output.ts';
 import { checkServiceName } from '../base/service-names.ts';
-import { requireUpdateCommand } from '../base/tasks/request.ts';
 import type { TaskStatus } from '../base/tasks/run.ts';
 import { asClusterError, ClusterError } from '../errors.ts';
 import type { NodeHealth } from '../ports/agent.ts';

@@ -248,3 +248,8 @@ export function orElse<T>(read: () => T, fallback: T): T {
     return fallback;
   }
 }
+
+/** An unreadable directory has no entries. */
+export function namesIn(dir: string): string[] {
+  return orElse(() => readdirSync(dir), []);
+}

@@ -7,14 +7,8 @@ import { parseAs } from '../base/parse-as.ts';
 import { findPasteArtifact, readPemText, readUserTextOrNull } from '../base/user-text.ts';
 import type { Context, GlobalOptions } from '../client/context.ts';
 import { ClusterError } from '../errors.ts';
-import {
-  type KeyRing,
-  keyName,
-  type NamedKey,
-  publicKeyOf,
-  readPrivateKey,
-  ringSchema,
-} from '../release/signed/keys.ts';
+import { type KeyRing, keyName, type NamedKey, ringSchema } from '../release/signed/keys.ts';
+import { publicKeyOf, readPrivateKey } from '../release/signed/sign.ts';
 import { hostPaths } from '../systemd/host-paths.ts';
 import type { CliCommand } from './register.ts';
 import { withGlobals } from './register.ts';

@@ -5,8 +5,7 @@ import { z } from 'zod';
 import { hostAndPort } from '../base/address.ts';
 import { publicAddressesMax, publicAddressSchema } from '../cluster/members/records.ts';
 import { ClusterError } from '../errors.ts';
-import { releaseLimits } from '../release/limits.ts';
-import { releaseRules } from '../release/signed/admit.ts';
+import { defaultPushBytesMax, keptReleases } from '../release/disk-space.ts';
 import { parseProxySettings } from '../services/proxy-settings.ts';
 import { absolutePem, absoluteTls, checkSettings, hostPort, nodeId, readSettings, tlsSchema } from './file.ts';
 
@@ -128,9 +127,16 @@ const nodeConfigSchema = z.strictObject({
   heartbeatMs: ms.default(5000),
   /** Lease of the node's record and of the leadership, ms. etcd counts whole seconds, and at least 2. */
   leaseMs: ms.default(5000),
-  /** With `require: signed` the node accepts only signed releases. The same on every node. */
-  releases: releaseRules.default({ require: 'none' }),
-  ...releaseLimits,
+  /** With `require: signed` the node accepts only signed releases, as with an unknown value. The same on every node. */
+  releases: z
+    .strictObject({ require: z.enum(['none', 'signed']).catch('signed').default('none') })
+    .default({ require: 'none' }),
+  /** Number of releases kept on disk in addition to those in use. */
+  keepReleases: z.int().min(1).max(keptReleases.max).default(keptReleases.default),
+  /** Bytes of the disk that releases leave free, for the store and the daemon. Default: 2 GiB, or a tenth of a smaller disk. */
+  diskReserveBytes: z.int().nonnegative().optional(),
+  /** Maximum size of a pushed build. */
+  pushBytesMax: z.int().positive().default(defaultPushBytesMax),
   /** Backups of the store, which the leader writes to its own disk. The same on every voter. */
   backup: backupSchema.prefault({}),
   /** For this many ms after its update, a committed release that keeps failing still rolls back. */

@@ -24,12 +24,11 @@ import {
 import { join, posix } from 'node:path';
 import { errno, orElse, quietly } from '../base/files.ts';
 import { ClusterError } from '../errors.ts';
-import { bytesOfEntries, requireDiskSpace } from './disk-space.ts';
-import { blockBytes, decodeWanted, wantedBytesMax } from './exchange.ts';
+import { bytesOfEntries, diskError, requireDiskSpace } from './disk-space.ts';
 import { readList } from './hash.ts';
-import { diskError, findIntactRelease, placeRelease } from './install.ts';
+import { admitList, blockBytes, decodeWanted, incomingFiles, listBytesMax, wantedBytesMax } from './incoming.ts';
+import { findIntactRelease, placeRelease } from './install.ts';
 import { type ListEntry, pathIn, type ReleaseList, readListed, shownPath, treeOf } from './list.ts';
-import { admitList, incomingFiles, listBytesMax } from './receive.ts';
 import { checkServiceTree, serviceOfBase } from './service-tree.ts';
 import { partialPath, releaseHashes, releasePath } from './store.ts';
 import { earlierLists, isIntact, matchesList } from './stored-list.ts';

@@ -3,8 +3,9 @@ import { join } from 'node:path';
 import { afterEach, beforeEach, expect, it } from 'vitest';
 import { storeRelease } from '../../test/support/minimal-releases.ts';
 import { removeDir, tempDir } from '../../test/support/temp.ts';
-import { purgeStale, removeStale, separateIfSpaceAllows } from './cleanup.ts';
+import { purgeStale, removeStale } from './cleanup.ts';
 import { withPartialLock } from './install.ts';
+import { separateIfSpaceAllows } from './separate.ts';
 
 let base: string;
 beforeEach(() => {

@@ -14,6 +14,8 @@ const reserveShare = 0.1;
 const largestReserveInodes = 1_000;
 /** The default size limit of a push: 2 GiB. */
 export const defaultPushBytesMax = 2 * 1024 ** 3;
+/** The setting `keepReleases`, which the daemon and root both read. */
+export const keptReleases = { default: 3, max: 100 };
 /** Interval of the disk space check during a transfer. A fast disk writes a few hundred MB in that time. */
 const checkIntervalMs = 200;
 /** Minimum size counted for a file, link or directory. */
@@ -164,4 +166,19 @@ export async function withPeriodicCheck<T>(
     clearTimeout(watch.timer);
     signal?.removeEventListener('abort', giveUp);
   }
+}
+
+/** Wraps a system call error in ClusterError 'disk'. Returns other errors unchanged. */
+export function diskError(thrown: unknown, doing: string): unknown {
+  if (thrown instanceof ClusterError || !(thrown instanceof Error) || !('syscall' in thrown)) return thrown;
+  return new ClusterError(
+    'disk',
+    `${doing} failed`,
+    {
+      seen: thrown.message,
+      wanted: 'a writable disk with free space',
+      next: 'check the disk and the permissions of the base directory, then try again',
+    },
+    thrown,
+  );
 }

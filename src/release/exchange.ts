@@ -11,6 +11,16 @@ import { errno } from '../base/files.ts';
 import { errorIn } from '../base/process-output.ts';
 import { ClusterError } from '../errors.ts';
 import type { BytePipe, Direction, OpenPipe, Progress } from '../ports/transfer.ts';
+import {
+  blockBytes,
+  brokenTransfer,
+  decodeWanted,
+  lengthBytes,
+  offsetBytes,
+  type Wanted,
+  wantedBytesMax,
+  wantedHeadBytes,
+} from './incoming.ts';
 import { encodeList, type ListEntry, type ReleaseSource, readListed } from './list.ts';
 import { toRead } from './tree-hash.js';
 
@@ -21,9 +31,6 @@ export interface TransferIo {
   signal: AbortSignal;
   onProgress?: ((progress: Progress) => void) | undefined;
 }
-
-/** A message is a series of blocks, then an empty one. Each is compressed alone, which bounds what it can expand to. */
-export const blockBytes = 1 << 20;
 
 type Transform = (bytes: Buffer, options: object) => Buffer;
 const newer = zlib as { zstdCompressSync?: Transform; zstdDecompressSync?: Transform };
@@ -37,13 +44,6 @@ const codecs = [
   },
   { pack: newer.zstdCompressSync, unpack: newer.zstdDecompressSync, params: { [zstdLevel]: 1 } },
 ].filter((codec): codec is typeof codec & Record<'pack' | 'unpack', Transform> => codec.pack !== undefined);
-const lengthBytes = 4;
-const offsetBytes = 6;
-
-export function brokenTransfer(seen: string): ClusterError {
-  const next = 'try again: the transfer resumes where it stopped';
-  return new ClusterError('transfer-failed', 'the transfer of the release failed', { seen, next });
-}
 
 /** Waits for one of the events. Throws if the transfer is aborted. */
 async function waitFor(stream: Readable | Writable, events: string[], signal: AbortSignal): Promise<void> {
@@ -124,35 +124,12 @@ export async function receiveMessage(io: TransferIo, bytesMax: number): Promise<
   return Buffer.concat(blocks);
 }
 
-/** Files of a list, by their positions in it. The receiver already has the first `skipBytes` of the first one. */
-export interface Wanted {
-  positions: number[];
-  skipBytes: number;
-}
-
-const wantedHeadBytes = 1 + offsetBytes;
-export const wantedBytesMax = (entries: ListEntry[]): number => wantedHeadBytes + lengthBytes * entries.length;
-
 /** The first byte names the best codec of this process. */
 export function encodeWanted({ positions, skipBytes }: Wanted): Buffer {
   const bytes = Buffer.alloc(wantedHeadBytes + lengthBytes * positions.length);
   let at = bytes.writeUIntBE(skipBytes, bytes.writeUInt8(codecs.length - 1), offsetBytes);
   for (const position of positions) at = bytes.writeUInt32BE(position, at);
   return bytes;
-}
-
-/** Throws ClusterError 'transfer-failed' unless it names distinct files of the list. */
-export function decodeWanted(bytes: Buffer, entries: ListEntry[]): Wanted & { files: ListEntry[]; codec: number } {
-  const count = (bytes.length - wantedHeadBytes) / lengthBytes;
-  if (!Number.isInteger(count) || count < 0) throw brokenTransfer('the request for contents is incomplete');
-  const positions = Array.from({ length: count }, (_, index) =>
-    bytes.readUInt32BE(wantedHeadBytes + index * lengthBytes),
-  );
-  const files = [...new Set(positions)].flatMap((at) => (entries[at]?.kind === 'file' ? entries[at] : []));
-  const skipBytes = bytes.readUIntBE(1, offsetBytes);
-  if (files.length < count || skipBytes > (files[0]?.size ?? 0))
-    throw brokenTransfer('the request for contents does not match the list');
-  return { positions, skipBytes, files, codec: Math.min(bytes.readUInt8(), codecs.length - 1) };
 }
 
 /** Returns a function that reports the progress after so many bytes of the files. */
@@ -208,7 +185,7 @@ export async function sendRelease(source: ReleaseSource, io: TransferIo, differs
   const [buffer, block] = [Buffer.allocUnsafe(blockBytes), Buffer.allocUnsafe(blockBytes)];
   let [filled, sent, skip] = [0, 0, skipBytes];
   const flush = async (): Promise<void> => {
-    await sendBlock(io, block.subarray(0, filled), codec);
+    await sendBlock(io, block.subarray(0, filled), Math.min(codec, codecs.length - 1));
     sent += filled;
     filled = 0;
     progress.report(sent);

@@ -8,43 +8,22 @@ import { join } from 'node:path';
 import { type LockAttempt, tryLock, unlockInBackground } from '../base/lock.ts';
 import { nodePaths } from '../base/paths.ts';
 import { ClusterError } from '../errors.ts';
+import { diskError } from './disk-space.ts';
 import { readOrder, writeList, writeManifest } from './hash.ts';
 import type { ReleaseList } from './list.ts';
 import { protectedHashes, removeFromBase } from './prune.ts';
 import { kindOfBase } from './service-tree.ts';
 import type { Admit } from './signed/admit.ts';
-import {
-  isDirectory,
-  partialPath,
-  releaseHashes,
-  releasePath,
-  type VerifiedRelease,
-  verifyRelease,
-  verifyTreeFor,
-} from './store.ts';
+import { isDirectory, partialPath, releaseHashes, releasePath } from './store.ts';
 import { listOfTree } from './stored-list.ts';
 import { below, removeTree, sealLargeTree, sealTree, syncDirectory } from './tree.ts';
 import type { TreeEntry } from './tree-hash.js';
+import { type VerifiedRelease, verifyRelease, verifyTreeFor } from './verify.ts';
 
 export interface Installed {
   release: VerifiedRelease;
   /** The release already existed and passed verification. */
   alreadyThere: boolean;
-}
-
-/** Wraps a system call error in ClusterError 'disk'. Returns other errors unchanged. */
-export function diskError(thrown: unknown, doing: string): unknown {
-  if (thrown instanceof ClusterError || !(thrown instanceof Error) || !('syscall' in thrown)) return thrown;
-  return new ClusterError(
-    'disk',
-    `${doing} failed`,
-    {
-      seen: thrown.message,
-      wanted: 'a writable disk with free space',
-      next: 'check the disk and the permissions of the base directory, then try again',
-    },
-    thrown,
-  );
 }
 
 /** Above this size, one sync of the file system is cheaper than a sync of each file. */

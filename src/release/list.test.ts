@@ -6,8 +6,8 @@ import fc from 'fast-check';
 import { describe, expect, it, onTestFinished } from 'vitest';
 import { ClusterError } from '../errors.ts';
 import { writeServiceTree } from '../services/testing/service-tree.ts';
+import { admitList } from './incoming.ts';
 import { checkList, decodeList, encodeList, type ListEntry, type ReleaseList } from './list.ts';
-import { admitList } from './receive.ts';
 import { listOfTree } from './stored-list.ts';
 import { encodeRecords, hashRecords, hashServiceTreeSync } from './tree-hash.js';
 

@@ -5,9 +5,10 @@ import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { manyFiles, sharedInodes, stampTree, storeRelease, writeFiles } from '../../test/support/minimal-releases.ts';
 import { removeDir, tempDir } from '../../test/support/temp.ts';
 import { rsync } from '../adapters/rsync/index.ts';
-import { partialPath, releasePath, verifyRelease, verifyTree } from './store.ts';
+import { partialPath, releasePath } from './store.ts';
 import { type CloneFile, copyIntoPartial, seedByClone } from './transfer.ts';
 import { removeTree } from './tree.ts';
+import { verifyRelease, verifyTree } from './verify.ts';
 
 let base: string;
 let dir: string;

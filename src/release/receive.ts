@@ -12,43 +12,28 @@ import {
   renameSync,
   writeFileSync,
 } from 'node:fs';
-import { join } from 'node:path';
-import { bytesOfEntries, pushLimitError, requireDiskSpace } from './disk-space.ts';
+import { diskError, requireDiskSpace } from './disk-space.ts';
 import {
-  blockBytes,
-  brokenTransfer,
-  decodeWanted,
   encodeWanted,
   receiveBlocks,
   receiveMessage,
   sendMessage,
   type TransferIo,
   trackProgress,
-  type Wanted,
 } from './exchange.ts';
-import { diskError } from './install.ts';
-import { checkList, decodeList, encodeList, type ListEntry, pathIn, type ReleaseList, readListed } from './list.ts';
+import {
+  admitList,
+  blockBytes,
+  brokenTransfer,
+  decodeWanted,
+  incomingFiles,
+  listBytesMax,
+  type Wanted,
+} from './incoming.ts';
+import { encodeList, type ListEntry, pathIn, type ReleaseList, readListed } from './list.ts';
 import { isDirectory, releasePath } from './store.ts';
 import { earlierLists, isIntact, loadList } from './stored-list.ts';
 import { inSlices } from './tree-hash.js';
-
-export const incomingPath = (base: string, hash: string): string => `${releasePath(base, hash)}.incoming`;
-
-export function incomingFiles(base: string, hash: string): Record<'list' | 'wanted' | 'contents', string> {
-  const dir = incomingPath(base, hash);
-  return { list: join(dir, 'list'), wanted: join(dir, 'wanted'), contents: join(dir, 'contents') };
-}
-
-/** A list needs far less than this, because each entry counts as 4 KiB. */
-export const listBytesMax = (bytesMax: number): number => Math.max(blockBytes, Math.floor(bytesMax / 16));
-
-/** Parses a list that another process wrote. Throws ClusterError 'release-invalid', 'verify-failed' or 'refused'. */
-export function admitList(bytes: Buffer, hash: string, bytesMax: number): ReleaseList {
-  const list = checkList(decodeList(bytes, hash));
-  const over = pushLimitError(bytesOfEntries(list.entries), bytesMax);
-  if (over !== null) throw over;
-  return list;
-}
 
 export interface ReceiveOptions {
   /** The base directory with the existing, empty or half-filled `releases/<hash>.incoming`. */

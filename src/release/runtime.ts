@@ -11,9 +11,8 @@ import { checkBuildHash, isBuildHash } from '../base/build-hash.ts';
 import { orElse, readTextOrNull } from '../base/files.ts';
 import { nodePaths } from '../base/paths.ts';
 import { ClusterError } from '../errors.ts';
-import { fileSystemNowMs } from './cleanup.ts';
 import { isDirectory, releaseHashes, releasePath } from './store.ts';
-import { removeTree } from './tree.ts';
+import { fileSystemNowMs, removeTree } from './tree.ts';
 import { digestFile } from './tree-hash.js';
 
 const file = 'runtime.json';

@@ -15,9 +15,10 @@ import { hasRuntime, requireRuntime, runtimeOf } from './runtime.ts';
 import { defaultSelfTestMs, runSelfTest, selfTestWithControl } from './self-test.ts';
 import { kindOfBase } from './service-tree.ts';
 import type { Admit } from './signed/admit.ts';
-import { partialPath, readVersionFor, releasePath, type VerifiedRelease, verifyTreeFor } from './store.ts';
+import { partialPath, releasePath } from './store.ts';
 import { copyIntoPartial, type PullOptions, pullItemized, pullRelease, withTimeLimit } from './transfer.ts';
 import { removeTree } from './tree.ts';
+import { readVersionFor, type VerifiedRelease, verifyTreeFor } from './verify.ts';
 
 export interface Staged {
   version: VersionInfo;

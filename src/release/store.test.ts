@@ -5,8 +5,9 @@ import { type Files, makeRelease, stampTree, writeFiles } from '../../test/suppo
 import { removeDir, tempDir } from '../../test/support/temp.ts';
 import { findIntactRelease, installPartial } from './install.ts';
 import { prune } from './prune.ts';
-import { listReleases, partialPath, releasePath, verifyRelease } from './store.ts';
+import { partialPath, releasePath } from './store.ts';
 import * as tree from './tree.ts';
+import { listReleases, verifyRelease } from './verify.ts';
 import { readVersion, releaseRef } from './version.ts';
 
 let base: string;

@@ -6,8 +6,9 @@ import { nodePaths } from '../base/paths.ts';
 import { readList } from './hash.ts';
 import { createList, type ListEntry, pathIn, type ReleaseList, readListed } from './list.ts';
 import { emptyRelease, metadataDir } from './service-tree.ts';
-import { hashesByInstall, releasePath, type VerifiedRelease, verifyRelease } from './store.ts';
+import { hashesByInstall, releasePath } from './store.ts';
 import { inSlices, serviceStampFile, toRead } from './tree-hash.js';
+import { type VerifiedRelease, verifyRelease } from './verify.ts';
 
 const secondsOf = (ms: number): number => Math.min(Math.max(0, Math.floor(ms / 1_000)), 2 ** 32 - 1);
 

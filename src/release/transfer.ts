@@ -15,18 +15,20 @@ import { inheritCompileCache } from './compile-cache.ts';
 import {
   bytesOfTree,
   defaultPushBytesMax,
+  diskError,
   diskSpaceError,
   pushLimitError,
   readDiskSpace,
   requireDiskSpace,
   withPeriodicCheck,
 } from './disk-space.ts';
-import { diskError, installPartial, removingBadPartial, withPartialLock } from './install.ts';
+import { installPartial, removingBadPartial, withPartialLock } from './install.ts';
 import { runtimePath } from './runtime.ts';
 import { kindOfBase } from './service-tree.ts';
 import type { Admit } from './signed/admit.ts';
-import { hashesByInstall, isDirectory, partialPath, releasePath, type VerifiedRelease } from './store.ts';
+import { hashesByInstall, isDirectory, partialPath, releasePath } from './store.ts';
 import { below, linksToHostDirectory, removeTree, unshareTree } from './tree.ts';
+import type { VerifiedRelease } from './verify.ts';
 
 /** The partial to fill, and its limits. */
 export interface PartialOptions {

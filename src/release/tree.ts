@@ -1,9 +1,10 @@
 /** Removes, syncs and sets the modes of directory trees. File names are bytes, and symlinks are never followed. */
 import { execFile } from 'node:child_process';
 import { chmodSync, constants } from 'node:fs';
-import { chmod, lstat, open, readdir, readlink, rmdir, stat, unlink } from 'node:fs/promises';
+import { chmod, lstat, open, readdir, readlink, rm, rmdir, stat, unlink, writeFile } from 'node:fs/promises';
+import { join } from 'node:path';
 import { setImmediate as nextTurn } from 'node:timers/promises';
-import { errno } from '../base/files.ts';
+import { errno, tmpName } from '../base/files.ts';
 import { sharedLink, type TreeEntry } from './tree-hash.js';
 
 /** Joins a root and a relative path as bytes. */
@@ -132,4 +133,17 @@ export async function sealTree(dir: string | Buffer): Promise<void> {
   }
   await setMode(at, 0o555);
   await syncPath(at);
+}
+
+/** The current time by the file system's clock, for comparison with file times. Null if it cannot be determined. */
+export async function fileSystemNowMs(dir: string): Promise<number | null> {
+  const probe = tmpName(join(dir, 'now'));
+  try {
+    await writeFile(probe, '', { flag: 'wx', mode: 0o600 });
+    return (await lstat(probe)).ctimeMs;
+  } catch {
+    return null;
+  } finally {
+    await rm(probe, { force: true }).catch(() => {});
+  }
 }

@@ -5,7 +5,8 @@ import { join } from 'node:path';
 import { removeOnTermination } from '../base/termination.ts';
 import { ClusterError } from '../errors.ts';
 import type { OpenPipe, Progress, Transfer } from '../ports/transfer.ts';
-import { blockBytes, callNode, contentOf, type Differs, sendRelease } from './exchange.ts';
+import { callNode, contentOf, type Differs, sendRelease } from './exchange.ts';
+import { blockBytes } from './incoming.ts';
 import { pathIn, type ReleaseSource, shownPath } from './list.ts';
 import { inSlices, serviceStampFile } from './tree-hash.js';
 

@@ -36,6 +36,10 @@ it.each([
   ['releases: { require: signed-twice }\n', true],
   ['releases: signed\n', true],
   ['releases: [\n', true],
+  ['releases:\n', true],
+  ['releases: []\n', true],
+  ['releases: { requrie: signed }\n', true],
+  ['', true],
 ])('root reads in %j whether releases must be signed: %s', (text, required) => {
   const config = join(dir, 'config.yaml');
   writeFileSync(config, text);
@@ -53,6 +57,7 @@ it('the root helper uses the configured retention and disk reserve, with default
   expect(read('keepReleases: 7\ndiskReserveBytes: 0\npushBytesMax: 5000000000\n')).toEqual([7, 0, 5_000_000_000]);
   const usual = [3, undefined, 2 * 1024 ** 3];
   expect(read('keepReleases: many\ndiskReserveBytes: -1\n')).toEqual(usual);
+  expect(read('keepReleases: 101\ndiskReserveBytes: 0.5\npushBytesMax: 0\n')).toEqual(usual);
   expect(read('nodeId: n1\n')).toEqual(usual);
 });
 

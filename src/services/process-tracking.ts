@@ -3,12 +3,10 @@
  * its environment, shares the session of the main process, or descends from such a process.
  */
 
-import { asIdentity, type ProcessIdentity, readBootId, statFields } from '../base/boot.ts';
-import { quietly, readOrEmpty } from '../base/files.ts';
-import { readFields } from '../base/strict-fields.ts';
+import { type ProcessIdentity, statFields } from '../base/boot.ts';
+import { namesIn, quietly, readOrEmpty } from '../base/files.ts';
 import type { Clock } from '../ports/clock.ts';
 import type { OutOfMemory, ServiceLimits } from '../ports/services.ts';
-import { namesIn, type ServicePaths } from '../supervisor/services/layout.ts';
 import { killedForMemory } from './out-of-memory.ts';
 import { childrenStopMs } from './spec.ts';
 
@@ -27,17 +25,6 @@ export interface Family {
   main: ProcessIdentity | null;
   /** Members that were found earlier. They stay members when their parent exits. */
   known: ProcessRow[];
-}
-
-/** The mark of `web` or of a replica, and the file with the identity of its main process. */
-export const familyFiles = ({ base, main }: ServicePaths, replica?: string): { mark: string; main: string } =>
-  replica === undefined ? { mark: base, main } : { mark: `${base}/replica/${replica}`, main: `${main}.${replica}` };
-
-/** The family of `web` or of a replica that another process started. */
-export function recordedFamily(paths: ServicePaths, replica?: string): Family {
-  const files = familyFiles(paths, replica);
-  const main = asIdentity(readFields(files.main));
-  return { mark: files.mark, main: main?.bootId === readBootId() ? main : null, known: [] };
 }
 
 /** Lists the live processes. Only the environments of this user's processes are readable. */

@@ -10,7 +10,6 @@ import { join } from 'node:path';
 import { isAddress } from '../base/address.ts';
 import { makeDir, quietly, readOrEmpty, writeTextAtomic } from '../base/files.ts';
 import { isCount, isText, readFields } from '../base/strict-fields.ts';
-import type { HostPaths } from '../systemd/host-paths.ts';
 import type { Rotation } from './messages.ts';
 
 export interface Verdict {
@@ -47,7 +46,6 @@ export const askedPrecisionMs = 5_000;
 const verdictBytes = 512;
 
 export const rotationDirOf = (own: string): string => join(own, 'rotation');
-export const installedAskedFile = ({ run }: Pick<HostPaths, 'run'>): string => join(`${run}-ready`, 'asked.json');
 const verdictFile = (dir: string, service: string): string => join(dir, `${service}.json`);
 
 export function createRotationFiles(paths: RotationPaths): RotationFiles {

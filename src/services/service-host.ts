@@ -3,12 +3,11 @@
  * (systemd/), or the service supervisor of `dev up` (supervisor/). Services run and roll back without the daemon.
  */
 
-import type { Counters, Upstream } from '../guard/service/ports.ts';
 import type { ProxySettings } from '../ports/proxy.ts';
 import type { MemberStatus } from '../ports/quorum.ts';
 import type { Adoption, JobKind, SiteSummary, Slot } from '../ports/services.ts';
 import type { SmokeState } from '../ports/smoke.ts';
-import type { Tally } from '../ports/traffic.ts';
+import type { Outcomes, Tally } from '../ports/traffic.ts';
 import type {
   HostFacts,
   InstanceCommands,
@@ -272,3 +271,12 @@ export interface ServiceHost {
   /** Returns null unless the service runs under a unit of the host. Reads only a few small files, and never throws. */
   adoption?(name: string): Adoption | null;
 }
+
+/** A process that can get requests: `web` in place, or a slot. */
+export type Upstream = 'web' | Slot;
+
+/**
+ * The requests of each upstream, by worker of the proxy. A reload adds a worker that starts at zero, and the old
+ * one counts on until it ends. A worker's name is never used again.
+ */
+export type Counters = Record<string, Partial<Record<Upstream, Outcomes>>>;

@@ -12,9 +12,10 @@ import { existsSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { isBuildHash } from '../base/build-hash.ts';
 import { type Disk, readTextOrNull, writeJsonAtomic } from '../base/files.ts';
-import { fieldsOf } from '../base/strict-fields.ts';
+import { fieldsOf, readFields } from '../base/strict-fields.ts';
 import { ClusterError } from '../errors.ts';
 import type { Adoption } from '../ports/services.ts';
+import type { HostFacts } from '../services/messages.ts';
 import type { HostPaths } from './host-paths.ts';
 import { type ServicePaths, servicesOf } from './service-paths.ts';
 
@@ -130,4 +131,20 @@ export function formatDropIn(paths: ServicePaths, layout: Layout): string {
     ...formatMounts(layout, files.view),
     '',
   ].join('\n');
+}
+
+/** With a port, it asks who listens there. Without one, it has the monitor read the unit's variables again. */
+export interface MonitorRequest {
+  service: string;
+  port?: number;
+}
+
+/** A variable that the unit sets is not missing, and a missing one belongs in the unit's own file. */
+export function withUnitVariables<T extends Pick<HostFacts, 'missing' | 'envFile' | 'envProblem'>>(
+  paths: ServicePaths,
+  facts: T,
+): T {
+  const { names, envFile } = readFields(adoptedFiles(paths).variables);
+  const missing = facts.missing.filter((name) => !(Array.isArray(names) && names.includes(name)));
+  return { ...facts, missing, ...(typeof envFile === 'string' && facts.envProblem === '' && { envFile }) };
 }

@@ -10,12 +10,16 @@
  * - unit: the adopted unit that runs the service
  */
 
-import { join } from 'node:path';
+import { existsSync, lstatSync } from 'node:fs';
+import { dirname, join } from 'node:path';
 import { isBuildHash } from '../base/build-hash.ts';
-import { readTextOrNull } from '../base/files.ts';
+import { orElse, readTextOrNull } from '../base/files.ts';
 import type { ServiceExit, StartPlan } from '../guard/service/start.ts';
 import type { OutOfMemory } from '../ports/services.ts';
+import type { JobStatus } from '../services/messages.ts';
 import { killedForMemory } from '../services/out-of-memory.ts';
+import type { BuildEnd } from '../services/service-host.ts';
+import { buildEvent, buildUnit, runEvent, runUnit, type ServicePaths } from './service-paths.ts';
 
 export interface UnitStart {
   invocation: string;
@@ -87,3 +91,23 @@ function parseExit([how, result, code, status, ...details]: string[]): ServiceEx
     ...(result === 'oom-kill' && killedForMemory(parseMemory(details[0]))),
   };
 }
+
+/** See `ServiceHost.buildEnd`. `service-build` writes `disk`, or systemd's result, the memory limit and perhaps `host`. */
+export function readBuildEnd(paths: ServicePaths, id: string): BuildEnd | null {
+  const text = orElse(() => readTextOrNull(buildEvent(paths, id, 'ended')), null);
+  if (text === null) return null;
+  const [result, limit, whose] = text.trim().split(' ');
+  if (result === 'disk' || result === 'timeout') return { cause: result };
+  if (whose === 'host') return { cause: 'host-memory' };
+  if (result === 'oom-kill') return { cause: 'memory', limitBytes: Number(limit) };
+  const why = result === 'success' ? 'it was stopped' : `it failed (${result})`;
+  return { cause: 'other', why: `${why}; see journalctl -u ${buildUnit(paths, id)}` };
+}
+
+/** systemd keeps this link while a unit runs. It spares the daemon a request to root, so false proves nothing. */
+export function isRunActive(paths: ServicePaths, id: string): boolean {
+  const link = join(dirname(dirname(paths.dropIns)), 'units', `invocation:${runUnit(paths, id)}`);
+  return !existsSync(runEvent(paths, id, 'ended')) && orElse(() => lstatSync(link).isSymbolicLink(), false);
+}
+
+export type JobOutput = Pick<JobStatus, 'lines' | 'lineCount'>;

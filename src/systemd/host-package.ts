@@ -5,9 +5,8 @@
  */
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
-import { z } from 'zod';
 import { readTextOrNull } from '../base/files.ts';
-import { fieldsOf, readFields } from '../base/strict-fields.ts';
+import { fieldsOf, isCount, readFields } from '../base/strict-fields.ts';
 import { ClusterError } from '../errors.ts';
 import type { HostPackage } from '../ports/membership.ts';
 
@@ -36,8 +35,6 @@ export function requireHostContract(dir: string, ours = hostContract): void {
   });
 }
 
-const programs = z.looseObject({ version: z.string(), contract: z.int() });
-
 /**
  * Reads the versions of the programs in the package directory `home`, which no release can change. Returns null if they
  * are missing or invalid, which can happen during a package upgrade.
@@ -52,6 +49,7 @@ export function readHostPackage(home: string): HostPackage | null {
   return { package: own.version, helper: own.version, guard: guard.version, contract };
 }
 
-function readPrograms(dir: string): z.infer<typeof programs> | null {
-  return programs.safeParse(readFields(join(dir, 'host.json'))).data ?? null;
+function readPrograms(dir: string): { version: string; contract: number } | null {
+  const { version, contract } = readFields(join(dir, 'host.json'));
+  return typeof version === 'string' && isCount(contract) ? { version, contract } : null;
 }

@@ -101,3 +101,17 @@ export function servicePaths(host: HostPaths, name: string): ServicePaths {
     masks: join(`${host.run}-secrets`, 'masks', name),
   };
 }
+
+export const runUnit = ({ name }: ServicePaths, id: string, type = 'service'): string =>
+  `claudecluster-run-${id}@${name}.${type}`;
+
+export const runEvent = ({ events }: ServicePaths, id: string, event: 'ended' | 'stopped'): string =>
+  join(events, `run-${id}.${event}`);
+
+export const buildUnit = ({ name }: ServicePaths, id: string, type = 'service'): string =>
+  `claudecluster-build-${id}@${name}.${type}`;
+
+export const buildEvent = ({ events }: ServicePaths, id: string, event: 'limits' | 'ended'): string =>
+  join(events, `build-${id}.${event}`);
+
+export const installedAskedFile = ({ run }: Pick<HostPaths, 'run'>): string => join(`${run}-ready`, 'asked.json');

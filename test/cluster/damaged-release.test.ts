@@ -9,7 +9,7 @@ import { endProbation } from '../../src/guard/trial/probation-lifecycle.ts';
 import { readDamage } from '../../src/guard/trial/release-integrity.ts';
 import { readInstalled, readLastRollback, readTrial } from '../../src/guard/trial/trial-view.ts';
 import { committedFile, committedHere } from '../../src/release/committed.ts';
-import { verifyRelease } from '../../src/release/store.ts';
+import { verifyRelease } from '../../src/release/verify.ts';
 import { type BuildOptions, makeBuild, readVersion } from '../support/builds.ts';
 import { type CliResult, dist } from '../support/cli.ts';
 import { type DevCluster, type DevNode, startDevCluster } from '../support/dev-cluster.ts';

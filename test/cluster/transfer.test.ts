@@ -18,8 +18,9 @@ import { statFields } from '../../src/base/boot.ts';
 import type { OpenPipe } from '../../src/ports/transfer.ts';
 import { hashRelease } from '../../src/release/hash.ts';
 import { importDirectory, stageRelease } from '../../src/release/stage.ts';
-import { partialPath, releaseHashes, releasePath, verifyRelease } from '../../src/release/store.ts';
+import { partialPath, releaseHashes, releasePath } from '../../src/release/store.ts';
 import { finishPush, preparePartial, pullRelease, pushRelease, serveRelease } from '../../src/release/transfer.ts';
+import { verifyRelease } from '../../src/release/verify.ts';
 import { cli } from '../support/cli.ts';
 import { localPipe, type PipeOptions } from '../support/local-pipe.ts';
 import {

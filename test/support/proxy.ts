@@ -16,11 +16,12 @@ import { haproxyArguments, ownBinds, ownPaths, type ProxyHost, readSite } from '
 import { digestOf } from '../../src/guard/proxy/render.ts';
 import { createServiceProxy } from '../../src/guard/proxy/route.ts';
 import { applySiteCommand, prepareProxy } from '../../src/guard/proxy/store.ts';
-import type { Route, Upstream } from '../../src/guard/service/ports.ts';
+import type { Route } from '../../src/guard/service/ports.ts';
 import { certificateContext, type ProxySettings, type SealedCertificate, type Site } from '../../src/ports/proxy.ts';
 import type { HealthCheckSpec } from '../../src/ports/services.ts';
 import { ensureHostKey } from '../../src/services/secrets/host-key.ts';
 import { sealSecret } from '../../src/services/secrets/seal.ts';
+import type { Upstream } from '../../src/services/service-host.ts';
 import { tempDir } from './temp.ts';
 
 /** Set HAPROXY to test another version. */

@@ -2,8 +2,8 @@
 import { generateKeyPairSync, type KeyObject } from 'node:crypto';
 import { readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { type KeyRing, type KeySet, propose, publicKeyOf } from '../../src/release/signed/keys.ts';
-import { type SignRequest, signRelease } from '../../src/release/signed/signature.ts';
+import type { KeyRing, KeySet } from '../../src/release/signed/keys.ts';
+import { propose, publicKeyOf, type SignRequest, signRelease } from '../../src/release/signed/sign.ts';
 
 export interface Person {
   name: string;

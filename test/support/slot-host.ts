@@ -1,7 +1,7 @@
 /** Plays the service manager and the proxy for the guard of a service that runs `web` in slots. */
 
 import { readProcess } from '../../src/guard/service/files.ts';
-import type { Counters, Route, Upstream } from '../../src/guard/service/ports.ts';
+import type { Route } from '../../src/guard/service/ports.ts';
 import { followWeb } from '../../src/guard/service/replica-requests.ts';
 import { applyRequest } from '../../src/guard/service/requests.ts';
 import { followSlot } from '../../src/guard/service/slot-requests.ts';
@@ -11,7 +11,7 @@ import { watchTrial } from '../../src/guard/service/watch.ts';
 import type { ServiceSpec, Slot } from '../../src/ports/services.ts';
 import type { Outcomes, Tally } from '../../src/ports/traffic.ts';
 import { addTallies, noRequests } from '../../src/services/errors.ts';
-import type { CheckNote } from '../../src/services/service-host.ts';
+import type { CheckNote, Counters, Upstream } from '../../src/services/service-host.ts';
 import { isSlot } from '../../src/services/spec.ts';
 import { addServiceRelease } from '../../src/services/testing/service-tree.ts';
 import { createHost } from './service-guard.ts';

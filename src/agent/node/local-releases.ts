@@ -2,7 +2,7 @@ import { asClusterError } from '../../errors.ts';
 import { readInstalled } from '../../guard/trial/trial-view.ts';
 import type { LocalReleases } from '../../ports/release-info.ts';
 import type { Admit } from '../../release/signed/admit.ts';
-import { verifyRelease } from '../../release/store.ts';
+import { verifyRelease } from '../../release/verify.ts';
 
 /** Implements the LocalReleases port on a node's disk. A release that `admit` refuses is not a valid update target. */
 export function localReleases(base: string, admit: Admit): LocalReleases {

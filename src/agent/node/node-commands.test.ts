@@ -19,7 +19,6 @@ import { tryLock } from '../../base/lock.ts';
 import { ClusterError } from '../../errors.ts';
 import { readEpoch } from '../../guard/epoch.ts';
 import { runGuard } from '../../guard/trial/guard.ts';
-import { readProbationView } from '../../guard/trial/probation-lifecycle.ts';
 import {
   readHealthyMarker,
   readLastRollback,
@@ -29,6 +28,7 @@ import {
 import type { Clock } from '../../ports/clock.ts';
 import { hashTreeSync } from '../../release/tree-hash.js';
 import { activate, commit, type NodeCommandDeps, nodeStatus, rollback, stage } from './node-commands.ts';
+import { readProbationView } from './probation-watch.ts';
 
 const good = 'a'.repeat(64);
 const next = 'b'.repeat(64);

@@ -14,12 +14,12 @@ import { readTextOrNull } from '../../base/files.ts';
 import { nodePaths } from '../../base/paths.ts';
 import { requireBuildHash, type TrialCommandDeps } from '../../guard/commands/context.ts';
 import { readEpoch } from '../../guard/epoch.ts';
-import { readProbationView } from '../../guard/trial/probation-lifecycle.ts';
 import { completeReleases, readDamage } from '../../guard/trial/release-integrity.ts';
 import { parseTrial } from '../../guard/trial/trial-file.ts';
 import { readHealthyMarker, readInstalled, readLastRollback, readTrialView } from '../../guard/trial/trial-view.ts';
 import type { ProbationView, RollbackView, TrialView } from '../../ports/agent.ts';
 import type { VersionInfo } from '../../ports/release-info.ts';
+import { readProbationView } from './probation-watch.ts';
 
 export type { NodeCommandResult } from '../../guard/commands/context.ts';
 export { type RehearsalResult, rehearse } from '../../guard/commands/rehearse.ts';

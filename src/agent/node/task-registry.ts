@@ -1,9 +1,11 @@
 /** Tracks the running tasks of a node and decides whether new ones may start. */
 import { withSignals } from '../../base/signals.ts';
-import { isNodeCommand, requirePlainNodeCommand, type TaskRequest } from '../../base/tasks/request.ts';
+import type { TaskRequest } from '../../base/tasks/request.ts';
+import { isNodeCommand } from '../../base/tasks/request.ts';
 import { runTask, type TaskDeps, type TaskIo, type TaskStatus } from '../../base/tasks/run.ts';
 import { realTimers, within } from '../../base/within.ts';
 import { ClusterError } from '../../errors.ts';
+import { requirePlainNodeCommand } from './task-rights.ts';
 
 export interface TaskRegistry {
   /** Like runTask. Throws ClusterError 'draining' while the node accepts no new tasks. */

@@ -1,6 +1,5 @@
 /** Credits the proxy's counts of one service to the release that ran behind each upstream at that time. */
 
-import type { Counters, Upstream } from '../../guard/service/ports.ts';
 import type { ReleaseRef } from '../../ports/release-info.ts';
 import type { InstanceSummary } from '../../ports/services.ts';
 import { type Counts, type Outcomes, responseBoundsMs, type ServiceTotals } from '../../ports/traffic.ts';
@@ -8,7 +7,7 @@ import { emptyRelease } from '../../services/base-directory.ts';
 import { addResponseTime, addTo, noCounts } from '../../services/counts.ts';
 import { addTallies, noRequests, outcomesFrom, stallMs } from '../../services/errors.ts';
 import { minuteMs, minutesKept, releasesMax, type ServiceTraffic } from '../../services/messages/traffic.ts';
-import type { BesideProcess, RequestEntry, ServiceProcess } from '../../services/service-host.ts';
+import type { BesideProcess, Counters, RequestEntry, ServiceProcess, Upstream } from '../../services/service-host.ts';
 import { addPeriod, hourMs, isEmpty, noRelease, outcomesOf, type Period, sumOf } from './traffic-hour.ts';
 
 export interface Sample {

@@ -3,13 +3,12 @@ import { join } from 'node:path';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { steppedClock } from '../../../test/support/stepped-clock.ts';
 import { removeDir, tempDir } from '../../../test/support/temp.ts';
-import type { Counters, Upstream } from '../../guard/service/ports.ts';
 import type { Logger } from '../../ports/logger.ts';
 import type { Slot } from '../../ports/services.ts';
 import { quantileMs } from '../../services/counts.ts';
 import { plainTally } from '../../services/errors.ts';
 import { nodeTrafficSchema } from '../../services/messages/traffic.ts';
-import type { BesideProcess, RequestEntry } from '../../services/service-host.ts';
+import type { BesideProcess, Counters, RequestEntry, Upstream } from '../../services/service-host.ts';
 import { createTrafficRecorder, type RecorderDeps } from './traffic.ts';
 import { addPeriod, outcomesOf, type Period } from './traffic-hour.ts';
 

@@ -22,6 +22,7 @@ import { purgeStale } from '../../release/cleanup.ts';
 import { defaultPushBytesMax } from '../../release/disk-space.ts';
 import { listCapability } from '../../release/exchange.ts';
 import { removeManifest } from '../../release/hash.ts';
+import { incomingFiles, incomingPath } from '../../release/incoming.ts';
 import { withPartialLock } from '../../release/install.ts';
 import {
   fetchIntoInbox,
@@ -30,10 +31,10 @@ import {
   receiveIntoInbox,
   serveList,
 } from '../../release/list-transfer.ts';
-import { incomingFiles, incomingPath, type ReceiveOptions } from '../../release/receive.ts';
+import type { ReceiveOptions } from '../../release/receive.ts';
 import { readServiceVersion, readSpec } from '../../release/service-tree.ts';
 import { stageRelease } from '../../release/stage.ts';
-import { releasePath, verifyRelease } from '../../release/store.ts';
+import { releasePath } from '../../release/store.ts';
 import { compareRelease } from '../../release/stored-list.ts';
 import {
   finishPush,
@@ -48,6 +49,7 @@ import {
 import { discard, emptyTrash } from '../../release/trash.ts';
 import { removeTree } from '../../release/tree.ts';
 import { retryIfDamaged } from '../../release/upload.ts';
+import { verifyRelease } from '../../release/verify.ts';
 import { emptyRelease } from '../../services/base-directory.ts';
 import type { InstanceCommands } from '../../services/messages.ts';
 import type { ServiceHost } from '../../services/service-host.ts';

@@ -4,11 +4,10 @@ import { readOrEmpty } from '../../base/files.ts';
 import { asClusterError } from '../../errors.ts';
 import type { QueueRequest } from '../../guard/service/host-request.ts';
 import type { Adoption } from '../../ports/services.ts';
-import type { MonitorRequest } from '../../root/adopted/monitor.ts';
-import { withUnitVariables } from '../../root/adopted/variables.ts';
 import { readMembers } from '../../services/assignment.ts';
 import { emptyRelease } from '../../services/base-directory.ts';
 import type { ServiceHost } from '../../services/service-host.ts';
+import type { MonitorRequest } from '../../systemd/adoption-record.ts';
 import {
   adoptedFiles,
   isAdopted,
@@ -16,6 +15,7 @@ import {
   monitorSocket,
   monitorUnit,
   readAdoption,
+  withUnitVariables,
 } from '../../systemd/adoption-record.ts';
 import type { HostPaths } from '../../systemd/host-paths.ts';
 import { callOnDemand } from '../../systemd/on-demand.ts';

@@ -11,10 +11,10 @@ import {
 } from '../../guard/commands/context.ts';
 import type { VerificationResult } from '../../guard/commands/verify.ts';
 import { admitEpoch, refuseStaleEpoch } from '../../guard/epoch.ts';
-import type { ProbationWatchDeps } from '../../guard/trial/probation-lifecycle.ts';
 import { readInstalled, readTrial } from '../../guard/trial/trial-view.ts';
 import { type ClusterChecks, stopSafely } from '../node/in-cluster.ts';
 import type { ActivateRequest, RollbackRequest } from '../node/node-commands.ts';
+import type { ProbationWatchDeps } from '../node/probation-watch.ts';
 import { callRootHelper, type RootHelperClientDeps } from './helper-client.ts';
 
 export interface HostNodeCommands {

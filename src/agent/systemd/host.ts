@@ -35,8 +35,6 @@ import { defaultProxySettings, type ProxySettings } from '../../ports/proxy.ts';
 import type { Slot } from '../../ports/services.ts';
 import { readDiskSpace } from '../../release/disk-space.ts';
 import { discard, emptyTrash } from '../../release/trash.ts';
-import { readBuildEnd } from '../../root/service/builds.ts';
-import { isRunActive } from '../../root/service/runs.ts';
 import { createServiceInbox } from '../../services/base-directory.ts';
 import { hasData } from '../../services/data.ts';
 import { deploymentJob } from '../../services/job.ts';
@@ -46,7 +44,15 @@ import type { JobStatus, LogPage, RunStatus } from '../../services/messages.ts';
 import { quorumLimitsMs, type ServiceHost, type ServiceProcess } from '../../services/service-host.ts';
 import { isSlot } from '../../services/spec.ts';
 import { readAdoption } from '../../systemd/adoption-record.ts';
-import { eventFile, readEvent, readHeldPort, readUnitStart, type UnitStart } from '../../systemd/events.ts';
+import {
+  eventFile,
+  isRunActive,
+  readBuildEnd,
+  readEvent,
+  readHeldPort,
+  readUnitStart,
+  type UnitStart,
+} from '../../systemd/events.ts';
 import { readHostPackage } from '../../systemd/host-package.ts';
 import type { HostPaths } from '../../systemd/host-paths.ts';
 import { findListener } from '../../systemd/listeners.ts';

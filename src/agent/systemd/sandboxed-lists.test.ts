@@ -8,7 +8,7 @@ import { PassThrough } from 'node:stream';
 import { expect, it, onTestFinished } from 'vitest';
 import type { Progress } from '../../ports/transfer.ts';
 import { assembleRelease } from '../../release/assemble.ts';
-import { incomingPath } from '../../release/receive.ts';
+import { incomingPath } from '../../release/incoming.ts';
 import { releasePath } from '../../release/store.ts';
 import { removeTree } from '../../release/tree.ts';
 import { serveSandbox } from '../../sandbox/task/server.ts';

@@ -7,7 +7,7 @@ import { fieldsOf } from '../../base/strict-fields.ts';
 import { runTask } from '../../base/tasks/run.ts';
 import { asClusterError } from '../../errors.ts';
 import type { Progress } from '../../ports/transfer.ts';
-import { brokenTransfer } from '../../release/exchange.ts';
+import { brokenTransfer } from '../../release/incoming.ts';
 import { type ListJob, type RunListJob, runListJob } from '../../release/list-transfer.ts';
 import { type HostPaths, sandboxOf } from '../../systemd/host-paths.ts';
 import { runSandboxed } from '../../systemd/sandbox-client.ts';

@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import { requireUpdateCommand } from './request.ts';
+import { requireUpdateCommand } from '../../agent/node/task-rights.ts';
 
 const hash = 'a'.repeat(64);
 const refusal = expect.objectContaining({ code: 'denied' });

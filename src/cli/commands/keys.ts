@@ -11,14 +11,8 @@ import { parseCount } from '../../client/duration.ts';
 import { type ExitCode, exit } from '../../client/exit-codes.ts';
 import { ClusterError } from '../../errors.ts';
 import { trustKeys } from '../../release/signed/admit.ts';
-import {
-  type KeyRing,
-  type KeySet,
-  newestKeySet,
-  pendingSignatures,
-  propose,
-  signNext,
-} from '../../release/signed/keys.ts';
+import { type KeyRing, type KeySet, newestKeySet } from '../../release/signed/keys.ts';
+import { pendingSignatures, propose, signNext } from '../../release/signed/sign.ts';
 import { hostPaths } from '../../systemd/host-paths.ts';
 import {
   type KeyOptions,

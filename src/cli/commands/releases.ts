@@ -15,15 +15,9 @@ import type { ExitCode } from '../../client/exit-codes.ts';
 import { releasesTable } from '../../client/render/report.ts';
 import { line } from '../../client/render/text.ts';
 import { ClusterError } from '../../errors.ts';
-import { newestKeySet, publicKeyOf, signersOf } from '../../release/signed/keys.ts';
-import {
-  defaultDays,
-  requireNotRevoked,
-  requireSignature,
-  signatureOf,
-  signRelease,
-  statementOf,
-} from '../../release/signed/signature.ts';
+import { newestKeySet, signersOf } from '../../release/signed/keys.ts';
+import { defaultDays, publicKeyOf, signRelease } from '../../release/signed/sign.ts';
+import { requireNotRevoked, requireSignature, signatureOf, statementOf } from '../../release/signed/signature.ts';
 import { type KeyOptions, readRing, readSigners, refuseOnClusterHost, withKeys } from '../key-files.ts';
 import type { CliCommand } from '../register.ts';
 import { type Register, withGlobals } from '../register.ts';

@@ -47,7 +47,7 @@ async function supervise(ctx: Context, options: SuperviseOptions): Promise<ExitC
       import('../compose/transfer.ts'),
     ],
   );
-  const [{ verifyRelease }, { pino }] = await Promise.all([import('../../release/store.ts'), import('pino')]);
+  const [{ verifyRelease }, { pino }] = await Promise.all([import('../../release/verify.ts'), import('pino')]);
   const config = loadNodeConfig(configFile(ctx, options));
   const logger = pino({ level: config.logLevel, base: { nodeId: config.nodeId } }, stderrDestination());
   for (const warning of config.warnings) logger.warn({ file: config.file }, warning);

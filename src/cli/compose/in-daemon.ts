@@ -4,7 +4,8 @@
  */
 
 import type { RunInDaemon } from '../../agent/node/task-registry.ts';
-import { calledByDaemon, isUpdateCommand } from '../../base/tasks/request.ts';
+import { isUpdateCommand } from '../../agent/node/task-rights.ts';
+import { calledByDaemon } from '../../base/tasks/request.ts';
 import { type Consume, runInProcess } from '../../base/tasks/run.ts';
 import type { Context, Output } from '../../client/context.ts';
 

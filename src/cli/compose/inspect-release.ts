@@ -9,9 +9,9 @@ import type { InspectedRelease } from '../../client/context.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
 import { unpackArchive } from '../../release/archive.ts';
 import { hashRelease } from '../../release/hash.ts';
-import { verifyTree } from '../../release/store.ts';
 import { removeTree } from '../../release/tree.ts';
 import { sum } from '../../release/tree-hash.js';
+import { verifyTree } from '../../release/verify.ts';
 import { readVersion } from '../../release/version.ts';
 
 /** Throws ClusterError 'release-invalid' if the path is not a release or does not match its version.json. */

@@ -35,7 +35,7 @@ export async function loadNodeCommandDeps(
     clock,
     serviceManager: createSupervisorServiceManager(config.base),
     ...createNodeCommandQueries(config, clock),
-    verifyRelease: async (base, hash) => (await import('../../release/store.ts')).verifyRelease(base, hash),
+    verifyRelease: async (base, hash) => (await import('../../release/verify.ts')).verifyRelease(base, hash),
     admit: admitReleases(config),
     prune: (base) => pruneAll(base, config.keepReleases),
     // An interrupted node command also stops its hook.

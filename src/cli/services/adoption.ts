@@ -11,7 +11,7 @@ import { ClusterError } from '../../errors.ts';
 import { type AdoptDeps, adopt } from '../../operator/adopt/adopt.ts';
 import { type AdoptionPlan, type AdoptOptions, planAdoption } from '../../operator/adopt/plan-adoption.ts';
 import { backupsOf, planReturn, type ReturnPlan, releaseToHost } from '../../operator/adopt/release-to-host.ts';
-import { diskError } from '../../release/install.ts';
+import { diskError } from '../../release/disk-space.ts';
 import { adoptedNames } from '../../root/adopted/monitor.ts';
 import { dropInOf, formatDropIn } from '../../systemd/adoption-record.ts';
 import { type HostPaths, hostPaths } from '../../systemd/host-paths.ts';

@@ -15,7 +15,7 @@ import { calledByDaemon } from '../../base/tasks/request.ts';
 import { within } from '../../base/within.ts';
 import { idleCheckMs, isInstalled } from '../../config/node.ts';
 import { type VerificationResult, verifyNodeReleases } from '../../guard/commands/verify.ts';
-import { verifyRelease } from '../../release/store.ts';
+import { verifyRelease } from '../../release/verify.ts';
 import { hostPaths, sandboxOf } from '../../systemd/host-paths.ts';
 import { runSandboxed } from '../../systemd/sandbox-client.ts';
 import { createFetchRights } from '../fetch-rights.ts';

@@ -1,10 +1,10 @@
 /** Builds a node's response to a health check. */
 
+import { readProbationView } from '../../agent/node/probation-watch.ts';
 import type { TaskRegistry } from '../../agent/node/task-registry.ts';
 import { recoveredGeneration } from '../../cluster/members/generation.ts';
 import { isInstalled } from '../../config/node.ts';
 import { readEpoch } from '../../guard/epoch.ts';
-import { readProbationView } from '../../guard/trial/probation-lifecycle.ts';
 import { createRollbackReadinessCheck } from '../../guard/trial/rollback-readiness.ts';
 import { readInstalled, readLastRollback, readTrialView } from '../../guard/trial/trial-view.ts';
 import type { LiveWait, NextEtcd, NodeHealth } from '../../ports/agent.ts';

@@ -22,13 +22,7 @@ import { asClusterError, ClusterError } from '../../errors.ts';
 import { runListJob } from '../../release/list-transfer.ts';
 import { hasData } from '../../services/data.ts';
 import { parseProxySettings } from '../../services/proxy-settings.ts';
-import {
-  createRotationFiles,
-  installedAskedFile,
-  type RotationFiles,
-  rotationDirOf,
-  writeListen,
-} from '../../services/readiness-files.ts';
+import { createRotationFiles, type RotationFiles, rotationDirOf, writeListen } from '../../services/readiness-files.ts';
 import type { ServiceHost } from '../../services/service-host.ts';
 import { reachOf } from '../../services/sockets.ts';
 import { createSupervisedHost } from '../../supervisor/services/host.ts';
@@ -36,7 +30,7 @@ import { supervisorPaths } from '../../supervisor/services/layout.ts';
 import { readinessAddress } from '../../supervisor/services/ports.ts';
 import { readHostPackage } from '../../systemd/host-package.ts';
 import { hostPaths } from '../../systemd/host-paths.ts';
-import { servicePaths } from '../../systemd/service-paths.ts';
+import { installedAskedFile, servicePaths } from '../../systemd/service-paths.ts';
 import type { NodeContext } from './context.ts';
 import { transferOf } from './serve-releases.ts';
 

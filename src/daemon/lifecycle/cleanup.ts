@@ -5,7 +5,8 @@
 import { asClusterError } from '../../errors.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Logger } from '../../ports/logger.ts';
-import { type PurgeOptions, purgeStale, separateIfSpaceAllows } from '../../release/cleanup.ts';
+import { type PurgeOptions, purgeStale } from '../../release/cleanup.ts';
+import { separateIfSpaceAllows } from '../../release/separate.ts';
 import { logAsDebug } from '../polling.ts';
 
 /** Interval between cleanups, in ms. */

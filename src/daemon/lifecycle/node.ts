@@ -4,12 +4,12 @@
  * ../compose/ assembles the parts that parts.ts describes.
  */
 
+import { watchProbation } from '../../agent/node/probation-watch.ts';
 import { endProbationViaHelper } from '../../agent/systemd/host-commands.ts';
 import type { GrpcServer } from '../../api/server.ts';
 import { whenAborted, withSignals } from '../../base/signals.ts';
 import { idleCheckMs, isInstalled } from '../../config/node.ts';
 import { asClusterError } from '../../errors.ts';
-import { watchProbation } from '../../guard/trial/probation-lifecycle.ts';
 import { readTrial, writeHealthyMarker } from '../../guard/trial/trial-view.ts';
 import { hostPaths } from '../../systemd/host-paths.ts';
 import { unhealthyReasons } from '../self-health.ts';

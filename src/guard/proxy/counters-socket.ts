@@ -2,7 +2,7 @@
 import { Agent, get, type IncomingMessage } from 'node:http';
 import { errno } from '../../base/files.ts';
 import { shortPath } from '../../base/line-socket.ts';
-import type { Counters } from '../service/ports.ts';
+import type { Counters } from '../../services/service-host.ts';
 import { notResponding } from './control.ts';
 import { talliesOf } from './counters.ts';
 

@@ -1,6 +1,6 @@
 /** Reads the requests of each upstream from HAProxy's statistics. */
 import { outcomesFrom } from '../../services/errors.ts';
-import type { Counters } from '../service/ports.ts';
+import type { Counters } from '../../services/service-host.ts';
 import { askAllWorkers, notResponding } from './control.ts';
 import type { ProxyHost } from './files.ts';
 import { backendOf, parseBackend, upstreamNames } from './maps.ts';

@@ -3,8 +3,8 @@ import { createHash } from 'node:crypto';
 import { ClusterError } from '../../errors.ts';
 import { slots } from '../../ports/services.ts';
 import { isDomain } from '../../release/service-spec.ts';
+import type { Upstream } from '../../services/service-host.ts';
 import { isMaintenanceMessage, isNodeId, isThumbprint } from '../../services/site.ts';
-import type { Upstream } from '../service/ports.ts';
 import type { RouteRecord, SiteRecord } from './files.ts';
 
 export interface ServedService {

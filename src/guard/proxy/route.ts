@@ -1,7 +1,8 @@
 /** One service in the proxy, for its guard. It handles no key, and is cheap to load. */
 import { checkServiceName } from '../../base/service-names.ts';
 import type { ClusterError } from '../../errors.ts';
-import type { Route, ServiceProxy, Upstream } from '../service/ports.ts';
+import type { Upstream } from '../../services/service-host.ts';
+import type { Route, ServiceProxy } from '../service/ports.ts';
 import { askAllWorkers, askWorker } from './control.ts';
 import { countWaiting, readCounters } from './counters.ts';
 import { createDirectories, type ProxyHost, readRecord, siteStamp, writeRecord } from './files.ts';

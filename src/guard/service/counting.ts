@@ -6,7 +6,7 @@ import { within } from '../../base/within.ts';
 import type { Outcomes, Tally } from '../../ports/traffic.ts';
 import { emptyRelease } from '../../services/base-directory.ts';
 import { addTallies, errorLimitsOf, noRequests, outcomesFrom, stallMs, withPeak } from '../../services/errors.ts';
-import type { ServiceProcess } from '../../services/service-host.ts';
+import type { Counters, ServiceProcess, Upstream } from '../../services/service-host.ts';
 import { openTrial, readHealthyMarker, readInstalled } from '../trial/trial-view.ts';
 import {
   type Counted,
@@ -20,7 +20,7 @@ import {
 } from './counts.ts';
 import { type ProcessRecord, readProcess, specOf, writeRunFile } from './files.ts';
 import { readLastBeside, readServiceRollback } from './instance.ts';
-import type { Counters, ServiceGuardDeps, Upstream } from './ports.ts';
+import type { ServiceGuardDeps } from './ports.ts';
 import { readBeside, readSwitch, readTrialProcess } from './slots.ts';
 
 /** A request waits at most this long for the counters, ms. The watcher never waits for them. */

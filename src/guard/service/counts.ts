@@ -32,8 +32,9 @@ import {
   withPeak,
 } from '../../services/errors.ts';
 import type { InstanceReport, ServiceRollback } from '../../services/messages.ts';
+import type { Counters } from '../../services/service-host.ts';
 import { runFile, specOf } from './files.ts';
-import type { Counters, InstanceFiles } from './ports.ts';
+import type { InstanceFiles } from './ports.ts';
 
 export interface CountingOrder {
   id: string;

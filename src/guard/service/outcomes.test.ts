@@ -2,8 +2,8 @@ import { describe, expect, it } from 'vitest';
 import { createSlotHost } from '../../../test/support/slot-host.ts';
 import type { Outcomes } from '../../ports/traffic.ts';
 import { addTallies, noRequests, plainTally } from '../../services/errors.ts';
+import type { Upstream } from '../../services/service-host.ts';
 import { readOutage } from './counts.ts';
-import type { Upstream } from './ports.ts';
 
 const hour = { requests: 10_000, failures: 0, waiting: 1 };
 

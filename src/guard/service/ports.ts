@@ -23,8 +23,8 @@
 import type { Disk } from '../../base/files.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { HealthCheckSpec, ServiceSpec, Slot } from '../../ports/services.ts';
-import type { Outcomes } from '../../ports/traffic.ts';
 import type { HostFacts, JobStatus } from '../../services/messages.ts';
+import type { Counters, Upstream } from '../../services/service-host.ts';
 
 export interface UnitFacts extends Pick<HostFacts, 'missing' | 'envFile' | 'envProblem'> {
   diskFull: boolean;
@@ -90,9 +90,6 @@ export interface BuildRunner {
   stop(id: string): Promise<void>;
 }
 
-/** A process that can get requests: `web` in place, or a slot. */
-export type Upstream = 'web' | Slot;
-
 export interface Route {
   /** With null, new requests go to other hosts, or wait. */
   serves: Upstream | null;
@@ -115,12 +112,6 @@ export interface Route {
   /** All listen on 127.0.0.1. A change here may reload the proxy, so a release that overlaps always lists both slots. */
   upstreams: Partial<Record<Upstream, { port: number; health: HealthCheckSpec }>>;
 }
-
-/**
- * The requests of each upstream, by worker of the proxy. A reload adds a worker that starts at zero, and the old
- * one counts on until it ends. A worker's name is never used again.
- */
-export type Counters = Record<string, Partial<Record<Upstream, Outcomes>>>;
 
 /** One service in the proxy of its host. The promises reject with ClusterError. */
 export interface ServiceProxy {

@@ -7,10 +7,11 @@ import { orElse } from '../../base/files.ts';
 import { within } from '../../base/within.ts';
 import { ClusterError } from '../../errors.ts';
 import { crashCounting, type ServiceSpec, slots } from '../../ports/services.ts';
+import type { Upstream } from '../../services/service-host.ts';
 import { overlaps } from '../../services/spec.ts';
 import { readHealthyMarker } from '../trial/trial-view.ts';
 import { addMarks, type ProcessRecord, readProcess, specOf } from './files.ts';
-import type { Route, ServiceGuardDeps, Upstream } from './ports.ts';
+import type { Route, ServiceGuardDeps } from './ports.ts';
 import {
   chooseSlot,
   isOnTrial,

@@ -2,12 +2,13 @@ import { existsSync, mkdirSync, mkdtempSync, rmSync, symlinkSync, unlinkSync, wr
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
+import { createProbationPoll, readProbationView, watchProbation } from '../../agent/node/probation-watch.ts';
 import { tryLock } from '../../base/lock.ts';
 import { nodePaths } from '../../base/paths.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Logger } from '../../ports/logger.ts';
 import { prune } from '../../release/prune.ts';
-import { beginProbation, createProbationPoll, readProbationView, watchProbation } from './probation-lifecycle.ts';
+import { beginProbation } from './probation-lifecycle.ts';
 import { parseTrial, type Trial } from './trial-file.ts';
 
 const [good, next, old, older] = ['a', 'b', 'c', 'd'].map((one) => one.repeat(64)) as [string, string, string, string];

@@ -11,7 +11,8 @@ import { openTrial, readInstalled } from '../../guard/trial/trial-view.ts';
 import type { ReleaseRef, VersionInfo } from '../../ports/release-info.ts';
 import { committedHere } from '../../release/committed.ts';
 import { readServiceVersion } from '../../release/service-tree.ts';
-import { releasePath, verifyRelease } from '../../release/store.ts';
+import { releasePath } from '../../release/store.ts';
+import { verifyRelease } from '../../release/verify.ts';
 import { releaseRef } from '../../release/version.ts';
 import { emptyRelease } from '../../services/base-directory.ts';
 

@@ -24,9 +24,6 @@ import {
 } from './keys.ts';
 import { requireNotRevoked, requireSignature, signatureOf, statementOf } from './signature.ts';
 
-/** The `releases` section of config.yaml. An unknown value counts as `signed`, the stricter choice. */
-export const releaseRules = z.strictObject({ require: z.enum(['none', 'signed']).catch('signed').default('none') });
-
 /**
  * Returns `signed` if enough keys signed the release, `known` if not but it was committed here before, and `unasked` if
  * signatures are not required. Throws ClusterError 'refused' otherwise.

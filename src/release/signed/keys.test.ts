@@ -1,16 +1,7 @@
 import { describe, expect, it } from 'vitest';
 import { person, ringOf } from '../../../test/support/signing.ts';
-import {
-  firstKeys,
-  followKeys,
-  type KeySet,
-  keysText,
-  newestKeySet,
-  pendingSignatures,
-  readKeys,
-  signedBy,
-  signNext,
-} from './keys.ts';
+import { firstKeys, followKeys, type KeySet, newestKeySet, readKeys } from './keys.ts';
+import { keysText, pendingSignatures, signedBy, signNext } from './sign.ts';
 
 const ann = person('ann');
 const bob = person('bob');

@@ -4,7 +4,7 @@
  * offline. A signature covers the exact text that is parsed, so all readers interpret it alike. Each text has a `type`,
  * so one kind of document cannot pass for another.
  */
-import { createPrivateKey, createPublicKey, type KeyObject, sign, verify } from 'node:crypto';
+import { createPublicKey, verify } from 'node:crypto';
 import { z } from 'zod';
 import { parseAs } from '../../base/parse-as.ts';
 import { ClusterError } from '../../errors.ts';
@@ -33,31 +33,6 @@ export interface NamedKey {
   key: string;
 }
 
-/** The public key of a private key, encoded as in a key set. */
-export function publicKeyOf(key: KeyObject): string {
-  return createPublicKey(key).export({ format: 'jwk' }).x ?? '';
-}
-
-/** Parses a PEM private key. Returns null unless it is an Ed25519 key. */
-export function readPrivateKey(pem: string): KeyObject | null {
-  try {
-    const key = createPrivateKey(pem);
-    return key.asymmetricKeyType === 'ed25519' ? key : null;
-  } catch {
-    return null;
-  }
-}
-
-/** Adds the signatures of `keys`. Signing again with the same key changes nothing. */
-export function signedBy({ text, signatures }: Signed, keys: KeyObject[]): Signed {
-  const fresh = keys.map((key) => ({
-    key: publicKeyOf(key),
-    value: sign(null, Buffer.from(text), key).toString('base64url'),
-  }));
-  const others = signatures.filter(({ key }) => !fresh.some((one) => one.key === key));
-  return { text, signatures: [...others, ...fresh] };
-}
-
 /** The names of the keys with a valid signature (`good`) and with only invalid ones (`bad`). Each key counts once. */
 export function signersOf({ text, signatures }: Signed, keys: NamedKey[]): { good: string[]; bad: string[] } {
   const good: string[] = [];
@@ -77,7 +52,7 @@ export const keyName = /^[a-z0-9][a-z0-9.-]{0,39}$/;
 
 const distinct = (values: string[]): boolean => new Set(values).size === values.length;
 
-const keysSchema = z
+export const keysSchema = z
   .object({
     type: z.literal('keys'),
     /** Increases by one with each change of the key set. */
@@ -107,13 +82,6 @@ const refused = (message: string, seen: string, wanted: string): ClusterError =>
     wanted,
     next: 'use the unmodified keys.json that the last `claudecluster keys …` command wrote',
   });
-
-/** The text to sign. Throws ClusterError 'usage' for an invalid key set. */
-export function keysText(keys: KeySet): string {
-  const parsed = keysSchema.safeParse(keys);
-  if (parsed.success) return JSON.stringify(parsed.data);
-  throw new ClusterError('usage', `invalid key set: ${parsed.error.issues[0]?.message}`);
-}
 
 /** Throws ClusterError 'refused' if the text is truncated or not a key set. */
 export function readKeys({ text }: Signed): KeySet {
@@ -183,48 +151,4 @@ export function newestKeySet({ chain }: KeyRing): { signed: Signed; keys: KeySet
   throw new ClusterError('usage', 'this keys.json contains no keys', {
     next: 'create keys: claudecluster keys init NAME…',
   });
-}
-
-/** Appends the pending version to the chain once it has enough signatures. */
-function promotePending({ chain, next }: KeyRing): KeyRing {
-  const last = chain.at(-1);
-  if (next === null) return { chain, next };
-  try {
-    if (last === undefined) firstKeys(next);
-    else nextKeys(readKeys(last), next);
-    return { chain: [...chain, next], next: null };
-  } catch (thrown) {
-    if (thrown instanceof ClusterError && thrown.code === 'refused') return { chain, next };
-    throw thrown;
-  }
-}
-
-/** Creates and signs the next version, replacing a pending one. Throws ClusterError 'usage' for an invalid key set. */
-export function propose(ring: KeyRing, keys: Omit<KeySet, 'type' | 'version'>, signers: KeyObject[]): KeyRing {
-  const text = keysText({ ...keys, type: 'keys', version: ring.chain.length + 1 });
-  return promotePending({ chain: ring.chain, next: signedBy({ text, signatures: [] }, signers) });
-}
-
-/** Adds signatures to the pending version. Throws ClusterError 'usage' if there is none. */
-export function signNext(ring: KeyRing, signers: KeyObject[]): KeyRing {
-  if (ring.next !== null) return promotePending({ chain: ring.chain, next: signedBy(ring.next, signers) });
-  throw new ClusterError('usage', 'no version of the key set is waiting for signatures', {
-    next: 'claudecluster keys --help',
-  });
-}
-
-/** Describes the signatures that the pending version has and still needs. Returns null if there is none. */
-export function pendingSignatures(ring: KeyRing): { version: number; signed: string[]; wanted: string[] } | null {
-  const { next, chain } = ring;
-  if (next === null) return null;
-  const own = readKeys(next);
-  const last = chain.at(-1);
-  const before = last === undefined ? [] : [readKeys(last)];
-  const lacking = [...before, own].flatMap(({ threshold, keys }) => {
-    const { good } = signersOf(next, keys);
-    const others = keys.map(({ name }) => name).filter((name) => !good.includes(name));
-    return good.length >= threshold ? [] : [`${threshold - good.length} of ${others.join(', ')}`];
-  });
-  const all = [...before, own].flatMap(({ keys }) => signersOf(next, keys).good);
-  return { version: own.version, signed: [...new Set(all)], wanted: [...new Set(lacking)] };
 }

@@ -2,15 +2,8 @@ import { createHash } from 'node:crypto';
 import { describe, expect, it } from 'vitest';
 import { person, ringOf } from '../../../test/support/signing.ts';
 import { newestKeySet } from './keys.ts';
-import {
-  requireSignature,
-  type SignatureCheck,
-  type SignRequest,
-  signatureOf,
-  signRelease,
-  stampHash,
-  withSignature,
-} from './signature.ts';
+import { type SignRequest, signRelease, withSignature } from './sign.ts';
+import { requireSignature, type SignatureCheck, signatureOf, stampHash } from './signature.ts';
 
 const ann = person('ann');
 const bob = person('bob');

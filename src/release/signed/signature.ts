@@ -1,24 +1,15 @@
 /**
- * Creates and verifies the signature of a release. It covers the buildHash, the SHA-256 of the unsigned version.json, a
+ * Verifies the signature of a release. It covers the buildHash, the SHA-256 of the unsigned version.json, a
  * serial number and an expiry. It is stored in version.json, the only file that the buildHash excludes. So it travels
  * with the release, older releases ignore it, and signing again does not change the release's name.
  */
-import { createHash, type KeyObject } from 'node:crypto';
+import { createHash } from 'node:crypto';
 import { z } from 'zod';
 import { parseAs } from '../../base/parse-as.ts';
 import { ClusterError } from '../../errors.ts';
-import {
-  chainSchema,
-  type KeyRing,
-  type KeySet,
-  newestKeySet,
-  type Signed,
-  signedBy,
-  signedSchema,
-  signersOf,
-} from './keys.ts';
+import { chainSchema, type KeySet, type Signed, signedSchema, signersOf } from './keys.ts';
 
-const statementSchema = z.object({
+export const statementSchema = z.object({
   type: z.literal('release'),
   buildHash: z.string(),
   /** SHA-256 of version.json without its signature. */
@@ -30,8 +21,8 @@ const statementSchema = z.object({
 export type Statement = z.infer<typeof statementSchema>;
 
 /** The `signature` field of version.json. It includes the key set versions, for nodes that trust an older one. */
-const signatureSchema = signedSchema.extend({ keys: chainSchema });
-type Signature = z.infer<typeof signatureSchema>;
+export const signatureSchema = signedSchema.extend({ keys: chainSchema });
+export type Signature = z.infer<typeof signatureSchema>;
 
 const signAgain = 'sign it with enough keys: claudecluster releases sign DIR --key FILE…; then try again';
 
@@ -39,23 +30,18 @@ const refused = (message: string, seen: string, wanted: string, next = signAgain
   new ClusterError('refused', message, { seen, wanted, next });
 
 /** Splits version.json into its signature and the fields that scripts/write-version.js wrote. */
-function splitSignature(stamp: string): { plain: object; signature: unknown } {
+export function splitSignature(stamp: string): { plain: object; signature: unknown } {
   const { signature, ...plain } = JSON.parse(stamp) as Record<string, unknown>;
   return { plain, signature };
 }
 
-const stampText = (stamp: object): string => `${JSON.stringify(stamp, null, 2)}\n`;
+export const stampText = (stamp: object): string => `${JSON.stringify(stamp, null, 2)}\n`;
 
 /** The SHA-256 of version.json without its signature. `stamp` is the JSON text of the file. */
 export function stampHash(stamp: string): string {
   return createHash('sha256')
     .update(stampText(splitSignature(stamp).plain))
     .digest('hex');
-}
-
-/** The text of a signed version.json. */
-export function withSignature(stamp: string, signature: Signature): string {
-  return stampText({ ...splitSignature(stamp).plain, signature });
 }
 
 /** Throws ClusterError 'refused' if the signature is missing or incomplete. */
@@ -143,55 +129,4 @@ export function requireNotRevoked(hash: string, { revoked, version }: KeySet): v
     'a release that is not revoked',
     'use another release',
   );
-}
-
-export interface SignRequest {
-  /** Text of version.json, and the hash of the tree, which was verified. */
-  stamp: string;
-  hash: string;
-  ring: KeyRing;
-  signers: KeyObject[];
-  nowMs: number;
-  /** Either option starts a new signature. Without them, the keys are added to an existing valid signature. */
-  serial?: number | undefined;
-  days?: number | undefined;
-}
-
-/** Default validity of a signature, in days. */
-export const defaultDays = 365;
-const dayMs = 86_400_000;
-
-/** The existing signature, if it matches this release and has not expired. */
-function existingSignature({ stamp, hash, nowMs, serial, days }: SignRequest): Signed | null {
-  if (serial !== undefined || days !== undefined) return null;
-  try {
-    const { text, signatures } = signatureOf(stamp, hash);
-    const statement = parseAs(text, statementSchema);
-    const fits =
-      'value' in statement &&
-      statement.value.buildHash === hash &&
-      statement.value.version === stampHash(stamp) &&
-      Date.parse(statement.value.expires) > nowMs;
-    return fits ? { text, signatures } : null;
-  } catch {
-    return null; // The signature is missing or damaged, so start a new one.
-  }
-}
-
-/**
- * Signs a release offline and returns the new text of version.json. Throws ClusterError 'usage' if there are no keys.
- */
-export function signRelease(request: SignRequest): string {
-  const { stamp, hash, ring, signers, nowMs } = request;
-  newestKeySet(ring);
-  const fresh: Statement = {
-    type: 'release',
-    buildHash: hash,
-    version: stampHash(stamp),
-    serial: request.serial ?? Math.floor(nowMs / 1000),
-    expires: new Date(nowMs + (request.days ?? defaultDays) * dayMs).toISOString(),
-  };
-  const signed = signedBy(existingSignature(request) ?? { text: JSON.stringify(fresh), signatures: [] }, signers);
-  // An operator installs the first version of the key set. Later versions travel with the release.
-  return withSignature(stamp, { ...signed, keys: ring.chain.slice(1) });
 }

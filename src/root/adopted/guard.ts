@@ -12,12 +12,18 @@ import type { StartPlan } from '../../guard/service/start.ts';
 import { tryRouting } from '../../guard/service/traffic.ts';
 import { openTrial } from '../../guard/trial/trial-view.ts';
 import type { ServiceSpec } from '../../ports/services.ts';
-import { diskError } from '../../release/install.ts';
+import { diskError } from '../../release/disk-space.ts';
 import { readSpec } from '../../release/service-tree.ts';
 import { releasePath } from '../../release/store.ts';
 import { emptyRelease } from '../../services/base-directory.ts';
 import { openRevision } from '../../services/secrets/revisions.ts';
-import { type AdoptionRecord, adoptedFiles, adoptedStartUnit, readAdoption } from '../../systemd/adoption-record.ts';
+import {
+  type AdoptionRecord,
+  adoptedFiles,
+  adoptedStartUnit,
+  readAdoption,
+  withUnitVariables,
+} from '../../systemd/adoption-record.ts';
 import { writeMasks } from '../../systemd/credentials.ts';
 import { eventFile } from '../../systemd/events.ts';
 import type { RootLog } from '../../systemd/program-ports.ts';
@@ -26,7 +32,7 @@ import { planStart, refresh, restart, type SystemdGuard } from '../service/unit.
 import { type Bypass, checkSettings } from './bypass.ts';
 import { followUnit } from './follow.ts';
 import { prepareChecks, prepareJob, whyNoJobs } from './jobs.ts';
-import { addedVariables, noteVariables, withUnitVariables, writeVariables } from './variables.ts';
+import { addedVariables, noteVariables, writeVariables } from './variables.ts';
 import { ensureView, isKept, pruneViews, renewViews } from './view.ts';
 
 /** How long the guard waits for a unit that is ending on its own. */

@@ -29,12 +29,6 @@ import { followUnit } from './follow.ts';
 import { withAdoption } from './guard.ts';
 import { noteVariables } from './variables.ts';
 
-/** With a port, it asks who listens there. Without one, it has the monitor read the unit's variables again. */
-export interface MonitorRequest {
-  service: string;
-  port?: number;
-}
-
 /** A finding about a process must last for the same invocation. */
 type Finding = Bypass & { invocation?: string };
 

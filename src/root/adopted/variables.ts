@@ -2,12 +2,10 @@
 import { mkdirSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { createDisk, writeJsonAtomic, writeTextAtomic } from '../../base/files.ts';
-import { readFields } from '../../base/strict-fields.ts';
 import type { ServiceSpec } from '../../ports/services.ts';
 import { formatEnvFile, readEnvFile } from '../../services/env-file.ts';
 import { memberVariables, nodeVariables, releaseVariables, type Variables } from '../../services/environment.ts';
 import { expandValues } from '../../services/expand.ts';
-import type { HostFacts } from '../../services/messages.ts';
 import { adoptedFiles } from '../../systemd/adoption-record.ts';
 import type { ServicePaths } from '../../systemd/service-paths.ts';
 import { type UnitSettings, variablesOf, wordsOf } from '../../systemd/unit-settings.ts';
@@ -19,16 +17,6 @@ const systemdPath = '/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bi
 export function noteVariables({ paths, disk }: SystemdGuard, unit: UnitSettings): void {
   const names = Object.entries(variablesOf(unit)).flatMap(([name, value]) => (value === '' ? [] : name));
   writeJsonAtomic(adoptedFiles(paths).variables, { names, envFile: unit.envFiles[0] }, disk);
-}
-
-/** A variable that the unit sets is not missing, and a missing one belongs in the unit's own file. */
-export function withUnitVariables<T extends Pick<HostFacts, 'missing' | 'envFile' | 'envProblem'>>(
-  paths: ServicePaths,
-  facts: T,
-): T {
-  const { names, envFile } = readFields(adoptedFiles(paths).variables);
-  const missing = facts.missing.filter((name) => !(Array.isArray(names) && names.includes(name)));
-  return { ...facts, missing, ...(typeof envFile === 'string' && facts.envProblem === '' && { envFile }) };
 }
 
 /** What we add to the unit. systemd reads our file last, so it must omit the defaults that the unit sets itself. */

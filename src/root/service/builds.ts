@@ -14,17 +14,13 @@ import { readDiskSpace } from '../../release/disk-space.ts';
 import { discard } from '../../release/trash.ts';
 import { buildPath } from '../../services/build-protocol.ts';
 import { isRunId } from '../../services/job.ts';
-import type { BuildEnd } from '../../services/service-host.ts';
 import { credentialFile, writeCredential } from '../../systemd/credentials.ts';
-import { buildCachePath, type ServicePaths, streamSocket } from '../../systemd/service-paths.ts';
+import { readBuildEnd } from '../../systemd/events.ts';
+import { buildCachePath, buildEvent, buildUnit, type ServicePaths, streamSocket } from '../../systemd/service-paths.ts';
 import { formatSocket, readUnitFiles, unitFile, writeUnit } from './derived-unit.ts';
 import type { SystemdGuard } from './unit.ts';
 
-const unitOf = ({ name }: ServicePaths, id: string, type = 'service'): string =>
-  `claudecluster-build-${id}@${name}.${type}`;
 const watcherOf = ({ name }: ServicePaths, id: string): string => `claudecluster-build-watch@${name}:${id}.service`;
-const eventOf = ({ events }: ServicePaths, id: string, event: 'limits' | 'ended'): string =>
-  join(events, `build-${id}.${event}`);
 /** Only root can enter it. It has the cache, and the directory of a build. */
 const buildsOf = ({ base }: ServicePaths): string => join(base, 'builds');
 
@@ -48,7 +44,8 @@ export function withBuilds(guard: SystemdGuard, host: BuildHost): SystemdGuard {
   const builds: BuildRunner = {
     start: (plan) => start(guard, host, plan),
     // The command fails for a unit that is gone.
-    stop: async (id) => void (await guard.systemctl(['stop', '--no-block', unitOf(guard.paths, id)]).catch(() => '')),
+    stop: async (id) =>
+      void (await guard.systemctl(['stop', '--no-block', buildUnit(guard.paths, id)]).catch(() => '')),
   };
   return { ...guard, unit: { ...guard.unit, builds } };
 }
@@ -56,7 +53,7 @@ export function withBuilds(guard: SystemdGuard, host: BuildHost): SystemdGuard {
 async function start(guard: SystemdGuard, host: BuildHost, plan: BuildPlan): Promise<void> {
   const { paths, systemctl, disk } = guard;
   const { id, secrets } = plan;
-  if (readBuildEnd(paths, id) !== null || existsSync(eventOf(paths, id, 'limits'))) return;
+  if (readBuildEnd(paths, id) !== null || existsSync(buildEvent(paths, id, 'limits'))) return;
   await endAllBuilds(guard);
   const { reserveBytes, spareBytes, cacheBytes } = await readDiskLimits(paths, host);
   const { template, dropIns } = await readUnitFiles(guard, `claudecluster-build@${paths.name}.service`);
@@ -65,16 +62,16 @@ async function start(guard: SystemdGuard, host: BuildHost, plan: BuildPlan): Pro
   try {
     createDirectories(paths, id);
     writeTextAtomic(
-      eventOf(paths, id, 'limits'),
+      buildEvent(paths, id, 'limits'),
       `${reserveBytes} ${Math.floor(cacheBytes / 1024)} ${memoryBytes}\n`,
       disk,
     );
     writeCredential(guard, `build-${id}`, { secrets });
     const socket = formatSocket('streams of a build', streamSocket(paths, id), { untilUnneeded: true });
-    writeUnit(guard, unitOf(paths, id, 'socket'), socket);
-    writeUnit(guard, unitOf(paths, id), [template, settings, ...dropIns].join('\n'));
-    await systemctl(['start', unitOf(paths, id)]).catch((cause: ClusterError) => {
-      const detail = { ...cause.detail, next: `on that host, see journalctl -u ${unitOf(paths, id)}` };
+    writeUnit(guard, buildUnit(paths, id, 'socket'), socket);
+    writeUnit(guard, buildUnit(paths, id), [template, settings, ...dropIns].join('\n'));
+    await systemctl(['start', buildUnit(paths, id)]).catch((cause: ClusterError) => {
+      const detail = { ...cause.detail, next: `on that host, see journalctl -u ${buildUnit(paths, id)}` };
       throw new ClusterError('service-manager', 'the sandbox of the build did not start', detail, cause);
     });
   } catch (thrown) {
@@ -90,8 +87,8 @@ async function start(guard: SystemdGuard, host: BuildHost, plan: BuildPlan): Pro
 async function endAllBuilds({ paths, systemctl }: SystemdGuard): Promise<void> {
   await systemctl(['stop', 'claudecluster-build-watch@*.service']).catch(() => '');
   for (const id of orElse(() => readdirSync(buildsOf(paths)), []).filter(isRunId)) {
-    const units = ['service', 'socket'].map((type) => unitFile(paths, unitOf(paths, id, type)));
-    for (const file of [credentialFile(paths, `build-${id}`), ...units, eventOf(paths, id, 'limits')])
+    const units = ['service', 'socket'].map((type) => unitFile(paths, buildUnit(paths, id, type)));
+    for (const file of [credentialFile(paths, `build-${id}`), ...units, buildEvent(paths, id, 'limits')])
       rmSync(file, { force: true });
     await discard(paths.base, join(buildsOf(paths), id));
   }
@@ -156,7 +153,7 @@ function formatSettings(
   }: Required<BuildPlan> & Record<'swapBytes' | 'spareBytes', number>,
   resolvers: string[],
 ): string {
-  const [socket, watcher, dir] = [unitOf(paths, id, 'socket'), watcherOf(paths, id), join(buildsOf(paths), id)];
+  const [socket, watcher, dir] = [buildUnit(paths, id, 'socket'), watcherOf(paths, id), join(buildsOf(paths), id)];
   // A timeout of 0 would mean no limit.
   return `[Unit]
 Requires=${socket}
@@ -171,16 +168,4 @@ MemoryMax=${memoryBytes}
 MemorySwapMax=${swapBytes}
 LimitFSIZE=${spareBytes}
 ${resolvers.map((address) => `IPAddressAllow=${address}\n`).join('')}`;
-}
-
-/** See `ServiceHost.buildEnd`. `service-build` writes `disk`, or systemd's result, the memory limit and perhaps `host`. */
-export function readBuildEnd(paths: ServicePaths, id: string): BuildEnd | null {
-  const text = orElse(() => readTextOrNull(eventOf(paths, id, 'ended')), null);
-  if (text === null) return null;
-  const [result, limit, whose] = text.trim().split(' ');
-  if (result === 'disk' || result === 'timeout') return { cause: result };
-  if (whose === 'host') return { cause: 'host-memory' };
-  if (result === 'oom-kill') return { cause: 'memory', limitBytes: Number(limit) };
-  const why = result === 'success' ? 'it was stopped' : `it failed (${result})`;
-  return { cause: 'other', why: `${why}; see journalctl -u ${unitOf(paths, id)}` };
 }

@@ -12,9 +12,9 @@ import { afterJob } from '../../guard/service/jobs.ts';
 import type { JobPlan, ServiceGuardDeps } from '../../guard/service/ports.ts';
 import type { ServiceExit } from '../../guard/service/start.ts';
 import { linkData } from '../../services/data.ts';
-import type { JobStatus } from '../../services/messages.ts';
 import { killedForMemory } from '../../services/out-of-memory.ts';
 import { credentialFile, writeCredential } from '../../systemd/credentials.ts';
+import type { JobOutput } from '../../systemd/events.ts';
 import { eventFile, readEvent } from '../../systemd/events.ts';
 import { jobUnit, runJobUnit, type ServicePaths } from '../../systemd/service-paths.ts';
 import { type Systemctl, showUnit } from '../../systemd/systemctl.ts';
@@ -23,7 +23,6 @@ import { writeDropIn } from '../unit-conf.ts';
 import { prepareMounts } from './mounts.ts';
 
 type JobHost = ServiceGuardDeps & { paths: ServicePaths; systemctl: Systemctl };
-export type JobOutput = Pick<JobStatus, 'lines' | 'lineCount'>;
 
 const outputBytesMax = 256 * 1024;
 const properties = ['ActiveState', 'Job', 'Result', 'ExecMainCode', 'ExecMainStatus', 'MemoryMax'] as const;

@@ -4,8 +4,7 @@
  * request queue.
  */
 
-import { existsSync, lstatSync, readdirSync, rmSync } from 'node:fs';
-import { dirname, join } from 'node:path';
+import { existsSync, readdirSync, rmSync } from 'node:fs';
 import { orElse, readTextOrNull, writeTextAtomic } from '../../base/files.ts';
 import { neverRan } from '../../guard/service/jobs.ts';
 import type { RunPlan, RunRunner } from '../../guard/service/ports.ts';
@@ -17,23 +16,12 @@ import { ensureCopy } from '../../services/writable.ts';
 import { credentialFile, writeCredential } from '../../systemd/credentials.ts';
 import { parseMemory } from '../../systemd/events.ts';
 import { logIdentifier } from '../../systemd/journal.ts';
-import { type ServicePaths, streamSocket } from '../../systemd/service-paths.ts';
+import { runEvent, runUnit, type ServicePaths, streamSocket } from '../../systemd/service-paths.ts';
 import { showUnit } from '../../systemd/systemctl.ts';
 import { formatSocket, readUnitTemplate, unitFile, writeUnit } from './derived-unit.ts';
 import { exitOfCode } from './jobs.ts';
 import { prepareMounts } from './mounts.ts';
 import { formatLimits, type SystemdGuard } from './unit.ts';
-
-const unitOf = ({ name }: ServicePaths, id: string, type = 'service'): string =>
-  `claudecluster-run-${id}@${name}.${type}`;
-const eventOf = ({ events }: ServicePaths, id: string, event: 'ended' | 'stopped'): string =>
-  join(events, `run-${id}.${event}`);
-
-/** systemd keeps this link while a unit runs. It spares the daemon a request to root, so false proves nothing. */
-export function isRunActive(paths: ServicePaths, id: string): boolean {
-  const link = join(dirname(dirname(paths.dropIns)), 'units', `invocation:${unitOf(paths, id)}`);
-  return !existsSync(eventOf(paths, id, 'ended')) && orElse(() => lstatSync(link).isSymbolicLink(), false);
-}
 
 export function withRuns(guard: SystemdGuard): SystemdGuard {
   const { paths, disk, systemctl } = guard;
@@ -41,8 +29,8 @@ export function withRuns(guard: SystemdGuard): SystemdGuard {
     start: (plan) => start(guard, plan),
     isRunning: (id) => isRunning(guard, id),
     async stop(id) {
-      writeTextAtomic(eventOf(paths, id, 'stopped'), '', disk);
-      await systemctl(['stop', '--no-block', unitOf(paths, id)]);
+      writeTextAtomic(runEvent(paths, id, 'stopped'), '', disk);
+      await systemctl(['stop', '--no-block', runUnit(paths, id)]);
     },
   };
   return { ...guard, unit: { ...guard.unit, runs } };
@@ -57,26 +45,26 @@ async function start(guard: SystemdGuard, plan: RunPlan): Promise<void> {
     await ensureCopy(paths.base, release, 'writable');
     writeCredential(guard, `run-${id}`, { secrets, job: { id, release, argv: schedule?.argv ?? [] } });
     const socket = formatSocket('streams of a one-off command', streamSocket(paths, id), { untilUnneeded: true });
-    if (schedule === null) writeUnit(guard, unitOf(paths, id, 'socket'), socket);
-    writeUnit(guard, unitOf(paths, id), complete(formatUnit(paths, plan)));
+    if (schedule === null) writeUnit(guard, runUnit(paths, id, 'socket'), socket);
+    writeUnit(guard, runUnit(paths, id), complete(formatUnit(paths, plan)));
   } catch (thrown) {
     afterRun(guard, id, neverRan(thrown));
     return removeFiles(paths, id);
   }
   // The daemon connects to a one-off command next. systemd may have accepted a start that failed or timed out, so only
   // the unit's state says whether it runs.
-  await guard.systemctl(['start', ...(schedule === null ? [] : ['--no-block']), unitOf(paths, id)]).catch(() => '');
+  await guard.systemctl(['start', ...(schedule === null ? [] : ['--no-block']), runUnit(paths, id)]).catch(() => '');
 }
 
 /** The name, the version and the paths of a release have passed the patterns of its spec. */
 function formatUnit(paths: ServicePaths, { id, name, release, spec, schedule }: RunPlan): string {
-  const socket = unitOf(paths, id, 'socket');
+  const socket = runUnit(paths, id, 'socket');
   const lines = [
     '[Unit]',
     `Description=%i: ${schedule === null ? 'one-off command' : `schedule ${name}`} (claudecluster run)`,
     'CollectMode=inactive-or-failed',
     // `systemctl restart` must not repeat it.
-    `ConditionPathExists=!${eventOf(paths, id, 'ended')}`,
+    `ConditionPathExists=!${runEvent(paths, id, 'ended')}`,
     ...(schedule === null ? [`Requires=${socket}`, `After=${socket}`] : []),
     '[Service]',
     'Type=exec',
@@ -95,13 +83,13 @@ function formatUnit(paths: ServicePaths, { id, name, release, spec, schedule }: 
 /** Records the result of a run that has ended, and removes its files. */
 async function isRunning(guard: SystemdGuard, id: string): Promise<boolean> {
   const { paths } = guard;
-  const ended = eventOf(paths, id, 'ended');
+  const ended = runEvent(paths, id, 'ended');
   if (!existsSync(ended)) {
-    const { ActiveState, Job } = await showUnit(guard.systemctl, unitOf(paths, id), ['ActiveState', 'Job']);
+    const { ActiveState, Job } = await showUnit(guard.systemctl, runUnit(paths, id), ['ActiveState', 'Job']);
     if (Job !== '' || !['failed', 'inactive'].includes(ActiveState)) return true;
   }
   const status = readTextOrNull(ended);
-  const requested = existsSync(eventOf(paths, id, 'stopped'));
+  const requested = existsSync(runEvent(paths, id, 'stopped'));
   if (status !== null || requested) afterRun(guard, id, exitOf((status ?? '').trim().split(' '), requested));
   removeFiles(paths, id);
   return false;
@@ -109,8 +97,8 @@ async function isRunning(guard: SystemdGuard, id: string): Promise<boolean> {
 
 /** The credential goes first, because the unit cannot start again without it. */
 function removeFiles(paths: ServicePaths, id: string): void {
-  const units = ['service', 'socket'].map((type) => unitFile(paths, unitOf(paths, id, type)));
-  const events = [eventOf(paths, id, 'stopped'), eventOf(paths, id, 'ended')];
+  const units = ['service', 'socket'].map((type) => unitFile(paths, runUnit(paths, id, type)));
+  const events = [runEvent(paths, id, 'stopped'), runEvent(paths, id, 'ended')];
   for (const file of [credentialFile(paths, `run-${id}`), ...units, ...events]) rmSync(file, { force: true });
 }
 

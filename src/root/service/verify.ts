@@ -3,9 +3,10 @@ import { lstatSync } from 'node:fs';
 import { hashNeededReleases } from '../../guard/service/verify.ts';
 import { readList } from '../../release/hash.ts';
 import { pathIn, type ReleaseList } from '../../release/list.ts';
-import { releasePath, verifyRelease } from '../../release/store.ts';
+import { releasePath } from '../../release/store.ts';
 import { isIntact, matchesList } from '../../release/stored-list.ts';
 import { chunkBytes, inSlices } from '../../release/tree-hash.js';
+import { verifyRelease } from '../../release/verify.ts';
 import { createHostDisk, type RootLog, rootClock } from '../../systemd/program-ports.ts';
 
 export async function verifyService(base: string, log: RootLog): Promise<void> {

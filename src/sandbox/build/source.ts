@@ -7,12 +7,14 @@ import type { BuildOrder } from '../../ports/builds.ts';
 import { assembleRelease } from '../../release/assemble.ts';
 import { bytesOfEntries, requireDiskSpace } from '../../release/disk-space.ts';
 import type { TransferIo } from '../../release/exchange.ts';
+import { incomingPath } from '../../release/incoming.ts';
 import { pathIn, type ReleaseList } from '../../release/list.ts';
-import { incomingPath, receiveRelease } from '../../release/receive.ts';
+import { receiveRelease } from '../../release/receive.ts';
 import { metadataDir, readServiceVersion, serviceMarker } from '../../release/service-tree.ts';
-import { releaseHashes, releasePath, verifyRelease } from '../../release/store.ts';
+import { releaseHashes, releasePath } from '../../release/store.ts';
 import { loadList } from '../../release/stored-list.ts';
 import { inSlices } from '../../release/tree-hash.js';
+import { verifyRelease } from '../../release/verify.ts';
 import { emptyDirectory, remove } from './cache.ts';
 
 /** Fills the empty `workDir`, and returns the source's git commit. Throws like `receiveRelease`, or errno errors. */

@@ -2,9 +2,10 @@
 
 import { createSystemdHost } from '../../agent/systemd/host.ts';
 import { readBootId } from '../../base/boot.ts';
-import { installedAskedFile, rotationDirOf } from '../../services/readiness-files.ts';
+import { rotationDirOf } from '../../services/readiness-files.ts';
 import { hostPaths } from '../../systemd/host-paths.ts';
 import { rootClock as clock, createRootLog } from '../../systemd/program-ports.ts';
+import { installedAskedFile } from '../../systemd/service-paths.ts';
 import { runReadiness } from '../readiness/server.ts';
 
 const paths = hostPaths();

@@ -18,7 +18,8 @@ import { hasTrialOrProbation, openProbation, openTrialText } from '../../guard/t
 import type { Logger } from '../../ports/logger.ts';
 import { committedHere } from '../../release/committed.ts';
 import { readManifest } from '../../release/hash.ts';
-import { releasePath, verifyRelease } from '../../release/store.ts';
+import { releasePath } from '../../release/store.ts';
+import { verifyRelease } from '../../release/verify.ts';
 
 export interface GuardRun extends GuardAnswer {
   /** Names the guard that responded, for the log. */

@@ -9,10 +9,10 @@ import { nodePaths } from '../../base/paths.ts';
 import { recordedReplicas } from '../../guard/service/replicas.ts';
 import type { Clock } from '../../ports/clock.ts';
 import { slots } from '../../ports/services.ts';
-import { endFamily, familyFiles, membersOf, recordedFamily, scanProcesses } from '../../services/process-tracking.ts';
+import { endFamily, membersOf, scanProcesses } from '../../services/process-tracking.ts';
 import { supervisorLock } from '../node/ownership.ts';
 import { networkVariables } from './builds.ts';
-import { serviceNames, servicePaths, supervisorPaths } from './layout.ts';
+import { familyFiles, recordedFamily, serviceNames, servicePaths, supervisorPaths } from './layout.ts';
 import { shutdownGraceMs } from './runner.ts';
 
 export const supervisorArgv = (base: string, program: readonly string[]): string[] => [

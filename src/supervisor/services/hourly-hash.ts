@@ -6,7 +6,7 @@ import { setNice } from '../../base/priority.ts';
 import { hashNeededReleases } from '../../guard/service/verify.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Logger } from '../../ports/logger.ts';
-import { verifyRelease } from '../../release/store.ts';
+import { verifyRelease } from '../../release/verify.ts';
 import { childArgv } from './control.ts';
 import { servicePaths } from './layout.ts';
 

@@ -1,10 +1,11 @@
-/** The files of services on a node without systemd. */
-import { readdirSync } from 'node:fs';
 import { join } from 'node:path';
-import { orElse } from '../../base/files.ts';
+import { asIdentity, readBootId } from '../../base/boot.ts';
+import { namesIn } from '../../base/files.ts';
 import { nodePaths } from '../../base/paths.ts';
 import { checkServiceName, isServiceName } from '../../base/service-names.ts';
+import { readFields } from '../../base/strict-fields.ts';
 import { ownPaths, type ProxyPaths } from '../../guard/proxy/files.ts';
+import type { Family } from '../../services/process-tracking.ts';
 
 export function supervisorPaths(nodeBase: string) {
   const { run, log } = nodePaths(nodeBase);
@@ -61,7 +62,13 @@ export function servicePaths(nodeBase: string, name: string): ServicePaths {
 export const serviceNames = (nodeBase: string): string[] =>
   namesIn(supervisorPaths(nodeBase).services).filter(isServiceName);
 
-/** An unreadable directory has no entries. */
-export function namesIn(dir: string): string[] {
-  return orElse(() => readdirSync(dir), []);
+/** The mark of `web` or of a replica, and the file with the identity of its main process. */
+export const familyFiles = ({ base, main }: ServicePaths, replica?: string): { mark: string; main: string } =>
+  replica === undefined ? { mark: base, main } : { mark: `${base}/replica/${replica}`, main: `${main}.${replica}` };
+
+/** The family of `web` or of a replica that another process started. */
+export function recordedFamily(paths: ServicePaths, replica?: string): Family {
+  const files = familyFiles(paths, replica);
+  const main = asIdentity(readFields(files.main));
+  return { mark: files.mark, main: main?.bootId === readBootId() ? main : null, known: [] };
 }

@@ -5,12 +5,11 @@
 import { appendFileSync, createReadStream, rmSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { buffer } from 'node:stream/consumers';
-import { quietly } from '../../base/files.ts';
+import { namesIn, quietly } from '../../base/files.ts';
 import { fieldsOf, isText } from '../../base/strict-fields.ts';
 import { ClusterError } from '../../errors.ts';
 import { isSelected } from '../../services/log-sources.ts';
 import type { LogLine, LogPage, LogQuery } from '../../services/messages.ts';
-import { namesIn } from './layout.ts';
 
 const keptFiles = 10;
 const pageBytes = 900_000;

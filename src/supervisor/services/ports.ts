@@ -2,15 +2,15 @@
 import { existsSync, readlinkSync } from 'node:fs';
 import { basename, dirname, join } from 'node:path';
 import { isSameProcess } from '../../base/boot.ts';
-import { orElse, readOrEmpty } from '../../base/files.ts';
+import { namesIn, orElse, readOrEmpty } from '../../base/files.ts';
 import type { Holder } from '../../guard/service/holdings.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { ProxySettings } from '../../ports/proxy.ts';
 import { claimedPort, claimPort } from '../../services/port-claims.ts';
-import { membersOf, recordedFamily, scanProcesses } from '../../services/process-tracking.ts';
+import { membersOf, scanProcesses } from '../../services/process-tracking.ts';
 import type { ServiceHost } from '../../services/service-host.ts';
 import { listeningSockets } from '../../services/sockets.ts';
-import { namesIn, type ServicePaths } from './layout.ts';
+import { recordedFamily, type ServicePaths } from './layout.ts';
 
 /**
  * Returns the port of an instance, of one of its slots (NAME/SLOT) or of the node itself, and claims one at first use.

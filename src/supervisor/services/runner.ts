@@ -32,13 +32,7 @@ import {
   serviceEnvironment,
 } from '../../services/environment.ts';
 import type { LogLine } from '../../services/messages.ts';
-import {
-  type ExceededLimit,
-  exceededLimit,
-  familyFiles,
-  membersOf,
-  type ProcessRow,
-} from '../../services/process-tracking.ts';
+import { type ExceededLimit, exceededLimit, membersOf, type ProcessRow } from '../../services/process-tracking.ts';
 import { createMask } from '../../services/secrets/mask.ts';
 import type { QuorumRequest, QuorumResult } from '../../services/service-host.ts';
 import { isSlot, specOfProcess } from '../../services/spec.ts';
@@ -46,6 +40,7 @@ import { copyOf, ensureCopy } from '../../services/writable.ts';
 import { type HeldSocket, holdSocket } from './held-socket.ts';
 import { type Launched, type LaunchOptions, launch } from './launch.ts';
 import type { ServicePaths } from './layout.ts';
+import { familyFiles } from './layout.ts';
 
 export interface RunnerDeps {
   guard: ServiceGuardDeps;

@@ -5,7 +5,7 @@ import { expect } from 'vitest';
 import { nodePaths } from '../../../src/base/paths.ts';
 import type { ClusterStatus } from '../../../src/cluster/control/status.ts';
 import type { NodeTask, UpdateRecord } from '../../../src/cluster/update/record.ts';
-import { verifyRelease } from '../../../src/release/store.ts';
+import { verifyRelease } from '../../../src/release/verify.ts';
 import type { DevCluster } from '../../support/dev-cluster.ts';
 import { waitFor } from '../../support/wait.ts';
 

@@ -12,9 +12,10 @@ import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { manyFiles, sharedInodes, storeRelease, writeFiles } from '../../test/support/minimal-releases.ts';
 import { removeDir, tempDir } from '../../test/support/temp.ts';
-import { separateReleases } from './cleanup.ts';
 import { withPartialLock } from './install.ts';
-import { releasePath, verifyRelease } from './store.ts';
+import { separateReleases } from './separate.ts';
+import { releasePath } from './store.ts';
+import { verifyRelease } from './verify.ts';
 
 let base: string;
 let dir: string;
