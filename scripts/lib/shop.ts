@@ -28,10 +28,12 @@ export function writeShop(dir: string, { version, soakMs, name = 'shop', host, d
   cpSync(join(repoRoot, 'contrib/examples/node'), dir, { recursive: true });
   writeFileSync(join(dir, 'package.json'), JSON.stringify({ name, version, type: 'module' }));
   const manifest = join(dir, 'claudecluster.yaml');
-  const example = readFileSync(manifest, 'utf8').replace(/^name: .*/m, `name: ${name}`);
+  const example = readFileSync(manifest, 'utf8')
+    .replace(/^name: .*/m, `name: ${name}`)
+    .replace('env:', 'env:\n  HOST: 127.0.0.1');
   writeFileSync(
     manifest,
-    `${domain ? example.replace(/^port: .*/m, `domain: ${domain}`) : example}soak: ${soakMs}ms\nenv: { HOST: 127.0.0.1 }\n`,
+    `${domain ? example.replace(/^port: .*/m, `domain: ${domain}`) : example}soak: ${soakMs}ms\n`,
   );
   if (host !== undefined) appendFileSync(manifest, `hosts: [${host}]\n`);
   if (crashes) appendFileSync(join(dir, 'server.js'), "import 'pg';\n");

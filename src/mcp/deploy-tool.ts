@@ -8,7 +8,7 @@ import { noMeter } from '../client/meter.ts';
 import { clean } from '../client/render/text.ts';
 import { planDeployment } from '../client/rollout-flow.ts';
 import { type BuildReport, unstartedDeployReport } from '../client/services/result.ts';
-import { deliverApplication, packApplication } from '../client/services/upload.ts';
+import { deliverApplication, earlyNotes, packApplication, secretNamesIn } from '../client/services/upload.ts';
 import type { DeployOptions, DeployRequest } from '../deploy/service-api.ts';
 import { ClusterError } from '../errors.ts';
 import type { Progress } from './progress.ts';
@@ -101,9 +101,10 @@ async function upload(
   const { send, meter = noMeter } = progress;
   await send(`packing ${clean(path)}`);
   const nodes = await session.control.targets();
-  const packed = await packApplication(ctx, { path, version, manifest, environment, nodes }, meter);
+  const listSecrets = secretNamesIn(session);
+  const packed = await packApplication(ctx, { path, version, manifest, environment, nodes, listSecrets }, meter);
   try {
-    for (const note of packed.secretNotes) await send(note);
+    for (const note of earlyNotes(packed)) await send(note);
     let build: BuildReport | undefined;
     let shownMs = Number.NEGATIVE_INFINITY;
     const { notes, ...delivered } = await deliverApplication(ctx, session, packed, input, {
@@ -121,6 +122,7 @@ async function upload(
       },
       signal: request.mcpReq.signal,
     });
+    for (const note of notes) await send(note);
     return { service: packed.spec.name, ...delivered, notes: [...packed.notes, ...notes], build };
   } finally {
     await packed.done();

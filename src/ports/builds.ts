@@ -7,7 +7,7 @@ import type { ServiceSpec } from './services.ts';
 
 /** The manifest's settings for a build, with their defaults. */
 export interface BuildRecipe {
-  /** For `sh -e`, in the top directory of the source. */
+  /** For `sh -e`, in the top directory of the source, or in the spec's `workspace`. */
   script: string;
   /** The subdirectory that becomes the release. Default: all of it. */
   output?: string;

@@ -131,6 +131,7 @@ export type ReleaseSettings = ReleaseTiming &
     oneWay?: OneWay;
     errors?: NonNullable<ServiceSpec['errors']>;
     smoke?: NonNullable<ServiceSpec['smoke']>;
+    workspace?: string;
     watchMs?: number;
     /** Its `web` runs in a slot. */
     overlaps?: true;

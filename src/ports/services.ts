@@ -156,6 +156,11 @@ export interface ServiceSpec {
    * its own Node.js.
    */
   built?: { arch: string; output?: string; node?: true };
+  /**
+   * The source was a workspace, and this is the path of the service's package in it. The build runs there, and without
+   * `built.output` so do all commands. `built.output` starts at the top of the source, and `writable` at that of the release.
+   */
+  workspace?: string;
 }
 
 /**

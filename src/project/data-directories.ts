@@ -1,6 +1,6 @@
 /** Prepares the directories of a release that a service may change: those of `data` and `writable`. */
 import { type Dirent, lstatSync, readdirSync } from 'node:fs';
-import { join } from 'node:path';
+import { join, posix } from 'node:path';
 import { ClusterError } from '../errors.ts';
 import type { ServiceSpec } from '../ports/services.ts';
 import { dataDirectoriesMax, isDataPath } from '../release/service-spec.ts';
@@ -112,8 +112,16 @@ export function addWritableDirectories(draft: Draft, writable: string[]): void {
  * Adds a link for each `data` directory, whose content exists only on the hosts. An adopted unit mounts its directories,
  * so it gets empty ones. Call `checkDataDirectories` first.
  */
-export function addDataDirectories(draft: Draft, { data = [], unit }: Pick<ServiceSpec, 'data' | 'unit'>): void {
+export function addDataDirectories(
+  draft: Draft,
+  { data = [], unit }: Pick<ServiceSpec, 'data' | 'unit'>,
+  home = '',
+): void {
   for (const path of data) {
+    // The path of the link at the top names the data on the host, so a package keeps its data when it moves.
+    const own = posix.join(home, path);
+    if (home !== '')
+      addEntry(draft, { path: own, kind: 'link', sizeBytes: 0, target: posix.relative(`/${own}/..`, `/${path}`) });
     if (unit === undefined) addEntry(draft, { path, kind: 'link', sizeBytes: 0, target: dataLinkTarget(path) });
     else addEntry(draft, { path, kind: 'directory', sizeBytes: 0 });
   }

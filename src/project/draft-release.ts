@@ -1,4 +1,5 @@
 /** Drafts the release of a directory that is ready to run: a project as it is, or the output of a build. */
+import { posix } from 'node:path';
 import type { ServiceSpec } from '../ports/services.ts';
 import { notesOnCheckout } from './checkout.ts';
 import { addWritableDirectories, checkDataDirectories, findDataSubdirectories } from './data-directories.ts';
@@ -8,6 +9,7 @@ import { preparePrograms } from './programs.ts';
 import { listTree, readTree, type Tree } from './read-tree.ts';
 import type { Host } from './target-nodes.ts';
 import { checkVirtualenv, relocateVirtualenv, virtualenvsIn } from './virtualenv.ts';
+import { linkHoistedPrograms } from './workspace-files.ts';
 
 interface ReleaseTarget {
   manifest: Omit<ServiceSpec, 'version'>;
@@ -23,8 +25,9 @@ export async function draftRelease(
   tree: Tree,
   { manifest, hosts, isIgnored }: ReleaseTarget,
 ): Promise<{ draft: Draft; dataDirectories: string[]; notes: string[]; secretNotes: string[] }> {
-  const { project, archive } = tree;
-  const { v, data = [], writable = [], unit } = manifest;
+  const { project, home, archive } = tree;
+  const { v, writable = [], unit } = manifest;
+  const data = (manifest.data ?? []).map((path) => posix.join(home, path));
   const isBuilt = manifest.built !== undefined;
   const notes = checkDataDirectories(project, data);
   const { draft, notes: leftOutNotes } = await listTree(tree, isIgnored, data);
@@ -39,6 +42,8 @@ export async function draftRelease(
 
   for (const name of virtualenvs) relocateVirtualenv(draft, project, name);
   addWritableDirectories(draft, writable);
+  if (home !== '') linkHoistedPrograms(draft, home);
   notes.push(...preparePrograms(draft, manifest, hosts));
-  return { draft, dataDirectories: subdirectories.paths, notes, secretNotes };
+  const dataDirectories = subdirectories.paths.map((path) => posix.relative(`/${home}`, `/${path}`));
+  return { draft, dataDirectories, notes, secretNotes };
 }

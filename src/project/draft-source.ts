@@ -7,11 +7,12 @@ import { notesOnCheckout } from './checkout.ts';
 import { checkDataDirectories, findDataSubdirectories } from './data-directories.ts';
 import { addEntry, type Draft, fileInMemory, parentsOf } from './draft.ts';
 import { visible } from './field-types.ts';
-import { type IsIgnored, ignoreFile, readIgnoreRules } from './ignore-rules.ts';
+import { type IsIgnored, ignoreFile } from './ignore-rules.ts';
 import { type Manifest, manifestNames } from './manifest.ts';
 import { packageManagers } from './package-managers.ts';
 import { isNamed, readProjectFile } from './project.ts';
 import { listTree, readTree, type Tree } from './read-tree.ts';
+import { leaveOutOthersSecrets, readWorkspaceRules, refuseTakenData } from './workspace-files.ts';
 
 const lockFiles = [...packageManagers.flatMap((manager) => manager.lockFiles), 'uv.lock', 'poetry.lock'];
 
@@ -22,26 +23,31 @@ export async function draftSource(
   { output = '' }: BuildSettings,
   isGitIgnored: IsIgnored,
 ): Promise<{ draft: Draft; notes: string[]; secretNotes: string[] }> {
-  const { project, root, archive } = tree;
-  const isListed = readIgnoreRules(project, ['.npmrc']);
+  const { project, root, home, archive } = tree;
+  const isListed = readWorkspaceRules(project, home, ['.npmrc']);
+  const needed = [ignoreFile, ...[ignoreFile, ...manifestNames].map((name) => posix.join(home, name))];
+  const envFile = posix.join(home, '.env');
   const isInstalled = (path: string): boolean =>
     ['node_modules', nodeDirectory].includes(posix.basename(path)) ||
     (path.endsWith('/') && ['pyvenv.cfg', 'conda-meta'].some((mark) => existsSync(join(root, path, mark))));
   const isIgnored = (path: string): boolean => {
     // The build host needs these to pack the release.
-    if (path === ignoreFile || manifestNames.includes(path)) return false;
+    if (needed.includes(path)) return false;
     // .env never travels, and its note is due although git ignores it.
-    return isListed(path) || (path !== '.env' && isGitIgnored(path)) || isInstalled(path);
+    return isListed(path) || (path !== envFile && isGitIgnored(path)) || isInstalled(path);
   };
-  const data = (manifest.data ?? []).map((path) => posix.join(output, path));
+  const data = (manifest.data ?? []).map((path) => posix.join(home, output, path));
   const checkedOut = data.filter((path) => ![...parentsOf(path), path].some((dir) => isIgnored(`${dir}/`)));
   const notes = checkDataDirectories(project, checkedOut);
   const { draft, notes: leftOutNotes } = await listTree(tree, isIgnored, data);
   for (const name of lockFiles.filter((one) => existsSync(join(root, one)) && !draft.entries.has(one)))
     notes.push(`${name} is ignored, so the build does not get it. If \`build\` needs it, commit it.`);
-  notes.push(...leftOutNotes, ...leaveOutLogins(draft, readIgnoreRules(project)));
-  removeEmptiedDirectories(draft);
-  const { secretNotes } = await readTree(tree, draft, data);
+  notes.push(...leftOutNotes, ...leaveOutLogins(draft, readWorkspaceRules(project, home)));
+  const { secretNotes } = await readTree(tree, draft, data, () => {
+    if (home !== '') notes.push(...leaveOutOthersSecrets(draft, home));
+    removeEmptiedDirectories(draft);
+  });
+  if (home !== '' && output === '') refuseTakenData(draft, manifest.data ?? []);
   const subdirectories = findDataSubdirectories(project, checkedOut, isIgnored);
   notes.push(...subdirectories.notes, ...notesOnCheckout(project, [...draft.entries.values()], archive !== null));
   // By these placeholders, packing finds the directories again, even if the build writes into them.

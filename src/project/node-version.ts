@@ -22,15 +22,19 @@ export function chooseNode(
   root: string,
   repository: string | null,
   { node: runtime }: BuildSettings,
+  workspace = root,
 ): { node?: string; notes: string[] } {
   if (runtime !== undefined) return { ...(runtime !== null && { node: runtime }), notes: [] };
   const isNodeProject = existsSync(join(root, 'package.json'));
   const upwards = (dir: string): string[] =>
-    !isNodeProject || repository === null || dir === repository ? [dir] : [dir, ...upwards(dirname(dir))];
+    !isNodeProject || dir === (repository ?? workspace) ? [dir] : [dir, ...upwards(dirname(dir))];
   const files = upwards(root).flatMap((dir) => ['.nvmrc', '.node-version'].map((name) => join(dir, name)));
   const stated = [
     ...files.map((file) => ({ place: relative(root, file), written: versionIn(readProjectFile(file, '')) })),
-    { place: 'engines.node of package.json', written: readPackageJson(root)?.engines?.node?.trim() ?? '' },
+    ...[root, workspace].map((dir) => ({
+      place: `engines.node of ${relative(root, join(dir, 'package.json'))}`,
+      written: readPackageJson(dir)?.engines?.node?.trim() ?? '',
+    })),
   ].find(({ written }) => written !== '' && written !== 'system');
   if (stated === undefined) {
     const note = 'The build takes the newest LTS release of Node.js. To pin it, add a line such as `runtime: node 22`.';

@@ -4,16 +4,18 @@ import { join } from 'node:path';
 import { ClusterError } from '../errors.ts';
 import type { BuildOrder } from '../ports/builds.ts';
 import type { ReleaseSource } from '../release/list.ts';
-import { buildPath, nodeDirectory } from '../services/build-protocol.ts';
+import { buildPath, nodeDirectory, outputPath } from '../services/build-protocol.ts';
+import { startDirectory } from '../services/spec.ts';
 import { addDataDirectories } from './data-directories.ts';
 import { parentsOf } from './draft.ts';
 import { draftRelease } from './draft-release.ts';
 import { visible } from './field-types.ts';
-import { ignoreFile, readIgnoreRules } from './ignore-rules.ts';
+import { ignoreFile } from './ignore-rules.ts';
 import { findManifest, manifestNames, readManifestFile } from './manifest.ts';
 import type { Tree } from './read-tree.ts';
 import { stampDraft } from './stamp.ts';
 import { relocateActivate, virtualenvsIn } from './virtualenv.ts';
+import { readWorkspaceRules } from './workspace-files.ts';
 
 /**
  * The result refers to the files, which must stay until it is sent. Throws ClusterError 'release-invalid', 'refused' (a
@@ -56,11 +58,13 @@ export function findOutput(dir: string, output: string | undefined): string {
 }
 
 async function packOutput(dir: string, order: BuildOrder, gitCommit: string): ReturnType<typeof packBuilt> {
-  const project = findOutput(dir, order.recipe.output);
-  const manifestFile = project === dir ? null : findManifest(dir);
+  const project = findOutput(dir, outputPath(order));
+  const [home, packageDir] = [startDirectory(order.spec), join(dir, order.spec.workspace ?? '')];
+  const manifestFile = project === dir ? null : findManifest(packageDir);
   const tree: Tree = {
     project,
     root: realpathSync(project),
+    home,
     leftOut: manifestFile === null ? [] : manifestNames,
     manifest: manifestFile === null ? undefined : readManifestFile(manifestFile),
     bytesMax: order.bytesMax,
@@ -68,18 +72,18 @@ async function packOutput(dir: string, order: BuildOrder, gitCommit: string): Re
     git: async () => '',
     archive: null,
   };
-  const isListed = readIgnoreRules(dir);
+  const isListed = readWorkspaceRules(project === dir ? dir : packageDir, home);
   const isIgnored = (path: string): boolean =>
     `${path}/`.startsWith(`${nodeDirectory}/`) ? !order.spec.built?.node : isListed(path);
   const target = { manifest: order.spec, hosts: order.hosts, isIgnored };
   const { draft, dataDirectories, notes } = await draftRelease(tree, target);
   // Installed hosts show the release at the path of its build.
   if (dir !== buildPath) for (const name of virtualenvsIn([...draft.entries.values()])) relocateActivate(draft, name);
-  const lost = ['node_modules', '.venv', 'venv'].filter(
-    (name) => existsSync(join(project, name)) && isListed(`${name}/`),
-  );
+  const lost = ['node_modules', '.venv', 'venv']
+    .flatMap((name) => (home === '' ? name : [name, `${home}/${name}`]))
+    .filter((name) => existsSync(join(project, name)) && isListed(`${name}/`));
   notes.push(...lost.map((name) => `${ignoreFile} also applies after the build, so the release has no ${name}.`));
   const spec = { ...order.spec, ...(dataDirectories.length > 0 && { dataDirectories }) };
-  addDataDirectories(draft, spec);
+  addDataDirectories(draft, spec, home);
   return { source: stampDraft(draft, spec, gitCommit).source, notes };
 }

@@ -5,7 +5,7 @@
  * look for mistakes. The same files and version give the same hash, whatever their times and umask.
  */
 import { existsSync, lstatSync, readdirSync, realpathSync, statSync } from 'node:fs';
-import { basename, join, resolve } from 'node:path';
+import { basename, join, posix, resolve } from 'node:path';
 import { stringify } from 'yaml';
 import { ClusterError } from '../errors.ts';
 import type { BuildRecipe } from '../ports/builds.ts';
@@ -42,7 +42,9 @@ import { notesOnEngines, notesOnNativeModules } from './runtime-notes.ts';
 import { refuseHome } from './secrets.ts';
 import { type Stamped, stampDraft } from './stamp.ts';
 import { chooseFormat, hostsOf, pushBytesMaxOf, type TargetNode } from './target-nodes.ts';
+import { notesOnNodeEnv, notesOnPublicVariables } from './variable-notes.ts';
 import { notesOnDependencies } from './workspace.ts';
+import { chooseWorkspace } from './workspace-package.ts';
 
 export type { TargetNode };
 
@@ -69,6 +71,8 @@ export interface PackOptions {
   format?: 1 | undefined;
   /** The largest size of the release. Default: the limit of `nodes`, or 2 GiB without any. */
   pushBytesMax?: number | undefined;
+  /** Returns the names of a service's secrets, for notes. Default: it has none. */
+  listSecrets?: ((service: string) => Promise<string[]>) | undefined;
   /** Called for each file, so it must be cheap. The totals are 0 until all files are listed. */
   onProgress?: ((progress: Progress) => void) | undefined;
 }
@@ -183,23 +187,33 @@ async function packProject(project: string, options: FullOptions): Promise<Omit<
   const { env, nodes, pushBytesMax: bytesMax, outputFile, archive, onProgress } = options;
   refuseHome(project, env);
   const loaded = loadManifest(project, options);
-  const { manifest, build, environments, content } = loaded;
+  const { build, environments, content } = loaded;
+  const own = realpathSync(project);
+  // An archive has no surroundings.
+  const { workspace, notes: workspaceNotes = [] } = build && archive === null ? chooseWorkspace(own, build.script) : {};
+  const { root, path: home } = workspace ?? { root: own, path: '' };
+  if (workspace) refuseHome(root, env);
+  const manifest = workspace ? inWorkspace(loaded, home) : loaded.manifest;
   const format = chooseFormat({ ...manifest, ...(build && { built: { arch: '' } }) }, nodes, options.format);
-  const root = realpathSync(project);
 
   // A repository in an archive is never asked, because its configuration can run programs.
   const repository = archive === null ? findRepository(root) : null;
   const hasGit = repository !== null || (archive === null && env.GIT_DIR !== undefined);
   const git: Git = async (...args) => (hasGit ? askGit(root, args, env) : '');
   // git works while the files are listed.
-  const [commit, version] = [git('rev-parse', 'HEAD'), options.version ?? findVersion(project, git)];
+  const [commit, version] = [
+    git('rev-parse', 'HEAD'),
+    options.version ?? findVersion(project, git, build !== undefined),
+  ];
   if (manifest.oneWay !== undefined) checkOneWayVersion(manifest.oneWay, await version);
 
-  const output = outputFile ? pathBelow(project, outputFile) : null;
+  const top = workspace?.root ?? project;
+  const output = outputFile ? pathBelow(top, outputFile) : null;
   const tree: Tree = {
-    project,
+    project: top,
     root,
-    leftOut: [...(output ? [output] : []), ...(content ? manifestNames : [])],
+    home,
+    leftOut: [...(output ? [output] : []), ...(content ? manifestNames.map((name) => posix.join(home, name)) : [])],
     manifest: content,
     bytesMax,
     cacheDir: archive === null ? cacheDirectory(env) : null,
@@ -207,8 +221,11 @@ async function packProject(project: string, options: FullOptions): Promise<Omit<
     archive,
     onProgress,
   };
+  const listSecrets = async (): Promise<string[]> => options.listSecrets?.(manifest.name) ?? [];
   const notes = [
     ...format.notes,
+    ...workspaceNotes,
+    ...(await notesOnNodeEnv(project, manifest, listSecrets)),
     ...notesOnInherited(loaded),
     ...notesOnManifest(manifest),
     ...notesOnScript(build?.script ?? ''),
@@ -221,8 +238,8 @@ async function packProject(project: string, options: FullOptions): Promise<Omit<
   });
 
   if (build !== undefined) {
-    notes.push(...checkPythonVersion(root, build.script, hostsOf(manifest, nodes)));
-    const { node, notes: nodeNotes } = chooseNode(root, repository, build);
+    notes.push(...checkPythonVersion(own, build.script, hostsOf(manifest, nodes)));
+    const { node, notes: nodeNotes } = chooseNode(own, repository, build, root);
     const { node: _runtime, ...settings } = build;
     const { draft, ...found } = await draftSource(
       tree,
@@ -230,6 +247,7 @@ async function packProject(project: string, options: FullOptions): Promise<Omit<
       build,
       await readGitIgnore(root, repository, git, env),
     );
+    found.notes.push(...(await notesOnPublicVariables(draft, home, manifest, build, listSecrets)));
     return {
       ...stampDraft(draft, await specOf(draft), await commit),
       recipe: { ...settings, ...(node !== undefined && { node }) },
@@ -253,12 +271,27 @@ async function packProject(project: string, options: FullOptions): Promise<Omit<
   return { ...stampDraft(draft, spec, await commit), environments, notes, secretNotes: found.secretNotes };
 }
 
+/** Root mounts `writable`, so the spec has its paths from the top of the release. */
+function inWorkspace({ manifest, build }: LoadedManifest, workspace: string): Variant['manifest'] {
+  const writable = build?.output === undefined && manifest.writable?.map((path) => `${workspace}/${path}`);
+  return { ...manifest, ...(writable && { writable }), workspace };
+}
+
+/** The version is part of a build's key, so an empty commit must not change it. Never rejects. */
+async function skipEmptyCommits(git: Git): Promise<string> {
+  const log = await git('rev-list', '--first-parent', '--max-count=100', '--format=%T %D', 'HEAD', '--');
+  const commits = [...log.matchAll(/^commit (\w+)\n(\w+)(.*)/gm)];
+  return (
+    commits.find(([, , tree, refs], at) => refs?.includes('tag: ') || tree !== commits[at + 1]?.[2])?.[1] ?? 'HEAD'
+  );
+}
+
 /** Returns null if neither package.json nor git names one. Never rejects. */
-async function findVersion(project: string, git: Git): Promise<string | null> {
+async function findVersion(project: string, git: Git, isBuilt: boolean): Promise<string | null> {
   const declared = readPackageJson(project)?.version ?? '';
   if (specPatterns.version.test(declared)) return declared;
   const [commit, changes] = await Promise.all([
-    git('describe', '--tags', '--always'),
+    git('describe', '--tags', '--always', isBuilt ? await skipEmptyCommits(git) : 'HEAD'),
     git('status', '--porcelain', '--untracked-files=no', '.'),
   ]);
   const described = changes === '' ? commit : `${commit}-dirty`;

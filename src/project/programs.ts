@@ -2,6 +2,7 @@
 import { posix } from 'node:path';
 import { ClusterError } from '../errors.ts';
 import { findScript } from '../services/expand.ts';
+import { startDirectory } from '../services/spec.ts';
 import { runsOn, targetText } from './binary-target.ts';
 import { type Draft, type DraftEntry, follow, isFile } from './draft.ts';
 import { visible } from './field-types.ts';
@@ -14,11 +15,13 @@ export const programDirectories = ['node_modules/.bin', '.venv/bin', 'venv/bin']
 
 /** Makes them executable, because zip files and Windows lose that mode. Returns notes. Throws ClusterError 'release-invalid'. */
 export function preparePrograms(draft: Draft, manifest: Manifest, hosts: Host[]): string[] {
+  const home = startDirectory(manifest);
+  const fromTop = (program: string): string => (home !== '' && isRelative(program) ? `${home}/${program}` : program);
   return commandsOf(manifest).flatMap(({ field, argv, variables }) => {
     const [program = ''] = argv;
-    prepareProgram(draft, field, program, manifest.built !== undefined);
-    for (const started of programsIn(argv)) checkTarget(draft, field, started, hosts);
-    return variables.includes('PATH') ? [] : notesOnPath(draft, field, program);
+    prepareProgram(draft, field, fromTop(program), manifest.built !== undefined);
+    for (const started of programsIn(argv)) checkTarget(draft, field, fromTop(started), hosts);
+    return variables.includes('PATH') ? [] : notesOnPath(draft, field, program, fromTop);
   });
 }
 
@@ -72,11 +75,11 @@ function checkTarget(draft: Draft, field: string, program: string, hosts: Host[]
   });
 }
 
-function notesOnPath(draft: Draft, field: string, program: string): string[] {
+function notesOnPath(draft: Draft, field: string, program: string, fromTop: (path: string) => string): string[] {
   if (program === '' || program.includes('/')) return [];
   const own = [...programDirectories, '.']
     .map((bin) => `${bin}/${program}`)
-    .find((path) => follow(draft, path) === 'host' || fileIn(draft, path) !== null);
+    .find((path) => follow(draft, fromTop(path)) === 'host' || fileIn(draft, fromTop(path)) !== null);
   return own === undefined
     ? []
     : [`\`${field}\` starts the host's ${visible(program)}. For the one in the release, write ${visible(own)}.`];

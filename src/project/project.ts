@@ -60,6 +60,11 @@ const packageSchema = z.object({
     .catch(undefined),
   devDependencies: z.record(z.string(), z.unknown()).optional().catch(undefined),
   workspaces: z.unknown().optional(),
+  private: z.unknown().optional(),
+  files: z.unknown().optional(),
+  publishConfig: z.unknown().optional(),
+  optionalDependencies: z.record(z.string(), z.unknown()).optional().catch(undefined),
+  peerDependencies: z.record(z.string(), z.unknown()).optional().catch(undefined),
   dependencies: z.record(z.string(), z.unknown()).optional().catch(undefined),
 });
 

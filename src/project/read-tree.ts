@@ -1,4 +1,5 @@
 /** The steps that a release and the source of a build share: listing the files, and reading them. */
+import { posix } from 'node:path';
 import type { Progress } from '../ports/transfer.ts';
 import type { UnpackedArchive } from '../release/archive.ts';
 import { openDigestCache } from './digest-cache.ts';
@@ -19,6 +20,8 @@ export interface Tree {
   project: string;
   /** Its real path. */
   root: string;
+  /** If the directory is a workspace, the path of the package that has the manifest. Otherwise ''. */
+  home: string;
   /** Relative paths that are not packed. */
   leftOut: string[];
   /** The manifest to add. Default: the directory has its own. */
@@ -34,26 +37,31 @@ export interface Tree {
 
 /** Throws like `selectFiles`. */
 export async function listTree(
-  { root, leftOut, bytesMax, git, onProgress }: Tree,
+  { root, home, leftOut, bytesMax, git, onProgress }: Tree,
   isIgnored: IsIgnored,
   data: string[],
 ): Promise<{ draft: Draft; notes: string[] }> {
-  const listed = await selectFiles(root, { isIgnored, leftOut: [...data, ...leftOut], bytesMax, onProgress });
+  const listed = await selectFiles(root, { isIgnored, home, leftOut: [...data, ...leftOut], bytesMax, onProgress });
   if (process.platform === 'win32') applyGitModes(listed.draft, await git('ls-files', '--stage', '-z'));
   return listed;
 }
 
-/** Gives links their targets and files their digests, and adds the manifest. Throws like `prepareLinks` and `hashFiles`. */
+/**
+ * Gives links their targets and files their digests, and adds the manifest. Throws like `prepareLinks` and `hashFiles`.
+ * @param beforeSearch may remove hashed files before the search for secrets
+ */
 export async function readTree(
-  { project, root, manifest, cacheDir, archive, onProgress }: Tree,
+  { project, root, home, manifest, cacheDir, archive, onProgress }: Tree,
   draft: Draft,
   data: string[],
+  beforeSearch?: () => void,
 ): Promise<{ linkNotes: string[]; secretNotes: string[] }> {
   const linkNotes = prepareLinks(draft, project, data);
   await hashFiles(draft, openDigestCache(root, cacheDir), onProgress);
   if (process.platform === 'win32') markExecutables(draft, archive?.wasExecutable);
+  beforeSearch?.();
   const secretNotes = findSecrets(root, [...draft.entries.values()]);
-  if (manifest !== undefined) addEntry(draft, fileInMemory(manifestName, Buffer.from(manifest)));
+  if (manifest !== undefined) addEntry(draft, fileInMemory(posix.join(home, manifestName), Buffer.from(manifest)));
   return { linkNotes, secretNotes };
 }
 

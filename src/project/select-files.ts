@@ -29,6 +29,8 @@ export function changedMeanwhile(path: string): ClusterError {
 
 interface Selection {
   isIgnored: IsIgnored;
+  /** The directory that has the manifest. Default: the top. */
+  home?: string;
   /** Relative paths, such as the `data` directories. */
   leftOut: string[];
   bytesMax: number;
@@ -52,7 +54,7 @@ function entryOf(path: string, stats: Stats): DraftEntry | ListedFile | null {
  */
 export async function selectFiles(
   root: string,
-  { isIgnored, leftOut, bytesMax, onProgress }: Selection,
+  { isIgnored, home = '', leftOut, bytesMax, onProgress }: Selection,
 ): Promise<{ draft: Draft; notes: string[] }> {
   const entries = new Map<string, DraftEntry>();
   const notes: string[] = [];
@@ -76,8 +78,8 @@ export async function selectFiles(
     if (isIgnored(stats?.isDirectory() ? `${path}/` : path)) return null;
     if (stats === undefined) throw changedMeanwhile(path);
     if (neverUploaded.includes(name) && !(path === '.env' && existsSync(`${root}/.env/pyvenv.cfg`))) {
-      if (path === '.env')
-        notes.push('.env is not uploaded. Set its variables in `env`, or with `claudecluster secrets set`.');
+      if (path === '.env' || path === `${home}/.env`)
+        notes.push(`${path} is not uploaded. Set its variables in \`env\`, or with \`claudecluster secrets set\`.`);
       return null;
     }
     const entry = entryOf(path, stats);

@@ -84,10 +84,11 @@ function refuseNewerFields(manifest: Manifest, nodes: TargetNode[]): void {
     : describeOutdated(nodes, 'outdatedFor5', 'setup');
   if (fields.length === 0 || causes.length === 0) return;
   const [seen, remedy] = joinCauses(causes);
-  throw new ClusterError('refused', `not all nodes support ${namesText(fields.map((field) => `\`${field}\``))}`, {
+  const names = fields.map((field) => (field === 'workspace' ? 'one package of a workspace' : `\`${field}\``));
+  throw new ClusterError('refused', `not all nodes support ${namesText(names)}`, {
     seen,
     wanted: `claudecluster ${version} and its package on all nodes`,
-    next: orRemove(remedy, fields),
+    next: manifest.workspace ? `${remedy}, or deploy the workspace's root` : orRemove(remedy, fields),
   });
 }
 

@@ -12,12 +12,14 @@ export function findWorkspace(project: string): { root: string; remedy: string }
     // A build directory such as .next/standalone is not a package.
     if (/(^|\/)\./.test(pathBelow(root, project) ?? '')) return null;
     const deployRoot = `deploy the workspace's root, ${visible(root, 200)}`;
+    const addBuild = (install: string): string => `add \`build: ${install}\` to the manifest`;
     if (existsSync(join(root, 'pnpm-workspace.yaml')))
       return {
         root,
-        remedy: `deploy the result of \`pnpm --filter ${visible(name)} deploy --prod DIR\`, or ${deployRoot}`,
+        remedy: `${addBuild('pnpm install')}, deploy the result of \`pnpm --filter ${visible(name)} deploy --prod DIR\`, or ${deployRoot}`,
       };
-    if (readPackageJson(root)?.workspaces !== undefined) return { root, remedy: deployRoot };
+    if (readPackageJson(root)?.workspaces !== undefined)
+      return { root, remedy: `${addBuild('npm ci')}, or ${deployRoot}` };
   }
   return null;
 }

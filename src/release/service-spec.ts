@@ -75,9 +75,9 @@ export const format2Needs: NodeNeeds = { protocol: 4, contract: 3, version: '0.5
 /** The first readers of format 2 refuse the fields that it has got since. */
 export const protocol5Needs: NodeNeeds = { protocol: 5, contract: 4, version: '0.6.0' };
 
-/** The fields that need protocol 5. Each has one name in the manifest, in the spec and in the leader's settings. */
+/** The fields that need protocol 5. Each has one name in the spec, the leader's settings and, except `workspace`, the manifest. */
 export const fieldsOfProtocol5 = (release: object): string[] =>
-  ['smoke'].filter((field) => Reflect.get(release, field) !== undefined);
+  ['smoke', 'workspace'].filter((field) => Reflect.get(release, field) !== undefined);
 
 /** The fields of the manifest that format 1 cannot express. */
 export function fieldsOfFormat2(spec: Omit<ServiceSpec, 'v' | 'version'>): string[] {
@@ -95,7 +95,7 @@ export function fieldsOfFormat2(spec: Omit<ServiceSpec, 'v' | 'version'>): strin
     quorum: spec.quorum,
     oneWay: spec.oneWay,
     packages: spec.packages,
-    build: spec.built,
+    build: spec.built ?? spec.workspace,
   };
   return Object.entries(used).flatMap(([field, value]) => (value === undefined ? [] : [field]));
 }
@@ -313,6 +313,7 @@ const specFields: Record<keyof ServiceSpec, Check> = {
   packages: optional(
     (value) => Array.isArray(value) && value.length <= packagesMax && value.every(matches(specPatterns.debianPackage)),
   ),
+  workspace: optional(isDataPath),
   built: optional(shaped({ arch: matches(/^\w{1,16}$/), output: optional(isDataPath), node: optional(oneOf(true)) })),
 };
 

@@ -10,7 +10,7 @@ import { createData } from '../services/data.ts';
 import { readEnvFile } from '../services/env-file.ts';
 import { defaultPath, memberVariables, serviceEnvironment } from '../services/environment.ts';
 import { expandArgv } from '../services/expand.ts';
-import { specOfProcess } from '../services/spec.ts';
+import { specOfProcess, startDirectory } from '../services/spec.ts';
 import { readCredential } from '../systemd/credentials.ts';
 import { readUnitStart } from '../systemd/events.ts';
 import type { HostPaths } from '../systemd/host-paths.ts';
@@ -42,8 +42,8 @@ export function prepareLaunch(
   const { secrets = {}, revision = '', node, job, replica, port } = readCredential(credentials);
   const start = readUnitStart(eventsOf(paths, checked));
   const release = named ?? (job ?? replica ?? start)?.release;
-  const cwd = release === undefined ? nodePaths(base).dist : join(nodePaths(base).releases, release);
-  const whole = readSpec(cwd);
+  const dir = release === undefined ? nodePaths(base).dist : join(nodePaths(base).releases, release);
+  const whole = readSpec(dir);
   if (whole === null) throw new Error(`no release of ${name} is deployed on this host`);
   const spec = job === undefined ? specOfProcess(whole, replica?.name ?? checked) : whole;
   const unguarded = (named ?? job ?? replica) === undefined && start?.incarnation === start?.invocation;
@@ -55,7 +55,7 @@ export function prepareLaunch(
   const env = serviceEnvironment({
     spec,
     release: release ?? readInstalled(base) ?? '',
-    dir: cwd,
+    dir,
     state,
     envFile,
     // A staged release asks the process that runs.
@@ -69,7 +69,7 @@ export function prepareLaunch(
     return { cwd: code, spec, secrets, env: { ...env, ...unitEnv, ...readEnvFile(envFile).values, ...secrets } };
   createData(state, spec);
   const path = (env.PATH ?? '').split(':').filter((dir) => dir !== fallback);
-  return { cwd, spec, secrets, env: { ...env, PATH: [...path, fallback].join(':') } };
+  return { cwd: join(dir, startDirectory(spec)), spec, secrets, env: { ...env, PATH: [...path, fallback].join(':') } };
 }
 
 /** Expands a command of the release. Throws if its program cannot be started. */

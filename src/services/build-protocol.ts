@@ -12,7 +12,7 @@
  * Instead of any step, the program may send `failed` with an `errorLine`. It ends when the socket closes. The script runs
  * as the program's user, so the daemon trusts nothing that it reads.
  */
-import type { BuildResult } from '../ports/builds.ts';
+import type { BuildRequest, BuildResult } from '../ports/builds.ts';
 import type { TransferIo } from '../release/exchange.ts';
 
 /** The client's side of a build, as the build host's daemon sees it. */
@@ -39,6 +39,10 @@ export type RunBuild = (ticket: { service: string; id: string }, io: BuildIo) =>
 
 /** The directory of a built release that has its Node.js: bin/node, bin/npm and lib/node_modules. */
 export const nodeDirectory = '.claudecluster-node';
+
+/** The recipe's `output`, from the top of the source. */
+export const outputPath = ({ spec: { workspace }, recipe: { output } }: BuildRequest): string | undefined =>
+  workspace && output ? `${workspace}/${output}` : output;
 
 /** On installed hosts, a build runs in this directory, and its release appears there again when it runs. */
 export const buildPath = '/var/lib/claudecluster/build/app';

@@ -5,6 +5,7 @@ import { hostAndPort } from '../base/address.ts';
 import { orElse, quietly } from '../base/files.ts';
 import { readUserTextOrNull } from '../base/user-text.ts';
 import type { ServiceSpec } from '../ports/services.ts';
+import { readServiceVersion } from '../release/service-tree.ts';
 import { readMembers } from './assignment.ts';
 import { nodeDirectory } from './build-protocol.ts';
 import { readEnvFile } from './env-file.ts';
@@ -40,7 +41,7 @@ export function serviceEnvironment({
 }: EnvironmentInput): Variables {
   const defaults = {
     ...host,
-    ...releaseVariables(spec, release),
+    ...releaseVariables(spec, release, dir),
     LANG: 'C.UTF-8',
     HOME: state,
     // Python would write __pycache__ into the release, and hold back its output. An adopted unit has the same path for
@@ -69,9 +70,18 @@ export function defaultPath(nodeDir = dirname(process.execPath)): string {
   return [...new Set(dirs.filter(isAbsolute))].join(':');
 }
 
-export function releaseVariables({ name, version }: ServiceSpec, release: string): Variables {
-  return { CLAUDECLUSTER_SERVICE: name, CLAUDECLUSTER_VERSION: version, CLAUDECLUSTER_RELEASE: release };
+/** The commit comes from the stamp in the release's `dir`, which the hash does not cover. Never throws. */
+export function releaseVariables({ name, version }: ServiceSpec, release: string, dir: string | undefined): Variables {
+  const commit = dir === undefined ? '' : orElse(() => readServiceVersion(dir).gitCommit, '');
+  return {
+    CLAUDECLUSTER_SERVICE: name,
+    CLAUDECLUSTER_VERSION: version,
+    CLAUDECLUSTER_RELEASE: release,
+    ...commitVariable(commit),
+  };
 }
+
+export const commitVariable = (commit: string): Variables => (commit === '' ? {} : { CLAUDECLUSTER_COMMIT: commit });
 
 /**
  * The node's name and the address at which other nodes reach it, without a port. The guard runs before every start, so

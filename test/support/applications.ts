@@ -35,11 +35,15 @@ export function application(example: Example, version: string, variant: Variant 
   cpSync(join(repoRoot, 'contrib/examples', example), path, { recursive: true });
   const read = (file: string): string => readFileSync(join(path, file), 'utf8');
   const write = (file: string, text: string): void => writeFileSync(join(path, file), text);
-  const manifest = { ...parse(read('claudecluster.yaml')), soak: '500ms', ...variant.manifest };
+  const original = parse(read('claudecluster.yaml'));
+  const manifest = { ...original, soak: '500ms', ...variant.manifest };
   const { name } = manifest;
   // A version manager's python3 may depend on the user's home directory.
   const searchPath = example === 'python' ? { PATH: '/usr/bin:/bin' } : {};
-  write('claudecluster.yaml', stringify({ ...manifest, env: { ...manifest.env, ...searchPath, HOST: '127.0.0.1' } }));
+  write(
+    'claudecluster.yaml',
+    stringify({ ...manifest, env: { ...original.env, ...manifest.env, ...searchPath, HOST: '127.0.0.1' } }),
+  );
   const [first, ...rest] = read(programs[example]).split('\n');
   write(programs[example], [first, variant.before, ...rest, variant.after].join('\n'));
   if (example === 'node') write('package.json', JSON.stringify({ ...JSON.parse(read('package.json')), name, version }));

@@ -23,7 +23,7 @@ let cwd: string;
 const manifest = (): string => join(cwd, 'claudecluster.yaml');
 beforeEach(() => {
   cwd = tempDir('deploy');
-  writeFileSync(manifest(), 'name: shop\nrun: node server.js\nport: 3000\n');
+  writeFileSync(manifest(), 'name: shop\nrun: node server.js\nport: 3000\nenv: {NODE_ENV: production}\n');
   writeFileSync(join(cwd, 'server.js'), '');
   writeFileSync(join(cwd, 'package.json'), '{"name":"shop","version":"1.9.0","scripts":{"start":"node server.js"}}');
 });

@@ -13,7 +13,7 @@ import { Option } from 'commander';
 import { type Context, printLines, printRemark, wantsColor } from '../../client/context.ts';
 import { clean, paintAll, span } from '../../client/render/text.ts';
 import { noteLine } from '../../client/services/plan-text.ts';
-import { deliverApplication, packApplication } from '../../client/services/upload.ts';
+import { deliverApplication, earlyNotes, packApplication, secretNamesIn } from '../../client/services/upload.ts';
 import type { Session } from '../../client/session.ts';
 import type { PackedService } from '../../project/pack.ts';
 import { isConfirmed } from '../consent.ts';
@@ -107,7 +107,7 @@ async function upload(
     ...proposed,
     outputFile: attempt.summaryFile,
   } as const;
-  const packed = await packApplication(ctx, { ...request, nodes }, attempt.meter);
+  const packed = await packApplication(ctx, { ...request, nodes, listSecrets: secretNamesIn(session) }, attempt.meter);
   try {
     attempt.service = packed.spec.name;
     attempt.notes = packed.notes;
@@ -130,7 +130,8 @@ async function upload(
     });
     attempt.pushedBytes = bytesTransferred;
     attempt.notes = [...packed.notes, ...notes];
-    if (!options.json) await printLines(ctx, notes.map(noteLine));
+    if (options.json) await ctx.stderr.write(paintAll(notes.map(noteLine), false));
+    else await printLines(ctx, notes.map(noteLine));
     return { service: packed.spec.name, release };
   } finally {
     await packed.done();
@@ -138,12 +139,9 @@ async function upload(
 }
 
 /** Shows the notes. The upload precedes the plan, so files that may have secrets need a question of their own. */
-async function confirmUpload(
-  ctx: Context,
-  { notes, secretNotes }: PackedService,
-  options: ChangeOptions,
-): Promise<boolean> {
-  if (options.json) await ctx.stderr.write(paintAll(secretNotes.map(noteLine), false));
+async function confirmUpload(ctx: Context, packed: PackedService, options: ChangeOptions): Promise<boolean> {
+  const { notes, secretNotes } = packed;
+  if (options.json) await ctx.stderr.write(paintAll(earlyNotes(packed).map(noteLine), false));
   else await printLines(ctx, notes.map(noteLine));
   if (secretNotes.length === 0 || options.json || isConfirmed(options) || !ctx.canAsk) return true;
   return ctx.ask('Nothing is uploaded yet. Upload these files too? [y/N] ');

@@ -24,6 +24,15 @@ export async function packApplication(
   }
 }
 
+/** Only notes depend on the names, and a new service has none, so an error gives an empty list. */
+export const secretNamesIn =
+  ({ services }: Session) =>
+  async (service: string): Promise<string[]> =>
+    (await services.secrets(service).catch(() => null))?.secrets.map(({ name }) => name) ?? [];
+
+/** The notes that scripts and agents see before any host changes. Their report has all notes. */
+export const earlyNotes = ({ recipe, notes, secretNotes }: PackedService): string[] => (recipe ? notes : secretNotes);
+
 export interface DeliveryView extends BuildView {
   /** Receives the steps of a push. */
   report(text: string): Promise<void>;

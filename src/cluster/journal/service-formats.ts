@@ -60,7 +60,9 @@ export async function refuseServiceFormats(store: Store, target: VersionInfo, no
         null,
         `the service ${name} runs ${found.version.version} with ${fields}, which claudecluster ${target.version} cannot read`,
         `no service with ${fields}`,
-        `remove ${fields} from the manifest of ${name} and run ${deployCommand(name)}; then update again`,
+        found.settings.workspace !== undefined
+          ? `deploy ${name} from the root of its workspace; then update again`
+          : `remove ${fields} from the manifest of ${name} and run ${deployCommand(name)}; then update again`,
       );
     }
     return refusal(

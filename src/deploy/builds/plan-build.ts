@@ -6,6 +6,7 @@ import type { BuildOrder, BuildRequest } from '../../ports/builds.ts';
 import type { NodeInfo } from '../../ports/membership.ts';
 import type { ServiceSpec } from '../../ports/services.ts';
 import { defaultPushBytesMax } from '../../release/disk-space.ts';
+import { outputPath } from '../../services/build-protocol.ts';
 import { platformsMax } from '../../services/messages/builds.ts';
 import { secretDigest } from '../../services/secrets/revisions.ts';
 import { matchesPlacement } from '../../services/spec.ts';
@@ -51,7 +52,8 @@ export function planBuild(request: BuildRequest, input: DeployInput, lastHost?: 
   const lacking = [...refuseMixed(request.spec.name, targets), ...refuseSecrets(request, input)];
   if (lacking.length > 0) return [...lacking, ...refusals.filter(({ code }) => code !== 'architecture')];
 
-  const { script, output, node } = recipe;
+  const { script, node } = recipe;
+  const output = outputPath(request);
   const built = { arch, ...(output !== undefined && { output }), ...(node !== undefined && { node: true as const }) };
   const spec = { ...request.spec, built };
   const secrets = input.secrets?.secrets.filter(({ name }) => recipe.secrets.includes(name)) ?? [];

@@ -214,6 +214,7 @@ export function asKnownRelease({ version, spec, sizeBytes }: ServiceRelease): Kn
     ...ofHosts,
     errors: spec.errors,
     smoke: spec.smoke,
+    workspace: spec.workspace,
     watchMs: spec.watchMs,
     oneWay: spec.oneWay,
     quorum: spec.quorum && { ...(spec.quorum.stepDown && { stepDown: true }) },

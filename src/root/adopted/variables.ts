@@ -2,6 +2,7 @@
 import { mkdirSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { createDisk, writeJsonAtomic, writeTextAtomic } from '../../base/files.ts';
+import { nodePaths } from '../../base/paths.ts';
 import type { ServiceSpec } from '../../ports/services.ts';
 import { formatEnvFile, readEnvFile } from '../../services/env-file.ts';
 import { memberVariables, nodeVariables, releaseVariables, type Variables } from '../../services/environment.ts';
@@ -30,7 +31,7 @@ export function addedVariables(
   const plain = {
     ...nodeVariables(nodeConfig),
     ...memberVariables(base),
-    ...releaseVariables(spec, release),
+    ...releaseVariables(spec, release, join(nodePaths(base).releases, release)),
     ...spec.env,
   };
   // A value with `expand` can refer to these, although we do not add them.

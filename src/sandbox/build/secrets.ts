@@ -2,6 +2,7 @@
 import { readFileSync } from 'node:fs';
 import { StringDecoder } from 'node:string_decoder';
 import { orElse } from '../../base/files.ts';
+import { publicPrefix } from '../../project/variable-notes.ts';
 import { type ReleaseSource, shownPath } from '../../release/list.ts';
 import { inSlices } from '../../release/tree-hash.js';
 import { nodeDirectory } from '../../services/build-protocol.ts';
@@ -49,7 +50,10 @@ export function findSecrets(source: ReleaseSource, secrets: Variables): Promise<
 }
 
 function* searchInSteps({ list, locate }: ReleaseSource, secrets: Variables): Generator<void, string[]> {
-  const open = new Map(Object.entries(secrets).filter(([, value]) => value.length >= searchedCharsMin));
+  // A public variable is listed so that the pages contain it.
+  const open = new Map(
+    Object.entries(secrets).filter(([name, value]) => value.length >= searchedCharsMin && !publicPrefix.test(name)),
+  );
   const notes: string[] = [];
   for (const entry of list.entries) {
     if (open.size === 0) break;

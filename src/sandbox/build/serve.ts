@@ -6,6 +6,7 @@
  * script, and cache.ts bounds what stays for the next build.
  */
 import type { Socket } from 'node:net';
+import { join } from 'node:path';
 import { PassThrough, Writable } from 'node:stream';
 import { errorLine } from '../../base/process-output.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
@@ -14,7 +15,8 @@ import { findOutput, packBuilt } from '../../project/pack-built.ts';
 import { diskError, withPeriodicCheck } from '../../release/disk-space.ts';
 import { type Differs, sendRelease, type TransferIo } from '../../release/exchange.ts';
 import { type ReleaseSource, shownPath } from '../../release/list.ts';
-import type { Variables } from '../../services/environment.ts';
+import { outputPath } from '../../services/build-protocol.ts';
+import { commitVariable, type Variables } from '../../services/environment.ts';
 import { readFrames, writeFrame } from '../../services/one-off-protocol.ts';
 import { createMask } from '../../services/secrets/mask.ts';
 import { buildCache, closeCache, emptyDirectory, openCache } from './cache.ts';
@@ -95,12 +97,13 @@ async function build(
   await openCache(cache);
   try {
     const gitCommit = await receiveSource(order, cache.sources, workDir, upload);
-    const env = buildVariables(order, host, cache);
+    const env = { ...buildVariables(order, host, cache), ...commitVariable(gitCommit) };
+    const cwd = join(workDir, order.spec.workspace ?? '');
     const managerNotes = await withinTimeout(order, upload.signal, async (signal) => {
       if (recipe.node !== undefined) await installNode(recipe.node, { cache, env, signal, say });
-      return runWithManagers(order, { top: workDir, cache }, { cwd: workDir, env, hidden, signal, log, onSpawn });
+      return runWithManagers(order, { top: workDir, cache }, { cwd, env, hidden, signal, log, onSpawn });
     });
-    const output = findOutput(workDir, recipe.output);
+    const output = findOutput(workDir, outputPath(order));
     if (recipe.node !== undefined) await moveNodeInto(output, cache.node);
     const { source, notes } = await packBuilt(workDir, order, gitCommit);
     notes.push(...(await takeHomeFiles(cache, recipe.output)));

@@ -1,9 +1,9 @@
 /** `service-launch.js NAME` replaces itself with the service's program. Exit code 127: that program cannot be run. */
 import { writeSync } from 'node:fs';
-import { dirname } from 'node:path';
+import { nodePaths } from '../../base/paths.ts';
 import { pruneBytecode } from '../../services/environment.ts';
 import { hostPaths } from '../../systemd/host-paths.ts';
-import { portUnit } from '../../systemd/service-paths.ts';
+import { portUnit, servicePaths } from '../../systemd/service-paths.ts';
 import { prepareLaunch, resolveCommand, throughPipe } from '../launch.ts';
 
 /** The package's Node.js has it; the oldest one that a release supports does not. */
@@ -20,7 +20,7 @@ try {
   const hasSocket = process.env.LISTEN_FDS !== undefined;
   if (spec.socket && !hasSocket)
     throw new Error(`systemd does not hold port ${spec.port}; see journalctl -u ${portUnit(name)}`);
-  pruneBytecode(process.env.STATE_DIRECTORY ?? '', dirname(cwd));
+  pruneBytecode(process.env.STATE_DIRECTORY ?? '', nodePaths(servicePaths(hostPaths(), name).base).releases);
   process.chdir(cwd);
   // Node.js aborts if execve fails, as for a binary of another architecture. The shell reports that in one line.
   (process as unknown as Execve).execve('/bin/sh', throughPipe(argv, { hasSocket }), env);

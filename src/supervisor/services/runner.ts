@@ -1,7 +1,7 @@
 /** Keeps `web`, one of its slots, or one replica of a service running, as its systemd unit does on an installed host. */
 import { fstatSync, mkdirSync, rmSync, writeFileSync } from 'node:fs';
 import { totalmem } from 'node:os';
-import { dirname, relative } from 'node:path';
+import { dirname, join, relative } from 'node:path';
 import { quietly } from '../../base/files.ts';
 import { whenAborted } from '../../base/signals.ts';
 import { within } from '../../base/within.ts';
@@ -35,7 +35,7 @@ import type { LogLine } from '../../services/messages.ts';
 import { type ExceededLimit, exceededLimit, membersOf, type ProcessRow } from '../../services/process-tracking.ts';
 import { createMask } from '../../services/secrets/mask.ts';
 import type { QuorumRequest, QuorumResult } from '../../services/service-host.ts';
-import { isSlot, specOfProcess } from '../../services/spec.ts';
+import { isSlot, specOfProcess, startDirectory } from '../../services/spec.ts';
 import { copyOf, ensureCopy } from '../../services/writable.ts';
 import { type HeldSocket, holdSocket } from './held-socket.ts';
 import { type Launched, type LaunchOptions, launch } from './launch.ts';
@@ -126,10 +126,11 @@ export class Runner {
     createData(paths.state, spec);
     // Without mounts, only a copy of the whole release can have writable directories.
     await ensureCopy(paths.base, release, 'release');
-    const cwd = spec.writable === undefined ? dir : copyOf(paths.base, release);
+    const top = spec.writable === undefined ? dir : copyOf(paths.base, release);
+    const cwd = join(top, startDirectory(spec));
     for (const used of [dir, copyOf(paths.base, release)]) pruneBytecode(paths.state, dirname(used));
     const host = { PATH: defaultPath(), ...nodeVariables(paths.nodeConfig), ...memberVariables(paths.base) };
-    const own = serviceEnvironment({ ...paths, spec, release, dir: cwd, port, secrets, host });
+    const own = serviceEnvironment({ ...paths, spec, release, dir: top, port, secrets, host });
     const env = { ...own, ...this.deps.env };
     return { argv: spec.run, format: spec.v, cwd, env, limits: spec.limits, mark: this.files.mark, clock, onLines };
   }
