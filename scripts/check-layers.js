@@ -60,7 +60,12 @@ const rootLibraries = {
 /** Only an operator's commands share code with root's programs. */
 const aboveRoot = ['cli', 'operator'];
 /** Folders that must get time, timers and randomness through ports. */
-const timeless = [/^src\/rollout\//, /^src\/cluster\/update\//, /^src\/guard\/trial\//];
+const timeless = [
+  /^src\/rollout\//,
+  /^src\/cluster\/update\//,
+  /^src\/guard\/trial\//,
+  /^src\/deploy\/(2-preflight|4-plan)\//,
+];
 const timeNames =
   /\b(Date\.now|new Date\(\)|performance\.now|Math\.random|setTimeout|setInterval|setImmediate|process\.hrtime|randomUUID|randomBytes|randomInt)\b/;
 /** AbortSignal.any leaks a reference on its sources in Node.js 20 (nodejs/node#55351). Use src/base/signals.ts. */

@@ -1,47 +1,24 @@
 /**
- * Deploys services on the leader. One deployment runs through these files, in this order:
- *    1. deployments.ts          accepts the request
- *    2. gather.ts               asks the store and the hosts for everything that the plan needs
- *    3. preflight.ts            computes the plan, and new-deployment.ts the initial record (pure)
- *    4. refusals.ts             finds every reason not to begin (pure)
- *    5. service-journal.ts      creates the record in etcd, together with the service's definition
- *    6. deployer.ts             drives any record that `lead` finds, also a former leader's, with the strategy below
- *    7. ../rollout/drive.ts     runs the cycle until the deployment ends
- *    8. observe.ts              gathers the hosts' reports into one plain value
- *    9. ../rollout/plan.ts      serves the hosts in flight first (pure)
- *   10. plan-deployment.ts      otherwise chooses staging (../rollout/staging.ts), a job, the next host, or the end (pure)
- *   11. plan-rotation.ts        decides whether that host may leave the rotation now (pure)
- *   12. plan-host.ts            chooses the next step of a host in flight, up to its commit or rollback (pure)
- *   13. ../rollout/change.ts    computes the record before and after the step; change.ts adds the reports and the blame
- *   14. execute.ts              sends the step to the host's daemon
+ * Deploys services on the leader. This file accepts a request, and the numbered folders are the steps that follow.
  *
- * The header of ../agent/services/node.ts continues on the host.
+ * Before any host changes:
+ *   1-gather/     asks the store and the hosts for everything that the plan needs
+ *   2-preflight/  computes the plan, every reason not to begin, and the initial record (pure)
  *
- * The data that they pass to each other is defined in record.ts, input.ts, definition.ts and task-rules.ts.
+ * deployer.ts then drives the record, also a former leader's. ../rollout/drive.ts repeats these steps until the end:
+ *   3-observe/    gathers the hosts' reports into one plain value
+ *   4-plan/       chooses the next step (pure). ../rollout/plan.ts asks plan-host.ts about the hosts in flight, and
+ *                 then plan-deployment.ts for staging, a job, the next host or the end
+ *   5-record/     writes the step, the reports and the blame to etcd, together with the service's definition
+ *   6-execute/    sends the step to the host's daemon. The header of ../agent/services/node.ts continues there
  *
- * A release that a host builds comes from builds/builds.ts, before step 1. host-system.ts extends step 4 for it.
+ * Between deployments:
+ *   7-reconcile/  brings the hosts back to the definition
  *
- * A service with a domain starts `web` beside the old process: overlap.ts extends step 3, report-cache.ts step 8, and
- * plan-overlap.ts steps 10 and 12. Between deployments, leftover-processes.ts stops what still runs beside. Its requests
- * count too: plan-errors.ts has the rules, observe-requests.ts asks for the figures, and plan-share.ts runs a canary share.
+ * model/ defines the data that the steps share. Clients get views/ through service-api.ts.
  *
- * A service with `quorum` stops a member only while the others have one. In quorum/, preflight.ts extends steps 3 and 4,
- * ask.ts step 8, gate.ts and together.ts step 11, and verdict.ts step 12.
- *
- * A release with `oneWay` pauses for an approval: one-way.ts extends steps 3 and 4, plan-one-way.ts step 10, and floors.ts
- * step 14.
- *
- * A service with `domain` and `data` stays on the hosts that have its data: data-hosts.ts extends step 2.
- *
- * On a single server, only-voter.ts carries steps 1 to 5 across a stall.
- *
- * After the end, watch/watcher.ts may still roll the service back.
- *
- * A release with jobs, which jobs.ts describes, adds plan-job.ts to step 10 and change-job.ts to step 13.
- *
- * Some deployments also use plan-processes.ts and assignments/, secrets/, and adopted.ts. Between deployments,
- * reconcile.ts, repair.ts, unblock.ts and last-resort.ts tend the hosts. Clients get views.ts, route.ts and staging.ts
- * through service-api.ts. The same loop runs schedules/scheduler.ts and domains/sites.ts.
+ * The other folders are features. builds/ runs before step 1, quorum/ extends steps 2 to 4, and watch/ may roll back
+ * after the end. assignments/, domains/, notifications/, schedules/ and secrets/ also work between deployments.
  */
 
 import { createPrefixReader } from '../base/prefix-reader.ts';

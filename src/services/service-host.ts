@@ -128,7 +128,7 @@ export interface ServiceProcess {
   idle?: 'instance' | 'web';
   /** The deployment that last restarted this replica before this start, or ''. */
   restartId?: string;
-  /** It has exited in order to be started again (guard/recycling.ts). */
+  /** It has exited in order to be started again (guard/service/recycling.ts). */
   recycled?: true;
   /** The first start of a worker that has only recycled since. `asOneProcess` adds its latest start. */
   first?: Pick<ServiceProcess, 'incarnation' | 'startedAtMs'>;
@@ -259,7 +259,7 @@ export interface ServiceHost {
   run(name: string, id: string): Promise<RunStatus>;
   /** Where a one-off command that has started waits for its arguments and streams. Default: this host runs none. */
   runSocket?(name: string, id: string): string;
-  /** Where a build that has started waits for one connection (build/protocol.ts). Default: this host builds nothing. */
+  /** Where a build that has started waits for one connection (build-protocol.ts). Default: this host builds nothing. */
   buildSocket?(name: string, id: string): string;
   /** Returns null until a moment after the build's socket has closed. Reads only a small file, and never throws. */
   buildEnd?(name: string, id: string): BuildEnd | null;

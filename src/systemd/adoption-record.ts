@@ -1,12 +1,9 @@
 /**
  * Root's record of an adopted unit, and the files and units that belong to it. Root trusts only this record, never a
  * release. No claudecluster program runs inside the unit, because it would get its environment.
- * - plan-adoption.ts, adopt.ts: `services adopt`, with find-code.ts and scan.ts
- * - release-to-host.ts: `services release-to-host`, with restore-code.ts
- * - view.ts: what the unit sees in place of its code
- * - guard.ts, follow.ts, variables.ts, jobs.ts: the guard's connection to the unit
- * - monitor.ts, bypass.ts: root's monitor of all adopted units; host.ts is the daemon's side of it
- * - unit-settings.ts, processes.ts, host-files.ts: access to systemd, /proc and directories of other users
+ * - ../operator/adopt/: `services adopt` and `services release-to-host`
+ * - ../root/adopted/: what the unit sees in place of its code, its guard, and the monitor of all adopted units
+ * - ../agent/systemd/adopted-host.ts: the daemon's side
  */
 import { existsSync } from 'node:fs';
 import { dirname, join } from 'node:path';

@@ -6,6 +6,8 @@
 import { basename, relative } from 'node:path';
 import { describe, expect, it } from 'vitest';
 import { run } from '../../src/cli/testing/fakes.ts';
+import { rootCommands } from '../../src/guard/commands/helper-request.ts';
+import { fieldsOfVerb } from '../../src/guard/service/host-request.ts';
 import { allPages, brokenLinks, missingLines, missingPaths, readDocument, repositoryPaths } from './manual.ts';
 
 /** The words of a command line that its help does not know. */
@@ -60,6 +62,14 @@ describe('the documentation', () => {
     const index = readDocument('docs/README.md');
     const forUsers = pages.filter((page) => /^docs\/(tutorial|guides|reference|operating)\b/.test(page));
     expect(forUsers.filter((page) => !index.includes(`](${relative('docs', page)})`))).toEqual([]);
+  });
+
+  it('names each program of root, and each request that root accepts', () => {
+    const section = /## Root's programs[\s\S]*?\n## /.exec(readDocument('docs/operating/security.md'))?.[0] ?? '';
+    const programs = paths.flatMap((path) => /^src\/root\/programs\/(.+)\.ts$/.exec(path)?.[1]?.concat('.js') ?? []);
+    expect(programs).toHaveLength(7);
+    const names = [...programs, ...rootCommands, ...Object.keys(fieldsOfVerb)];
+    expect(names.filter((name) => !section.includes(`\`${name}\``))).toEqual([]);
   });
 
   it('gives no two pages the same name, because the package puts them into one directory', () => {

@@ -2,8 +2,7 @@
  * The node commands (docs/internals/architecture.md). They run one at a time, and repeating one for the same update has
  * no further effect. This file implements `status`, which is read-only, and `stage`, which does not affect the running
  * release.
- * - activate.ts, commit.ts, rollback.ts, rehearse.ts, verify.ts: one command each
- * - context.ts: their shared parts
+ * - guard/commands/: the other commands
  * - in-cluster.ts: the checks of epoch and quorum, which root's helper and the guard of a service do without
  * - guard/trial/arm.ts: the disk changes of an activation
  * - guard/trial/guard.ts: the rollback

@@ -1,16 +1,7 @@
 /**
  * The daemon's side of services on an installed host. It needs no group and no writable path that the daemon of an
- * older package lacks, so services work as soon as the package is upgraded.
- * - paths.ts, events.ts: what the daemon, root's programs and the package's scripts share
- * - unit.ts: the guard's connection to systemd
- * - replicas.ts, derived-unit.ts, slot-checks.ts: the units of its slots and its other processes
- * - proxy*.ts: the proxy's units; host-proxy.ts: the daemon's access to them
- * - launch.ts: the environment and the program of a service
- * - credentials.ts, jobs.ts, runs.ts: its decrypted secrets, its jobs and its runs
- * - builds.ts: the sandboxes of its builds
- * - logs.ts, journal.ts: its log
- * - listeners.ts, memory.ts: its ports and its memory
- * - programs/, on-demand.ts: the package's programs
+ * older package lacks, so services work as soon as the package is upgraded. It reads the files that src/systemd/
+ * describes, and sends each change to src/root/programs/service-helper.ts.
  */
 
 import { chmodSync, existsSync, readdirSync, statSync } from 'node:fs';

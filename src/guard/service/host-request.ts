@@ -71,7 +71,7 @@ const fieldsOfChange: { [V in HostRequest['verb']]: readonly FieldOf<V>[] } = {
   'start-build': ['id', 'secrets', 'names', 'timeoutMs'],
   'stop-build': ['id'],
 };
-const fieldsOfVerb: Record<Verb, readonly string[]> = {
+export const fieldsOfVerb: Record<Verb, readonly string[]> = {
   ...fieldsOfChange,
   variables: [],
   data: [],

@@ -1,13 +1,13 @@
 /**
  * The guard of a service: the daemon's guard and node commands, applied to the service's base directory. systemd's
  * root programs, the service supervisor and the simulation share it. This file lists what they provide.
- * - requests.ts: the daemon's requests
+ * - host-request.ts, requests.ts: the daemon's requests
  * - secret-commands.ts: those that need the host's private key
  * - jobs.ts: commands that run at most once
  * - runs.ts: the runs of schedules, and one-off commands
  * - builds.ts: builds, with the secrets that they may see
  * - start.ts, start-plan.ts: before each start, and after each exit
- * - replicas.ts, replica-requests.ts, assignment.ts: the processes other than `web`
+ * - replicas.ts, replica-requests.ts: the processes other than `web`
  * - slots.ts, slot-requests.ts, slot-start.ts: two processes of `web` side by side
  * - traffic.ts: which of them gets the proxy's requests
  * - share.ts: a share of the clients for the process beside

@@ -32,7 +32,7 @@ export interface LocalResult {
 
 interface Run extends Omit<MonitorDeps, 'onChange'> {
   plan: LocalPlan;
-  /** Names the trial. It is also the id of the mark (mark.ts), which must be on the disk already. */
+  /** Names the trial. It is also the id of the mark (local-rollback-mark.ts), which must be on the disk already. */
   id: string;
   /** Rolls the trial back. */
   interrupted: AbortSignal;

@@ -1,4 +1,9 @@
-/** Connects the guard of a service (../../guard/service/) to systemd. It runs as root. */
+/**
+ * Connects the guard of a service (../../guard/service/) to systemd.
+ * - replicas.ts, derived-unit.ts, slot-checks.ts, mounts.ts: the units of its slots and its other processes
+ * - jobs.ts, runs.ts, builds.ts: the units of its jobs, runs and builds
+ * - proxy-requests.ts, proxy-setup.ts: its site, and the proxy's units
+ */
 
 import { existsSync, rmSync, statfsSync, statSync } from 'node:fs';
 import { join } from 'node:path';

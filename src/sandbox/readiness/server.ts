@@ -2,7 +2,7 @@
  * The readiness server answers `GET /ready/NAME` and HAProxy's `agent-check` on one port. It is not part of the daemon,
  * uses only Node.js builtins, and expects hostile clients.
  * - answers.ts: whether an instance is in rotation
- * - files.ts: what it shares with the daemon
+ * - services/readiness-files.ts: what it shares with the daemon
  */
 import { createServer, type Socket } from 'node:net';
 import { probeLoopback } from '../../agent/services/probe.ts';

@@ -4,7 +4,7 @@
  * - host.ts, control.ts, protocol.ts: how the daemon and `dev` reach it
  * - service.ts, runner.ts, jobs.ts, runs.ts, builds.ts: one service
  * - hourly-hash.ts: the regular verification of releases
- * - launch.ts, processes.ts, ports.ts, held-socket.ts, log-files.ts, proxy.ts: what systemd provides on an installed host
+ * - launch.ts, ports.ts, held-socket.ts, log-files.ts, proxy.ts: what systemd provides on an installed host
  */
 
 import { spawn } from 'node:child_process';
