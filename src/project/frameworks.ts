@@ -19,6 +19,8 @@ export interface Framework {
   isBuildOutput?: boolean;
   /** The commands that `build` needs after the installation. */
   afterInstall?: string[];
+  /** The command that migrates its database. */
+  migrate?: string;
   /** The subdirectory in which they leave the server. `start` then replaces the start script too. */
   buildOutput?: string;
   /** Further fields of the manifest. */
@@ -98,10 +100,8 @@ const django: Detect = (dir, line, isSource, domain) => {
     start: `${python} -m gunicorn ${project}.wsgi`,
     afterInstall: [...installServer(dir, line, 'gunicorn'), ...collect],
     fields: { health: host === undefined ? path : { path, host } },
-    notes: [
-      ...(isAllowed ? [] : [`Django answers 400 to a host outside ALLOWED_HOSTS. ${remedy}`]),
-      `To migrate the database with each release, set releaseCommand: ${python} manage.py migrate`,
-    ],
+    notes: isAllowed ? [] : [`Django answers 400 to a host outside ALLOWED_HOSTS. ${remedy}`],
+    migrate: `${python} manage.py migrate`,
   };
 };
 
@@ -128,7 +128,7 @@ const railsOrRack: Detect = (dir) => {
     port: 3000,
     start: 'bundle exec puma -C config/puma.rb',
     fields: { ...(hasCheck && { health: '/up' }), env, writable: ['tmp'] },
-    notes: ['To migrate the database with each release, set releaseCommand: bin/rails db:migrate'],
+    migrate: 'bin/rails db:migrate',
   };
 };
 

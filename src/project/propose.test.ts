@@ -294,3 +294,14 @@ it('Django with a domain is checked with that name, and a note asks to allow it'
   expect(parseManifest(text).health).not.toHaveProperty('headers');
   expect(notes).toContainEqual(expect.stringContaining('Add new.example.com'));
 });
+
+it.each([
+  ['web: gunicorn shop.wsgi', true],
+  ['web: gunicorn shop.wsgi\nrelease: ./migrate', false],
+])('a Django project with the Procfile %j gets the advice to migrate: %s', (Procfile, isAdvised) => {
+  const { notes } = propose({
+    'manage.py': `os.environ.setdefault('DJANGO_SETTINGS_MODULE', 'shop.settings')`,
+    Procfile,
+  });
+  expect(notes.some((note) => /set releaseCommand: .*manage.py migrate/.test(note))).toBe(isAdvised);
+});

@@ -115,7 +115,11 @@ export function proposeManifest(dir: string, options: ProposalOptions = {}): Pro
     },
   });
   const hints = web === null ? [] : [port || domain ? '' : '# port: 3000\n', health ? '' : '# health: /healthz\n'];
-  const notes = [build, procfile, web, ...others, release, framework, proxied, java].flatMap(
+  const migrate = release.line === '' && framework?.migrate;
+  const migration = migrate
+    ? { notes: [`To migrate the database with each release, set releaseCommand: ${migrate}`] }
+    : null;
+  const notes = [build, procfile, web, ...others, release, framework, migration, proxied, java].flatMap(
     (part) => part?.notes ?? [],
   );
   if (keepsJava && java?.packages.length)
@@ -125,7 +129,7 @@ export function proposeManifest(dir: string, options: ProposalOptions = {}): Pro
     source: guess.source,
     hasWeb: web !== null,
     text: document.toString({ lineWidth: 0, flowCollectionPadding: false }) + hints.join(''),
-    notes: [...new Set(notes)].filter((note) => release.line === '' || !note.includes('releaseCommand')),
+    notes: [...new Set(notes)],
   };
 }
 
