@@ -20,7 +20,7 @@ export function startAsking(host: Host): void {
     ...rotationPathsOf(host),
     host: serviceHostOf(host, proc),
     clock: clockOf(world, host, proc),
-    probe: async ({ port }) => instanceAt(host, port).illness(),
+    probe: async ({ port }) => ({ seen: instanceAt(host, port).illness() }),
   });
   const ask = (): void => {
     for (const instance of host.instances)

@@ -1,7 +1,7 @@
 /** One run of a daemon: the real service node and the real deployments, on simulated ports. */
 
 import { createServiceNode, type ServiceNode, type ServiceNodeDeps } from '../../src/agent/services/node.ts';
-import type { ProbeRequest } from '../../src/agent/services/probe.ts';
+import type { CheckOutcome, ProbeRequest } from '../../src/agent/services/probe.ts';
 import { serviceOfId } from '../../src/base/service-names.ts';
 import { keys } from '../../src/base/store-keys.ts';
 import { clockSkews } from '../../src/cluster/members/clock-skew.ts';
@@ -24,6 +24,12 @@ import type { Proc } from '../world/scheduler.ts';
 import { rotationPathsOf } from './balancer.ts';
 import { instanceAt, serviceHostOf, unitAt } from './service-host.ts';
 import type { App, Daemon, Host, Instance, World } from './types.ts';
+
+const causeOfIllness: Record<string, CheckOutcome['cause']> = {
+  'connection refused': 'refused',
+  'HTTP status 500': 500,
+  'HTTP status 503': 503,
+};
 
 const leaseMs = 3_000;
 /** Stands for the hour after which a node's clean-up forgets an upload that no deployment has followed. */
@@ -186,15 +192,15 @@ export class SimDaemon implements Daemon {
     };
   }
 
-  private async probe({ port, timeoutMs }: ProbeRequest): Promise<string> {
+  private async probe({ port, timeoutMs }: ProbeRequest): Promise<CheckOutcome> {
     const instance = instanceAt(this.host, port);
     const { world, web } = instance;
     const unit = unitAt(port);
     const app = web.apps.get(unit);
-    const timeout = `no response within ${timeoutMs / 1_000}s`;
+    const timeout: CheckOutcome = { seen: `no response within ${timeoutMs / 1_000}s`, cause: 'timeout' };
     if (world.features.busy && app !== undefined) {
       if (await this.staysBusy(instance, app, timeoutMs)) return timeout;
-      if (web.apps.get(unit) !== app) return 'the connection closed without a response';
+      if (web.apps.get(unit) !== app) return { seen: 'the connection closed without a response' };
     }
     const illness = instance.illness(unit);
     if (unit === web.current) instance.checker.probed(illness === '');
@@ -204,7 +210,7 @@ export class SimDaemon implements Daemon {
       world.traffic.passed(instance, app);
       world.overlap.passed(instance, app);
     }
-    if (illness !== 'no response') return illness;
+    if (illness !== 'no response') return { seen: illness, cause: causeOfIllness[illness] };
     // The connection closes when the process ends.
     for (let ms = 0; ms < timeoutMs && web.apps.get(unit) === app; ms += 250) await this.clock.sleep(250);
     return timeout;

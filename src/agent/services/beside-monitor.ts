@@ -2,11 +2,12 @@
  * Follows the process beside `web` (design/traffic.md) for the instance's monitor, which decides when to read and when
  * to check.
  */
+
 import { orElse } from '../../base/files.ts';
 import type { BesideReport } from '../../services/messages.ts';
 import type { BesideProcess } from '../../services/service-host.ts';
 import type { reachOf } from '../../services/sockets.ts';
-import { examine } from './checks.ts';
+import { type CheckResult, examine } from './checks.ts';
 import {
   type Checks,
   type DiskFacts,
@@ -20,7 +21,7 @@ import {
   recordCheck,
 } from './instance-status.ts';
 import { createNotes, type NoteDeps } from './notes.ts';
-import type { Probe } from './probe.ts';
+import type { CheckOutcome, Probe } from './probe.ts';
 
 interface BesideDeps extends NoteDeps {
   probe: Probe;
@@ -36,8 +37,8 @@ export interface BesideMonitor {
   intervalMs(): number;
   /** Returns null if no check is due. */
   check(maxAgeMs: number): Promise<void> | null;
-  /** Why its latest check has not passed, or ''. */
-  lastSeen(): string;
+  /** Its latest check. That has a `cause` only while the process runs. */
+  lastCheck(): CheckOutcome;
 }
 
 /** A healthy process that has waited this long for its switch is in a pause, or was left behind. */
@@ -59,12 +60,12 @@ export function createBesideMonitor(deps: BesideDeps, name: string, committedLim
 
   const checkOnce = async (before: NonNullable<typeof now>, mine: Checks): Promise<void> => {
     const isNew = before.process.updateId !== '';
-    const excuse = (seen: string): string =>
-      excuseRateLimit(mine, seen, { nowMs: clock.nowMs(), isNew, committedLimitedMs: committedLimitedMs() });
+    const excuse = (result: CheckResult): CheckResult =>
+      excuseRateLimit(mine, result, { nowMs: clock.nowMs(), isNew, committedLimitedMs: committedLimitedMs() });
     const result = await notes.timed(examine(deps, name, before, false, excuse));
     const { port } = before.process;
     if (result.seen === '' && port !== null) mine.reach ??= orElse(() => deps.reachOf?.(port) ?? null, null);
-    recordCheck(mine, result.seen, clock.nowMs());
+    recordCheck(mine, result, clock.nowMs());
     if (checking?.of === mine) checking = null;
     // A share may last for hours, so a second check must confirm a failure.
     const turned = before.process.share !== undefined && mine.failuresInRow > 1 && ({ turnedUnhealthy: true } as const);
@@ -122,6 +123,6 @@ export function createBesideMonitor(deps: BesideDeps, name: string, committedLim
       if (checking?.of !== checks) checking = { of: checks, done: checkOnce(now, checks) };
       return checking.done;
     },
-    lastSeen: () => checks.seen,
+    lastCheck: () => ({ seen: checks.seen, cause: now?.process.state === 'running' ? checks.cause : undefined }),
   };
 }

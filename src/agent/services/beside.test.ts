@@ -1,6 +1,7 @@
 import { mkdtempSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
+import { httpStatus, noResponse, passed } from '../../../test/support/check-outcomes.ts';
 import { steppedClock } from '../../../test/support/stepped-clock.ts';
 import { tempDir } from '../../../test/support/temp.ts';
 import { readBootId } from '../../base/boot.ts';
@@ -82,7 +83,7 @@ async function setUp(spec: Partial<ServiceSpec> = {}) {
     ...{ nodeId: 'n1', base: own, own, host, clock, logger, bootId, rotationFiles: createRotationFiles(files) },
     ...{ touch: vi.fn(nothing), draining: () => false, storeEpoch: async () => 2, updateEnded: async () => false },
     releases: { inspect: vi.fn(), stage: vi.fn() },
-    probe: vi.fn<Probe>(async ({ port }) => (failing.has(port) ? 'HTTP status 500' : '')),
+    probe: vi.fn<Probe>(async ({ port }) => (failing.has(port) ? httpStatus(500) : passed)),
     reachOf: vi.fn((): 'outside' | 'loopback' => 'loopback'),
   };
   const node = createServiceNode(deps);
@@ -178,12 +179,12 @@ describe('the process beside web', () => {
   it('is not given up for one timeout, at the switch or on trial', async () => {
     const { startBeside, activate, probe, host, clock, commit } = await setUp();
     await startBeside('2.0.0');
-    probe.mockResolvedValueOnce('no response within 5s');
+    probe.mockResolvedValueOnce(noResponse);
     await expect(activate()).rejects.toMatchObject({ code: 'unavailable' });
     await activate();
-    probe.mockResolvedValue('no response within 5s');
+    probe.mockResolvedValue(noResponse);
     await clock.pass(3_000);
-    probe.mockResolvedValue('');
+    probe.mockResolvedValue(passed);
     await clock.pass(3_000);
     expect(host.note.mock.calls.filter(([, note]) => note.turnedUnhealthy)).toEqual([]);
     await commit();
@@ -296,11 +297,11 @@ describe('failed requests', () => {
     failing.clear();
     await share();
     await clock.pass(35_000);
-    probe.mockImplementation(async (asked) => (asked.port === port && failing.delete(port) ? 'HTTP status 500' : ''));
+    probe.mockImplementation(async (asked) => (asked.port === port && failing.delete(port) ? httpStatus(500) : passed));
     failing.add(port);
     await clock.pass(2_000);
     expect([failing.size, (await report()).beside]).toMatchObject([0, { state: 'healthy', share: 10 }]);
-    probe.mockImplementation(async (asked) => (asked.port === port ? 'HTTP status 500' : ''));
+    probe.mockImplementation(async (asked) => (asked.port === port ? httpStatus(500) : passed));
     await clock.pass(3_000);
     expect((await report()).lastBeside).toMatchObject({ cause: 'unhealthy', lastCheck: 'HTTP status 500' });
   });

@@ -22,8 +22,8 @@ async function ask(response: string | null, path: string | null = '/healthz', ti
   const { port } = server.address() as AddressInfo;
   const excerpt: string[] = [];
   const onExcerpt = (lines: string[]) => excerpt.push(...lines);
-  const seen = await probeLoopback({ host: '127.0.0.1', port, path, timeoutMs, headers, onExcerpt });
-  return { seen: seen.replace(String(port), 'PORT'), request, excerpt };
+  const { seen, cause } = await probeLoopback({ host: '127.0.0.1', port, path, timeoutMs, headers, onExcerpt });
+  return { seen: seen.replace(String(port), 'PORT'), cause, request, excerpt };
 }
 
 describe('a health check', () => {
@@ -44,8 +44,9 @@ describe('a health check', () => {
     [403, 'health.headers'],
   ])('names the Host and the remedy for status %i, and nothing of the response', async (status, remedy) => {
     const response = `HTTP/1.1 ${status} secret\r\nlocation: /secret\r\n\r\nsecret`;
-    const { seen, excerpt } = await ask(response, '/', 5_000, { Host: 'shop.example.com' });
+    const { seen, cause, excerpt } = await ask(response, '/', 5_000, { Host: 'shop.example.com' });
     expect(seen).toMatch(new RegExp(`^HTTP status ${status} for Host shop.example.com; .*${remedy}`));
+    expect(cause).toBe(status);
     expect(seen).not.toContain('secret');
     expect(excerpt).toEqual(['Location: /secret', 'body: secret']);
   });
@@ -69,7 +70,7 @@ describe('a health check', () => {
 
   it('accepts a silent server over TCP, but not over HTTP', async () => {
     expect((await ask(null, null)).seen).toBe('');
-    expect((await ask(null, '/', 10)).seen).toBe('no response within 0.01s');
+    expect(await ask(null, '/', 10)).toMatchObject({ seen: 'no response within 0.01s', cause: 'timeout' });
   });
 
   it('encodes its path', async () => {
@@ -82,13 +83,14 @@ describe('a health check', () => {
   });
 
   it.each([
-    ['other', 'another process listens on port 3000; shop listens on 8080', true],
-    ['nobody', 'nothing listens on port 3000; shop listens on 8080', false],
-  ] as const)('sends nothing if the port belongs to %s', async (owner, seen, portTaken) => {
+    ['other', 'another process listens on port 3000; shop listens on 8080', true, undefined],
+    ['nobody', 'nothing listens on port 3000; shop listens on 8080', false, 'refused'],
+  ] as const)('sends nothing if the port belongs to %s', async (owner, seen, portTaken, cause) => {
     const deps = { host: { listener: async () => ({ owner, ownPorts: [8080] }), execCheck: vi.fn() }, probe: vi.fn() };
     expect(await checkHealth(deps, { name: 'shop', health: { kind: 'tcp' }, port: 3000, ownsSocket: false })).toEqual({
       seen,
       portTaken,
+      cause,
     });
     expect(deps.probe).not.toHaveBeenCalled();
   });
@@ -96,9 +98,9 @@ describe('a health check', () => {
 
 it('behind the proxy, a check on another port tries only the address that the proxy checks', async () => {
   const asked: object[] = [];
-  const probe = async (request: object): Promise<string> => {
+  const probe = async (request: object) => {
     asked.push(request);
-    return '';
+    return { seen: '' };
   };
   const health = { kind: 'http', host: '127.0.0.1', port: 9000, path: '/up' } as const;
   await checkHealth(
@@ -124,11 +126,11 @@ describe('a stall of the daemon', () => {
     ['keeps nothing of the soak if the next check fails', 35_000, 'HTTP status 500', 0],
   ])('%s', (_, gapMs, seen, wantedMs) => {
     const checks = noChecks('a');
-    for (const atMs of [0, 200_000]) recordCheck(checks, '', atMs);
+    for (const atMs of [0, 200_000]) recordCheck(checks, { seen: '' }, atMs);
     recordGap(checks, gapMs);
     expect(provedMs(checks)).toBe(0);
-    recordCheck(checks, seen, 200_000 + gapMs);
-    recordCheck(checks, '', 201_000 + gapMs);
+    recordCheck(checks, { seen }, 200_000 + gapMs);
+    recordCheck(checks, { seen: '' }, 201_000 + gapMs);
     expect(provedMs(checks)).toBe(wantedMs);
   });
 });

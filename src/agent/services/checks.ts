@@ -8,12 +8,10 @@ import type { Clock } from '../../ports/clock.ts';
 import type { HealthCheckSpec, ServiceSpec } from '../../ports/services.ts';
 import type { ServiceHost } from '../../services/service-host.ts';
 import type { InstanceStatus } from './instance-status.ts';
-import { checkTimeoutMs, type Probe, refused } from './probe.ts';
+import { type CheckOutcome, checkTimeoutMs, type Probe } from './probe.ts';
 import type { SmokeTests } from './smoke.ts';
 
-export interface CheckResult {
-  /** Why the check failed; '' if it passed. */
-  seen: string;
+export interface CheckResult extends CheckOutcome {
   portTaken: boolean;
   /** Parts of the response, which may contain secrets. */
   excerpt?: string[];
@@ -54,14 +52,14 @@ export function healthOf({ v, health, domain }: ServiceSpec, domains: string[] =
 
 /**
  * Checks a process of `web`, if it runs. Never rejects.
- * @param excuse gets the reason of the health check itself, and returns the one that counts
+ * @param excuse gets the result of the health check itself, and returns the one that counts
  */
 export async function examine(
   deps: Checker,
   name: string,
   now: InstanceStatus,
   ownsSocket: boolean,
-  excuse: (seen: string) => string = (seen) => seen,
+  excuse: (result: CheckResult) => CheckResult = (result) => result,
 ): Promise<CheckResult> {
   const { process, switchingFrom, reason } = now;
   const spec = now.isPrevious ? switchingFrom : now.spec;
@@ -72,8 +70,7 @@ export async function examine(
   try {
     const request = { name, replica: slot, port, ownsSocket, isProxied: spec.domain !== undefined };
     if (state === 'running') {
-      const result = await checkHealth(deps, { ...request, health: healthOf(spec, now.site?.domains) });
-      result.seen = excuse(result.seen);
+      const result = excuse(await checkHealth(deps, { ...request, health: healthOf(spec, now.site?.domains) }));
       const objection = deps.smoke && (await deps.smoke.afterCheck(name, process, spec, result.seen === ''));
       return objection ? { ...objection, portTaken: result.portTaken } : result;
     }
@@ -94,6 +91,11 @@ export async function checkHealth(deps: Checker, request: CheckRequest): Promise
   return ofPort.seen === '' ? runCheck(deps, { ...request, isProxied: false, isExact: true }) : ofPort;
 }
 
+/** Reads the answer of a released package or supervisor, which reports an `exec` check only as text. */
+function parseExecAnswer(seen: string): CheckOutcome {
+  return seen.startsWith('the check failed: no result within ') ? { seen, cause: 'timeout' } : { seen };
+}
+
 async function runCheck(
   { host, probe, clock }: Checker,
   { name, replica, health, port: ownPort, ownsSocket, isProxied, isExact }: CheckRequest & { isExact?: true },
@@ -108,8 +110,9 @@ async function runCheck(
       if (clock !== undefined && clock.nowMs() - sinceMs > checkTimeoutMs) return run();
       throw thrown;
     });
-    if (seen === '' || ownPort === null) return result(seen);
-    return result(seen, (await host.listener(name, ownPort, replica)).owner === 'other');
+    const portTaken =
+      seen !== '' && ownPort !== null && (await host.listener(name, ownPort, replica)).owner === 'other';
+    return { ...parseExecAnswer(seen), portTaken };
   }
   const target = health.kind === 'http' ? health : { host: 'localhost', port: null, path: null, headers: {} };
   const port = target.port ?? ownPort;
@@ -120,10 +123,10 @@ async function runCheck(
     const others = ownPorts.filter((one) => one !== port).slice(0, 3);
     const instead = others.length === 0 ? '' : `; ${name} listens on ${others.join(', ')}`;
     if (owner === 'other') return result(`another process listens on port ${port}${instead}`, true);
-    if (owner === 'nobody') return result(`nothing listens on port ${port}${instead}`);
+    if (owner === 'nobody') return { ...result(`nothing listens on port ${port}${instead}`), cause: 'refused' };
   }
   const excerpt: string[] = [];
-  const seen = await probe({
+  const { seen, cause } = await probe({
     ...target,
     // The proxy's own check tries only this address.
     ...(isExact && { isExact }),
@@ -133,5 +136,5 @@ async function runCheck(
     onExcerpt: (lines) => excerpt.push(...lines),
   });
   const where = isProxied ? `127.0.0.1:${port}; the proxy connects there` : `loopback port ${port}`;
-  return { ...result(seen === refused ? `${refused} on ${where}` : seen), ...(excerpt[0] && { excerpt }) };
+  return { ...result(cause === 'refused' ? `${seen} on ${where}` : seen), cause, ...(excerpt[0] && { excerpt }) };
 }

@@ -17,7 +17,6 @@ import { instanceStopMs } from '../../services/spec.ts';
 import { type HostHold, heldError, openTrialOf } from './hold.ts';
 import type { InstanceStatus } from './instance-status.ts';
 import { filesOf, type Monitor } from './monitor.ts';
-import { isTimeout } from './probe.ts';
 import type { InstanceRotation } from './rotation.ts';
 import type { SmokeTests } from './smoke.ts';
 
@@ -157,16 +156,16 @@ export function createChangeCommands(
 
   /** Traffic moves only to a process that passes a check now. A repeated command finds that it has moved. */
   const requireHealthyBeside = async (service: string, updateId: string, incarnation: string): Promise<void> => {
-    const problem = (await monitorOf(service)?.checkBeside(incarnation)) ?? 'not deployed on this node';
-    if (problem === '' || openTrialOf(host.baseOf(service)) === updateId) return;
+    const { seen = 'not deployed on this node', cause } = (await monitorOf(service)?.checkBeside(incarnation)) ?? {};
+    if (seen === '' || openTrialOf(host.baseOf(service)) === updateId) return;
     if (host.process(service)?.incarnation === incarnation || switchedBy.get(service) === updateId) return;
     // The leader tries again, because the process may only be busy.
     throw new ClusterError(
-      isTimeout(problem) ? 'unavailable' : 'refused',
+      cause === 'timeout' ? 'unavailable' : 'refused',
       `${service} cannot switch to its new process on ${nodeId}`,
       {
         nodeId,
-        seen: problem,
+        seen,
         wanted: 'a new process that passes its health check',
         next: `the traffic has not moved; see the output of the new process: claudecluster logs ${service}`,
       },

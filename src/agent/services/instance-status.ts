@@ -15,7 +15,7 @@ import { emptyRelease } from '../../services/base-directory.ts';
 import type { InstanceReport } from '../../services/messages.ts';
 import type { BesideProcess, CheckNote, ServiceProcess } from '../../services/service-host.ts';
 import type { reachOf } from '../../services/sockets.ts';
-import { checkTimeoutMs, isHttpStatus, isRateLimit, isRefusal, isTimeout } from './probe.ts';
+import { type CheckOutcome, checkTimeoutMs, isRateLimit } from './probe.ts';
 
 export interface DiskFacts {
   process: ServiceProcess | null;
@@ -76,6 +76,7 @@ export interface Checks {
   wasHealthy: boolean;
   failuresInRow: number;
   seen: string;
+  cause?: CheckOutcome['cause'];
   ownerSeenMs: number;
   /** From where its port could be reached when the owner was last confirmed. */
   reach: ReturnType<typeof reachOf>;
@@ -109,36 +110,38 @@ export function noChecks(incarnation: string): Checks {
 }
 
 /**
- * Returns '' for a 429 that counts as a passed check, or else `seen`. Our own checks can use up a rate limit. But a limit
+ * Turns a 429 into a passed check if it counts as one. Our own checks can use up a rate limit. But a limit
  * also hides a broken release, so a new one must have passed its previous check, or share the limit of the committed one.
  * @param committedLimitedMs when the committed release last answered 429
  */
-export function excuseRateLimit(
+export function excuseRateLimit<Result extends CheckOutcome>(
   checks: Checks,
-  seen: string,
+  result: Result,
   { nowMs, isNew, committedLimitedMs }: { nowMs: number; isNew: boolean; committedLimitedMs: number },
-): string {
-  if (!isRateLimit(seen)) {
-    if (!isTimeout(seen)) checks.answeredWell = seen === '';
-    return seen;
+): Result {
+  if (!isRateLimit(result)) {
+    if (result.cause !== 'timeout') checks.answeredWell = result.seen === '';
+    return result;
   }
   checks.limitedMs = nowMs;
   const isShared = checks.badStatuses === 0 && nowMs - committedLimitedMs < rateWindowMs;
-  return !isNew || isShared || checks.answeredWell ? '' : seen;
+  return !isNew || isShared || checks.answeredWell ? { ...result, seen: '', cause: undefined } : result;
 }
 
 /** A timeout of a healthy process neither passes nor fails, until the silence has lasted too long (P4). */
-export function recordCheck(checks: Checks, seen: string, atMs: number): void {
+export function recordCheck(checks: Checks, outcome: CheckOutcome, atMs: number): void {
+  const { seen, cause } = outcome;
   const passed = seen === '';
   checks.lastMs = atMs;
   checks.isDue = false;
   checks.seen = seen;
-  const isSilent = isTimeout(seen) && checks.wasHealthy && checks.failuresInRow === 0;
+  checks.cause = cause;
+  const isSilent = cause === 'timeout' && checks.wasHealthy && checks.failuresInRow === 0;
   checks.silentSinceMs = isSilent ? (checks.silentSinceMs ?? atMs - checkTimeoutMs) : null;
   if (checks.silentSinceMs !== null && atMs - checks.silentSinceMs < silenceMs) return;
   if (passed) checks.passedMs = atMs;
   else checks.earlierMs = 0;
-  checks.badStatuses = passed ? 0 : checks.badStatuses + Number(isHttpStatus(seen) && !isRateLimit(seen));
+  checks.badStatuses = passed ? 0 : checks.badStatuses + Number(typeof cause === 'number' && !isRateLimit(outcome));
   checks.wasHealthy ||= passed;
   // The earlier timeouts confirm this one.
   checks.failuresInRow = passed ? 0 : checks.failuresInRow + (isSilent ? 2 : 1);
@@ -195,7 +198,7 @@ export function untilSwitched(now: InstanceStatus): InstanceStatus {
 
 function judgeRunning(
   { spec, onTrial, upMs }: { spec: ServiceSpec; onTrial: boolean; upMs: number },
-  { wasHealthy, failuresInRow, seen }: Checks,
+  { wasHealthy, failuresInRow, seen, cause }: Checks,
   crash: string,
 ): Verdict {
   // A crash loop keeps one state and one reason, so that it does not rewrite the node's record at each start (P12).
@@ -203,7 +206,7 @@ function judgeRunning(
   if (crash !== '' && isRecovering) return ['unhealthy', crash];
   if (!wasHealthy) return [upMs < spec.readyMs || failuresInRow === 0 ? 'starting' : 'unhealthy', seen];
   // Outside a trial, a second check must confirm any failure but a closed port.
-  return failuresInRow < (onTrial || isRefusal(seen) ? 1 : 2) ? ['healthy', ''] : ['unhealthy', seen];
+  return failuresInRow < (onTrial || cause === 'refused' ? 1 : 2) ? ['healthy', ''] : ['unhealthy', seen];
 }
 
 export function intervalOf(

@@ -33,7 +33,7 @@ import {
 import { createMemberMonitor, type MemberMonitor } from './member-monitor.ts';
 import { createNotes, type NoteDeps } from './notes.ts';
 import { createOutageDetector } from './outage.ts';
-import { isRateLimit, type Probe } from './probe.ts';
+import { type CheckOutcome, isRateLimit, type Probe } from './probe.ts';
 import { createReplicaMonitor } from './replica-monitor.ts';
 import { InstanceRotation, type RotationDeps } from './rotation.ts';
 import type { WatchFiles } from './watch-files.ts';
@@ -63,8 +63,8 @@ export interface Monitor {
   summary(): InstanceSummary;
   /** Checks the instance, unless a check ended less than `maxAgeMs` ago. Callers share a running check. */
   check(maxAgeMs: number): Promise<void>;
-  /** Checks the process beside `web`. Returns why it is not this incarnation in good health, or ''. */
-  checkBeside(incarnation: string): Promise<string>;
+  /** Checks the process beside `web`. It passes only as this incarnation in good health. */
+  checkBeside(incarnation: string): Promise<CheckOutcome>;
   /** Follows the instance closely for a few seconds, because a command changes it. */
   expectChange(): void;
   /** Reads the site and the process beside `web` again, because a command has changed them. */
@@ -185,9 +185,9 @@ export function createMonitor(deps: MonitorDeps, name: string): Monitor {
   const ask = (before: InstanceStatus, mine: Checks, ownsSocket: boolean): Promise<CheckResult | null> => {
     const { process, spec, isPrevious } = before;
     const isNew = before.onTrial && !isPrevious;
-    const excuse = (seen: string): string => {
-      if (!isNew && isRateLimit(seen)) committedLimitedMs = clock.nowMs();
-      return excuseRateLimit(mine, seen, { nowMs: clock.nowMs(), isNew, committedLimitedMs });
+    const excuse = (result: CheckResult): CheckResult => {
+      if (!isNew && isRateLimit(result)) committedLimitedMs = clock.nowMs();
+      return excuseRateLimit(mine, result, { nowMs: clock.nowMs(), isNew, committedLimitedMs });
     };
     const check = (): Promise<CheckResult> => notes.timed(examine(deps, name, before, ownsSocket, excuse));
     if (process?.port !== null || process.state !== 'running' || spec === null || spec.quorum || isPrevious)
@@ -219,7 +219,7 @@ export function createMonitor(deps: MonitorDeps, name: string): Monitor {
       (isCutOff ? `it listens on loopback only, unlike the previous release; listen on 0.0.0.0:${port}` : '');
     noticeGap();
     const atMs = clock.nowMs();
-    recordCheck(mine, seen, atMs);
+    recordCheck(mine, { seen, cause: result.cause }, atMs);
     if (process?.state === 'running' && !before.isPrevious) outages.checked(process, seen, atMs);
     if (!ownsSocket) mine.ownerSeenMs = atMs;
     if (seen === '' && before.state === 'healthy' && !onTrial && watch.isOn()) return;
@@ -275,9 +275,10 @@ export function createMonitor(deps: MonitorDeps, name: string): Monitor {
       observe();
       await checkBeside(0);
       const now = status().findings.beside;
-      if (now === undefined || now.ending) return 'no process runs beside the one that serves';
-      if (now.incarnation !== incarnation) return 'it was restarted';
-      return now.state === 'healthy' ? beside.lastSeen() : now.reason || 'its health check failed';
+      if (now === undefined || now.ending) return { seen: 'no process runs beside the one that serves' };
+      if (now.incarnation !== incarnation) return { seen: 'it was restarted' };
+      const last = beside.lastCheck();
+      return now.state === 'healthy' ? last : { ...last, seen: now.reason || 'its health check failed' };
     },
     lookAgain() {
       files.lookAgain();

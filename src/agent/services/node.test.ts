@@ -1,6 +1,7 @@
 import { existsSync, mkdirSync, mkdtempSync, readdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
+import { httpStatus, passed, refused } from '../../../test/support/check-outcomes.ts';
 import { steppedClock } from '../../../test/support/stepped-clock.ts';
 import { tempDir } from '../../../test/support/temp.ts';
 import { readBootId } from '../../base/boot.ts';
@@ -26,7 +27,7 @@ import { sealSecret } from '../../services/secrets/seal.ts';
 import type { QuorumResult, ServiceHost } from '../../services/service-host.ts';
 import { addServiceRelease, writeServiceTree } from '../../services/testing/service-tree.ts';
 import { createServiceNode } from './node.ts';
-import type { Probe } from './probe.ts';
+import type { CheckOutcome, Probe } from './probe.ts';
 import { createServiceTransfers } from './transfers.ts';
 import type { WatchFiles } from './watch-files.ts';
 
@@ -112,7 +113,7 @@ function setUp() {
     logger,
     bootId,
     releases,
-    probe: vi.fn<Probe>(async () => ''),
+    probe: vi.fn<Probe>(async () => passed),
     reachOf: vi.fn((): 'outside' | 'loopback' => 'outside'),
     touch: vi.fn(nothing),
     draining: vi.fn(() => false),
@@ -170,7 +171,7 @@ describe('the trial of a service', () => {
     const { activate, commit, clock, probe, node } = setUp();
     await activate();
     await clock.pass(1_000);
-    probe.mockResolvedValueOnce('HTTP status 500');
+    probe.mockResolvedValueOnce(httpStatus(500));
     await clock.pass(1_500);
     await fails(commit(), 'refused');
     await clock.pass(2_000);
@@ -281,11 +282,11 @@ describe('the host hold', () => {
     const { deploy, hold, node, probe, clock } = setUp();
     await deploy();
     await hold('shop');
-    probe.mockResolvedValue('HTTP status 503');
+    probe.mockResolvedValue(httpStatus(503));
     await node.call('shop', 'operate', { ...fenced('shop'), action: 'restart' });
     await clock.pass(35_000);
     expect(node.heldBy()?.service).toBe('shop');
-    probe.mockResolvedValue('');
+    probe.mockResolvedValue(passed);
     await clock.pass(2_500);
     expect(node.heldBy()).toBeNull();
   });
@@ -298,7 +299,7 @@ async function deployed() {
 }
 
 describe('an application with a rate limit', () => {
-  const limited = 'HTTP status 429 for Host shop.test';
+  const limited = httpStatus(429, 'shop.test');
 
   it.each([
     [false, false],
@@ -311,7 +312,7 @@ describe('an application with a rate limit', () => {
     const times = [clock.nowMs()];
     probe.mockImplementation(async () => {
       times.push(clock.nowMs());
-      return times.length > 5 ? limited : '';
+      return times.length > 5 ? limited : passed;
     });
     for (let second = 0; second < 180; second++) {
       await clock.pass(1_000);
@@ -338,16 +339,16 @@ describe('an application with a rate limit', () => {
 
   it('leaves the rotation at the first refused connection', async () => {
     const { probe, clock, ask } = await deployed();
-    probe.mockClear().mockResolvedValue('connection refused');
+    probe.mockClear().mockResolvedValue(refused);
     while (probe.mock.calls.length === 0) await clock.pass(500);
     expect(await ask()).toBe('out');
   });
 
   it.each([
-    ['passes a check', 'healthy', '', ''],
+    ['passes a check', 'healthy', passed, passed],
     ['shares the limit of the committed release', 'healthy', limited, limited],
-    ['is the first to answer 429', 'starting', '', limited],
-    ['fails a check', 'starting', limited, 'HTTP status 500'],
+    ['is the first to answer 429', 'starting', passed, limited],
+    ['fails a check', 'starting', limited, httpStatus(500)],
   ])('that %s, and then only answers 429 on trial, is %s', async (_what, state, ofOld, first) => {
     const { probe, clock, activate, host, report } = await deployed();
     probe.mockResolvedValue(ofOld);
@@ -361,7 +362,7 @@ describe('an application with a rate limit', () => {
 
   it('gets fewer than 50 checks during a warm-up of a minute', async () => {
     const { probe, clock, activate } = setUp();
-    probe.mockResolvedValue('HTTP status 503');
+    probe.mockResolvedValue(httpStatus(503));
     await activate();
     await clock.pass(59_000);
     expect(probe.mock.calls.length).toBeLessThan(50);
@@ -382,11 +383,11 @@ describe('a drain', () => {
     await node.call('shop', 'hold', { ...fenced('shop'), held: false });
     await clock.pass(1_000);
     expect(await ask()).toBe('draining');
-    probe.mockResolvedValue('connection refused');
+    probe.mockResolvedValue(refused);
     await restart('shop');
     await clock.pass(1_000);
     expect(await ask()).toBe('out');
-    probe.mockResolvedValue('');
+    probe.mockResolvedValue(passed);
     await clock.pass(500);
     expect(await ask()).toBe('in');
     expect((await report()).rotation?.forMs).toBeLessThanOrEqual(500);
@@ -477,7 +478,7 @@ describe('the rotation', () => {
     await restart('shop');
     expect(await ask()).toBe('out');
     await clock.pass(5_000);
-    probe.mockResolvedValueOnce('connection refused');
+    probe.mockResolvedValueOnce(refused);
     expect(await ask()).toBe('out');
     host.listener.mockResolvedValueOnce({ owner: 'other', ownPorts: [] });
     expect([await ask(), await ask()]).toEqual(['out', 'in']);
@@ -567,7 +568,7 @@ describe('a committed service', () => {
     const { clock, watch, probe, ask } = await deployed();
     watch.mockReturnValue(() => {});
     await clock.pass(25_000);
-    probe.mockClear().mockResolvedValue('HTTP status 500');
+    probe.mockClear().mockResolvedValue(httpStatus(500));
     while (probe.mock.calls.length === 0) await clock.pass(100);
     expect(await ask()).toBe('in');
     await clock.pass(3_000);
@@ -589,7 +590,7 @@ describe('a committed service', () => {
     await deploy();
     await clock.pass(20_000);
     touch.mockClear();
-    probe.mockResolvedValue('connection refused');
+    probe.mockResolvedValue(refused);
     for (let round = 0; round < 5; round += 1) {
       crash();
       await clock.pass(2_100);
@@ -632,20 +633,19 @@ describe('the release of a service', () => {
 });
 
 describe('a failed trial', () => {
-  const unavailable = 'HTTP status 503 for Host a';
-  const refused = 'connection refused';
+  const unavailable = httpStatus(503, 'a');
   /** Deploys version 1, whose start fails in the given way for a while, and begins the trial of version 2. */
-  async function secondTrial(warmUp = '', warmUpMs = 0) {
+  async function secondTrial(warmUp = passed, warmUpMs = 0) {
     const world = setUp();
     const { clock, probe, node } = world;
-    const answer = async (seen: string, ms: number) => {
+    const answer = async (seen: CheckOutcome, ms: number) => {
       probe.mockResolvedValue(seen);
       await clock.pass(ms);
     };
     probe.mockResolvedValue(warmUp);
     await world.activate();
     await clock.pass(warmUpMs);
-    await answer('', 3_000);
+    await answer(passed, 3_000);
     await world.commit();
     const begin = (fields: Partial<ServiceSpec> = {}) =>
       world.activate(
@@ -658,8 +658,8 @@ describe('a failed trial', () => {
     ['the old release fails in the same way and recovers', true, { fails: unavailable, old: unavailable }],
     ['both are silent for long', true, { fails: refused, old: refused, oldMs: 8_000 }],
     ['both are silent for a moment', false, { fails: refused, old: refused }],
-    ['the old release fails in another way', false, { fails: 'HTTP status 500 for Host a', old: unavailable }],
-    ['the old release is healthy at once', false, { fails: unavailable, old: '' }],
+    ['the old release fails in another way', false, { fails: httpStatus(500, 'a'), old: unavailable }],
+    ['the old release is healthy at once', false, { fails: unavailable, old: passed }],
     ['the old release always begins like that', false, { fails: unavailable, old: unavailable, warmUp: unavailable }],
     ['the new release has crashed', false, { fails: unavailable, old: unavailable, crashes: 'new' }],
     ['the old release needs a restart', false, { fails: unavailable, old: unavailable, crashes: 'old' }],
@@ -668,11 +668,11 @@ describe('a failed trial', () => {
       fails,
       old,
       oldMs = 2_000,
-      warmUp = '',
+      warmUp = passed,
       crashes = '',
-    } = story as { fails: string; old: string } & Record<string, never>;
+    } = story as { fails: CheckOutcome; old: CheckOutcome } & Record<string, never>;
     const { answer, begin, rollBack, report, node, crash, restart } = await secondTrial(warmUp, 2_000);
-    const crashOf = async (which: string, seen: string) => {
+    const crashOf = async (which: string, seen: CheckOutcome) => {
       if (crashes !== which) return;
       crash();
       await restart('shop');
@@ -685,7 +685,7 @@ describe('a failed trial', () => {
     await answer(old, oldMs);
     await crashOf('old', old);
     expect((await report()).outageIn).toBeUndefined();
-    await answer('', 1_000);
+    await answer(passed, 1_000);
     const outageIn = isOutage ? 'd-shop' : undefined;
     expect([(await report()).outageIn, node.summaries().shop?.outageIn]).toEqual([outageIn, outageIn]);
   });
@@ -696,7 +696,7 @@ describe('a failed trial', () => {
     await answer(unavailable, 2_000);
     await rollBack();
     await answer(unavailable, 2_000);
-    await answer('', 1_000);
+    await answer(passed, 1_000);
     expect((await report()).outageIn).toBeUndefined();
   });
 
@@ -707,7 +707,7 @@ describe('a failed trial', () => {
     await node.call('shop', 'storeSecrets', { epoch: 2, sealed });
     probe.mockImplementation(async ({ onExcerpt }) => {
       onExcerpt?.(['Location: /?key=hunter2hunter2', `body: a\n${'b'.repeat(70)} hunter2h…`]);
-      return 'HTTP status 302';
+      return httpStatus(302);
     });
     await begin();
     await clock.pass(1_000);

@@ -30,7 +30,8 @@ export function createNotes({ host, clock, bootId, smoke }: NoteDeps, name: stri
     const incarnation = (isCombined || result.webHealthy ? all.process : web)?.incarnation ?? '';
     const others = isCombined &&
       all.state !== 'healthy' && { healthy: false, webHealthy: true as const, seen: all.reason, ...all.failing };
-    last = { ...result, ...others, incarnation, release: web.release, bootId, atMs: clock.nowMs(), watchingSinceMs };
+    const { cause: _cause, ...noted } = result;
+    last = { ...noted, ...others, incarnation, release: web.release, bootId, atMs: clock.nowMs(), watchingSinceMs };
     host.note(name, { ...last, ...smoke?.note(name) });
   };
   /** A hanging check replaces the reason of an earlier failure. */

@@ -24,7 +24,10 @@ interface Start extends Pick<ServiceProcess, 'incarnation' | 'release'> {
 const slowStartMs = 5_000;
 const keptReleases = 8;
 
-/** The Host depends on the manifest, and the other ports on the moment. */
+/**
+ * The rollback record of a released guard has the trial's last check only as text, so checks are compared in that form.
+ * This drops the Host, which depends on the manifest, and the other ports, which depend on the moment.
+ */
 const wayOf = (seen: string): string => seen.replace(/( for Host |; ).*/, '');
 
 export function createOutageDetector(readRollback: () => ServiceRollback | null): OutageDetector {

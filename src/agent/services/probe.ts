@@ -16,18 +16,21 @@ export interface ProbeRequest {
   onExcerpt?(lines: string[]): void;
 }
 
-/** Returns '' if the service answered, or why it did not. That quotes only the status code. Never rejects. */
-export type Probe = (request: ProbeRequest) => Promise<string>;
+export interface CheckOutcome {
+  /** Why the check failed; '' if it passed. Of a response, it quotes only the status code. */
+  seen: string;
+  /** The failures that have rules of their own: no answer in time, a closed port, or this HTTP status. */
+  cause?: 'timeout' | 'refused' | number | undefined;
+}
+
+/** Never rejects. */
+export type Probe = (request: ProbeRequest) => Promise<CheckOutcome>;
 
 export const checkTimeoutMs = 5_000;
-export const refused = 'connection refused';
+export const isRateLimit = ({ cause }: CheckOutcome): boolean => cause === 429;
 
-// A host's package reports an `exec` check only as text, so the kinds of failure are told from their reasons.
-export const isTimeout = (seen: string): boolean => /^(?:no response|the check failed: no result) within /.test(seen);
-export const isRefusal = (seen: string): boolean => seen.startsWith(refused) || seen.startsWith('nothing listens');
-export const isHttpStatus = (seen: string): boolean => seen.startsWith('HTTP status ');
-export const isRateLimit = (seen: string): boolean => seen.startsWith('HTTP status 429');
-
+const passed: CheckOutcome = { seen: '' };
+const refused: CheckOutcome = { seen: 'connection refused', cause: 'refused' };
 const notListening = ['ECONNREFUSED', 'EADDRNOTAVAIL', 'EAFNOSUPPORT', 'ENETUNREACH'];
 /** The final status line must end within this many bytes. */
 const maxHeadBytes = 16 * 1024;
@@ -41,8 +44,8 @@ const excerptBytes = 800;
 /** An application that listens on "localhost" may get either address family, so both are tried. */
 export const probeLoopback: Probe = async (request) => {
   for (const address of loopbackAddresses(request.host).slice(0, request.isExact ? 1 : undefined)) {
-    const seen = await exchange(address, request);
-    if (seen !== refused) return seen;
+    const outcome = await exchange(address, request);
+    if (outcome !== refused) return outcome;
   }
   return refused;
 };
@@ -55,39 +58,42 @@ export function loopbackAddresses(host: string): string[] {
 }
 
 /** Uses a plain socket, which knows no proxy, follows no redirect, and costs a fraction of an HTTP client. */
-function exchange(address: string, { port, path, headers, timeoutMs, onExcerpt }: ProbeRequest): Promise<string> {
+function exchange(address: string, { port, path, headers, timeoutMs, onExcerpt }: ProbeRequest): Promise<CheckOutcome> {
   const sent = headersFor(`${isIPv4(address) ? address : `[${address}]`}:${port}`, headers);
   return new Promise((resolve) => {
     const socket = connect({ host: address, port });
     let received = '';
-    let verdict: string | null = null;
+    let verdict: CheckOutcome | null = null;
     let isOver = false;
-    const end = (seen: string, isComplete = false): void => {
+    const end = (outcome: CheckOutcome, isComplete = false): void => {
       if (isOver) return;
       isOver = true;
       clearTimeout(timer);
       socket.destroy();
-      if (verdict) onExcerpt?.(excerptOf(received, isComplete && socket.bytesRead === received.length));
-      resolve(verdict ?? seen);
+      if (verdict?.seen) onExcerpt?.(excerptOf(received, isComplete && socket.bytesRead === received.length));
+      resolve(verdict ?? outcome);
     };
-    let timer = setTimeout(end, timeoutMs, `no response within ${timeoutMs / 1_000}s`);
-    socket.on('connect', () => (path === null ? end('') : socket.write(httpRequest(path, sent))));
+    let timer = setTimeout(
+      () => end({ seen: `no response within ${timeoutMs / 1_000}s`, cause: 'timeout' }),
+      timeoutMs,
+    );
+    socket.on('connect', () => (path === null ? end(passed) : socket.write(httpRequest(path, sent))));
     socket.on('data', (chunk: Buffer) => {
-      if (verdict !== '') received += chunk.toString('latin1', 0, maxHeadBytes - received.length);
+      if (verdict !== passed) received += chunk.toString('latin1', 0, maxHeadBytes - received.length);
       if (verdict === null) {
         verdict = judgeResponse(received, sent.get('host')?.[1] ?? '');
-        if (verdict === '') resolve(verdict);
+        if (verdict === passed) resolve(verdict);
         else if (verdict !== null) {
           clearTimeout(timer);
           timer = setTimeout(end, excerptMs, verdict);
         }
       }
-      if (socket.bytesRead > maxResponseBytes) end('');
+      if (socket.bytesRead > maxResponseBytes) end(passed);
     });
     socket.on('error', ({ code = 'error' }: NodeJS.ErrnoException) =>
-      end(notListening.includes(code) ? refused : `the connection failed (${code})`),
+      end(notListening.includes(code) ? refused : { seen: `the connection failed (${code})` }),
     );
-    socket.on('close', () => end('the connection closed without a response', true));
+    socket.on('close', () => end({ seen: 'the connection closed without a response' }, true));
   });
 }
 
@@ -106,14 +112,15 @@ function httpRequest(path: string, headers: Headers): string {
 }
 
 /** Returns null while more bytes are needed. Informational responses (1xx) are skipped. */
-function judgeResponse(received: string, host: string): string | null {
-  const invalid = 'the response is not HTTP';
+function judgeResponse(received: string, host: string): CheckOutcome | null {
+  const invalid = { seen: 'the response is not HTTP' };
   for (const part of received.split(/(?<=\n)\r?\n/)) {
     if (!part.includes('\n')) break;
     const status = /^HTTP\/1\.[01] (\d{3})\s/.exec(part)?.[1];
     if (status === undefined) return invalid;
-    if (status.startsWith('2')) return '';
-    if (!status.startsWith('1')) return `HTTP status ${status} for Host ${host || '(none)'}${remedyFor(status)}`;
+    if (status.startsWith('2')) return passed;
+    if (!status.startsWith('1'))
+      return { seen: `HTTP status ${status} for Host ${host || '(none)'}${remedyFor(status)}`, cause: Number(status) };
   }
   return received.length < maxHeadBytes ? null : invalid;
 }

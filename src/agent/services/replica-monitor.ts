@@ -73,17 +73,17 @@ export function createReplicaMonitor(deps: ReplicaDeps, name: string, files: Ins
   const checkOnce = async ({ name: replica, spec, checks, record }: ReplicaStatus): Promise<void> => {
     const ask = () => checkHealth(deps, { name, replica, health: healthOf(spec), port: null, ownsSocket: false });
     const check = async (): Promise<CheckResult> => {
-      const seen = await (spec.health.kind === 'exec' ? commands.run(ask) : ask()).then(
-        (result) => result.seen,
-        (thrown) => `cannot run the health check: ${asClusterError(thrown).message}`,
+      const outcome = await (spec.health.kind === 'exec' ? commands.run(ask) : ask()).then(
+        ({ seen, cause }) => ({ seen, cause }),
+        (thrown) => ({ seen: `cannot run the health check: ${asClusterError(thrown).message}` }),
       );
       const around = { nowMs: clock.nowMs(), isNew: onTrial, committedLimitedMs: never };
-      return { seen: excuseRateLimit(checks, seen, around), portTaken: false };
+      return { ...excuseRateLimit(checks, outcome, around), portTaken: false };
     };
     const read = () => host.replicas?.(name).get(replica);
     const result = await (record &&
       checkWorker(clock, { process: record, readyMs: spec.readyMs, checks, check, read }));
-    if (result !== null) recordCheck(checks, result.seen, clock.nowMs());
+    if (result !== null) recordCheck(checks, result, clock.nowMs());
     checking.delete(replica);
   };
 

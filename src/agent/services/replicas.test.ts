@@ -1,7 +1,9 @@
 /** The real agent and guard of a service with several processes. The test plays the service manager. */
+
 import { existsSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
+import { httpStatus, noResponse, passed, refused } from '../../../test/support/check-outcomes.ts';
 import { steppedClock } from '../../../test/support/stepped-clock.ts';
 import { tempDir } from '../../../test/support/temp.ts';
 import { createDisk } from '../../base/files.ts';
@@ -107,7 +109,7 @@ function setUp() {
     run: vi.fn(),
     secrets: vi.fn(),
   } satisfies ServiceHost;
-  const probe = vi.fn(async () => '');
+  const probe = vi.fn(async () => passed);
   const node = createServiceNode({
     nodeId: 'n1',
     base: own,
@@ -415,12 +417,14 @@ describe('checks that time out in the soak', () => {
     await activate('1', { soakMs, processes: { worker: process({ health: { kind: 'exec', argv: ['ping'] } }) } });
     await clock.pass(2_000);
     const untilMs = clock.nowMs() + forMs;
-    const answer = (timeout: string) => async (): Promise<string> => {
-      if (clock.nowMs() < untilMs) await clock.sleep(Math.min(5_000, untilMs - clock.nowMs()));
-      return clock.nowMs() < untilMs ? timeout : '';
-    };
-    if (who === 'web') probe.mockImplementation(answer('no response within 5s'));
-    else host.execCheck.mockImplementation(answer('the check failed: no result within 5000 ms'));
+    const answer =
+      <T>(timeout: T, good: T) =>
+      async (): Promise<T> => {
+        if (clock.nowMs() < untilMs) await clock.sleep(Math.min(5_000, untilMs - clock.nowMs()));
+        return clock.nowMs() < untilMs ? timeout : good;
+      };
+    if (who === 'web') probe.mockImplementation(answer(noResponse, passed));
+    else host.execCheck.mockImplementation(answer('the check failed: no result within 5000 ms', ''));
     return all;
   }
 
@@ -444,7 +448,7 @@ describe('checks that time out in the soak', () => {
   it('do not excuse another failure', async () => {
     const { clock, summary, probe } = await silentFor('web', 60_000, 10_000);
     await clock.pass(2_000);
-    probe.mockResolvedValue('HTTP status 500');
+    probe.mockResolvedValue(httpStatus(500));
     await clock.pass(5_000);
     expect(summary()?.state).toBe('unhealthy');
   });
@@ -514,12 +518,12 @@ describe('after the commit', () => {
   it('a restart holds the host until web is back, even if a worker crashes', async () => {
     const { deploy, operate, probe, start, clock, node } = setUp();
     await deploy('1', workers);
-    probe.mockResolvedValue('connection refused');
+    probe.mockResolvedValue(refused);
     await operate('restart');
     await start('worker.1', 'itself');
     await clock.pass(1_000);
     expect(node.heldBy()).not.toBeNull();
-    probe.mockResolvedValue('');
+    probe.mockResolvedValue(passed);
     await clock.pass(1_000);
     expect(node.heldBy()).toBeNull();
   });
@@ -569,7 +573,7 @@ describe('an instance without web', () => {
     ['has nothing to run', { web: { hosts: onJobs } }, []],
   ])('that %s is committed, restarted, stopped and rolled back', async (_what, spec, names) => {
     const { deploy, activate, operate, report, running, summary, probe, clock, node, fenced } = setUp();
-    probe.mockResolvedValue('connection refused');
+    probe.mockResolvedValue(refused);
     await deploy('1', spec);
     expect(Object.keys(running)).toEqual(names);
     const first = await report();

@@ -5,7 +5,6 @@ import type { Clock } from '../../ports/clock.ts';
 import type { ServiceProcess } from '../../services/service-host.ts';
 import type { CheckResult } from './checks.ts';
 import type { Checks } from './instance-status.ts';
-import { isTimeout } from './probe.ts';
 
 interface Worker {
   /** That of `asOneProcess`. */
@@ -27,7 +26,7 @@ const restartMs = 5_000;
 export async function checkWorker(clock: Clock, worker: Worker): Promise<CheckResult | null> {
   const { process, checks, readyMs } = worker;
   const start = process.latest ?? process;
-  const result = process.recycled
+  const result: CheckResult = process.recycled
     ? { seen: 'not started again after exit code 0', portTaken: false }
     : await worker.check();
   if (result.seen === '') {
@@ -36,7 +35,7 @@ export async function checkWorker(clock: Clock, worker: Worker): Promise<CheckRe
   }
   if (result.seen === '' || checks.failuresInRow > 0) return result;
   const hasPassed = checks.passedIn === start.incarnation;
-  if (process.recycled || (hasPassed && !isTimeout(result.seen) && (await recyclesNow(clock, worker))))
+  if (process.recycled || (hasPassed && result.cause !== 'timeout' && (await recyclesNow(clock, worker))))
     checks.recyclingSinceMs ??= clock.nowMs();
   else if (process.first !== undefined && !hasPassed) checks.recyclingSinceMs ??= start.startedAtMs;
   // Successors that never pass a check share one deadline.

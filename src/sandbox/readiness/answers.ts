@@ -133,6 +133,6 @@ async function checkOnce(
   const substitute: HealthCheckSpec = port === null ? { kind: 'process' } : { kind: 'tcp' };
   const health = declared.kind === 'exec' ? substitute : declared;
   const checker = { listener: host.listener, execCheck: async () => 'not available' };
-  const { seen } = await checkHealth({ host: checker, probe }, { name, replica: slot, health, port, ownsSocket });
-  return seen === '' || isRateLimit(seen);
+  const result = await checkHealth({ host: checker, probe }, { name, replica: slot, health, port, ownsSocket });
+  return result.seen === '' || isRateLimit(result);
 }
