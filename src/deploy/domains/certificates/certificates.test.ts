@@ -97,6 +97,13 @@ it("a failing renewal keeps the certificate, honours the CA's Retry-After, and i
   expect(await types()).toEqual(['domain.failing', 'domain.recovered']);
 });
 
+it('the waits after refused orders grow although the check passes in between', async () => {
+  const { round, ca } = await start();
+  ca.createOrder.mockRejectedValue(new AcmeError('refused', 'caa: forbidden'));
+  for (const minutes of [0, 2, 7]) await round(minutes * minuteMs, domain);
+  expect(ca.createOrder).toHaveBeenCalledTimes(2);
+});
+
 it('a domain that returns within a week gets its certificate back, and an old one is deleted', async () => {
   const { round, idOf, ca } = await start();
   await round(0, domain);
@@ -165,6 +172,15 @@ describe('a failing check', () => {
       state: 'valid',
       dns: { state: 'unchecked' },
     });
+  });
+
+  it('is no longer shown once the first order runs, so that `deploy` waits for a slow CA', async () => {
+    const { round, ports, ca, certificates } = await start({ checkDomain: failing(true) });
+    await round(0, domain);
+    ports.checkDomain = async () => [];
+    ca.createOrder.mockReturnValue(new Promise(() => undefined));
+    await round(minuteMs, domain);
+    expect((await certificates.view()).of('shop', domain)).toMatchObject({ state: 'pending', problem: null });
   });
 
   it('does not keep a certificate expired', async () => {

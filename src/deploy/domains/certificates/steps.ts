@@ -88,7 +88,9 @@ export function createStepRunner(deps: CertificateDeps, delivery: SiteDelivery, 
     const overruled = ok ? record.overruled : { atMs: nowMs };
     const { csr, privateKey } = await ports.pki.createRequest(domain);
     const order = { directory, account, epoch, csr, key: await sealForHosts(attempt, privateKey) };
-    return { ...record, order, overruled, overrule: undefined, dns: settings.skipCheck ? undefined : dns };
+    // The wait for a proxy or for DNS is over. A failure stays if it spaces the orders or has been notified.
+    const failure = record.failure?.refusals || record.overruled || record.alerted ? record.failure : undefined;
+    return { ...record, order, failure, overruled, overrule: undefined, dns: settings.skipCheck ? undefined : dns };
   };
 
   const createOrder = async (directory: string, attempt: Attempt): Promise<CertificateRecord> => {
