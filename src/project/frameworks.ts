@@ -3,7 +3,7 @@ import { existsSync, readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { findJars } from './jar.ts';
 import { readPackageJson, readProjectFile } from './project.ts';
-import { requiresPython } from './propose-python.ts';
+import { pipIn, requiresPython } from './propose-python.ts';
 
 export interface Framework {
   name: string;
@@ -39,10 +39,6 @@ const pythonIn = (dir: string, isSource: boolean): string =>
 /** Projects often list only the framework, and run its server for development. */
 const installServer = (dir: string, line: string, server: string): string[] =>
   line !== '' || requiresPython(dir, server) ? [] : [`${pipIn(dir)} install ${server}`];
-
-/** uv removes everything that its lock file does not list, and the pip of the environment may be among it. */
-const pipIn = (dir: string): string =>
-  has(dir, 'uv.lock') ? '.venv/bin/python -m ensurepip\n.venv/bin/python -m pip' : '.venv/bin/pip';
 
 /** Matches a command with its path and arguments. `command` is a pattern. */
 const callOf = (command: string): RegExp => new RegExp(String.raw`(?:npx |\S*/)?\b${command}(?: +[^\s;&|]+)*`);

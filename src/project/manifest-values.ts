@@ -49,7 +49,7 @@ export const command: Field<string[]> = {
     if (typeof first === 'string' && isInHome(first))
       return refuse(value, at, `a program in the release or in /usr: ${homeExplained}`);
     if ('expected' in split) return refuse(value, at, split.expected);
-    if (!first) return refuse(value, at, 'a command such as `node server.js`, or a list of arguments');
+    if (!first) return refuse(value, at, 'a command, or a list of arguments');
     if (
       /(?! )[\p{Zs}\p{Cf}\u2018-\u201f]/u.test(String(value).replace(/"[^"]*"|'[^']*'/g, '')) &&
       typeof value === 'string'

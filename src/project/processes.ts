@@ -72,7 +72,7 @@ function checkWebFields(written: Written, at: Place): void {
   const hasOtherWork = [written.processes, written.schedule].some((one) => (isRecord(one) ? hasKeys(one) : one));
   if (hasKeys(web) || !hasOtherWork) {
     const place = hasKeys(web) ? placeOf(at, webProcess) : at;
-    refuse('', inside(place, 'run'), 'a command such as `node server.js`, or a list of arguments');
+    refuse('', inside(place, 'run'), 'a command, or a list of arguments');
     return;
   }
   for (const field of ['port', 'health', 'socket', 'domain'].filter((one) => one in written))

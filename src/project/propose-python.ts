@@ -8,9 +8,28 @@ export const hostsPython = '/usr/bin/python3';
 
 const has = (dir: string, path: string): boolean => existsSync(join(dir, path));
 
+function toolOf(dir: string): 'uv' | 'poetry' | 'pip' | null {
+  if (has(dir, 'uv.lock')) return 'uv';
+  if (has(dir, 'poetry.lock')) return 'poetry';
+  if (has(dir, 'requirements.txt')) return 'pip';
+  if (has(dir, '.venv') || has(dir, 'venv')) return null;
+  // `uv init` and `poetry new` write no lock file.
+  const text = readProjectFile(dir, 'pyproject.toml');
+  if (/^\[tool\.poetry\b/m.test(text)) return 'poetry';
+  return /^\[project]/m.test(text) && /^\[project\.scripts]|^dependencies\s*=\s*\[\s*[^\]\s]/m.test(text) ? 'uv' : null;
+}
+
+/** An environment that uv creates again has no pip. */
+export const pipIn = (dir: string): string =>
+  toolOf(dir) === 'uv' ? '.venv/bin/python -m ensurepip\n.venv/bin/python -m pip' : '.venv/bin/pip';
+
 export function pythonLines(dir: string, { isUnattended }: { isUnattended: boolean }): string[] {
+  const tool = toolOf(dir);
+  const isLocked = has(dir, `${tool}.lock`);
+  // A directory that a script has built has a list of dependencies too.
+  if (tool === null || (isUnattended && !isLocked)) return [];
   const create = 'python3 -m venv .venv';
-  const withTool = (tool: string, args: string): string[] => [
+  const withTool = (args: string): string[] => [
     create,
     'python3 -m venv .tools',
     `.tools/bin/pip install ${tool}`,
@@ -18,11 +37,8 @@ export function pythonLines(dir: string, { isUnattended }: { isUnattended: boole
     'rm -r .tools',
   ];
   // uv would look for the developer's version, which .python-version names.
-  if (has(dir, 'uv.lock')) return withTool('uv', `sync --frozen --no-dev --python ${hostsPython}`);
-  if (has(dir, 'poetry.lock'))
-    return withTool('poetry', `install --only main${needsOwnPackage(dir) ? '' : ' --no-root'}`);
-  // It is no lock file, and a directory that a script has built has one too.
-  if (isUnattended || !has(dir, 'requirements.txt')) return [];
+  if (tool === 'uv') return withTool(`sync${isLocked ? ' --frozen' : ''} --no-dev --python ${hostsPython}`);
+  if (tool === 'poetry') return withTool(`install --only main${needsOwnPackage(dir) ? '' : ' --no-root'}`);
   return [create, '.venv/bin/pip install -r requirements.txt'];
 }
 

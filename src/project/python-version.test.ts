@@ -28,6 +28,7 @@ it.each([
     files: uv(range),
   })),
   ...['^3.12', '~3.10 || ~3.12'].map((range) => ({ range, files: poetry(range) })),
+  { range: '>=3.15', files: { 'pyproject.toml': '[project]\nrequires-python = ">=3.15"\ndependencies = ["flask"]' } },
   { range: '>=3.14', files: { ...uv('>=3.11'), 'uv.lock': 'requires-python = ">=3.14"' } },
 ])('a project for Python $range is refused before the upload, with both versions', async ({ range, files }) => {
   await expect(notesOf(files)).rejects.toMatchObject({

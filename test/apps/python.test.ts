@@ -90,6 +90,11 @@ it("a project from `uv init` is refused early, and runs with the host's Python a
   expect(await sh('claudecluster run -- .venv/bin/with-uv')).toContain('Hello from with-uv');
 });
 
+it('an unchanged project from `uv init`, which has no lock file, builds', async () => {
+  const output = await shellIn('no-lock')(`${uv} init --vcs none --python /usr/bin/python3; ${deploy} --dry-run`);
+  expect(output).toMatch(/uv sync --no-dev.*Built release/s);
+});
+
 it('a project from `poetry new` is refused early, and imports its own package after the advised change', async () => {
   const sh = shellIn('with-poetry');
   await sh(`${poetry} new .; ${poetry} source add mirror ${index}; ${poetry} add --lock gunicorn
