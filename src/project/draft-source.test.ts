@@ -135,6 +135,21 @@ it('a working directory has the hash of a fresh checkout, and no check needs the
   expect((await pack(used)).version.buildHash).not.toBe(packed.version.buildHash);
 });
 
+it('an empty commit changes neither the source nor a version that comes from git, unless it has a tag', async () => {
+  const dir = project({});
+  const commit = (): string =>
+    git(dir, '-c', 'user.name=a', '-c', 'user.email=a@a.test', 'commit', '--allow-empty', '-qma');
+  git(dir, 'init', '-q');
+  git(dir, 'add', '.');
+  commit();
+  const { buildHash } = (await pack(dir)).version;
+  commit();
+  expect((await pack(dir)).version).toMatchObject({ buildHash, gitCommit: git(dir, 'rev-parse', 'HEAD').trim() });
+  git(dir, 'tag', 'v2');
+  commit();
+  expect((await pack(dir)).spec.version).toBe('v2');
+});
+
 const engines = { 'package.json': '{"engines": {"node": " >=18 "}}' };
 it.each<[string, Files, string | undefined]>([
   ['`runtime` first', { 'claudecluster.yaml': `${manifest}runtime: node 24`, '.nvmrc': 'x', ...engines }, '24'],

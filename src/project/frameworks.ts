@@ -4,6 +4,7 @@ import { join } from 'node:path';
 import { findJars } from './jar.ts';
 import { readPackageJson, readProjectFile } from './project.ts';
 import { pipIn, requiresPython } from './propose-python.ts';
+import { findWorkspacePackage } from './workspace-package.ts';
 
 export interface Framework {
   name: string;
@@ -62,11 +63,15 @@ const nextJs: Detect = (dir, line, isSource) => {
     if (!/^(?!\s*\/\/).*\boutput:\s*["']standalone["']/m.test(config))
       return { ...framework, start: 'next start', afterInstall: ['rm -rf .next/cache'] };
     const buildOutput = '.next/standalone';
+    // In a workspace, the output repeats the path of the package.
+    const path = findWorkspacePackage(dir)?.path;
+    const at = path === undefined ? '' : `${path}/`;
     const afterInstall = [
-      `cp -r .next/static ${buildOutput}/.next/`,
-      `if [ -d public ]; then cp -r public ${buildOutput}/; fi`,
+      `cp -r .next/static ${buildOutput}/${at}.next/`,
+      `if [ -d public ]; then cp -r public ${buildOutput}/${at}; fi`,
     ];
-    return { ...framework, start: 'node server.js', afterInstall, buildOutput };
+    const fields = { ...framework.fields, writable: [`${at}.next`] };
+    return { ...framework, start: `node ${at}server.js`, fields, afterInstall, buildOutput };
   }
   const smaller =
     'The standalone build is smaller. To deploy it, add `.next/standalone --manifest FILE` to the command.';

@@ -42,7 +42,7 @@ import { notesOnEngines, notesOnNativeModules } from './runtime-notes.ts';
 import { refuseHome } from './secrets.ts';
 import { type Stamped, stampDraft } from './stamp.ts';
 import { chooseFormat, hostsOf, pushBytesMaxOf, type TargetNode } from './target-nodes.ts';
-import { notesOnNodeEnv, notesOnPublicVariables } from './variable-notes.ts';
+import { notesOnGit, notesOnNodeEnv, notesOnPublicVariables } from './variable-notes.ts';
 import { notesOnDependencies } from './workspace.ts';
 import { chooseWorkspace } from './workspace-package.ts';
 
@@ -238,6 +238,7 @@ async function packProject(project: string, options: FullOptions): Promise<Omit<
   });
 
   if (build !== undefined) {
+    notes.push(...notesOnGit(project, build.script));
     notes.push(...checkPythonVersion(own, build.script, hostsOf(manifest, nodes)));
     const { node, notes: nodeNotes } = chooseNode(own, repository, build, root);
     const { node: _runtime, ...settings } = build;

@@ -4,6 +4,7 @@ import { join } from 'node:path';
 import { chooseManager, type ManagerUse } from './choose-manager.ts';
 import { readPackageJson } from './project.ts';
 import { pythonLines } from './propose-python.ts';
+import { proposeInWorkspace } from './propose-workspace.ts';
 import { findWorkspace } from './workspace.ts';
 
 export interface ProposedBuild {
@@ -41,9 +42,11 @@ const otherLanguages = [
 /** Returns null for a directory that is deployed as it is. */
 export function proposeBuild(dir: string, choice: BuildChoice): ProposedBuild | null {
   if (otherLanguages.some((file) => has(dir, file))) return null;
-  if (choice.isUnattended && (has(dir, 'node_modules') || hasVirtualenv(dir))) return null;
+  // Older hosts would refuse the workspace, but may run the package as it is.
+  const workspace = choice.hasOlderHosts ? null : proposeInWorkspace(dir, choice.isUnattended);
+  if (choice.isUnattended && ((workspace === null && has(dir, 'node_modules')) || hasVirtualenv(dir))) return null;
   const use = chooseManager(dir);
-  const [node, python] = [nodeLines(dir, use, choice), pythonLines(dir, choice)];
+  const [node, python] = [workspace?.lines ?? nodeLines(dir, use, choice), pythonLines(dir, choice)];
   // A source has no virtual environment, so a build that does not make one would lose it.
   if (python.length === 0 && (node.length === 0 || hasVirtualenv(dir) || has(dir, 'manage.py'))) return null;
   if (node.length === 0 && has(dir, 'node_modules')) return null;
@@ -54,7 +57,7 @@ export function proposeBuild(dir: string, choice: BuildChoice): ProposedBuild | 
       ...(python.length > 0 ? ['python3-venv'] : []),
     ],
     bins: [...(node.length > 0 ? ['node_modules/.bin'] : []), ...(python.length > 0 ? ['.venv/bin'] : [])],
-    notes: node.length > 0 ? use.notes : [],
+    notes: node.length > 0 ? (workspace ?? use).notes : [],
   };
 }
 

@@ -14,6 +14,7 @@ import { type BuildChoice, type ProposedBuild, proposeBuild } from './propose-bu
 import { commandOf, resolveScripts } from './propose-command.ts';
 import { onLoopback } from './propose-loopback.ts';
 import { findTraits } from './traits.ts';
+import { startsNode } from './variable-notes.ts';
 import { looksExecutable } from './windows-modes.ts';
 
 export interface Proposal {
@@ -93,6 +94,11 @@ export function proposeManifest(dir: string, options: ProposalOptions = {}): Pro
   // Scripts deploy such projects to hosts with another Java, for which `packages` would be refused.
   const keepsJava = options.build === undefined || (options.build.isUnattended && known !== null);
   const packages = [...(build?.packages ?? []), ...(keepsJava ? [] : (java?.packages ?? []))];
+  const isNode =
+    guess.source === 'package.json' ||
+    [web, ...[...procfile.lines.values()].map((line) => splitLine(dir, line, build))].some((one) =>
+      startsNode([one?.run].flat().join(' ')),
+    );
   const fields = present({
     name: proposeName(dir),
     ...(build && buildFieldsOf(build, framework)),
@@ -101,7 +107,12 @@ export function proposeManifest(dir: string, options: ProposalOptions = {}): Pro
     domain: domain?.length === 1 ? domain[0] : domain,
     port,
     health,
-    env: { ...(defaults ?? {}), ...proxied?.env, ...(isApart ? {} : variables) },
+    env: {
+      ...(isNode && { NODE_ENV: 'production' }),
+      ...(defaults ?? {}),
+      ...proxied?.env,
+      ...(isApart ? {} : variables),
+    },
     stopSignal: isApart ? undefined : stopSignal,
     ...settings,
     releaseCommand: release.line === '' ? undefined : commandOf(dir, release.line, build),
@@ -124,6 +135,9 @@ export function proposeManifest(dir: string, options: ProposalOptions = {}): Pro
   );
   if (keepsJava && java?.packages.length)
     notes.push(`If the hosts have no Java, add \`packages: [${java.packages}]\`.`);
+  // A pipeline that never commits its manifest gets a new proposal for a service that ran without the variable.
+  if (isNode && options.build?.isUnattended && variables.NODE_ENV === undefined)
+    notes.push('The proposal sets NODE_ENV=production. To run without it, commit the manifest without that line.');
   if (packages.length > 0) notes.push('`claudecluster setup` installs `packages` on hosts that lack them.');
   return {
     source: guess.source,

@@ -1,7 +1,9 @@
 import { afterAll, expect, it } from 'vitest';
 import { writeProject } from '../../test/support/project.ts';
 import { removeDir, tempDir } from '../../test/support/temp.ts';
+import { parseManifest } from './manifest.ts';
 import { packService } from './pack.ts';
+import { proposeManifest } from './propose.ts';
 
 const root = tempDir('variables');
 afterAll(() => removeDir(root));
@@ -44,6 +46,21 @@ it.each<[string, Files]>([
 ])('no public variable is missing with %j and %j', async (fields, files) => {
   const env = 'VITE_A=1\n# VITE_B=1\nPUBLIC_KEY="a\nVITE_C=="';
   expect(await notesOf(fields, { '.env': env, ...files }, ['VITE_A'])).not.toMatch(/VITE_|PUBLIC_/);
+});
+
+it('a note names the variable with the commit if a script of the build asks git', async () => {
+  const files = { 'package.json': '{"scripts":{"build":"echo $(git rev-parse HEAD) > stamp"}}' };
+  expect(await notesOf('run: a\nbuild: npm run build', files)).toContain('$CLAUDECLUSTER_COMMIT');
+  expect(await notesOf(built, files)).not.toContain('COMMIT');
+});
+
+it.each<[Files, string | undefined]>([
+  [{ 'package.json': '{"scripts":{"start":"tsx a.ts"}}' }, 'production'],
+  [{ 'package.json': '{"scripts":{"start":"NODE_ENV=test node a.js"}}' }, 'test'],
+  [{ Procfile: 'worker: node a.js' }, 'production'],
+  [{ Procfile: 'web: python3 a.py', 'package.json': '{}' }, undefined],
+])('the proposal for %j has NODE_ENV %s', (files, value) => {
+  expect(parseManifest(proposeManifest(writeProject(root, files))?.text ?? '').env.NODE_ENV).toBe(value);
 });
 
 it.each<[string, string[], boolean]>([

@@ -19,7 +19,7 @@ const envFiles = ['.env', '.env.local', '.env.production', '.env.production.loca
 
 const assignedIn = (text: string): string[] => text.match(/\b\w+(?==)/g) ?? [];
 
-/** The last alternative consumes a value, because a quoted one may have several lines. */
+/** It also consumes the values, because a quoted one may have several lines. */
 const namesInEnvFile = (text: string): string[] =>
   [...text.matchAll(/^[ \t]*(?:export[ \t]+)?(\w{1,128})[ \t]*(?:=|: )[ \t]*(?:"[^"]*"|'[^']*'|.*)/gm)].map(
     ([, name = '']) => name,
@@ -74,6 +74,17 @@ export async function notesOnPublicVariables(
   report(Object.keys({ ...manifest.expand, ...manifest.web?.env }), '`expand` or `processes`', inEnv);
   for (const file of files) report(namesIn(file), `${file}, which is not uploaded`, inEnv);
   return notes;
+}
+
+/** In `echo $(git describe)`, git fails and the build goes on. */
+export function notesOnGit(project: string, script: string): string[] {
+  const { prebuild, build, postbuild } = readPackageJson(project)?.scripts ?? {};
+  const text = [script, ...(/\bbuild\b/.test(script) ? [prebuild, build, postbuild] : [])].join('\n');
+  const [call] = /\bgit (rev-parse|rev-list|describe|log|show)\b/.exec(text) ?? [];
+  if (call === undefined || /CLAUDECLUSTER_(COMMIT|VERSION)|\bgit (clone|init)\b/.test(text)) return [];
+  return [
+    `The build calls \`${call}\`, but its source has no .git. Use $CLAUDECLUSTER_COMMIT or $CLAUDECLUSTER_VERSION.`,
+  ];
 }
 
 export const startsNode = (line: string): boolean =>

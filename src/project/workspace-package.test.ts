@@ -10,6 +10,7 @@ import { checkServiceTree, readSpec } from '../release/service-tree.ts';
 import { writeSource } from '../release/upload.ts';
 import { type PackedService, type PackOptions, packService } from './pack.ts';
 import { packBuilt } from './pack-built.ts';
+import { type BuildChoice, proposeBuild } from './propose-build.ts';
 
 const root = realpathSync(tempDir('workspace'));
 afterAll(() => removeDir(root));
@@ -111,6 +112,25 @@ it('a workspace is refused while a host would run its package in the wrong direc
 it("`data` with a path that the workspace's root has too is refused before the build", async () => {
   const files = { ...manifest('build: npm ci\nrun: a\ndata: [db]'), ...empty('db/schema.sql') };
   await expect(pack(files)).rejects.toThrow("the workspace's root has db too");
+});
+
+const withBuilds = {
+  'apps/api/package.json': json({ scripts: { start: 'node a.js', build: 'tsc' }, dependencies: { words: '*' } }),
+  'packages/words/package.json': json({ name: 'words', scripts: { build: 'tsc' }, dependencies: { '@a/base': '*' } }),
+  'packages/base/package.json': json({ name: '@a/base', scripts: { build: 'tsc' }, devDependencies: { words: '*' } }),
+  'packages/other/package.json': json({ name: 'other', scripts: { build: 'tsc' } }),
+};
+const npmScript = 'npm ci --include-workspace-root\nnpm run build -w @a/base\nnpm run build -w words\nnpm run build';
+const pnpmScript = 'pnpm --filter "{.}..." install --frozen-lockfile\npnpm --filter "{.}..." run build';
+
+it.each<[string[], BuildChoice, string | undefined]>([
+  [[], { isUnattended: true }, npmScript],
+  [['node_modules/a'], { isUnattended: false }, npmScript],
+  [['node_modules/a'], { isUnattended: true }, undefined],
+  [[], { isUnattended: false, hasOlderHosts: true }, undefined],
+  [['pnpm-lock.yaml', 'apps/api/node_modules/a'], { isUnattended: true }, pnpmScript],
+])('a package of a workspace with %j and %j gets the proposed build %j', (paths, choice, script) => {
+  expect(proposeBuild(workspace({ ...withBuilds, ...empty(...paths) }), choice)?.lines.join('\n')).toBe(script);
 });
 
 /** `script` does the work of the build. */

@@ -99,6 +99,15 @@ it('a release is reused with one line, and --rebuild asks for a new one', async 
   expect(world.admitBuild.mock.lastCall?.[0].rebuild).toBe(true);
 });
 
+it('deploy --json names a public variable that is only a secret before it builds, and with its plan', async () => {
+  const world = cluster({}, { ...manifest, 'package.json': '{}' });
+  world.session.services.secrets = async () => ({ secrets: [{ name: 'VITE_API', setAt: '', setBy: '' }] });
+  await run(['deploy', '--yes', '--json'], world);
+  expect(world.err()).toMatch(/buildSecrets: \[TOKEN, VITE_API\].*Building/s);
+  expect(JSON.stringify(world.json()[0])).toContain('VITE_API');
+  expect(world.admitBuild.mock.lastCall?.[0].recipe.secrets).toEqual(['TOKEN']);
+});
+
 it('--rebuild is refused with --plan, and without `build`', async () => {
   const [planned, plain] = [cluster(), cluster({}, { 'claudecluster.yaml': 'name: shop\nrun: a' })];
   expect((await run(['deploy', '--rebuild', '--plan', 'c'.repeat(10)], planned)).code).toBe(2);
@@ -149,7 +158,7 @@ it('without a manifest, deploy proposes `build`, and asks for the domain until i
     'is not a domain. Enter only the name, without scheme, port or path: shop.example.com.',
   );
   expect(world.saved()).toMatch(
-    /^name: shop\nbuild: npm ci\nrun: node a.js\ndomain: \[shop.example.com, www.example.com\]\n# h/,
+    /^name: shop\nbuild: npm ci\nrun: node a.js\ndomain: \[shop.example.com, www.example.com\]\nenv:\n {2}NODE_ENV: production\n# h/,
   );
   expect(world.admitBuild.mock.calls).toMatchObject([[{ spec: { port: null, domain: { length: 2 } } }]]);
 });

@@ -17,6 +17,8 @@ it.each([
   [127, 'node: error while loading shared libraries: libatomic.so.1: cannot open shared object file', 'that library'],
   [1, 'npm error code EBADDEVENGINES', 'without npx'],
   [1, 'ERR_PNPM_OUTDATED_LOCKFILE Cannot install with "frozen-lockfile"', 'the lock file does not fit'],
+  [128, 'fatal: not a git repository (or any of the parent directories): .git', '$CLAUDECLUSTER_COMMIT'],
+  [127, 'build: 1: git: not found', '$CLAUDECLUSTER_COMMIT'],
   [137, 'Killed', '`buildMemory`'],
   [134, 'FATAL ERROR: Reached heap limit Allocation failed - JavaScript heap out of memory', '`buildMemory: 4096M`'],
   [

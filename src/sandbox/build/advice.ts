@@ -12,6 +12,8 @@ const install = (...packages: string[]): string =>
   `add \`packages: [${packages.join(', ')}]\` to the manifest, and run \`claudecluster setup\` to install ${packages.length === 1 ? 'it' : 'them'}`;
 
 const compiler = ['build-essential', 'python3'];
+const withoutRepository =
+  'the source has no .git: read the commit from $CLAUDECLUSTER_COMMIT, and the version from $CLAUDECLUSTER_VERSION';
 const moreMemory = 'the build probably ran out of memory: raise `buildMemory` in the manifest';
 
 /** The first match counts. */
@@ -60,6 +62,7 @@ const symptoms: [RegExp, string][] = [
     /claudecluster: cannot fetch /,
     'check the version in `packageManager` or `devEngines` in package.json, and that the npm registry or its mirror has that package',
   ],
+  [/not a git repository|Command failed: git |unable to detect version/i, withoutRepository],
 ];
 
 function adviseOnProgram(program: string, hasNode: boolean): string {
@@ -71,7 +74,7 @@ function adviseOnProgram(program: string, hasNode: boolean): string {
   if (/^(python|pip3?)$/.test(program))
     return `use \`python3 -m venv .venv\`, then \`.venv/bin/${program}\`. That needs \`packages: [python3-venv]\``;
   if (program === 'uv') return 'the host has no uv: use `python3 -m venv .venv` and its pip, which can install uv too';
-  if (program === 'git') return install('git');
+  if (program === 'git') return `${install('git')}. But ${withoutRepository}`;
   if (program.includes('/')) return `check that ${program} is in the source, and that .gitignore does not list it`;
   return `add ${program} to the project's dependencies, or its Debian package to \`packages\` in the manifest and run \`claudecluster setup\``;
 }

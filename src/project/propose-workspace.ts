@@ -1,0 +1,44 @@
+/** Proposes the build of one package of an npm or pnpm workspace. Its commands run in the package. */
+import { existsSync } from 'node:fs';
+import { join } from 'node:path';
+import { chooseManager } from './choose-manager.ts';
+import { ignoreFile } from './ignore-rules.ts';
+import { readPackageJson } from './project.ts';
+import { findWorkspacePackage } from './workspace-package.ts';
+
+/** Scripts deploy a package as it is if it needs no other packages, or if they have bundled those. */
+function mayRunAsItIs(dir: string, root: string, isPnpm: boolean): boolean {
+  const { dependencies = {}, scripts } = readPackageJson(dir) ?? {};
+  // The links in pnpm's node_modules leave the package, which is refused.
+  if (existsSync(join(dir, 'node_modules'))) return !isPnpm || existsSync(join(dir, ignoreFile));
+  return scripts?.build ? existsSync(join(root, 'node_modules')) : Object.keys(dependencies).length === 0;
+}
+
+/** Returns null for any other project. It installs and builds only what the package depends on. */
+export function proposeInWorkspace(dir: string, isUnattended: boolean): { lines: string[]; notes: string[] } | null {
+  const found = findWorkspacePackage(dir);
+  if (found === null) return null;
+  const { root, siblings } = found;
+  const { manager, lockFile, notes } = chooseManager(dir, root);
+  const isPnpm = manager.name === 'pnpm' || (lockFile === undefined && existsSync(join(root, 'pnpm-workspace.yaml')));
+  if (!isPnpm && manager.name !== 'npm') return null;
+  if (isUnattended && (lockFile === undefined || mayRunAsItIs(dir, root, isPnpm))) return null;
+  const toBuild = siblings.flatMap((path) => {
+    const { name = '', scripts } = readPackageJson(join(root, path)) ?? {};
+    return scripts?.build && /^[\w@][\w./-]*$/.test(name) ? name : [];
+  });
+  const hasBuild = Boolean(readPackageJson(dir)?.scripts?.build);
+  // This filter selects the package in the working directory, and its dependencies.
+  const pnpm = 'pnpm --filter "{.}..."';
+  const lines = isPnpm
+    ? [
+        `${pnpm} install${lockFile ? ' --frozen-lockfile' : ''}`,
+        (hasBuild || toBuild.length > 0) && `${pnpm} run build`,
+      ]
+    : [
+        `npm ${lockFile ? 'ci' : 'install'} --include-workspace-root`,
+        ...toBuild.map((name) => `npm run build -w ${name}`),
+        hasBuild && 'npm run build',
+      ];
+  return { lines: lines.filter((line) => line !== false), notes };
+}
