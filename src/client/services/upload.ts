@@ -30,7 +30,7 @@ export const secretNamesIn =
   async (service: string): Promise<string[]> =>
     (await services.secrets(service).catch(() => null))?.secrets.map(({ name }) => name) ?? [];
 
-/** The notes that scripts and agents see before any host changes. Their report has all notes. */
+/** The notes that scripts and agents see before the upload. The plan has all notes. */
 export const earlyNotes = ({ recipe, notes, secretNotes }: PackedService): string[] => (recipe ? notes : secretNotes);
 
 export interface DeliveryView extends BuildView {
