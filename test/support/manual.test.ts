@@ -33,8 +33,8 @@ async function unknownWords(line: string): Promise<string[]> {
 }
 
 const pages = allPages();
-/** The changelog and the ADRs also name former commands. */
-const manual = pages.filter((page) => page !== 'CHANGELOG.md' && !page.includes('/adr/'));
+/** The changelog also names former commands. */
+const manual = pages.filter((page) => page !== 'CHANGELOG.md');
 const paths = repositoryPaths();
 
 describe('the documentation', () => {
