@@ -6,6 +6,7 @@ import { orElse } from '../base/files.ts';
 import { isRecord } from '../base/strict-fields.ts';
 import { ClusterError } from '../errors.ts';
 import { isDataPath } from '../release/service-spec.ts';
+import { chooseManager } from './choose-manager.ts';
 import { visible } from './field-types.ts';
 import { packageManagers } from './package-managers.ts';
 import { pathBelow, readPackageJson, readProjectFile } from './project.ts';
@@ -126,8 +127,9 @@ export function chooseWorkspace(dir: string, script: string): { workspace: Works
   if (workspace === null) return { workspace, notes: [] };
   const { root, path } = workspace;
   if (!needsWorkspace(workspace, script)) {
-    const install = existsSync(join(root, 'pnpm-workspace.yaml')) ? 'pnpm install --frozen-lockfile' : 'npm ci';
-    const note = `This package is uploaded without its workspace and that lock file. To upload them, let \`build\` install with \`${install}\`.`;
+    const { manager, major } = chooseManager(dir, root);
+    const install = manager.install(major, true).join(' && ');
+    const note = `This package is uploaded without its workspace. To include the workspace and its lock file, let \`build\` install with \`${install}\`.`;
     return { workspace: null, notes: [note] };
   }
   if (isDataPath(path)) return { workspace, notes: [`${path} is uploaded with its workspace, ${visible(root, 200)}.`] };

@@ -1,4 +1,5 @@
 /** `deploy` with `build`, on a voter and a worker. Each test continues from the one before. */
+import { execFileSync } from 'node:child_process';
 import { once } from 'node:events';
 import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -164,13 +165,66 @@ longer("MCP's deploy tool builds once, and reports a failed build with its last 
     mcp.callTool({ name: 'deploy', arguments: input }, { onprogress: ({ message }) => progress.push(message) });
   const failed = await deploy({ path: shop('5', { build: 'echo no luck; false' }).path });
   expect([failed.isError, JSON.stringify(failed.content)]).toEqual([true, expect.stringContaining('| no luck')]);
-  const planned = (await deploy({ path: shop('5').path, version: '5' })).structuredContent as DeployReport & {
+  const { path } = shop('5', { runtime: 'none' }, { 'package.json': '{}', '.env': 'VITE_API=a' });
+  const planned = (await deploy({ path, version: '5' })).structuredContent as DeployReport & {
     next: string;
   };
   expect([planned.build?.state, progress]).toEqual(['built', expect.arrayContaining(['building | compiled'])]);
+  expect(JSON.stringify(planned)).toContain('`VITE_API: VALUE`');
   await deploy(JSON.parse(planned.next.replace('deploy ', '')));
   expect([await pages('5', [voter, worker]), takeBuilds()]).toEqual([Array(2).fill('6 second-token none'), 1]);
 });
+
+longer(
+  "a workspace's package runs in its directory with the commit of its build, and an empty commit unblocks nothing",
+  async () => {
+    const gate = join(work, 'gate');
+    const build = `test -e ${gate}\nnpm install --offline --no-audit\necho $CLAUDECLUSTER_COMMIT > page`;
+    const fields = {
+      name: 'api',
+      runtime: 'none',
+      build,
+      run: 'node server.js',
+      port: 3001,
+      hosts: [voter],
+      soak: '200ms',
+    };
+    const top = writeProject(work, {
+      'package.json': '{"workspaces":["apps/*"]}',
+      'apps/words/package.json': '{"name":"words","version":"1.0.0"}',
+      'apps/words/index.js': '',
+      'apps/api/package.json': '{"dependencies":{"words":"*"}}',
+      'apps/api/server.js': `require('words'); ${server}`,
+      'apps/api/claudecluster.yaml': stringify({
+        ...fields,
+        data: ['db'],
+        writable: ['tmp'],
+        releaseCommand: 'touch db/a',
+      }),
+    });
+    const commit = (): string => {
+      const line = 'git init -q; git add .; git -c user.name=a -c user.email=a@a.test commit --allow-empty -qma';
+      return execFileSync('sh', ['-ec', `${line}; git rev-parse HEAD`], { cwd: top, encoding: 'utf8' });
+    };
+    const deploy = (code: number) => client.run(['deploy', join(top, 'apps/api'), '--yes'], code);
+    commit();
+    // The host keeps this source, although its build fails.
+    await deploy(3);
+    writeFileSync(gate, '');
+    const built = commit();
+    await deploy(0);
+    commit();
+    expect((await deploy(0)).stderr).toContain('Reusing release');
+    const probe = 'touch tmp/a; ls db/; cat page; printenv CLAUDECLUSTER_COMMIT';
+    expect((await client.run(['run', 'api', '--', 'sh', '-ec', probe])).stdout).toBe(`a\n${built}${built}`);
+    writeFileSync(join(top, 'apps/words/index.js'), 'process.exit(1);');
+    commit();
+    await deploy(4);
+    commit();
+    const { stdout, stderr } = await deploy(3);
+    expect(stdout + stderr).toContain('blocked');
+  },
+);
 
 longer('the release has the Node.js that .nvmrc names, and a rollback restores it', async () => {
   const mirror = await startMirror({ node: [22, 24] });
