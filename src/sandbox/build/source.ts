@@ -1,5 +1,5 @@
 /** Receives a build's source. The last one stays in a store like a service's, so the next upload sends only changes. */
-import { chmodSync, constants, copyFileSync, mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
+import { chmodSync, constants, copyFileSync, mkdirSync, symlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { nodePaths } from '../../base/paths.ts';
 import { ClusterError } from '../../errors.ts';
@@ -7,10 +7,10 @@ import type { BuildOrder } from '../../ports/builds.ts';
 import { assembleRelease } from '../../release/assemble.ts';
 import { bytesOfEntries, requireDiskSpace } from '../../release/disk-space.ts';
 import type { TransferIo } from '../../release/exchange.ts';
-import { incomingFiles, incomingPath } from '../../release/incoming.ts';
-import { decodeList, pathIn, type ReleaseList } from '../../release/list.ts';
+import { incomingPath } from '../../release/incoming.ts';
+import { pathIn, type ReleaseList } from '../../release/list.ts';
 import { receiveRelease } from '../../release/receive.ts';
-import { metadataDir, serviceMarker } from '../../release/service-tree.ts';
+import { metadataDir, readServiceVersion, serviceMarker } from '../../release/service-tree.ts';
 import { releaseHashes, releasePath } from '../../release/store.ts';
 import { loadList } from '../../release/stored-list.ts';
 import { inSlices } from '../../release/tree-hash.js';
@@ -28,8 +28,6 @@ export async function receiveSource(order: BuildOrder, dir: string, workDir: str
       .then(async () => Promise.all((await releaseHashes(base)).map((one) => verifyRelease(base, one))))
       .catch(() => remove(dir).then(() => openStore(base, order)));
     await receiveRelease({ inbox: base, store: base, hash, bytesMax }, io);
-    // The store keeps the stamp of the first upload of these files, whose build may have failed at another commit.
-    const { stamp } = decodeList(readFileSync(incomingFiles(base, hash).list), hash);
     await assembleRelease({ base, inbox: base, hash, bytesMax, share: true });
     await emptyDirectory(dir, (name) => name === 'store');
     await emptyDirectory(nodePaths(base).releases, (name) => name === hash);
@@ -37,7 +35,7 @@ export async function receiveSource(order: BuildOrder, dir: string, workDir: str
     const list = await loadList(base, hash);
     await requireDiskSpace(workDir, 0, bytesOfEntries(list.entries), list.entries.length);
     await inSlices(copyFiles(list, releasePath(base, hash), workDir));
-    return /"gitCommit":"([\w-]{0,80})"/.exec(stamp.toString())?.[1] ?? '';
+    return readServiceVersion(releasePath(base, hash)).gitCommit;
   } catch (thrown) {
     // Only an interrupted upload is worth keeping.
     if (!(thrown instanceof ClusterError && thrown.code === 'transfer-failed')) await remove(dir).catch(() => {});
