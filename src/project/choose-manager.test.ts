@@ -84,3 +84,11 @@ it.each([
   const uses = packageManagers.map((manager) => findUse(manager, dir));
   expect(notesOnLockFiles(uses, script)).toHaveLength(Number(isNoted));
 });
+
+it.each([
+  ['allowBuilds:\n  sharp: false', 'add `"bcrypt": true` to `allowBuilds` in pnpm-workspace.yaml'],
+  ['onlyBuiltDependencies: [sharp]', 'add "bcrypt" to `onlyBuiltDependencies`'],
+])('the advice on a skipped script extends the setting %j of pnpm', (settings, advice) => {
+  const { remedy } = chooseManager(project({}, pnpm())).manager.skippedScripts;
+  expect(remedy(['bcrypt'], 'using pnpm v10.34.10', settings)).toBe(advice);
+});

@@ -65,7 +65,8 @@ const pnpm: PackageManager = {
         .map((name) => name.replace(/@\d.*|\.$/, '')),
     remedy(names, output, settings) {
       const isBeforeAllowBuilds = /pnpm(@| v)10\.(1?\d|2[0-5])\./.test(output);
-      // pnpm 10 ignores the older setting beside the newer one, and later versions always do.
+      if (/^allowBuilds:/m.test(settings) && !isBeforeAllowBuilds)
+        return `add ${names.map((name) => `\`"${name}": true\``).join(', ')} to \`allowBuilds\` in pnpm-workspace.yaml`;
       if (/pnpm(@| v)10\./.test(output) && settings.includes('onlyBuiltDependencies'))
         return `add ${quoted(names)} to \`onlyBuiltDependencies\``;
       return isBeforeAllowBuilds

@@ -95,7 +95,7 @@ longer.each([
   ['pnpm', '9.15.9', 'pnpm-lock.yaml', false],
   ['pnpm', '10.12.1', 'pnpm-lock.yaml', true],
   ['pnpm', '10.34.10', 'pnpm-lock.yaml', true],
-  ['pnpm', '11.29.1', 'pnpm-lock.yaml', true],
+  ['pnpm', '11.24.0', 'pnpm-lock.yaml', true],
   ['pnpm', '12.31.0', 'pnpm-lock.yaml', true],
   ['yarn', '1.22.22', 'yarn.lock', false],
   ['yarn', '4.19.0', 'yarn.lock', true],
@@ -120,7 +120,10 @@ longer.each([
   expect([read(locked, lock), locked.notes]).toEqual([files[lock], []]);
   removeDir(cacheDir);
   const env = { PATH: `${locked.dir}/.claudecluster-node/bin:${PATH}`, HOME: tempDir('home') };
+  const listFiles = () => exec('find', [locked.dir, '-printf', '%C@\\n']);
+  const before = await listFiles();
   expect((await exec(name, ['start'], { cwd: locked.dir, env })).stdout).toMatch(/^1\.0\.0$/m);
+  expect((await listFiles()).stdout === before.stdout, 'the release is unchanged').toBe(true);
   if (name === 'bun')
     expect(readdirSync(join(locked.dir, '.claudecluster-node/lib/bun/bin'))).not.toContain('bunx.exe');
 });
@@ -137,15 +140,14 @@ longer.each(['pnpm@10.34.10', 'npm@12.2.3', 'bun@1.5.0'])(
 longer('a script that brings its own manager gets that one, and nothing else is fetched', async () => {
   const { build } = await startBuilds();
   const files = { ...project({}), 'pnpm-lock.yaml': "lockfileVersion: '9.0'" };
-  for (const script of [
-    'npx --yes pnpm@8.15.9 -v > seen',
-    'command -v pnpm || npm i -g pnpm@8.15.9\npnpm -v > seen',
-    'npm i -g corepack@0.34.0\ncorepack enable\ncorepack install -g pnpm@8.15.9\npnpm -v > seen',
-  ]) {
-    const outcome = await build(files, { script: `export COREPACK_NPM_REGISTRY=$npm_config_registry\n${script}` });
+  for (const script of ['npx --yes pnpm@8.15.9 -v > seen', 'command -v pnpm || npm i -g pnpm@8.15.9\npnpm -v > seen']) {
+    const outcome = await build(files, { script });
     expect(read(outcome, 'seen')).toBe('8.15.9\n');
     expect(outcome.log).not.toContain('claudecluster: pnpm');
   }
+  // Corepack downloads only from a registry with signatures, which mirrors often lack.
+  const script = 'npm i -g corepack@0.34.0\ncorepack enable\nreadlink "$(command -v pnpm)" > seen';
+  expect(read(await build(files, { script }), 'seen')).toContain('corepack');
 });
 
 longer('a mirror without the manager fails only a build that has no other', async () => {

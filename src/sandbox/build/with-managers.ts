@@ -38,6 +38,10 @@ export async function runWithManagers(
   const hasNode = recipe.node !== undefined;
   if (hasNode) notes.push(...(await offerManagers(recipe.script, cwd, { uses, cache, shell })));
 
+  // The advice is about the user's files, and pnpm 11 writes to the build's copy.
+  const settings = uses.map(({ root }) =>
+    ['package.json', 'pnpm-workspace.yaml'].map((file) => readProjectFile(root, file)).join('\n'),
+  );
   let output = '';
   const log = (text: string): Promise<void> => {
     if (output.length < searchedLengthMax) output += text;
@@ -53,14 +57,14 @@ export async function runWithManagers(
   // A query knows nothing of these flags.
   const hasOwnPolicy = /--(ignore|dangerously-allow-all)-scripts(?!=false)/.test(recipe.script);
   const skipped: string[] = [];
-  for (const use of uses) {
+  for (const [at, use] of uses.entries()) {
     let answer = '';
     const collect = async (text: string): Promise<void> => {
       if (answer.length < searchedLengthMax) answer += text;
     };
     const { query } = use.manager.skippedScripts;
     if (query && !hasOwnPolicy && hasInstalled(use, recipe.script)) await shell(query, { cwd: use.root, log: collect });
-    skipped.push(...describeSkipped(use, stripVTControlCharacters(`${output}\n${answer}`)));
+    skipped.push(...describeSkipped(use, stripVTControlCharacters(`${output}\n${answer}`), settings[at] ?? ''));
   }
   if (failure) {
     // pnpm 11 fails by itself. With the other managers, the missing files are one possible cause.
@@ -77,10 +81,13 @@ function hasInstalled({ manager, root }: ManagerUse, script: string): boolean {
   return manager.traces.length > 0 ? manager.traces.some(has) : has('node_modules') && isCalledIn(script, manager);
 }
 
-function describeSkipped({ manager: { name, skippedScripts }, root }: ManagerUse, output: string): string[] {
+function describeSkipped(
+  { manager: { name, skippedScripts } }: ManagerUse,
+  output: string,
+  settings: string,
+): string[] {
   const names = [...new Set(skippedScripts.find(output))];
   if (names.length === 0) return [];
-  const settings = ['package.json', 'pnpm-workspace.yaml'].map((file) => readProjectFile(root, file)).join('\n');
   const remedy = skippedScripts.remedy(names.slice(0, namesMax), output, settings);
   return [
     `${name} skipped the install scripts of ${namesText(names)}, so files may be missing. To run them, ${remedy}`,
