@@ -135,7 +135,7 @@ it('a working directory has the hash of a fresh checkout, and no check needs the
   expect((await pack(used)).version.buildHash).not.toBe(packed.version.buildHash);
 });
 
-it('an empty commit changes neither the source nor a version that comes from git, unless it has a tag', async () => {
+it('an empty commit changes neither the source nor a version that comes from git, even in a shallow clone, unless it has a tag', async () => {
   const dir = project({});
   const commit = (): string =>
     git(dir, '-c', 'user.name=a', '-c', 'user.email=a@a.test', 'commit', '--allow-empty', '-qma');
@@ -145,7 +145,16 @@ it('an empty commit changes neither the source nor a version that comes from git
   const { buildHash } = (await pack(dir)).version;
   commit();
   expect((await pack(dir)).version).toMatchObject({ buildHash, gitCommit: git(dir, 'rev-parse', 'HEAD').trim() });
+  const packShallow = () => {
+    const clone = join(project({}), 'clone');
+    git(dir, 'clone', '-q', '--depth=1', `file://${dir}`, clone);
+    return pack(clone);
+  };
+  const shallow = await packShallow();
+  commit();
+  expect((await packShallow()).version.buildHash).toBe(shallow.version.buildHash);
   git(dir, 'tag', 'v2');
+  expect((await packShallow()).spec.version).toBe('v2');
   commit();
   expect((await pack(dir)).spec.version).toBe('v2');
 });

@@ -278,21 +278,26 @@ function inWorkspace({ manifest, build }: LoadedManifest, workspace: string): Va
   return { ...manifest, ...(writable && { writable }), workspace };
 }
 
-/** The version is part of a build's key, so an empty commit must not change it. Never rejects. */
-async function skipEmptyCommits(git: Git): Promise<string> {
+/**
+ * The version is part of a build's key, so an empty commit must not change it. Returns null if a shallow clone, as in a
+ * pipeline, hides whether the commit is empty. Never rejects.
+ */
+async function skipEmptyCommits(git: Git): Promise<string | null> {
   const log = await git('rev-list', '--first-parent', '--max-count=100', '--format=%T %D', 'HEAD', '--');
   const commits = [...log.matchAll(/^commit (\w+)\n(\w+)(.*)/gm)];
-  return (
-    commits.find(([, , tree, refs], at) => refs?.includes('tag: ') || tree !== commits[at + 1]?.[2])?.[1] ?? 'HEAD'
-  );
+  const [, commit = 'HEAD', , names = ''] =
+    commits.find(([, , tree, refs], at) => refs?.includes('tag: ') || tree !== commits[at + 1]?.[2]) ?? [];
+  return /^ grafted(,|$)/.test(names) && !names.includes('tag: ') ? null : commit;
 }
 
 /** Returns null if neither package.json nor git names one. Never rejects. */
 async function findVersion(project: string, git: Git, isBuilt: boolean): Promise<string | null> {
   const declared = readPackageJson(project)?.version ?? '';
   if (specPatterns.version.test(declared)) return declared;
+  const head = isBuilt ? await skipEmptyCommits(git) : 'HEAD';
+  if (head === null) return null;
   const [commit, changes] = await Promise.all([
-    git('describe', '--tags', '--always', isBuilt ? await skipEmptyCommits(git) : 'HEAD'),
+    git('describe', '--tags', '--always', head),
     git('status', '--porcelain', '--untracked-files=no', '.'),
   ]);
   const described = changes === '' ? commit : `${commit}-dirty`;
