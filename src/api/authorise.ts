@@ -44,6 +44,9 @@ export function authorise(clusterId: string, subjectAltName: string | undefined,
     throw new ClusterError('denied', `${caller.role} ${caller.name} may not call ${path}`, {
       seen: `role ${caller.role}`,
       wanted: allowed.length === 0 ? 'a method that is served' : `role ${allowed.join(' or ')}`,
+      ...(allowed.includes('operator') && {
+        next: 'ask an operator for a file with such a role: claudecluster operator create NAME --role ROLE',
+      }),
     });
   }
   if (caller.isPageSession && !rules?.page) {

@@ -55,7 +55,9 @@ export const updateInput = z.strictObject({
   dryRun: z
     .boolean()
     .optional()
-    .describe('true: preflight only; returns the plan, or the refusals, and changes nothing. Default false'),
+    .describe(
+      'true: preflight only; returns the plan, or the refusals. It may upload `release`, but updates no node. Default false',
+    ),
   release: z
     .string()
     .optional()

@@ -64,14 +64,14 @@ export const register: Register = (program) => {
   withChangeFlags(
     withTrafficFlags(withRolloutFlags(command)),
     'claudecluster deploy                    show the plan, ask, and deploy; proposes a missing manifest',
-    'claudecluster deploy --dry-run          show the order of the hosts and any refusals',
+    'claudecluster deploy --dry-run          upload or build, then show the order of the hosts and any refusals',
     'claudecluster deploy --rebuild          build again, for example with a newer Node.js',
     'claudecluster deploy --env staging      deploy shop-staging, with its own secrets and data',
     'claudecluster deploy --canary-for 10m   wait after the first host',
     'claudecluster deploy --canary-share 10% --canary-for 10m        a tenth of the clients first',
     'claudecluster deploy .next/standalone --manifest claudecluster.yaml   a build directory',
     'claudecluster deploy shop.tar.gz --version 1.8.0 --yes --json   for scripts; the last line is the report',
-    'claudecluster deploy --yes --summary summary.md                 in a pipeline',
+    'claudecluster deploy --yes --summary /tmp/summary.md            in a pipeline',
   ).runs((ctx, path: string | undefined, options: DeployCommandOptions) => {
     const prepare = (session: Session, attempt: DeployAttempt) => upload(ctx, session, path ?? '.', options, attempt);
     // Without these flags, the command in the advice would be about another service.

@@ -26,6 +26,8 @@ interface DownOptions extends GlobalOptions {
 /** The limit that etcd recommends: more voters slow down every write without adding safety. */
 const maxVoters = 7;
 
+const nodesAre = (count: number): string => (count === 1 ? '1 node is' : `${count} nodes are`);
+
 export const register: Register = (program) => {
   const dev = program.command('dev').description('run a local development cluster');
   withGlobals(dev.command('up'))
@@ -89,7 +91,7 @@ async function up(ctx: Context, options: UpOptions): Promise<ExitCode> {
       `  ${nodeId}  ${address}${readiness === null ? '' : `  readiness of services: http://${readiness}/ready/NAME`}\n`,
   );
   const text =
-    `${nodes.length} nodes are healthy in ${dir}\n${rows.join('')}\n` +
+    `${nodesAre(nodes.length)} healthy in ${dir}\n${rows.join('')}\n` +
     `  export CLAUDECLUSTER_CONFIG=${shellWord(config)}\n  claudecluster status\n` +
     (options.detach ? `  claudecluster dev down --dir ${shellWord(dir)}\n` : '  Press Ctrl-C to stop the cluster.\n');
   await printResult(ctx, options, { dir, config, nodes }, text);
@@ -127,7 +129,7 @@ async function down(ctx: Context, options: DownOptions): Promise<ExitCode> {
   const [{ devDir }, { devDown }] = await Promise.all([import('../dev/directory.ts'), import('../dev/down.ts')]);
   const dir = devDir(ctx, options.dir);
   const done = await devDown(ctx, dir, options.purge === true);
-  const what = done.nodes === 0 && !done.purged ? 'no cluster' : `${done.nodes} nodes are stopped`;
+  const what = done.nodes === 0 && !done.purged ? 'no cluster' : `${nodesAre(done.nodes)} stopped`;
   if (options.json) await jsonLine(ctx, { dir, ...done });
   else await ctx.stdout.write(`${what} in ${dir}${done.purged ? '; the directory was deleted' : ''}\n`);
   for (const process of done.ended) await ctx.stderr.write(`killed leftover process: ${process}\n`);

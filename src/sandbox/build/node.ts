@@ -46,7 +46,7 @@ const platform = `${process.platform}-${process.arch}`;
 const archivesKept = 2;
 const [textBytesMax, archiveBytesMax, unpackedBytesMax] = [16 * 1024 ** 2, 512 * 1024 ** 2, 2 * 1024 ** 3];
 const mirrorAdvice =
-  "check the build host's network, or set NODEJS_ORG_MIRROR or HTTPS_PROXY in the manifest's `env` or in /etc/claudecluster/build.env";
+  "check the build host's network, or set NODEJS_ORG_MIRROR or HTTPS_PROXY in the manifest's `env` or in /etc/claudecluster/build.env. `runtime: none` uses the host's own Node.js";
 
 /**
  * Creates `cache.node`. Throws ClusterError 'transfer-failed' if it needs a mirror that fails, 'config' if that is no
