@@ -3,12 +3,12 @@ import { patience } from '../support/patience.ts';
 
 /**
  * Deploys the applications of docs/guides/frameworks.md to real hosts. The suite needs root, Debian and the npm
- * registry. CI takes Next.js, which needs no further Debian packages.
+ * registry. CI takes the generated Next.js project.
  */
 export default defineConfig(({ mode }) => ({
   test: {
     name: 'apps',
-    include: [`test/apps/${mode === 'ci' ? 'next' : '*'}.test.ts`],
+    include: [`test/apps/${mode === 'ci' ? 'generated' : '*'}.test.ts`],
     globalSetup: ['test/hosts/support/packages.ts'],
     setupFiles: ['test/hosts/support/journals.ts'],
     fileParallelism: false,

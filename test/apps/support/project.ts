@@ -2,13 +2,14 @@
 import { execFile } from 'node:child_process';
 import { createHash } from 'node:crypto';
 import { existsSync, mkdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
-import { delimiter, dirname, join } from 'node:path';
+import { basename, delimiter, dirname, join } from 'node:path';
 import { promisify } from 'node:util';
 import { expect, inject } from 'vitest';
 import { nodeFor } from '../../../scripts/lib/runtime.js';
 import type { Host } from '../../hosts/support/host.ts';
 import { architecture } from '../../hosts/support/packages.ts';
 import { cache } from '../../hosts/support/tree.ts';
+import { patience } from '../../support/patience.ts';
 
 const run = promisify(execFile);
 
@@ -47,7 +48,7 @@ function projectIn(dir: string, rest: Pick<Project, 'dirOnHost' | 'sh'>): Projec
 /** Runs a command in the project on the host that deploys it. Prints and returns what its user would see. */
 export async function typeIn(host: Host, project: Project, argv: string[], exitCode = 0): Promise<string> {
   const inProject = ['env', '-C', project.dirOnHost, 'sh', '-c', 'exec "$@" 2>&1', 'sh'];
-  const { code, stdout } = await host.run([...inProject, ...argv], { timeoutMs: 300_000 });
+  const { code, stdout } = await host.run([...inProject, ...argv], { timeoutMs: 300_000 * patience });
   console.log(`$ ${argv.join(' ')}\n${stdout}`);
   expect(code, stdout).toBe(exitCode);
   // A warning about a tested recipe would teach users to ignore warnings.
@@ -55,17 +56,22 @@ export async function typeIn(host: Host, project: Project, argv: string[], exitC
   return stdout;
 }
 
-/** Generates a project on the host, with its Debian packages. */
-export async function debianProject(host: Host, generate: string): Promise<Project> {
-  const dirOnHost = '/root/project';
+/** The project in an existing directory of the host. */
+export function projectOn(host: Host, dirOnHost: string): Project {
   const sh = (script: string): Promise<string> => host.ok(['env', '-C', dirOnHost, 'sh', '-ec', script]);
-  await host.ok(['mkdir', dirOnHost]);
-  await sh(generate);
   return projectIn(join(host.root, dirOnHost), { dirOnHost, sh });
 }
 
-/** Generates a project on this machine, which reaches the npm registry. Its files are cached for each script. */
-export async function npmProject(generate: string): Promise<Project> {
+/** Generates a project on the host, with its Debian packages. */
+export async function debianProject(host: Host, generate: string): Promise<Project> {
+  const project = projectOn(host, '/root/project');
+  await host.ok(['mkdir', project.dirOnHost]);
+  await project.sh(generate);
+  return project;
+}
+
+/** Runs a script once on this machine, which reaches the npm registry. Returns the cached directory with its files. */
+export async function generateOnce(generate: string): Promise<string> {
   const name = `app-${createHash('sha256').update(generate).digest('hex').slice(0, 12)}`;
   const cached = join(cache, name);
   if (!existsSync(cached)) {
@@ -78,6 +84,13 @@ export async function npmProject(generate: string): Promise<Project> {
       rmSync(fresh, { recursive: true, force: true });
     }
   }
+  return cached;
+}
+
+/** Generates a project on this machine. The hosts can only read it. */
+export async function npmProject(generate: string): Promise<Project> {
+  const cached = await generateOnce(generate);
+  const name = basename(cached);
   const dir = join(inject('packages'), name);
   await run('cp', ['-a', cached, dir]);
   return projectIn(dir, { dirOnHost: `/packages/${name}`, sh: (script) => shellWithHostsNode(dir, script) });

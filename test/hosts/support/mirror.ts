@@ -8,6 +8,7 @@ import { fileURLToPath } from 'node:url';
 import type { Fleet } from './fleet.ts';
 import type { Host } from './host.ts';
 import { debianWheels, nodeRelease, npmArchives, platform } from './mirror-files.ts';
+import { lockedPackages, type NpmPackage } from './mirror-locks.ts';
 
 /** The versions that a mirror can have, by their major version. */
 export const nodeVersions = {
@@ -30,7 +31,7 @@ export interface MirrorOptions {
   fleet?: Pick<Fleet, 'nodeInLan'>;
   /** Major versions of Node.js. Default: 24. */
   node?: (keyof typeof nodeVersions)[];
-  /** Directories with a package-lock.json. Default: none. */
+  /** Directories with a lock file. Default: none. */
   projects?: string[];
   /** The Debian packages to make wheels of. Default: none. */
   wheels?: string[];
@@ -41,21 +42,13 @@ export interface Mirror {
   env: Record<string, string>;
   /** Writes `env` to the host's /etc/claudecluster/build.env. */
   configure(host: Host): Promise<void>;
-  /** Adds the packages of the directory's package-lock.json. */
+  /** Adds the packages of the directory's lock files. To add a package manager, install it into a directory with npm. */
   addProject(dir: string): Promise<void>;
   /** Returns the paths that were requested since the last call. */
   takeRequests(): string[];
   /** Like `takeRequests`, but only archives. A build that uses its cache requests none. */
   takeDownloads(): string[];
   stop(): Promise<void>;
-}
-
-interface LockedPackage {
-  name?: string;
-  version: string;
-  integrity?: string;
-  os?: string[];
-  cpu?: string[];
 }
 
 /** The first call on a machine takes a while, because it makes the files. */
@@ -86,18 +79,24 @@ export async function startMirror(options: MirrorOptions = {}): Promise<Mirror> 
   };
 
   const versionsOf = new Map<string, Record<string, object>>();
-  async function addProject(project: string): Promise<void> {
-    const packages = lockedPackages(project);
-    const archives = await npmArchives(packages.map(({ name, version }) => `${name}@${version}`));
-    for (const [at, locked] of packages.entries()) {
-      const { name, version, integrity } = locked;
-      const path = `/${name}/-/${basename(name)}-${version}.tgz`;
-      const versions = { ...versionsOf.get(name), [version]: { ...locked, dist: { integrity, tarball: url + path } } };
+  async function addPackages(packages: NpmPackage[]): Promise<void> {
+    const pathOf = ({ name, version }: NpmPackage): string => `/${name}/-/${basename(name)}-${version}.tgz`;
+    const needed = packages.filter(isForHosts);
+    const archives = await npmArchives(needed.map(({ name, version }) => `${name}@${version}`));
+    for (const [at, one] of needed.entries()) serveFile(pathOf(one), archives[at] ?? '');
+    for (const one of packages) {
+      const { name, version, integrity } = one;
+      const versions = versionsOf.get(name) ?? {};
+      // Lock files differ in what they say about a package, so their fields add up.
+      const known = { ...one, ...versions[version] };
+      versions[version] = { ...known, dist: { integrity: integrity ?? known.integrity, tarball: url + pathOf(one) } };
       versionsOf.set(name, versions);
-      serveFile(path, archives[at] ?? '');
-      serveText(`/${name}`, JSON.stringify({ name, versions, 'dist-tags': { latest: version } }));
+      // pnpm and Yarn refuse a version that is too young.
+      const time = Object.fromEntries(Object.keys(versions).map((key) => [key, '2020-01-01T00:00:00.000Z']));
+      serveText(`/${name}`, JSON.stringify({ name, versions, time, 'dist-tags': { latest: version } }));
     }
   }
+  const addProject = (project: string): Promise<void> => addPackages(lockedPackages(project));
 
   try {
     if (server.exitCode !== null) throw new Error(`the mirror cannot listen on ${address}`);
@@ -152,15 +151,6 @@ export async function startMirror(options: MirrorOptions = {}): Promise<Mirror> 
   };
 }
 
-/** The packages that `npm ci` downloads on the hosts. It goes on without an optional one. */
-function lockedPackages(project: string): (LockedPackage & { name: string })[] {
-  const lock: { packages: Record<string, LockedPackage> } = JSON.parse(
-    readFileSync(join(project, 'package-lock.json'), 'utf8'),
-  );
-  return Object.entries(lock.packages)
-    .map(([path, locked]) => ({ name: path.split('node_modules/').at(-1) ?? '', ...locked }))
-    .filter(({ name, integrity, os = ['linux'], cpu = [process.arch] }) => {
-      const isForHosts = os.includes('linux') && cpu.includes(process.arch) && !name.includes('musl');
-      return integrity !== undefined && isForHosts;
-    });
-}
+/** A package manager goes on without an optional package that it cannot download. */
+const isForHosts = ({ name, os = 'linux', cpu = process.arch }: NpmPackage): boolean =>
+  os.includes('linux') && cpu.includes(process.arch) && !name.includes('musl');
