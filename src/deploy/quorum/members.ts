@@ -27,6 +27,8 @@ export interface Member extends Vote {
   objects: boolean;
   /** It cannot count again before it has been changed. */
   goesEarly: boolean;
+  /** Absent if its host gave no report. */
+  caughtUpForMs?: number;
 }
 
 /** Returns the members by name. A named host counts even if it is no node of the cluster. */
@@ -62,6 +64,7 @@ export function judgeMembers(
       problem: problem ?? (isChanging ? 'an earlier deployment has not finished there' : null),
       leads: leader,
       objects: mayStop === false,
+      caughtUpForMs: report.member?.caughtUpForMs ?? 0,
       goesEarly: isChanging || reportedWeb(report) === 'unhealthy',
     };
   });

@@ -382,6 +382,20 @@ describe('a member that does not catch up', () => {
     expect([world.runs(), raft.log, await blocked('2.0.0')]).toEqual(['1.0.0 1.0.0 1.0.0', ['h2', 'h2'], true]);
   });
 
+  it('blocks no release if the others have regained their quorum only at the end of its time', async () => {
+    const { world, raft, deploy, blocked } = await running();
+    raft.lagging.add('2.0.0');
+    intercept(world, 'h2', 'activate', () => {
+      for (const nodeId of ['h1', 'h3']) {
+        raft.says.set(nodeId, { caughtUp: false });
+        world.host(nodeId).report('shop');
+        intercept(world, nodeId, 'member', () => raft.says.clear());
+      }
+    });
+    expect((await deploy('2.0.0')).failure?.seen).toContain('the other members had only just regained their quorum');
+    expect([world.runs(), await blocked('2.0.0')]).toEqual(['1.0.0 1.0.0 1.0.0', false]);
+  });
+
   it('is rolled back without permission, and blocks no release, while the others have no quorum', async () => {
     const { world, raft, deploy, blocked } = await running();
     raft.lagging.add('2.0.0');

@@ -60,16 +60,28 @@ export function planMember(
     return lackedQuorum ? { ...step, failure: { ...failure, ...externalCause, seen, next } } : step;
   }
   if (observation.members === undefined) return waitForMembers(observation);
-  return { ...step, failure: withBlame(observation, record, failure) };
+  const steadyMs = failure.kind === 'join' ? timingOf(record, task).readyMs / 2 : 0;
+  return { ...step, failure: withBlame(observation, record, failure, steadyMs) };
 }
 
 const externalCause = { kind: 'unknown', excused: true, lackedQuorum: true } as const;
 
-/** A member cannot be expected to work while the others have no quorum. */
-function withBlame({ members = [] }: ServiceObservation, record: DeploymentRecord, failure: HostFailure): HostFailure {
-  if (othersHaveQuorum(members, failure.nodeId)) return failure;
+/**
+ * A member cannot be expected to work while the others have no quorum.
+ * @param steadyMs how long they must have had it. One member shows that, because another's daemon may have restarted.
+ */
+function withBlame(
+  { members = [] }: ServiceObservation,
+  record: DeploymentRecord,
+  failure: HostFailure,
+  steadyMs = 0,
+): HostFailure {
+  const hasQuorum = othersHaveQuorum(members, failure.nodeId);
+  const isSteady = members.length === 1 || members.some(({ caughtUpForMs = 0 }) => caughtUpForMs >= steadyMs);
+  if (hasQuorum && isSteady) return failure;
   const { missing } = countWithout(members, failure.nodeId);
-  const seen = `${failure.seen}; the other members had no quorum${missing.length > 0 ? ` (${missing.join('; ')})` : ''}`;
+  const what = hasQuorum ? 'only just regained their quorum' : 'no quorum';
+  const seen = `${failure.seen}; the other members had ${what}${missing.length > 0 ? ` (${missing.join('; ')})` : ''}`;
   return { ...failure, ...externalCause, seen, next: checkLogAdvice(record, failure.nodeId) };
 }
 

@@ -97,10 +97,10 @@ function failedOnPort({ facts, note, portWasTaken, crashes, logTail }: StartFact
 
 function daemonWasAway({ cause, note, nowMs, startedAtMs, healthTimeoutMs }: TrialFacts): boolean {
   if (note === null || startedAtMs === null) return true;
-  const maxGapMs = Math.min(10_000, Math.max(3_000, healthTimeoutMs / 2));
+  // A short `ready` ends before a gap of 3 s does.
+  const leastGapMs = cause === 'healthy-deadline' ? 0 : 3_000;
+  const maxGapMs = Math.min(10_000, Math.max(leastGapMs, healthTimeoutMs / 2));
   if (nowMs - note.atMs > maxGapMs) return true;
-  // A short `ready` ends before that gap does.
-  if (cause === 'healthy-deadline' && nowMs - note.atMs > healthTimeoutMs / 2) return true;
   const cameLate = note.watchingSinceMs - startedAtMs > maxGapMs;
   return cameLate && nowMs - note.watchingSinceMs < healthTimeoutMs;
 }

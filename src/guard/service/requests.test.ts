@@ -71,6 +71,14 @@ it('a daemon that stops in the first half of a short `ready` excuses the missed 
   expect(host.view().lastRollback?.excuse?.code).toBe('daemon-away');
 });
 
+it('a daemon that starts in the second half of a short `ready` excuses the missed deadline', async () => {
+  const host = await onTrial();
+  const [{ readNote }, watchingSinceMs] = [host.deps.unit, host.deps.clock.nowMs() + 2_800];
+  host.deps.unit.readNote = () => JSON.stringify({ ...JSON.parse(readNote() ?? ''), watchingSinceMs });
+  await watchTrial(host.deps);
+  expect(host.view().lastRollback?.excuse?.code).toBe('daemon-away');
+});
+
 it('a release whose required variable is missing is not started', async () => {
   const host = await createHost();
   host.world.facts.missing = ['DATABASE_URL'];
