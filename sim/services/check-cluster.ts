@@ -190,7 +190,14 @@ export class SimClusterChecker implements ClusterChecker {
       );
     if (isGood && !hasCause && outcome !== 'committed')
       world.violate('progress', `${id} ends ${outcome} without a fault: ${failure?.seen}`);
-    if (this.mustBlock.has(id) && (outcome === 'committed' || !this.blocked.has(target.buildHash))) {
+    // A host cannot tell a previous release that has just begun to fail from a dependency that is down.
+    const looksLikeOutage = tasks.some(
+      ({ from, failure: own }) => own?.errors === 'dependency' && world.releases.get(from?.buildHash ?? '')?.failing,
+    );
+    if (
+      this.mustBlock.has(id) &&
+      (outcome === 'committed' || !(looksLikeOutage || this.blocked.has(target.buildHash)))
+    ) {
       world.violate('P10', `${id} failed on a healthy host, but its release is not blocked`);
     }
   }

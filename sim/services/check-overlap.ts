@@ -1,7 +1,9 @@
 /** Checks the order of a deployment in which `web` starts beside the old process. It sees processes and routes. */
+
 import type { UpdateRecord } from '../../src/cluster/update/record.ts';
 import type { Trial } from '../../src/guard/trial/trial-file.ts';
 import type { HostRequest } from '../../src/services/service-host.ts';
+import { matchesPlacement } from '../../src/services/spec.ts';
 import type { Release } from './applications.ts';
 import { assignedProcesses } from './check-processes.ts';
 import { moveMs } from './check-traffic.ts';
@@ -113,6 +115,9 @@ export class SimOverlapChecker implements OverlapChecker {
     const { world } = this;
     const progress = this.running.get(instance.service);
     const old = progress?.old.get(instance);
+    // The process of a replaced deployment's trial was never committed, so the one before it must stay instead.
+    const before = [...instance.web.apps.values()].find((app) => app !== old);
+    if (progress?.id !== updateId && old === instance.app && before !== undefined) progress?.old.set(instance, before);
     if (progress?.id !== updateId || !progress.steady.has(instance) || old === undefined || old.unit === 'web') return;
     if (!progress.asked.has(instance) || world.checker.running.get(instance.service)?.revertBegun) return;
     const { changedAtMs } = instance.checker;
@@ -164,6 +169,8 @@ export class SimOverlapChecker implements OverlapChecker {
     const keepsWeb = (one: Instance): boolean =>
       world.release(target).spec.web === undefined &&
       assignedProcesses(one, target).web &&
+      !!definition &&
+      matchesPlacement(definition.hosts, one.host.asMember()) &&
       JSON.stringify(definition?.hosts) === JSON.stringify(definition?.running?.hosts) &&
       !world.features.labels;
     const needsIt = (one: Instance): boolean =>
