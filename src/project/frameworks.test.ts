@@ -1,3 +1,5 @@
+import { writeFileSync } from 'node:fs';
+import { join } from 'node:path';
 import { afterAll, expect, it } from 'vitest';
 import { parse } from 'yaml';
 import { writeProject } from '../../test/support/project.ts';
@@ -47,4 +49,17 @@ it('SvelteKit with its default adapter gets the command that adds the adapter fo
   const dir = projectWith('@sveltejs/adapter-auto');
   expect(propose(dir)).toBeNull();
   expect(adviseOnManifest(dir)).toContain('npx sv add sveltekit-adapter=adapter:node');
+});
+
+it('a note asks for the allowed domains of Astro only behind the proxy, and until they are set', () => {
+  const dir = projectWith('@astrojs/node');
+  const setting = "security: {allowedDomains: [{hostname: 'shop.example.com'}]}";
+  expect(propose(dir)?.notes).toEqual([]);
+  expect(propose(dir, ['shop.example.com'])?.notes.join()).toContain(setting);
+  writeFileSync(join(dir, 'astro.config.ts'), `export default {${setting}}`);
+  expect(propose(dir, ['shop.example.com'])?.notes).toEqual([]);
+});
+
+it('Node-RED gets its port as an option, because only its default settings read PORT', () => {
+  expect(propose(projectWith('node-red'), ['shop.example.com'])?.text).toContain('--port $PORT');
 });

@@ -136,7 +136,7 @@ const railsOrRack: Detect = (dir) => {
 const nodeRed: Detect = (dir, line) => {
   if (!/\bnode-red\b/.test(line) && !uses(dir, 'node-red')) return null;
   const settings = has(dir, 'settings.js') ? ' --settings settings.js' : '';
-  const start = `node-red${settings} --userDir $STATE_DIRECTORY`;
+  const start = `node-red${settings} --userDir $STATE_DIRECTORY --port $PORT`;
   const notes = ['Every host runs every flow. To use one host, set `hosts`.'];
   return { name: 'Node-RED', port: 1880, start, fields: { stopSignal: 'SIGINT' }, notes };
 };
@@ -154,6 +154,18 @@ const builtServers = [
   { name: 'Astro', builder: '@astrojs/node', file: 'dist/server/entry.mjs', port: 4321, env: { HOST: '0.0.0.0' } },
 ];
 
+/** These servers accept a form only if they know their own origin. */
+function notesOnForms(dir: string, { name, port }: Framework, domain: string | undefined): string[] {
+  // SvelteKit takes https and the Host header for its origin, which is right behind the proxy for each domain.
+  if (name === 'SvelteKit' && domain === undefined)
+    return [`Over plain HTTP, SvelteKit refuses forms with 403. Add \`ORIGIN: http://HOST:${port}\` to \`env\`.`];
+  if (name !== 'Astro' || domain === undefined) return [];
+  const config = ['js', 'mjs', 'ts', 'mts'].map((ending) => readProjectFile(dir, `astro.config.${ending}`)).join('\n');
+  if (config.includes('allowedDomains')) return [];
+  const setting = `security: {allowedDomains: [{hostname: '${domain}'}]}`;
+  return [`Behind a proxy, Astro refuses forms with 403. Add \`${setting}\` to its configuration.`];
+}
+
 const builtServer: Detect = (dir, _, isSource, domain) => {
   const { dependencies, devDependencies } = readPackageJson(dir) ?? {};
   const found = builtServers.find(
@@ -162,15 +174,13 @@ const builtServer: Detect = (dir, _, isSource, domain) => {
   );
   if (found === undefined) return null;
   const { name, port, file, env } = found;
-  // SvelteKit takes https and the Host header for its origin, which is right behind the proxy for each domain.
-  const origin = `Over plain HTTP, SvelteKit refuses forms with 403. Add \`ORIGIN: http://HOST:${port}\` to \`env\`.`;
   return {
     name,
     port,
     start: `node ${file}`,
     development: callOf('(?:astro|vite|nux[ti]) (?:dev|preview)'),
     fields: { health: '/', ...(env && { env }) },
-    notes: name === 'SvelteKit' && domain === undefined ? [origin] : [],
+    notes: notesOnForms(dir, found, domain),
   };
 };
 
