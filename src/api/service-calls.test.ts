@@ -181,6 +181,7 @@ it("the certificate decides whether a build is an operator's, and the audit log 
     { spec: shopSpec('1', { v: 2, built: { arch: 'x64' } }) },
     { recipe: { ...recipe, output: '../other' } },
     { recipe: { ...recipe, script: 'a\0b' } },
+    { recipe: { secrets: [], timeoutMs: 1 } },
     { recipe: { ...recipe, network: false } },
     { source: 'HEAD' },
   ])
@@ -229,7 +230,9 @@ it("the leader's commands and their results lose no field, and the audit log get
   const order: Required<BuildOrder> = {
     id: hash.slice(0, 16),
     spec: shopSpec('1', { v: 2, built: { arch: 'x64', output: 'dist', node: true } }),
+    rebuild: true,
     recipe: {
+      install: { script: 'npm ci', inputs: ['prisma'] },
       script: 'make PASSWORD=hunter2',
       output: 'dist',
       node: '22',

@@ -5,10 +5,15 @@
 import type { Platform } from './membership.ts';
 import type { ServiceSpec } from './services.ts';
 
-/** The manifest's settings for a build, with their defaults. */
+/** The manifest's settings for a build, with their defaults. It has `install`, `script` or both. */
 export interface BuildRecipe {
+  /**
+   * Runs before `script`, in the same directory, and sees only its inputs (project/install-inputs.ts). `inputs` has the
+   * files and directories that the manifest adds, relative to that directory. Needs protocol 5 and contract 4.
+   */
+  install?: { script: string; inputs: string[] };
   /** For `sh -e`, in the top directory of the source, or in the spec's `workspace`. */
-  script: string;
+  script?: string;
   /** The subdirectory that becomes the release. Default: all of it. */
   output?: string;
   /** The Node.js to fetch: a version, a semver range, `lts/*`, `lts/NAME` or `latest`. Default: none. */
@@ -27,7 +32,7 @@ export interface BuildRequest {
   recipe: BuildRecipe;
   /** The hash of the source. It is listed like a release, with this spec and a stamp, but has no links to data. */
   source: string;
-  /** Builds even if an earlier release can be reused. Default false. */
+  /** Builds even if an earlier release or installation can be reused. Default false. */
   rebuild?: boolean;
 }
 
@@ -43,7 +48,7 @@ export type BuildAdmission =
   | { ticket: BuildTicket };
 
 /** What the leader gives the build host, and its daemon the sandbox. */
-export interface BuildOrder extends Pick<BuildRequest, 'recipe' | 'source'> {
+export interface BuildOrder extends Pick<BuildRequest, 'recipe' | 'source' | 'rebuild'> {
   id: string;
   /** The request's spec with `built`. The release must have it, and may add only `dataDirectories`. */
   spec: ServiceSpec;

@@ -4,6 +4,7 @@
  * stamp.ts finishes it. pack-built.ts does the same for the output of a build. The other files here complete the draft and
  * look for mistakes. The same files and version give the same hash, whatever their times and umask.
  */
+
 import { existsSync, lstatSync, readdirSync, realpathSync, statSync } from 'node:fs';
 import { basename, join, posix, resolve } from 'node:path';
 import { stringify } from 'yaml';
@@ -13,6 +14,7 @@ import type { ServiceSpec } from '../ports/services.ts';
 import type { Progress } from '../ports/transfer.ts';
 import type { UnpackedArchive } from '../release/archive.ts';
 import { specPatterns } from '../release/service-spec.ts';
+import { wholeScript } from '../services/build-script.ts';
 import { addDataDirectories } from './data-directories.ts';
 import { cacheDirectory } from './digest-cache.ts';
 import { type Draft, follow, hashDraft } from './draft.ts';
@@ -190,7 +192,8 @@ async function packProject(project: string, options: FullOptions): Promise<Omit<
   const { build, environments, content } = loaded;
   const own = realpathSync(project);
   // An archive has no surroundings.
-  const { workspace, notes: workspaceNotes = [] } = build && archive === null ? chooseWorkspace(own, build.script) : {};
+  const { workspace, notes: workspaceNotes = [] } =
+    build && archive === null ? chooseWorkspace(own, wholeScript(build)) : {};
   const { root, path: home } = workspace ?? { root: own, path: '' };
   if (workspace) refuseHome(root, env);
   const manifest = workspace ? inWorkspace(loaded, home) : loaded.manifest;
@@ -238,8 +241,8 @@ async function packProject(project: string, options: FullOptions): Promise<Omit<
   });
 
   if (build !== undefined) {
-    notes.push(...notesOnGit(project, build.script));
-    notes.push(...checkPythonVersion(own, build.script, hostsOf(manifest, nodes)));
+    notes.push(...notesOnGit(project, wholeScript(build)));
+    notes.push(...checkPythonVersion(own, wholeScript(build), hostsOf(manifest, nodes)));
     const { node, notes: nodeNotes } = chooseNode(own, repository, build, root);
     const { node: _runtime, ...settings } = build;
     const { draft, ...found } = await draftSource(

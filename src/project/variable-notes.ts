@@ -1,6 +1,8 @@
 /** Names the variables whose absence no health check notices. A note never has a value. */
+
 import { existsSync } from 'node:fs';
 import { join, posix } from 'node:path';
+import { wholeScript } from '../services/build-script.ts';
 import type { BuildSettings } from './build-fields.ts';
 import { type Draft, follow } from './draft.ts';
 import { namesText } from './field-types.ts';
@@ -51,7 +53,7 @@ export async function notesOnPublicVariables(
   const settled = new Set([
     ...Object.keys(manifest.env),
     ...build.secrets,
-    ...[build.script, ...packages.map(({ scripts }) => scripts?.build ?? '')].flatMap(assignedIn),
+    ...[wholeScript(build), ...packages.map(({ scripts }) => scripts?.build ?? '')].flatMap(assignedIn),
     ...files.filter((file) => follow(draft, file) !== null).flatMap(namesIn),
   ]);
   const notes: string[] = [];

@@ -42,7 +42,7 @@ export function unbuiltRelease({ spec, source }: BuildRequest, arch = ''): Known
  * @param lastHost the node that built last, and so has the service's package caches
  */
 export function planBuild(request: BuildRequest, input: DeployInput, lastHost?: string): BuildPlan | Refusal[] {
-  const { recipe, source } = request;
+  const { recipe, source, rebuild } = request;
   const placed = manageable(scopeOfInput(input), input.members).filter((node) => matchesPlacement(input.hosts, node));
   const targets = placed.flatMap(({ nodeId, platform }) => (platform ? [{ ...platform, nodeId }] : []));
   const arch = targets[0]?.arch;
@@ -52,7 +52,7 @@ export function planBuild(request: BuildRequest, input: DeployInput, lastHost?: 
   const lacking = [...refuseMixed(request.spec.name, targets), ...refuseSecrets(request, input)];
   if (lacking.length > 0) return [...lacking, ...refusals.filter(({ code }) => code !== 'architecture')];
 
-  const { script, node } = recipe;
+  const { install, script, node } = recipe;
   const output = outputPath(request);
   const built = { arch, ...(output !== undefined && { output }), ...(node !== undefined && { node: true as const }) };
   const spec = { ...request.spec, built };
@@ -62,8 +62,22 @@ export function planBuild(request: BuildRequest, input: DeployInput, lastHost?: 
   const responding = placed.filter(({ nodeId, platform }) => platform !== undefined && input.reports.has(nodeId));
   return {
     // The leader never sees the source, so it cannot rely on the spec inside it.
-    key: digestOf({ source, spec, script, node, secrets: secrets.map((one) => [one.name, secretDigest(one)]) }),
-    order: { spec, recipe, source, hosts: [...platforms.values()].slice(0, platformsMax), bytesMax },
+    key: digestOf({
+      source,
+      spec,
+      install,
+      script,
+      node,
+      secrets: secrets.map((one) => [one.name, secretDigest(one)]),
+    }),
+    order: {
+      spec,
+      recipe,
+      source,
+      ...(rebuild && { rebuild }),
+      hosts: [...platforms.values()].slice(0, platformsMax),
+      bytesMax,
+    },
     secrets: secrets.length > 0 ? (input.secrets?.revision ?? '') : '',
     hosts: bestFirst(input, responding, lastHost),
     refusals,

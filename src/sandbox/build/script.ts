@@ -1,4 +1,5 @@
 /** Runs a build's script, and explains its failure. */
+
 import { randomUUID } from 'node:crypto';
 import { once } from 'node:events';
 import { readdirSync, readFileSync } from 'node:fs';
@@ -7,6 +8,7 @@ import { createTail } from '../../base/process-output.ts';
 import { realTimers, within } from '../../base/within.ts';
 import { ClusterError } from '../../errors.ts';
 import type { BuildRecipe } from '../../ports/builds.ts';
+import { wholeScript } from '../../services/build-script.ts';
 import { shellCodeOf } from '../one-off/serve.ts';
 import { preparePipes, type Surroundings, signalGroup } from '../one-off/streams.ts';
 import { adviseOn } from './advice.ts';
@@ -32,7 +34,7 @@ export async function runScript(recipe: BuildRecipe, options: ScriptOptions): Pr
   const { cwd, hidden, signal, log } = options;
   const id = randomUUID();
   const start = await preparePipes({ cwd, env: { ...options.env, CLAUDECLUSTER_BUILD: id } });
-  const { child, stdin, stdout, stderr } = start(['/bin/sh', '-c', launcher, recipe.script]);
+  const { child, stdin, stdout, stderr } = start(['/bin/sh', '-c', launcher, wholeScript(recipe)]);
   const kill = (): void => signalGroup(child, 'SIGKILL');
   const tail = createTail(32 * 1024);
   let isSending = false;

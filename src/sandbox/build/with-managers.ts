@@ -1,4 +1,5 @@
 /** Runs a build's script with the project's package managers, and reports what they left out. */
+
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { stripVTControlCharacters } from 'node:util';
@@ -8,6 +9,7 @@ import { type ManagerUse, notesOnLockFiles } from '../../project/choose-manager.
 import { namesText } from '../../project/field-types.ts';
 import { isCalledIn } from '../../project/package-managers.ts';
 import { readProjectFile } from '../../project/project.ts';
+import { wholeScript } from '../../services/build-script.ts';
 import type { BuildCache } from './cache.ts';
 import { findUses, keepManagers, offerManagers } from './managers.ts';
 import { redirectYarnLock } from './registry.ts';
@@ -28,15 +30,16 @@ export async function runWithManagers(
   options: ScriptOptions,
 ): Promise<string[]> {
   const { cwd, env, signal } = options;
+  const { install: _, ...limits } = recipe;
   const shell = (script: string, changes: Partial<ScriptOptions> = {}): Promise<boolean> =>
-    runScript({ ...recipe, script }, { ...options, ...changes }).then(
+    runScript({ ...limits, script }, { ...options, ...changes }).then(
       () => true,
       (thrown: unknown) => (signal.aborted ? Promise.reject(thrown) : false),
     );
-  const uses = findUses(recipe.script, cwd, top);
-  const notes = notesOnLockFiles(uses, recipe.script);
+  const uses = findUses(wholeScript(recipe), cwd, top);
+  const notes = notesOnLockFiles(uses, wholeScript(recipe));
   const hasNode = recipe.node !== undefined;
-  if (hasNode) notes.push(...(await offerManagers(recipe.script, cwd, { uses, cache, shell })));
+  if (hasNode) notes.push(...(await offerManagers(wholeScript(recipe), cwd, { uses, cache, shell })));
 
   // The advice is about the user's files, and pnpm 11 writes to the build's copy.
   const settings = uses.map(({ root }) =>
@@ -55,7 +58,7 @@ export async function runWithManagers(
   restoreLock();
 
   // A query knows nothing of these flags.
-  const hasOwnPolicy = /--(ignore|dangerously-allow-all)-scripts(?!=false)/.test(recipe.script);
+  const hasOwnPolicy = /--(ignore|dangerously-allow-all)-scripts(?!=false)/.test(wholeScript(recipe));
   const skipped: string[] = [];
   for (const [at, use] of uses.entries()) {
     let answer = '';
@@ -63,7 +66,8 @@ export async function runWithManagers(
       if (answer.length < searchedLengthMax) answer += text;
     };
     const { query } = use.manager.skippedScripts;
-    if (query && !hasOwnPolicy && hasInstalled(use, recipe.script)) await shell(query, { cwd: use.root, log: collect });
+    if (query && !hasOwnPolicy && hasInstalled(use, wholeScript(recipe)))
+      await shell(query, { cwd: use.root, log: collect });
     skipped.push(...describeSkipped(use, stripVTControlCharacters(`${output}\n${answer}`), settings[at] ?? ''));
   }
   if (failure) {

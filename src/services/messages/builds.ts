@@ -13,22 +13,27 @@ export const platformsMax = 32;
 /** It names a unit and a directory on the build host. */
 export const buildIdSchema = z.string().regex(/^[0-9a-f]{16}$/, '16 lower-case hex digits');
 
+const script = z
+  .string()
+  .min(1)
+  .max(recipeLimits.scriptLength)
+  .refine((text) => !text.includes('\0'), 'no NUL character');
+
 /** An unknown setting is refused, because the caller relies on its effect. */
-const recipe: z.ZodType<BuildRecipe> = z.strictObject({
-  script: z
-    .string()
-    .min(1)
-    .max(recipeLimits.scriptLength)
-    .refine((text) => !text.includes('\0'), 'no NUL character'),
-  output: z.string().refine(isDataPath, 'a relative path inside the source').exactOptional(),
-  node: z
-    .string()
-    .regex(/^[ -~]{1,200}$/, 'a version or a range of Node.js')
-    .exactOptional(),
-  secrets: z.array(secretNameSchema).max(maxSecrets),
-  timeoutMs: z.int().min(1).max(recipeLimits.timeoutMs),
-  memoryBytes: z.int().positive().exactOptional(),
-});
+const recipe: z.ZodType<BuildRecipe> = z
+  .strictObject({
+    install: z.strictObject({ script, inputs: z.array(z.string().min(1).max(255)).max(64) }).exactOptional(),
+    script: script.exactOptional(),
+    output: z.string().refine(isDataPath, 'a relative path inside the source').exactOptional(),
+    node: z
+      .string()
+      .regex(/^[ -~]{1,200}$/, 'a version or a range of Node.js')
+      .exactOptional(),
+    secrets: z.array(secretNameSchema).max(maxSecrets),
+    timeoutMs: z.int().min(1).max(recipeLimits.timeoutMs),
+    memoryBytes: z.int().positive().exactOptional(),
+  })
+  .refine((one) => one.install !== undefined || one.script !== undefined, '`install` or `script`');
 
 export const buildRequestSchema: z.ZodType<BuildRequest> = z.object({
   spec: specSchema.refine(
@@ -54,6 +59,7 @@ export const buildOrderSchema: z.ZodType<BuildOrder> = z.object({
   spec: specSchema,
   recipe,
   source: hash,
+  rebuild: z.boolean().exactOptional(),
   hosts: z.array(buildTarget).max(platformsMax),
   bytesMax: count,
 });
