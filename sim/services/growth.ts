@@ -59,6 +59,7 @@ function measure(hosts: number, soakMs: number, printsTrace: boolean): Deploymen
   const { proc, deployments } = required(world.leader ?? undefined, 'leader');
   const before = { atMs: sched.now(), calls: proc.calls };
   const request = { service, action: 'deploy', release: hash, by: 'bench', isOperator: true } as const;
+  checker.requests.set(request.by, request);
   sched.after(proc, 0, () => {
     deployments.control.start(request).catch((thrown: unknown) => world.violate('progress', String(thrown)));
   });
