@@ -210,7 +210,21 @@ const domainMutants: Mutant[] = [
     '(record.revertBegun || beside?.healthyAfterMs !== undefined)',
     'true',
   ]),
-  mutant('all hosts switch together with the first', 'one host first', [planOverlap, ' && hasCommit)', ')']),
+  mutant('all hosts switch together with the first', 'one host first', [
+    planOverlap,
+    ' && (hasCommit || deployment.urgent)',
+    '',
+  ]),
+  mutant('an urgent rollback takes one host first', 'urgent rollback', [
+    planOverlap,
+    'hasCommit || deployment.urgent',
+    'hasCommit',
+  ]),
+  mutant('an urgent rollback switches while a host still starts', 'healthy everywhere', [
+    planOverlap,
+    '? starting : (silent',
+    '? undefined : (silent',
+  ]),
   mutant('hosts switch together despite atOnce', 'atOnce', [
     planOverlap,
     'active.length < options.maxUnavailableWorkers',

@@ -16,6 +16,10 @@ export const isOverlapping = (release: Release | undefined): boolean =>
 /** What has happened in the running deployment of a service. */
 interface Progress {
   id: string;
+  /** It is a rollback in which all hosts switch together. */
+  isUrgent: boolean;
+  /** The hosts that this or another change has held since its start. */
+  held: Set<Instance>;
   /** The hosts that have been healthy and within the leader's reach from before its start until now. */
   steady: Set<Instance>;
   /** The process that served on each host at its start. */
@@ -52,7 +56,9 @@ export class SimOverlapChecker implements OverlapChecker {
     const old = new Map(all.flatMap((one) => (one.app === null ? [] : [[one, one.app] as const])));
     const steady = new Set(all.filter((one) => this.isSteady(one) && isAnnouncedHealthy(one)));
     const sets = { asked: new Set<Instance>(), proven: new Set<Instance>(), switched: new Set<Instance>() };
-    this.running.set(service, { id, steady, old, ...sets, committed: new Set() });
+    const isUrgent = deployment?.action === 'rollback' && this.isPlainReturn(service, target.buildHash);
+    if (isUrgent) world.count('urgent rollback');
+    this.running.set(service, { id, isUrgent, held: new Set(), steady, old, ...sets, committed: new Set() });
   }
 
   ends({ service }: UpdateRecord): void {
@@ -66,6 +72,7 @@ export class SimOverlapChecker implements OverlapChecker {
       if (routed !== undefined) this.routedAtMs.set(routed, this.nowMs);
       const progress = this.running.get(service);
       if (!this.isSteady(instance) && !progress?.switched.has(instance)) progress?.steady.delete(instance);
+      if (progress?.isUrgent && host.daemon?.node.heldBy()) progress.held.add(instance);
       this.steadiness.set(instance, { app, daemon: host.daemon });
     }
   }
@@ -98,7 +105,8 @@ export class SimOverlapChecker implements OverlapChecker {
     const record = world.checker.running.get(service);
     if (progress?.id !== updateId || release !== record?.target.buildHash || record.revertBegun) return;
     const other = [...progress.switched].find((one) => one !== instance && one.checker.trial?.updateId === updateId);
-    if (progress.committed.size === 0 && other !== undefined && progress.steady.has(other) && isInReach(other))
+    const needsProof = progress.committed.size === 0 && !progress.isUrgent;
+    if (needsProof && other !== undefined && progress.steady.has(other) && isInReach(other))
       world.violate('one host first', `${name} switches while ${other.name} has not proved the release`);
     this.switches(instance, progress);
   }
@@ -107,6 +115,12 @@ export class SimOverlapChecker implements OverlapChecker {
     const { app, proxy, name, service } = instance;
     const progress = this.running.get(service);
     if (progress?.id === updateId) progress.committed.add(instance);
+    if (progress?.id === updateId && progress.isUrgent && this.world.hasNoFaults) {
+      const hasBegun = (one: Instance): boolean =>
+        progress.switched.has(one) || progress.held.has(one) || Boolean(one.host.daemon?.node.heldBy());
+      const left = [...progress.proven].find((one) => progress.steady.has(one) && !hasBegun(one));
+      if (left !== undefined) this.world.violate('urgent rollback', `${name} commits while ${left.name} still waits`);
+    }
     if (isOverlapping(app?.release) && proxy.route?.serves !== app?.unit)
       this.world.violate('P4', `${name} commits a process that has not had the traffic`);
   }
@@ -181,6 +195,13 @@ export class SimOverlapChecker implements OverlapChecker {
         'healthy everywhere',
         `${name} switches before the release was healthy beside on ${unproven.host.id}`,
       );
+  }
+
+  /** It repeats the product's rule on purpose. No simulated rollback has `--canary` or `--again`. */
+  private isPlainReturn(service: string, target: string): boolean {
+    const { previous, current } = this.world.definition(service) ?? {};
+    const hasAtOnce = [target, current].some((hash) => this.world.releases.get(hash ?? '')?.spec.atOnceGiven);
+    return !hasAtOnce && (target === previous || target === current);
   }
 
   private get nowMs(): number {

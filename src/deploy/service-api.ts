@@ -180,6 +180,8 @@ export interface DeployPlan {
   /** With a domain: the addresses of the service afterwards, and whether `web` starts beside the old process. */
   urls?: string[];
   overlap?: boolean;
+  /** A rollback in which all hosts switch together. */
+  urgent?: true;
   /** With `quorum`. `together` are the members that change at once, because there is no quorum. */
   quorum?: { members: number; needed: number; stepDown: boolean; together: string[] };
   /** Present if it pauses for an operator's approval. */

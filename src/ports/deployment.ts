@@ -52,11 +52,13 @@ export interface Deployment {
   domains?: string[];
   /** `web` starts beside the old process on all hosts, before the first one switches (design/traffic.md). */
   overlap?: true;
+  /** A rollback in which all hosts that respond switch together. A leader before 0.6.0 still takes one host first. */
+  urgent?: true;
   /** Its release could overlap, but obeys the `overlap: false` of a later one. */
   inPlace?: true;
   /** Present once those starts have begun. `healthyAfterMs` is the time until all of them were healthy. */
   beside?: { healthyAfterMs?: number };
-  /** The host that committed first in a deployment that overlaps. */
+  /** The host that committed first in a deployment that overlaps, unless it is urgent. */
   provenBy?: string;
   /** The addresses of the service after this deployment. */
   urls?: string[];

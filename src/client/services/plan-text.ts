@@ -81,11 +81,12 @@ function unchangedLines(plan: DeployPlan): Line[] {
 }
 
 /** How a deployment that overlaps proceeds. A note explains any other way. */
-function overlapText({ isNew, atOnce, order }: DeployPlan): string {
+function overlapText({ isNew, atOnce, order, urgent }: DeployPlan): string {
   const others = order.filter(({ does }) => does === 'change').length - 1;
   const start = isNew ? 'It starts on all hosts at once' : 'It starts beside the old process';
   const rest = atOnce >= others ? 'the others together' : `the others ${atOnce} at a time`;
-  return `${start} and gets requests once it is healthy${others === 0 ? '' : `: on one host first, then on ${rest}`}.`;
+  const where = urgent ? 'all hosts together' : `one host first, then on ${rest}`;
+  return `${start} and gets requests once it is healthy${others === 0 ? '' : `: on ${where}`}.`;
 }
 
 function stepLines(plan: DeployPlan, { canary, canaryMs, canaryShare }: DeployOptions): Line[] {
@@ -154,12 +155,11 @@ function detailLines(plan: DeployPlan): Line[] {
   ]);
   const hasWeb = plan.processes?.some(({ name }) => name === webProcess) ?? true;
   const serving = hasWeb ? `; ${hostsText(plan.keepServing)} will keep serving` : '';
+  const first = plan.overlap && !plan.urgent ? 'One host, then up to ' : '';
   return [
     ...table(['#', 'HOST', 'STATE', 'CURRENT', 'ACTION'], rows, '  '),
     [],
-    ...(plan.quorum
-      ? []
-      : [line(`${plan.overlap ? 'One host, then up to ' : ''}${hostsText(plan.atOnce)} at a time${serving}.`)]),
+    ...(plan.quorum ? [] : [line(`${first}${hostsText(plan.atOnce)} at a time${serving}.`)]),
     [span('Plan hash: '), span(plan.planHash, 'bold')],
   ];
 }

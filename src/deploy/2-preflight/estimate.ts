@@ -3,6 +3,7 @@ import type { RotationTiming } from '../../ports/deployment.ts';
 import { changeOn, type DeployInput, releaseFor } from '../1-gather/input.ts';
 import { guessPace, roundsOf, sum, waitsMs, wavesOf } from '../model/pace.ts';
 import type { DeployPlan, PlannedHost } from '../service-api.ts';
+import { isUrgent } from './overlap.ts';
 
 /** The bytes that each of these hosts lacks, without the hosts that have the release. */
 export function bytesToSend(input: DeployInput, changed: PlannedHost[]): number[] {
@@ -25,7 +26,9 @@ export function expectedMsOf(
   const changed = order.filter(({ does }) => does === 'change');
   const retiring = order.filter(({ does }) => does === 'retire').length;
   const sent = bytesToSend(input, changed);
-  const isStaged = sent.length > 0 || (changed.length > 0 && ['deploy', 'rollback'].includes(request.action));
+  const urgent = isUrgent(input);
+  const isStaged =
+    sent.length > 0 || (!urgent && changed.length > 0 && ['deploy', 'rollback'].includes(request.action));
   const transferMs = sent.length === 0 ? 0 : (1000 * sum(sent)) / sent.length / pace.bytesPerS;
   const stopMs = (rotation?.drainMs ?? 0) + guessPace(target.settings).startMs + pace.restMs;
   const ends = request.action === 'stop' || request.action === 'remove';
@@ -37,7 +40,7 @@ export function expectedMsOf(
     (isStaged ? roundsOf(sent.length, sources.length) * (pace.checkMs + transferMs) : 0) +
       (jobs.length > 0 ? pace.jobsMs : 0) +
       (startsOnce ? pace.startMs : 0) +
-      wavesOf(changed.length, atOnce, overlap) * waveMs +
+      wavesOf(changed.length, atOnce, overlap && !urgent) * waveMs +
       retiring * stopMs +
       (changed.length + retiring > 1 || request.options?.canaryShare ? (request.options?.canaryMs ?? 0) : 0),
   );

@@ -86,6 +86,7 @@ function optionalPartsOf(input: DeployInput, plan: DeployPlan): Partial<Deployme
   if (input.domains !== undefined) parts.domains = input.domains;
   if (plan.urls !== undefined) parts.urls = plan.urls;
   if (plan.overlap) parts.overlap = true;
+  if (plan.urgent) parts.urgent = true;
   if (inheritsInPlace(input)) parts.inPlace = true;
   const quorum = quorumOfInput(input);
   if (quorum !== undefined) parts.quorum = quorum;
@@ -175,7 +176,7 @@ function optionsOf(
   };
 }
 
-function tasksOf(input: DeployInput, { order, action }: DeployPlan): HostTask[] {
+function tasksOf(input: DeployInput, { order, action, urgent }: DeployPlan): HostTask[] {
   const nodes = new Map(input.members.map((node) => [node.nodeId, node]));
   return order.flatMap(({ nodeId, state, does, from: installed }) => {
     if (state === 'offline') return [];
@@ -186,12 +187,14 @@ function tasksOf(input: DeployInput, { order, action }: DeployPlan): HostTask[] 
     // A start or a restart delivers the secrets again, which repairs a damaged copy.
     const isIntact = state !== 'stopped' || !input.secrets?.revision;
     const hasSecrets = action === 'restart' ? report?.secrets === undefined : isIntact && !lacksSecrets(input, report);
-    const isOnDisk = to === emptyRelease || (to === from.buildHash && hasSecrets);
+    const node = nodes.get(nodeId);
+    const beside = node && besideNotesOf(input, node, from.buildHash, to);
+    // The start beside verifies the copy anyway.
+    const hasRelease = to === from.buildHash || (urgent && beside?.beside && report?.staged.includes(to));
+    const isOnDisk = to === emptyRelease || (hasRelease && hasSecrets);
     const secrets = report?.secrets === undefined ? {} : { secretsBefore: report.secrets.committed };
     const phase = does === 'nothing' ? 'skipped' : isOnDisk ? 'staged' : 'pending';
-    const node = nodes.get(nodeId);
     const task = newTask({ nodeId, address: node?.address ?? '', from, to, phase });
-    const beside = node && besideNotesOf(input, node, from.buildHash, to);
     return [{ ...task, ...secrets, ...beside, stateBefore: state, ...(report?.web && { webBefore: report.web }) }];
   });
 }

@@ -31,6 +31,18 @@ export function inheritsInPlace(input: DeployInput): boolean {
 export const overlapsIn = (input: DeployInput): boolean =>
   input.target.settings.overlaps === true && restartsWeb(input) && !inheritsInPlace(input);
 
+/**
+ * Whether all hosts switch together. The previous release has served already, so no host has to prove it while the
+ * others keep a bad one. After an aborted deployment, that release is still the current one.
+ */
+export function isUrgent(input: DeployInput): boolean {
+  const { request, definition, target, blocked } = input;
+  if (request.action !== 'rollback' || definition === null || blocked !== null || !overlapsIn(input)) return false;
+  const hasCanary = request.options?.canary || request.options?.canaryMs;
+  const hasAtOnce = [target, findRelease(definition, definition.current)].some((one) => one?.settings.atOnceGiven);
+  return !hasCanary && !hasAtOnce && [definition.previous, definition.current].includes(target.version.buildHash);
+}
+
 /** Whether the proxy holds or forwards the requests while `web` restarts in place. */
 export const isBehindProxy = ({ domains, target }: DeployInput): boolean =>
   domains !== undefined && target.settings.domain !== undefined;

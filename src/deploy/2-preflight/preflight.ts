@@ -24,7 +24,7 @@ import { bytesToSend, expectedMsOf } from './estimate.ts';
 import { isForeign } from './host-system.ts';
 import { notesOf } from './notes.ts';
 import { floorOn, isBelowFloor, plannedOneWay } from './one-way.ts';
-import { isBehindProxy, overlapsIn } from './overlap.ts';
+import { isBehindProxy, isUrgent, overlapsIn } from './overlap.ts';
 import { plannedProcesses, plannedWeb, runsProcess, sparesWeb } from './plan-processes.ts';
 import { refuseDeployment } from './refusals.ts';
 
@@ -103,6 +103,7 @@ export function preflight(input: DeployInput): DeployPlan {
     ...(process && { process }),
     ...(oneWay && { oneWay }),
     ...((overlap || domains) && { overlap }),
+    ...(isUrgent(input) && { urgent: true }),
     ...(domains &&
       !ends && {
         urls: urlsOf(

@@ -9,7 +9,7 @@ import { noteAwait, type Timers, waitsAt } from '../../rollout/timers.ts';
 import { emptyRelease, emptyReleaseRef } from '../../services/base-directory.ts';
 import type { InstanceReport, JobStatus } from '../../services/messages.ts';
 import { asksToStop, endsWithJob, jobCandidates, latestJob } from '../4-plan/plan-job.ts';
-import { type DeploymentsDeps, isOnline, pollReports, readNodes, reportTimeoutMs, summaryOf } from '../hosts.ts';
+import { type DeploymentsDeps, isOnline, readNodes, reportTimeoutMs, summaryOf } from '../hosts.ts';
 import { isUnfinished, jobMoments } from '../model/jobs.ts';
 import { reportedWeb, summarisedWeb } from '../model/processes.ts';
 import {
@@ -33,6 +33,7 @@ import {
 } from '../model/task-rules.ts';
 import { createBystanderObserver } from './observe-requests.ts';
 import { createReportCache } from './report-cache.ts';
+import { createPoller } from './silent-hosts.ts';
 
 /** Maximum number of deployed hosts that are polled because they are suspect, and because they are recent. */
 const maxRechecked = 8;
@@ -49,6 +50,7 @@ export function createInstanceObserver(deps: DeploymentsDeps, service: string): 
   const observeJob = createJobObserver(deps);
   const observeBystanders = createBystanderObserver(deps);
   const cache = createReportCache();
+  const poll = createPoller(deps);
   return async (timers, record, busy) => {
     const [members, leadership] = await Promise.all([readNodes(deps), raft.leadership()]);
     const wanted = hostsToPoll(record, members, timers);
@@ -58,9 +60,8 @@ export function createInstanceObserver(deps: DeploymentsDeps, service: string): 
     );
     const askedAtMs = clock.nowMs();
     const known = cache.valid({ record, timers, nodes: needed, wanted, nowMs: askedAtMs });
-    const { reports, errors } = await pollReports(
-      deps,
-      service,
+    const { reports, errors } = await poll(
+      record,
       needed.filter(({ nodeId }) => !known.has(nodeId)),
     );
     cache.note(record, reports, askedAtMs);

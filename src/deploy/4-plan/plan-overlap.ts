@@ -2,6 +2,7 @@
  * The planner's rules for a deployment that overlaps (design/traffic.md). Pure.
  * `web` starts beside the old process on all hosts, and must be healthy everywhere. Then one host switches its traffic
  * and soaks, and the others follow together. At the end, every process that does not serve stops.
+ * In an urgent rollback, all hosts that respond switch together.
  * The hosts' reports say what runs beside, so starts and stops are not recorded, and any leader can repeat them.
  */
 
@@ -176,8 +177,10 @@ export function planFirstSwitch(
   const ready = tasks.filter((_, at) => steps[at] === null);
   const next = ready.find(({ nodeId }) => isDown(observedWeb(findNode(observation, nodeId)))) ?? ready[0];
   if (next !== undefined && (record.revertBegun || beside?.healthyAfterMs !== undefined)) return { next };
-  // The wait for a silent host has a limit, so it says more.
-  const wait = needed.find((step) => step.kind === 'await' && step.key !== 'beside') ?? needed[0];
+  // The wait for a silent host has a limit, so it says more. An urgent rollback needs only the hosts that respond.
+  const silent = needed.find((step) => step.kind === 'await' && step.key !== 'beside');
+  const starting = needed.find((step) => step.kind === 'await' && step.key === 'beside');
+  const wait = record.deployment.urgent && next !== undefined ? starting : (silent ?? starting);
   if (wait?.kind === 'await' && wait.key === 'beside') return { ...wait, waiting: { ...wait.waiting, nodeId: null } };
   const times = ready.map(({ nodeId }) => findNode(observation, nodeId)?.instance?.beside?.forMs ?? 0);
   return wait ?? { kind: 'overlap', healthyAfterMs: Math.round(Math.max(...times)) };
@@ -195,7 +198,7 @@ export function planNextSwitch(
   if (!revertBegun && (!hasBegun || isPaused(record))) return null;
   const busy = busyNodes(observation);
   const idle = record.tasks.filter(({ nodeId, phase }) => phase === 'staged' && !busy.has(nodeId));
-  const hasRoom = revertBegun || (active.length < options.maxUnavailableWorkers && hasCommit);
+  const hasRoom = revertBegun || (active.length < options.maxUnavailableWorkers && (hasCommit || deployment.urgent));
   for (const task of idle) {
     const host = startsBeside(record, task) ? hostOf(observation, record, task) : null;
     if (host === null) continue;
@@ -205,7 +208,7 @@ export function planNextSwitch(
   }
   // A host without `web` may have other processes, so one of those proves the release for the rest.
   const isProven = record.tasks.some((task) => task.phase === 'committed' && !startsBeside(record, task));
-  const mayJoin = revertBegun || isProven || active.every((task) => startsBeside(record, task));
+  const mayJoin = revertBegun || deployment.urgent || isProven || active.every((task) => startsBeside(record, task));
   const next = hasRoom && mayJoin ? idle.find((task) => interruptsNoWeb(observation, record, task)) : undefined;
   return next === undefined ? null : { next };
 }

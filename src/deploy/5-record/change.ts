@@ -56,9 +56,11 @@ export const deploymentChangeRules: ChangeRules<DeploymentRecord, ServiceObserva
     let record = change.record.revertBegun && !before.revertBegun ? noteRevert(before, change.record) : change.record;
     // A job's own state says what runs, and a write of its output must not end the wait for it.
     if (record.intent?.kind === 'job') record = { ...record, intent: before.intent, waiting: before.waiting };
-    const { overlap, provenBy } = record.deployment;
+    const { overlap, urgent, provenBy } = record.deployment;
     const proof =
-      overlap && provenBy === undefined ? record.tasks.find(({ phase }) => phase === 'committed') : undefined;
+      overlap && !urgent && provenBy === undefined
+        ? record.tasks.find(({ phase }) => phase === 'committed')
+        : undefined;
     if (proof !== undefined) record = { ...record, deployment: { ...record.deployment, provenBy: proof.nodeId } };
     const quarantine = reasonToBlock(record);
     if (quarantine !== null) record = { ...record, deployment: { ...record.deployment, blocked: true } };

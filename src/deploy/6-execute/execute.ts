@@ -2,7 +2,7 @@
 
 import { createLimiter } from '../../base/queue.ts';
 import { withLabels } from '../../cluster/members/labels.ts';
-import { asClusterError, ClusterError } from '../../errors.ts';
+import { asClusterError, ClusterError, isTransient } from '../../errors.ts';
 import type { BesideStep, JobStep } from '../../ports/deployment.ts';
 import type { Outcomes } from '../../ports/traffic.ts';
 import { asRetry, attempt, bestEffort, failureFrom } from '../../rollout/attempt.ts';
@@ -77,7 +77,10 @@ function createStepExecutor(deps: GatherDeps, assigner: Assigner): DeploymentStr
       case 'startBeside':
         return failIfRefused(deps, host, async () => {
           if (record.deployment.assigns) await assigner.beforeStartBeside(record, task, limits);
-          await startBeside(deps, host, step);
+          await startBeside(deps, host, step).catch(async (thrown: unknown) => {
+            if (!(await stageAfterRefusal(deps, host, thrown))) throw thrown;
+            await startBeside(deps, host, step);
+          });
         });
       case 'share': {
         const request = {
@@ -170,6 +173,23 @@ function stage(deps: GatherDeps, host: Host, step: Extract<DeploymentStep, { kin
     return bytes;
   };
   return outcomeOfStaging(step, deps, prepare, checkLogAdvice(record, task.nodeId));
+}
+
+/**
+ * An urgent rollback skips the staging, which would have replaced a damaged copy of the release or of its secrets.
+ * Returns true if it has made up for that.
+ */
+async function stageAfterRefusal(deps: GatherDeps, host: Host, thrown: unknown): Promise<boolean> {
+  const { urgent, sources = [] } = host.record.deployment;
+  const { nodeId, address, direction, to: release } = host.task;
+  const { code } = asClusterError(thrown);
+  if (!urgent || direction === 'back' || isTransient(code) || code === 'stale-epoch') return false;
+  const nodes = [{ nodeId, address }];
+  for (const from of sources) {
+    const outcome = await stage(deps, host, { kind: 'stage', nodes, release, from, attempt: 1, patient: false });
+    if (outcome.kind === 'staged' && outcome.results.every(({ failure }) => failure === null)) return true;
+  }
+  return false;
 }
 
 /** Only `hosts` entitles a node to secrets. Reporting an instance does not (P9). */
