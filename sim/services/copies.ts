@@ -4,6 +4,7 @@
  */
 import { createDisk, quietly } from '../../src/base/files.ts';
 import { ClusterError } from '../../src/errors.ts';
+import { hasMarks } from '../../src/guard/service/damage.ts';
 import type { ServiceReleases } from '../../src/guard/service/ports.ts';
 import { unmarkDamaged } from '../../src/guard/trial/release-integrity.ts';
 import { errnoError } from '../world/disk.ts';
@@ -84,13 +85,19 @@ export class SimCopies implements Copies {
     };
   }
 
-  /** Hashes the files that it links or has, and replaces damaged ones in all releases. */
+  /** Replaces the damaged files that it notices, in all releases. It hashes a linked file only if it has a reason. */
   private async import(proc: Proc, hash: string): Promise<void> {
     const { world, base, disk: own } = this.instance;
     const isSlow = world.copies === 'damaged';
     if (isSlow) {
       world.reach('import', this.instance);
       await world.sched.later(proc, world.slowWork.pick([5, 50, 700]), () => {});
+    }
+    const linksDamage = this.damage.get('shared')?.isHidden && !this.instance.has(hash) && !hasMarks(base);
+    if (linksDamage && this.all().length > 0) {
+      world.count('linked a damaged file');
+      this.everDamaged.add(hash);
+      return this.add(hash, `${hash}.partial`);
     }
     const damaged = this.all().filter((one) => !this.isIntact(one));
     if (own.full && damaged.length > 0) throw errnoError('ENOSPC', hash);

@@ -1,6 +1,6 @@
 /**
  * Builds a service's release from what receive.ts wrote, and from the service's earlier releases (design/releases.md).
- * On an installed host root runs this. It trusts none of these files, and hashes each one that enters the release.
+ * On an installed host root runs this. It trusts nothing that was received, and hashes each file that it writes.
  */
 import {
   chmodSync,
@@ -28,10 +28,10 @@ import { bytesOfEntries, diskError, requireDiskSpace } from './disk-space.ts';
 import { readList } from './hash.ts';
 import { admitList, blockBytes, decodeWanted, incomingFiles, listBytesMax, wantedBytesMax } from './incoming.ts';
 import { findIntactRelease, placeRelease } from './install.ts';
-import { type ListEntry, pathIn, type ReleaseList, readListed, shownPath, treeOf } from './list.ts';
-import { checkServiceTree, serviceOfBase } from './service-tree.ts';
-import { partialPath, releaseHashes, releasePath } from './store.ts';
-import { earlierLists, isIntact, matchesList } from './stored-list.ts';
+import { type ListEntry, listPath, pathIn, type ReleaseList, readListed, shownPath, treeOf } from './list.ts';
+import { checkServiceTree, readSpec, serviceOfBase } from './service-tree.ts';
+import { isDirectory, partialPath, releaseHashes, releasePath } from './store.ts';
+import { earlierLists, isIntact, looksIntact, matchesList } from './stored-list.ts';
 import { discard } from './trash.ts';
 import { syncDirectory, syncFile } from './tree.ts';
 import { inSlices, serviceStampFile, toRead } from './tree-hash.js';
@@ -46,6 +46,8 @@ export interface AssembleOptions {
   reserveBytes?: number | undefined;
   /** Whether releases may share files. Only releases that no application can write to may do so. */
   share: boolean;
+  /** The earlier releases count as intact, so `lstat` suffices for a file that is linked. Default false. */
+  trustsLstat?: boolean;
   /** Opens a received file for reading. Default: as this user. */
   open?(path: string): number;
 }
@@ -87,7 +89,12 @@ export async function assembleRelease(options: AssembleOptions): Promise<void> {
     }
     contents = open(paths.contents);
     const buffer = Buffer.allocUnsafe(blockBytes / 4);
-    await assemble(options, { base, dir, list, pending: new Map(), contents, offsets, damaged: new Map(), buffer });
+    // A release that arrives again is a repair.
+    const trustsLstat = options.trustsLstat === true && !(await isDirectory(releasePath(base, hash)));
+    await assemble(
+      { ...options, trustsLstat },
+      { base, dir, list, pending: new Map(), contents, offsets, damaged: new Map(), buffer },
+    );
   } catch (thrown) {
     await discard(base, dir).catch(() => {});
     if (thrown instanceof ClusterError || (thrown instanceof Error && 'syscall' in thrown))
@@ -108,7 +115,8 @@ function readAtMost(fd: number, bytesMax: number): Buffer {
   }
 }
 
-async function assemble({ share, reserveBytes }: AssembleOptions, build: Build): Promise<void> {
+async function assemble(options: AssembleOptions, build: Build): Promise<void> {
+  const { share, reserveBytes, trustsLstat = false } = options;
   const { base, dir, list, pending, offsets } = build;
   const requireSpace = (entries: ListEntry[]): Promise<void> =>
     requireDiskSpace(base, reserveBytes, bytesOfEntries(entries), entries.length);
@@ -117,7 +125,7 @@ async function assemble({ share, reserveBytes }: AssembleOptions, build: Build):
   await discard(base, dir);
   await inSlices(createSkeleton(build));
   for await (const earlier of share ? earlierLists(base, [list.hash]) : []) {
-    await inSlices(linkUnchanged(build, earlier));
+    await inSlices(linkUnchanged(build, earlier, trustsLstat));
     if ([...pending.values()].every(isReceived)) break;
   }
   await requireSpace([...pending.values()]);
@@ -135,6 +143,8 @@ async function assemble({ share, reserveBytes }: AssembleOptions, build: Build):
   writeStamp(join(dir, serviceStampFile), list);
   const tree = treeOf(list);
   const version = checkServiceTree(serviceOfBase(base) ?? '', dir, tree);
+  if (trustsLstat && (build.damaged.size > 0 || !(await inSlices(hasIntactWritable(build)))))
+    return assemble({ ...options, trustsLstat: false }, build);
   const { hash, totalBytes } = list;
   await placeRelease(base, { hash, path: dir, version, totalBytes, inodes: tree.entries.length + 2, tree }, list);
   if (build.damaged.size > 0) await repairSharedFiles(build);
@@ -152,22 +162,36 @@ function* createSkeleton({ dir, list, pending }: Build): Generator<unknown, void
 
 /** Mode and time belong to the inode, so they must be equal too. */
 function* linkUnchanged(
-  { base, dir, pending, damaged, buffer }: Build,
+  { base, dir, pending, offsets, damaged, buffer }: Build,
   earlier: ReleaseList,
+  trustsLstat: boolean,
 ): Generator<unknown, void> {
   const from = releasePath(base, earlier.hash);
   for (const { path, content, mode, mtimeS } of earlier.entries) {
     const entry = pending.get(path);
     if (entry?.content !== content || entry.mode !== mode || entry.mtimeS !== mtimeS) continue;
     const file = pathIn(from, path);
-    if (yield* isIntact(file, entry, buffer)) {
+    // The receiver may have fetched the content because it found this file damaged.
+    if (trustsLstat && !offsets.has(content) ? looksIntact(file, entry) : yield* isIntact(file, entry, buffer)) {
       // Without hard links, or above their limit, the file is copied later.
       quietly(() => {
         linkSync(file, pathIn(dir, path));
         pending.delete(path);
       });
     } else quietly(() => damaged.set(path, new Set([...(damaged.get(path) ?? []), inodeOf(file)])));
+    yield;
   }
+}
+
+/** The `writable` directories are copied next, and no later hash or repair reaches that copy. */
+function* hasIntactWritable({ dir, list, offsets, buffer }: Build): Generator<unknown, boolean> {
+  for (const prefix of readSpec(dir)?.writable?.map((path) => `${listPath(path)}/`) ?? []) {
+    for (const entry of list.entries) {
+      if (entry.kind !== 'file' || !entry.path.startsWith(prefix) || offsets.has(entry.content)) continue;
+      if (!(yield* isIntact(pathIn(dir, entry.path), entry, buffer))) return false;
+    }
+  }
+  return true;
 }
 
 const inodeOf = (file: string | Buffer): bigint => lstatSync(file, { bigint: true }).ino;

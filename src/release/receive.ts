@@ -32,7 +32,7 @@ import {
 } from './incoming.ts';
 import { encodeList, type ListEntry, pathIn, type ReleaseList, readListed } from './list.ts';
 import { isDirectory, releasePath } from './store.ts';
-import { earlierLists, isIntact, loadList } from './stored-list.ts';
+import { earlierLists, isIntact, loadList, looksIntact } from './stored-list.ts';
 import { inSlices } from './tree-hash.js';
 
 export interface ReceiveOptions {
@@ -46,8 +46,10 @@ export interface ReceiveOptions {
   reserveBytes?: number | undefined;
   /** For an upload, which gets its times here: the release that the cluster runs ('' if none), and the time in seconds. */
   upload?: { current: string; nowS: number } | undefined;
-  /** The sender cannot try again, so the files of this node are hashed before they are relied on. Default false. */
+  /** The sender cannot try again, so the files of this node are checked before they are relied on. Default false. */
   isOnlyAttempt?: boolean | undefined;
+  /** `lstat` suffices for that check, as it will for the assembler. Default false. */
+  trustsLstat?: boolean | undefined;
 }
 
 /** Ends `output`. Throws ClusterError 'transfer-failed', 'disk', or like `admitList`. */
@@ -60,9 +62,7 @@ export async function receiveRelease(options: ReceiveOptions, io: TransferIo): P
     fd = openSync(paths.contents, 'a+', 0o644);
     const earlier = await inSlices(checkEarlierAttempt(paths.wanted, fd, sent.entries));
     const list = options.upload === undefined ? sent : await withTimes(options.store, sent, options.upload);
-    // An earlier attempt may have failed because a file of this node is damaged.
-    const verify = options.isOnlyAttempt === true || existsSync(paths.list);
-    const missing = await findMissing(options, list, earlier.positions, verify);
+    const missing = await findMissing(options, list, earlier.positions, checkOf(options));
     const wanted = {
       positions: [...earlier.positions.slice(earlier.complete), ...missing],
       skipBytes: earlier.skipBytes,
@@ -88,6 +88,16 @@ export async function receiveRelease(options: ReceiveOptions, io: TransferIo): P
   } finally {
     if (fd !== undefined) closeSync(fd);
   }
+}
+
+type Check = 'none' | 'lstat' | 'hash';
+
+/** How a file of this node is checked before its content counts as present. */
+function checkOf({ inbox, store, hash, isOnlyAttempt, trustsLstat }: ReceiveOptions): Check {
+  // An earlier attempt may have failed because a file of this node is damaged.
+  if (existsSync(incomingFiles(inbox, hash).list)) return 'hash';
+  if (!isOnlyAttempt) return 'none';
+  return trustsLstat && !existsSync(releasePath(store, hash)) ? 'lstat' : 'hash';
 }
 
 /** Nothing here is synced: the next attempt and root check all of it. */
@@ -129,7 +139,7 @@ async function findMissing(
   { store, upload }: ReceiveOptions,
   { hash, entries, records }: ReleaseList,
   received: number[],
-  verify: boolean,
+  check: Check,
 ): Promise<number[]> {
   const missing = new Map<string, number>();
   entries.forEach(({ kind, size, content }, position) => {
@@ -141,7 +151,8 @@ async function findMissing(
     const dir = releasePath(store, list.hash);
     for (const entry of list.entries) {
       if (entry.kind !== 'file' || !missing.has(entry.content)) continue;
-      if (!verify || (yield* isIntact(pathIn(dir, entry.path), entry, buffer))) missing.delete(entry.content);
+      if (check === 'lstat' && !looksIntact(pathIn(dir, entry.path), entry)) continue;
+      if (check !== 'hash' || (yield* isIntact(pathIn(dir, entry.path), entry, buffer))) missing.delete(entry.content);
     }
   }
   for await (const list of earlierLists(store, [hash, upload?.current ?? ''])) {

@@ -1,7 +1,7 @@
 /** Uses the lists of the releases on this disk: to send one, to find its contents, and to notice changes by lstat. */
 import { closeSync, fstatSync, lstatSync, openSync, readdirSync, readFileSync, readlinkSync } from 'node:fs';
 import { join } from 'node:path';
-import { readLinkHash } from '../base/files.ts';
+import { orElse, readLinkHash } from '../base/files.ts';
 import { nodePaths } from '../base/paths.ts';
 import { readList } from './hash.ts';
 import { createList, type ListEntry, pathIn, type ReleaseList, readListed } from './list.ts';
@@ -53,6 +53,10 @@ function matchesEntry(stats: { mode: number; size: number; mtimeMs: number }, en
     stats.mode === (regularFile | entry.mode) && stats.size === entry.size && secondsOf(stats.mtimeMs) === entry.mtimeS
   );
 }
+
+/** Whether `lstat` shows a file as its list says. Never throws. */
+export const looksIntact = (file: string | Buffer, entry: ListEntry): boolean =>
+  orElse(() => matchesEntry(lstatSync(file), entry), false);
 
 /** Whether a file of a release is as its list says. Yields after each piece. */
 export function* isIntact(file: string | Buffer, entry: ListEntry, buffer: Buffer): Generator<unknown, boolean> {

@@ -82,3 +82,18 @@ longer('the hourly hash finds damage, which another host or a new upload repairs
   expect((await deploy(at(0), app)).code).toBe(0);
   for (const host of [at(0), at(1)]) await waitForRepair(host);
 });
+
+longer(
+  'a build that links a damaged file on all hosts is not blocked, and deploying it again repairs the file',
+  async () => {
+    const manifest = { build: 'echo built' };
+    expectCommitted(await deploy(at(0), appWithLibrary({ manifest })));
+    for (const host of [at(0), at(1)]) damageLibrary(host);
+    const next = appWithLibrary({ manifest });
+    const failed = await deploy(at(0), next);
+    expect(failed.text).toContain("this host's copy of the release was damaged: library.js has different content");
+    await hashAndWaitFor([at(0), at(1)], /has an intact copy: deploy/);
+    expectCommitted(await deploy(at(0), next));
+    for (const host of [at(0), at(1)]) await waitForRepair(host);
+  },
+);

@@ -26,7 +26,7 @@ import { importList } from '../../guard/service/import.ts';
 import { markDamaged, readDamage } from '../../guard/trial/release-integrity.ts';
 import type { InstanceSummary } from '../../ports/services.ts';
 import type { OpenPipe, Progress } from '../../ports/transfer.ts';
-import { callNode, receiveMessage, sendMessage, type TransferIo } from '../../release/exchange.ts';
+import { callNode, receiveMessage, sendMessage, sendRelease, type TransferIo } from '../../release/exchange.ts';
 import { removeManifest } from '../../release/hash.ts';
 import { incomingFiles, incomingPath } from '../../release/incoming.ts';
 import { encodeList, pathIn, type ReleaseSource } from '../../release/list.ts';
@@ -37,7 +37,7 @@ import { compareRelease, listOfTree } from '../../release/stored-list.ts';
 import { emptyTrash, hasTrash } from '../../release/trash.ts';
 import { removeTree } from '../../release/tree.ts';
 import { hashServiceTreeSync, serviceStampFile } from '../../release/tree-hash.js';
-import { uploadRelease } from '../../release/upload.ts';
+import { changedDuringUpload, uploadRelease } from '../../release/upload.ts';
 import { verifyRelease } from '../../release/verify.ts';
 import { importHostRelease } from '../../root/import-release.ts';
 import { createServiceBase, createServiceInbox, emptyRelease } from '../../services/base-directory.ts';
@@ -59,7 +59,7 @@ function createCluster() {
   const logger = { debug() {}, info() {}, warn: vi.fn(), error() {}, child: () => logger };
 
   const pipeTo =
-    (nodeId: string, service = 'shop'): OpenPipe =>
+    (nodeId: string, service = 'shop', isOnlyAttempt = false): OpenPipe =>
     ({ direction, hash, capabilities }) => {
       const { transfers } = nodes.get(nodeId) ?? expect.unreachable();
       let bytes = 0;
@@ -71,7 +71,8 @@ function createCluster() {
           },
         }).on('error', () => void [input.destroy(), output.destroy()]);
       const [input, output] = [channel(), channel()];
-      const end = transfers.serve(service, { direction, hash, capabilities, input, output }).then(async (served) => {
+      const request = { direction, hash, capabilities, input, output, isOnlyAttempt };
+      const end = transfers.serve(service, request).then(async (served) => {
         input.destroy();
         if (direction === 'push' && served.exitCode === 0) await transfers.finishPush(service, hash, capabilities);
         return served;
@@ -93,6 +94,7 @@ function createCluster() {
       host: {
         names: () => [],
         baseOf,
+        adoption: () => (share ? null : ({ asRoot: true } as never)),
         inboxOf: (name) => [createServiceInbox(inboxOf(name)), inboxOf(name)][1] as string,
         async request(name, request) {
           if (request.verb !== 'import' || request.release === emptyRelease) return;
@@ -134,6 +136,17 @@ function createCluster() {
       inodeOf: (hash: string, path: string) => lstatSync(at(hash, path)).ino,
       upload: (source: ReleaseSource, onProgress?: (progress: Progress) => void, service = 'shop') =>
         uploadRelease({ source, openPipe: pipeTo(nodeId, service), transfer: rsync, timeoutMs: 60_000, onProgress }),
+      /** Sends a release as a build does, without a second attempt. */
+      build: (source: ReleaseSource) =>
+        callNode(
+          {
+            openPipe: pipeTo(nodeId, 'shop', true),
+            direction: 'push',
+            hash: source.list.hash,
+            signal: AbortSignal.timeout(60_000),
+          },
+          (io) => sendRelease(source, io, changedDuringUpload),
+        ),
       stage: async (release: string, from: string, more = {}) =>
         (await transfers.stage('shop', { release, from: { nodeId: from, address: '' }, timeoutMs: 60_000, ...more }))
           .bytesTransferred,
@@ -462,7 +475,80 @@ describe('a node that serves a release', () => {
 });
 
 describe('a shared file that was rewritten with the same size and time', () => {
-  it('is fetched again at the next deployment, and repaired in all releases', async () => {
+  async function damaged(options = {}) {
+    const cluster = createCluster();
+    const node = cluster.addNode('n2', options);
+    const { hash: first } = await node.deploy();
+    node.damage(first, 'lib/big.js');
+    const mark = () => markDamaged(node.base, { release: first, why: '', at: '' });
+    return { ...cluster, node, first, mark, next: cluster.pack({ 'site.css': 'blue' }) };
+  }
+
+  describe.each(['upload', 'build'] as const)('in the next %s', (send) => {
+    it('is linked without a hash, and repaired when that release arrives again', async () => {
+      const { node, first, next } = await damaged();
+      expect(await node[send](next)).toBeLessThan(kB);
+      await node.stage(next.hash, 'n2', { builtAt: '2026-01-01T00:00:00.000Z' });
+      await expect(verifyRelease(node.base, next.hash)).rejects.toThrow('lib/big.js has different content');
+      await node[send](next);
+      for (const hash of [first, next.hash]) await verifyRelease(node.base, hash);
+    });
+
+    it('is repaired while a release is marked', async () => {
+      const { node, first, next, mark } = await damaged();
+      mark();
+      await node[send](next);
+      for (const hash of [first, next.hash]) await verifyRelease(node.base, hash);
+    });
+
+    it('is repaired if lstat shows it too', async () => {
+      const { node, first, next } = await damaged();
+      utimesSync(node.at(first, 'lib/big.js'), 1, 1);
+      await node[send](next);
+      for (const hash of [first, next.hash]) await verifyRelease(node.base, hash);
+    });
+
+    it('is not used where the application can write to it', async () => {
+      const { node, next } = await damaged({ share: false });
+      await node[send](next);
+      await verifyRelease(node.base, next.hash);
+    });
+  });
+
+  it('is hashed by root while a release is marked, even if the receiver has not asked for it', async () => {
+    const { leader, pack } = createCluster();
+    const { hash } = await leader.deploy({ 'twin.js': library });
+    leader.damage(hash, 'twin.js');
+    markDamaged(leader.base, { release: hash, why: '', at: '' });
+    const next = pack({ 'twin.js': library, 'site.css': 'blue' });
+    expect(await leader.upload(next)).toBeLessThan(kB);
+    await verifyRelease(leader.base, next.hash);
+  });
+
+  it('never enters a `writable` copy, and the build after the failed one repairs it', async () => {
+    const { node, first, pack } = await damaged();
+    const withCopy = (color: string) => pack({ 'site.css': color }, { v: 2, writable: ['lib'] });
+    await expect(node.build(withCopy('blue'))).rejects.toThrow('no intact copy of lib/big.js');
+    await node.build(withCopy('pink'));
+    await verifyRelease(node.base, first);
+  });
+
+  it.each(['a mark', 'a failed fetch'])(
+    'keeps a build from being reused after %s, and the next build repairs it',
+    async (sign) => {
+      const { leader, node, next, mark, pack } = await damaged();
+      await node.build(next);
+      if (sign === 'a mark') mark();
+      else await expect(leader.stage(next.hash, 'n2')).rejects.toThrow('damaged on the source node');
+      await expect(node.transfers.inspect('shop', { release: next.hash })).rejects.toThrow(
+        'lib/big.js has different content',
+      );
+      await node.build(pack({ 'site.css': 'pink' }));
+      await verifyRelease(node.base, next.hash);
+    },
+  );
+
+  it('is fetched again at the deployment after its mark, and repaired in all releases', async () => {
     const { leader } = createCluster();
     const earlier = [await leader.deploy(), await leader.deploy({ 'site.css': 'blue' })].map(({ hash }) => hash);
     const [oldest = ''] = earlier;

@@ -11,6 +11,7 @@ import { errorLine } from '../../base/process-output.ts';
 import { createKeyedQueue } from '../../base/queue.ts';
 import { isServiceName } from '../../base/service-names.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
+import { hasMarks } from '../../guard/service/damage.ts';
 import { importList } from '../../guard/service/import.ts';
 import { readDamage } from '../../guard/trial/release-integrity.ts';
 import { readInstalled } from '../../guard/trial/trial-view.ts';
@@ -106,7 +107,7 @@ export interface ServiceTransfers extends Handlers<'inspect' | 'stage'> {
 const keepMs = 3_600_000;
 /** The time for the leader to fetch the release that an upload is compared with. */
 const catchUpMs = 300_000;
-/** A release that was imported this recently is not hashed again: its deployment follows its upload. */
+/** A release that was imported this recently is not verified again: its deployment follows its upload. */
 const freshMs = 300_000;
 
 export function createServiceTransfers(deps: ServiceTransfersDeps): ServiceTransfers {
@@ -140,9 +141,20 @@ export function createServiceTransfers(deps: ServiceTransfersDeps): ServiceTrans
   // A lower limit applies to uploads only.
   const fetchBytesMax = Math.max(pushBytesMax ?? 0, defaultPushBytesMax);
 
+  /** The services in which a transfer has found a damaged file since the last import. Only root can mark a release. */
+  const suspects = new Set<string>();
+  const noteDamage = (service: string, thrown: unknown): never => {
+    if (asClusterError(thrown).code === 'verify-failed') suspects.add(service);
+    throw thrown;
+  };
+  const isSuspect = (service: string): boolean => suspects.has(service) || hasMarks(host.baseOf(service));
+  const trustsLstat = (service: string): boolean =>
+    hasSeparateInbox(service) && host.adoption?.(service)?.asRoot !== true && !isSuspect(service);
+
   const isFresh = (service: string, hash: string): boolean => {
     const last = imported.get(service);
-    return last?.hash === hash && clock.nowMs() - last.atMs < freshMs;
+    if (last?.hash !== hash || clock.nowMs() - last.atMs >= freshMs) return false;
+    return !isSuspect(service) && existsSync(releasePath(host.baseOf(service), hash));
   };
 
   /** Root's helper starts while the transfer runs, and stays for the import. Importing the empty release does no more. */
@@ -159,9 +171,10 @@ export function createServiceTransfers(deps: ServiceTransfersDeps): ServiceTrans
         if (!hasSeparateInbox(service) && existsSync(incomingFiles(base, hash).list))
           await importList({ base, inbox: base, hash, bytesMax: fetchBytesMax, reserveBytes, share: false });
         await host.request(service, { verb: 'import', release: hash });
+        suspects.delete(service);
       } catch (thrown) {
         resumes = isResumable(asClusterError(thrown));
-        throw thrown;
+        noteDamage(service, thrown);
       } finally {
         // After a failure here, `cleanUp` removes them.
         const tree = hasSeparateInbox(service)
@@ -179,7 +192,14 @@ export function createServiceTransfers(deps: ServiceTransfersDeps): ServiceTrans
       const openPipe = deps.transfersWith(service, from);
       const run = deps.listJobs();
       if (run !== null) wakeHelper(service);
-      const options = { inbox: base, store, hash, bytesMax: fetchBytesMax, reserveBytes };
+      const options = {
+        inbox: base,
+        store,
+        hash,
+        bytesMax: fetchBytesMax,
+        reserveBytes,
+        isOnlyAttempt: isSuspect(service),
+      };
       const onProgress = (now: Progress): void => void progress.set(service, now);
       const bytes = await withTimeLimit(signal, timeoutMs, async (limit) => {
         const byList = run && (await fetchIntoInbox(run, options, { openPipe, signal: limit, onProgress }));
@@ -197,21 +217,21 @@ export function createServiceTransfers(deps: ServiceTransfersDeps): ServiceTrans
       const store = host.baseOf(service);
       // Only an import clears the guard's mark on a damaged release.
       const isMarked = readDamage(store).some((one) => one.release === hash);
-      // A rollback returns to a release that was hashed when it arrived, and every hour since.
-      const isReadOnly = hasSeparateInbox(service) && host.adoption?.(service)?.asRoot !== true;
-      const verify = builtAt === undefined && isReadOnly && !isMarked ? compareRelease : verifyRelease;
+      // Deploying a release again repairs it, if there is another node to fetch it from.
+      const mayRepair = builtAt !== undefined && from.nodeId !== nodeId;
+      const verify = async (): Promise<void> => {
+        if (!isFresh(service, hash))
+          await (trustsLstat(service) && !mayRepair ? compareRelease : verifyRelease)(store, hash);
+        else if (!asUpload) imported.delete(service);
+      };
       if (asUpload) {
         uploads.set(service, 'pushed');
         usedMs.set(service, clock.nowMs());
       } else if (uploads.get(service) === 'built') uploads.delete(service);
-      if (from.nodeId === nodeId) {
-        if (!isFresh(service, hash) || !existsSync(releasePath(store, hash))) await verify(store, hash);
-        else if (!asUpload) imported.delete(service);
-        return 0;
-      }
+      if (from.nodeId === nodeId) return verify().then(() => 0);
       const isIntact =
         !isMarked &&
-        (await verify(store, hash).then(
+        (await verify().then(
           () => true,
           () => false,
         ));
@@ -251,7 +271,10 @@ export function createServiceTransfers(deps: ServiceTransfersDeps): ServiceTrans
       const run = deps.listJobs();
       if (run === null) throw new ClusterError('usage', 'the package of this host transfers releases only with rsync');
       const io = { input, output, signal: limit };
-      if (direction === 'pull') return run({ does: 'send', store: host.baseOf(service), hash }, io);
+      if (direction === 'pull')
+        return run({ does: 'send', store: host.baseOf(service), hash }, io).catch((thrown) =>
+          noteDamage(service, thrown),
+        );
       const { base: inbox, store } = openInbox(service);
       // An upload that is refused must not create the service here.
       if (existsSync(store)) wakeHelper(service);
@@ -260,7 +283,8 @@ export function createServiceTransfers(deps: ServiceTransfersDeps): ServiceTrans
         nowS: Math.floor(Date.parse(clock.wallIso()) / 1_000),
       };
       const bytesMax = pushBytesMax ?? defaultPushBytesMax;
-      await receiveIntoInbox(run, { inbox, store, hash, bytesMax, reserveBytes, upload, isOnlyAttempt }, io);
+      const checks = { isOnlyAttempt: isOnlyAttempt || isSuspect(service), trustsLstat: trustsLstat(service) };
+      await receiveIntoInbox(run, { inbox, store, hash, bytesMax, reserveBytes, upload, ...checks }, io);
     });
 
   const cleanUpOne = async (service: string, exists: (service: string) => Promise<boolean>): Promise<void> => {
@@ -281,7 +305,8 @@ export function createServiceTransfers(deps: ServiceTransfersDeps): ServiceTrans
     async inspect(service, { release, compareWith }) {
       const base = host.baseOf(service);
       const path = releasePath(base, release);
-      if (!isFresh(service, release) || !existsSync(path)) await compareRelease(base, release);
+      // The leader must not reuse a damaged build: on a single host, only another build repairs it.
+      if (!isFresh(service, release)) await (isSuspect(service) ? verifyRelease : compareRelease)(base, release);
       const spec = readSpec(path);
       if (spec !== null)
         return { version: readServiceVersion(path), spec, ...(await compare(base, release, spec, compareWith)) };

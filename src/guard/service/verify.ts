@@ -6,10 +6,10 @@ import { readFields } from '../../base/strict-fields.ts';
 import { asClusterError } from '../../errors.ts';
 import { committedHere } from '../../release/committed.ts';
 import { emptyRelease } from '../../services/base-directory.ts';
-import { completeReleases, markDamaged, readDamage, unmarkDamaged } from '../trial/release-integrity.ts';
+import { completeReleases, markDamaged, unmarkDamaged } from '../trial/release-integrity.ts';
 import type { Trial } from '../trial/trial-file.ts';
 import { openTrial, readInstalled } from '../trial/trial-view.ts';
-import { damagedTrialFile, isOnDisk, neededReleases, summariseDamage, unverifiedFile } from './damage.ts';
+import { damagedTrialFile, hasMarks, isOnDisk, neededReleases, summariseDamage, unverifiedFile } from './damage.ts';
 import type { ServiceGuardDeps, ServiceReleases } from './ports.ts';
 
 type HashDeps = Pick<ServiceGuardDeps, 'base' | 'clock' | 'disk'> & { releases: Pick<ServiceReleases, 'hash'> };
@@ -17,8 +17,6 @@ type HashDeps = Pick<ServiceGuardDeps, 'base' | 'clock' | 'disk'> & { releases: 
 /** Whether an error of a verification says that the files differ. */
 export const isMismatch = (thrown: unknown): boolean =>
   ['verify-failed', 'release-invalid'].includes(asClusterError(thrown).code);
-
-const hasMarks = (base: string): boolean => readDamage(base).some((one) => isOnDisk(base, one.release));
 
 /** Whether `verifyForUse` only compares, which is quick enough for a rollback to wait for it. */
 export const verifiesQuickly = ({ base, readOnlyReleases }: ServiceGuardDeps): boolean =>
