@@ -100,6 +100,29 @@ it('a strategy that hears only its hosts in flight polls at its own pace between
   expect(polls).toHaveLength(5);
 });
 
+it.each(['answer', 'beside'])(
+  'an event that arrives while the loop records the wait "%s" is not slept on',
+  async (key) => {
+    const rules = { planActive: () => ({ kind: 'await', key, waiting: {} }) };
+    const { clock, polls, drive, change, store } = waitingDrive(() => false, { rules, idlePollMs: () => 500 });
+    change.mockImplementationOnce(async () => {
+      drive.hear();
+      return store.record;
+    });
+    await clock.pass(25);
+    expect(polls).toHaveLength(2);
+  },
+);
+
+it('the loop polls exactly when a soak is due, however long it took to record the wait', async () => {
+  const { clock, polls, change, store } = waitingDrive(() => false, { dueInMs: () => 100 });
+  change.mockImplementationOnce(() => clock.sleep(70).then(() => store.record));
+  await clock.pass(99);
+  expect(polls).toHaveLength(1);
+  await clock.pass(1);
+  expect(polls).toHaveLength(2);
+});
+
 /** A loop that waits for a trial. Each observation gets its number as `heartbeatMs`, and the rules decide by it. */
 function waitingDrive(isDue: (seen: Observation) => boolean, more = {}) {
   const begun = aRecord();

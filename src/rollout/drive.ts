@@ -219,6 +219,7 @@ export class Drive<R extends Rollout, O extends RolloutObservation, S extends An
       record = current;
       if (isEnded(record) || done(record)) break;
       const observation = (isSame ? early : null) ?? (await this.observe(record, underWay));
+      const observedMs = this.deps.clock.nowMs();
       if (observation.epoch !== epoch) break;
       record = await this.noteObservation(record, observation);
       const step = this.startConcurrentSteps(record, observation);
@@ -233,13 +234,16 @@ export class Drive<R extends Rollout, O extends RolloutObservation, S extends An
         const noted = await this.wait(record, step, epoch);
         const changed = noted !== record;
         record = noted;
-        const minPollMs = Math.max(pollFirstMs, pollPerNodeMs * observation.nodes.filter(({ asked }) => asked).length);
+        const restMs = pollPerNodeMs * observation.nodes.filter(({ asked }) => asked).length;
+        const minPollMs = Math.max(pollFirstMs, restMs);
         pollMs = changed ? minPollMs : Math.max(minPollMs, Math.min(pollMaxMs, Math.ceil(pollMs * 1.3)));
-        // An event that arrived during this round has woken nothing.
-        if (this.hasHeard && endsWithEvent(step)) pollMs = this.events === eventsBefore ? heardPollMs : minPollMs;
+        if (this.hasHeard && endsWithEvent(step)) pollMs = heardPollMs;
         else pollMs = Math.max(pollMs, idlePollMs?.(step.key) ?? 0);
-        const nextMs = Math.max(minPollMs, Math.min(pollMs, dueInMs(observation, record)));
-        await this.sleep(answerKeys.includes(step.key) ? pollMaxMs : nextMs);
+        const dueMs = dueInMs(observation, record);
+        const leftMs = dueMs > 0 ? observedMs + dueMs - this.deps.clock.nowMs() : minPollMs;
+        const nextMs = answerKeys.includes(step.key) ? pollMaxMs : Math.max(1, restMs, Math.min(pollMs, leftMs));
+        // An event that arrived during this round has woken nothing.
+        await this.sleep(this.events === eventsBefore ? nextMs : Math.min(nextMs, restMs));
         continue;
       }
       record = await this.act(record, step, observation);
