@@ -83,6 +83,7 @@ export class SimDaemon implements Daemon {
       rotationFiles: world.features.balancer === null ? undefined : createRotationFiles(rotationPathsOf(host)),
       releases: this.transfers(),
       probe: (request) => this.probe(request),
+      isPortOpen: async (port) => instanceAt(host, port).portOwner(unitAt(port)) !== 'nobody',
       requestPage: async ({ port }) => world.smoke.answer(instanceAt(host, port), unitAt(port)),
       draining: () => host.ownUpdate === 'drain',
       touch: () => sched.later(this.proc, 3, () => this.beat()),

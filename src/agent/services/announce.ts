@@ -4,6 +4,8 @@ import type { Clock } from '../../ports/clock.ts';
 
 export interface Announcer {
   changed(): void;
+  /** Begins a new window, because the leader waits for the effect of its command. */
+  expectChange(): void;
   /** Waits briefly until a heartbeat has all changes, so that the cluster's view is as new as a command's answer. */
   flush(): Promise<void>;
 }
@@ -38,6 +40,9 @@ export function createAnnouncer(clock: Clock, touch: () => Promise<void>): Annou
     changed() {
       isUnsent = true;
       sendIfAllowed();
+    },
+    expectChange() {
+      window.untilMs = 0;
     },
     async flush() {
       if (isUnsent) send();

@@ -23,8 +23,10 @@ import {
 import { createNotes, type NoteDeps } from './notes.ts';
 import type { CheckOutcome, Probe } from './probe.ts';
 
-interface BesideDeps extends NoteDeps {
+export interface BesideDeps extends NoteDeps {
   probe: Probe;
+  /** Without it, only the next check finds that a process has begun to listen. */
+  isPortOpen?(port: number): Promise<boolean>;
   reachOf?: typeof reachOf;
 }
 
@@ -37,12 +39,20 @@ export interface BesideMonitor {
   intervalMs(): number;
   /** Returns null if no check is due. */
   check(maxAgeMs: number): Promise<void> | null;
+  /** Whether a deployment waits for the process to open its port. */
+  awaitsPort(): boolean;
+  /** Returns true once for each process, when it has. Unlike a check, it reads no socket table and sends no request. */
+  hasOpenedPort(): Promise<boolean>;
+  /** Whether it was told to end a moment ago. */
+  isAboutToEnd(): boolean;
   /** Its latest check. That has a `cause` only while the process runs. */
   lastCheck(): CheckOutcome;
 }
 
 /** A healthy process that has waited this long for its switch is in a pause, or was left behind. */
 const closelyMs = 30_000;
+/** A process that takes longer to end probably waits for open requests. */
+const quickEndMs = 3_000;
 
 /** @param committedLimitedMs returns when the committed release last answered 429 */
 export function createBesideMonitor(deps: BesideDeps, name: string, committedLimitedMs: () => number): BesideMonitor {
@@ -53,6 +63,16 @@ export function createBesideMonitor(deps: BesideDeps, name: string, committedLim
   let checking: { of: Checks; done: Promise<void> } | null = null;
   let isTrialOpen = false;
   let watchedSinceMs = never;
+  let endingSinceMs: number | null = null;
+  /** The latest incarnation that was seen with an open port. */
+  let listening = '';
+
+  const awaitsPort = (): boolean =>
+    deps.isPortOpen !== undefined &&
+    now?.state === 'starting' &&
+    now.process.state === 'running' &&
+    now.process.incarnation !== listening &&
+    clock.nowMs() - now.process.askedAtMs < closelyMs;
 
   /** The guard's evidence needs the checks of a process that has never served. A trial's notes come first. */
   const needsNotes = ({ process }: { process: BesideProcess }): boolean =>
@@ -81,6 +101,7 @@ export function createBesideMonitor(deps: BesideDeps, name: string, committedLim
     },
     observe({ beside, ...facts }, watchingSinceMs) {
       now = null;
+      endingSinceMs = beside?.process.ending ? (endingSinceMs ?? clock.nowMs()) : null;
       if (beside === undefined) return undefined;
       const { process, spec } = beside;
       const { release, secrets = '', updateId, incarnation, crashes, ending, share, askedAtMs } = process;
@@ -123,6 +144,14 @@ export function createBesideMonitor(deps: BesideDeps, name: string, committedLim
       if (checking?.of !== checks) checking = { of: checks, done: checkOnce(now, checks) };
       return checking.done;
     },
+    awaitsPort,
+    async hasOpenedPort() {
+      const { port, incarnation = '' } = now?.process ?? {};
+      if (!awaitsPort() || checking !== null || !port || !(await deps.isPortOpen?.(port))) return false;
+      listening = incarnation;
+      return true;
+    },
+    isAboutToEnd: () => endingSinceMs !== null && clock.nowMs() - endingSinceMs < quickEndMs,
     lastCheck: () => ({ seen: checks.seen, cause: now?.process.state === 'running' ? checks.cause : undefined }),
   };
 }

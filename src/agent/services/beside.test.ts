@@ -84,6 +84,7 @@ async function setUp(spec: Partial<ServiceSpec> = {}) {
     ...{ touch: vi.fn(nothing), draining: () => false, storeEpoch: async () => 2, updateEnded: async () => false },
     releases: { inspect: vi.fn(), stage: vi.fn() },
     probe: vi.fn<Probe>(async ({ port }) => (failing.has(port) ? httpStatus(500) : passed)),
+    isPortOpen: vi.fn(async () => false),
     reachOf: vi.fn((): 'outside' | 'loopback' => 'loopback'),
   };
   const node = createServiceNode(deps);
@@ -203,6 +204,61 @@ describe('the process beside web', () => {
     for (const read of [host.beside, host.proxy.site]) read.mockClear();
     await clock.pass(60_000);
     expect([...host.beside.mock.calls, ...host.proxy.site.mock.calls]).toEqual([]);
+  });
+});
+
+describe('a side-by-side deployment', () => {
+  it('checks the new process as soon as its port opens, with one request', async () => {
+    const { startBeside, host, clock, node, probe, isPortOpen } = await setUp();
+    host.listener.mockImplementation(async (_, port) => ({
+      owner: port === host.process()?.port || (await isPortOpen()) ? 'service' : 'nobody',
+      ownPorts: [],
+    }));
+    await startBeside('2.0.0');
+    await clock.pass(30);
+    probe.mockClear();
+    isPortOpen.mockResolvedValue(true);
+    await clock.pass(25);
+    expect(node.summaries().shop?.beside?.state).toBe('healthy');
+    isPortOpen.mockClear();
+    await clock.pass(200);
+    expect([probe.mock.calls.length, isPortOpen.mock.calls.length]).toEqual([1, 0]);
+  });
+
+  it('does not check more often because a port is open that the check does not use', async () => {
+    const { startBeside, host, clock, isPortOpen } = await setUp();
+    host.listener.mockResolvedValue({ owner: 'nobody', ownPorts: [] });
+    isPortOpen.mockResolvedValue(true);
+    await startBeside('2.0.0');
+    host.listener.mockClear();
+    await clock.pass(1_000);
+    expect(host.listener.mock.calls.length).toBeLessThanOrEqual(6);
+  });
+
+  it('begins the soak as soon as the guard has recorded the switch', async () => {
+    const { startBeside, activate, report, clock, restart, start } = await setUp();
+    await startBeside('2.0.0');
+    restart.mockImplementationOnce(nothing);
+    await activate();
+    await clock.pass(25);
+    await start();
+    await clock.pass(2_024);
+    expect((await report()).soakLeftMs).toBe(1);
+  });
+
+  it('announces the end of the old process at once, although it has announced much before', async () => {
+    const { startBeside, activate, commit, call, clock, guard, touch, node } = await setUp();
+    await startBeside('2.0.0');
+    await activate();
+    await clock.pass(2_000);
+    await commit();
+    const stop = vi.spyOn(guard.unit, 'restartReplicas').mockImplementationOnce(nothing);
+    await call('stopBeside');
+    await clock.pass(60);
+    touch.mockClear();
+    await guard.unit.restartReplicas?.(stop.mock.lastCall?.[0] ?? []);
+    await clock.pass(25);
+    expect([node.summaries().shop?.beside, touch.mock.calls.length]).toEqual([undefined, 1]);
   });
 });
 

@@ -9,7 +9,7 @@ import type { InstanceFiles } from '../../guard/service/ports.ts';
 import type { InstanceSummary } from '../../ports/services.ts';
 import type { CheckNote, ServiceHost, ServiceProcess } from '../../services/service-host.ts';
 import type { reachOf } from '../../services/sockets.ts';
-import { createBesideMonitor } from './beside-monitor.ts';
+import { type BesideDeps, createBesideMonitor } from './beside-monitor.ts';
 import { type CheckResult, examine } from './checks.ts';
 import { createFactsReader } from './disk-facts.ts';
 import {
@@ -31,7 +31,7 @@ import {
   untilSwitched,
 } from './instance-status.ts';
 import { createMemberMonitor, type MemberMonitor } from './member-monitor.ts';
-import { createNotes, type NoteDeps } from './notes.ts';
+import { createNotes } from './notes.ts';
 import { createOutageDetector } from './outage.ts';
 import { type CheckOutcome, isRateLimit, type Probe } from './probe.ts';
 import { createReplicaMonitor } from './replica-monitor.ts';
@@ -39,7 +39,7 @@ import { InstanceRotation, type RotationDeps } from './rotation.ts';
 import type { WatchFiles } from './watch-files.ts';
 import { checkWorker } from './worker-checks.ts';
 
-export interface MonitorDeps extends RotationDeps, Pick<NoteDeps, 'smoke'> {
+export interface MonitorDeps extends RotationDeps, Pick<BesideDeps, 'smoke' | 'isPortOpen'> {
   host: ServiceHost;
   probe: Probe;
   /** Without it, no release is taken to listen only on loopback. */
@@ -80,6 +80,8 @@ const watchedPollMs = idleMs + 250;
 /** How often the owner of the port is confirmed while one process passes every check. */
 const ownerMs = 300_000;
 const expectMs = 3_000;
+/** How often a port, a switch or an exit is polled while a deployment waits for it. */
+const awaitedPollMs = 25;
 /** A round that is later than this means that the daemon was frozen. */
 const gapMs = 2 * pollMs;
 
@@ -258,6 +260,22 @@ export function createMonitor(deps: MonitorDeps, name: string): Monitor {
       if (replicas.intervalMs() < roundMs && roundMs > pollMs) wake.abort();
     });
 
+  /** Sleeps until the next round. Meanwhile it follows the changes that a deployment waits for. */
+  const pause = async (ms: number, { switchingFrom }: InstanceStatus): Promise<void> => {
+    const untilMs = clock.nowMs() + ms;
+    const { signal } = wake;
+    const awaitsFiles = (): boolean =>
+      beside.isAboutToEnd() || (switchingFrom !== undefined && clock.nowMs() < expectUntilMs);
+    while ((awaitsFiles() || beside.awaitsPort()) && untilMs - clock.nowMs() > awaitedPollMs) {
+      await clock.sleep(awaitedPollMs, signal);
+      if (signal.aborted) return;
+      noticeGap();
+      if (awaitsFiles()) observe();
+      else if (await beside.hasOpenedPort()) void checkBeside(0);
+    }
+    await clock.sleep(Math.max(0, untilMs - clock.nowMs()), signal);
+  };
+
   return {
     rotation,
     member,
@@ -282,9 +300,9 @@ export function createMonitor(deps: MonitorDeps, name: string): Monitor {
     },
     lookAgain() {
       files.lookAgain();
-      const before = beside.intervalMs();
+      const [before, wasEnding] = [beside.intervalMs(), beside.isAboutToEnd()];
       observe();
-      if (beside.intervalMs() < before) wake.abort();
+      if (beside.intervalMs() < before || (beside.isAboutToEnd() && !wasEnding)) wake.abort();
     },
     lastNote: notes.last,
     expectChange() {
@@ -318,7 +336,7 @@ export function createMonitor(deps: MonitorDeps, name: string): Monitor {
         const dueInMs = checks.lastMs + intervalOf(web, checks) - nowMs;
         const pauseMs =
           everyMs < pollMs ? everyMs : Math.min(untilPollMs, dueInMs > 0 ? dueInMs + pollMs : roundMs) + 1;
-        await clock.sleep(pauseMs, wake.signal);
+        await pause(pauseMs, web);
       }
       watch.keep(false);
     },

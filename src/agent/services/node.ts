@@ -96,6 +96,8 @@ const deployingMs = 60_000;
 const reportWaitMs = 300;
 /** A switch needs them for its baseline, and so that the requests until then count for the release that served them. */
 const needFreshCounts: InstanceCommand[] = ['hold', 'activate', 'share', 'requests'];
+/** These take effect after their answer, and a heartbeat then wakes the leader. */
+const awaitedCommands: InstanceCommand[] = ['startBeside', 'activate', 'stopBeside', 'rollback', 'operate'];
 
 export function createServiceNode(given: ServiceNodeDeps): ServiceNode {
   const traffic: TrafficRecorder = createTrafficRecorder({
@@ -204,6 +206,7 @@ export function createServiceNode(given: ServiceNodeDeps): ServiceNode {
         if (command !== 'report') deps.requireSupport?.();
         const deployed = deploymentSteps.includes(command) && monitorOf(service);
         if (deployed) deployingUntilMs.set(deployed, clock.nowMs() + deployingMs);
+        if (awaitedCommands.includes(command)) announcer.expectChange();
         if (needFreshCounts.includes(command) && monitorOf(service)?.summary().site) await traffic.refresh();
         return await handlers[command](service, asked, limits?.signal);
       } catch (thrown) {

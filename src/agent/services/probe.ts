@@ -50,6 +50,10 @@ export const probeLoopback: Probe = async (request) => {
   return refused;
 };
 
+/** Connects and sends nothing. Never rejects. */
+export const isPortOpen = async (port: number): Promise<boolean> =>
+  (await probeLoopback({ host: '127.0.0.1', isExact: true, port, path: null, timeoutMs: 100 })) === passed;
+
 /** No name is resolved. Any other host has no address. */
 export function loopbackAddresses(host: string): string[] {
   if (host === 'localhost' || host === '127.0.0.1') return ['127.0.0.1', '::1'];

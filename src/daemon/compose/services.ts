@@ -7,7 +7,7 @@ import { heldError } from '../../agent/services/hold.ts';
 import { createServiceNode, type ServiceNode } from '../../agent/services/node.ts';
 import { createOneOffs } from '../../agent/services/one-off.ts';
 import { requestLoopbackPage } from '../../agent/services/page-request.ts';
-import { probeLoopback } from '../../agent/services/probe.ts';
+import { isPortOpen, probeLoopback } from '../../agent/services/probe.ts';
 import { createRequestLog } from '../../agent/services/request-log.ts';
 import { createServiceTransfers, type ServiceTransfersDeps } from '../../agent/services/transfers.ts';
 import { watchDirectories } from '../../agent/services/watch-files.ts';
@@ -101,6 +101,7 @@ export function composeServices(
     releases,
     builds,
     probe: probeLoopback,
+    isPortOpen,
     requestPage: requestLoopbackPage,
     reachOf,
     bootId: readBootId(),
