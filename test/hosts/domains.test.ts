@@ -97,6 +97,25 @@ it('a release that passes its check but fails a fifth of its requests leaves the
   expect(await fetchFrom(host, site)).toBe(greeting);
 });
 
+longer(
+  "a side-by-side deployment starts no guard's unit and does not reload systemd, but a crash runs the guard",
+  async () => {
+    const host = at(0);
+    const cursor = '--cursor-file=/run/starts.cursor';
+    await host.ok(['journalctl', cursor, '-n', '1']);
+    const journal = (): Promise<string> => host.ok(['journalctl', cursor, '-o', 'short-precise']);
+    // The unit of a release with `writable` names that release.
+    const app = await shop({ manifest: { writable: ['cache'] } });
+    const lines = await journal();
+    expect(lines).not.toMatch(/Starting claudecluster-start@|systemd\[1\]: Reloading/);
+    const unit = 'claudecluster-process-web.*@shop.service';
+    expect(await property(host, unit, 'BindPaths')).toContain('/cache');
+    await host.ok(['systemctl', 'kill', '--kill-whom=main', '--signal=KILL', unit]);
+    await waitForSite(host, site, app);
+    expect(await journal()).toContain('Starting claudecluster-start@shop:web.');
+  },
+);
+
 longer('a second service gets its domain without a failed request of the first', async () => {
   await withoutFailure(async () => {
     const chat = await deployGood(at(0), behindProxy('chat.test'));

@@ -1,6 +1,7 @@
 import { mkdirSync, readdirSync, readFileSync, utimesSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { afterAll, beforeEach, expect, it, onTestFinished, vi } from 'vitest';
+import { steppedClock } from '../../../test/support/stepped-clock.ts';
 import { removeDir, tempDir } from '../../../test/support/temp.ts';
 import { systemClock } from '../../adapters/system-clock.ts';
 import { createDisk } from '../../base/files.ts';
@@ -145,4 +146,10 @@ it('a command in the daemon withdraws its request when it is cancelled, and writ
   await expect(ask()).rejects.toMatchObject({ code: 'unavailable' });
   await expect(ask()).rejects.toMatchObject({ code: 'unavailable' });
   expect([seen, waiting()]).toEqual([[1, 0], []]);
+});
+
+it("the daemon gets root's answer without waiting for a poll", async () => {
+  const answer = callRootHelper({ own, run, clock: steppedClock() }, settle);
+  writeFileSync(join(answersOf(run), waiting()[0] ?? ''), '{"answer":{"changed":true}}');
+  expect(await answer).toEqual({ changed: true });
 });

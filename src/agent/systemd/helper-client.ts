@@ -1,9 +1,9 @@
 /** The client of the root helper. It writes a request file as the daemon's user and waits for the answer file. */
-import { existsSync, lstatSync, readdirSync, unlinkSync } from 'node:fs';
-import { basename, join } from 'node:path';
+import { existsSync, lstatSync, readdirSync, unlinkSync, watch } from 'node:fs';
+import { basename, dirname, join } from 'node:path';
 import { z } from 'zod';
 import { errorOfReply, errorReply } from '../../base/error-reply.ts';
-import { errno, quietly, readTextOrNull, writeJsonAtomic } from '../../base/files.ts';
+import { errno, orElse, quietly, readTextOrNull, writeJsonAtomic } from '../../base/files.ts';
 import { parseAs } from '../../base/parse-as.ts';
 import { onTermination } from '../../base/termination.ts';
 import { ClusterError } from '../../errors.ts';
@@ -24,7 +24,8 @@ type Sent<R> = { [K in keyof R]: R[K] | undefined };
 
 /** The time limit once the helper has started a request, in ms. It may have to hash a release on a slow disk. */
 const helperWorkMs = 120_000;
-const pollMs = 20;
+/** A watch reports the answer at once. The poll serves a kernel that has no watch left. */
+const pollMs = 100;
 
 const reply = z.union([z.object({ answer: z.looseObject({}) }), z.object({ error: errorReply })]);
 
@@ -72,13 +73,17 @@ export async function callQueue<T extends object>(
   }
   const forget = queue.withdrawOnSignal?.(path);
   let isWithdrawn = false;
+  let changed = new AbortController();
+  const watcher = orElse(() => watch(dirname(answerFile), () => changed.abort()).on('error', () => {}), null);
   const cancel = (): void => {
     isWithdrawn = withdraw(path);
+    changed.abort();
   };
   cancelled?.addEventListener('abort', cancel, { once: true });
   try {
     const answered = async (ms: number): Promise<string | null> => {
-      for (const until = clock.nowMs() + ms; ; await clock.sleep(pollMs)) {
+      for (const until = clock.nowMs() + ms; ; await clock.sleep(pollMs, changed.signal)) {
+        changed = new AbortController();
         if (isWithdrawn) throw cancelledError();
         // Reading a missing file costs an exception, and an import takes hundreds of polls.
         const response = existsSync(answerFile) ? readTextOrNull(answerFile) : null;
@@ -103,6 +108,7 @@ export async function callQueue<T extends object>(
     });
   } finally {
     cancelled?.removeEventListener('abort', cancel);
+    watcher?.close();
     forget?.();
   }
 }

@@ -1,13 +1,13 @@
 /**
  * Root's work on the releases of one service. Exit codes: 0 success, 1 failure (the reason is logged), 2 usage.
  * - `service-helper.js serve NAME` serves the pending requests, and records the results of jobs and runs that have ended.
- * - `service-helper.js watch NAME` watches the deadlines of the open trial.
  * - `service-helper.js verify NAME` hashes the installed release and the rollback targets, and marks damaged ones.
  */
 
 import { execFileSync } from 'node:child_process';
 import { existsSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
+import { keepHeapSmall } from '../../base/small-heap.ts';
 import { ClusterError } from '../../errors.ts';
 import {
   parseQueueRequest,
@@ -22,20 +22,16 @@ import { applyRequest } from '../../guard/service/requests.ts';
 import { runStatus } from '../../guard/service/runs.ts';
 import { applySecretCommand } from '../../guard/service/secret-commands.ts';
 import { readBeside } from '../../guard/service/slots.ts';
-import { watchTrial } from '../../guard/service/watch.ts';
 import { openTrial } from '../../guard/trial/trial-view.ts';
 import { removeStale } from '../../release/cleanup.ts';
 import { incomingFiles } from '../../release/incoming.ts';
 import { prune } from '../../release/prune.ts';
 import { releasePath } from '../../release/store.ts';
-import { compareRelease } from '../../release/stored-list.ts';
 import { discard, hasTrash } from '../../release/trash.ts';
-import { verifyRelease } from '../../release/verify.ts';
 import { dataRoot, hasData, listData } from '../../services/data.ts';
 import { readEnvFile } from '../../services/env-file.ts';
 import { deploymentJob } from '../../services/job.ts';
 import { ensureCopy, pruneCopies } from '../../services/writable.ts';
-import { readAdoption } from '../../systemd/adoption-record.ts';
 import { daemonUser, hostPaths } from '../../systemd/host-paths.ts';
 import { createHostDisk, createRootLog, exitWith, rootClock } from '../../systemd/program-ports.ts';
 import { runProxySetup } from '../../systemd/proxy.ts';
@@ -50,23 +46,19 @@ import { withBuilds } from '../service/builds.ts';
 import { recordEndedJob } from '../service/jobs.ts';
 import { serveAndLinger } from '../service/linger.ts';
 import { applySiteRequest, endSite } from '../service/proxy-requests.ts';
+import { withQueueGuard } from '../service/queue-guard.ts';
 import { withReplicas } from '../service/replicas.ts';
 import { recordEndedRuns, withRuns } from '../service/runs.ts';
-import { createSystemdGuard, type SystemdGuard, withBoundedRefresh } from '../service/unit.ts';
+import { createSystemdGuard, type SystemdGuard } from '../service/unit.ts';
+import { createVerifier, isReadOnly } from '../service/verified-releases.ts';
 import { verifyService } from '../service/verify.ts';
 
 const host = hostPaths();
 const log = createRootLog(host.nodeConfig, rootClock.wallIso);
 
 function createReleases({ name, base, inbox, events, runDir, state }: ServicePaths): ServiceReleases {
-  // Other services see their releases read-only, so they can neither change a file unnoticed nor one that is shared.
-  const isReadOnly = (): boolean => readAdoption(base)?.asRoot !== true;
   return {
-    async verify(hash) {
-      await (isReadOnly() ? compareRelease(base, hash) : verifyRelease(base, hash));
-      await ensureCopy(base, hash, 'writable');
-    },
-    hash: (hash) => verifyRelease(base, hash),
+    ...createVerifier(base),
     async import(hash) {
       const limits = importLimits(readReleaseRules(host.nodeConfig));
       const owner = lookUpUser(daemonUser);
@@ -76,7 +68,7 @@ function createReleases({ name, base, inbox, events, runDir, state }: ServicePat
         await importHostRelease({ base, from, hash, owner, ...limits });
       } else {
         const open = (path: string): number => openRegularFile(path, owner, limits.receiver);
-        await importList({ base, inbox, hash, share: isReadOnly(), open, ...limits }, createHostDisk());
+        await importList({ base, inbox, hash, share: isReadOnly(base), open, ...limits }, createHostDisk());
       }
       await ensureCopy(base, hash, 'writable');
     },
@@ -136,9 +128,15 @@ async function work(guard: SystemdGuard, request: QueueRequest): Promise<object>
   }
 }
 
+const isSideBySide = (request: QueueRequest): boolean =>
+  request.verb === 'activate' ? request.beside !== undefined : ['start-beside', 'stop-beside'].includes(request.verb);
+
+/** The queue stays through a short build and until its import. A longer build needs the memory, ms. */
+const afterBuildMs = 2_000;
+
 async function main([command, name]: string[]): Promise<number> {
-  if (name === undefined || (command !== 'serve' && command !== 'watch' && command !== 'verify')) {
-    process.stderr.write('usage: service-helper.js serve|watch|verify NAME\n');
+  if (name === undefined || (command !== 'serve' && command !== 'verify')) {
+    process.stderr.write('usage: service-helper.js serve|verify NAME\n');
     return 2;
   }
   if (command === 'verify') return verifyService(servicePaths(host, name).base, log).then(() => 0);
@@ -146,11 +144,13 @@ async function main([command, name]: string[]): Promise<number> {
   process.setgroups?.([]);
   const paths = servicePaths(host, name);
   // Root may adopt the service while this process waits, so each request gets its own guard.
-  const createGuard = (): SystemdGuard =>
-    withBuilds(withRuns(withAdoption(withReplicas(createSystemdGuard(host, paths, createReleases(paths))))), {
+  const createGuard = (decidesStarts = false): SystemdGuard => {
+    const packaged = withReplicas(createSystemdGuard(host, paths, createReleases(paths)));
+    return withBuilds(withRuns(withAdoption(decidesStarts ? withQueueGuard(packaged, log) : packaged)), {
       reserveBytes: () => readReleaseRules(host.nodeConfig).diskReserveBytes,
     });
-  if (command === 'watch') return watchTrial(withBoundedRefresh(createGuard()), { log }).then(() => 0);
+  };
+  let staysUntilMs = 0;
   let awaited: 'activate' | 'commit' | null = null;
   const queue: QueueDeps<QueueRequest> = {
     dir: paths.requests,
@@ -162,7 +162,9 @@ async function main([command, name]: string[]): Promise<number> {
     parse: parseQueueRequest,
     async work(request) {
       if (['import', 'activate', 'remove'].includes(request.verb)) awaited = null;
-      const answer = await work(createGuard(), request);
+      const answer = await work(createGuard(isSideBySide(request)), request);
+      if (request.verb === 'start-build' || request.verb === 'stop-build')
+        staysUntilMs = rootClock.nowMs() + afterBuildMs;
       if (request.verb === 'import' || request.verb === 'start-beside') awaited = 'activate';
       if (request.verb === 'activate') awaited = 'commit';
       return answer;
@@ -173,11 +175,13 @@ async function main([command, name]: string[]): Promise<number> {
     serveQueue(queue).finally(() => Promise.all([recordEndedJob(guard), recordEndedRuns(guard)]));
   // After the commit, the leader repeats `stop-beside` until the old process has ended.
   const isUnfinished = (): boolean => openTrial(paths.base) !== null || readBeside(guard) !== null;
-  const expectsMore = (): boolean => awaited === 'activate' || (awaited === 'commit' && isUnfinished());
+  const expectsMore = (): boolean =>
+    rootClock.nowMs() < staysUntilMs || awaited === 'activate' || (awaited === 'commit' && isUnfinished());
   const served = await serveAndLinger({ dir: queue.dir, clock: rootClock, serve, expectsMore });
   // The deletion waits until now, so that it takes nothing from the start of the new release.
   if (hasTrash(paths.base)) await guard.systemctl(['start', '--no-block', sweepUnit]).catch(() => '');
   return served ? 0 : 1;
 }
 
+keepHeapSmall();
 exitWith(main(process.argv.slice(2)), (thrown) => log(`the service helper failed: ${String(thrown)}`));

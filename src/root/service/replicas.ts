@@ -24,6 +24,7 @@ import { prepareMounts } from './mounts.ts';
 import { writeCheckUnits } from './slot-checks.ts';
 import {
   connectData,
+  decidingMark,
   formatLimits,
   prepareStart,
   recordNextStart,
@@ -106,15 +107,18 @@ async function createUnits(guard: SystemdGuard, names: string[]): Promise<void> 
 }
 
 /** A restart would join a running guard, which may have read the state before our change. */
-async function waitForGuards({ service, clock, systemctl }: SystemdGuard, names: string[]): Promise<void> {
+async function waitForGuards({ paths, service, clock, systemctl }: SystemdGuard, names: string[]): Promise<void> {
   const untilMs = clock.nowMs() + programLimitMs;
-  let units = names.map((name) => startUnit(service, name));
+  let busy = names;
   for (let poll = 0; poll < guardPolls && clock.nowMs() < untilMs; poll += 1) {
+    const units = busy.map((name) => startUnit(service, name));
     const states = (await systemctl(['show', ...units, '--property=ActiveState'])).match(/(?<=^ActiveState=).*/gm);
-    units = units.filter((_, at) => states?.[at]?.endsWith('activating'));
-    if (units.length === 0) return;
+    busy = busy.filter((name, at) => states?.[at]?.endsWith('activating') || existsSync(decidingMark(paths, name)));
+    if (busy.length === 0) return;
     await clock.sleep(50);
   }
+  // A queue that hangs must not keep a guard from running (P3).
+  for (const name of busy) rmSync(decidingMark(paths, name), { force: true });
 }
 
 /** Runs before each start of the instance. Its choice of a slot depends on which of them still run. */
@@ -134,6 +138,8 @@ async function recordExits(guard: SystemdGuard, records: Map<string, ProcessReco
 
 /** `systemctl stop` cancels a start that waits for its guard. */
 async function findCancelledStart(guard: SystemdGuard, name: string): Promise<ServiceExit | null> {
+  // The queue records a start before systemd has a job for it.
+  if (existsSync(decidingMark(guard.paths, name))) return null;
   const { ActiveState, Job } = await showUnit(guard.systemctl, replicaUnit(guard.service, name), [
     'ActiveState',
     'Job',
@@ -143,6 +149,10 @@ async function findCancelledStart(guard: SystemdGuard, name: string): Promise<Se
     ? { how: 'by-hand', exitCode: null, signal: null }
     : null;
 }
+
+/** systemd forgets an idle unit, and reads its file at the next start. Unlike `show`, this query does not load it. */
+const isLoaded = async ({ systemctl }: SystemdGuard, unit: string): Promise<boolean> =>
+  (await systemctl(['list-units', '--all', '--plain', '--no-legend', unit])).trim() !== '';
 
 /** Runs before each start of a replica. It writes the plan last: without one, systemd starts nothing and runs it again. */
 export async function prepareReplicaStart(guard: SystemdGuard, replica: string, log: RootLog): Promise<void> {
@@ -163,7 +173,8 @@ export async function prepareReplicaStart(guard: SystemdGuard, replica: string, 
     const isChecked = isSlot(replica) && run.spec.health.kind === 'exec';
     const hasCheckChanged = isChecked && writeCheckUnits(guard, replica, { release, spec: run.spec }, complete);
     // An earlier guard may have died before its reload.
-    if (hasChanged || hasCheckChanged || seen.NeedDaemonReload === 'yes') await systemctl(['daemon-reload']);
+    const isOutdated = hasCheckChanged || seen.NeedDaemonReload === 'yes';
+    if (isOutdated || (hasChanged && (await isLoaded(guard, unit)))) await systemctl(['daemon-reload']);
     if (isChecked) await systemctl(['start', checkUnit(service, replica, 'socket')]);
     // A slot starts before the instance does.
     if (isSlot(replica)) await connectData(paths, release, run.spec);

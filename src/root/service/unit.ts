@@ -1,12 +1,13 @@
 /**
  * Connects the guard of a service (../../guard/service/) to systemd.
  * - replicas.ts, derived-unit.ts, slot-checks.ts, mounts.ts: the units of its slots and its other processes
+ * - queue-guard.ts: the starts that root's queue decides itself
  * - jobs.ts, runs.ts, builds.ts: the units of its jobs, runs and builds
  * - proxy-requests.ts, proxy-setup.ts: its site, and the proxy's units
  */
 
 import { existsSync, rmSync, statfsSync, statSync } from 'node:fs';
-import { join } from 'node:path';
+import { dirname, join } from 'node:path';
 import { readBootId } from '../../base/boot.ts';
 import { quietly, readOrEmpty, writeTextAtomic } from '../../base/files.ts';
 import { takeCommandLock } from '../../base/lock.ts';
@@ -172,12 +173,20 @@ const stateOf = async (guard: SystemdGuard, unit: string): Promise<string> =>
 const clearStartLimit = (guard: SystemdGuard): Promise<string> =>
   guard.systemctl(['reset-failed', guard.units.service]).catch(() => '');
 
+/** Exists while root's queue takes the place of the guard's unit (queue-guard.ts). */
+export const decidingMark = ({ name, runDir }: ServicePaths, replica?: string): string =>
+  join(dirname(runDir), `${name}${replica === undefined ? '' : `:${replica}`}.deciding`);
+
 /** See `ServiceUnit.restart`. */
 export async function restart(guard: SystemdGuard): Promise<void> {
   const { units, clock, paths, disk } = guard;
   // A restart would join a running guard, which may have read the state before our change.
   const until = clock.nowMs() + guardTimeoutMs;
-  while ((await stateOf(guard, units.start)).endsWith('activating') && clock.nowMs() < until) await clock.sleep(50);
+  const isDeciding = async (): Promise<boolean> =>
+    existsSync(decidingMark(paths)) || (await stateOf(guard, units.start)).endsWith('activating');
+  while ((await isDeciding()) && clock.nowMs() < until) await clock.sleep(50);
+  // A queue that hangs must not keep the guard from running (P3).
+  if (clock.nowMs() >= until) rmSync(decidingMark(paths), { force: true });
   await clearStartLimit(guard);
   quietly(() => writeTextAtomic(eventFile(paths.events, 'requested'), '', disk));
   await guard.systemctl(['restart', '--no-block', units.service]);
@@ -210,6 +219,7 @@ export async function refresh(guard: SystemdGuard): Promise<void> {
     if (exit !== null) await withProcessLock(guard, () => afterExit(guard, exit));
     return;
   }
+  if (existsSync(decidingMark(guard.paths))) return;
   const { ActiveState: state, Job: job } = await showUnit(guard.systemctl, guard.units.service, ['ActiveState', 'Job']);
   if (job !== '' || !['failed', 'inactive'].includes(state)) return;
   await guard.follow?.();

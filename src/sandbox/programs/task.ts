@@ -5,6 +5,7 @@
  */
 import { connect, Socket } from 'node:net';
 import { runTaskOrListJob } from '../../agent/systemd/sandboxed-lists.ts';
+import { keepHeapSmall } from '../../base/small-heap.ts';
 import { serveSandbox } from '../task/server.ts';
 
 function connectRemoteShell(path: string, words: string[]): void {
@@ -19,6 +20,7 @@ function connectRemoteShell(path: string, words: string[]): void {
   socket.pipe(process.stdout);
 }
 
+keepHeapSmall();
 const [command, path, ...args] = process.argv.slice(2);
 if (command === 'to' && path !== undefined) connectRemoteShell(path, args);
 // When this process exits, systemd stops the unit and any processes that the command left behind.

@@ -1,0 +1,91 @@
+/**
+ * Runs the guard inside root's queue for the three steps of a side-by-side deployment: the start of the new slot, the
+ * switch, and the end of the old slot. That saves a sandbox and a Node.js for each (design/instances.md).
+ *
+ * The queue takes the place of a guard's unit by a mark. While the mark exists, systemd skips that unit, and other
+ * programs wait as they do for a running guard. If anything is unusual, the queue leaves the start to that unit.
+ */
+import { rmSync } from 'node:fs';
+import { readTextOrNull, writeTextAtomic } from '../../base/files.ts';
+import { within } from '../../base/within.ts';
+import { orderFor, usesSlots } from '../../guard/service/slots.ts';
+import type { Slot } from '../../ports/services.ts';
+import { isSlot } from '../../services/spec.ts';
+import { eventFile } from '../../systemd/events.ts';
+import type { RootLog } from '../../systemd/program-ports.ts';
+import { eventsOf, replicaUnit, serviceUnit, startUnit } from '../../systemd/service-paths.ts';
+import { showUnit } from '../../systemd/systemctl.ts';
+import { prepareInstanceStart, prepareReplicaStart } from './replicas.ts';
+import { decidingMark, type SystemdGuard } from './unit.ts';
+
+/** The queue has other requests, so it waits only this long for a process to end or for systemd to begin a start, ms. */
+const waitMs = 1_000;
+
+/** Only for claudecluster-queue@NAME.service, which removes the marks of a queue that was killed. */
+export function withQueueGuard(guard: SystemdGuard, log: RootLog): SystemdGuard {
+  const { unit } = guard;
+  return {
+    ...guard,
+    unit: {
+      ...unit,
+      async restart() {
+        if (!usesSlots(guard) || !(await restartHere(guard, log))) await unit.restart();
+      },
+      async restartReplicas(names) {
+        const [name] = names;
+        if (names.length > 1 || !isSlot(name) || !(await restartHere(guard, log, name)))
+          await unit.restartReplicas?.(names);
+      },
+    },
+  };
+}
+
+/** Restarts a slot, or else the instance. Returns false if an ordinary restart must follow. */
+async function restartHere(guard: SystemdGuard, log: RootLog, slot?: Slot): Promise<boolean> {
+  const { paths, service, disk, systemctl, clock } = guard;
+  const unit = slot === undefined ? serviceUnit(service) : replicaUnit(service, slot);
+  const planFile = eventFile(eventsOf(paths, slot), 'plan');
+  try {
+    // The mark comes first, so that no guard begins after the check.
+    writeTextAtomic(decidingMark(paths, slot), '', disk);
+    if (!(await becomesIdle(guard, unit, slot))) return false;
+    rmSync(planFile, { force: true });
+    await (slot === undefined ? prepareInstanceStart(guard, log) : prepareReplicaStart(guard, slot, log));
+    const plan = readTextOrNull(planFile);
+    if (plan === null) return false;
+    // The instance's unit restarts even if it runs nothing, because its checks are part of it.
+    if (slot !== undefined && plan.split(/\s/)[1] === 'none') {
+      rmSync(planFile);
+      return true;
+    }
+    // An operator may have added a start limit. The command fails for a unit that is not loaded.
+    await systemctl(['reset-failed', unit]).catch(() => '');
+    await systemctl(['restart', '--no-block', unit]);
+    // If systemd gets to the guard's unit only after the mark is gone, that guard decides again.
+    const untilMs = clock.nowMs() + waitMs;
+    while (clock.nowMs() < untilMs && (await hasJob(guard, startUnit(service, slot)))) await clock.sleep(10);
+    return true;
+  } catch (thrown) {
+    log(`leaving the start to ${startUnit(service, slot)}: ${String(thrown)}`);
+    return false;
+  } finally {
+    rmSync(decidingMark(paths, slot), { force: true });
+  }
+}
+
+const hasJob = async ({ systemctl }: SystemdGuard, unit: string): Promise<boolean> =>
+  Boolean((await showUnit(systemctl, unit, ['Job']).catch(() => null))?.Job);
+
+/**
+ * Whether neither the unit nor its guard runs or is about to. It stops a slot that must end. It stops no process that
+ * must start again, because only a restart by systemd survives the end of the queue.
+ */
+async function becomesIdle(guard: SystemdGuard, unit: string, slot?: Slot): Promise<boolean> {
+  const { paths, service, disk, systemctl, clock } = guard;
+  const shown = await systemctl(['show', unit, startUnit(service, slot), '--property=ActiveState,Job']);
+  const [state, ofGuard] = shown.match(/(?<=^ActiveState=).*/gm) ?? [];
+  if (ofGuard !== 'inactive' || /^Job=./m.test(shown)) return false;
+  if (state !== 'active' || slot === undefined || orderFor(guard, slot) !== null) return state === 'inactive';
+  writeTextAtomic(eventFile(eventsOf(paths, slot), 'requested'), '', disk);
+  return (await within(clock, waitMs, systemctl(['stop', unit]))) !== null;
+}
