@@ -8,6 +8,7 @@ import { clockSkews } from '../../src/cluster/members/clock-skew.ts';
 import type { NodeRecord } from '../../src/cluster/members/records.ts';
 import { createDeployments, type Deployments } from '../../src/deploy/deployments.ts';
 import { ClusterError } from '../../src/errors.ts';
+import { hasMarks } from '../../src/guard/service/damage.ts';
 import { readDamage } from '../../src/guard/trial/release-integrity.ts';
 import type { Clock } from '../../src/ports/clock.ts';
 import type { Logger } from '../../src/ports/logger.ts';
@@ -246,9 +247,18 @@ export class SimDaemon implements Daemon {
       if (on.instance(service).has(hash)) throw new ClusterError('verify-failed', `the copy of ${on.id} is damaged`);
       throw new ClusterError('not-found', `${on.id} lacks the release`);
     };
+    /** A node only compares its own copy, unless it knows of damage. */
+    const overlooks = (service: string, hash: string): boolean => {
+      const { copies, base } = host.instance(service);
+      const damage = world.copies === 'damaged' ? copies.damageOf(hash) : [];
+      return damage.length > 0 && damage.every(({ isHidden }) => isHidden) && !hasMarks(base);
+    };
     return {
-      inspect: async (service, { release }) => find(host, service, release),
-      async stage(service, { release, from }) {
+      inspect: async (service, { release }) =>
+        overlooks(service, release) ? world.release(release) : find(host, service, release),
+      async stage(service, { release, from, builtAt }) {
+        if ((builtAt === undefined || from.nodeId === host.id) && overlooks(service, release))
+          return { bytesTransferred: 0 };
         const { copies, base } = host.instance(service);
         const isMarked = world.copies !== 'intact' && readDamage(base).some((one) => one.release === release);
         if (!isMarked && copies.isIntact(release)) return { bytesTransferred: 0 };
