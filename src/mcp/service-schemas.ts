@@ -35,7 +35,10 @@ export const deployInput = z.strictObject({
   version: version.optional().describe('with `path`: the version. Default: from package.json or git'),
   manifest: z.string().min(1).optional().describe('with `path`: the manifest, if it is another file'),
   env: z.string().min(1).optional().describe('with `path`: a name under `environments`; deploys the service NAME-ENV'),
-  rebuild: z.boolean().optional().describe('with `path`: run `build` again, although the source is unchanged'),
+  rebuild: z
+    .boolean()
+    .optional()
+    .describe('with `path`: run `install` and `build` again, although the source is unchanged'),
   service: service.optional().describe('with `release`, instead of `path`: the name of the service'),
   release: z
     .string()
@@ -98,7 +101,7 @@ export const deployOutput = updateOutput.omit({ raftLeaderChanges: true }).exten
   build: z
     .object({ state: z.enum(['built', 'reused', 'failed']), nodeId: z.string().nullable(), durationMs: z.number() })
     .optional()
-    .describe('for a manifest with `build`: the build on a host'),
+    .describe('for a manifest with `install` or `build`: the build on a host'),
   unchanged: z.boolean().optional().describe('true: the release already runs, so nothing was started'),
   jobs: z
     .record(

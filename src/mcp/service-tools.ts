@@ -38,7 +38,7 @@ export function registerServiceTools(server: McpServer, ctx: Context, config: st
     {
       title: 'Deploy an application',
       description:
-        'Uploads an application, builds it on a host if its manifest has `build`, and rolls it out host by host. ' +
+        'Uploads an application, builds it on a host if its manifest has `install` or `build`, and rolls it out host by host. ' +
         `Each host passes its health checks or rolls back automatically. ${planFirstAsApp} Only an operator can create a service. ` +
         'Afterwards, service_traffic compares the release with the previous one.',
       inputSchema: deployInput,

@@ -61,6 +61,15 @@ it.each([
   ['build: npm ci &&\n  npm test', /accepted/],
   ['build: make\nbuildOutput: ../dist', /inside the project/],
   ['build: make\nbuildTimeout: 30', /with its unit/],
+  ['installCommand: npm ci', /did you mean install\?/],
+  ['instal: npm ci', /did you mean install\?/],
+  ['install:', /got nothing, expected a shell script such as `npm ci`/],
+  ['install: [npm, ci]', /not a list of arguments/],
+  ['install:\n  npm ci\n  make', /line 4: install: .*`install: \|`/],
+  ['build: make\ninstallFiles: [a]', /installFiles: .*the field `install` as well/],
+  ['install: make\ninstallFiles: [a/*.js]', /without wildcards/],
+  ['install: make\ninstallFiles: [./]', /inside the project/],
+  ['install: make\ninstallFiles: [/etc]', /inside the project/],
   ['buildCommand: make', /did you mean build\?/],
   ['packages: [libvips42=8.14]', /without a version/],
   ['packages: [-y]', /Debian package/],
@@ -69,7 +78,30 @@ it.each([
   expect(problemsOf(least + fields)).toMatch(answer);
 });
 
-it('`build` is refused beside an adopted unit', () => {
+it('`install` stands alone with all settings, and an environment removes it with them', () => {
+  const text = `${least}install: npm ci\ninstallFiles: [./b/, a]\nruntime: node 22\nenvironments:
+  a: {build: null}
+  b: {install: null}
+  c: {install: null, build: make}
+  d: {build: make}`;
+  const install = { script: 'npm ci', inputs: ['a', 'b'] };
+  const rest = { node: '22', secrets: [], timeoutMs: 1_800_000 };
+  expect(parseVariants(text).map(({ build }) => build)).toEqual([
+    { install, ...rest },
+    undefined,
+    undefined,
+    { script: 'make', ...rest },
+    { install, script: 'make', ...rest },
+  ]);
+  expect(parseVariants(`build: make\n${text}`)[1]?.build).toBeUndefined();
+});
+
+it('`install` and `build` share one limit of length', () => {
+  expect(problemsOf(`${least}install: ${'a'.repeat(9_000)}\nbuild: ${'b'.repeat(9_000)}`)).toContain('together');
+});
+
+it('`install` and `build` are refused beside an adopted unit', () => {
+  expect(problemsOf('name: shop\nunit: shop\ninstall: make')).toMatch(/line 3: install: .*`unit`/);
   expect(problemsOf('name: shop\nunit: shop\nbuild: make')).toMatch(/line 3: build: .*`unit`.*deploy the result/);
 });
 

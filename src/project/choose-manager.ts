@@ -116,7 +116,7 @@ export function notesOnLockFiles(uses: ManagerUse[], script: string): string[] {
   const [first] = unused;
   if (used === undefined || first === undefined) return [];
   const files = unused.map(({ lockFile }) => lockFile).join(' and ');
-  const remedy = `install with \`${first.manager.install(first.major, true).join(' && ')}\` in \`build\``;
+  const remedy = `install with \`${first.manager.install(first.major, true).join(' && ')}\``;
   return [
     used.lockFile === undefined
       ? `The build uses ${used.manager.name}, so it may install other versions than those in ${files}. To get them, ${remedy}.`

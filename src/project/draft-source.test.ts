@@ -205,3 +205,34 @@ it('a lock file that git ignores gets a note', async () => {
   const { notes } = await pack(project({ '.gitignore': 'yarn.lock', ...empty('yarn.lock', 'uv.lock') }));
   expect(notes).toEqual([expect.stringContaining('yarn.lock is ignored')]);
 });
+
+const withInstall = (fields: string, files: Files = {}): string =>
+  project({ 'claudecluster.yaml': `name: shop\nrun: a\nruntime: none\n${fields}`, ...files });
+
+it('a path of installFiles that is not uploaded is refused', async () => {
+  const dir = withInstall('install: make\ninstallFiles: [a, b]', { ...empty('a/a', 'b'), '.gitignore': 'b' });
+  await expect(pack(dir)).rejects.toThrow('installFiles: the source has no b');
+});
+
+it.each([
+  ['install: npm ci', /`prepare` of package.json and binding.gyp may need/],
+  ['install: npm ci\ninstallFiles: [binding.gyp]', /^$/],
+  ['install: pip install -e .', /does not see the source/],
+  ['install: echo $CLAUDECLUSTER_COMMIT', /does not get CLAUDECLUSTER_COMMIT/],
+  ['install: [a && b, c d]', /`install` continues/],
+])('%j gets the notes %s', async (fields, note) => {
+  const dir = withInstall(fields, { 'package.json': '{"scripts": {"prepare": "tsc"}}', 'binding.gyp': '' });
+  expect((await pack(dir)).notes.join()).toMatch(note);
+});
+
+it('a leader that may be 0.5.0 gets one script, which behaves like the two', async () => {
+  const dir = withInstall('install: test -z "$FAIL" && cd / && A=1 && exit 0\nbuild: echo "$A$PWD"');
+  const recipeFor = async (node: Partial<TargetNode>) =>
+    (await pack(dir, { nodes: [{ nodeId: 'n1', role: 'voter', ...node }] })).recipe;
+  expect(await recipeFor({ outdatedFor5: null })).toHaveProperty('install');
+  expect(await recipeFor({ outdatedFor5: 'release' })).not.toHaveProperty('install');
+  const { script = '' } = (await recipeFor({})) ?? {};
+  const run = (FAIL: string) => execFileSync('/bin/sh', ['-ec', script], { cwd: dir, env: { FAIL }, encoding: 'utf8' });
+  expect(run('')).toBe(`${dir}\n`);
+  expect(() => run('yes')).toThrow();
+});

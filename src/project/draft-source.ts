@@ -1,6 +1,8 @@
 /** Drafts the source that a host builds: about what a fresh checkout has. Checks of the result wait for pack-built.ts. */
+
 import { existsSync, readdirSync } from 'node:fs';
 import { join, posix } from 'node:path';
+import { ClusterError } from '../errors.ts';
 import { nodeDirectory } from '../services/build-protocol.ts';
 import type { BuildSettings } from './build-fields.ts';
 import { notesOnCheckout } from './checkout.ts';
@@ -20,7 +22,7 @@ const lockFiles = [...packageManagers.flatMap((manager) => manager.lockFiles), '
 export async function draftSource(
   tree: Tree,
   manifest: Manifest,
-  { output = '' }: BuildSettings,
+  { output = '', install }: BuildSettings,
   isGitIgnored: IsIgnored,
 ): Promise<{ draft: Draft; notes: string[]; secretNotes: string[] }> {
   const { project, root, home, archive } = tree;
@@ -41,12 +43,15 @@ export async function draftSource(
   const notes = checkDataDirectories(project, checkedOut);
   const { draft, notes: leftOutNotes } = await listTree(tree, isIgnored, data);
   for (const name of lockFiles.filter((one) => existsSync(join(root, one)) && !draft.entries.has(one)))
-    notes.push(`${name} is ignored, so the build does not get it. If \`build\` needs it, commit it.`);
+    notes.push(
+      `${name} is ignored, so the build does not get it. If \`${install ? 'install' : 'build'}\` needs it, commit it.`,
+    );
   notes.push(...leftOutNotes, ...leaveOutLogins(draft, readWorkspaceRules(project, home)));
   const { secretNotes } = await readTree(tree, draft, data, () => {
     if (home !== '') notes.push(...leaveOutOthersSecrets(draft, home));
     removeEmptiedDirectories(draft);
   });
+  refuseMissingInputs(draft, home, install?.inputs ?? []);
   if (home !== '' && output === '') refuseTakenData(draft, manifest.data ?? []);
   const subdirectories = findDataSubdirectories(project, checkedOut, isIgnored);
   notes.push(...subdirectories.notes, ...notesOnCheckout(project, [...draft.entries.values()], archive !== null));
@@ -54,6 +59,14 @@ export async function draftSource(
   for (const path of [...checkedOut.filter((dir) => existsSync(join(root, dir))), ...subdirectories.paths])
     addEntry(draft, fileInMemory(`${path}/.gitkeep`, Buffer.alloc(0)));
   return { draft, notes: [...notes, ...secretNotes], secretNotes };
+}
+
+function refuseMissingInputs({ entries }: Draft, home: string, inputs: string[]): void {
+  const missing = inputs.find((path) => !entries.has(posix.join(home, path)));
+  if (missing === undefined) return;
+  throw new ClusterError('release-invalid', `installFiles: the source has no ${visible(missing, 200)}`, {
+    next: `correct the path, or check .gitignore and ${ignoreFile}`,
+  });
 }
 
 /** A password or token that is written out, and not the name of a variable. */

@@ -1,8 +1,10 @@
 /** Merges a section of `environments` over the other fields of a manifest, before either is validated. */
+
 import { nearest } from '../base/nearest.ts';
 import { isServiceName } from '../base/service-names.ts';
 import { isRecord } from '../base/strict-fields.ts';
 import { ClusterError } from '../errors.ts';
+import { buildFields } from './build-fields.ts';
 import { inside, namesText, type Place, type Problem, refuse, visible } from './field-types.ts';
 
 type Written = Record<string, unknown>;
@@ -24,10 +26,13 @@ export function applyEnvironment(base: Written, section: Written, at: Place): Wr
   const { domain: _inherited, ...inherited } = base;
   const { domain, ...changes } = section;
   if (!domain) for (const field of ['overlap', 'errors', 'smoke']) if (section[field] !== null) delete inherited[field];
+  // `build: null` removes `install` too, even if that stands alone.
+  if (section.build === null && 'install' in base) inherited.build ??= '';
   const merged: Written = { ...mergeMapping(inherited, changes, at), ...(domain ? { domain } : {}) };
-  // An environment that removes the build does not inherit its settings.
-  for (const field of section.build === null ? Object.keys(inherited) : [])
-    if (/^(build[A-Z]|runtime$)/.test(field) && !(field in section)) delete merged[field];
+  // An environment that removes a script does not inherit its settings.
+  const hasNoBuild = section.build === null || (section.install === null && !('build' in merged));
+  for (const field of hasNoBuild ? Object.keys(buildFields) : section.install === null ? ['installFiles'] : [])
+    if (!(field in section)) delete merged[field];
   if (!isServiceName(base.name)) return merged;
   const name = serviceIn(base.name, String(at.path.at(-1)));
   if (isServiceName(name)) return { ...merged, name };
@@ -58,7 +63,7 @@ function mergeValue(base: unknown, change: unknown, at: Place): unknown {
     .replace(/^processes\/[^/]+/, 'processes/*');
   const own = field.replace('processes/*/', '');
   // A list or mapping whose lines are all commented out changes nothing.
-  const isList = ['hosts', 'requires', 'data', 'writable', 'packages', 'buildSecrets'].includes(own);
+  const isList = ['hosts', 'requires', 'data', 'writable', 'packages', 'buildSecrets', 'installFiles'].includes(own);
   if (change === '' && (isList || (isRecord(base) && !own.startsWith('env/')))) return base ?? '';
   // `hosts` is a list, even if its only entry is written without brackets.
   if (!isRecord(change) || isList) return change;

@@ -64,7 +64,11 @@ export function fromMainFile(dir: string, build: ProposedBuild | null): Guess | 
   if (isPhp(dir) && !existsSync(join(dir, 'server.js'))) return null;
   const project = readPackageJson(dir);
   // `bun init` names its TypeScript file there.
-  if (project?.module?.match(/^[\w./-]+\.tsx?$/) && build?.lines.some((line) => line.startsWith('bun ')))
+  if (
+    project?.module?.match(/^[\w./-]+\.tsx?$/) &&
+    build &&
+    [...build.install, ...build.build].some((line) => line.startsWith('bun '))
+  )
     return { source: 'package.json', line: `bun ${project.module}` };
   const built = build !== null && project?.scripts?.build ? project.main : undefined;
   const main = project && (firstPresent(dir, ['server.js', project.main ?? '', 'index.js', 'app.js']) ?? built);

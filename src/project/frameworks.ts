@@ -18,6 +18,10 @@ export interface Framework {
   development?: RegExp;
   /** It replaces the start script of package.json too. */
   isBuildOutput?: boolean;
+  /** The commands that add a server to the virtual environment. */
+  addServer?: string[];
+  /** A directory that only builds need. With `install`, the build host keeps it out of the release. */
+  cache?: string;
   /** The commands that `build` needs after the installation. */
   afterInstall?: string[];
   /** The command that migrates its database. */
@@ -61,7 +65,7 @@ const nextJs: Detect = (dir, line, isSource) => {
   if (isSource) {
     const config = ['js', 'mjs', 'ts'].map((ending) => readProjectFile(dir, `next.config.${ending}`)).join('\n');
     if (!/^(?!\s*\/\/).*\boutput:\s*["']standalone["']/m.test(config))
-      return { ...framework, start: 'next start', afterInstall: ['rm -rf .next/cache'] };
+      return { ...framework, start: 'next start', cache: '.next/cache' };
     const buildOutput = '.next/standalone';
     // In a workspace, the output repeats the path of the package.
     const path = findWorkspacePackage(dir)?.path;
@@ -99,7 +103,8 @@ const django: Detect = (dir, line, isSource, domain) => {
     name: 'Django',
     port: 8000,
     start: `${python} -m gunicorn ${project}.wsgi`,
-    afterInstall: [...installServer(dir, line, 'gunicorn'), ...collect],
+    addServer: installServer(dir, line, 'gunicorn'),
+    afterInstall: collect,
     fields: { health: host === undefined ? path : { path, host } },
     notes: isAllowed ? [] : [`Django answers 400 to a host outside ALLOWED_HOSTS. ${remedy}`],
     migrate: `${python} manage.py migrate`,
@@ -113,8 +118,8 @@ const flaskOrFastApi: Detect = (dir, line, isSource) => {
     if (name === undefined) continue;
     const application = `${module}:${variable}`;
     const server = name === 'Flask' ? `gunicorn ${application}` : `uvicorn ${application} --host 0.0.0.0 --port $PORT`;
-    const afterInstall = installServer(dir, line, name === 'Flask' ? 'gunicorn' : 'uvicorn');
-    return { name, port: 8000, start: `${pythonIn(dir, isSource)} -m ${server}`, afterInstall };
+    const addServer = installServer(dir, line, name === 'Flask' ? 'gunicorn' : 'uvicorn');
+    return { name, port: 8000, start: `${pythonIn(dir, isSource)} -m ${server}`, addServer };
   }
   return null;
 };

@@ -309,7 +309,8 @@ export const manifestFields = mapping(
       destinations: 'environments',
       staging: 'environments.staging',
       buildCommand: 'build',
-      install: 'build',
+      installCommand: 'install',
+      installInputs: 'installFiles',
       output: 'buildOutput',
       outputDirectory: 'buildOutput',
       node: 'runtime',
@@ -342,7 +343,11 @@ export const manifestFields = mapping(
 export type ManifestFields = ValueOf<typeof manifestFields>;
 
 /** A unit has its own path and its own Node.js, so the paths that a build writes would not hold. */
-export const fieldsNotWithUnit = { ...notWithUnit, build: 'build it first, and deploy the result' };
+export const fieldsNotWithUnit = {
+  ...notWithUnit,
+  install: 'install first, and deploy the result',
+  build: 'build it first, and deploy the result',
+};
 
 /** The content of contrib/claudecluster.schema.json. */
 export const manifestJsonSchema = {

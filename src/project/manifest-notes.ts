@@ -60,7 +60,7 @@ export const notesOnManifest = (manifest: Manifest): string[] => [
 ];
 
 /** `sh -e` goes on after `a && b` if a fails, unless that is the last line. */
-export function notesOnScript(script: string): string[] {
+export function notesOnScript(script: string, field = 'build'): string[] {
   const lines = script
     .replace(/(\\|&&|\|)[ \t]*\n\s*/g, (_, end: string) => (end === '\\' ? ' ' : `${end} `))
     .split('\n')
@@ -71,5 +71,7 @@ export function notesOnScript(script: string): string[] {
   const unchecked = lines.slice(0, -1).find(isList);
   return unchecked === undefined
     ? []
-    : [`\`build\` continues if the start of "${visible(unchecked)}" fails. Write each command on a line of its own.`];
+    : [
+        `\`${field}\` continues if the start of "${visible(unchecked)}" fails. Write each command on a line of its own.`,
+      ];
 }

@@ -195,15 +195,16 @@ function refuseJoinedScript(document: Document, text: string, errorAt: (offset: 
   for (const section of [
     document.contents,
     ...(isMap(environments) ? environments.items.map(({ value }) => value) : []),
-  ]) {
-    const node = isMap(section) ? section.get('build', true) : undefined;
-    if (!isScalar(node) || node.type !== 'PLAIN' || !node.range) continue;
-    if (/[^\s&|;] *\n\s*[^\s&|;-]/.test(text.slice(node.range[0], node.range[1])))
-      throw errorAt(
-        node.range[0],
-        'build: got several lines that YAML joins into one, expected `build: |` before them',
-      );
-  }
+  ])
+    for (const field of ['install', 'build']) {
+      const node = isMap(section) ? section.get(field, true) : undefined;
+      if (!isScalar(node) || node.type !== 'PLAIN' || !node.range) continue;
+      if (/[^\s&|;] *\n\s*[^\s&|;-]/.test(text.slice(node.range[0], node.range[1])))
+        throw errorAt(
+          node.range[0],
+          `${field}: got several lines that YAML joins into one, expected \`${field}: |\` before them`,
+        );
+    }
 }
 
 /** Where the key or item at `path` starts, or else its nearest parent. */

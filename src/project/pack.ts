@@ -14,7 +14,7 @@ import type { ServiceSpec } from '../ports/services.ts';
 import type { Progress } from '../ports/transfer.ts';
 import type { UnpackedArchive } from '../release/archive.ts';
 import { specPatterns } from '../release/service-spec.ts';
-import { wholeScript } from '../services/build-script.ts';
+import { wholeScript, withOneScript } from '../services/build-script.ts';
 import { addDataDirectories } from './data-directories.ts';
 import { cacheDirectory } from './digest-cache.ts';
 import { type Draft, follow, hashDraft } from './draft.ts';
@@ -26,6 +26,7 @@ import { adviseOnManifest } from './first-manifest.ts';
 import { readGitIgnore } from './git-ignore.ts';
 import { ignoreFile, readIgnoreRules } from './ignore-rules.ts';
 import { notesOnInherited } from './inherited-addresses.ts';
+import { notesOnInstall } from './install-needs.ts';
 import {
   findManifest,
   manifestName,
@@ -43,7 +44,7 @@ import type { Tree } from './read-tree.ts';
 import { notesOnEngines, notesOnNativeModules } from './runtime-notes.ts';
 import { refuseHome } from './secrets.ts';
 import { type Stamped, stampDraft } from './stamp.ts';
-import { chooseFormat, hostsOf, pushBytesMaxOf, type TargetNode } from './target-nodes.ts';
+import { chooseFormat, hasOlderVoter, hostsOf, pushBytesMaxOf, type TargetNode } from './target-nodes.ts';
 import { notesOnGit, notesOnNodeEnv, notesOnPublicVariables } from './variable-notes.ts';
 import { notesOnDependencies } from './workspace.ts';
 import { chooseWorkspace } from './workspace-package.ts';
@@ -231,6 +232,7 @@ async function packProject(project: string, options: FullOptions): Promise<Omit<
     ...(await notesOnNodeEnv(project, manifest, listSecrets)),
     ...notesOnInherited(loaded),
     ...notesOnManifest(manifest),
+    ...notesOnScript(build?.install?.script ?? '', 'install'),
     ...notesOnScript(build?.script ?? ''),
   ];
   const specOf = async (draft: Draft, dataDirectories: string[] = []): Promise<ServiceSpec> => ({
@@ -241,10 +243,11 @@ async function packProject(project: string, options: FullOptions): Promise<Omit<
   });
 
   if (build !== undefined) {
-    notes.push(...notesOnGit(project, wholeScript(build)));
+    notes.push(...notesOnGit(project, wholeScript(build)), ...notesOnInstall(own, root, build));
     notes.push(...checkPythonVersion(own, wholeScript(build), hostsOf(manifest, nodes)));
     const { node, notes: nodeNotes } = chooseNode(own, repository, build, root);
     const { node: _runtime, ...settings } = build;
+    const recipe = { ...settings, ...(node !== undefined && { node }) };
     const { draft, ...found } = await draftSource(
       tree,
       manifest,
@@ -254,7 +257,7 @@ async function packProject(project: string, options: FullOptions): Promise<Omit<
     found.notes.push(...(await notesOnPublicVariables(draft, home, manifest, build, listSecrets)));
     return {
       ...stampDraft(draft, await specOf(draft), await commit),
-      recipe: { ...settings, ...(node !== undefined && { node }) },
+      recipe: hasOlderVoter(nodes) ? withOneScript(recipe) : recipe,
       environments,
       notes: [...notes, ...nodeNotes, ...found.notes],
       secretNotes: found.secretNotes,

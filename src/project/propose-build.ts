@@ -1,15 +1,15 @@
-/** Proposes `build` from a project's lock files. It relies only on what a build has: Node.js, its package managers and python3. */
+/** Proposes `install` and `build` from a project's lock files. It relies only on what a build has: Node.js, its package managers and python3. */
+
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { chooseManager, type ManagerUse } from './choose-manager.ts';
 import { readPackageJson } from './project.ts';
-import { pythonLines } from './propose-python.ts';
+import { pythonSteps } from './propose-python.ts';
+import { allInBuild, divideNodeSteps, type Steps } from './propose-steps.ts';
 import { proposeInWorkspace } from './propose-workspace.ts';
 import { findWorkspace } from './workspace.ts';
 
-export interface ProposedBuild {
-  /** The commands of the script. */
-  lines: string[];
+export interface ProposedBuild extends Steps {
   packages: string[];
   /** The directories into which it installs programs. */
   bins: string[];
@@ -22,7 +22,7 @@ export interface BuildChoice {
    * that it is a source: by a lock file, and by having nothing installed.
    */
   isUnattended: boolean;
-  /** Whether a host may build with the package of 0.5.0, which provides only npm. Default false. */
+  /** Whether a host may build with the package of 0.5.0, which has only npm and no `install`. Default false. */
   hasOlderHosts?: boolean | undefined;
 }
 
@@ -46,33 +46,36 @@ export function proposeBuild(dir: string, choice: BuildChoice): ProposedBuild | 
   const workspace = choice.hasOlderHosts ? null : proposeInWorkspace(dir, choice.isUnattended);
   if (choice.isUnattended && ((workspace === null && has(dir, 'node_modules')) || hasVirtualenv(dir))) return null;
   const use = chooseManager(dir);
-  const [node, python] = [workspace?.lines ?? nodeLines(dir, use, choice), pythonLines(dir, choice)];
+  const [node, python] = [workspace ?? nodeSteps(dir, use, choice), pythonSteps(dir, choice)];
   // A source has no virtual environment, so a build that does not make one would lose it.
-  if (python.length === 0 && (node.length === 0 || hasVirtualenv(dir) || has(dir, 'manage.py'))) return null;
-  if (node.length === 0 && has(dir, 'node_modules')) return null;
+  if (python === null && (node === null || hasVirtualenv(dir) || has(dir, 'manage.py'))) return null;
+  if (node === null && has(dir, 'node_modules')) return null;
+  const both = (part: keyof Steps): string[] => [...(python?.[part] ?? []), ...(node?.[part] ?? [])];
   return {
-    lines: [...python, ...node],
+    install: both('install'),
+    installFiles: both('installFiles'),
+    build: both('build'),
     packages: [
-      ...(node.length > 0 && has(dir, 'binding.gyp') && !has(dir, 'prebuilds') ? ['g++', 'make'] : []),
-      ...(python.length > 0 ? ['python3-venv'] : []),
+      ...(node && has(dir, 'binding.gyp') && !has(dir, 'prebuilds') ? ['g++', 'make'] : []),
+      ...(python ? ['python3-venv'] : []),
     ],
-    bins: [...(node.length > 0 ? ['node_modules/.bin'] : []), ...(python.length > 0 ? ['.venv/bin'] : [])],
-    notes: node.length > 0 ? (workspace ?? use).notes : [],
+    bins: [...(node ? ['node_modules/.bin'] : []), ...(python ? ['.venv/bin'] : [])],
+    notes: node ? (workspace ?? use).notes : [],
   };
 }
 
 const hasVirtualenv = (dir: string): boolean => ['.venv', 'venv'].some((name) => has(dir, `${name}/pyvenv.cfg`));
 
-function nodeLines(dir: string, use: ManagerUse, { isUnattended, hasOlderHosts }: BuildChoice): string[] {
+function nodeSteps(dir: string, use: ManagerUse, { isUnattended, hasOlderHosts }: BuildChoice): Steps | null {
   const project = readPackageJson(dir);
-  if (project === null) return [];
+  if (project === null) return null;
   const { manager, major, range, lockFile } = use;
   const needsPackages = Object.keys({ ...project.dependencies, ...project.devDependencies }).length > 0;
   const isSource = !isUnattended && needsPackages && !has(dir, 'node_modules') && findWorkspace(dir) === null;
-  if (lockFile === undefined && !isSource) return [];
-  return [
-    ...(hasOlderHosts && manager.name !== 'npm' ? [`npm install -g "${manager.packageOf(major)}@${range}"`] : []),
-    ...manager.install(major, lockFile !== undefined),
-    ...(project.scripts?.build ? [`${manager.name} run build`] : []),
-  ];
+  if (lockFile === undefined && !isSource) return null;
+  const install = manager.install(major, lockFile !== undefined);
+  const build = project.scripts?.build ? [`${manager.name} run build`] : [];
+  if (!hasOlderHosts) return divideNodeSteps(dir, { name: manager.name, major }, { install, build });
+  const fetch = manager.name === 'npm' ? [] : [`npm install -g "${manager.packageOf(major)}@${range}"`];
+  return allInBuild([...fetch, ...install, ...build]);
 }

@@ -1,7 +1,10 @@
-/** Proposes the commands of `build` that make a virtual environment with the hosts' Python. */
+/** Proposes the commands that make a virtual environment with the hosts' Python. */
+
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
+import { findPipNeeds } from './install-needs.ts';
 import { readProjectFile } from './project.ts';
+import { allInBuild, type Steps } from './propose-steps.ts';
 
 /** The one whose version the hosts report. */
 export const hostsPython = '/usr/bin/python3';
@@ -23,24 +26,50 @@ function toolOf(dir: string): 'uv' | 'poetry' | 'pip' | null {
 export const pipIn = (dir: string): string =>
   toolOf(dir) === 'uv' ? '.venv/bin/python -m ensurepip\n.venv/bin/python -m pip' : '.venv/bin/pip';
 
-export function pythonLines(dir: string, { isUnattended }: { isUnattended: boolean }): string[] {
+export function pythonSteps(
+  dir: string,
+  { isUnattended, hasOlderHosts }: { isUnattended: boolean; hasOlderHosts?: boolean | undefined },
+): Steps | null {
   const tool = toolOf(dir);
   const isLocked = has(dir, `${tool}.lock`);
   // A directory that a script has built has a list of dependencies too.
-  if (tool === null || (isUnattended && !isLocked)) return [];
+  if (tool === null || (isUnattended && !isLocked)) return null;
   const create = 'python3 -m venv .venv';
-  const withTool = (args: string): string[] => [
-    create,
-    'python3 -m venv .tools',
-    `.tools/bin/pip install ${tool}`,
-    `.tools/bin/${tool} ${args}`,
-    'rm -r .tools',
-  ];
+  if (tool === 'pip') {
+    const install = [create, '.venv/bin/pip install -r requirements.txt'];
+    const { files, obstacles } = findPipNeeds(dir);
+    return hasOlderHosts || obstacles.length > 0 ? allInBuild(install) : { install, installFiles: files, build: [] };
+  }
+  const text = readProjectFile(dir, 'pyproject.toml');
+  const hasBackend = /^\[build-system]/m.test(text);
   // uv would look for the developer's version, which .python-version names.
-  if (tool === 'uv') return withTool(`sync${isLocked ? ' --frozen' : ''} --no-dev --python ${hostsPython}`);
-  if (tool === 'poetry') return withTool(`install --only main${needsOwnPackage(dir) ? '' : ' --no-root'}`);
-  return [create, '.venv/bin/pip install -r requirements.txt'];
+  const [all, withoutProject] =
+    tool === 'uv'
+      ? [`sync${isLocked ? ' --frozen' : ''} --no-dev --python ${hostsPython}`, '--no-install-project']
+      : ['install --only main', '--no-root'];
+  const setting = /^package(?:-mode)?\s*=\s*(true|false)/m.exec(text)?.[1];
+  const isPackage = setting !== 'false' && (tool === 'uv' ? hasBackend || setting === 'true' : needsOwnPackage(dir));
+  const tools = (at: string, args: string): string[] => [
+    create,
+    `python3 -m venv ${at}`,
+    `${at}/bin/pip install ${tool}`,
+    `${at}/bin/${tool} ${args}`,
+  ];
+  const once = (args: string): string[] => [...tools('.tools', args), 'rm -r .tools'];
+  const dependencies = `${all} ${withoutProject}`;
+  // Only uv with a lock file does without the project's metadata, which may come from any file.
+  const readsMetadata = !(tool === 'uv' && isLocked) && /^dynamic\s*=|^license\b.*\bfile/m.test(text);
+  if (hasOlderHosts || readsMetadata || localPackage.test(text))
+    return allInBuild(once(isPackage || tool === 'uv' ? all : dependencies));
+  if (!isPackage) return { install: once(dependencies), installFiles: [], build: [] };
+  // `build` needs the tool too, and the release does not. `--inexact` keeps a server that the proposal adds.
+  const [home, project] = tool === 'uv' ? ['~/.uv', `${all} --inexact`] : ['~/.pypoetry', 'install --only-root'];
+  return { install: tools(home, dependencies), installFiles: [], build: [`${home}/bin/${tool} ${project}`] };
 }
+
+/** Matches a pyproject.toml that may take a dependency from the source. */
+const localPackage =
+  /[{,]\s*(path|file)\s*=\s*["'](?!LICEN|README)|\bfile:|\bworkspace\b|^find-links|^\[tool\.(uv\.sources|poetry\.dependencies)\./m;
 
 /** The project's scripts, and its package in src/, are found only if the project itself is installed too. */
 function needsOwnPackage(dir: string): boolean {

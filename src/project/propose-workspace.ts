@@ -1,9 +1,11 @@
 /** Proposes the build of one package of an npm or pnpm workspace. Its commands run in the package. */
+
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { chooseManager } from './choose-manager.ts';
 import { ignoreFile } from './ignore-rules.ts';
 import { readPackageJson } from './project.ts';
+import { divideNodeSteps, type Steps } from './propose-steps.ts';
 import { findWorkspacePackage } from './workspace-package.ts';
 
 /** Scripts deploy a package as it is if it needs no other packages, or if they have bundled those. */
@@ -15,11 +17,11 @@ function mayRunAsItIs(dir: string, root: string, isPnpm: boolean): boolean {
 }
 
 /** Returns null for any other project. It installs and builds only what the package depends on. */
-export function proposeInWorkspace(dir: string, isUnattended: boolean): { lines: string[]; notes: string[] } | null {
+export function proposeInWorkspace(dir: string, isUnattended: boolean): (Steps & { notes: string[] }) | null {
   const found = findWorkspacePackage(dir);
   if (found === null) return null;
   const { root, siblings } = found;
-  const { manager, lockFile, notes } = chooseManager(dir, root);
+  const { manager, major, lockFile, notes } = chooseManager(dir, root);
   const isPnpm = manager.name === 'pnpm' || (lockFile === undefined && existsSync(join(root, 'pnpm-workspace.yaml')));
   if (!isPnpm && manager.name !== 'npm') return null;
   if (isUnattended && (lockFile === undefined || mayRunAsItIs(dir, root, isPnpm))) return null;
@@ -30,15 +32,14 @@ export function proposeInWorkspace(dir: string, isUnattended: boolean): { lines:
   const hasBuild = Boolean(readPackageJson(dir)?.scripts?.build);
   // This filter selects the package in the working directory, and its dependencies.
   const pnpm = 'pnpm --filter "{.}..."';
-  const lines = isPnpm
-    ? [
-        `${pnpm} install${lockFile ? ' --frozen-lockfile' : ''}`,
-        (hasBuild || toBuild.length > 0) && `${pnpm} run build`,
-      ]
-    : [
-        `npm ${lockFile ? 'ci' : 'install'} --include-workspace-root`,
-        ...toBuild.map((name) => `npm run build -w ${name}`),
-        hasBuild && 'npm run build',
-      ];
-  return { lines: lines.filter((line) => line !== false), notes };
+  const commands = isPnpm
+    ? {
+        install: [`${pnpm} install${lockFile ? ' --frozen-lockfile' : ''}`],
+        build: hasBuild || toBuild.length > 0 ? [`${pnpm} run build`] : [],
+      }
+    : {
+        install: [`npm ${lockFile ? 'ci' : 'install'} --include-workspace-root`],
+        build: [...toBuild.map((name) => `npm run build -w ${name}`), ...(hasBuild ? ['npm run build'] : [])],
+      };
+  return { ...divideNodeSteps(dir, { name: isPnpm ? 'pnpm' : 'npm', major }, commands, root), notes };
 }

@@ -156,38 +156,51 @@ const pip = 'python3 -m venv .venv\n.venv/bin/pip install -r requirements.txt';
 function proposeSource(files: Files, isUnattended = false, domain: string[] = []) {
   const text = proposeManifest(writeProject(root, files), { build: { isUnattended }, domain })?.text ?? '';
   const [{ manifest, build }] = parseVariants(text);
-  return { ...manifest, ...build };
+  return {
+    ...manifest,
+    ...build,
+    install: build?.install?.script,
+    inputs: build?.install?.inputs,
+    script: build?.script,
+  };
 }
 
 it.each<[string, Files, object]>([
-  ['npm', { ...app({ build: 'tsc' }), ...npm }, { script: 'npm ci && npm run build', run: ['node', 'a.js'] }],
-  ['npm without a lock file', app(), { script: 'npm install' }],
+  ['npm', { ...app({ build: 'tsc' }), ...npm }, { install: 'npm ci', script: 'npm run build', run: ['node', 'a.js'] }],
+  ['npm without a lock file', app(), { install: 'npm install', script: undefined }],
   ['a program of a package', { ...app({ start: 'tsx a.ts' }), ...npm }, { run: ['node_modules/.bin/tsx', 'a.ts'] }],
   [
     'a main file that the build makes',
     { ...app({ start: '', build: 'tsc' }, { main: 'dist/a.js' }), ...npm },
     { run: ['node', 'dist/a.js'] },
   ],
-  ['a native module', { ...app(), ...npm, 'binding.gyp': '' }, { packages: ['g++', 'make'] }],
+  [
+    'a native module',
+    { ...app(), ...npm, 'binding.gyp': '' },
+    { install: undefined, script: 'npm ci', packages: ['g++', 'make'] },
+  ],
   [
     'pnpm, with a large lock file',
     { ...app(), 'pnpm-lock.yaml': `lockfileVersion: '6.0'\n${'#'.repeat(2 ** 21)}` },
-    { script: 'pnpm install --frozen-lockfile' },
+    { install: 'pnpm install --frozen-lockfile' },
   ],
   [
     'the package manager that package.json names',
     { ...app({}, { packageManager: 'yarn@1.22.22+sha512.a' }), 'yarn.lock': '', 'pnpm-lock.yaml': '' },
-    { script: 'yarn install --frozen-lockfile' },
+    { install: 'yarn install --frozen-lockfile' },
   ],
   [
     'Yarn 4',
-    { ...app(), 'yarn.lock': '__metadata:' },
-    { script: expect.stringMatching(/node-modules\s.*--immutable/) },
+    { ...app({ build: 'tsc', prepare: 'tsc' }), 'yarn.lock': '__metadata:' },
+    {
+      script: 'export YARN_NODE_LINKER=node-modules && yarn run build',
+      install: expect.stringMatching(/node-modules\s.*--immutable/),
+    },
   ],
   [
     'Next.js',
     { ...packageJson({ start: 'next start', build: 'next build' }, { next: '16' }), ...npm },
-    { script: 'npm ci\nnpm run build\nrm -rf .next/cache', run: ['node_modules/.bin/next', 'start'] },
+    { install: 'npm ci', script: 'npm run build', run: ['node_modules/.bin/next', 'start'] },
   ],
   [
     'the standalone output of Next.js',
@@ -203,7 +216,8 @@ it.each<[string, Files, object]>([
     'Django',
     { ...django, 'shop/settings.py': 'STATIC_ROOT = "s"', 'requirements.txt': 'Django\n# gunicorn', 'venv/bin/a': '' },
     {
-      script: `${pip}\n.venv/bin/pip install gunicorn\nSECRET_KEY=unused .venv/bin/python manage.py collectstatic --noinput`,
+      install: `${pip}\n.venv/bin/pip install gunicorn`,
+      script: 'SECRET_KEY=unused .venv/bin/python manage.py collectstatic --noinput',
       packages: ['python3-venv'],
       run: ['.venv/bin/python', '-m', 'gunicorn', 'shop.wsgi'],
     },
@@ -211,24 +225,86 @@ it.each<[string, Files, object]>([
   [
     'a Procfile for Python',
     { Procfile: 'web: gunicorn a\nrelease: python manage.py migrate', 'requirements.txt': '' },
-    { script: pip, run: ['.venv/bin/gunicorn', 'a'], releaseCommand: ['.venv/bin/python', 'manage.py', 'migrate'] },
+    { install: pip, run: ['.venv/bin/gunicorn', 'a'], releaseCommand: ['.venv/bin/python', 'manage.py', 'migrate'] },
   ],
   [
     'uv',
     { 'uv.lock': '', 'pyproject.toml': '', 'main.py': '' },
-    { script: expect.stringContaining('uv sync --frozen'), run: ['.venv/bin/python3', 'main.py'] },
+    { script: undefined, install: expect.stringContaining('uv sync --frozen'), run: ['.venv/bin/python3', 'main.py'] },
   ],
   [
     'uv, with a server that the project does not list',
     { ...django, 'uv.lock': '', 'pyproject.toml': '' },
-    { script: expect.stringContaining('.venv/bin/python -m pip install gunicorn') },
+    { install: expect.stringContaining('.venv/bin/python -m pip install gunicorn') },
   ],
   [
     'Poetry, with a script of the project',
     { 'poetry.lock': '', 'pyproject.toml': '[tool.poetry.scripts]\nserve = "a:main"' },
-    { script: expect.stringContaining('install --only main\n'), run: ['.venv/bin/serve'] },
+    { script: '~/.pypoetry/bin/poetry install --only-root', run: ['.venv/bin/serve'] },
   ],
 ])('a build is proposed for %s', (_, files, expected) => {
+  expect(proposeSource(files)).toMatchObject(expected);
+});
+
+const inBuild = { install: undefined, script: expect.stringMatching(/npm ci|pip install/) };
+const depending = (dependencies: Files): Files => ({ ...app({}, { dependencies }), ...npm });
+const withSibling = (fields: object): Files => ({
+  ...app({}, { workspaces: ['lib'] }),
+  ...npm,
+  'lib/package.json': JSON.stringify(fields),
+});
+const python = (files: Files): Files => ({ Procfile: 'web: gunicorn a', ...files });
+
+it.each<[string, Files, object]>([
+  [
+    'scripts that need no source',
+    { ...app({ prepare: 'husky || true', postinstall: 'patch-package' }), ...npm },
+    { install: 'npm ci', script: undefined },
+  ],
+  [
+    'its own postinstall',
+    { ...app({ postinstall: 'nuxt prepare', build: 'nuxt build' }), ...npm },
+    {
+      install: expect.stringMatching(/^sed .*postinstall.*\nnpm ci\nmv /),
+      script: 'npm run postinstall && npm run build',
+    },
+  ],
+  ['its own preinstall', { ...app({ preinstall: 'node a.js' }), ...npm }, inBuild],
+  [
+    'Next.js and a preinstall',
+    { ...packageJson({ preinstall: './a' }, { next: '16' }), ...npm },
+    { script: 'npm ci && rm -rf .next/cache' },
+  ],
+  [
+    'Prisma',
+    { ...depending({ prisma: '6', '@prisma/client': '6' }), 'prisma/schema.prisma': '' },
+    { install: 'npm ci', script: 'npx prisma generate' },
+  ],
+  ['local archives', depending({ a: 'file:./v/a.tgz', b: 'v/b.tgz' }), { inputs: ['v/a.tgz', 'v/b.tgz'] }],
+  ['a local directory', depending({ a: 'file:lib' }), inBuild],
+  ['a plain workspace', withSibling({}), { install: 'npm ci' }],
+  ["another package's prepare", withSibling({ scripts: { prepare: 'tsc' } }), inBuild],
+  ["another package's program", withSibling({ bin: 'a.js' }), inBuild],
+  [
+    'nested requirements',
+    python({
+      'requirements.txt': '-r deps/a.txt # x\r\n./w/a.whl\r\n-e git+https://a/b',
+      'deps/a.txt': '-cb.txt\n-r a.txt',
+    }),
+    { install: pip, inputs: ['deps/a.txt', 'deps/b.txt', 'w/a.whl'] },
+  ],
+  ...['-e .', '.[web]', 'libs/a', 'a @ file:lib', '--find-links=wheels'].map((line): [string, Files, object] => [
+    `the requirement ${line}`,
+    python({ 'requirements.txt': line }),
+    inBuild,
+  ]),
+  [
+    'its own package for uv',
+    python({ 'uv.lock': '', 'pyproject.toml': '[build-system]' }),
+    { install: expect.stringContaining('--no-install-project'), script: expect.stringContaining('--inexact') },
+  ],
+  ['a local package for uv', python({ 'uv.lock': '', 'pyproject.toml': 'a = { path = "lib" }' }), inBuild],
+])('a proposal gives the source to each step that needs it, for a project with %s', (_, files, expected) => {
   expect(proposeSource(files)).toMatchObject(expected);
 });
 
@@ -242,12 +318,12 @@ it.each<[string, Files, boolean]>([
   ['the standalone build of Next.js', { ...next, 'server.js': '__NEXT_PRIVATE_STANDALONE_CONFIG' }, false],
   ['Rails with a lock file for its assets', { ...app(), ...npm, Gemfile: '' }, false],
 ])('no build is proposed for %s', (_, files, isUnattended) => {
-  expect(proposeSource(files, isUnattended)).not.toHaveProperty('script');
+  expect(proposeSource(files, isUnattended)).not.toHaveProperty('timeoutMs');
 });
 
 it('a script gets a build for a lock file, and for a project that lacks its virtual environment', () => {
-  expect(proposeSource({ ...app(), ...npm }, true).script).toBe('npm ci');
-  expect(proposeSource({ ...django, 'requirements.txt': 'gunicorn' }, true).script).toBe(pip);
+  expect(proposeSource({ ...app(), ...npm }, true).install).toBe('npm ci');
+  expect(proposeSource({ ...django, 'requirements.txt': 'gunicorn' }, true).install).toBe(pip);
 });
 
 it.each([

@@ -144,13 +144,18 @@ export function proposeManifest(dir: string, options: ProposalOptions = {}): Pro
   };
 }
 
-function buildFieldsOf({ lines }: ProposedBuild, framework: Framework | null): Fields {
-  const all = [...lines, ...(framework?.afterInstall ?? [])];
-  const isShort = all.length <= 2 && all.join().length < 60;
-  return {
-    build: isShort ? all.join(' && ') : `${all.join('\n')}\n`,
-    buildOutput: framework?.buildOutput,
-  };
+function buildFieldsOf(steps: ProposedBuild, framework: Framework | null): Fields {
+  const { addServer = [], afterInstall = [], cache, buildOutput } = framework ?? {};
+  const [install, build] = [[...steps.install], [...steps.build]];
+  (install.some((line) => line.includes('.venv')) ? install : build).push(...addServer);
+  build.push(...afterInstall, ...(cache && install.length === 0 ? [`rm -rf ${cache}`] : []));
+  const installFiles = steps.installFiles.length > 0 ? steps.installFiles : undefined;
+  return { install: scriptOf(install), installFiles, build: scriptOf(build), buildOutput };
+}
+
+function scriptOf(lines: string[]): string | undefined {
+  if (lines.length === 0) return undefined;
+  return lines.length <= 2 && lines.join().length < 60 ? lines.join(' && ') : `${lines.join('\n')}\n`;
 }
 
 /** Leaves out the fields that are undefined or have no entries. */

@@ -49,6 +49,10 @@ export function pushBytesMaxOf(nodes: TargetNode[]): number {
   return voters.length > 0 ? Number.POSITIVE_INFINITY : defaultPushBytesMax;
 }
 
+/** Whether a daemon of 0.5.0 may lead. */
+export const hasOlderVoter = (nodes: TargetNode[]): boolean =>
+  nodes.some(({ role, outdatedFor5 = 'release' }) => role === 'voter' && outdatedFor5 === 'release');
+
 /** Returns pairs of what is too old and its remedy. `update` is the command that brings a newer release. */
 function describeOutdated(nodes: TargetNode[], key: 'outdated' | 'outdatedFor5', update: string): string[][] {
   const isOlder = `is older than ${(key === 'outdated' ? format2Needs : protocol5Needs).version} on`;

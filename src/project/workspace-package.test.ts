@@ -130,7 +130,9 @@ it.each<[string[], BuildChoice, string | undefined]>([
   [[], { isUnattended: false, hasOlderHosts: true }, undefined],
   [['pnpm-lock.yaml', 'apps/api/node_modules/a'], { isUnattended: true }, pnpmScript],
 ])('a package of a workspace with %j and %j gets the proposed build %j', (paths, choice, script) => {
-  expect(proposeBuild(workspace({ ...withBuilds, ...empty(...paths) }), choice)?.lines.join('\n')).toBe(script);
+  const steps = proposeBuild(workspace({ ...withBuilds, ...empty(...paths) }), choice);
+  const lines = script?.split('\n');
+  expect([steps?.install, steps?.build]).toEqual([lines?.slice(0, 1), lines?.slice(1)]);
 });
 
 /** `script` does the work of the build. */

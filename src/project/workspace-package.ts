@@ -41,7 +41,8 @@ function matchDirectories(root: string, at: string, parts: string[]): string[] {
   return part === '**' ? [...matchDirectories(root, at, rest), ...below] : below;
 }
 
-function listPackages(root: string): string[] {
+/** Returns the paths of a workspace's packages, or none for another project. */
+export function listPackages(root: string): string[] {
   const ofPnpm: unknown = orElse(
     () => parse(readProjectFile(root, 'pnpm-workspace.yaml'), { logLevel: 'error' }),
     null,
@@ -129,7 +130,7 @@ export function chooseWorkspace(dir: string, script: string): { workspace: Works
   if (!needsWorkspace(workspace, script)) {
     const { manager, major } = chooseManager(dir, root);
     const install = manager.install(major, true).join(' && ');
-    const note = `This package is uploaded without its workspace. To include the workspace and its lock file, let \`build\` install with \`${install}\`.`;
+    const note = `This package is uploaded without its workspace. To include the workspace and its lock file, install with \`${install}\`.`;
     return { workspace: null, notes: [note] };
   }
   if (isDataPath(path)) return { workspace, notes: [`${path} is uploaded with its workspace, ${visible(root, 200)}.`] };

@@ -61,8 +61,12 @@ async function startBuilds() {
   const network = Object.entries(process.env).filter(([name]) => /^(NODE_EXTRA_CA_CERTS|\w+_proxy)$/i.test(name));
   const env = { ...(Object.fromEntries(network) as Files), PATH, NODEJS_ORG_MIRROR: url, npm_config_registry: url };
   const build = (files: Files, more: Partial<BuildInput> = {}): Promise<BuildOutcome> => {
-    const script = proposeBuild(writeProject(root, files), { isUnattended: false })?.lines.join('\n') ?? '';
-    return program.build({ files, script, node, ...more, env: { ...env, ...more.env } });
+    const steps = more.script ? null : proposeBuild(writeProject(root, files), { isUnattended: false });
+    const scripts = steps && {
+      install: { script: steps.install.join('\n'), inputs: steps.installFiles },
+      script: steps.build.join('\n'),
+    };
+    return program.build({ files, ...scripts, node, ...more, env: { ...env, ...more.env } });
   };
   return { build, publish, mirror, url, cacheDir: program.cacheDir };
 }
@@ -127,6 +131,21 @@ longer.each([
   if (name === 'bun')
     expect(readdirSync(join(locked.dir, '.claudecluster-node/lib/bun/bin'))).not.toContain('bunx.exe');
 });
+
+longer.each(['npm@10.9.2', 'pnpm@9.15.9', 'pnpm@11.24.0', 'yarn@1.22.22', 'yarn@4.19.0', 'bun@1.5.0'])(
+  "with %s, the project's own postinstall gets each new source without another installation",
+  async (packageManager) => {
+    const { build } = await startBuilds();
+    const approval = { trustedDependencies: [addon], dependenciesMeta: { [addon]: { built: true } } };
+    const files = project({ packageManager, scripts: { postinstall: 'cp source generated' }, ...approval });
+    if (packageManager.startsWith('pnpm@11')) files['pnpm-workspace.yaml'] = `allowBuilds: {"${addon}": true}`;
+    expect(read(await build({ ...files, source: '1' }), 'generated')).toBe('1');
+    const second = await build({ ...files, source: '2' });
+    expect([read(second, 'generated'), read(second, `node_modules/${addon}/made`)]).toEqual(['2', '1.0.0\n']);
+    expect(read(second, 'package.json')).toBe(files['package.json']);
+    expect(second.log).toContain('reusing the result of `install`');
+  },
+);
 
 longer.each(['pnpm@10.34.10', 'npm@12.2.3', 'bun@1.5.0'])(
   'a silent %s still has its skipped scripts named',

@@ -88,6 +88,7 @@ it("a project from `uv init` is refused early, and runs with the host's Python a
   expect(output).not.toContain('in its home');
   expect(await get(8000)).toBe('hello');
   expect(await sh('claudecluster run -- .venv/bin/with-uv')).toContain('Hello from with-uv');
+  expect(await sh(`echo >> app.py; ${deploy} --dry-run`)).toContain('reusing the result of `install`');
 });
 
 it('an unchanged project from `uv init`, which has no lock file, builds', async () => {

@@ -24,7 +24,6 @@ import { writeServiceTree } from '../../src/services/testing/service-tree.ts';
 import { tempDir } from './temp.ts';
 
 export interface BuildInput extends Partial<Omit<BuildRecipe, 'secrets'>> {
-  script: string;
   run?: string[];
   files?: Record<string, string>;
   secrets?: Record<string, string>;

@@ -87,6 +87,29 @@ it('a built release is deployed like an upload, and nothing changes before that'
   expect((await world.control.show('shop')).buildHosts).toEqual(['h2']);
 });
 
+const install = { script: 'npm ci', inputs: [] };
+const joined = { script: '(\nnpm ci\n)\nmake' };
+
+it.each<[Partial<NodeInfo>, object]>([
+  [{}, { install, script: 'make' }],
+  [{ protocol: { min: 1, max: 4 } }, joined],
+  [{ supervisorContract: 3 }, joined],
+])('a build host with %j gets --rebuild, and the scripts %j', async (info, scripts) => {
+  const world = fakeServices();
+  world.host('h2').info = info;
+  const { id } = await ticketFor(world, { spec: on('h2'), recipe: { install }, rebuild: true });
+  const { recipe, rebuild } = buildOrderSchema.parse(world.host('h2').builds.get(id)?.order);
+  expect([recipe, rebuild]).toEqual([{ ...scripts, secrets: [], timeoutMs: 60_000 }, true]);
+});
+
+it('a release of joined scripts is reused for the same `install`, and for no other', async () => {
+  const world = await runningShop();
+  const release = await build(world, { recipe: joined });
+  expect(await admit(world, { recipe: { install } })).toMatchObject({ reuse: { release } });
+  for (const other of [{ script: 'npm i' }, { inputs: ['a'] }])
+    expect(await admit(world, { recipe: { install: { ...install, ...other } } })).toHaveProperty('ticket');
+});
+
 describe('a build is refused before it begins', () => {
   const deployer = { isOperator: false };
 

@@ -15,7 +15,7 @@ import { type GatherDeps, gather, inspectTimeoutMs } from '../1-gather/gather.ts
 import { isOnline, pollReports, readNodes, summaryOf } from '../hosts.ts';
 import { deliverSecrets } from '../secrets/hosts.ts';
 import type { AdmitRequest, FinishedBuild } from './api.ts';
-import { type BuildPlan, noBuildHost, planBuild, specDigest, unbuiltRelease } from './plan-build.ts';
+import { type BuildPlan, noBuildHost, orderFor, planBuild, specDigest, unbuiltRelease } from './plan-build.ts';
 import { type Builds, changeBuilds, notesToKeep, readBuilds, type StoredResult, type StoredTicket } from './stored.ts';
 
 /** How many hosts are asked to build, and how many whether they have a release (P12). */
@@ -123,11 +123,14 @@ async function prepareOnHost(
 ): Promise<BuildTicket> {
   const service = order.spec.name;
   const errors = new Map<string, ClusterError>();
-  for (const { nodeId, address } of hosts.slice(0, maxBuildHosts)) {
+  for (const host of hosts.slice(0, maxBuildHosts)) {
+    const { nodeId, address } = host;
     const [id, node] = [deps.clock.randomId(8), { nodeId, address }];
     try {
       // The order comes first: it keeps the host from deleting the secrets as the remains of a removed service.
-      await deps.agents(node).call(service, 'prepareBuild', { epoch, order: { ...order, id }, secrets });
+      await deps
+        .agents(node)
+        .call(service, 'prepareBuild', { epoch, order: orderFor(host, { ...order, id }), secrets });
       const delivery = { service, revision: secrets, epoch, node, entitled: true };
       await deliverSecrets(deps, { ...delivery, members: async () => members });
       return { id, node };
