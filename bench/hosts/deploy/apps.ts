@@ -20,6 +20,8 @@ export interface App {
   drain: number;
   /** claudecluster serves it under this name, and starts each version beside the old one. */
   domain?: string;
+  /** Returns the manifest for the directory that `create` has filled. Default: that of ways/, with the fields above. */
+  manifest?(dir: string): object;
   /** Writes the files that all versions share. */
   create(dir: string): Promise<void>;
   /** Writes the one file that makes this version. */

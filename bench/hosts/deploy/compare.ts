@@ -1,8 +1,8 @@
 /** Runs the chosen parts of the comparison of deployments, one method after the other. */
-import { type App, binary, manyFiles, nodeRed, nodeRedWithDomain, shop } from './apps.ts';
+import { type App, binary, manyFiles, nodeRed, shop } from './apps.ts';
 import { measureCosts, measureFloor, measureRollback, measureScale, type Run } from './costs.ts';
 import { measureFaults } from './faults.ts';
-import { ansible, capistrano, claudecluster, type DeployMethod, script } from './methods.ts';
+import { ansible, capistrano, claudecluster, type DeployMethod, script, withApp } from './methods.ts';
 import { type Column, deploymentTable } from './rows.ts';
 import type { Site } from './site.ts';
 
@@ -12,7 +12,7 @@ import type { Site } from './site.ts';
  */
 export const deployMethods = [capistrano, ansible, script, claudecluster];
 
-export const parts = ['node-red', 'rollback', 'domain', 'binary', 'files', 'faults'];
+export const parts = ['node-red', 'rollback', 'binary', 'files', 'faults'];
 
 export interface Choice extends Pick<Run, 'runs' | 'verbose' | 'trace'> {
   methods: DeployMethod[];
@@ -21,34 +21,31 @@ export interface Choice extends Pick<Run, 'runs' | 'verbose' | 'trace'> {
   files: number;
 }
 
+/** A table in Markdown, and its excerpt for the README. */
+export type Tables = Record<'figures' | 'readme', string>;
+
 async function measure(site: Site, column: Column, choice: Choice): Promise<void> {
   const { method } = column;
   const has = (part: string): boolean => choice.parts.includes(part);
-  const withApp = async <T>(app: App, work: (run: Run) => Promise<T>): Promise<T> => {
-    await method.add(site, app);
-    const result = await work({ ...choice, site, method, app });
-    await method.remove(site, app);
-    return result;
-  };
+  const runOf = (app: App): Run => ({ ...choice, site, method, app });
   await method.prepare?.(site);
-  if (has('node-red') || has('rollback') || (has('domain') && method === script)) {
-    await withApp(nodeRed, async (run) => {
+  if (has('node-red') || has('rollback')) {
+    await withApp(runOf(nodeRed), async (run) => {
       column.nodeRed = await measureCosts(run);
       if (has('rollback') && method === script) column.floorSeconds = await measureFloor(run);
       if (has('rollback') && method === claudecluster) column.rollbackSeconds = await measureRollback(run);
     });
   }
-  if (has('domain') && method === claudecluster) column.withDomain = await withApp(nodeRedWithDomain, measureCosts);
-  if (has('binary')) column.binary = await withApp(binary, measureCosts);
-  if (has('faults')) column.faults = await withApp(shop, () => measureFaults(site, method));
+  if (has('binary')) column.binary = await withApp(runOf(binary), measureCosts);
+  if (has('faults')) column.faults = await withApp(runOf(shop), () => measureFaults(site, method));
   if (has('files') && method === claudecluster) {
-    column.fewFiles = await withApp(manyFiles(choice.files / 10), measureScale);
-    column.manyFiles = await withApp(manyFiles(choice.files), measureScale);
+    column.fewFiles = await withApp(runOf(manyFiles(choice.files / 10)), measureScale);
+    column.manyFiles = await withApp(runOf(manyFiles(choice.files)), measureScale);
   }
 }
 
-/** Returns claudecluster's column first, and then the script's. */
-export async function compareDeployments(site: Site, choice: Choice): Promise<Column[]> {
+/** The tables have claudecluster's column first, and then the script's. */
+export async function compareDeployments(site: Site, choice: Choice): Promise<Tables> {
   const columns: Column[] = [];
   for (const method of choice.methods) {
     console.error(`\n${method.name}`);
@@ -60,5 +57,8 @@ export async function compareDeployments(site: Site, choice: Choice): Promise<Co
       throw thrown;
     });
   }
-  return columns;
+  return {
+    figures: deploymentTable(columns, choice.files, 'figures'),
+    readme: deploymentTable(columns, choice.files, 'readme'),
+  };
 }

@@ -23,7 +23,7 @@ export interface Run {
 
 interface Cost {
   seconds: number;
-  /** Of all four machines, from the start of the command until they are idle again. */
+  /** Of all machines, from the start of the command until they are idle again. */
   cpuSeconds: number;
 }
 
@@ -36,8 +36,14 @@ function formatEvents(output: string, beganAt: number): string {
   return events.map((event) => `${secondsOf(event)}  ${eventText(event)}`).join('\n');
 }
 
-/** Throws unless the command succeeds, and all hosts serve `version` afterwards. */
-async function measure(run: Run, what: string, argv: string[], version: number): Promise<Cost> {
+/** Throws unless the command succeeds, and all hosts serve `version` afterwards. `observe` runs beside the command. */
+export async function measure(
+  run: Run,
+  what: string,
+  argv: string[],
+  version: number,
+  observe?: () => Promise<void>,
+): Promise<Cost> {
   const { site, method, app } = run;
   const machines = site.fleet.hosts;
   // The machines share a disk, so a method that syncs would otherwise pay for the writes before it.
@@ -47,7 +53,8 @@ async function measure(run: Run, what: string, argv: string[], version: number):
   const byUnit = run.verbose ? countByUnit(machines) : null;
   const showsEvents = run.verbose && method === claudecluster;
   const [beganAt, beganMs, cpuBefore] = [Date.now(), nowMs(), cpuSeconds(machines)];
-  const { code, stdout, stderr } = await runCommand(site, showsEvents ? [...argv, '--json'] : argv);
+  const running = runCommand(site, showsEvents ? [...argv, '--json'] : argv);
+  const [{ code, stdout, stderr }] = await Promise.all([running, observe?.()]);
   const seconds = (nowMs() - beganMs) / 1_000;
   if (code !== 0) throw new Error(`${argv.join(' ')}: exit code ${code}\n${stdout}${stderr}`);
   await untilIdle(machines);
@@ -57,13 +64,13 @@ async function measure(run: Run, what: string, argv: string[], version: number):
   if (byUnit !== null) console.error(byUnit());
   if (showsEvents) console.error(stderr + formatEvents(stdout, beganAt));
   for (const host of site.hosts) {
-    const served = await versionOn(site, host, app.domain);
+    const served = await versionOn(site, host, method === claudecluster ? app.domain : undefined);
     if (served !== version) throw new Error(`${host.name} serves version ${served} of ${app.name}, not ${version}`);
   }
   return cost;
 }
 
-async function deploy(run: Run, version: number): Promise<Cost> {
+export async function deploy(run: Run, version: number): Promise<Cost> {
   const { site, method, app } = run;
   await writeVersion(site, app, version);
   await method.publish?.(site, app);

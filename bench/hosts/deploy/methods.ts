@@ -8,6 +8,7 @@ import { status } from '../claudecluster.ts';
 import { allHealthy, formCluster } from '../hosts.ts';
 import type { App } from './apps.ts';
 import { askHaproxy, type Site, sourceOf, ways } from './site.ts';
+import type { Source } from './sources.ts';
 
 export interface DeployMethod {
   name: string;
@@ -31,6 +32,17 @@ export interface DeployMethod {
   finish?(site: Site, app: App): Promise<void>;
   /** Does an operator's repairs, after the state has been measured. */
   repair?(site: Site): Promise<void>;
+}
+
+/** Adds the application, runs `work`, and removes the application. */
+export async function withApp<R extends { site: Site; method: DeployMethod; app: App }, T>(
+  run: R,
+  work: (run: R) => Promise<T>,
+): Promise<T> {
+  await run.method.add(run.site, run.app);
+  const result = await work(run);
+  await run.method.remove(run.site, run.app);
+  return result;
 }
 
 const filesOf = (...names: string[]): string[] => names.map((name) => join(ways, name));
@@ -69,6 +81,16 @@ export const script: DeployMethod = {
   files: filesOf('shop.service', 'deploy.sh'),
   deploy: (app) => ['env', ...withTimes(app), 'bash', '/root/ways/deploy.sh', sourceOf(app)],
 };
+
+/** The script for one server that builds. */
+export const buildingScript = ({ ready, commands }: Source): DeployMethod => ({
+  ...script,
+  files: filesOf('shop.service', 'build.sh'),
+  deploy(app) {
+    const variables = [`READY=${ready}`, `INSTALL=${commands.install}`, `BUILD=${commands.build}`];
+    return ['env', ...variables, 'bash', '/root/ways/build.sh', sourceOf(app)];
+  },
+});
 
 export const ansible: DeployMethod = {
   ...withUnit,
@@ -127,7 +149,8 @@ export const claudecluster: DeployMethod = {
   files: filesOf('claudecluster.yaml'),
   store: '/var/lib/claudecluster',
   async prepare({ hosts, desk }) {
-    const defaults = `metrics: { listen: "127.0.0.1:7424" }\n${readinessSetting}`;
+    // A single server has no load balancer.
+    const defaults = `metrics: { listen: "127.0.0.1:7424" }\n${hosts.length > 1 ? readinessSetting : ''}`;
     for (const { root } of hosts) writeFileSync(join(root, 'etc/claudecluster/defaults.yaml'), defaults);
     await formCluster(hosts);
     const file = await (hosts[0] as Host).ok(['claudecluster', 'operator', 'create', 'ann', '--role', 'operator']);

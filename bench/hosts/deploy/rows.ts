@@ -8,7 +8,6 @@ import { type DeployMethod, script } from './methods.ts';
 export interface Column {
   method: DeployMethod;
   nodeRed?: Costs;
-  withDomain?: Costs;
   binary?: Costs;
   floorSeconds?: number;
   rollbackSeconds?: number;
@@ -28,11 +27,28 @@ interface Row {
 const count = (value: number): string => value.toLocaleString('en');
 const megabytes = (bytes: number | undefined): number | undefined => bytes && bytes / 1e6;
 
-function withRatio(value: number | undefined, unit: string, base: number | undefined): Cell {
+export function withRatio(value: number | undefined, unit: string, base?: number): Cell {
   if (value === undefined) return undefined;
   const text = `${value.toFixed(unit === 's' ? 1 : 0)} ${unit}`;
   return base === undefined ? text : `${text} (${(value / base).toFixed(2)} x)`;
 }
+
+export const markdownTable = (head: string[], rows: Cell[][]): string =>
+  [head, head.map(() => '---'), ...rows].map((cells) => `| ${cells.join(' | ')} |`).join('\n');
+
+const timesOf = (headline: string): [string, (costs: Costs) => number][] => [
+  [headline, ({ change }) => change.seconds],
+  ['its processor time on all machines', ({ change }) => change.cpuSeconds],
+  ['first deployment', ({ first }) => first.seconds],
+];
+
+/** The rows of one application in a table that compares claudecluster only with the script. */
+export const costRows = (headline: string, ours: Costs | undefined, base: Costs | undefined): Cell[][] =>
+  timesOf(headline).map(([label, pick]) => [
+    label,
+    withRatio(ours && pick(ours), 's', base && pick(base)),
+    withRatio(base && pick(base), 's'),
+  ]);
 
 function peaksCell(peaks: Peaks | undefined): Cell {
   if (peaks === undefined) return undefined;
@@ -46,12 +62,10 @@ function rowsOf(base: Column | undefined, files: number): Row[] {
       label,
       cell: (one) =>
         withRatio(one[app] && pick(one[app]), unit, one === base ? undefined : base?.[app] && pick(base[app])),
-      inReadme: app === 'nodeRed' || label === first,
+      inReadme: label === first,
     });
     return [
-      row(first, 's', ({ change }) => change.seconds),
-      row('its processor time on all machines', 's', ({ change }) => change.cpuSeconds),
-      row('first deployment', 's', ({ first }) => first.seconds),
+      ...timesOf(first).map(([label, pick]) => row(label, 's', pick)),
       row('disk of a host after four releases', 'MB', ({ diskBytes }) => megabytes(diskBytes)),
     ];
   };
@@ -61,11 +75,6 @@ function rowsOf(base: Column | undefined, files: number): Row[] {
     {
       label: `\`rollback\`, against three starts and soaks${floor === undefined ? '' : ` (${floor.toFixed(1)} s)`}`,
       cell: ({ rollbackSeconds }) => withRatio(rollbackSeconds, 's', floor),
-    },
-    {
-      label: 'one changed file with `domain`, side by side',
-      cell: ({ withDomain }) => withRatio(withDomain?.change.seconds, 's', base?.nodeRed?.change.seconds),
-      inReadme: true,
     },
     ...costs('binary', '**One binary of 30 MB**: a new build'),
     {
@@ -102,5 +111,5 @@ export function deploymentTable(columns: Column[], files: number, page: 'figures
   const rows = rowsOf(base, files)
     .filter(({ cell, inReadme }) => (inReadme || page === 'figures') && columns.some(cell))
     .map((row) => [row.label, ...columns.map((column) => row.cell(column) ?? '')]);
-  return [head, head.map(() => '---'), ...rows].map((cells) => `| ${cells.join(' | ')} |`).join('\n');
+  return markdownTable(head, rows);
 }

@@ -1,10 +1,11 @@
-/** The site that every method deploys to: three hosts, and a fourth with HAProxy and the operator's tools. */
+/** The site that every method deploys to: its hosts, and one more machine with HAProxy and the operator's tools. */
 import { cpSync, existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { parse, stringify } from 'yaml';
 import { type Fleet, startFleet } from '../../../test/hosts/support/fleet.ts';
 import type { Host, Ran } from '../../../test/hosts/support/host.ts';
+import { withSsh } from '../../../test/hosts/support/laptop.ts';
 import { installSshKey } from '../hosts.ts';
 import type { App } from './apps.ts';
 
@@ -21,11 +22,16 @@ export const soakMs = 2_000;
 /** The application's directory on the desk. */
 export const sourceOf = ({ name }: App): string => `/root/${name}`;
 
+export interface SiteOptions {
+  hostCount: number;
+  /** Debian packages besides ssh, git and HAProxy. */
+  also: string[];
+}
+
 /** @param packages directory with `this.deb` */
-export async function startSite(packages: string): Promise<Site> {
-  const also = ['openssh-server', 'ansible-core', 'capistrano', 'git', 'haproxy', 'socat'];
-  const fleet = await startFleet(4, { packages, also });
-  const [hosts, desk] = [fleet.hosts.slice(0, 3), fleet.hosts[3] as Host];
+export async function startSite(packages: string, { hostCount, also }: SiteOptions): Promise<Site> {
+  const fleet = await startFleet(hostCount + 1, { packages, also: [...withSsh, ...also] });
+  const [hosts, desk] = [fleet.hosts.slice(0, hostCount), fleet.hosts[hostCount] as Host];
   const names = fleet.hosts.map(({ address, name }) => `${address} ${name}\n`).join('');
   try {
     await Promise.all(
@@ -56,7 +62,8 @@ export async function writeVersion({ desk }: Site, app: App, version: number): P
     const manifest = parse(readFileSync(join(ways, 'claudecluster.yaml'), 'utf8')) as object;
     const times = { ready: `${ready}s`, drain: `${drain}s`, settle: `${drain}s` };
     const served = domain && { domain, port: undefined };
-    writeFileSync(join(dir, 'claudecluster.yaml'), stringify({ ...manifest, name, run, ...times, ...served }));
+    const fields = app.manifest?.(dir) ?? { ...manifest, run, ...times, ...served };
+    writeFileSync(join(dir, 'claudecluster.yaml'), stringify({ ...fields, name, soak: `${soakMs / 1_000}s` }));
   }
   await app.change(dir, version);
 }
@@ -72,9 +79,12 @@ export function runCommand({ desk }: Site, argv: string[]): Promise<Ran> {
 export const askHaproxy = ({ desk }: Site, command: string): Promise<string> =>
   desk.ok(['socat', '-t', '10', '-', '/run/haproxy/admin.sock'], { input: `${command}\n` });
 
-/** Asks the application, never the method. Returns null if it does not answer. */
-export async function versionOn({ desk }: Site, { name }: Host, domain?: string): Promise<number | null> {
-  const target = domain ? ['--insecure', '--connect-to', `::${name}:`, `https://${domain}/`] : [`http://${name}:3000/`];
-  const { code, stdout } = await desk.run(['curl', '-fs', '--max-time', '5', ...target]);
-  return code === 0 ? Number(stdout.split(' ')[1]) : null;
+/** The arguments with which curl reaches the application on this host. */
+export const curlTarget = ({ name }: Host, domain?: string, path = '/'): string[] =>
+  domain ? ['--insecure', '--connect-to', `::${name}:`, `https://${domain}${path}`] : [`http://${name}:3000${path}`];
+
+/** Asks the application, never the method. A page has the version in `<main>`. Returns null if it does not answer. */
+export async function versionOn({ desk }: Site, host: Host, domain?: string): Promise<number | null> {
+  const { code, stdout } = await desk.run(['curl', '-fs', '--max-time', '5', ...curlTarget(host, domain)]);
+  return code === 0 ? Number(/(?:^|<main>)\S+ (\d+)/.exec(stdout)?.[1]) : null;
 }

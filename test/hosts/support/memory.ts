@@ -1,4 +1,4 @@
-/** Measures the memory of claudecluster's own processes on a host, without the applications. */
+/** Measures the memory of claudecluster's own processes on a host, without the applications and their build commands. */
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Host } from './host.ts';
@@ -10,7 +10,7 @@ export interface Memory {
   table: string;
 }
 
-const applications = /^claudecluster-(service|process|job|run|check|build)[-@]/;
+const applications = /^claudecluster-(service|process|job|run|check)[-@]/;
 
 /** Returns the unit, name and sizes of each process below `dir`, a cgroup. */
 function processesIn(dir: string, unit = ''): { name: string; pss: number; rss: number }[] {
@@ -19,8 +19,9 @@ function processesIn(dir: string, unit = ''): { name: string; pss: number; rss: 
     .flatMap(({ name }) => processesIn(join(dir, name), name.endsWith('.service') ? name : unit));
   if (!unit.startsWith('claudecluster') || applications.test(unit)) return below;
   const pids = readFileSync(join(dir, 'cgroup.procs'), 'utf8').split('\n').filter(Boolean);
-  const own = pids.map((pid) => {
+  const own = pids.flatMap((pid) => {
     const read = (file: string): string => readFileSync(`/proc/${pid}/${file}`, 'utf8');
+    if (unit.startsWith('claudecluster-build@') && !read('cmdline').startsWith('/usr/lib/claudecluster/')) return [];
     const sizes = read('smaps_rollup');
     const mb = (field: string): number =>
       (Number(new RegExp(`^${field}: +(\\d+)`, 'm').exec(sizes)?.[1]) * 1_024) / 1e6;

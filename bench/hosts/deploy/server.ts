@@ -1,0 +1,93 @@
+/** The everyday deployment: one server builds one changed source file, and serves it under a domain. */
+import { execFileSync } from 'node:child_process';
+import { readdirSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
+import type { Host } from '../../../test/hosts/support/host.ts';
+import { memoryOf } from '../../../test/hosts/support/memory.ts';
+import { type Mirror, nodeVersions, startMirror } from '../../../test/hosts/support/mirror.ts';
+import { nodeRelease } from '../../../test/hosts/support/mirror-files.ts';
+import { waitFor } from '../../../test/support/wait.ts';
+import type { Choice, Tables } from './compare.ts';
+import { type Costs, deploy, measureCosts, type Run } from './costs.ts';
+import { buildingScript, claudecluster, script, withApp } from './methods.ts';
+import { costRows, markdownTable } from './rows.ts';
+import { type Site, sourceOf, writeVersion } from './site.ts';
+import { type Source, sources } from './sources.ts';
+
+/** The time after a deployment at which the server counts as idle. */
+const idleMs = 30_000;
+
+/** Gives the script the same Node.js, package managers and registry that claudecluster's builds get. */
+async function prepareBuilds(site: Site, mirror: Mirror, apps: Source[]): Promise<void> {
+  const host = site.hosts[0] as Host;
+  const release = await nodeRelease(nodeVersions[24].version);
+  const archive = join(release, readdirSync(release).find((name) => name.endsWith('.tar.gz')) ?? '');
+  execFileSync('tar', ['-xzf', archive, '--strip-components=1', '-C', join(host.root, 'usr/local')]);
+  await mirror.configure(host);
+  const path = ['/usr/local/bin', '/usr/bin'];
+  for (const app of apps) {
+    await writeVersion(site, app, 1);
+    await mirror.addProject(join(site.desk.root, sourceOf(app)));
+    const tools = await app.tools?.();
+    if (tools === undefined) continue;
+    await mirror.addProject(tools);
+    execFileSync('cp', ['-a', tools, join(host.root, 'opt', app.name)]);
+    path.push(`/opt/${app.name}/node_modules/.bin`);
+  }
+  const env = { ...mirror.env, pnpm_config_registry: mirror.env.npm_config_registry, PATH: path.join(':') };
+  const lines = Object.entries(env).map(([name, value]) => `${name}=${value}\n`);
+  writeFileSync(join(host.root, 'etc/environment'), lines.join(''));
+}
+
+/** Deploys one more change, because sampling slows a deployment down. Returns the peak and the idle memory as a cell. */
+async function measureMemory(run: Run): Promise<string> {
+  const host = run.site.hosts[0] as Host;
+  let peak = { pssMb: 0, table: '' };
+  const timer = setInterval(() => {
+    try {
+      const now = memoryOf(host);
+      if (now.pssMb > peak.pssMb) peak = now;
+    } catch {
+      // A process has just ended.
+    }
+  }, 50);
+  await deploy(run, run.runs + 2).finally(() => clearInterval(timer));
+  await sleep(idleMs);
+  const idle = await waitFor('the memory of the server', () => memoryOf(host), { timeoutMs: 5_000 });
+  if (run.verbose) console.error(`peak:\n${peak.table}\nidle:\n${idle.table}`);
+  return `${peak.pssMb.toFixed(0)} MB, ${idle.pssMb.toFixed(0)} MB`;
+}
+
+export async function compareOnServer(site: Site, choice: Choice): Promise<Tables> {
+  const apps = Object.entries(sources).flatMap(([part, app]) => (choice.parts.includes(part) ? [app] : []));
+  const results: { app: Source; base?: Costs; ours?: Costs; memory?: string }[] = apps.map((app) => ({ app }));
+  const mirror = await startMirror({ fleet: site.fleet });
+  try {
+    await prepareBuilds(site, mirror, apps);
+    if (choice.methods.includes(script)) {
+      console.error('\nscript');
+      for (const one of results)
+        one.base = await withApp({ ...choice, site, method: buildingScript(one.app), app: one.app }, measureCosts);
+    }
+    if (choice.methods.includes(claudecluster)) {
+      console.error('\nclaudecluster');
+      await claudecluster.prepare?.(site);
+      for (const one of results) {
+        await withApp({ ...choice, site, method: claudecluster, app: one.app }, async (run) => {
+          one.ours = await measureCosts(run);
+          one.memory = await measureMemory(run);
+        });
+      }
+    }
+  } finally {
+    await mirror.stop();
+  }
+  const head = ['', claudecluster.name, script.name];
+  const groups = results.map(({ app, ours, base, memory }) => [
+    ...costRows(`**${app.title}**: one changed file`, ours, base),
+    ["claudecluster's memory on the server: peak, idle", memory, ''],
+  ]);
+  const headlines = groups.flatMap((rows) => rows.slice(0, 1));
+  return { figures: markdownTable(head, groups.flat()), readme: markdownTable(head, headlines) };
+}
