@@ -11,6 +11,7 @@ export interface Memory {
 }
 
 const applications = /^claudecluster-(service|process|job|run|check)[-@]/;
+const builds = /^claudecluster-build-(?!watch@)/;
 
 /** Returns the unit, name and sizes of each process below `dir`, a cgroup. */
 function processesIn(dir: string, unit = ''): { name: string; pss: number; rss: number }[] {
@@ -21,7 +22,7 @@ function processesIn(dir: string, unit = ''): { name: string; pss: number; rss: 
   const pids = readFileSync(join(dir, 'cgroup.procs'), 'utf8').split('\n').filter(Boolean);
   const own = pids.flatMap((pid) => {
     const read = (file: string): string => readFileSync(`/proc/${pid}/${file}`, 'utf8');
-    if (unit.startsWith('claudecluster-build@') && !read('cmdline').startsWith('/usr/lib/claudecluster/')) return [];
+    if (builds.test(unit) && !read('cmdline').startsWith('/usr/lib/claudecluster/')) return [];
     const sizes = read('smaps_rollup');
     const mb = (field: string): number =>
       (Number(new RegExp(`^${field}: +(\\d+)`, 'm').exec(sizes)?.[1]) * 1_024) / 1e6;
