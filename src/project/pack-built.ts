@@ -17,6 +17,11 @@ import { stampDraft } from './stamp.ts';
 import { relocateActivate, virtualenvsIn } from './virtualenv.ts';
 import { readWorkspaceRules } from './workspace-files.ts';
 
+type Known = Pick<Tree, 'cacheDir' | 'listed'>;
+
+/** Only builds need the rest of Node.js, such as its headers. */
+const releasedOfNode = /^[^/]+\/((bin|lib)\/|LICENSE$|$)/;
+
 /**
  * The result refers to the files, which must stay until it is sent. Throws ClusterError 'release-invalid', 'refused' (a
  * file changed meanwhile) or 'disk'.
@@ -26,9 +31,10 @@ export async function packBuilt(
   dir: string,
   order: BuildOrder,
   gitCommit: string,
+  known: Known = { cacheDir: null },
 ): Promise<{ source: ReleaseSource; notes: string[] }> {
   try {
-    return await packOutput(dir, order, gitCommit);
+    return await packOutput(dir, order, gitCommit, known);
   } catch (thrown) {
     if (!(thrown instanceof Error && 'syscall' in thrown)) throw thrown;
     const next = `let \`build\` make that file readable, or list it in ${ignoreFile}`;
@@ -57,7 +63,12 @@ export function findOutput(dir: string, output: string | undefined): string {
   return join(dir, output);
 }
 
-async function packOutput(dir: string, order: BuildOrder, gitCommit: string): ReturnType<typeof packBuilt> {
+async function packOutput(
+  dir: string,
+  order: BuildOrder,
+  gitCommit: string,
+  known: Known,
+): ReturnType<typeof packBuilt> {
   const project = findOutput(dir, outputPath(order));
   const [home, packageDir] = [startDirectory(order.spec), join(dir, order.spec.workspace ?? '')];
   const manifestFile = project === dir ? null : findManifest(packageDir);
@@ -68,13 +79,15 @@ async function packOutput(dir: string, order: BuildOrder, gitCommit: string): Re
     leftOut: manifestFile === null ? [] : manifestNames,
     manifest: manifestFile === null ? undefined : readManifestFile(manifestFile),
     bytesMax: order.bytesMax,
-    cacheDir: null,
+    ...known,
     git: async () => '',
     archive: null,
   };
   const isListed = readWorkspaceRules(project === dir ? dir : packageDir, home);
   const isIgnored = (path: string): boolean =>
-    `${path}/`.startsWith(`${nodeDirectory}/`) ? !order.spec.built?.node : isListed(path);
+    `${path}/`.startsWith(`${nodeDirectory}/`)
+      ? !(order.spec.built?.node && releasedOfNode.test(path))
+      : isListed(path);
   const target = { manifest: order.spec, hosts: order.hosts, isIgnored };
   const { draft, dataDirectories, notes } = await draftRelease(tree, target);
   // Installed hosts show the release at the path of its build.

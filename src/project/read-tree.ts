@@ -29,6 +29,8 @@ export interface Tree {
   bytesMax: number;
   /** For the digests of files. Null keeps none. */
   cacheDir: string | null;
+  /** Entries that the caller has just read with `lstat`. Default: none. */
+  listed?: Draft['entries'] | undefined;
   git: Git;
   /** The archive that it was unpacked from. */
   archive: UnpackedArchive | null;
@@ -37,11 +39,18 @@ export interface Tree {
 
 /** Throws like `selectFiles`. */
 export async function listTree(
-  { root, home, leftOut, bytesMax, git, onProgress }: Tree,
+  { root, home, leftOut, bytesMax, git, listed: known, onProgress }: Tree,
   isIgnored: IsIgnored,
   data: string[],
 ): Promise<{ draft: Draft; notes: string[] }> {
-  const listed = await selectFiles(root, { isIgnored, home, leftOut: [...data, ...leftOut], bytesMax, onProgress });
+  const listed = await selectFiles(root, {
+    isIgnored,
+    home,
+    leftOut: [...data, ...leftOut],
+    bytesMax,
+    known,
+    onProgress,
+  });
   if (process.platform === 'win32') applyGitModes(listed.draft, await git('ls-files', '--stage', '-z'));
   return listed;
 }

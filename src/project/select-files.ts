@@ -34,11 +34,13 @@ interface Selection {
   /** Relative paths, such as the `data` directories. */
   leftOut: string[];
   bytesMax: number;
+  /** Entries that need no `lstat`. Default: none. */
+  known?: Draft['entries'] | undefined;
   onProgress?: ((progress: Progress) => void) | undefined;
 }
 
 /** Returns null for a socket, pipe or device. */
-function entryOf(path: string, stats: Stats): DraftEntry | ListedFile | null {
+export function entryOf(path: string, stats: Stats): DraftEntry | ListedFile | null {
   if (stats.isDirectory()) return { path, kind: 'directory', sizeBytes: 0 };
   if (stats.isSymbolicLink()) return { path, kind: 'link', sizeBytes: 0 };
   if (!stats.isFile()) return null;
@@ -54,7 +56,7 @@ function entryOf(path: string, stats: Stats): DraftEntry | ListedFile | null {
  */
 export async function selectFiles(
   root: string,
-  { isIgnored, home = '', leftOut, bytesMax, onProgress }: Selection,
+  { isIgnored, home = '', leftOut, bytesMax, known, onProgress }: Selection,
 ): Promise<{ draft: Draft; notes: string[] }> {
   const entries = new Map<string, DraftEntry>();
   const notes: string[] = [];
@@ -74,15 +76,15 @@ export async function selectFiles(
 
   const select = (path: string, name: string): DraftEntry | null => {
     if (leftOut.includes(path)) return null;
-    const stats = lstatSync(`${root}/${path}`, { throwIfNoEntry: false });
-    if (isIgnored(stats?.isDirectory() ? `${path}/` : path)) return null;
-    if (stats === undefined) throw changedMeanwhile(path);
+    const stats = known?.has(path) ? undefined : lstatSync(`${root}/${path}`, { throwIfNoEntry: false });
+    const entry = stats === undefined ? known?.get(path) : entryOf(path, stats);
+    if (isIgnored(entry?.kind === 'directory' ? `${path}/` : path)) return null;
+    if (entry === undefined) throw changedMeanwhile(path);
     if (neverUploaded.includes(name) && !(path === '.env' && existsSync(`${root}/.env/pyvenv.cfg`))) {
       if (path === '.env' || path === `${home}/.env`)
         notes.push(`${path} is not uploaded. Set its variables in \`env\`, or with \`claudecluster secrets set\`.`);
       return null;
     }
-    const entry = entryOf(path, stats);
     if (entry === null) notes.push(`${visible(path)} is not uploaded: it is a socket, pipe or device.`);
     return entry;
   };

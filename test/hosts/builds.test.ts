@@ -240,6 +240,17 @@ describe.skipIf(isShortRun)('a build on an installed host', () => {
     expect(await at(0).ok(['claudecluster', 'run', name, '--', './show'])).toBe('found\n');
   });
 
+  it('reuses the files of `install` without a copy, and without what `build` has added', async () => {
+    const fields = { install: 'mkdir deps; echo installed > deps/file' };
+    const script = 'stat -c "stamp %i %z" deps/file; touch deps/$CLAUDECLUSTER_VERSION';
+    const first = await build(script, fields);
+    const second = await at(0).run(deployment(script, fields));
+    expectCommitted(resultOf(second));
+    expect(second.stderr).toContain('reusing the result of `install`');
+    expect(second.stderr).toContain(/stamp \d.*/.exec(first.text)?.[0]);
+    expect(await at(0).ok(['claudecluster', 'run', name, '--', 'ls', 'deps'])).toBe(`1.${count}.0\nfile\n`);
+  });
+
   it('leaves no cache after the removal of its service', async () => {
     await until('the cache', () => existsSync(builds('cache')));
     await at(0).ok(['claudecluster', 'services', 'remove', name, '--yes']);

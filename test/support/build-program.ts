@@ -24,6 +24,9 @@ import { writeServiceTree } from '../../src/services/testing/service-tree.ts';
 import { tempDir } from './temp.ts';
 
 export interface BuildInput extends Partial<Omit<BuildRecipe, 'secrets'>> {
+  rebuild?: boolean;
+  /** Further fields of the spec. */
+  spec?: Partial<ServiceSpec>;
   run?: string[];
   files?: Record<string, string>;
   secrets?: Record<string, string>;
@@ -67,15 +70,15 @@ export function createBuildProgram(): BuildProgram {
     }
   }
 
-  async function build(input: BuildInput): Promise<BuildOutcome> {
+  async function build({ rebuild = false, spec: fields, ...input }: BuildInput): Promise<BuildOutcome> {
     const { files = {}, secrets = {}, env = {}, manifestEnv = {}, run = ['/bin/true'], cancelAt, ...settings } = input;
     const path = mkdtempSync(join(root, 'source-'));
     writeServiceTree(path, { v: 2, run, env: manifestEnv }, files);
     const list = listOfTree({ path, tree: hashServiceTreeSync(path) });
     const recipe = { timeoutMs: 600_000, ...settings, secrets: Object.keys(secrets) };
     const built = { arch: process.arch, ...(recipe.node !== undefined && { node: true as const }) };
-    const spec = { ...(readSpec(path) as ServiceSpec), built };
-    const order: BuildOrder = { id: 'one', recipe, source: list.hash, spec, hosts: [], bytesMax };
+    const spec = { ...(readSpec(path) as ServiceSpec), ...fields, built };
+    const order: BuildOrder = { id: 'one', recipe, source: list.hash, spec, hosts: [], bytesMax, rebuild };
 
     const server = createServer().listen(join(root, 'socket'));
     const daemon = connect(join(root, 'socket')).on('error', () => {});

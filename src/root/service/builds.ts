@@ -138,7 +138,7 @@ function createDirectories(paths: ServicePaths, id: string): void {
   const dir = join(buildsOf(paths), id);
   mkdirSync(dir, { recursive: true, mode: 0o700 });
   quietly(() => renameSync(join(buildsOf(paths), 'cache'), join(dir, 'cache')));
-  for (const name of ['work', 'cache', 'tmp']) mkdirSync(join(dir, name), { recursive: true });
+  for (const name of ['cache', 'tmp']) mkdirSync(join(dir, name), { recursive: true });
   chmodSync(join(dir, 'tmp'), 0o1777);
 }
 
@@ -154,15 +154,17 @@ function formatSettings(
   resolvers: string[],
 ): string {
   const [socket, watcher, dir] = [buildUnit(paths, id, 'socket'), watcherOf(paths, id), join(buildsOf(paths), id)];
+  // The build's directory is in the cache, so installed files move by `rename`. Package managers use the cache's second
+  // mount, from which they cannot make hard links: a build that changed such a file would change their store.
   // A timeout of 0 would mean no limit.
   return `[Unit]
 Requires=${socket}
 BindsTo=${watcher}
 After=${socket} ${watcher}
 [Service]
-ExecStartPre=+/usr/lib/claudecluster/service-build own %i ${dirname(buildPath)} ${buildCachePath}
+ExecStartPre=+/usr/lib/claudecluster/service-build own %i ${buildCachePath}
 LoadCredential=secrets:${credentialFile(paths, `build-${id}`)}
-BindPaths=${dir}/work:${dirname(buildPath)} ${dir}/cache:${buildCachePath} ${dir}/tmp:/tmp ${dir}/tmp:/var/tmp
+BindPaths=${dir}/cache:${dirname(buildPath)} ${dir}/cache:${buildCachePath} ${dir}/tmp:/tmp ${dir}/tmp:/var/tmp
 RuntimeMaxSec=${Math.max(1, timeoutMs)}ms
 MemoryMax=${memoryBytes}
 MemorySwapMax=${swapBytes}

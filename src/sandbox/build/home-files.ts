@@ -72,19 +72,29 @@ function noteOn(path: string, found: string, output: string): string {
   return `${start} If the application needs it, ${keep}. Otherwise end \`build\` with \`rm -rf ${found}\`.`;
 }
 
+const known = [...variables.keys(), ...virtualenvs.keys()];
+
+/** The places in XDG_CACHE_HOME that have installed files rather than caches. */
+export const downloadsIn = ({ other }: BuildCache): string[] =>
+  known.filter((path) => path.startsWith('.cache/')).map((path) => join(other, posix.relative('.cache', path)));
+
 /**
  * Returns a note for each. It removes those in XDG_CACHE_HOME, which would otherwise count against later builds.
  * Throws errno errors.
  * @param output the subdirectory that becomes the release
+ * @param isInstalled whether a directory belongs to the result of `install`, and stays
  */
-export async function takeHomeFiles({ home, other }: BuildCache, output = ''): Promise<string[]> {
-  const known = [...variables.keys(), ...virtualenvs.keys()];
+export async function takeHomeFiles(
+  cache: BuildCache,
+  output = '',
+  isInstalled = (_dir: string): boolean => false,
+): Promise<string[]> {
+  const { home, other } = cache;
   const notes: string[] = [];
-  for (const path of known.filter((one) => one.startsWith('.cache/'))) {
-    const name = posix.relative('.cache', path);
-    if (!hasFiles(join(other, name))) continue;
-    notes.push(noteOn(path, `$XDG_CACHE_HOME/${name}`, output));
-    await remove(join(other, name));
+  for (const dir of downloadsIn(cache).filter(hasFiles)) {
+    const name = posix.relative(other, dir);
+    notes.push(noteOn(`.cache/${name}`, `$XDG_CACHE_HOME/${name}`, output));
+    if (!isInstalled(dir)) await remove(dir);
   }
   const paths = listInstalled(home).sort((one, two) => Number(known.includes(two)) - Number(known.includes(one)));
   notes.push(...paths.slice(0, notesMax).map((path) => noteOn(path, `~/${quoted(path)}`, output)));

@@ -113,7 +113,7 @@ export interface ManagerOptions {
   shell: Shell;
 }
 
-/** Call it after `installNode`. Returns notes. Throws errno errors. */
+/** Call it when Node.js is in its place. Returns notes. Throws errno errors. */
 export async function offerManagers(script: string, cwd: string, options: ManagerOptions): Promise<string[]> {
   const { uses, cache } = options;
   const commands = withScripts(script, cwd);
@@ -148,15 +148,20 @@ async function replaceNpm(use: ManagerUse, { cache, shell }: ManagerOptions): Pr
   return [];
 }
 
+/** `dir` has the scripts that the manifest's commands may start. */
+export function managersCalledBy(spec: ServiceSpec, dir: string): PackageManager[] {
+  const lines = commandsOf(spec).map(({ argv }) => argv.join(' '));
+  const commands = withScripts(lines.join('\n'), dir);
+  return packageManagers.filter((manager) => isCalledIn(commands, manager));
+}
+
 /** Adds the managers that the manifest's commands call to the release's Node.js. Returns notes. Throws errno errors. */
 export async function keepManagers(spec: ServiceSpec, dir: string, options: ManagerOptions): Promise<string[]> {
   const { uses, cache, shell } = options;
-  const lines = commandsOf(spec).map(({ argv }) => argv.join(' '));
-  const commands = withScripts(lines.join('\n'), dir);
+  const called = managersCalledBy(spec, dir);
   const bin = join(cache.node, 'bin');
   const notes: string[] = [];
-  await remove(cache.launchers);
-  for (const use of uses.filter(({ manager }) => isCalledIn(commands, manager))) {
+  for (const use of uses.filter(({ manager }) => called.includes(manager))) {
     const { name, inRelease } = use.manager;
     if (existsSync(join(bin, name))) continue;
     if (!(await shell(`${fetchFunction(use, cache)}\ncommand -v ${name} >/dev/null || fetch`)))

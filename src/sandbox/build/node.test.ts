@@ -1,6 +1,6 @@
 import { createHash } from 'node:crypto';
 import { once } from 'node:events';
-import { existsSync, readdirSync, readlinkSync, writeFileSync } from 'node:fs';
+import { existsSync, readdirSync, readlinkSync, utimesSync, writeFileSync } from 'node:fs';
 import { createServer, type IncomingMessage, type ServerResponse } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
@@ -77,7 +77,7 @@ async function setUp(more: Entry[] = []) {
     program.build({ node, script, files: { a: '' }, env: { NODEJS_ORG_MIRROR: `${mirror.url}/dist`, ...env } });
   const archives = join(program.cacheDir, 'node');
   const takePaths = (): string[] => mirror.requests.splice(0).map(({ url = '' }) => url);
-  return { mirror, build, archives, takePaths };
+  return { mirror, program, build, archives, takePaths };
 }
 
 describe('the version of Node.js', () => {
@@ -121,9 +121,28 @@ describe('a build with Node.js', () => {
     expect(takePaths()).toEqual([]);
   });
 
+  it('unpacks it once, keeps what `install` adds only with that result, and asks the mirror once a day', async () => {
+    const { program, mirror, takePaths } = await setUp();
+    const script = 'cd "$(dirname "$(command -v node)")"; echo "has" *; touch of-build; stat -c "stamp %i %z" node';
+    const build = async (tool: string, more = {}): Promise<string> => {
+      const install = { script: `touch "$(dirname "$(command -v node)")/${tool}"`, inputs: [] };
+      return (await program.build({ node: '22', install, script, env: { NODEJS_ORG_MIRROR: mirror.url }, ...more }))
+        .log;
+    };
+    const logs = [await build('one'), await build('one'), await build('two')];
+    expect(logs.map((log) => /has node npm (.*)/.exec(log)?.[1])).toEqual(['one', 'one', 'two']);
+    expect(new Set(logs.map((log) => /stamp .*/.exec(log)?.[0])).size).toBe(1);
+    expect(takePaths()).toHaveLength(3);
+    utimesSync(join(program.cacheDir, 'installed/node-choice.json'), 0, 0);
+    expect([await build('two'), takePaths()]).toEqual([expect.stringContaining('reusing'), ['/index.json']]);
+    await build('two', { rebuild: true });
+    expect(takePaths()).toEqual(['/index.json']);
+    expect(await build('two', { node: '24' })).toContain('running `install`: the runtime changed');
+  });
+
   it('downloads a damaged archive again, and keeps only two', async () => {
     const { build, archives } = await setUp();
-    await build('22');
+    await build('22', {}, 'rm "$(command -v node)"');
     writeFileSync(join(archives, readdirSync(archives)[0] ?? ''), archiveOf('altered', []));
     expect((await build('22.21.0')).log).toMatch(/downloading.*\nv22.21.0\n$/s);
     for (const version of ['24', '25']) await build(version);

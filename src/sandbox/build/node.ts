@@ -1,14 +1,11 @@
-/**
- * Gives a build its Node.js, from the official distribution or a mirror. The cache keeps the verified archives, and each
- * build unpacks its own copy, so `npm install -g` and `corepack enable` work and change no later build.
- */
+/** Gives a build its Node.js, from the official distribution or a mirror. The cache keeps the verified archives. */
 import { createHash } from 'node:crypto';
 import {
-  cpSync,
   createReadStream,
   existsSync,
   mkdirSync,
   readdirSync,
+  readFileSync,
   renameSync,
   statSync,
   symlinkSync,
@@ -22,7 +19,6 @@ import { errno, orElse } from '../../base/files.ts';
 import { ClusterError } from '../../errors.ts';
 import { readTar } from '../../release/archive-readers.ts';
 import { createArchiveWriter, partsOf } from '../../release/archive-writer.ts';
-import { nodeDirectory } from '../../services/build-protocol.ts';
 import type { Variables } from '../../services/environment.ts';
 import { type BuildCache, emptyDirectory, remove } from './cache.ts';
 import { download } from './download.ts';
@@ -36,7 +32,7 @@ export interface NodeOptions {
   say(line: string): Promise<void>;
 }
 
-interface Archive extends NodeVersion {
+export interface NodeArchive extends NodeVersion {
   file: string;
   sha256: string;
 }
@@ -44,48 +40,63 @@ interface Archive extends NodeVersion {
 const officialDistribution = 'https://nodejs.org/dist';
 const platform = `${process.platform}-${process.arch}`;
 const archivesKept = 2;
+const choiceLastsMs = 24 * 3_600_000;
 const [textBytesMax, archiveBytesMax, unpackedBytesMax] = [16 * 1024 ** 2, 512 * 1024 ** 2, 2 * 1024 ** 3];
 const mirrorAdvice =
   "check the build host's network, or set NODEJS_ORG_MIRROR or HTTPS_PROXY in the manifest's `env` or in /etc/claudecluster/build.env. `runtime: none` uses the host's own Node.js";
 
 /**
- * Creates `cache.node`. Throws ClusterError 'transfer-failed' if it needs a mirror that fails, 'config' if that is no
- * URL, 'release-invalid' for an unknown version or a bad archive, or errno errors.
+ * Returns an archive in the cache. Throws ClusterError 'transfer-failed' if it needs a mirror that fails, 'config' if that
+ * is no URL, 'release-invalid' for an unknown version or a bad archive, or errno errors.
+ * @param options with `mayRecall`, the mirror's answer for a range lasts for a day
  */
-export async function installNode(wanted: string, options: NodeOptions): Promise<void> {
+export async function chooseNode(wanted: string, options: NodeOptions & { mayRecall: boolean }): Promise<NodeArchive> {
   const { cache, say } = options;
   const archives = cache.nodeArchives;
-  const archive = await obtain(wanted, options);
+  const archive = (options.mayRecall && recallChoice(wanted, cache)) || (await obtain(wanted, options));
   await say(`Node.js ${archive.version.slice(1)}: ${archive.why}`);
-  await unpack(archive, cache.node);
   await offerHeaders(archive, cache);
   utimesSync(archive.file, new Date(), new Date());
-  const usedMs = ({ file }: Archive): number => statSync(file).mtimeMs;
+  const usedMs = ({ file }: NodeArchive): number => statSync(file).mtimeMs;
   const others = listArchives(archives).filter(({ file }) => file !== archive.file);
   const kept = [archive, ...others.sort((one, two) => usedMs(two) - usedMs(one))].slice(0, archivesKept);
   await emptyDirectory(archives, (name) => kept.some(({ file }) => file === join(archives, name)));
+  return archive;
 }
 
-async function obtain(wanted: string, options: NodeOptions): Promise<Archive & { why: string }> {
+/** Creates `cache.node`. Throws like `chooseNode`. */
+export async function unpackNode(archive: NodeArchive, options: NodeOptions): Promise<void> {
+  if ((await hashOf(archive.file).catch(() => '')) === archive.sha256) return unpack(archive, options.cache.node);
+  await remove(archive.file);
+  await unpack(await fetchArchive(archive, openMirror(options), options), options.cache.node);
+}
+
+const choiceFile = ({ installed }: BuildCache): string => join(installed, 'node-choice.json');
+
+function recallChoice(wanted: string, cache: BuildCache): (NodeArchive & { why: string }) | undefined {
+  const choice = orElse(() => JSON.parse(readFileSync(choiceFile(cache), 'utf8')), null);
+  if (choice?.wanted !== wanted || Math.abs(Date.now() - statSync(choiceFile(cache)).mtimeMs) > choiceLastsMs) return;
+  const archive = listArchives(cache.nodeArchives).find(({ version }) => version === choice.version);
+  return archive && { ...archive, why: `${choice.why}, from the cache` };
+}
+
+async function obtain(wanted: string, options: NodeOptions): Promise<NodeArchive & { why: string }> {
   const { cache, signal } = options;
-  /** Removes damaged archives on its way. */
-  const findCached = async (request: string): Promise<(Archive & { why: string }) | null> => {
-    const found = chooseVersion(request, listArchives(cache.nodeArchives));
-    if (found === null || (await hashOf(found.file).catch(() => '')) === found.sha256) return found;
-    await remove(found.file);
-    return findCached(request);
-  };
-  const exact = isExact(wanted) ? await findCached(wanted) : null;
+  const findCached = (request: string): (NodeArchive & { why: string }) | null =>
+    chooseVersion(request, listArchives(cache.nodeArchives));
+  const exact = isExact(wanted) ? findCached(wanted) : null;
   if (exact !== null) return { ...exact, why: `${exact.why}, from the cache` };
   const mirror = openMirror(options);
   try {
     const chosen = await chooseFromIndex(wanted, mirror);
-    const cached = await findCached(chosen.version);
+    const cached = findCached(chosen.version);
     const archive = cached ?? (await fetchArchive(chosen, mirror, options));
+    mkdirSync(cache.installed, { recursive: true });
+    writeFileSync(choiceFile(cache), JSON.stringify({ wanted, ...chosen }));
     return { ...archive, why: `${chosen.why}, from ${cached === null ? mirror.host : 'the cache'}` };
   } catch (thrown) {
     if (signal.aborted || !(thrown instanceof ClusterError) || thrown.code !== 'transfer-failed') throw thrown;
-    const cached = await findCached(wanted);
+    const cached = findCached(wanted);
     if (cached === null) throw thrown;
     return { ...cached, why: `${cached.why} in the cache. ${mirror.host} failed: ${thrown.detail.seen}` };
   }
@@ -133,7 +144,7 @@ async function chooseFromIndex(wanted: string, mirror: Mirror): Promise<NodeVers
   });
 }
 
-async function fetchArchive(chosen: NodeVersion, mirror: Mirror, { cache, say }: NodeOptions): Promise<Archive> {
+async function fetchArchive(chosen: NodeVersion, mirror: Mirror, { cache, say }: NodeOptions): Promise<NodeArchive> {
   const archives = cache.nodeArchives;
   const { version, lts } = chosen;
   const [name, sumsPath] = [`node-${version}-${platform}.tar.gz`, `${version}/SHASUMS256.txt`];
@@ -161,7 +172,7 @@ async function fetchArchive(chosen: NodeVersion, mirror: Mirror, { cache, say }:
 /** The name has all that is known about an archive, so one rename records it. */
 const archiveName = new RegExp(`^(v\\d+\\.\\d+\\.\\d+)_${platform}_([a-z]*)_([\\da-f]{64})\\.tar\\.gz$`);
 
-function listArchives(dir: string): Archive[] {
+function listArchives(dir: string): NodeArchive[] {
   return orElse(() => readdirSync(dir), []).flatMap((name) => {
     const [, version, lts = '', sha256 = ''] = archiveName.exec(name) ?? [];
     return version === undefined ? [] : { version, lts, sha256, file: join(dir, name) };
@@ -175,7 +186,7 @@ async function hashOf(file: string): Promise<string> {
 }
 
 /** node-gyp takes the headers for its own download. npm_config_nodedir would do, but npm 11 warns about it every time. */
-async function offerHeaders({ version }: Archive, cache: BuildCache): Promise<void> {
+async function offerHeaders({ version }: NodeArchive, cache: BuildCache): Promise<void> {
   const headers = join(cache.other, 'node-gyp');
   const dir = join(headers, version.slice(1));
   await emptyDirectory(headers);
@@ -189,7 +200,7 @@ async function offerHeaders({ version }: Archive, cache: BuildCache): Promise<vo
 const otherSystems = /^include\/node\/openssl\/archs\/(?!linux-(x86_64|aarch64)(\/|$))./;
 const documentation = /^(share|(CHANGELOG|README)\.md|lib\/node_modules\/npm\/(docs|man))(\/|$)/;
 
-async function unpack({ file, version }: Archive, to: string): Promise<void> {
+async function unpack({ file, version }: NodeArchive, to: string): Promise<void> {
   const withoutTop = (path: string): string => partsOf(path).slice(1).join('/');
   mkdirSync(to, { recursive: true });
   const writer = createArchiveWriter(to);
@@ -213,18 +224,5 @@ async function unpack({ file, version }: Archive, to: string): Promise<void> {
     });
   } finally {
     writer.close();
-  }
-}
-
-/** Makes the build's Node.js part of its output, without the headers. Throws errno errors. */
-export async function moveNodeInto(output: string, from: string): Promise<void> {
-  const to = join(output, nodeDirectory);
-  await emptyDirectory(from, (name) => ['bin', 'lib', 'LICENSE'].includes(name));
-  await remove(to);
-  try {
-    renameSync(from, to);
-  } catch (thrown) {
-    if (errno(thrown) !== 'EXDEV') throw thrown;
-    cpSync(from, to, { recursive: true, verbatimSymlinks: true });
   }
 }

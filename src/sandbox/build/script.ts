@@ -1,5 +1,4 @@
 /** Runs a build's script, and explains its failure. */
-
 import { randomUUID } from 'node:crypto';
 import { once } from 'node:events';
 import { readdirSync, readFileSync } from 'node:fs';
@@ -7,16 +6,22 @@ import { orElse, quietly } from '../../base/files.ts';
 import { createTail } from '../../base/process-output.ts';
 import { realTimers, within } from '../../base/within.ts';
 import { ClusterError } from '../../errors.ts';
-import type { BuildRecipe } from '../../ports/builds.ts';
-import { wholeScript } from '../../services/build-script.ts';
 import { shellCodeOf } from '../one-off/serve.ts';
 import { preparePipes, type Surroundings, signalGroup } from '../one-off/streams.ts';
 import { adviseOn } from './advice.ts';
 import { maskOutput } from './secrets.ts';
 
+export interface Script {
+  /** The field of the manifest. */
+  name: 'install' | 'build';
+  script: string;
+}
+
 export interface ScriptOptions extends Surroundings {
   /** The values to mask. */
   hidden: string[];
+  /** Whether the build has its own Node.js. */
+  hasNode: boolean;
   /** Kills the script. */
   signal: AbortSignal;
   /** A pending promise pauses the script. */
@@ -24,17 +29,17 @@ export interface ScriptOptions extends Surroundings {
   onSpawn?: ((pid: number) => void) | undefined;
 }
 
-/** One pipe keeps the order of all output. The shell calls itself `build` in its messages. */
-const launcher = 'exec /bin/sh -ec "$0" build </dev/null 2>&1';
+/** One pipe keeps the order of all output. The shell uses the script's name in its messages. */
+const launcher = 'exec /bin/sh -ec "$0" "$1" </dev/null 2>&1';
 /** A process that has escaped may keep the output open. */
 const lastOutput = { polls: 20, everyMs: 100 };
 
 /** Leaves no process behind. Throws ClusterError 'release-invalid' if the script fails or is killed, or errno errors. */
-export async function runScript(recipe: BuildRecipe, options: ScriptOptions): Promise<void> {
-  const { cwd, hidden, signal, log } = options;
+export async function runScript({ name, script }: Script, options: ScriptOptions): Promise<void> {
+  const { cwd, hidden, hasNode, signal, log } = options;
   const id = randomUUID();
   const start = await preparePipes({ cwd, env: { ...options.env, CLAUDECLUSTER_BUILD: id } });
-  const { child, stdin, stdout, stderr } = start(['/bin/sh', '-c', launcher, wholeScript(recipe)]);
+  const { child, stdin, stdout, stderr } = start(['/bin/sh', '-c', launcher, script, name]);
   const kill = (): void => signalGroup(child, 'SIGKILL');
   const tail = createTail(32 * 1024);
   let isSending = false;
@@ -59,12 +64,16 @@ export async function runScript(recipe: BuildRecipe, options: ScriptOptions): Pr
     for (let idle = 0; idle < lastOutput.polls; idle += Number(!isSending || signal.aborted))
       if ((await within(realTimers, lastOutput.everyMs, drained)) !== null) break;
     if (exitCode === 0) return;
-    const next = adviseOn({ exitCode, output: tail.text(), hasNode: recipe.node !== undefined });
+    const next = adviseOn({ exitCode, output: tail.text(), hasNode }).replaceAll('begin `build`', `begin \`${name}\``);
     const evidence = tail.text().trimEnd().split('\n').filter(Boolean).slice(-10);
-    throw new ClusterError('release-invalid', `the build failed with exit code ${exitCode}`, {
-      next,
-      evidence: evidence.map((line) => line.slice(0, 300)),
-    });
+    throw new ClusterError(
+      'release-invalid',
+      `${name === 'build' ? 'the build' : '`install`'} failed with exit code ${exitCode}`,
+      {
+        next,
+        evidence: evidence.map((line) => line.slice(0, 300)),
+      },
+    );
   } finally {
     signal.removeEventListener('abort', kill);
     for (const stream of [stdin, stdout, stderr]) stream.destroy();

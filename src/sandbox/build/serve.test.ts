@@ -146,15 +146,31 @@ describe('the cache of builds', () => {
     expect([500, 20].map((size) => cacheBytesMax(size * 1024 ** 3) / 1024 ** 3)).toEqual([2, 1]);
   });
 
+  it('loses the installed files last, and measures the caches of packages only every tenth time without an install', async () => {
+    const cache = buildCache(tempDir('cache'));
+    const fill = (name: string, mebibytes: number): void => {
+      mkdirSync(join(cache.root, name), { recursive: true });
+      writeFileSync(join(cache.root, name, 'file'), Buffer.alloc(mebibytes << 20));
+    };
+    const closing = { workDir: tempDir('work'), bytesMax: 4 << 20, isInstallReused: true };
+    fill('installed', 3);
+    fill('npm', 1);
+    for (let count = 0; count < 10; count += 1) {
+      expect(await closeCache(cache, closing)).toEqual([]);
+      fill('npm', 2);
+    }
+    expect(await closeCache(cache, closing)).toEqual([expect.stringContaining('"npm"')]);
+  });
+
   it('loses its largest parts until it is within its bound', async () => {
     const cache = buildCache(tempDir('cache'));
     for (const [name, mebibytes] of Object.entries({ npm: 3, pip: 1, other: 2, scratch: 1 })) {
       mkdirSync(join(cache.root, name));
       writeFileSync(join(cache.root, name, 'file'), Buffer.alloc(mebibytes << 20));
     }
-    expect(await closeCache(cache, 3 << 20)).toEqual([
+    expect(await closeCache(cache, { workDir: tempDir('work'), bytesMax: 3 << 20 })).toEqual([
       'removed the cache "npm" (3 MiB): a service keeps 3 MiB on this host',
     ]);
-    expect(readdirSync(cache.root)).toEqual(['other', 'pip']);
+    expect(readdirSync(cache.root)).toEqual(['other', 'pip', 'sizes.json']);
   });
 });

@@ -2,12 +2,14 @@
  * The program in a build's sandbox (design/hosts.md). It runs as the build's user, and speaks protocol.ts to the
  * daemon.
  *
- * source.ts receives the source, node.ts fetches Node.js, variables.ts makes the environment, with-managers.ts runs the
- * script, and cache.ts bounds what stays for the next build.
+ * source.ts receives the source, variables.ts makes the environment, and steps.ts runs `install` and `build`. kept-trees.ts
+ * carries installed files to the next build, and cache.ts bounds what stays.
  */
+import { realpathSync } from 'node:fs';
 import type { Socket } from 'node:net';
 import { join } from 'node:path';
 import { PassThrough, Writable } from 'node:stream';
+import { quietly } from '../../base/files.ts';
 import { errorLine } from '../../base/process-output.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
 import type { BuildOrder, BuildResult } from '../../ports/builds.ts';
@@ -15,23 +17,25 @@ import { findOutput, packBuilt } from '../../project/pack-built.ts';
 import { diskError, withPeriodicCheck } from '../../release/disk-space.ts';
 import { type Differs, sendRelease, type TransferIo } from '../../release/exchange.ts';
 import { type ReleaseSource, shownPath } from '../../release/list.ts';
-import { outputPath } from '../../services/build-protocol.ts';
-import { commitVariable, type Variables } from '../../services/environment.ts';
+import { nodeDirectory, outputPath } from '../../services/build-protocol.ts';
+import type { Variables } from '../../services/environment.ts';
 import { readFrames, writeFrame } from '../../services/one-off-protocol.ts';
 import { createMask } from '../../services/secrets/mask.ts';
 import { buildCache, closeCache, emptyDirectory, openCache } from './cache.ts';
 import { takeHomeFiles } from './home-files.ts';
-import { installNode, moveNodeInto } from './node.ts';
+import { openKeptTrees } from './kept-trees.ts';
 import { findSecrets, passwordsIn } from './secrets.ts';
 import { receiveSource } from './source.ts';
+import { runSteps } from './steps.ts';
 import { buildVariables } from './variables.ts';
-import { runWithManagers } from './with-managers.ts';
 
 export interface BuildHost {
-  /** The script runs here. The directory is created or emptied, so it may be a mount point. */
+  /** The script runs here. The directory is created or emptied. */
   workDir: string;
   /** It belongs to one service, and to one build at a time. */
   cacheDir: string;
+  /** Another path of `cacheDir`, on the mount of `workDir`. Default: the two are on one mount. */
+  cacheBesideWork?: string;
   /** The secrets that the recipe lists. */
   secrets: Variables;
   /** What the host sets for all builds: PATH, and its mirrors. */
@@ -90,26 +94,34 @@ async function build(
   { upload, hidden, log }: Channels,
 ): Promise<{ source: ReleaseSource; notes: string[] }> {
   const { recipe } = order;
-  const { workDir, onSpawn } = host;
-  const cache = buildCache(host.cacheDir);
+  const cache = buildCache(host.cacheDir, host.cacheBesideWork);
   const say = (line: string): Promise<void> => log(`claudecluster: ${line}\n`);
-  await emptyDirectory(workDir);
-  await openCache(cache);
+  await openCache(cache, host.workDir);
+  const top = realpathSync(host.workDir);
+  const kept = openKeptTrees(cache, top);
+  let isInstallReused = false;
   try {
-    const gitCommit = await receiveSource(order, cache.sources, workDir, upload);
-    const env = { ...buildVariables(order, host, cache), ...commitVariable(gitCommit) };
-    const cwd = join(workDir, order.spec.workspace ?? '');
-    const managerNotes = await withinTimeout(order, upload.signal, async (signal) => {
-      if (recipe.node !== undefined) await installNode(recipe.node, { cache, env, signal, say });
-      return runWithManagers(order, { top: workDir, cache }, { cwd, env, hidden, signal, log, onSpawn });
-    });
-    const output = findOutput(workDir, outputPath(order));
-    if (recipe.node !== undefined) await moveNodeInto(output, cache.node);
-    const { source, notes } = await packBuilt(workDir, order, gitCommit);
-    notes.push(...(await takeHomeFiles(cache, recipe.output)));
-    return { source, notes: [...managerNotes, ...notes, ...(await findSecrets(source, host.secrets))] };
+    const source = await receiveSource(order, cache.sources, upload);
+    const [cwd, env] = [join(top, order.spec.workspace ?? ''), buildVariables(order, host, cache)];
+    const options = { cwd, env, hidden, log, say, hasNode: recipe.node !== undefined, onSpawn: host.onSpawn };
+    const steps = await withinTimeout(order, upload.signal, (signal) =>
+      runSteps({ ...options, order, source, top, cache, kept, signal }),
+    );
+    isInstallReused = steps.isInstallReused ?? false;
+    const output = findOutput(top, outputPath(order));
+    if (options.hasNode) await kept.move(cache.node, join(output, nodeDirectory));
+    const known = { cacheDir: cache.digests, listed: steps.listed };
+    const { source: release, notes } = await packBuilt(top, order, source.gitCommit, known);
+    notes.push(...(await takeHomeFiles(cache, recipe.output, kept.has)), ...(await findSecrets(release, host.secrets)));
+    const locate: ReleaseSource['locate'] = (entry) => {
+      const place = release.locate(entry);
+      return 'file' in place ? { file: kept.locate(String(place.file)) } : place;
+    };
+    return { source: { ...release, locate }, notes: [...new Set([...steps.notes, ...notes])] };
   } finally {
-    for (const line of await closeCache(cache).catch(() => [])) await say(line);
+    // The daemon ends the sandbox as soon as it has the release, so the cache must be complete before that is sent.
+    quietly(kept.putBack);
+    for (const line of await closeCache(cache, { workDir: top, isInstallReused }).catch(() => [])) await say(line);
   }
 }
 

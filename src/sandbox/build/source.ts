@@ -1,5 +1,14 @@
 /** Receives a build's source. The last one stays in a store like a service's, so the next upload sends only changes. */
-import { chmodSync, constants, copyFileSync, mkdirSync, symlinkSync, writeFileSync } from 'node:fs';
+import {
+  chmodSync,
+  constants,
+  copyFileSync,
+  lstatSync,
+  mkdirSync,
+  readFileSync,
+  symlinkSync,
+  writeFileSync,
+} from 'node:fs';
 import { join } from 'node:path';
 import { nodePaths } from '../../base/paths.ts';
 import { ClusterError } from '../../errors.ts';
@@ -8,7 +17,7 @@ import { assembleRelease } from '../../release/assemble.ts';
 import { bytesOfEntries, requireDiskSpace } from '../../release/disk-space.ts';
 import type { TransferIo } from '../../release/exchange.ts';
 import { incomingPath } from '../../release/incoming.ts';
-import { pathIn, type ReleaseList } from '../../release/list.ts';
+import { type ListEntry, pathIn, shownPath } from '../../release/list.ts';
 import { receiveRelease } from '../../release/receive.ts';
 import { metadataDir, readServiceVersion, serviceMarker } from '../../release/service-tree.ts';
 import { releaseHashes, releasePath } from '../../release/store.ts';
@@ -17,8 +26,16 @@ import { inSlices } from '../../release/tree-hash.js';
 import { verifyRelease } from '../../release/verify.ts';
 import { emptyDirectory, remove } from './cache.ts';
 
-/** Fills the empty `workDir`, and returns the source's git commit. Throws like `receiveRelease`, or errno errors. */
-export async function receiveSource(order: BuildOrder, dir: string, workDir: string, io: TransferIo): Promise<string> {
+export interface Source {
+  /** It is read-only. */
+  dir: string;
+  /** Each directory comes before its content. */
+  entries: ListEntry[];
+  gitCommit: string;
+}
+
+/** Throws like `receiveRelease`, or errno errors. */
+export async function receiveSource(order: BuildOrder, dir: string, io: TransferIo): Promise<Source> {
   const { source: hash, bytesMax } = order;
   // The assembler puts its trash beside the base directory.
   const base = join(dir, 'store');
@@ -32,10 +49,9 @@ export async function receiveSource(order: BuildOrder, dir: string, workDir: str
     await emptyDirectory(dir, (name) => name === 'store');
     await emptyDirectory(nodePaths(base).releases, (name) => name === hash);
     await emptyDirectory(join(nodePaths(base).data, 'manifests'), (name) => name.startsWith(hash));
-    const list = await loadList(base, hash);
-    await requireDiskSpace(workDir, 0, bytesOfEntries(list.entries), list.entries.length);
-    await inSlices(copyFiles(list, releasePath(base, hash), workDir));
-    return readServiceVersion(releasePath(base, hash)).gitCommit;
+    const entries = (await loadList(base, hash)).entries.filter(({ path }) => path.split('/', 1)[0] !== metadataDir);
+    await requireDiskSpace(dir, 0, bytesOfEntries(entries), entries.length);
+    return { dir: releasePath(base, hash), entries, gitCommit: readServiceVersion(releasePath(base, hash)).gitCommit };
   } catch (thrown) {
     // Only an interrupted upload is worth keeping.
     if (!(thrown instanceof ClusterError && thrown.code === 'transfer-failed')) await remove(dir).catch(() => {});
@@ -50,12 +66,27 @@ async function openStore(base: string, { source, spec }: BuildOrder): Promise<vo
   writeFileSync(join(base, serviceMarker), `${spec.name}\n`);
 }
 
-/** The copies are writable, and have the current time, as after a checkout. */
-function* copyFiles({ entries }: ReleaseList, from: string, to: string): Generator<unknown, void> {
-  for (const { kind, path, mode, content } of entries) {
-    if (path.split('/', 1)[0] === metadataDir) continue;
+/**
+ * The copies are writable, and have the current time, as after a checkout. A path that exists in `to` stays as it is.
+ * Returns those that differ from the source. Throws errno errors.
+ */
+export const copySource = ({ dir }: Source, entries: ListEntry[], to: string): Promise<string[]> =>
+  inSlices(copyFiles(entries, dir, to));
+
+function* copyFiles(entries: ListEntry[], from: string, to: string): Generator<unknown, string[]> {
+  const covered: string[] = [];
+  const coveredDirs: string[] = [];
+  for (const { kind, path, mode, size, content } of entries) {
+    if (coveredDirs.some((dir) => path.startsWith(dir))) continue;
     const place = pathIn(to, path);
-    if (kind === 'dir') mkdirSync(place, 0o755);
+    const found = lstatSync(place, { throwIfNoEntry: false });
+    if (found !== undefined) {
+      if (kind === 'dir' && found.isDirectory()) continue;
+      const mayEqual = kind === 'file' && found.isFile() && found.size === size;
+      if (mayEqual && readFileSync(place).equals(readFileSync(pathIn(from, path)))) continue;
+      if (kind === 'dir') coveredDirs.push(`${path}/`);
+      covered.push(shownPath(path));
+    } else if (kind === 'dir') mkdirSync(place, 0o755);
     else if (kind === 'link') symlinkSync(Buffer.from(content, 'hex'), place);
     else {
       copyFileSync(pathIn(from, path), place, constants.COPYFILE_FICLONE);
@@ -63,4 +94,5 @@ function* copyFiles({ entries }: ReleaseList, from: string, to: string): Generat
     }
     yield;
   }
+  return covered;
 }

@@ -1,4 +1,4 @@
-/** The environment of a build's script. */
+/** The environment that `install` and `build` share. */
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { BuildOrder } from '../../ports/builds.ts';
@@ -42,7 +42,6 @@ export function buildVariables(
     ...chosen,
     ...shareMirror(chosen, cache.home),
     CLAUDECLUSTER_SERVICE: spec.name,
-    CLAUDECLUSTER_VERSION: spec.version,
     // The manifest's directories are meant for the application, and the build cannot write to them.
     HOME: cache.home,
     TMPDIR: cache.temporary,

@@ -1,5 +1,4 @@
 /** Runs a build's script with the project's package managers, and reports what they left out. */
-
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { stripVTControlCharacters } from 'node:util';
@@ -10,36 +9,48 @@ import { namesText } from '../../project/field-types.ts';
 import { isCalledIn } from '../../project/package-managers.ts';
 import { readProjectFile } from '../../project/project.ts';
 import { wholeScript } from '../../services/build-script.ts';
-import type { BuildCache } from './cache.ts';
+import { type BuildCache, remove } from './cache.ts';
 import { findUses, keepManagers, offerManagers } from './managers.ts';
 import { redirectYarnLock } from './registry.ts';
-import { runScript, type ScriptOptions } from './script.ts';
+import { runScript, type Script, type ScriptOptions } from './script.ts';
 
 /** An installation comes early in a script, so the start of the output is enough. */
 const searchedLengthMax = 4 << 20;
 /** More would not fit into a note. The next build names the rest. */
 const namesMax = 15;
 
-/**
- * Returns notes. Throws as `runScript` does.
- * @param top the top of the source, which is above `options.cwd` in a workspace
- */
-export async function runWithManagers(
-  { recipe, spec }: BuildOrder,
-  { top, cache }: { top: string; cache: BuildCache },
-  options: ScriptOptions,
-): Promise<string[]> {
-  const { cwd, env, signal } = options;
-  const { install: _, ...limits } = recipe;
-  const shell = (script: string, changes: Partial<ScriptOptions> = {}): Promise<boolean> =>
-    runScript({ ...limits, script }, { ...options, ...changes }).then(
+interface Options extends ScriptOptions {
+  order: BuildOrder;
+  /** The top of the source, which is above `cwd` in a workspace. */
+  top: string;
+  cache: BuildCache;
+}
+
+const shellOf =
+  (options: ScriptOptions) =>
+  (script: string, changes: Partial<ScriptOptions> = {}): Promise<boolean> =>
+    runScript({ name: 'build', script }, { ...options, ...changes }).then(
       () => true,
-      (thrown: unknown) => (signal.aborted ? Promise.reject(thrown) : false),
+      (thrown: unknown) => (options.signal.aborted ? Promise.reject(thrown) : false),
     );
-  const uses = findUses(wholeScript(recipe), cwd, top);
-  const notes = notesOnLockFiles(uses, wholeScript(recipe));
-  const hasNode = recipe.node !== undefined;
-  if (hasNode) notes.push(...(await offerManagers(wholeScript(recipe), cwd, { uses, cache, shell })));
+
+/** See `keepManagers`. */
+export async function addManagersToRelease(dir: string, options: Options): Promise<string[]> {
+  const { order, cwd, top, cache, hasNode } = options;
+  if (!hasNode) return [];
+  const uses = findUses(wholeScript(order.recipe), cwd, top);
+  return keepManagers(order.spec, dir, { uses, cache, shell: shellOf(options) });
+}
+
+/** Returns notes. Throws as `runScript` does. */
+export async function runWithManagers({ name, script }: Script, options: Options): Promise<string[]> {
+  const { order, top, cache, cwd, env, hasNode, signal } = options;
+  const shell = shellOf(options);
+  // `build` also has the managers of `install`, but `install` must not depend on the text of `build`.
+  const commands = name === 'build' ? wholeScript(order.recipe) : script;
+  const uses = findUses(commands, cwd, top);
+  const notes = notesOnLockFiles(uses, commands);
+  if (hasNode) notes.push(...(await offerManagers(commands, cwd, { uses, cache, shell })));
 
   // The advice is about the user's files, and pnpm 11 writes to the build's copy.
   const settings = uses.map(({ root }) =>
@@ -51,14 +62,16 @@ export async function runWithManagers(
     return options.log(text);
   };
   const restoreLock = redirectYarnLock(uses, env);
-  const failure = await runScript(recipe, { ...options, log }).catch((thrown: unknown) => {
+  const failure = await runScript({ name, script }, { ...options, log }).catch((thrown: unknown) => {
     if (thrown instanceof ClusterError && !signal.aborted) return thrown;
     throw thrown;
   });
   restoreLock();
 
   // A query knows nothing of these flags.
-  const hasOwnPolicy = /--(ignore|dangerously-allow-all)-scripts(?!=false)/.test(wholeScript(recipe));
+  const hasOwnPolicy = /--(ignore|dangerously-allow-all)-scripts(?!=false)/.test(commands);
+  // The result of `install` has its own notes, and a query starts the manager again.
+  const mayInstall = commands === script || /\b(install|ci|add|rebuild)\b/.test(script);
   const skipped: string[] = [];
   for (const [at, use] of uses.entries()) {
     let answer = '';
@@ -66,7 +79,7 @@ export async function runWithManagers(
       if (answer.length < searchedLengthMax) answer += text;
     };
     const { query } = use.manager.skippedScripts;
-    if (query && !hasOwnPolicy && hasInstalled(use, wholeScript(recipe)))
+    if (query && mayInstall && !hasOwnPolicy && hasInstalled(use, commands))
       await shell(query, { cwd: use.root, log: collect });
     skipped.push(...describeSkipped(use, stripVTControlCharacters(`${output}\n${answer}`), settings[at] ?? ''));
   }
@@ -76,7 +89,7 @@ export async function runWithManagers(
     const next = [...(isCause ? [] : [failure.detail.next]), ...skipped].join('. ');
     throw new ClusterError(failure.code, failure.message, { ...failure.detail, next });
   }
-  if (hasNode) notes.push(...(await keepManagers(spec, join(cwd, recipe.output ?? ''), { uses, cache, shell })));
+  await remove(cache.launchers);
   return [...skipped.map((text) => `${text}.`), ...notes];
 }
 

@@ -1,6 +1,6 @@
 /** `service-build.js` runs in the sandbox of a build, and serves the one connection of the daemon. */
 import { createServer } from 'node:net';
-import { join } from 'node:path';
+import { dirname, join } from 'node:path';
 import { errorLine } from '../../base/process-output.ts';
 import { ClusterError } from '../../errors.ts';
 import { buildPath } from '../../services/build-protocol.ts';
@@ -31,7 +31,13 @@ async function main(credentials = '/nonexistent'): Promise<unknown> {
   // As for a service, the package's Node.js is the last resort.
   const env = { PATH: `${defaultPath('/usr/bin')}:${join(hostPaths().package, 'bin')}`, ...values };
   const { secrets = {} } = readCredential(credentials);
-  return serveBuild(socket, { workDir: buildPath, cacheDir: buildCachePath, secrets, env });
+  return serveBuild(socket, {
+    workDir: buildPath,
+    cacheDir: buildCachePath,
+    cacheBesideWork: dirname(buildPath),
+    secrets,
+    env,
+  });
 }
 
 // The daemon has the result, and a failed script is no failure of the unit.
