@@ -74,7 +74,7 @@ jobs:
         if: ${{ !inputs.rollback }}
         env:
           CLAUDECLUSTER_CONFIG: ${{ secrets.CLAUDECLUSTER_CONFIG }}
-        # With `build` in the manifest, drop --version, so that an empty commit reuses its release and any block.
+        # With `install` or `build`, drop --version, so that an empty commit reuses its release and any block.
         run: claudecluster deploy --yes --version "${GITHUB_SHA::12}" --summary "$RUNNER_TEMP/summary.md"
 
       - name: Roll back

@@ -60,7 +60,7 @@ build:
 deploy:
   extends: .cluster
   script:
-    # With `build` in the manifest, drop --version, so that an empty commit reuses its release and any block.
+    # With `install` or `build`, drop --version, so that an empty commit reuses its release and any block.
     - claudecluster deploy --yes --version "$CI_COMMIT_SHORT_SHA" --summary deploy-summary.md
 
 rollback:

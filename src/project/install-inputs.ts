@@ -3,7 +3,7 @@ import { posix } from 'node:path';
 
 /**
  * They count in every directory, because a workspace has many packages, and a script may enter any of them. `*` stands for
- * a part of a name, and `**` for a part of a path. docs/reference/builds.md lists them.
+ * a part of a name, and `**` for a part of a path. docs/reference/build-rules.md lists them.
  */
 const known = {
   node: 'package.json .nvmrc .node-version .tool-versions .corepack.env *.patch patches/**.diff',

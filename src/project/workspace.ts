@@ -12,14 +12,14 @@ export function findWorkspace(project: string): { root: string; remedy: string }
     // A build directory such as .next/standalone is not a package.
     if (/(^|\/)\./.test(pathBelow(root, project) ?? '')) return null;
     const deployRoot = `deploy the workspace's root, ${visible(root, 200)}`;
-    const addBuild = (install: string): string => `add \`build: ${install}\` to the manifest`;
+    const addInstall = (install: string): string => `add \`install: ${install}\` to the manifest`;
     if (existsSync(join(root, 'pnpm-workspace.yaml')))
       return {
         root,
-        remedy: `${addBuild('pnpm install')}, deploy the result of \`pnpm --filter ${visible(name)} deploy --prod DIR\`, or ${deployRoot}`,
+        remedy: `${addInstall('pnpm install')}, deploy the result of \`pnpm --filter ${visible(name)} deploy --prod DIR\`, or ${deployRoot}`,
       };
     if (readPackageJson(root)?.workspaces !== undefined)
-      return { root, remedy: `${addBuild('npm ci')}, or ${deployRoot}` };
+      return { root, remedy: `${addInstall('npm ci')}, or ${deployRoot}` };
   }
   return null;
 }
@@ -38,6 +38,6 @@ export function notesOnDependencies(project: string | null, draft: Draft, depend
   return follow(draft, 'node_modules') !== null
     ? []
     : [
-        'package.json has dependencies, but the release has no node_modules. Add `build: npm ci` to the manifest, or run `npm ci` first.',
+        'package.json has dependencies, but the release has no node_modules. Add `install: npm ci` to the manifest, or run `npm ci` first.',
       ];
 }

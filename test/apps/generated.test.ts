@@ -67,12 +67,13 @@ for (const generated of isShortRun ? [nextJs] : generatedProjects) {
       await expectFirstRelease();
     });
 
-    it('serves its next commit, and downloads nothing again', async () => {
+    it('serves its next commit, and installs nothing again', async () => {
       expect(deployed).toContain(generated);
       await generated.change(project);
       if (addsData) appendFileSync(join(project.dir, packageDir, 'claudecluster.yaml'), pathsInPackage);
       const nextCommit = await commit(project);
-      await claudecluster('deploy', '--yes');
+      const output = await claudecluster('deploy', '--yes');
+      expect.soft(output).toContain('reusing the result of `install`');
       expect.soft(await visit('/about')).toContain(`production at ${nextCommit}`);
       await generated.expectServing(visit);
       await generated.expectChanged?.(visit);
