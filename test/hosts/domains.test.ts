@@ -110,6 +110,10 @@ longer(
     expect(lines).not.toMatch(/Starting claudecluster-start@|systemd\[1\]: Reloading/);
     const unit = 'claudecluster-process-web.*@shop.service';
     expect(await property(host, unit, 'BindPaths')).toContain('/cache');
+    // A queue that is killed while it decides leaves its mark.
+    const [slot] = await runningSlots(host, 'shop');
+    await host.ok(['touch', `/run/claudecluster/services/shop:${slot}.deciding`]);
+    await host.ok(['systemctl', 'restart', 'claudecluster-queue@shop']);
     await host.ok(['systemctl', 'kill', '--kill-whom=main', '--signal=KILL', unit]);
     await waitForSite(host, site, app);
     expect(await journal()).toContain('Starting claudecluster-start@shop:web.');

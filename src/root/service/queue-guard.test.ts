@@ -4,15 +4,17 @@ import { basename, dirname, join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
 import { repoRoot } from '../../../test/support/cli.ts';
 import { removeDir, tempDir } from '../../../test/support/temp.ts';
+import { switchLink } from '../../base/files.ts';
 import { readProcess } from '../../guard/service/files.ts';
 import { endBeside, startBeside } from '../../guard/service/slot-requests.ts';
+import type { ServiceSpec } from '../../ports/services.ts';
 import { createServiceBase } from '../../services/base-directory.ts';
 import { addServiceRelease } from '../../services/testing/service-tree.ts';
 import { eventFile } from '../../systemd/events.ts';
 import { hostPaths } from '../../systemd/host-paths.ts';
 import { eventsOf, servicePaths } from '../../systemd/service-paths.ts';
 import { withQueueGuard } from './queue-guard.ts';
-import { withReplicas } from './replicas.ts';
+import { prepareInstanceStart, withReplicas } from './replicas.ts';
 import { createSystemdGuard, decidingMark, noReleaseWork } from './unit.ts';
 
 const packaged = (name: string): string => join(repoRoot, `packaging/files/systemd/claudecluster-${name}@.service`);
@@ -25,9 +27,11 @@ function setUp() {
   createServiceBase(paths.base);
   const mark = decidingMark(paths, 'web.2');
   const systemd = { slot: 'inactive', guard: 'inactive', job: '', loaded: '', before: async (_verb: string) => {} };
+  const restarted: string[] = [];
   const changes: string[] = [];
   const systemctl = async ([verb = '', ...words]: string[]): Promise<string> => {
     await systemd.before(verb);
+    if (verb === 'restart') restarted.push(...words);
     if (verb === 'list-units') return systemd.loaded;
     if (verb === 'stop') systemd.slot = 'inactive';
     if (verb === 'restart') changes.push(existsSync(mark) ? 'start as planned' : 'restart with its guard');
@@ -46,7 +50,17 @@ function setUp() {
     return startBeside(queue, { verb: 'start-beside', updateId: 'd1', epoch: 1, release, bootsMax: 3 });
   };
   const hasPlan = (): boolean => existsSync(eventFile(eventsOf(paths, 'web.2'), 'plan'));
-  return { queue, watcher, systemd, changes, mark, start, hasPlan, state: () => readProcess(queue, 'web.2')?.state };
+  return {
+    queue,
+    watcher,
+    systemd,
+    changes,
+    restarted,
+    mark,
+    start,
+    hasPlan,
+    state: () => readProcess(queue, 'web.2')?.state,
+  };
 }
 
 it("root's queue decides the start of an idle slot, and leaves later starts to the guard's unit", async () => {
@@ -64,6 +78,24 @@ it.for([{ slot: 'active' }, { slot: 'deactivating' }, { guard: 'activating' }, {
     expect([changes, state()]).toEqual([['restart with its guard'], undefined]);
   },
 );
+
+const withWorker: Partial<ServiceSpec> = {
+  processes: { worker: { run: ['work'], count: 1, env: {}, health: { kind: 'process' }, limits: {}, stopMs: 9_000 } },
+};
+
+it.for([
+  ['leaves the empty unit of web alone', {}, false],
+  ['restarts the checks of replicas', withWorker, true],
+] as const)("root's queue records a start of the instance, and %s", async ([, spec, restarts]) => {
+  const { queue, restarted } = setUp();
+  const release = addServiceRelease(queue.base, { v: 2, domain: ['shop.test'], port: null, ...spec });
+  switchLink(join(queue.base, 'dist'), `releases/${release}`);
+  await prepareInstanceStart(queue, () => {});
+  const before = readProcess(queue)?.incarnation;
+  await queue.unit.restart();
+  expect(readProcess(queue)?.incarnation).not.toBe(before);
+  expect(restarted.includes(queue.units.service)).toBe(restarts);
+});
 
 it('the watcher does not take a start that the queue is deciding for a cancelled one', async () => {
   const { start, state, systemd, watcher } = setUp();

@@ -8,6 +8,7 @@
 import { rmSync } from 'node:fs';
 import { readTextOrNull, writeTextAtomic } from '../../base/files.ts';
 import { within } from '../../base/within.ts';
+import { readProcess } from '../../guard/service/files.ts';
 import { orderFor, usesSlots } from '../../guard/service/slots.ts';
 import type { Slot } from '../../ports/services.ts';
 import { isSlot } from '../../services/spec.ts';
@@ -53,8 +54,9 @@ async function restartHere(guard: SystemdGuard, log: RootLog, slot?: Slot): Prom
     await (slot === undefined ? prepareInstanceStart(guard, log) : prepareReplicaStart(guard, slot, log));
     const plan = readTextOrNull(planFile);
     if (plan === null) return false;
-    // The instance's unit restarts even if it runs nothing, because its checks are part of it.
-    if (slot !== undefined && plan.split(/\s/)[1] === 'none') {
+    // The checks of replicas are part of the instance's unit, so it restarts for them even if it runs nothing.
+    const hasChecks = slot === undefined && readProcess(guard)?.series !== undefined;
+    if (!hasChecks && plan.split(/\s/)[1] === 'none') {
       rmSync(planFile);
       return true;
     }
