@@ -106,7 +106,9 @@ longer(
     const journal = (): Promise<string> => host.ok(['journalctl', cursor, '-o', 'short-precise']);
     // The unit of a release with `writable` names that release.
     const app = await shop({ manifest: { writable: ['cache'] } });
-    const lines = await journal();
+    // An old process that stops slowly is left to its guard's unit.
+    const lines = /import: done.*commit: done/s.exec(await journal())?.[0];
+    expect(lines).toContain('start-beside: done');
     expect(lines).not.toMatch(/Starting claudecluster-start@|systemd\[1\]: Reloading/);
     const unit = 'claudecluster-process-web.*@shop.service';
     expect(await property(host, unit, 'BindPaths')).toContain('/cache');
