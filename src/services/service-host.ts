@@ -144,6 +144,7 @@ export interface BesideProcess extends ServiceProcess {
   updateId: string;
   crashes: number;
   ending?: true;
+  stopping?: true;
   share?: number;
   /** When it was first asked to start: CLOCK_MONOTONIC, ms. */
   askedAtMs: number;

@@ -94,6 +94,8 @@ class FakeHost {
   /** The versions that never become healthy beside `web`, and how long that process takes to finish its requests. */
   hangs = new Set<string>();
   besideStopMs = 0;
+  /** That time is the process's own shutdown, so it ends without another command. */
+  isBesideDrained = false;
   /** The latest `operate`. */
   operation: InstanceCommands['operate']['request'] | undefined;
   requests = (_: InstanceCommands['requests']['request']): InstanceCommands['requests']['result'] => ({
@@ -225,7 +227,10 @@ class FakeHost {
         if (one.beside) one.beside.share = percent;
         one.counted = one.beside?.release;
       },
-      report: () => this.report(service),
+      report: () => {
+        if (this.isBesideDrained && this.clock.nowMs() >= (one.beside?.endsMs ?? Infinity)) one.beside = undefined;
+        return this.report(service);
+      },
       requests: (asked) => this.requests(asked),
       facts: ({ requires, packages = [] }) => ({
         ...this.facts,
@@ -408,7 +413,7 @@ class FakeHost {
       reason: state === 'healthy' ? '' : state,
       forMs,
       crashes,
-      ...(endsMs !== undefined && { ending: true }),
+      ...(endsMs !== undefined && { ending: true, ...(this.isBesideDrained && { stopping: true }) }),
     };
   }
 

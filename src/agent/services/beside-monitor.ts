@@ -104,7 +104,7 @@ export function createBesideMonitor(deps: BesideDeps, name: string, committedLim
       endingSinceMs = beside?.process.ending ? (endingSinceMs ?? clock.nowMs()) : null;
       if (beside === undefined) return undefined;
       const { process, spec } = beside;
-      const { release, secrets = '', updateId, incarnation, crashes, ending, share, askedAtMs } = process;
+      const { release, secrets = '', updateId, incarnation, crashes, ending, stopping, share, askedAtMs } = process;
       const nowMs = clock.nowMs();
       [isTrialOpen, watchedSinceMs] = [facts.onTrial, watchingSinceMs];
       if (checks.incarnation !== incarnation) checks = noChecks(incarnation);
@@ -128,6 +128,7 @@ export function createBesideMonitor(deps: BesideDeps, name: string, committedLim
         forMs,
         crashes,
         ...(ending && { ending }),
+        ...(stopping && { stopping }),
         ...(share && { share }),
       };
     },

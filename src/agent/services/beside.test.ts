@@ -247,13 +247,14 @@ describe('a side-by-side deployment', () => {
   });
 
   it('announces the end of the old process at once, although it has announced much before', async () => {
-    const { startBeside, activate, commit, call, clock, guard, touch, node } = await setUp();
+    const { startBeside, activate, commit, call, clock, guard, touch, node, report } = await setUp();
     await startBeside('2.0.0');
     await activate();
     await clock.pass(2_000);
     await commit();
     const stop = vi.spyOn(guard.unit, 'restartReplicas').mockImplementationOnce(nothing);
     await call('stopBeside');
+    expect((await report()).beside).toMatchObject({ ending: true, stopping: true });
     await clock.pass(60);
     touch.mockClear();
     await guard.unit.restartReplicas?.(stop.mock.lastCall?.[0] ?? []);

@@ -265,8 +265,8 @@ export function untilDueMs(observation: ServiceObservation, record: DeploymentRe
     else if (report?.soakLeftMs !== undefined) exact.push(report.soakLeftMs);
     else if (report?.state === 'healthy') left.push(timingOf(record, task).soakMs - report.healthyForMs);
   }
-  // The next step may be a repeated stop, and a heartbeat takes longer than a poll.
-  if (observation.nodes.some(({ instance }) => instance?.beside?.ending || instance?.beside?.state === 'starting'))
+  // The next step may be a repeated stop.
+  if (observation.nodes.some(({ instance }) => instance?.beside?.ending && !instance.beside.stopping))
     exact.push(duePollMs);
   const { drainMs = 0, settleMs = 0 } = record.deployment.rotation ?? {};
   for (const { instance } of observation.nodes) {
@@ -279,9 +279,9 @@ export function untilDueMs(observation: ServiceObservation, record: DeploymentRe
 
 /**
  * A host checks a starting instance five times a second, and one in its soak twice. A drain ends at a known time, and the
- * end of a staging wakes the loop.
+ * end of a staging wakes the loop. So does the heartbeat of a host whose process beside has changed.
  */
 export function idlePollMs(waitKey: string): number {
   if (waitKey.startsWith('health:')) return 200;
-  return /^(?:stable:|rotation-drain:|quorum:|staging$)/.test(waitKey) ? 500 : 0;
+  return /^(?:stable:|rotation-drain:|quorum:|staging$|beside(?:-stop)?$)/.test(waitKey) ? 500 : 0;
 }

@@ -45,6 +45,23 @@ describe('a deployment that overlaps', () => {
     ]);
   });
 
+  it('sends one stop to an old process that takes a second to exit', async () => {
+    const world = await shop();
+    Object.assign(world.host('h2'), { besideStopMs: 1_000, isBesideDrained: true });
+    await world.deploy('2', site);
+    expect([calls(world, 'stopBeside').length, besides(world)]).toEqual([3, []]);
+  });
+
+  it('polls a host twice a second while its new process starts', async () => {
+    const world = await shop();
+    world.host('h2').hangs.add('2');
+    await world.control.start(world.upload('2', site));
+    await world.clock.pass(1_000);
+    world.calls.length = 0;
+    await world.clock.pass(1_000);
+    expect(world.calls.filter((call) => call === 'report h2')).toHaveLength(2);
+  });
+
   it('gives a host its site before web starts there', async () => {
     const world = fakeServices();
     await world.deploy('1', site);

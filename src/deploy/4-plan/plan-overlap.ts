@@ -42,7 +42,7 @@ import { describeStop, waitReason } from './waits.ts';
 
 /** A host gets this much longer than twice `stop` to end a process: once for its requests, once for its signal, ms. */
 const stopMarginMs = 10_000;
-/** The first repetition of a stop comes after this long, and later ones less often, ms. */
+/** While a process has open requests, its stop is repeated after this long, and later less often, ms. */
 const stopAgainMs = 100;
 /** A silent host delays the `afterCommand` for at most this long, ms. */
 const silenceMs = 20_000;
@@ -253,8 +253,8 @@ export function planStopBeside(
     // A trial that was left to its guard needs the old process.
     else if (report.trial !== null || sinceMs >= limitMs) left.push(nodeId);
     else {
-      const lastMs = waited(observation, `last:stopBeside:${nodeId}`);
-      if (lastMs === 0 || lastMs >= Math.min(repeatMs, Math.max(stopAgainMs, sinceMs / 4)))
+      const againMs = report.beside.stopping ? repeatMs : Math.min(repeatMs, Math.max(stopAgainMs, sinceMs / 4));
+      if (isDue(waited(observation, `last:stopBeside:${nodeId}`), againMs))
         return { kind: 'stopBeside', nodeId, address: node.address };
       awaited.push(nodeId);
     }

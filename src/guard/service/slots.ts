@@ -200,7 +200,7 @@ export function readBeside(files: InstanceFiles): BesideProcess | null {
   const own = order?.slot === slot ? order : null;
   const isKept = own === null && start?.slot !== undefined && !start.isLeaving;
   const asked = { updateId: own?.updateId ?? '', askedAtMs: own?.askedAtMs ?? record.startedAtMs };
-  return { ...record, slot, ...asked, ...(!isKept && { ending: true }) };
+  return { ...record, slot, ...asked, ...(!isKept && { ending: true }), ...(own?.isStopping && { stopping: true }) };
 }
 
 /** The order of the process that this trial has moved the traffic to. Null for a trial that starts its own process. */

@@ -135,6 +135,8 @@ const beside = z.object({
   crashes: count,
   /** `stopBeside` has been called, and it finishes its requests or stops. */
   ending: z.literal(true).exactOptional(),
+  /** It no longer waits for requests, and ends without another `stopBeside`. Up to 0.5.0, no node reports this. */
+  stopping: z.literal(true).exactOptional(),
   /** The percentage of clients that it has now. */
   share: count.max(100).exactOptional(),
 });
