@@ -199,6 +199,19 @@ const planOverlap = 'deploy/4-plan/plan-overlap.ts';
 const slotRequests = 'guard/service/slot-requests.ts';
 const traffic = 'guard/service/traffic.ts';
 
+const rollbackMutants: Mutant[] = [
+  mutant('an urgent rollback takes one host first', 'urgent rollback', [
+    planOverlap,
+    'hasCommit || deployment.urgent',
+    'hasCommit',
+  ]),
+  mutant('an urgent rollback switches while a host still starts', 'healthy everywhere', [
+    planOverlap,
+    '? starting : (silent',
+    '? undefined : (silent',
+  ]),
+];
+
 const domainMutants: Mutant[] = [
   mutant('a slot gets requests before any check', 'only healthy', [
     traffic,
@@ -214,16 +227,6 @@ const domainMutants: Mutant[] = [
     planOverlap,
     ' && (hasCommit || deployment.urgent)',
     '',
-  ]),
-  mutant('an urgent rollback takes one host first', 'urgent rollback', [
-    planOverlap,
-    'hasCommit || deployment.urgent',
-    'hasCommit',
-  ]),
-  mutant('an urgent rollback switches while a host still starts', 'healthy everywhere', [
-    planOverlap,
-    '? starting : (silent',
-    '? undefined : (silent',
   ]),
   mutant('hosts switch together despite atOnce', 'atOnce', [
     planOverlap,
@@ -371,6 +374,7 @@ export const serviceMutants: Mutant[] = [
   ...busyMutants.map((one) => ({ ...one, feature: 'busy' as const })),
   ...scheduleMutants.map((one) => ({ ...one, feature: 'schedules' as const })),
   ...domainMutants.map((one) => ({ ...one, feature: 'domains' as const })),
+  ...rollbackMutants.map((one) => ({ ...one, feature: 'rollback' as const })),
   ...errorMutants.map((one) => ({ ...one, feature: 'errors' as const })),
   ...quorumMutants.map((one) => ({ ...one, feature: 'quorum' as const })),
   ...oneWayMutants.map((one) => ({ ...one, feature: 'oneWay' as const })),

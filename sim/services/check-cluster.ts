@@ -192,7 +192,7 @@ export class SimClusterChecker implements ClusterChecker {
       world.violate('progress', `${id} ends ${outcome} without a fault: ${failure?.seen}`);
     // A host cannot tell a previous release that has just begun to fail from a dependency that is down.
     const looksLikeOutage = tasks.some(
-      ({ from, failure: own }) => own?.errors === 'dependency' && world.releases.get(from?.buildHash ?? '')?.failing,
+      ({ from, failure: own }) => own?.errors === 'dependency' && world.errors.mayFail(from?.buildHash ?? ''),
     );
     if (
       this.mustBlock.has(id) &&

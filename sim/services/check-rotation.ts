@@ -30,6 +30,7 @@ interface Backend {
 export class SimRotationChecker implements RotationChecker {
   private readonly world: World;
   private readonly backends = new Map<Instance, Backend>();
+  private readonly copiedAtMs = new Map<Instance, number>();
 
   constructor(world: World) {
     this.world = world;
@@ -63,6 +64,10 @@ export class SimRotationChecker implements RotationChecker {
     if (cannotReturn(instance)) backend.takenOutAtMs = -Infinity;
   }
 
+  gotCopy(instance: Instance): void {
+    this.copiedAtMs.set(instance, this.nowMs);
+  }
+
   plannedStop(instance: Instance): void {
     const { world, nowMs } = this;
     const { app, name, service } = instance;
@@ -90,7 +95,8 @@ export class SimRotationChecker implements RotationChecker {
       backend.servesSinceMs > sinceMs &&
       this.serves(instance);
     // The model can deliver a copy of a command to the host's next daemon, which drains again. No TLS connection can.
-    const isCopy = world.outcomes['fault: late call'] && backend.hiddenAtMs >= sinceMs && backend.state === 'draining';
+    const hasCopy = (this.copiedAtMs.get(instance) ?? -Infinity) >= sinceMs;
+    const isCopy = hasCopy && backend.hiddenAtMs >= sinceMs && backend.state === 'draining';
     if (outMs < drainMs && relief !== undefined && isKnown && !isLate && !isCopy)
       world.violate('drain', `${name} is stopped ${outMs} ms after it was in rotation, although ${relief.name} serves`);
     if (this.serves(instance)) this.takeOut(instance);

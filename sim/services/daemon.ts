@@ -168,9 +168,12 @@ export class SimDaemon implements Daemon {
         if (!isPoll) world.reach(command, to.instance(service));
         if (world.features.quorum > 0 && 'updateId' in request)
           world.members.sent(this, to.instance(service), command, String(request.updateId));
+        const addressee = to.daemon;
         const arrive: Parameters<typeof net.call>[3] = (answer, refuse, hang) => {
           const { daemon } = to;
           if (daemon === null) return to.isUp ? refuse() : hang();
+          if (daemon !== addressee && ['activate', 'operate', 'rollback'].includes(command))
+            world.rotation.gotCopy(to.instance(service));
           const call = { refuse, hang };
           const serve = async (): Promise<void> => {
             const isLate = 'updateId' in request && !world.checker.isRunning(service, String(request.updateId));

@@ -13,6 +13,8 @@ export interface Features {
   domains: boolean;
   /** Only with `domains`: the proxies have a load, and releases fail requests. */
   errors: boolean;
+  /** Only with `domains`: the story begins with a rollback, which is often urgent. */
+  rollback: boolean;
   /** The number of members of each service, or 0 for ordinary services. */
   quorum: number;
   oneWay: boolean;
@@ -29,6 +31,7 @@ export const featureNames = [
   'schedules',
   'domains',
   'errors',
+  'rollback',
   'quorum',
   'oneWay',
   'busy',
@@ -43,6 +46,7 @@ export const noFeatures: Features = {
   schedules: false,
   domains: false,
   errors: false,
+  rollback: false,
   quorum: 0,
   oneWay: false,
   busy: false,
@@ -73,8 +77,11 @@ function pickWithQuorum(random: Random): Features {
 function pickOrdinary(random: Random): Partial<Features> {
   // With this name, few of the seeds in sim/mutants/caught-by.json have domains.
   const domains = random.fork('domains 397');
-  // With this name, none of them has errors.
-  if (domains.chance(0.15)) return { ...pickWithDomains(domains), errors: random.fork('errors 3').chance(0.35) };
+  if (domains.chance(0.15)) {
+    // With these names, none of the seeds of older mutants has either feature.
+    const errors = random.fork('errors 3').chance(0.35);
+    return { ...pickWithDomains(domains), errors, rollback: !errors && random.fork('rollback 9').chance(0.15) };
+  }
   const parts = random.fork('schedules');
   const schedules = parts.chance(0.05);
   const features = {

@@ -258,6 +258,7 @@ function pickRequest(world: World, service: string, before: UserRequest | null):
   const { random, features } = world;
   const definition = world.definition(service);
   const request = { service, by: 'user', isOperator: true };
+  if (features.rollback && definition !== null && before === null) return { ...request, action: 'rollback' };
   if (features.secrets && random.chance(before === null ? 0.8 : 0.35)) {
     if (before?.action === 'secrets' && random.chance(0.2)) return { ...request, action: 'secrets' };
     return { ...request, action: 'secrets', password: newPassword(world.checker.requests.size, random.chance(0.25)) };

@@ -417,6 +417,8 @@ export interface ClusterChecker {
 }
 
 export interface RotationChecker {
+  /** A command that restarts the instance has reached another daemon than the one that it was sent to. */
+  gotCopy(instance: Instance): void;
   heard(instance: Instance, state: Rotation['state']): void;
   /** The leader has the process stopped. */
   plannedStop(instance: Instance): void;

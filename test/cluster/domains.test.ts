@@ -110,7 +110,9 @@ function changesOfShop(first: typeof longer): void {
 
   longer('loses no request in a rollback, a restart and a change of a secret', async () => {
     const answers = await withoutFailure('shop', async () => {
-      await client.run(['rollback', 'shop', '--yes']);
+      const { stdout } = await client.run(['rollback', 'shop', '--yes']);
+      // All nodes switch together, so they share one line.
+      expect(stdout.match(/✓ serves? 1\.0\.0/g), stdout).toHaveLength(1);
       const before = pidsOf('shop');
       await client.run(['restart', 'shop', '--yes']);
       expect(pidsOf('shop')).toHaveLength(1);

@@ -66,6 +66,17 @@ describe('an unhealthy instance', () => {
     expect(proxy.log()).not.toMatch(/cannot check|runtime error/);
   });
 
+  longer('gets its traffic back after a failed trial without waiting for a check, if it has been healthy', async () => {
+    const host = await startShop();
+    await start(host);
+    await isHealthy(host).toBe(true);
+    await host.service.route(slotRoute('web.2', host.ports, true));
+    await isHealthy(host).toBe(false);
+    host.first.isHealthy = false;
+    await start(host);
+    expect((await ask(host)).body).toBe('shop 1');
+  });
+
   longer('gets no request on trial', async () => {
     const host = await startShop();
     await turnUnhealthy(host, true);
