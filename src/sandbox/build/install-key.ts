@@ -47,6 +47,9 @@ export function inputsIn(entries: ListEntry[], { recipe, spec }: BuildOrder): Li
   return entries.filter(({ path }) => seen.has(path));
 }
 
+/** `dev up` gives them a new value for each build, and for each supervisor. */
+const processMarks = ['CLAUDECLUSTER_INSTANCE', 'CLAUDECLUSTER_SERVICE_SUPERVISOR'];
+
 /** Install scripts call these without the command naming them. */
 const toolchain = ['node', 'python3', 'cc', 'c++'];
 
@@ -70,8 +73,7 @@ export function installKey(causes: Causes): InstallKey {
     name,
     createHash('sha256').update(JSON.stringify(value)).digest('hex'),
   ];
-  // `dev up` marks the processes of each build and of each supervisor. A manifest cannot set such names.
-  const variables = Object.entries(env).filter(([name]) => !name.startsWith('CLAUDECLUSTER_'));
+  const variables = Object.entries(env).filter(([name]) => !processMarks.includes(name));
   return [
     part('the command', [script, cwd]),
     ...inputs.map(({ path, kind, mode, content }) => part(shownPath(path), [path, kind, mode, content])),

@@ -65,14 +65,16 @@ export async function runSteps(build: Build): Promise<Outcome> {
 /** Provides Node.js as its archive has it, and nothing of an earlier `install`. */
 async function startAfresh(build: Build, node: NodeArchive | null): Promise<void> {
   const { kept, cache } = build;
-  const whyNot = (sha256: string): string | null => (sha256 === node?.sha256 ? null : 'another version');
+  // A new owner changes all ctimes, which must not earn each file a spare.
+  const identity = `${node?.sha256} ${process.getuid?.()}`;
+  const whyNot = (before: string): string | null => (before === identity ? null : 'another version');
   const isReused = 'about' in (await kept.reuse('node', { whyNot }));
   await kept.dropInstall();
   // Bundlers assume that a package changes only with its version, which a patch disproves.
   await remove(cache.frameworks);
   if (node === null || isReused) return;
   await unpackNode(node, build);
-  await kept.record('node', node.sha256, [cache.node]);
+  await kept.record('node', identity, [cache.node]);
 }
 
 async function provideInstall(
@@ -128,6 +130,9 @@ async function runInstall(
     return stats.isDirectory() ? 'directory' : stampOf(stats);
   };
   for (const dir of downloadsIn(cache)) await remove(dir);
+  // On one mount, as in `dev up`, Bun installs hard links and never checks whether a build has changed them.
+  const bun = join(cache.root, 'bun');
+  if (cache.movable(bun) === bun) await remove(bun);
   await copySource(source, inputs, top);
   const given = new Map(inputs.map(({ path }) => String(pathIn(top, path))).map((path) => [path, identify(path)]));
   await waitForNextTick(cache.scratch);

@@ -1,11 +1,13 @@
+/** The cache of `install`, through the program of a build with real scripts. */
 import { existsSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { basename, join } from 'node:path';
 import { describe, expect, it } from 'vitest';
-import { type BuildInput, createBuildProgram } from '../../../test/support/build-program.ts';
-import { tempDir } from '../../../test/support/temp.ts';
-import type { BuildOrder } from '../../ports/builds.ts';
-import type { ListEntry } from '../../release/list.ts';
-import { inputsIn } from './install-key.ts';
+import { type BuildInput, createBuildProgram } from '../support/build-program.ts';
+import { tempDir } from '../support/temp.ts';
+import type { BuildOrder } from '../../src/ports/builds.ts';
+import type { ListEntry } from '../../src/release/list.ts';
+import { inputsIn } from '../../src/sandbox/build/install-key.ts';
+import { longer } from '../support/longer.ts';
 
 const read = (...path: string[]): string => readFileSync(join(...path), 'utf8');
 const installing = (script: string, inputs: string[] = []): BuildInput => ({ install: { script, inputs } });
@@ -29,7 +31,7 @@ describe('a cached and a fresh build give the same release', () => {
   const { '.npmrc': _, ...fewer } = files;
   const first: BuildInput = { ...installing(script, ['vendor']), files, secrets: { OF_SECRETS: 'one' } };
 
-  it.each<[string, BuildInput, string]>([
+  longer.each<[string, BuildInput, string]>([
     ...inputs.map((path): [string, BuildInput, string] => [
       path,
       { files: { ...files, [path]: '{ }' } },
@@ -57,7 +59,7 @@ describe('a cached and a fresh build give the same release', () => {
     expect(cached?.log).toContain(line);
   });
 
-  it("after a change of the host's program", async () => {
+  longer("after a change of the host's program", async () => {
     const [{ build }, bin] = [createBuildProgram(), tempDir('bin')];
     for (const version of ['9', '10']) {
       writeFileSync(join(bin, 'tool'), `#!/bin/sh\necho ${version}`, { mode: 0o755 });
@@ -76,7 +78,7 @@ describe('the result of `install`', () => {
   const show =
     'find . | sort; grep -R "" . ~/tool "$XDG_CACHE_HOME" | sort; stat -c %a node_modules/a node_modules/a/file';
 
-  it.each<[string, number]>([
+  longer.each<[string, number]>([
     ['mkdir node_modules/.cache; touch node_modules/.cache/a node_modules/a/new ~/tool/new', 0],
     ['echo two | tee node_modules/.prisma/client .pnp.cjs > package.json', 0],
     ['ln -sfn .prisma node_modules/link; chmod 700 node_modules/a', 0],
@@ -116,7 +118,7 @@ describe('the result of `install`', () => {
     expect([await timesRead(), await timesRead()]).toEqual([1, 0]);
   });
 
-  it('is not kept if `install` fails or is cancelled, and the error says what `install` sees', async () => {
+  longer('is not kept if `install` fails or is cancelled, and the error says what `install` sees', async () => {
     const { build } = createBuildProgram();
     for (let count = 0; count < 2; count += 1) {
       const { error } = await build({ ...installing('mkdir deps; cat server.js'), files: { 'server.js': '' } });
@@ -127,7 +129,7 @@ describe('the result of `install`', () => {
     for (let count = 0; count < 2; count += 1) expect((await build(cancelled)).log).toContain('begun');
   });
 
-  it('is made again if a killed build has lost it, or its inventory is torn', async () => {
+  longer('is made again if a killed build has lost it, or its inventory is torn', async () => {
     const { build, cacheDir } = createBuildProgram();
     const { dir } = await build(base);
     rmSync(join(cacheDir, 'installed/trees'), { recursive: true });
@@ -136,7 +138,7 @@ describe('the result of `install`', () => {
     expect(await build(base)).toMatchObject({ dir, log: expect.stringContaining('no earlier result') });
   });
 
-  it('reaches the release, but not the next build, if it exceeds the bound of the cache', async () => {
+  longer('reaches the release, but not the next build, if it exceeds the bound of the cache', async () => {
     const { build, cacheDir } = createBuildProgram();
     const { dir, log } = await build(installing('mkdir deps; echo one > deps/file; truncate -s 3G ~/.sparse'));
     expect(log).toContain('removed the cache "installed"');
@@ -174,7 +176,7 @@ describe("a framework's cache", () => {
   const script = 'mkdir -p .next/cache; cd .next/cache; mkdir fetch-cache; printf x >> count; cat count';
   const files = { 'package.json': '{}' };
 
-  it('stays out of the release, and lasts until the next install or failure', async () => {
+  longer('stays out of the release, and lasts until the next install or failure', async () => {
     const { build } = createBuildProgram();
     const counts: unknown[] = [];
     for (const change of [{}, {}, { rebuild: true }, { script: `${script}; false` }, {}]) {
@@ -185,7 +187,7 @@ describe("a framework's cache", () => {
     expect(counts).toEqual(['x', 'xx', 'x', 'xx', 'x']);
   });
 
-  it('is an ordinary directory for a manifest without `install`', async () => {
+  longer('is an ordinary directory for a manifest without `install`', async () => {
     const { build } = createBuildProgram();
     await build({ files, script });
     expect(read((await build({ files, script })).dir, '.next/cache/count')).toBe('x');
