@@ -11,7 +11,7 @@ import { prepareLinks } from './links.ts';
 import { manifestName } from './manifest.ts';
 import type { Git } from './project.ts';
 import { findPrivateKey, isNamedLikeSecret } from './secrets.ts';
-import { cannotUpload, selectFiles } from './select-files.ts';
+import { cannotUpload, type KnownEntries, selectFiles } from './select-files.ts';
 import { applyGitModes, markExecutables } from './windows-modes.ts';
 
 /** A directory to pack. */
@@ -30,7 +30,7 @@ export interface Tree {
   /** For the digests of files. Null keeps none. */
   cacheDir: string | null;
   /** Entries that the caller has just read with `lstat`. Default: none. */
-  listed?: Draft['entries'] | undefined;
+  listed?: KnownEntries | undefined;
   git: Git;
   /** The archive that it was unpacked from. */
   archive: UnpackedArchive | null;

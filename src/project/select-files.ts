@@ -27,6 +27,9 @@ export function changedMeanwhile(path: string): ClusterError {
   });
 }
 
+/** By path. A directory with `names` needs no `readdir` either. */
+export type KnownEntries = Map<string, DraftEntry & { names?: string[] }>;
+
 interface Selection {
   isIgnored: IsIgnored;
   /** The directory that has the manifest. Default: the top. */
@@ -35,7 +38,7 @@ interface Selection {
   leftOut: string[];
   bytesMax: number;
   /** Entries that need no `lstat`. Default: none. */
-  known?: Draft['entries'] | undefined;
+  known?: KnownEntries | undefined;
   onProgress?: ((progress: Progress) => void) | undefined;
 }
 
@@ -65,7 +68,7 @@ export async function selectFiles(
 
   /** `prefix` is empty, or a directory with a slash at its end. */
   const namesIn = (prefix: string): string[] => {
-    const names = readdirSync(`${root}/${prefix}`);
+    const names = known?.get(prefix.slice(0, -1))?.names ?? readdirSync(`${root}/${prefix}`);
     if (!names.some((name) => name.includes('\ufffd'))) return names;
     return readdirSync(`${root}/${prefix}`, 'buffer').flatMap((name) => {
       if (isUtf8(name)) return name.toString();

@@ -145,6 +145,13 @@ describe('the result of `install`', () => {
     expect([read(dir, 'deps/file'), existsSync(join(cacheDir, 'installed'))]).toEqual(['one\n', false]);
   });
 
+  longer('gets a new file of the source into one of its inner directories', async () => {
+    const { build } = createBuildProgram();
+    await build(installing('mkdir -p public/é'));
+    const { dir } = await build({ ...installing('mkdir -p public/é'), files: { 'public/é/new': '' } });
+    expect(readdirSync(join(dir, 'public/é'))).toEqual(['new']);
+  });
+
   it('shares directories with the source, and wins where both have a file', async () => {
     const { build } = createBuildProgram();
     const input = installing('mkdir public; echo installed > public/lib.js');

@@ -42,6 +42,9 @@ export interface Inventory<About> {
   spared: string[];
 }
 
+/** Receives the recorded path of an entry that has not changed, and the content of a directory. */
+export type OnIntact = (path: string, stats: Stats, content?: { name: string }[]) => void;
+
 /** The name changes with the format. */
 const fileIn = (dir: string): string => join(dir, 'inventory-1.json');
 
@@ -103,18 +106,17 @@ export async function writeInventory<About>(
  * Removes what was added to the trees, and restores what was changed. Follows no link. Returns the recorded paths of the
  * files that it cannot restore. Throws errno errors.
  * @param find returns where a tree is now
- * @param onIntact receives the recorded path of each entry that has not changed
  */
 export function undoChanges(
   dir: string,
   { trees }: Inventory<unknown>,
   find: (place: string) => string,
-  onIntact?: (path: string, stats: Stats) => void,
+  onIntact?: OnIntact,
 ): string[] {
   const lost: string[] = [];
   const visit = (entry: Entry, at: string, path: string): void => {
     const stats = statsOf(at);
-    if (stats !== undefined && stampOf(stats) === entry.stamp) onIntact?.(path, stats);
+    if (stats !== undefined && stampOf(stats) === entry.stamp) onIntact?.(path, stats, entry.entries);
     else if (!restore(dir, entry, at, stats)) lost.push(path);
     for (const one of entry.entries ?? []) visit(one, `${at}/${one.name}`, `${path}/${one.name}`);
   };

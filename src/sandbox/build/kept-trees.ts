@@ -1,10 +1,10 @@
 /** Carries Node.js and the result of `install` from one build to the next, by renaming their directories. */
 import { createHash } from 'node:crypto';
-import { existsSync, mkdirSync, renameSync, type Stats } from 'node:fs';
+import { existsSync, mkdirSync, renameSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { quietly } from '../../base/files.ts';
 import { type BuildCache, evictedName, isReachedDirectly, remove } from './cache.ts';
-import { readInventory, undoChanges, writeInventory } from './inventory.ts';
+import { type OnIntact, readInventory, undoChanges, writeInventory } from './inventory.ts';
 
 /** `install` may add to Node.js, so both layers describe that tree: as it was unpacked, and as `install` left it. */
 type Layer = 'node' | 'install';
@@ -12,7 +12,7 @@ type Layer = 'node' | 'install';
 interface Reuse<About> {
   /** Returns why the layer does not fit this build, or null. */
   whyNot(about: About): string | null;
-  onIntact?: ((path: string, stats: Stats) => void) | undefined;
+  onIntact?: OnIntact | undefined;
 }
 
 export interface KeptTrees {

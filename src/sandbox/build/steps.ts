@@ -1,12 +1,11 @@
 /** Fills a build's directory: Node.js, the result of `install`, the source, and the result of `build`. */
-import { existsSync, lstatSync, readdirSync, type Stats } from 'node:fs';
+import { existsSync, lstatSync, readdirSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { ClusterError } from '../../errors.ts';
 import type { BuildOrder, BuildRecipe } from '../../ports/builds.ts';
-import type { Draft } from '../../project/draft.ts';
 import { namesText } from '../../project/field-types.ts';
 import { isNamed } from '../../project/project.ts';
-import { entryOf } from '../../project/select-files.ts';
+import { entryOf, type KnownEntries } from '../../project/select-files.ts';
 import { type ListEntry, pathIn } from '../../release/list.ts';
 import { nodeDirectory } from '../../services/build-protocol.ts';
 import { commitVariable } from '../../services/environment.ts';
@@ -14,7 +13,7 @@ import { type BuildCache, emptyDirectory, remove } from './cache.ts';
 import { withFrameworkCaches } from './framework-caches.ts';
 import { downloadsIn } from './home-files.ts';
 import { describeChange, type InstallKey, inputsIn, installKey } from './install-key.ts';
-import { stampOf, waitForNextTick } from './inventory.ts';
+import { type OnIntact, stampOf, waitForNextTick } from './inventory.ts';
 import type { KeptTrees } from './kept-trees.ts';
 import { managersCalledBy } from './managers.ts';
 import { chooseNode, type NodeArchive, unpackNode } from './node.ts';
@@ -37,7 +36,7 @@ interface Outcome {
   notes: string[];
   isInstallReused?: true;
   /** The entries of the release that need no second `lstat`, because no script has run since the first. */
-  listed?: Draft['entries'];
+  listed?: KnownEntries;
 }
 
 /** Throws like `chooseNode`, `unpackNode` and `runScript`. */
@@ -91,17 +90,20 @@ async function provideInstall(
   const runtime = node === null ? [] : [node.sha256, ...managers.filter((name) => name !== 'npm')];
   const key = installKey({ script, cwd, inputs, env, runtime, packages: spec.packages ?? [] });
 
-  const listed: Draft['entries'] = new Map();
-  const list = (path: string, stats: Stats): void => {
+  const listed: KnownEntries = new Map();
+  const list: OnIntact = (path, stats, content) => {
     const place = path.startsWith(cache.node) ? `${top}/${nodeDirectory}${path.slice(cache.node.length)}` : path;
     const entry = place.startsWith(`${top}/`) && entryOf(place.slice(top.length + 1), stats);
-    if (entry) listed.set(entry.path, entry);
+    if (entry) listed.set(entry.path, content ? { ...entry, names: content.map(({ name }) => name) } : entry);
   };
   const found = await kept.reuse<{ key: InstallKey; notes: string[] }>('install', {
     whyNot: (before) => describeChange(before.key, key),
     onIntact: recipe.script === undefined && recipe.output === undefined ? list : undefined,
   });
   if ('about' in found) {
+    // The source and the release's managers may still add to these.
+    for (const { path } of source.entries) listed.delete(Buffer.from(path, 'latin1').toString());
+    for (const dir of ['bin', 'lib']) listed.delete(`${nodeDirectory}/${dir}`);
     await say('reusing the result of `install`: its inputs have not changed');
     return { notes: found.about.notes, isInstallReused: true, listed };
   }
