@@ -2,12 +2,12 @@
 import { existsSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { basename, join } from 'node:path';
 import { describe, expect, it } from 'vitest';
-import { type BuildInput, createBuildProgram } from '../support/build-program.ts';
-import { tempDir } from '../support/temp.ts';
 import type { BuildOrder } from '../../src/ports/builds.ts';
 import type { ListEntry } from '../../src/release/list.ts';
 import { inputsIn } from '../../src/sandbox/build/install-key.ts';
+import { type BuildInput, createBuildProgram } from '../support/build-program.ts';
 import { longer } from '../support/longer.ts';
+import { tempDir } from '../support/temp.ts';
 
 const read = (...path: string[]): string => readFileSync(join(...path), 'utf8');
 const installing = (script: string, inputs: string[] = []): BuildInput => ({ install: { script, inputs } });
