@@ -141,12 +141,13 @@ async function assemble(options: AssembleOptions, build: Build): Promise<void> {
     throw new ClusterError('verify-failed', `this node has no intact copy of ${seen}`, detail);
   }
   writeStamp(join(dir, serviceStampFile), list);
-  const tree = treeOf(list);
+  // `admitList` has checked the modes of the files, and no later step needs their entries.
+  const tree = treeOf({ ...list, entries: list.entries.filter(({ kind }) => kind !== 'file') });
   const version = checkServiceTree(serviceOfBase(base) ?? '', dir, tree);
   if (trustsLstat && (build.damaged.size > 0 || !(await inSlices(hasIntactWritable(build)))))
     return assemble({ ...options, trustsLstat: false }, build);
   const { hash, totalBytes } = list;
-  await placeRelease(base, { hash, path: dir, version, totalBytes, inodes: tree.entries.length + 2, tree }, list);
+  await placeRelease(base, { hash, path: dir, version, totalBytes, inodes: list.entries.length + 2, tree }, list);
   if (build.damaged.size > 0) await repairSharedFiles(build);
 }
 

@@ -181,6 +181,18 @@ export function checkList(list: ReleaseList): ReleaseList {
   return list;
 }
 
+/** Returns a function that finds entries by path, without an index. The caller must ask in the order of a list. */
+export function createCursor({ entries }: ReleaseList): (path: string) => ListEntry | undefined {
+  let at = 0;
+  return (path) => {
+    for (let entry = entries[at]; entry !== undefined; entry = entries[++at]) {
+      if (entry.path === path) return entries[at++];
+      if (entry.path > path) break;
+    }
+    return undefined;
+  };
+}
+
 /** The list in the form that hashing a tree returns. */
 export function treeOf({ hash, totalBytes, entries }: ReleaseList): TreeHash {
   return { hash, totalBytes, entries: entries.map((entry) => ({ ...entry, path: Buffer.from(entry.path, 'latin1') })) };

@@ -30,7 +30,7 @@ import {
   listBytesMax,
   type Wanted,
 } from './incoming.ts';
-import { encodeList, type ListEntry, pathIn, type ReleaseList, readListed } from './list.ts';
+import { createCursor, encodeList, type ListEntry, pathIn, type ReleaseList, readListed } from './list.ts';
 import { isDirectory, releasePath } from './store.ts';
 import { earlierLists, isIntact, loadList, looksIntact } from './stored-list.ts';
 import { inSlices } from './tree-hash.js';
@@ -54,15 +54,24 @@ export interface ReceiveOptions {
 
 /** Ends `output`. Throws ClusterError 'transfer-failed', 'disk', or like `admitList`. */
 export async function receiveRelease(options: ReceiveOptions, io: TransferIo): Promise<void> {
-  const { inbox, hash, bytesMax, reserveBytes } = options;
+  const { inbox, store, hash, bytesMax, reserveBytes, upload } = options;
   const paths = incomingFiles(inbox, hash);
   const sent = admitList(await receiveMessage(io, listBytesMax(bytesMax)), hash, bytesMax);
   let fd: number | undefined;
   try {
     fd = openSync(paths.contents, 'a+', 0o644);
     const earlier = await inSlices(checkEarlierAttempt(paths.wanted, fd, sent.entries));
-    const list = options.upload === undefined ? sent : await withTimes(options.store, sent, options.upload);
-    const missing = await findMissing(options, list, earlier.positions, checkOf(options));
+    // Other hosts may already have this release with its times.
+    const known =
+      upload && (await isDirectory(releasePath(store, hash))) && (await loadList(store, hash).catch(() => null));
+    const list = known || sent;
+    const search = searchContents(options, list, earlier.positions);
+    const readers = new Set([search.read, ...(upload && !known ? [assignTimes(list, upload.nowS)] : [])]);
+    for await (const other of earlierLists(store, [hash, upload?.current ?? ''])) {
+      for (const read of readers) if (await read(other)) readers.delete(read);
+      if (readers.size === 0) break;
+    }
+    const missing = search.missing();
     const wanted = {
       positions: [...earlier.positions.slice(earlier.complete), ...missing],
       skipBytes: earlier.skipBytes,
@@ -134,13 +143,16 @@ function* checkEarlierAttempt(
   return { positions: positions.slice(0, complete), complete, skipBytes: 0 };
 }
 
-/** Returns one position for each content that neither `received` nor a release of the service has. */
-async function findMissing(
-  { store, upload }: ReceiveOptions,
-  { hash, entries, records }: ReleaseList,
+/** Takes the next of the service's earlier lists, and returns true if it needs no further one. */
+type ListReader = (earlier: ReleaseList) => boolean | Promise<boolean>;
+
+/** `missing` returns one position for each content that neither `received` nor a list that was read has. */
+function searchContents(
+  options: ReceiveOptions,
+  { entries, records }: ReleaseList,
   received: number[],
-  check: Check,
-): Promise<number[]> {
+): { read: ListReader; missing(): number[] } {
+  const check = checkOf(options);
   const missing = new Map<string, number>();
   entries.forEach(({ kind, size, content }, position) => {
     if (kind === 'file' && size > 0 && !missing.has(content)) missing.set(content, position);
@@ -148,54 +160,52 @@ async function findMissing(
   for (const position of received) missing.delete(entries[position]?.content ?? '');
   const buffer = Buffer.allocUnsafe(blockBytes);
   function* dropPresent(list: ReleaseList): Generator<unknown, void> {
-    const dir = releasePath(store, list.hash);
+    const dir = releasePath(options.store, list.hash);
     for (const entry of list.entries) {
       if (entry.kind !== 'file' || !missing.has(entry.content)) continue;
       if (check === 'lstat' && !looksIntact(pathIn(dir, entry.path), entry)) continue;
       if (check !== 'hash' || (yield* isIntact(pathIn(dir, entry.path), entry, buffer))) missing.delete(entry.content);
     }
   }
-  for await (const list of earlierLists(store, [hash, upload?.current ?? ''])) {
-    await inSlices(dropPresent(list));
-    // Fetching so little costs less than reading another list.
-    if ([...missing.values()].reduce((sum, at) => sum + (entries[at]?.size ?? 0), 0) < records.length) break;
-  }
-  return [...missing.values()];
+  return {
+    async read(earlier) {
+      await inSlices(dropPresent(earlier));
+      // Fetching so little costs less than reading another list.
+      return [...missing.values()].reduce((sum, at) => sum + (entries[at]?.size ?? 0), 0) < records.length;
+    },
+    missing: () => [...missing.values()],
+  };
 }
 
 /**
  * Assigns the times of an upload. A file keeps its time while it is unchanged, and new content gets a second after all
  * earlier ones, whatever the clock says: web servers make ETags from the time and the size.
  */
-async function withTimes(
-  store: string,
-  list: ReleaseList,
-  { current, nowS }: NonNullable<ReceiveOptions['upload']>,
-): Promise<ReleaseList> {
-  // Other hosts may already have this release with its times.
-  const known =
-    (await isDirectory(releasePath(store, list.hash))) && (await loadList(store, list.hash).catch(() => null));
-  if (known) return known;
-  const open = new Map<string, ListEntry>();
-  for (const entry of list.entries) {
-    entry.mtimeS = 0;
-    if (entry.kind === 'file') open.set(entry.path, entry);
-  }
+function assignTimes({ entries }: ReleaseList, nowS: number): ListReader {
+  let open = entries.filter(({ kind }) => kind === 'file');
   let [seen, nextS] = [0, nowS];
-  for await (const { entries } of earlierLists(store, [current])) {
-    for (const { path, content, kind, mtimeS } of entries) {
-      nextS = Math.max(nextS, mtimeS + 1);
-      const entry = open.get(path);
-      if (entry === undefined || kind !== 'file') continue;
-      // Until it is assigned, `mtimeS` is the time that the current release has for other content. A release that failed
-      // since then may have this content with a later time.
-      if (entry.content === content && mtimeS > entry.mtimeS) open.delete(path);
-      if (seen === 0 || !open.has(path)) entry.mtimeS = mtimeS;
-    }
+  /** The times that the current release has for other content. */
+  const replacedS = new Map<ListEntry, number>();
+  const stampOpen = (): void => {
+    for (const entry of open) entry.mtimeS = Math.min(nextS, 2 ** 32 - 1);
+  };
+  for (const entry of entries) entry.mtimeS = 0;
+  stampOpen();
+  return (earlier) => {
+    for (const { mtimeS } of earlier.entries) nextS = Math.max(nextS, mtimeS + 1);
+    const findEarlier = createCursor(earlier);
+    open = open.filter((entry) => {
+      const before = findEarlier(entry.path);
+      if (before?.kind !== 'file') return true;
+      // A release that failed since the current one may have this content with a later time.
+      const keepsTime = entry.content === before.content && before.mtimeS > (replacedS.get(entry) ?? 0);
+      if (keepsTime) entry.mtimeS = before.mtimeS;
+      else replacedS.set(entry, before.mtimeS);
+      return !keepsTime;
+    });
+    stampOpen();
     seen += 1;
     // The second list is the newest besides the running one.
-    if (seen === 2) break;
-  }
-  for (const entry of open.values()) entry.mtimeS = Math.min(nextS, 2 ** 32 - 1);
-  return list;
+    return seen === 2;
+  };
 }

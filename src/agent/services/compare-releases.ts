@@ -1,7 +1,7 @@
 /** Tells the leader what a release costs a host that has an earlier one, for the plan's estimate and its disk check. */
 import type { ServiceSpec } from '../../ports/services.ts';
 import { readList } from '../../release/hash.ts';
-import { type ListEntry, listPath, type ReleaseList } from '../../release/list.ts';
+import { createCursor, type ListEntry, listPath, type ReleaseList } from '../../release/list.ts';
 import { loadList } from '../../release/stored-list.ts';
 import type { ReleaseChange, ServiceRelease } from '../../services/messages.ts';
 
@@ -13,17 +13,17 @@ const spaceOf = ({ kind, size }: ListEntry): number =>
 
 /** A host links a file that has the same path, content, mode and time in the earlier release, and copies any other. */
 export function changeBetween(earlier: ReleaseList, { entries, records }: ReleaseList): ReleaseChange {
-  const files = new Map(earlier.entries.filter(({ kind }) => kind === 'file').map((entry) => [entry.path, entry]));
-  const contents = new Set([...files.values()].map(({ content }) => content));
+  const findEarlier = createCursor(earlier);
+  const missing = new Map<string, number>();
   const change = { from: earlier.hash, missingBytes: 0, addedBytes: records.length };
   for (const entry of entries) {
-    const { content, mode, mtimeS } = files.get(entry.path) ?? {};
-    if (content === entry.content && mode === entry.mode && mtimeS === entry.mtimeS) continue;
+    const { kind, content, mode, mtimeS } = findEarlier(entry.path) ?? {};
+    if (kind === 'file' && content === entry.content && mode === entry.mode && mtimeS === entry.mtimeS) continue;
     change.addedBytes += spaceOf(entry);
-    if (entry.kind !== 'file' || contents.has(entry.content)) continue;
-    contents.add(entry.content);
-    change.missingBytes += entry.size;
+    if (entry.kind === 'file') missing.set(entry.content, entry.size);
   }
+  for (const { kind, content } of earlier.entries) if (kind === 'file') missing.delete(content);
+  for (const size of missing.values()) change.missingBytes += size;
   return change;
 }
 

@@ -173,6 +173,8 @@ export interface ServiceUnit {
 export interface ServiceReleases {
   /** Checks releases/<hash> before it is used (P7). With `readOnlyReleases` it may compare only what `lstat` shows. */
   verify(hash: string): Promise<unknown>;
+  /** Whether releases/<hash> was imported seconds ago, which has verified it. */
+  isFresh?(hash: string): boolean;
   /** Hashes every file of releases/<hash>. */
   hash(hash: string): Promise<unknown>;
   /** Ensures that releases/<hash> is an intact copy of the release in the inbox. */

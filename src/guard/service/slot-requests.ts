@@ -41,7 +41,7 @@ import {
   type Version,
 } from './slots.ts';
 import { drain, routeTraffic, tryRouting } from './traffic.ts';
-import { verifyForUse } from './verify.ts';
+import { verifiesQuickly, verifyForUse } from './verify.ts';
 
 type Request<V> = HostRequest & { verb: V };
 
@@ -66,7 +66,8 @@ export async function startBeside(deps: ServiceGuardDeps, request: Request<'star
   const trial = openTrial(base);
   if (trial !== null)
     throw new ClusterError('refused', `${service} is on trial on this node`, { seen: `deployment ${trial.updateId}` });
-  await verifyForUse(deps, release);
+  // The switch and the commit compare it in any case.
+  if (!deps.releases.isFresh?.(release) || !verifiesQuickly(deps)) await verifyForUse(deps, release);
   const spec = requireOwnRelease(deps, release);
   requireNotBarred(deps, release);
   if (spec === null || !overlaps(spec)) {

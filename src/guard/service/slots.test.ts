@@ -116,6 +116,24 @@ it('a process beside that was stopped by hand is not blamed', async () => {
   expect(host.view().lastBeside?.excuse?.code).toBe('by-hand');
 });
 
+it.each([
+  { isFresh: true, isReadOnly: true, times: 0 },
+  { isFresh: false, isReadOnly: true, times: 1 },
+  { isFresh: true, isReadOnly: false, times: 1 },
+])(
+  'a start beside relies only on the fresh import of a read-only release: %o',
+  async ({ isFresh, isReadOnly, times }) => {
+    const host = await createSlotHost();
+    host.deps.readOnlyReleases = isReadOnly;
+    host.deps.releases.isFresh = () => isFresh;
+    host.verify.mockClear();
+    await host.startBeside(host.b, 'd-b');
+    expect(host.verify).toHaveBeenCalledTimes(times);
+    await host.activate(host.b, 'd-b');
+    expect(host.verify).toHaveBeenCalledTimes(times + 1);
+  },
+);
+
 it('a read-only release that failed beside is hashed before it is blamed', async () => {
   const host = await withBeside();
   host.deps.readOnlyReleases = true;

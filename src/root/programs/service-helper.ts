@@ -56,7 +56,14 @@ import { verifyService } from '../service/verify.ts';
 const host = hostPaths();
 const log = createRootLog(host.nodeConfig, rootClock.wallIso);
 
-function createReleases({ name, base, inbox, events, runDir, state }: ServicePaths): ServiceReleases {
+/** A deployment that nobody has to confirm starts its release within this time after the import, ms. */
+const freshMs = 10_000;
+
+/** @param imported the last import of this process */
+function createReleases(
+  { name, base, inbox, events, runDir, state }: ServicePaths,
+  imported: { hash: string; atMs: number },
+): ServiceReleases {
   return {
     ...createVerifier(base),
     async import(hash) {
@@ -71,7 +78,9 @@ function createReleases({ name, base, inbox, events, runDir, state }: ServicePat
         await importList({ base, inbox, hash, share: isReadOnly(base), open, ...limits }, createHostDisk());
       }
       await ensureCopy(base, hash, 'writable');
+      Object.assign(imported, { hash, atMs: rootClock.nowMs() });
     },
+    isFresh: (hash) => hash === imported.hash && rootClock.nowMs() - imported.atMs < freshMs,
     async prune(protect) {
       await prune(base, readReleaseRules(host.nodeConfig).keepReleases, protect);
       await removeStale(base);
@@ -143,9 +152,10 @@ async function main([command, name]: string[]): Promise<number> {
   // Drop root's supplementary groups, so that they do not apply while acting as the daemon's user.
   process.setgroups?.([]);
   const paths = servicePaths(host, name);
+  const imported = { hash: '', atMs: 0 };
   // Root may adopt the service while this process waits, so each request gets its own guard.
   const createGuard = (decidesStarts = false): SystemdGuard => {
-    const packaged = withReplicas(createSystemdGuard(host, paths, createReleases(paths)));
+    const packaged = withReplicas(createSystemdGuard(host, paths, createReleases(paths, imported)));
     return withBuilds(withRuns(withAdoption(decidesStarts ? withQueueGuard(packaged, log) : packaged)), {
       reserveBytes: () => readReleaseRules(host.nodeConfig).diskReserveBytes,
     });
