@@ -25,6 +25,7 @@ import { type BuildDeps, createBuilds } from '../agent/services/builds.ts';
 import { createServiceTransfers } from '../agent/services/transfers.ts';
 import { ClusterError } from '../errors.ts';
 import { importList } from '../guard/service/import.ts';
+import { markDamaged } from '../guard/trial/release-integrity.ts';
 import type { BuildOrder, BuildRecipe } from '../ports/builds.ts';
 import type { InstanceSummary } from '../ports/services.ts';
 import { sendRelease } from '../release/exchange.ts';
@@ -203,7 +204,7 @@ describe('a build with the real program', () => {
     await expect(host.prepare()).rejects.toMatchObject({ code: 'unavailable' });
   });
 
-  it('does not rely on a damaged file of an earlier release', async () => {
+  it('does not rely on a file of a release that is marked as damaged', async () => {
     const host = await createHost();
     const source = pack({ 'library.js': 'intact' });
     const { release } = await (await host.prepare('true', source)).run();
@@ -213,6 +214,7 @@ describe('a build with the real program', () => {
     writeFileSync(file, 'broken');
     chmodSync(file, mode);
     utimesSync(file, mtime, mtime);
+    markDamaged(host.base, { release, why: '', at: '' });
     const next = await (await host.prepare('touch new', source)).run();
     expect(readFileSync(join(releasePath(host.base, next.release), 'library.js'), 'utf8')).toBe('intact');
   });
