@@ -86,7 +86,7 @@ longer('the hourly hash finds damage, which another host or a new upload repairs
 longer(
   'a build that links a damaged file on all hosts is not blocked, and deploying it again repairs the file',
   async () => {
-    const manifest = { build: 'echo built' };
+    const manifest = { build: 'echo built', runtime: 'none' };
     expectCommitted(await deploy(at(0), appWithLibrary({ manifest })));
     for (const host of [at(0), at(1)]) damageLibrary(host);
     const next = appWithLibrary({ manifest });
