@@ -48,6 +48,8 @@ export interface AssembleOptions {
   share: boolean;
   /** The earlier releases count as intact, so `lstat` suffices for a file that is linked. Default false. */
   trustsLstat?: boolean;
+  /** The caller hashes the release before each use and can do without it, so its files need no fsync. Default false. */
+  isCache?: boolean;
   /** Opens a received file for reading. Default: as this user. */
   open?(path: string): number;
 }
@@ -147,7 +149,12 @@ async function assemble(options: AssembleOptions, build: Build): Promise<void> {
   if (trustsLstat && (build.damaged.size > 0 || !(await inSlices(hasIntactWritable(build)))))
     return assemble({ ...options, trustsLstat: false }, build);
   const { hash, totalBytes } = list;
-  await placeRelease(base, { hash, path: dir, version, totalBytes, inodes: list.entries.length + 2, tree }, list);
+  await placeRelease(
+    base,
+    { hash, path: dir, version, totalBytes, inodes: list.entries.length + 2, tree },
+    list,
+    options.isCache,
+  );
   if (build.damaged.size > 0) await repairSharedFiles(build);
 }
 

@@ -125,17 +125,22 @@ async function install(
 /**
  * Makes a verified partial read-only and durable, and gives it its name. It replaces a release of that name. `list` is
  * null for a release of claudecluster. Throws errno errors.
+ * @param isCache leaves the tree writable, and does not wait for the disk
  */
 export async function placeRelease(
   base: string,
   verified: VerifiedRelease,
   list: ReleaseList | null,
+  isCache = false,
 ): Promise<VerifiedRelease> {
   const { hash, tree } = verified;
   const [partial, release] = [partialPath(base, hash), releasePath(base, hash)];
   const order = Math.max(0, ...(await Promise.all((await releaseHashes(base)).map((one) => readOrder(base, one))))) + 1;
   await (list === null ? writeManifest(base, hash, { order, entries: tree.entries }) : writeList(base, order, list));
-  await (list !== null && verified.inodes > largeTreeInodes ? sealLargeTree(partial, tree.entries) : sealTree(partial));
+  if (!isCache)
+    await (list !== null && verified.inodes > largeTreeInodes
+      ? sealLargeTree(partial, tree.entries)
+      : sealTree(partial));
   if (await isDirectory(release)) {
     if ((await protectedHashes(base)).has(hash)) await mergeInto(Buffer.from(partial), Buffer.from(release));
     else await removeFromBase(base, release);

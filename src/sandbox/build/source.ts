@@ -27,7 +27,7 @@ import { verifyRelease } from '../../release/verify.ts';
 import { emptyDirectory, remove } from './cache.ts';
 
 export interface Source {
-  /** It is read-only. */
+  /** Its place in the store. */
   dir: string;
   /** Each directory comes before its content. */
   entries: ListEntry[];
@@ -45,7 +45,7 @@ export async function receiveSource(order: BuildOrder, dir: string, io: Transfer
       .then(async () => Promise.all((await releaseHashes(base)).map((one) => verifyRelease(base, one))))
       .catch(() => remove(dir).then(() => openStore(base, order)));
     await receiveRelease({ inbox: base, store: base, hash, bytesMax }, io);
-    await assembleRelease({ base, inbox: base, hash, bytesMax, share: true, trustsLstat: true });
+    await assembleRelease({ base, inbox: base, hash, bytesMax, share: true, trustsLstat: true, isCache: true });
     await emptyDirectory(dir, (name) => name === 'store');
     await emptyDirectory(nodePaths(base).releases, (name) => name === hash);
     await emptyDirectory(join(nodePaths(base).data, 'manifests'), (name) => name.startsWith(hash));
