@@ -94,7 +94,7 @@ longer('recovery from a backup excludes a running former majority when it reconn
   for (const other of [at(1), at(2)]) fleet().cut(other, at(0));
   const leads = async (): Promise<boolean> => ['host2', 'host3'].includes((await statusOf(at(1))).cluster.leader ?? '');
   await waitFor('one of the others to lead', leads, { timeoutMs: 60_000 });
-  const ran = await recover(at(0), '--from-snapshot', id);
+  const ran = await recover(at(0), '--from-backup', id);
   expect(ran.code, ran.stdout + ran.stderr + (await journal(at(0)))).toBe(0);
   for (const other of [at(1), at(2)]) fleet().heal(other);
   await Promise.all([waitUntilExcluded(at(1)), waitUntilExcluded(at(2))]);
@@ -112,7 +112,7 @@ longer('recovery from a backup works on a new host with the name of a lost node'
   const fresh = at(3);
   const initFlags = ['--advertise', fresh.address, '--cluster', cluster.id, '--node', 'host1'];
   await fresh.ok(['claudecluster', 'init', ...initFlags], { timeoutMs: 120_000 });
-  const ran = await recover(fresh, '--from-snapshot', '/root/kept.db');
+  const ran = await recover(fresh, '--from-backup', '/root/kept.db');
   expect(ran.code, ran.stdout + ran.stderr + (await journal(fresh))).toBe(0);
   expect(JSON.parse(ran.stdout)).toMatchObject({ newHost: true, others: ['host2'] });
   await fresh.ok(['claudecluster', 'nodes', 'remove', 'host2', '--dead']);

@@ -76,7 +76,7 @@ export async function verifyBackup(file: string): Promise<BackupFinding> {
       );
     }
     if (!file.endsWith('.sealed')) {
-      check('structure', read.broken, 'an intact snapshot');
+      check('structure', read.broken, 'an intact backup');
       if (read.broken === '') {
         const { wrong, seen, ...more } = await runSnapshotStatus(file);
         check('etcd', wrong, seen, more);

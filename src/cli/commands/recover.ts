@@ -14,6 +14,7 @@ import type { RecoverDeps, Recovered, RecoverySource } from '../host/recover.ts'
 import { type Register, withGlobals } from '../register.ts';
 
 interface RecoverOptions extends GlobalOptions {
+  fromBackup?: string;
   fromSnapshot?: string;
   fromSurvivor?: boolean;
   key?: string;
@@ -24,15 +25,16 @@ interface RecoverOptions extends GlobalOptions {
 export const register: Register = (program) => {
   withGlobals(program.command('recover'))
     .description('recover the cluster after a permanent loss of quorum (requires root)')
-    .option('--from-survivor', "recover from this voter's data (this or --from-snapshot is required)")
+    .option('--from-survivor', "recover from this voter's data (this or --from-backup is required)")
     .option(
-      '--from-snapshot <file>',
+      '--from-backup <file>',
       'recover from a backup file, or an ID from `claudecluster backup list` (this or --from-survivor is required)',
     )
+    .option('--from-snapshot <file>', 'the same as --from-backup')
     .option('--key <file>', 'private key of a sealed backup, in PEM format (default: the backup is not sealed)')
     .option('--despite-trial', 'proceed even if a release is on trial on this host (default: refuse)')
     .option('--yes', 'skip the confirmation')
-    .examples('claudecluster recover --from-survivor', 'claudecluster recover --from-snapshot ID.db')
+    .examples('claudecluster recover --from-survivor', 'claudecluster recover --from-backup ID.db')
     .addHelpText(
       'after',
       '\nRun this on one host only. It becomes the only voter; the other voters then use `join --rejoin`.',
@@ -110,14 +112,14 @@ async function toolFor(binary: string): Promise<SnapshotTool> {
 }
 
 function sourceOf(ctx: Context, { config }: RecoverDeps, options: RecoverOptions): RecoverySource {
-  const { fromSnapshot: given, fromSurvivor, key } = options;
-  if ((given === undefined) === (fromSurvivor !== true)) {
+  const { fromSnapshot, fromBackup: given = fromSnapshot, fromSurvivor, key } = options;
+  if ((given === undefined) === (fromSurvivor !== true) || given !== (fromSnapshot ?? given)) {
     throw new ClusterError('usage', 'specify exactly one source for the recovery', {
-      wanted: '--from-survivor, or --from-snapshot FILE',
+      wanted: '--from-survivor, or --from-backup FILE',
     });
   }
   if (given === undefined && key !== undefined) {
-    throw new ClusterError('usage', '--key applies only to a sealed backup', { wanted: '--from-snapshot FILE' });
+    throw new ClusterError('usage', '--key applies only to a sealed backup', { wanted: '--from-backup FILE' });
   }
   if (given === undefined) return { kind: 'survivor' };
   const here = resolve(ctx.cwd, given);

@@ -283,7 +283,7 @@ const databaseFile = 'etcd/member/snap/db';
 function ownDatabase(data: string): string {
   const file = join(data, databaseFile);
   if (existsSync(file)) return file;
-  const next = 'claudecluster recover --from-snapshot FILE; claudecluster backup list shows the snapshots on this host';
+  const next = 'claudecluster recover --from-backup FILE; claudecluster backup list shows the backups on this host';
   throw new ClusterError('refused', 'this host has no store to recover from', { seen: `${file} does not exist`, next });
 }
 
