@@ -1,62 +1,19 @@
-/** Gitea holds a lock and keeps its repositories on one host. Its user follows only what the commands say. */
-import { execFileSync } from 'node:child_process';
-import { appendFileSync, cpSync, existsSync, writeFileSync } from 'node:fs';
+import { appendFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
-import { findProgram } from '../../scripts/lib/setup.js';
 import type { Host } from '../hosts/support/host.ts';
 import { startWithLaptop } from '../hosts/support/laptop.ts';
-import { cache } from '../hosts/support/tree.ts';
 import { patience } from '../support/patience.ts';
-
-const version = '1.25.5';
-
-function installGitea(): string {
-  const prefix = join(cache, `gitea-${version}`);
-  const program = join(prefix, 'bin/gitea');
-  if (existsSync(program)) return program;
-  if (!findProgram('micromamba')) throw new Error('this test takes Gitea from conda-forge: install micromamba');
-  execFileSync('micromamba', ['create', '-qy', '--no-deps', '-p', prefix, '-c', 'conda-forge', `gitea=${version}`]);
-  return program;
-}
-
-const files = {
-  'claudecluster.yaml': `name: git
-run: sh gitea.sh web --port $PORT
-domain: git.test
-health: /api/healthz
-data: [var]
-soak: 3s
-`,
-  // Gitea adds its keys to the configuration, so that lives with the data.
-  'gitea.sh': `[ -f var/app.ini ] || cat app.ini > var/app.ini
-var=$(realpath var)
-exec ./gitea --work-path "$var" --config "$var/app.ini" "$@"
-`,
-  'app.ini': `[server]
-HTTP_ADDR = 127.0.0.1
-ROOT_URL = https://git.test/
-DISABLE_SSH = true
-OFFLINE_MODE = true
-[database]
-DB_TYPE = sqlite3
-[security]
-INSTALL_LOCK = true
-[cron.update_checker]
-ENABLED = false
-`,
-};
+import { createAnn, writeGitea } from './support/gitea.ts';
 
 it('every request finds its repository while Gitea gets three deployments, a rollback and a second server', {
   timeout: 900_000 * patience,
 }, async () => {
-  const gitea = installGitea();
   const { fleet, laptop } = await startWithLaptop(2);
   onTestFinished(fleet.stop);
   const [first, second] = fleet.hosts as [Host, Host];
   const project = join(laptop.home, 'git');
-  cpSync(gitea, join(project, 'gitea'));
-  for (const [name, text] of Object.entries(files)) writeFileSync(join(project, name), text);
+  writeGitea(project);
   await laptop.own();
   const type = async (line: string, code = 0): Promise<string> => {
     const ran = await laptop.run(['sh', '-c', line], { cwd: 'git', timeoutMs: 900_000 });
@@ -72,9 +29,7 @@ it('every request finds its repository while Gitea gets three deployments, a rol
   await type('claudecluster setup root@host1 --yes');
   await deploy(1);
   await type('claudecluster domains export-ca > ../ca.pem');
-  await type(
-    'claudecluster run git -- sh gitea.sh admin user create --username ann --password only-a-test --email ann@git.test --must-change-password=false',
-  );
+  await type(createAnn);
   const curl = `curl -sS -m 90 -o /dev/null --cacert ../ca.pem --resolve git.test:443:${first.address}`;
   await type(
     `${curl} -f -u ann:only-a-test --json '{"name":"notes","auto_init":true}' https://git.test/api/v1/user/repos`,

@@ -1,19 +1,19 @@
 /** `claudecluster setup` from a laptop, over real sshd. The tests of each group share their hosts, and run in order. */
-import { execFileSync, spawn } from 'node:child_process';
-import { cpSync, existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { spawn } from 'node:child_process';
+import { cpSync, existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { afterAll, beforeAll, describe, expect, inject, it, onTestFailed, onTestFinished } from 'vitest';
+import { afterAll, beforeAll, describe, expect, it, onTestFailed, onTestFinished } from 'vitest';
 import type { SetupPlan } from '../../src/cli/setup/plan-setup.ts';
 import type { ClusterStatus } from '../../src/cluster/control/status.ts';
 import { isShortRun, longer } from '../support/longer.ts';
 import { patience } from '../support/patience.ts';
 import { waitFor } from '../support/wait.ts';
+import { offerPackages } from './support/debian-archive.ts';
 import { behindProxy, expectNoFailure, localSite, type Site } from './support/domains.ts';
 import type { Fleet } from './support/fleet.ts';
 import type { Host, Ran } from './support/host.ts';
 import { type Laptop, type RunOptions, startWithLaptop, sudoPassword } from './support/laptop.ts';
 import { writeApp } from './support/services.ts';
-import { hostTree } from './support/tree.ts';
 
 const timeoutMs = 400_000;
 const keyPattern = /\b([A-Z2-9]{4}-){7}[A-Z2-9]{4}\b/g;
@@ -236,28 +236,17 @@ describe.skipIf(isShortRun)('setup of three servers', { timeout: timeoutMs * pat
   });
 });
 
-const dependencies = ['etcd-server', 'etcd-client', 'haproxy', 'rsync'];
-
-/** Makes a Debian archive of `dependencies` in the directory that hosts see as /packages/archive. */
-async function makeDebianArchive(): Promise<void> {
-  const dir = join(inject('packages'), 'archive');
-  const apt = ['-qq', '-o', `Dir=${await hostTree()}`, '-o', `Dir::State::lists=${dir}/lists`, '-o', 'Dir::Cache='];
-  mkdirSync(join(dir, 'lists/partial'), { recursive: true });
-  for (const words of [['update'], ['download', ...dependencies]])
-    execFileSync('apt-get', [...apt, '-o', 'APT::Sandbox::User=root', ...words], { cwd: dir });
-  const index = `for deb in *.deb; do dpkg-deb --field "$deb"; echo "Filename: ./$deb"; echo "Size: $(stat -c %s "$deb")"
-    echo "SHA256: $(sha256sum < "$deb" | cut -d ' ' -f 1)"; echo; done > Packages`;
-  execFileSync('sh', ['-ec', index], { cwd: dir });
-}
+const dependencies = ['etcd-server', 'etcd-client', 'haproxy', 'restic', 'rsync'];
 
 longer(
   "setup installs the package's dependencies on a host without package lists, and starts none of them",
   async () => {
-    const [{ fleet, laptop }] = await Promise.all([startWithLaptop(1), makeDebianArchive()]);
+    const { fleet, laptop } = await startWithLaptop(1);
     onTestFinished(fleet.stop);
     const host = fleet.hosts[0] as Host;
     const undress = `dpkg --purge ${dependencies.join(' ')}; rm -f /etc/systemd/system/etcd.service
-    echo 'deb [trusted=yes] file:/packages/archive ./' > /etc/apt/sources.list; systemctl daemon-reload`;
+    systemctl daemon-reload`;
+    await offerPackages(host, dependencies);
     await host.ok(['sh', '-ec', undress]);
 
     const { code, stdout, stderr } = await laptop.run(['claudecluster', 'setup', 'admin@host1', '--yes']);

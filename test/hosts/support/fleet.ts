@@ -16,6 +16,8 @@ export interface Fleet {
   hosts: Host[];
   /** A Node.js wrapper that runs a client in the hosts' network. */
   nodeInLan: string;
+  /** The beginning of a command line that runs any program there. */
+  inLan: string[];
   /** Boots one more machine, `laptop` at 10.77.0.201, which is none of `hosts`. */
   addLaptop(): Promise<Host>;
   /** Drops packets between two hosts until `heal`. With `out`, drops only those from `one`. */
@@ -37,6 +39,8 @@ export interface FleetOptions {
   by?: keyof typeof addressBy | undefined;
   /** Additional Debian packages to install. */
   also?: string[] | undefined;
+  /** The Debian of each host. Default: that of `hostTree`. */
+  debians?: string[];
 }
 
 const addressBy = {
@@ -55,7 +59,7 @@ function hostsFile(count: number, own: number): string {
 /** Boots `count` hosts, host1 and so on. */
 export async function startFleet(
   count: number,
-  { packages, diskMiB, also, by = 'ipv4' }: FleetOptions,
+  { packages, diskMiB, also, debians, by = 'ipv4' }: FleetOptions,
 ): Promise<Fleet> {
   const tree = await hostTree(also);
   const id = `cc${randomBytes(2).toString('hex')}`;
@@ -98,6 +102,7 @@ export async function startFleet(
       const name = `host${number}`;
       connectTo(`${id}-${name}`, `v${number}`, number);
       const names = by === 'name' ? hostsFile(count, number) : undefined;
+      const tree = await hostTree(also, debians?.[number - 1]);
       hosts.push(createHost({ fleet: id, name, address: addressBy[by](number), dir, tree, packages, names, diskMiB }));
     }
     const client = `${id}-client`;
@@ -122,6 +127,7 @@ export async function startFleet(
   return {
     hosts,
     nodeInLan,
+    inLan: ['ip', 'netns', 'exec', `${id}-client`],
     async addLaptop() {
       connectTo(`${id}-laptop`, 'v201', 201);
       const names = hostsFile(count, 0);

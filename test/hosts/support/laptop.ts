@@ -38,7 +38,7 @@ export interface Laptop {
 }
 
 /** The hosts' dependencies are present, because they reach no archive. */
-export const withSsh = ['openssh-server', 'openssh-client', 'sudo', 'haproxy', 'git'];
+export const withSsh = ['openssh-server', 'openssh-client', 'sudo', 'haproxy', 'git', 'restic'];
 
 /**
  * The laptop knows the hosts as host1 and so on, with their keys. Its user logs in as `root`, as `admin` whose sudo needs

@@ -28,7 +28,7 @@ async function inFreshDirectory(work: (dir: string) => Promise<void>): Promise<v
 }
 
 /** Returns the directory `name` of the cache. If it is missing, `fill` makes its content, and may use `scratch`. */
-async function cached(name: string, fill: (dir: string, scratch: string) => Promise<void>): Promise<string> {
+export async function cached(name: string, fill: (dir: string, scratch: string) => Promise<void>): Promise<string> {
   const dir = join(root, name);
   if (existsSync(dir)) return dir;
   await inFreshDirectory(async (scratch) => {
@@ -70,8 +70,8 @@ export function nodeRelease(version: string): Promise<string> {
 }
 
 /** Returns a wheel for each Python distribution that these packages install on the hosts' Debian. */
-export async function debianWheels(packages: string[]): Promise<string[]> {
-  const tree = await hostTree(packages);
+export async function debianWheels(packages: string[], debian?: string): Promise<string[]> {
+  const tree = await hostTree(packages, debian);
   const script = readFileSync(new URL('mirror-wheels.py', import.meta.url), 'utf8');
   const id = createHash('sha256').update(tree).update(script).digest('hex').slice(0, 12);
   const dir = await cached(`wheels-${id}`, async (to) => {

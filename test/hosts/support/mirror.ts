@@ -35,6 +35,8 @@ export interface MirrorOptions {
   projects?: string[];
   /** The Debian packages to make wheels of. Default: none. */
   wheels?: string[];
+  /** The Debian of these packages. Default: that of `hostTree`. */
+  debian?: string;
 }
 
 export interface Mirror {
@@ -108,7 +110,7 @@ export async function startMirror(options: MirrorOptions = {}): Promise<Mirror> 
       for (const name of readdirSync(release)) serveFile(`/dist/v${version}/${name}`, join(release, name));
     }
     for (const project of projects) await addProject(project);
-    for (const file of wheels.length > 0 ? await debianWheels(wheels) : []) {
+    for (const file of wheels.length > 0 ? await debianWheels(wheels, options.debian) : []) {
       const name = basename(file);
       serveFile(`/wheels/${name}`, file);
       serveText(
