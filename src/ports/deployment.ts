@@ -134,6 +134,9 @@ export type ReleaseSettings = ReleaseTiming &
     errors?: NonNullable<ServiceSpec['errors']>;
     smoke?: NonNullable<ServiceSpec['smoke']>;
     workspace?: string;
+    database?: 'postgres';
+    /** The SHA-256 of its `snapshots`. */
+    snapshots?: string;
     watchMs?: number;
     /** Its `web` runs in a slot. */
     overlaps?: true;

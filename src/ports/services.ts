@@ -161,6 +161,9 @@ export interface ServiceSpec {
    * `built.output` so do all commands. `built.output` starts at the top of the source, and `writable` at that of the release.
    */
   workspace?: string;
+  database?: 'postgres';
+  /** `dump` runs before each snapshot. A path of `exclude` lies in a `data` directory, or else in the state directory. */
+  snapshots?: { dump?: string[]; exclude?: string[] };
 }
 
 /**

@@ -214,6 +214,15 @@ const settings = {
     'Directories of the release that it may change. The changes end with the release.',
     orEmpty(data),
   ),
+  snapshots: described(
+    'What a snapshot contains. `claudecluster snapshots setup` turns them on.',
+    orEmpty(
+      mapping({
+        dump: described('Runs before each snapshot, and writes into a `data` directory or $STATE_DIRECTORY.', command),
+        exclude: described('Paths to leave out, in a `data` directory or in $STATE_DIRECTORY.', orEmpty(data)),
+      }),
+    ),
+  ),
   releaseCommand: described('Runs once in the cluster before the first node changes, such as a migration.', command),
   afterCommand: described('Runs once in the cluster after all nodes are committed.', command),
   limits: described('Resource limits of each process.', orEmpty(limits)),

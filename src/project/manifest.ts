@@ -264,6 +264,7 @@ function toManifest(fields: ManifestFields, value: Record<string, unknown>, at: 
     ...resolveDomain(fields, value, at),
     ...(fields.packages?.length ? { packages: fields.packages } : {}),
     ...(fields.watch === undefined ? {} : { watchMs: fields.watch }),
+    ...(fields.snapshots?.dump || fields.snapshots?.exclude?.length ? { snapshots: fields.snapshots } : {}),
     ...resolveQuorum(fields, value, at),
     ...resolveOneWay(fields, value, at),
   };

@@ -77,7 +77,7 @@ export const protocol5Needs: NodeNeeds = { protocol: 5, contract: 4, version: '0
 
 /** The fields that need protocol 5. Each has one name in the spec, the leader's settings and, except `workspace`, the manifest. */
 export const fieldsOfProtocol5 = (release: object): string[] =>
-  ['smoke', 'workspace'].filter((field) => Reflect.get(release, field) !== undefined);
+  ['smoke', 'workspace', 'database', 'snapshots'].filter((field) => Reflect.get(release, field) !== undefined);
 
 /** The fields of the manifest that format 1 cannot express. */
 export function fieldsOfFormat2(spec: Omit<ServiceSpec, 'v' | 'version'>): string[] {
@@ -91,6 +91,8 @@ export function fieldsOfFormat2(spec: Omit<ServiceSpec, 'v' | 'version'>): strin
     domain: spec.domain,
     errors: spec.errors,
     smoke: spec.smoke,
+    database: spec.database,
+    snapshots: spec.snapshots,
     watch: spec.watchMs,
     quorum: spec.quorum,
     oneWay: spec.oneWay,
@@ -314,6 +316,8 @@ const specFields: Record<keyof ServiceSpec, Check> = {
     (value) => Array.isArray(value) && value.length <= packagesMax && value.every(matches(specPatterns.debianPackage)),
   ),
   workspace: optional(isDataPath),
+  database: optional(oneOf('postgres')),
+  snapshots: optional(shaped({ dump: optional(isArgv), exclude: optional(isData) })),
   built: optional(shaped({ arch: matches(/^\w{1,16}$/), output: optional(isDataPath), node: optional(oneOf(true)) })),
 };
 

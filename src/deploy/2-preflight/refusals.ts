@@ -18,6 +18,7 @@ import { nameSome } from '../model/task-rules.ts';
 import { refuseQuorum } from '../quorum/preflight.ts';
 import { refuseOldSecrets } from '../secrets/recovered.ts';
 import type { PlannedHost } from '../service-api.ts';
+import { refuseSnapshotFields } from '../snapshots/manifest-rule.ts';
 import { watchedUntil } from '../watch/state.ts';
 import { packageAdvice, refuseFormat } from './format.ts';
 import { refuseSystem } from './host-system.ts';
@@ -79,6 +80,7 @@ export function refuseDeployment(input: DeployInput, order: PlannedHost[]): Refu
     ...refuseFormat(input, order),
     ...refuseOldSecrets(input),
     ...refuseDomains(input),
+    ...refuseSnapshotFields(input),
     ...refuseShare(input, order),
   ];
   if (first.length > 0 || request.action === 'remove') return first;

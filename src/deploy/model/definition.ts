@@ -3,6 +3,7 @@
  * a deployment, so it never disagrees with the records (P5).
  */
 
+import { createHash } from 'node:crypto';
 import { z } from 'zod';
 import { parseAs } from '../../base/parse-as.ts';
 import { createPrefixReader } from '../../base/prefix-reader.ts';
@@ -215,6 +216,8 @@ export function asKnownRelease({ version, spec, sizeBytes }: ServiceRelease): Kn
     errors: spec.errors,
     smoke: spec.smoke,
     workspace: spec.workspace,
+    database: spec.database,
+    snapshots: spec.snapshots && digestOf([spec.snapshots.dump, spec.snapshots.exclude?.toSorted()]),
     watchMs: spec.watchMs,
     oneWay: spec.oneWay,
     quorum: spec.quorum && { ...(spec.quorum.stepDown && { stepDown: true }) },
@@ -223,6 +226,8 @@ export function asKnownRelease({ version, spec, sizeBytes }: ServiceRelease): Kn
   const present = Object.fromEntries(Object.entries(optional).filter(([, value]) => value !== undefined));
   return { version, settings: { ...present, ...parts, port, readyMs, soakMs, atOnce, requires, sizeBytes } };
 }
+
+const digestOf = (value: unknown): string => createHash('sha256').update(JSON.stringify(value)).digest('hex');
 
 /** Returns the list with `release` first. The current, the previous and the adopted release are never dropped. */
 export function releasesWith({ releases, current, previous }: Definition, release: KnownRelease): KnownRelease[] {

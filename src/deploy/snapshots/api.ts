@@ -1,0 +1,110 @@
+/** What clients ask the leader about snapshots. One call carries all requests, and only operators may make it. */
+import type { Refusal } from '../../base/refusal.ts';
+import type { SealedSecret } from '../../ports/services.ts';
+import type { Retention, SnapshotInfo, TaskProgress, TaskStatus, TestResult } from '../../ports/snapshots.ts';
+
+/** `repository` is for display. `keys` is sealed for the service's recipients. */
+export interface RepositoryAccess {
+  repository: string;
+  keys: SealedSecret;
+}
+
+/** The client chooses the id, so a repeated request starts nothing. */
+export interface TaskRef {
+  id: string;
+  nodeId: string;
+}
+
+export interface RestoreChoice {
+  /** From a restore file. Default: the service's own repository. */
+  access?: RepositoryAccess;
+  /** A prefix of its id. Default: the newest one, unless several hosts have snapshots. */
+  snapshot?: string;
+  /** The host that gets the data. Default: the only one that could. */
+  nodeId?: string;
+}
+
+export interface RestorePlan {
+  service: string;
+  snapshot: SnapshotInfo;
+  nodeId: string;
+  /** The cluster lacks the service, so it also gets secrets, domains and settings. */
+  isNew: boolean;
+  /** The release that will run. null if none fits: then only data and secrets are restored. */
+  release: { version: string; buildHash: string; from: 'snapshot' | 'cluster' } | null;
+  domains: string[];
+  secrets: string[];
+  neededBytes: number;
+  spareBytes: number;
+  /** The client installs them, and plans again. They are also among the refusals. */
+  missingPackages: string[];
+  notes: string[];
+  refusals: Refusal[];
+}
+
+export interface RestoreView extends TaskRef {
+  snapshot: SnapshotInfo;
+  /** The last four are final. After 'failed' the service has its old data; after 'unhealthy' the restored data. */
+  phase: 'fetching' | 'stopping' | 'swapping' | 'starting' | 'restored' | 'needs-rebuild' | 'unhealthy' | 'failed';
+  progress?: TaskProgress;
+  why: string;
+  next: string;
+  /** Where the replaced data lies on the host. */
+  replaced: string | null;
+  notes: string[];
+}
+
+/** Every request also has `action`, `service` and `by`. */
+export interface SnapshotCalls {
+  /** Stores the settings after a host has opened the repository. Without `access`, it keeps the repository. */
+  setup: {
+    request: { access?: RepositoryAccess; at?: string; keep?: Partial<Retention> };
+    result: SnapshotsView & { created: boolean };
+  };
+  /** The repository stays as it is. */
+  off: { request: object; result: { repository: string } };
+  list: { request: { access?: RepositoryAccess; nodeId?: string }; result: { snapshots: SnapshotInfo[] } };
+  /** Starts the task on one host, or by default on all that have an instance. */
+  save: { request: { id: string; nodeId?: string }; result: { tasks: TaskRef[] } };
+  test: SnapshotCalls['save'];
+  task: { request: TaskRef; result: TaskStatus<'save' | 'test'> };
+  planRestore: { request: RestoreChoice; result: RestorePlan };
+  /** The leader continues without the client, and so does the next leader. */
+  restore: { request: RestoreChoice & TaskRef & { snapshot: string }; result: RestoreView };
+  /** Swaps the data of the last restore back, with the release that ran on it. */
+  undo: { request: { id: string }; result: RestoreView };
+  restoreStatus: { request: object; result: RestoreView | null };
+  /** Deletes the data that restores have replaced. */
+  discard: { request: object; result: { paths: string[] } };
+  /** After a restore on a new cluster: starts workers, the application's schedules and pruning. */
+  resume: { request: object; result: { resumed: string[] } };
+}
+
+export type SnapshotAction = keyof SnapshotCalls;
+export type SnapshotRequest<Action extends SnapshotAction = SnapshotAction> = {
+  [One in Action]: { action: One; service: string; by: string } & SnapshotCalls[One]['request'];
+}[Action];
+
+/** `ServiceControl.snapshots`. Throws ClusterError. */
+export type CallSnapshots = <Action extends SnapshotAction>(
+  request: SnapshotRequest<Action>,
+) => Promise<SnapshotCalls[Action]['result']>;
+
+/** `ServiceView.snapshots`, for every role. It is absent while snapshots are off. */
+export interface SnapshotsView {
+  repository: string;
+  at: string;
+  keep: Retention;
+  /** When they were set up, ISO 8601. */
+  since: string;
+  hosts: {
+    nodeId: string;
+    last: SnapshotInfo | null;
+    lastTest: (TestResult & { at: string }) | null;
+    /** Why the latest attempt failed, or ''. */
+    problem: string;
+    testProblem: string;
+    isLate: boolean;
+    isTestLate: boolean;
+  }[];
+}

@@ -1,0 +1,162 @@
+/**
+ * Snapshots of services (design/snapshots.md): what the leader asks of a host, and what the host answers. Everything
+ * that comes from a repository is untrusted.
+ */
+import type { Platform } from './membership.ts';
+import type { SealedCertificate } from './proxy.ts';
+import type { VersionInfo } from './release-info.ts';
+import type { Placement, SealedSecret, ServiceSpec } from './services.ts';
+
+/** Opens a repository. Only the restore file, root and restic's sandbox have it in clear. */
+export interface RepositoryKeys {
+  /** `s3:URL`, or an absolute path on the host. It is sealed with the keys, so nobody can send them elsewhere. */
+  repository: string;
+  password: string;
+  s3?: { accessKeyId: string; secretAccessKey: string; region?: string };
+}
+
+/**
+ * Takes the place of the service's name when the JSON of `RepositoryKeys` is sealed with the name `keys`. No service has
+ * such a name, so it never opens as a secret.
+ */
+export const repositoryContext = (service: string): string => `${service}/snapshots`;
+
+export interface Retention {
+  daily: number;
+  weekly: number;
+  monthly: number;
+  /** Every snapshot that was taken by hand or before a migration stays for this many days. */
+  days: number;
+}
+export const defaultRetention: Retention = { daily: 7, weekly: 4, monthly: 6, days: 14 };
+
+export const snapshotReasons = ['schedule', 'manual', 'migration'] as const;
+export type SnapshotReason = (typeof snapshotReasons)[number];
+
+/** A complete snapshot. */
+export interface SnapshotInfo {
+  /** restic's id, 64 hex digits. Texts show the first 8. */
+  id: string;
+  /** When it began, ISO 8601. */
+  at: string;
+  /** The cluster's id tells a new server from the old one of the same name. */
+  cluster: string;
+  nodeId: string;
+  reason: SnapshotReason;
+  /** Of the committed release; '' before the first one. */
+  version: string;
+  /** The size of its files. */
+  bytes: number;
+}
+
+/** What the leader knows about a service beyond its release. */
+export interface ServiceSettings {
+  hosts: Placement;
+  domains: string[];
+  /** The domains whose certificate a user has imported. */
+  ownCertificates: string[];
+  floor?: string;
+  /** The buildHashes of its blocked releases. */
+  blocked: string[];
+  pausedSchedules: string[];
+  /** Five fields of cron, in UTC. */
+  at: string;
+  keep: Retention;
+}
+
+/** The consistent copies in a snapshot. */
+export interface Dumps {
+  /** The paths of the SQLite files, from the state directory. */
+  sqlite: string[];
+  /** `bytes` is the size of the running database. */
+  postgres?: { major: number; bytes: number };
+}
+
+/** `instance.json` of a snapshot. It has no value of a secret. */
+export interface SnapshotContents {
+  v: 1;
+  service: string;
+  /** null before the first commit. */
+  release: { version: VersionInfo; spec: ServiceSpec } | null;
+  platform: Platform;
+  settings: ServiceSettings;
+  /** The names of the secrets, and those that the environment file sets. */
+  secrets: string[];
+  variables: string[];
+  dumps: Dumps;
+}
+
+/** `keys` has a data key for this host. `snapshot` is a full id. */
+export type SnapshotOrder = {
+  keys: SealedSecret;
+  cluster: string;
+  nodeId: string;
+} & /** Checks that the repository opens, and belongs to no other service. With `create`, it creates a missing one. */
+(
+  | { does: 'open'; create: boolean }
+  /** After a complete snapshot, `prune` applies `settings.keep` to those of this cluster and node, or to all. */
+  | {
+      does: 'save';
+      reason: SnapshotReason;
+      settings: ServiceSettings;
+      platform: Platform;
+      prune: 'none' | 'own' | 'all';
+    }
+  | { does: 'list' }
+  | { does: 'describe'; snapshot: string }
+  /** Restores this node's newest snapshot aside, checks it, and deletes the copy. */
+  | { does: 'test' }
+  /**
+   * Prepares a complete state directory aside, named by this task's id, while the service runs. `release` also imports
+   * the release. `secrets` also writes a missing environment file, and seals secrets and certificates for this host.
+   */
+  | { does: 'fetch'; snapshot: string; release: boolean; secrets: boolean }
+);
+
+/** These need no repository. `aside` is the id of a 'fetch'. */
+export type AsideOrder =
+  /**
+   * Ends jobs, runs and the database of the stopped service, and exchanges its state directory with the one aside in one
+   * step. It does nothing if the service has that data already.
+   */
+  { does: 'swap'; aside: string; to: 'restored' | 'replaced' } | { does: 'discard'; aside: string };
+
+export type SnapshotTask = SnapshotOrder | AsideOrder;
+
+export interface TestResult {
+  snapshot: SnapshotInfo;
+  /** `web` passed its health check on the copy. Otherwise `why` says why only the data is verified. */
+  started: boolean;
+  why: string;
+}
+
+export interface TaskResults {
+  open: { created: boolean };
+  save: { snapshot: SnapshotInfo; notes: string[] };
+  /** Of all hosts and clusters, newest first, at most 1,000. */
+  list: { snapshots: SnapshotInfo[] };
+  /** `spareBytes` is this host's free space above its reserve. */
+  describe: { contents: SnapshotContents; neededBytes: number; spareBytes: number };
+  test: TestResult;
+  fetch: { secrets: SealedSecret[]; certificates: SealedCertificate[]; notes: string[] };
+  /** Where the other data lies now. null if the service had none. */
+  swap: { path: string | null };
+  discard: object;
+}
+
+export interface TaskProgress {
+  /** For people, such as "uploading". */
+  step: string;
+  bytes?: number;
+  totalBytes?: number;
+}
+
+/**
+ * A task is a run: it starts at most once for each id, and outlives the daemon. The tasks of one service wait for each
+ * other, except 'list' and 'describe'. 'unknown' follows a power cut.
+ */
+export type TaskStatus<Does extends SnapshotTask['does'] = SnapshotTask['does']> =
+  | { state: 'none' }
+  | { state: 'running'; progress?: TaskProgress }
+  | { state: 'succeeded'; result: TaskResults[Does] }
+  | { state: 'failed' | 'unknown'; why: string; next: string };

@@ -1,0 +1,109 @@
+/**
+ * The steps of a snapshot's task. Root runs each in the sandbox of a role, and trusts no result.
+ *
+ * The program of a step reads one `StepInput` as JSON on standard input. It prints one `StepLine` of JSON for each line,
+ * or ends with an `errorLine` on standard error and exit code 1.
+ */
+import type { ServiceSpec } from '../../ports/services.ts';
+import type {
+  Dumps,
+  RepositoryKeys,
+  Retention,
+  SnapshotInfo,
+  TaskProgress,
+  TestResult,
+} from '../../ports/snapshots.ts';
+
+/** The directories of a step, by their names in `Steps`. */
+export type Dirs<Name extends string = string> = Record<Name, string>;
+
+/**
+ * A *copy* is a directory with the parts of a snapshot: `state/`, `dumps/` and `release/`. The fourth part, `meta/`,
+ * has these files. Some are secret, so they stay in memory or below /run.
+ */
+export type MetaFile = 'instance.json' | 'secrets.json' | 'environment' | 'certificates.json' | 'release.list';
+
+interface Repository {
+  keys: RepositoryKeys;
+  service: string;
+}
+
+/** Every step has TMPDIR on the disk. Those of restic also have RESTIC_CACHE_DIR, and a local repository at its own path. */
+export interface Steps {
+  open: { order: Repository & { create: boolean }; dirs: never; result: { created: boolean } };
+  list: { order: Repository; dirs: never; result: { snapshots: SnapshotInfo[] } };
+  /** Returns the files that exist, in base64. */
+  read: {
+    order: Repository & { snapshot: string; files: MetaFile[] };
+    dirs: never;
+    result: { snapshot: SnapshotInfo; files: Partial<Record<MetaFile, string>> };
+  };
+  /** It can only read its directories. `leaveOut` has literal paths from `state`. */
+  upload: {
+    order: Repository & { info: Omit<SnapshotInfo, 'id' | 'bytes'>; leaveOut: string[] };
+    dirs: 'state' | 'dumps' | 'release' | 'meta';
+    result: { snapshot: SnapshotInfo; notes: string[] };
+  };
+  prune: {
+    order: Repository & { keep: Retention; only: Pick<SnapshotInfo, 'cluster' | 'nodeId'> | null };
+    dirs: never;
+    result: object;
+  };
+  /** Fills the empty `copy`. Its three parts are real directories afterwards. */
+  download: { order: Repository & { snapshot: string }; dirs: 'copy'; result: object };
+  /** Runs the manifest's command, and copies the databases into the empty `dumps`. It can only read `release`. */
+  dump: {
+    order: { spec: ServiceSpec | null; env: Record<string, string> };
+    dirs: 'state' | 'dumps' | 'release';
+    result: { dumps: Dumps; leaveOut: string[]; notes: string[] };
+  };
+  /** Checks the dumps and puts them into `state/` of the copy, which then is a complete state directory on the disk. */
+  unpack: { order: { service: string; dumps: Dumps }; dirs: 'copy'; result: { notes: string[] } };
+  /** Starts `web` on an unpacked copy, if this process is not in `hostNetwork`, a link text of /proc/PID/ns/net. */
+  start: {
+    order: { spec: ServiceSpec; env: Record<string, string>; hostNetwork: string };
+    dirs: 'copy';
+    result: Pick<TestResult, 'started' | 'why'>;
+  };
+}
+
+export type StepName = keyof Steps;
+
+/**
+ * 'restic' has the keys and the network. 'service' is the service's own user and sandbox. 'copy' has a third user, a
+ * build's limits and no network, and sees only its directory.
+ */
+export const roleOfStep = {
+  open: 'restic',
+  list: 'restic',
+  read: 'restic',
+  upload: 'restic',
+  prune: 'restic',
+  download: 'restic',
+  dump: 'service',
+  unpack: 'copy',
+  start: 'copy',
+} as const satisfies Record<StepName, string>;
+
+export interface StepInput<Name extends StepName = StepName> {
+  step: Name;
+  order: Steps[Name]['order'];
+  /** As the receiver of this value sees them. */
+  dirs: Dirs<Steps[Name]['dirs']>;
+}
+
+export type StepLine = { progress: TaskProgress } | { result: object };
+
+export interface StepWatch {
+  onProgress(progress: TaskProgress): void;
+  signal: AbortSignal;
+}
+
+/** A step inside its sandbox. Throws ClusterError. */
+export type Step<Name extends StepName> = (input: StepInput<Name>, watch: StepWatch) => Promise<Steps[Name]['result']>;
+
+/**
+ * Runs a step in its sandbox: a unit on installed hosts, a child process in `dev up`. It gives the role the directories
+ * that it writes to, and leaves no process behind. Throws ClusterError.
+ */
+export type RunStep = <Name extends StepName>(input: StepInput<Name>, watch: StepWatch) => Promise<unknown>;
