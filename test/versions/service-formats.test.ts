@@ -82,6 +82,16 @@ it('a service that 5aa8a9fa deployed keeps its secret, data, migrations and bloc
   expect(lines.slice(-2)).toEqual(['start 1.0.0 hunter2', 'start 2.0.0 hunter2']);
 });
 
+longer('`install` runs under a leader and a supervisor of 0.5.0', { timeout: 600_000 }, async () => {
+  const { oldClient, client } = await olderCluster(1, '0.5.0-0c338abc');
+  const manifest = { install: 'echo a > installed', build: 'cat installed', runtime: 'none' };
+  const first = application('node', '1.0.0', { manifest });
+  await client.deploy(first);
+  await oldClient.run(updateTo(dist));
+  expect((await client.deploy(first)).build?.state).toBe('reused');
+  expect((await client.deploy(application('node', '2.0.0', { manifest }))).build?.state).toBe('built');
+});
+
 it('a service that 0.5.0 built keeps its domain, schedule, secret and data through an update and the return', {
   timeout: 600_000,
 }, async () => {
