@@ -1,18 +1,25 @@
 /** The cache of `install`, through the program of a build with real scripts. */
 import { existsSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { basename, join } from 'node:path';
-import { describe, expect, it } from 'vitest';
+import { basename, dirname, join } from 'node:path';
+import { describe, expect, it, onTestFinished } from 'vitest';
 import type { BuildOrder } from '../../src/ports/builds.ts';
 import type { ListEntry } from '../../src/release/list.ts';
 import { inputsIn } from '../../src/sandbox/build/install-key.ts';
-import { type BuildInput, createBuildProgram } from '../support/build-program.ts';
+import { type BuildInput, type BuildProgram, createBuildProgram } from '../support/build-program.ts';
 import { longer } from '../support/longer.ts';
-import { tempDir } from '../support/temp.ts';
+import { removeDir, tempDir } from '../support/temp.ts';
 
 const read = (...path: string[]): string => readFileSync(join(...path), 'utf8');
 const installing = (script: string, inputs: string[] = []): BuildInput => ({ install: { script, inputs } });
 const reused = 'claudecluster: reusing the result of `install`: its inputs have not changed\n';
 const bytesRead = (): number => Number(/^rchar: (\d+)/.exec(read('/proc/self/io'))?.[1]);
+
+/** Removing the directories of all tests at once would outlast the worker's time to end. */
+function createProgram(): BuildProgram {
+  const program = createBuildProgram();
+  onTestFinished(() => removeDir(dirname(program.cacheDir)));
+  return program;
+}
 
 describe('a cached and a fresh build give the same release', () => {
   /** The dependencies show all that the script can see. */
@@ -49,10 +56,10 @@ describe('a cached and a fresh build give the same release', () => {
     ['the source and the version', { files: { ...files, 'server.js': 'new' }, spec: { version: '7.0.0' } }, reused],
     ['`build`', { script: 'echo $CLAUDECLUSTER_VERSION > node_modules/version' }, reused],
   ])('after a change of %s', async (_, change, line) => {
-    const { build } = createBuildProgram();
+    const { build } = createProgram();
     await build(first);
     const [cached, fresh] = await Promise.all(
-      [build, createBuildProgram().build].map((run) => run({ ...first, ...change })),
+      [build, createProgram().build].map((run) => run({ ...first, ...change })),
     );
     expect(cached?.error).toBeUndefined();
     expect(basename(cached?.dir ?? '')).toBe(basename(fresh?.dir ?? ''));
@@ -60,7 +67,7 @@ describe('a cached and a fresh build give the same release', () => {
   });
 
   longer("after a change of the host's program", async () => {
-    const [{ build }, bin] = [createBuildProgram(), tempDir('bin')];
+    const [{ build }, bin] = [createProgram(), tempDir('bin')];
     for (const version of ['9', '10']) {
       writeFileSync(join(bin, 'tool'), `#!/bin/sh\necho ${version}`, { mode: 0o755 });
       const { dir } = await build({ ...installing('tool > made'), env: { PATH: `${bin}:/usr/bin:/bin` } });
@@ -88,7 +95,7 @@ describe('the result of `install`', () => {
     ['mv node_modules other; ln -s other node_modules', 1],
     ['mv ~/tool "$XDG_CACHE_HOME/ms-playwright" .', 1],
   ])('is the same after builds that run `%s`, at the cost of %i more installs', async (change, installs) => {
-    const { build } = createBuildProgram();
+    const { build } = createProgram();
     const logs: string[] = [];
     for (let count = 0; count < 3; count += 1) logs.push((await build({ ...base, script: `${show}; ${change}` })).log);
     expect(new Set(logs.map((log) => log.replace(/.*\n/, ''))).size, logs.join()).toBe(1);
@@ -96,7 +103,7 @@ describe('the result of `install`', () => {
   });
 
   it('stays as it was in an earlier release when a build changes it', async () => {
-    const { build } = createBuildProgram();
+    const { build } = createProgram();
     const builds = [
       await build(base),
       await build({ ...base, script: 'echo two > node_modules/a/file' }),
@@ -107,7 +114,7 @@ describe('the result of `install`', () => {
   });
 
   it('is not read again', async () => {
-    const { build } = createBuildProgram();
+    const { build } = createProgram();
     // The broken program fails the build after its files are hashed, so no receiver reads them.
     const input = { ...installing('mkdir deps; truncate -s 20M deps/large'), run: ['./missing'] };
     const timesRead = async (): Promise<number> => {
@@ -119,7 +126,7 @@ describe('the result of `install`', () => {
   });
 
   longer('is not kept if `install` fails or is cancelled, and the error says what `install` sees', async () => {
-    const { build } = createBuildProgram();
+    const { build } = createProgram();
     for (let count = 0; count < 2; count += 1) {
       const { error } = await build({ ...installing('mkdir deps; cat server.js'), files: { 'server.js': '' } });
       expect(error?.message).toBe('`install` failed with exit code 1');
@@ -130,7 +137,7 @@ describe('the result of `install`', () => {
   });
 
   longer('is made again if a killed build has lost it, or its inventory is torn', async () => {
-    const { build, cacheDir } = createBuildProgram();
+    const { build, cacheDir } = createProgram();
     const { dir } = await build(base);
     rmSync(join(cacheDir, 'installed/trees'), { recursive: true });
     expect(await build(base)).toMatchObject({ dir, log: expect.stringContaining('the last build was interrupted') });
@@ -139,21 +146,21 @@ describe('the result of `install`', () => {
   });
 
   longer('reaches the release, but not the next build, if it exceeds the bound of the cache', async () => {
-    const { build, cacheDir } = createBuildProgram();
+    const { build, cacheDir } = createProgram();
     const { dir, log } = await build(installing('mkdir deps; echo one > deps/file; truncate -s 3G ~/.sparse'));
     expect(log).toContain('removed the cache "installed"');
     expect([read(dir, 'deps/file'), existsSync(join(cacheDir, 'installed'))]).toEqual(['one\n', false]);
   });
 
   longer('gets a new file of the source into one of its inner directories', async () => {
-    const { build } = createBuildProgram();
+    const { build } = createProgram();
     await build(installing('mkdir -p public/é'));
     const { dir } = await build({ ...installing('mkdir -p public/é'), files: { 'public/é/new': '' } });
     expect(readdirSync(join(dir, 'public/é'))).toEqual(['new']);
   });
 
   it('shares directories with the source, and wins where both have a file', async () => {
-    const { build } = createBuildProgram();
+    const { build } = createProgram();
     const input = installing('mkdir public; echo installed > public/lib.js');
     await build({ ...input, files: { 'public/old': '' } });
     const { dir, log } = await build({ ...input, files: { 'public/new': '', 'public/lib.js': 'source' } });
@@ -184,7 +191,7 @@ describe("a framework's cache", () => {
   const files = { 'package.json': '{}' };
 
   longer('stays out of the release, and lasts until the next install or failure', async () => {
-    const { build } = createBuildProgram();
+    const { build } = createProgram();
     const counts: unknown[] = [];
     for (const change of [{}, {}, { rebuild: true }, { script: `${script}; false` }, {}]) {
       const { log, dir } = await build({ ...installing('true'), files, script, ...change });
@@ -195,7 +202,7 @@ describe("a framework's cache", () => {
   });
 
   longer('is an ordinary directory for a manifest without `install`', async () => {
-    const { build } = createBuildProgram();
+    const { build } = createProgram();
     await build({ files, script });
     expect(read((await build({ files, script })).dir, '.next/cache/count')).toBe('x');
   });
