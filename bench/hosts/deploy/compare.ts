@@ -21,8 +21,12 @@ export interface Choice extends Pick<Run, 'runs' | 'verbose' | 'trace'> {
   files: number;
 }
 
-/** A table in Markdown, and its excerpt for the README. */
-export type Tables = Record<'figures' | 'readme', string>;
+/** In Markdown. */
+export interface Tables {
+  figures: string;
+  /** The excerpt for the README, if that has one. */
+  readme?: string;
+}
 
 async function measure(site: Site, column: Column, choice: Choice): Promise<void> {
   const { method } = column;
@@ -44,7 +48,7 @@ async function measure(site: Site, column: Column, choice: Choice): Promise<void
   }
 }
 
-/** The tables have claudecluster's column first, and then the script's. */
+/** The table has claudecluster's column first, and then the script's. */
 export async function compareDeployments(site: Site, choice: Choice): Promise<Tables> {
   const columns: Column[] = [];
   for (const method of choice.methods) {
@@ -53,12 +57,9 @@ export async function compareDeployments(site: Site, choice: Choice): Promise<Ta
     columns.unshift(column);
     // A late failure must not lose the figures before it.
     await measure(site, column, choice).catch((thrown: unknown) => {
-      console.error(deploymentTable(columns, choice.files, 'figures'));
+      console.error(deploymentTable(columns, choice.files));
       throw thrown;
     });
   }
-  return {
-    figures: deploymentTable(columns, choice.files, 'figures'),
-    readme: deploymentTable(columns, choice.files, 'readme'),
-  };
+  return { figures: deploymentTable(columns, choice.files) };
 }

@@ -38,8 +38,5 @@ export async function compareWithDomain(site: Site, choice: Choice): Promise<Tab
   const costs = costRows('**Node-RED, built before**: one changed file', ours, base);
   const served = ['`rollback`, until the bad release stops serving', withRatio(ours?.servedSeconds, 's'), ''];
   const ended = ['`rollback`, until the command ends', withRatio(ours?.rollbackSeconds, 's'), ''];
-  return {
-    figures: markdownTable(head, [...costs, served, ended]),
-    readme: markdownTable(head, [...costs.slice(0, 1), served]),
-  };
+  return { figures: markdownTable(head, [...costs, served, ended]) };
 }

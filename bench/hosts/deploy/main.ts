@@ -87,7 +87,7 @@ export const deployments: Comparison = {
         console.log(`\n${text}`);
         if (write) {
           writeInto(join(repoRoot, 'docs/internals/comparisons.md'), `--deploy --table ${name} --write`, text);
-          writeInto(join(repoRoot, 'README.md'), `--deploy --table ${name} --write`, readme);
+          if (readme) writeInto(join(repoRoot, 'README.md'), `--deploy --table ${name} --write`, readme);
         }
         await stop();
       }

@@ -9,7 +9,7 @@ const costs = (seconds: number, cpuSeconds: number): Costs => ({
   diskBytes: undefined,
 });
 
-const table = (...columns: Column[]): string => deploymentTable(columns, 100_000, 'figures');
+const table = (...columns: Column[]): string => deploymentTable(columns, 100_000);
 
 it('the comparison of deployments gives each figure with its ratio to the script', () => {
   const text = table({ method: claudecluster, nodeRed: costs(22, 27) }, { method: script, nodeRed: costs(20, 20) });

@@ -21,7 +21,6 @@ type Cell = string | undefined;
 interface Row {
   label: string;
   cell(column: Column): Cell;
-  inReadme?: boolean;
 }
 
 const count = (value: number): string => value.toLocaleString('en');
@@ -62,7 +61,6 @@ function rowsOf(base: Column | undefined, files: number): Row[] {
       label,
       cell: (one) =>
         withRatio(one[app] && pick(one[app]), unit, one === base ? undefined : base?.[app] && pick(base[app])),
-      inReadme: label === first,
     });
     return [
       ...timesOf(first).map(([label, pick]) => row(label, 's', pick)),
@@ -90,7 +88,6 @@ function rowsOf(base: Column | undefined, files: number): Row[] {
       ({ name }, at): Row => ({
         label: at === 0 ? `**Three files, behind HAProxy**: ${name}` : name,
         cell: ({ faults }) => faults?.[at]?.cell,
-        inReadme: at >= 2,
       }),
     ),
     {
@@ -100,16 +97,16 @@ function rowsOf(base: Column | undefined, files: number): Row[] {
         return faults && `${sum('failed')} of ${sum('sent')}`;
       },
     },
-    { label: 'lines to maintain', cell: ({ method }) => String(linesOf(method)), inReadme: true },
+    { label: 'lines to maintain', cell: ({ method }) => String(linesOf(method)) },
   ];
 }
 
 /** Leaves out the rows that were not measured. */
-export function deploymentTable(columns: Column[], files: number, page: 'figures' | 'readme'): string {
+export function deploymentTable(columns: Column[], files: number): string {
   const base = columns.find(({ method }) => method === script);
   const head = ['', ...columns.map(({ method }) => method.name)];
   const rows = rowsOf(base, files)
-    .filter(({ cell, inReadme }) => (inReadme || page === 'figures') && columns.some(cell))
+    .filter(({ cell }) => columns.some(cell))
     .map((row) => [row.label, ...columns.map((column) => row.cell(column) ?? '')]);
   return markdownTable(head, rows);
 }
