@@ -1,0 +1,62 @@
+/**
+ * The PostgreSQL of a service with `database: postgres` (design/database.md): its paths, its URL, and the releases that
+ * get it. The service controls its files, so root only checks that they exist.
+ */
+import { createHash } from 'node:crypto';
+import { existsSync, lstatSync } from 'node:fs';
+import { join } from 'node:path';
+import { type Disk, writeTextAtomic } from '../base/files.ts';
+import type { ServiceSpec } from '../ports/services.ts';
+
+/** In the state directory. */
+export const postgresDirectory = '.claudecluster-postgres';
+/** The application's database, and the role that owns it. That role is no superuser. */
+export const applicationName = 'app';
+export const superuser = 'postgres';
+export const postgresPackage = 'postgresql';
+export const urlVariable = 'DATABASE_URL';
+
+export const postgresRoot = (state: string): string => join(state, postgresDirectory);
+
+/** Follows no link. Throws errno errors. */
+export const hasDatabase = (state: string): boolean =>
+  lstatSync(postgresRoot(state), { throwIfNoEntry: false }) !== undefined;
+
+/** The path of a socket has at most 107 bytes, and clients split it at commas. Only `dev up` has paths that do not fit. */
+export function socketDirectory(state: string): string {
+  const root = postgresRoot(state);
+  if (/^[\w./-]{1,93}$/.test(root)) return root;
+  return `/tmp/claudecluster-postgres-${createHash('sha256').update(root).digest('hex').slice(0, 16)}`;
+}
+
+/** Django and older versions of Rails ignore `?host=` beside a host name, so the directory is the host. */
+export const databaseUrl = (state: string, user: string = applicationName): string =>
+  `postgresql://${user}@${encodeURIComponent(socketDirectory(state))}/${applicationName}`;
+
+/** With these, PostgreSQL's programs need no arguments. */
+export const clientVariables = (state: string, user: string = applicationName): Record<string, string> => ({
+  PGHOST: socketDirectory(state),
+  PGUSER: user,
+  PGDATABASE: applicationName,
+});
+
+const keptMark = (base: string): string => join(base, 'database');
+
+/** From now on, releases without `database` get the database too. Throws errno errors. */
+export function keepDatabase(base: string, disk: Disk): void {
+  if (!existsSync(keptMark(base))) writeTextAtomic(keptMark(base), '', disk);
+}
+
+/** Whether the programs of a release get the database. */
+export const usesDatabase = (
+  { base, state }: { base?: string; state: string },
+  spec: Pick<ServiceSpec, 'database'>,
+): boolean => spec.database !== undefined || (base !== undefined && existsSync(keptMark(base)) && hasDatabase(state));
+
+/** The database in its service manager. Repeating a call has no effect. The promises reject with ClusterError. */
+export interface DatabaseRunner {
+  /** Creates the database if there is none, and returns when it accepts connections. It restarts after a crash. */
+  start(): Promise<void>;
+  /** Returns when its processes have ended. The next process, job or run of the service starts it again. */
+  stop(): Promise<void>;
+}
