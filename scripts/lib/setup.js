@@ -43,7 +43,10 @@ const programs = {
     { program: 'rsync', package: 'rsync' },
     { program: 'haproxy', package: 'haproxy' },
   ],
-  forTests: [{ program: 'openssl', package: 'openssl' }],
+  forTests: [
+    { program: 'openssl', package: 'openssl' },
+    { program: 'restic', package: 'restic' },
+  ],
   forCertificates: [{ program: 'pebble', package: 'pebble' }],
   forProxyBench: [{ program: 'caddy', package: 'caddy' }],
   forServices: [{ program: 'python3 with venv', package: 'python3-venv', isInstalled: hasPythonWithVenv }],

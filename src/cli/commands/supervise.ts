@@ -17,6 +17,7 @@ interface SuperviseOptions extends GlobalOptions {
   servicesOf?: string;
   hash?: string;
   build?: boolean;
+  snapshotStep?: boolean;
 }
 
 export const register: Register = (program) => {
@@ -28,6 +29,7 @@ export const register: Register = (program) => {
     .addOption(new Option('--services-of <base>', 'supervise the services of a node instead of its daemon').hideHelp())
     .addOption(new Option('--hash <service>', 'with --services-of: hash the releases of a service').hideHelp())
     .addOption(new Option('--build', 'with --services-of: run the build that the supervisor passes').hideHelp())
+    .addOption(new Option('--snapshot-step', 'with --services-of: run one step of a snapshot').hideHelp())
     .examples('claudecluster supervise --config /srv/node/config.yaml')
     .runs(supervise, '\nOn SIGTERM or SIGINT the supervisor stops the daemon and exits. Logs go to stderr.');
 };
@@ -36,6 +38,10 @@ async function supervise(ctx: Context, options: SuperviseOptions): Promise<ExitC
   if (options.build) {
     const { serveInheritedBuild } = await import('../../supervisor/services/builds.ts');
     return (await serveInheritedBuild()) === 0 ? exit.done : exit.failed;
+  }
+  if (options.snapshotStep) {
+    const { serveStep } = await import('../../sandbox/snapshots/serve.ts');
+    return (await serveStep()) === 0 ? exit.done : exit.failed;
   }
   if (options.servicesOf !== undefined) return superviseServices(ctx, options.servicesOf, options.hash);
   const [{ loadNodeConfig }, { runSupervisor }, { predecessorOf }, { convertDist }, { importerOf }] = await Promise.all(
