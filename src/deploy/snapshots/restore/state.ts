@@ -1,0 +1,104 @@
+/**
+ * The restores in a service's definition. Every deployment begins with a transaction on that key, so a restore and a
+ * deployment never begin together. Pure.
+ */
+import { z } from 'zod';
+import { type Refusal, refusal } from '../../../base/refusal.ts';
+import type { ServiceSettings, SnapshotInfo } from '../../../ports/snapshots.ts';
+import type { RepositoryAccess, RestoreView } from '../api.ts';
+
+/** One restore, or the undoing of one. */
+export interface Restore extends Omit<RestoreView, 'progress'> {
+  by: string;
+  /** In a later generation of the cluster, this record comes from a backup. */
+  generation: number;
+  /** The id of the fetch, and which of its two directories the service gets. */
+  aside: string;
+  to: 'restored' | 'replaced';
+  /** The buildHashes of the releases for that data, and for the data that it replaces. */
+  release: string | null;
+  releaseBefore: string | null;
+  wasStopped: boolean;
+  /** The current attempt of the phase: how many came before, and the id of its task or of its deployment. */
+  attempt: number;
+  task: string;
+  deployment: string | null;
+  /** It has failed, and returns the service to its former state. */
+  isReverting?: true;
+  /** Absent at the end and in an undo. Only a new service takes `settings`. */
+  source?: { access: RepositoryAccess; withRelease: boolean; settings?: ServiceSettings } | undefined;
+}
+
+/** A state directory that a restore has left on a host. `path` is null if it has no replaced data. */
+export interface Aside {
+  id: string;
+  nodeId: string;
+  path: string | null;
+  /** Present while it can be swapped back. */
+  undo?: { snapshot: SnapshotInfo; release: string | null } | undefined;
+}
+
+export interface Restores {
+  latest: Restore;
+  /** Oldest first. */
+  asides: Aside[];
+  /** The service came from a snapshot. Until `resumed`, its old server may be alive. */
+  takesOver?: true;
+  resumed?: true;
+}
+
+/** Restores that this build cannot read must not make the service unreadable. */
+export const storedRestoresSchema = z
+  .looseObject({
+    latest: z.looseObject({ id: z.string(), nodeId: z.string(), phase: z.string() }),
+    asides: z.array(z.looseObject({ id: z.string(), nodeId: z.string() })),
+  })
+  .optional()
+  .catch(undefined);
+
+/** The part of a definition that matters here. */
+type Restored = { name: string; restore?: Restores } | null;
+
+export const isRestoring = (definition: Restored): boolean =>
+  ['fetching', 'stopping', 'swapping', 'starting'].includes(definition?.restore?.latest.phase ?? '');
+
+/** Whether workers, the application's schedules and pruning wait for the user. */
+export const awaitsResume = (definition: Restored): boolean =>
+  definition?.restore?.takesOver === true && definition.restore.resumed !== true;
+
+export const undoCommand = (service: string): string => `\`claudecluster snapshots restore ${service} --undo\``;
+export const resumeCommand = (service: string): string => `\`claudecluster snapshots resume ${service}\``;
+
+/** @param own the id of the restore that asks */
+export function refuseDuringRestore(definition: Restored, own?: string): Refusal[] {
+  if (definition?.restore === undefined || !isRestoring(definition)) return [];
+  const { id, by, nodeId, phase } = definition.restore.latest;
+  if (id === own) return [];
+  const cancel = phase === 'fetching' ? `, or cancel it with ${undoCommand(definition.name)}` : '';
+  const next = `wait until \`claudecluster services\` shows its end${cancel}`;
+  const seen = `${by} is restoring ${definition.name} on ${nodeId} (${phase})`;
+  return [refusal('update-running', null, seen, 'no running restore', next)];
+}
+
+/** Returns why the application's schedules must not start, if so. */
+export function whySchedulesWait(definition: Restored): string | undefined {
+  if (isRestoring(definition)) return 'the service is being restored';
+  return definition && awaitsResume(definition) ? `it waits for ${resumeCommand(definition.name)}` : undefined;
+}
+
+/** For `services`. */
+export function restoreNotes(definition: NonNullable<Restored> & { stopped: boolean; current: string | null }) {
+  const { name, restore, stopped, current } = definition;
+  if (restore === undefined) return [];
+  const { by, nodeId, phase, snapshot, why, next } = restore.latest;
+  if (isRestoring(definition))
+    return [`${by} is restoring snapshot ${snapshot.id.slice(0, 8)} on ${nodeId} (${phase})`];
+  const notes: string[] = [];
+  if (why !== '' && (stopped || current === null)) notes.push(`the last restore did not finish: ${why}. Next: ${next}`);
+  if (awaitsResume(definition))
+    notes.push(`workers, schedules and pruning wait. Once the old server is off, run ${resumeCommand(name)}`);
+  const kept = restore.asides.flatMap(({ nodeId, path }) => (path === null ? [] : `${nodeId}:${path}`));
+  if (kept.length > 0)
+    notes.push(`replaced data is kept in ${kept.join(', ')}; \`claudecluster snapshots discard ${name}\` deletes it`);
+  return notes;
+}
