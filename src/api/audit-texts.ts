@@ -23,6 +23,7 @@ import { approvalSchema, deployRequestSchema } from '../deploy/service-api.ts';
 import type { BuildOrder } from '../ports/builds.ts';
 import type { PeerCertificate, Site } from '../ports/proxy.ts';
 import type { SealedSecret, SealedSecrets } from '../ports/services.ts';
+import type { SnapshotTask } from '../ports/snapshots.ts';
 import { buildRequestSchema, instanceCommands } from '../services/messages.ts';
 import type {
   BuildInputMessage,
@@ -207,8 +208,11 @@ function withoutCiphertext(all: {
   site?: Site;
   peer?: PeerCertificate;
   order?: BuildOrder;
+  keys?: unknown;
+  task?: SnapshotTask;
 }): object {
-  const { sealed, site, peer: _peer, order, ...request } = all;
+  const { sealed, site, peer: _peer, order, keys: _keys, task, ...request } = all;
+  if (task !== undefined) return { ...request, ...task, keys: undefined, settings: undefined, platform: undefined };
   // The id would let a reader of the log run the build.
   if (order !== undefined) return { ...request, source: order.source, names: order.recipe.secrets };
   if (site !== undefined) {

@@ -384,6 +384,13 @@ it("the leader's commands and their results lose no field, and the audit log get
       { assigned: [3, 2], held: ['beat'] },
     ],
     startRun: [{ epoch: 3, id: hash.slice(0, 16), schedule: 'cleanup', timeoutMs: 1 }, null],
+    startSnapshotTask: [{ epoch: 3, id: 'a'.repeat(16), task: { does: 'discard', aside: 'b'.repeat(16) } }, null],
+    stopSnapshotTask: [{ epoch: 3, id: 'a'.repeat(16) }, null],
+    snapshotTask: [{ id: 'a'.repeat(16) }, { state: 'succeeded', result: { path: '/replaced' } }],
+    shareSnapshotKeys: [
+      { epoch: 3, keys: { name: 'keys', box: 'b'.repeat(64), keys: {} }, publicKey: 'p'.repeat(43) },
+      { key: 'k'.repeat(107) },
+    ],
     stopRun: [{ epoch: 3, id: hash.slice(0, 16) }, null],
     run: [
       { id: hash.slice(0, 16) },

@@ -77,7 +77,7 @@ export interface SnapshotContents {
   v: 1;
   service: string;
   /** null before the first commit. */
-  release: { version: VersionInfo; spec: ServiceSpec } | null;
+  release: { version: VersionInfo; spec: ServiceSpec; virtualenv?: true } | null;
   platform: Platform;
   settings: ServiceSettings;
   /** The names of the secrets, and those that the environment file sets. */
@@ -91,8 +91,7 @@ export type SnapshotOrder = {
   keys: SealedSecret;
   cluster: string;
   nodeId: string;
-} & /** Checks that the repository opens, and belongs to no other service. With `create`, it creates a missing one. */
-(
+} /** Checks that the repository opens, and belongs to no other service. With `create`, it creates a missing one. */ & (
   | { does: 'open'; create: boolean }
   /** After a complete snapshot, `prune` applies `settings.keep` to those of this cluster and node, or to all. */
   | {

@@ -13,6 +13,7 @@ import type { PeerCertificate, Site } from '../ports/proxy.ts';
 import type { MemberAddress } from '../ports/quorum.ts';
 import { jobKinds, type SealedSecrets } from '../ports/services.ts';
 import { smokeScopes } from '../ports/smoke.ts';
+import type { SnapshotTask } from '../ports/snapshots.ts';
 import { isFloor } from '../release/floor.ts';
 import { domainsMax, isDomain, specPatterns } from '../release/service-spec.ts';
 import { isMemberList } from './assignment.ts';
@@ -38,9 +39,11 @@ import {
   serviceRelease,
   tally,
 } from './messages/reports.ts';
+import { sealedSecretSchema, taskStatusSchema } from './messages/snapshots.ts';
 import type { ServiceTraffic, TrafficQuery } from './messages/traffic.ts';
 import { isPublicKey, isSealedSecrets, isWrappedKey, maxSecrets } from './secrets/format.ts';
 import { isPeerCertificate, isSite } from './site.ts';
+import { isSnapshotTask } from './snapshots/format.ts';
 
 export { buildIdSchema, buildOrderSchema, buildRequestSchema } from './messages/builds.ts';
 export { partNameSchema, progressSchema, runIdSchema, secretNameSchema, serviceNameSchema } from './messages/fields.ts';
@@ -321,6 +324,25 @@ export const instanceCommands = {
   /** Starts no program of root while the run lasts, so the leader may ask often. */
   run: { request: z.object({ id: runIdSchema }), result: runStatus, timeoutMs: 30_000, readOnly: true },
   /**
+   * Starts a task at most once for each `id`, also for a service that the host has never seen. It needs no host hold.
+   * A 'swap' fails unless the service is stopped, and throws 'unavailable' while one of its processes has not ended.
+   */
+  startSnapshotTask: {
+    request: z.object({ epoch: count, id: runIdSchema, task: z.custom<SnapshotTask>(isSnapshotTask, 'a task') }),
+    result: z.null(),
+    timeoutMs: 120_000,
+  },
+  /** Tells a task to end. One that has not started never will. */
+  stopSnapshotTask: { request: z.object({ epoch: count, id: runIdSchema }), result: z.null(), timeoutMs: 120_000 },
+  /** Starts no program of root while the task lasts. `statusOfTask` narrows the result. */
+  snapshotTask: { request: z.object({ id: runIdSchema }), result: taskStatusSchema, timeoutMs: 30_000, readOnly: true },
+  /** Returns the data key of a repository's keys, encrypted for another host. Throws 'refused' if this host has none. */
+  shareSnapshotKeys: {
+    request: z.object({ epoch: count, keys: sealedSecretSchema, publicKey }),
+    result: z.object({ key: z.custom<string>(isWrappedKey) }),
+    timeoutMs: 30_000,
+  },
+  /**
    * Lets one client run this build on the host. `secrets` is a stored revision, or '' if the recipe lists no secret.
    * It needs no host hold.
    */
@@ -364,7 +386,7 @@ export type InstanceCommands = {
 
 /** The commands that need the host's private key, as the daemon passes them on after it has checked the epoch. */
 export type SecretCommands = {
-  [C in 'hostKey' | 'storeSecrets' | 'shareSecrets']: Admitted<C>;
+  [C in 'hostKey' | 'storeSecrets' | 'shareSecrets' | 'shareSnapshotKeys']: Admitted<C>;
 };
 /** The same for the commands that change the proxy. */
 export type SiteCommands = { [C in 'site' | 'shareCertificates' | 'peerCertificate']: Admitted<C> };

@@ -7,6 +7,7 @@ import type { ProxySettings } from '../ports/proxy.ts';
 import type { MemberStatus } from '../ports/quorum.ts';
 import type { Adoption, JobKind, SiteSummary, Slot } from '../ports/services.ts';
 import type { SmokeState } from '../ports/smoke.ts';
+import type { SnapshotTask, TaskStatus } from '../ports/snapshots.ts';
 import type { Outcomes, Tally } from '../ports/traffic.ts';
 import type {
   HostFacts,
@@ -31,6 +32,10 @@ type Judged = { before?: Tally };
 export type RunRequest =
   | { verb: 'start-run'; id: string; schedule: string; timeoutMs: number }
   | { verb: 'start-one-off' | 'stop-run'; id: string };
+
+export type SnapshotTaskRequest =
+  | { verb: 'start-snapshot-task'; id: string; task: SnapshotTask }
+  | { verb: 'stop-snapshot-task'; id: string };
 
 export type BuildCommand =
   | {
@@ -74,6 +79,7 @@ export type HostRequest =
   | { verb: 'floor'; below: string }
   | RunRequest
   | BuildCommand
+  | SnapshotTaskRequest
   | { verb: 'remove'; keepData?: boolean };
 
 /** The daemon's latest health check of a release on trial. The guard reads it as untrusted data. */
@@ -258,6 +264,8 @@ export interface ServiceHost {
   logs(query: LogQuery): Promise<LogPage>;
   job(name: string, updateId: string, kind: JobKind): Promise<JobStatus>;
   run(name: string, id: string): Promise<RunStatus>;
+  /** Default: this host has no tasks. */
+  snapshotTask?(name: string, id: string): Promise<TaskStatus>;
   /** Where a one-off command that has started waits for its arguments and streams. Default: this host runs none. */
   runSocket?(name: string, id: string): string;
   /** Where a build that has started waits for one connection (build-protocol.ts). Default: this host builds nothing. */

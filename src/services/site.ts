@@ -10,11 +10,11 @@ export const forwardToMax = 4;
 export const acceptFromMax = 1_000;
 export const chainBytesMax = 16 * 1024;
 
-const listOf =
+export const listOf =
   (max: number, check: Check): Check =>
   (value) =>
     Array.isArray(value) && value.length <= max && value.every(check);
-const shaped =
+export const shaped =
   (fields: Record<string, Check>): Check =>
   (value) =>
     isRecord(value) && Object.entries(fields).every(([name, check]) => check(value[name]));
@@ -31,6 +31,13 @@ const isChain: Check = (value) =>
   value.length <= chainBytesMax &&
   /^(-----BEGIN CERTIFICATE-----\n[A-Za-z0-9+/=\n]+-----END CERTIFICATE-----\n)+$/.test(value);
 
+export const isSealedCertificate = shaped({
+  domain: isDomain,
+  id: matches(/^[0-9a-f]{64}$/),
+  chain: isChain,
+  key: isSealedSecret,
+});
+
 /** During a deployment, a site has the domains of before and after. */
 const perDomain = (check: Check): Check => listOf(2 * domainsMax, check);
 
@@ -46,9 +53,7 @@ const siteFields: Record<keyof Site, Check> = {
     }),
   ),
   acceptFrom: listOf(acceptFromMax, isNodeId),
-  certificates: perDomain(
-    shaped({ domain: isDomain, id: matches(/^[0-9a-f]{64}$/), chain: isChain, key: isSealedSecret }),
-  ),
+  certificates: perDomain(isSealedCertificate),
   challenges: perDomain(shaped({ domain: isDomain, thumbprint: isThumbprint })),
   maintenance: (value) => value === undefined || shaped({ message: isMaintenanceMessage })(value),
 };

@@ -266,6 +266,10 @@ class FakeHost {
         if (this.runs.get(id)?.state === 'running') this.runs.set(id, { state: 'failed', why: 'stopped' });
       },
       run: ({ id }) => this.runs.get(id) ?? { state: 'none', why: '' },
+      startSnapshotTask: () => null,
+      stopSnapshotTask: () => null,
+      snapshotTask: () => ({ state: 'none' }),
+      shareSnapshotKeys: ({ keys }) => ({ key: keys.keys[this.publicKey] }),
       prepareBuild: ({ order, secrets }) => this.builds.set(order.id, { order, secrets }),
       buildResult: ({ id }) => {
         const { release, notes } = this.builds.get(id) ?? {};

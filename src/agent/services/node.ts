@@ -57,10 +57,11 @@ import type { RequestPage } from './page-request.ts';
 import { describeRotation } from './rotation.ts';
 import { createSmokeTests } from './smoke.ts';
 import { createTrafficRecorder, type RecorderDeps, type TrafficRecorder } from './traffic.ts';
-import { createUnheldCommands } from './unheld-commands.ts';
+import { createUnheldCommands, type SnapshotSupport } from './unheld-commands.ts';
 
 export interface ServiceNodeDeps
   extends CommandDeps,
+    SnapshotSupport,
     Omit<MonitorDeps, 'onChange'>,
     Pick<RecorderDeps, 'trafficFile' | 'onRequest'> {
   /** The base directory of claudecluster itself. */

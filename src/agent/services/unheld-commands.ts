@@ -5,8 +5,13 @@ import { refuseStaleEpoch } from '../../guard/epoch.ts';
 import type { SecretCommands, SiteCommands } from '../../services/messages.ts';
 import { type BuildOrders, type CommandDeps, type CommandParts, createFences, type Handlers } from './commands.ts';
 
+export interface SnapshotSupport {
+  /** Throws ClusterError 'refused' if the host's package is too old for snapshots. Default: it is not. */
+  requireSnapshots?(): void;
+}
+
 export function createUnheldCommands(
-  deps: CommandDeps,
+  deps: CommandDeps & SnapshotSupport,
   { announced, monitorOf }: Pick<CommandParts, 'announced' | 'monitorOf'>,
 ): Handlers<
   | 'startJob'
@@ -15,6 +20,9 @@ export function createUnheldCommands(
   | 'startRun'
   | 'stopRun'
   | 'run'
+  | 'startSnapshotTask'
+  | 'stopSnapshotTask'
+  | 'snapshotTask'
   | 'prepareBuild'
   | 'buildResult'
   | 'member'
@@ -66,6 +74,24 @@ export function createUnheldCommands(
       return null;
     },
     run: (service, { id }) => host.run(service, id),
+    async startSnapshotTask(service, { epoch, id, task }) {
+      deps.requireSnapshots?.();
+      await admit(epoch);
+      await host.request(service, { verb: 'start-snapshot-task', id, task });
+      return null;
+    },
+    async stopSnapshotTask(service, { epoch, id }) {
+      deps.requireSnapshots?.();
+      refuseStaleEpoch(own, epoch, nodeId);
+      await host.request(service, { verb: 'stop-snapshot-task', id });
+      return null;
+    },
+    snapshotTask: async (service, { id }) => (await host.snapshotTask?.(service, id)) ?? { state: 'none' },
+    async shareSnapshotKeys(service, { epoch, keys, publicKey }) {
+      deps.requireSnapshots?.();
+      await admit(epoch);
+      return host.secrets(service, 'shareSnapshotKeys', { keys, publicKey });
+    },
     async prepareBuild(service, { epoch, order, secrets }) {
       await admit(epoch);
       await builds().prepare(service, order, secrets);

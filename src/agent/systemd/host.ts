@@ -21,9 +21,11 @@ import { recordedReplicas } from '../../guard/service/replicas.ts';
 import { readRunStatus } from '../../guard/service/runs.ts';
 import { otherSlot, readBeside } from '../../guard/service/slots.ts';
 import { describeExit } from '../../guard/service/start.ts';
+import { readTaskStatus } from '../../guard/snapshots/marks.ts';
 import type { Clock } from '../../ports/clock.ts';
 import { defaultProxySettings, type ProxySettings } from '../../ports/proxy.ts';
 import type { Slot } from '../../ports/services.ts';
+import type { TaskStatus } from '../../ports/snapshots.ts';
 import { readDiskSpace } from '../../release/disk-space.ts';
 import { discard, emptyTrash } from '../../release/trash.ts';
 import { createServiceInbox } from '../../services/base-directory.ts';
@@ -213,13 +215,16 @@ export function createSystemdHost(deps: SystemdHostDeps): ServiceHost {
       if (known !== null) return known;
       return isRunActive(of(name), id) ? { state: 'running', why: '' } : send<RunStatus>(of(name), { verb: 'run', id });
     },
+    snapshotTask: async (name, id) =>
+      readTaskStatus({ ...of(name), bootId }, id, clock.nowMs()) ??
+      send<TaskStatus>(of(name), { verb: 'snapshot-task', id }),
     runSocket: (name, id) => streamSocket(of(name), id),
     buildSocket: (name, id) => streamSocket(of(name), id),
     buildEnd: (name, id) => readBuildEnd(of(name), id),
     secrets(name, verb, request) {
       // Root refuses other fields, such as the caller's epoch.
-      const { sealed, publicKey } = request as Record<string, unknown>;
-      return send(of(name), { verb, sealed, publicKey } as QueueRequest);
+      const { sealed, keys, publicKey } = request as Record<string, unknown>;
+      return send(of(name), { verb, sealed, keys, publicKey } as QueueRequest);
     },
   };
   return withAdoptedUnits(packaged, host, (name, request) => send(of(name), request));

@@ -57,6 +57,7 @@ const servicesContract = 2;
 const listsContract = 3;
 const runsContract = 3;
 const buildsContract = 3;
+const snapshotsContract = 4;
 
 export function composeServices(
   { config, bundle, clock, logger, tls, proto }: NodeContext,
@@ -100,6 +101,7 @@ export function composeServices(
     own,
     releases,
     builds,
+    requireSnapshots: () => requireContract(config, snapshotsContract, 'snapshots'),
     probe: probeLoopback,
     isPortOpen,
     requestPage: requestLoopbackPage,

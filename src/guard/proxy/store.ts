@@ -60,7 +60,7 @@ function readStored(paths: ProxyPaths, name: string): { site: StoredSite; isInta
   return isSite(site) && Array.isArray(site.missing) ? { site, isIntact: storedText(site) === text } : null;
 }
 
-const openStored = (paths: ProxyPaths, name: string): OpenedCertificate[] =>
+export const openStored = (paths: ProxyPaths, name: string): OpenedCertificate[] =>
   (readStored(paths, name)?.site.certificates ?? []).flatMap((one) => openCertificate(paths, name, one) ?? []);
 
 /** Writes the record and the PEM files of a stored site, and leaves out what is damaged. */

@@ -11,12 +11,14 @@ import type { SecretCommands, SiteCommands } from '../../services/messages.ts';
 import {
   isPublicKey,
   isRevision,
+  isSealedSecret,
   isSealedSecrets,
   isSecretName,
   maxSealedBytes,
 } from '../../services/secrets/format.ts';
 import type { HostRequest } from '../../services/service-host.ts';
 import { isPeerCertificate, isSite } from '../../services/site.ts';
+import { isSnapshotTask } from '../../services/snapshots/format.ts';
 import { parseFields, requestBytesMax, requestFields } from '../commands/helper-request.ts';
 
 type Commands = SecretCommands & SiteCommands;
@@ -34,6 +36,7 @@ export type QueueRequest =
   | { verb: 'data' }
   | { verb: 'prepare-checks'; release: string }
   | { verb: 'run'; id: string }
+  | { verb: 'snapshot-task'; id: string }
   | { verb: 'job'; updateId: string; kind: JobKind };
 
 /** 40 certificates with their keys, and the names of 1,000 nodes. */
@@ -70,6 +73,8 @@ const fieldsOfChange: { [V in HostRequest['verb']]: readonly FieldOf<V>[] } = {
   'stop-run': ['id'],
   'start-build': ['id', 'secrets', 'names', 'timeoutMs'],
   'stop-build': ['id'],
+  'start-snapshot-task': ['id', 'task'],
+  'stop-snapshot-task': ['id'],
 };
 export const fieldsOfVerb: Record<Verb, readonly string[]> = {
   ...fieldsOfChange,
@@ -78,6 +83,7 @@ export const fieldsOfVerb: Record<Verb, readonly string[]> = {
   'prepare-checks': ['release'],
   job: ['updateId', 'kind'],
   run: ['id'],
+  'snapshot-task': ['id'],
   proxy: [],
   site: ['site'],
   shareCertificates: ['publicKey'],
@@ -85,6 +91,7 @@ export const fieldsOfVerb: Record<Verb, readonly string[]> = {
   hostKey: [],
   storeSecrets: ['sealed'],
   shareSecrets: ['sealed', 'publicKey'],
+  shareSnapshotKeys: ['keys', 'publicKey'],
 };
 const optionalFields: Partial<typeof fieldsOfVerb> = {
   activate: ['secrets', 'beside', 'judge', 'before', 'usual'],
@@ -111,6 +118,8 @@ const fields = {
   names: (value: unknown) => Array.isArray(value) && value.every(isSecretName),
   sealed: isSealedSecrets,
   publicKey: isPublicKey,
+  keys: isSealedSecret,
+  task: isSnapshotTask,
   site: isSite,
   peer: isPeerCertificate,
   beside: requestFields.incarnation,

@@ -23,6 +23,7 @@
 import type { Disk } from '../../base/files.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { HealthCheckSpec, ServiceSpec, Slot } from '../../ports/services.ts';
+import type { SnapshotTask } from '../../ports/snapshots.ts';
 import type { HostFacts, JobStatus } from '../../services/messages.ts';
 import type { Counters, Upstream } from '../../services/service-host.ts';
 
@@ -88,6 +89,21 @@ export interface BuildRunner {
   /** Returns when `ServiceHost.buildSocket` accepts a connection. The base directory exists. */
   start(build: BuildPlan): Promise<void>;
   stop(id: string): Promise<void>;
+}
+
+export interface SnapshotPlan {
+  id: string;
+  /** Its keys are sealed, and still must not reach a disk. */
+  task: SnapshotTask;
+}
+
+/** Runs `conductTask` (../snapshots/) outside the queue, many at once. The promises reject with ClusterError or errno errors. */
+export interface SnapshotRunner {
+  start(plan: SnapshotPlan): Promise<void>;
+  /** Aborts the conductor's signal. It does not wait for the end. */
+  stop(id: string): Promise<void>;
+  /** True from `start` until the conductor has ended. */
+  isRunning(id: string): Promise<boolean>;
 }
 
 export interface Route {
@@ -167,6 +183,8 @@ export interface ServiceUnit {
   runs?: RunRunner;
   /** Default: builds are refused. */
   builds?: BuildRunner;
+  /** Default: snapshots are refused. */
+  snapshots?: SnapshotRunner;
 }
 
 /** The slow operations on a service's releases. All throw ClusterError. */

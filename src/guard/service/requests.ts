@@ -24,6 +24,8 @@ import {
 } from '../commands/context.ts';
 import { rollback } from '../commands/rollback.ts';
 import { refuseStaleEpoch } from '../epoch.ts';
+import { releasesOfTasks } from '../snapshots/marks.ts';
+import { applySnapshotRequest, endTasksBeforeRemoval, mayMeetSwap, requireNoRestore } from '../snapshots/requests.ts';
 import { unmarkDamaged } from '../trial/release-integrity.ts';
 import { openTrial, readInstalled } from '../trial/trial-view.ts';
 import { applyBuildCommand } from './builds.ts';
@@ -85,6 +87,8 @@ const actions: Record<HostRequest['verb'], string> = {
   'stop-beside': 'stop a process of',
   'start-build': 'start a build of',
   'stop-build': 'stop a build of',
+  'start-snapshot-task': 'work on the snapshots of',
+  'stop-snapshot-task': 'stop the work on the snapshots of',
   'start-job': 'start a command of',
   'stop-job': 'stop a command of',
   'start-run': 'start a command of',
@@ -103,6 +107,9 @@ export async function applyRequest(deps: ServiceGuardDeps, request: HostRequest)
     if (request.verb === 'floor') return raiseFloor(deps, request.below);
     if (request.verb === 'assign') return await assign(deps, request);
     if (request.verb === 'start-build' || request.verb === 'stop-build') return await applyBuildCommand(deps, request);
+    if (request.verb === 'start-snapshot-task' || request.verb === 'stop-snapshot-task')
+      return await applySnapshotRequest(deps, request);
+    if (mayMeetSwap(deps, request)) await requireNoRestore(deps);
     if ('id' in request) return await applyRunRequest(deps, request);
     requireUpdateId(request.updateId);
     if (request.verb === 'start-job' || request.verb === 'stop-job') {
@@ -140,7 +147,7 @@ async function prune(deps: ServiceGuardDeps, ...protect: string[]): Promise<unkn
   // After a rollback, a replica may still finish its task in the release that failed.
   const users = [unfinishedJob(deps), ...unfinishedRuns(deps), ...readReplicas(deps).values()];
   const inUse = [...users, ...versionsInSlots(deps)].flatMap((one) => one?.release ?? []);
-  return deps.releases.prune([emptyRelease, ...protect, ...inUse]);
+  return deps.releases.prune([emptyRelease, ...protect, ...inUse, ...releasesOfTasks(deps)]);
 }
 
 /**
@@ -393,6 +400,7 @@ async function remove(deps: ServiceGuardDeps, keepData: boolean): Promise<void> 
       next: `claudecluster services remove ${deps.service}`,
     });
   }
+  await endTasksBeforeRemoval(deps);
   await requireNoJob(deps);
   await endAllRuns(deps);
   await deps.releases.removeAll(keepData);

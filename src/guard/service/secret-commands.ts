@@ -1,4 +1,5 @@
 /** The commands that need the host's private key. No result or error contains a value. */
+
 import { ClusterError } from '../../errors.ts';
 import type { SealedSecrets } from '../../ports/services.ts';
 import { createServiceBase } from '../../services/base-directory.ts';
@@ -7,6 +8,7 @@ import { isPublicKey, isSealedSecrets } from '../../services/secrets/format.ts';
 import { ensureHostKey } from '../../services/secrets/host-key.ts';
 import { openKnown, readRevision, writeRevision } from '../../services/secrets/revisions.ts';
 import { wrapKey } from '../../services/secrets/seal.ts';
+import { openRepositoryKeys } from '../../services/snapshots/open-keys.ts';
 import { readRevisions } from './files.ts';
 import { unfinishedJob } from './jobs.ts';
 import type { ServiceGuardDeps } from './ports.ts';
@@ -22,6 +24,9 @@ type Handlers = {
 const handlers: Handlers = {
   hostKey: ({ keyFile }) => ({ publicKey: ensureHostKey(keyFile).publicKey }),
   storeSecrets: (deps, { sealed }) => ({ missing: store(deps, requireSealed(sealed)) }),
+  shareSnapshotKeys: (deps, { keys, publicKey }) => ({
+    key: wrapKey(openRepositoryKeys(deps, keys).dataKey, publicKey),
+  }),
   shareSecrets(deps, { sealed, publicKey }) {
     if (!isPublicKey(publicKey)) throw new ClusterError('usage', 'invalid host key');
     const known = openKnown(deps, requireSealed(sealed).secrets);

@@ -22,6 +22,7 @@ import { applyRequest } from '../../guard/service/requests.ts';
 import { runStatus } from '../../guard/service/runs.ts';
 import { applySecretCommand } from '../../guard/service/secret-commands.ts';
 import { readBeside } from '../../guard/service/slots.ts';
+import { snapshotTaskStatus } from '../../guard/snapshots/requests.ts';
 import { openTrial } from '../../guard/trial/trial-view.ts';
 import { removeStale } from '../../release/cleanup.ts';
 import { incomingFiles } from '../../release/incoming.ts';
@@ -122,9 +123,12 @@ async function work(guard: SystemdGuard, request: QueueRequest): Promise<object>
       return jobStatus(guard, deploymentJob(request.updateId, request.kind));
     case 'run':
       return runStatus(guard, request.id);
+    case 'snapshot-task':
+      return snapshotTaskStatus(guard, request.id);
     case 'hostKey':
     case 'storeSecrets':
     case 'shareSecrets':
+    case 'shareSnapshotKeys':
       return applySecretCommand(guard, request.verb, request);
     case 'site':
     case 'shareCertificates':

@@ -1,4 +1,5 @@
 /** The daemon's ServiceHost on a node without systemd. It reads files, and sends changes to the service supervisor. */
+
 import { freemem } from 'node:os';
 import { resolve } from 'node:path';
 import { readBootId } from '../../base/boot.ts';
@@ -13,6 +14,7 @@ import { readSite } from '../../guard/proxy/files.ts';
 import { readProcess, writeNote } from '../../guard/service/files.ts';
 import { readReplicas } from '../../guard/service/replicas.ts';
 import { readBeside } from '../../guard/service/slots.ts';
+import { readTaskStatus } from '../../guard/snapshots/marks.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Logger } from '../../ports/logger.ts';
 import { defaultProxySettings } from '../../ports/proxy.ts';
@@ -116,6 +118,9 @@ export function createSupervisedHost(deps: SupervisedHostDeps): ServiceHost {
     job: async (service, updateId, kind) =>
       JSON.parse(await ask({ cmd: 'job', service, updateId, kind }, requestTimeoutMs)),
     run: async (service, id) => JSON.parse(await ask({ cmd: 'run', service, id }, requestTimeoutMs)),
+    snapshotTask: async (service, id) =>
+      readTaskStatus({ base: pathsOf(service).base, bootId }, id, clock.nowMs()) ??
+      JSON.parse(await ask({ cmd: 'snapshot-task', service, id }, requestTimeoutMs)),
     runSocket: (name, id) => runSocket(pathsOf(name).base, id),
     buildSocket: (name, id) => runSocket(pathsOf(name).base, id),
     buildEnd: (name, id) => readBuildEnd(pathsOf(name).base, id),

@@ -24,7 +24,12 @@ export const messageSchema = z.discriminatedUnion('cmd', [
   z.object({ cmd: z.literal('quorum'), service, request: z.custom<QuorumRequest>(isQuorumRequest) }),
   z.object({ cmd: z.literal('job'), service, updateId: z.string(), kind }),
   z.object({ cmd: z.literal('run'), service, id: runIdSchema }),
-  z.object({ cmd: z.enum(['hostKey', 'storeSecrets', 'shareSecrets']), service, request: z.custom<object>() }),
+  z.object({ cmd: z.literal('snapshot-task'), service, id: runIdSchema }),
+  z.object({
+    cmd: z.enum(['hostKey', 'storeSecrets', 'shareSecrets', 'shareSnapshotKeys']),
+    service,
+    request: z.custom<object>(),
+  }),
   // The proxy's store validates these.
   z.object({ cmd: z.enum(['site', 'shareCertificates', 'peerCertificate']), service, request: z.looseObject({}) }),
 ]);

@@ -18,6 +18,7 @@ import { recordedSlots } from '../../guard/service/slots.ts';
 import { afterExit } from '../../guard/service/start.ts';
 import { tryRouting } from '../../guard/service/traffic.ts';
 import { watchTrial } from '../../guard/service/watch.ts';
+import { snapshotTaskStatus } from '../../guard/snapshots/requests.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Logger } from '../../ports/logger.ts';
 import type { Slot } from '../../ports/services.ts';
@@ -178,7 +179,13 @@ export function createSupervisedService(deps: ServiceDeps, service: string): Sup
     if (message.cmd === 'job')
       return JSON.stringify(await jobStatus(guard, deploymentJob(message.updateId, message.kind)));
     if (message.cmd === 'run') return JSON.stringify(await runStatus(guard, message.id));
-    if (message.cmd === 'hostKey' || message.cmd === 'storeSecrets' || message.cmd === 'shareSecrets')
+    if (message.cmd === 'snapshot-task') return JSON.stringify(await snapshotTaskStatus(guard, message.id));
+    if (
+      message.cmd === 'hostKey' ||
+      message.cmd === 'storeSecrets' ||
+      message.cmd === 'shareSecrets' ||
+      message.cmd === 'shareSnapshotKeys'
+    )
       return JSON.stringify(applySecretCommand(guard, message.cmd, message.request));
     if (message.cmd !== 'request') return changeSite(message.cmd, message.request);
     keep = message.keepReleases;

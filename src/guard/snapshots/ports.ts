@@ -1,0 +1,47 @@
+/**
+ * The tasks of snapshots on a host. Root and the service supervisor share this folder, and provide what this file lists.
+ * - requests.ts, marks.ts: the request queue starts a task at most once, and the daemon reads its state
+ * - conduct.ts: the conductor runs one task outside the queue, with its lock, limits and result
+ * - tasks.ts: the steps of each task
+ * - meta.ts, import-release.ts: the parts of a snapshot that the conductor itself writes and reads
+ * - aside.ts: restored and replaced state directories
+ */
+import type { Disk } from '../../base/files.ts';
+import type { Clock } from '../../ports/clock.ts';
+import type { Variables } from '../../services/environment.ts';
+import type { RunStep } from '../../services/snapshots/steps.ts';
+import type { ProxyPaths } from '../proxy/files.ts';
+import type { InstanceFiles } from '../service/ports.ts';
+
+export interface ConductorDeps extends InstanceFiles {
+  service: string;
+  clock: Clock;
+  /** The daemon must be able to read the files that it creates. */
+  disk: Disk;
+  keyFile: string;
+  envFile: string;
+  proxy: ProxyPaths;
+  /** The real path of the state directory. The conductor creates a missing one. */
+  state: string;
+  /**
+   * This service's private directory in the same mount as `state`, which outlives the service. The conductor creates it.
+   * `work/` has the directories of the steps and is deleted before and after each task but 'list' and 'describe'.
+   */
+  store: string;
+  /** Where the conductor writes `meta/` for the time of an upload. Its parent is private, and best on a tmpfs. */
+  metaDir: string;
+  /** PATH and `nodeVariables`. */
+  variables: Variables;
+  /** Default: see `readDiskSpace`. */
+  reserveBytes?: number | undefined;
+  /** `bytesMax` and `share` of `AssembleOptions`, and the scope of `ensureCopy`. */
+  imports: { bytesMax: number; share: boolean; copies: 'writable' | 'release' };
+  /** The link text of /proc/PID/ns/net for the host's own network. */
+  hostNetwork: string;
+  /** The `env` of an order has the conductor's paths of `state` and `release`. */
+  runStep: RunStep;
+  /** Gives an unpacked state directory to the service's user, without following links. Default: it has that owner. */
+  handOver?(dir: string): Promise<void>;
+  /** Both wait, and do nothing for a service without a database. `start` precedes a dump, and `stop` a swap. */
+  database: { start(): Promise<void>; stop(): Promise<void> };
+}

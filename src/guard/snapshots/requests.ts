@@ -1,0 +1,120 @@
+/** Starts and stops the tasks of snapshots. All functions run in the service's request queue. */
+import { ClusterError } from '../../errors.ts';
+import type { TaskStatus } from '../../ports/snapshots.ts';
+import { createServiceBase, emptyRelease } from '../../services/base-directory.ts';
+import type { HostRequest, SnapshotTaskRequest } from '../../services/service-host.ts';
+import { isStopped, readProcess } from '../service/files.ts';
+import { lostResult, unfinishedJob } from '../service/jobs.ts';
+import type { ServiceGuardDeps, SnapshotRunner } from '../service/ports.ts';
+import { readReplicas } from '../service/replicas.ts';
+import { endAllRuns } from '../service/runs.ts';
+import { readSlots } from '../service/slots.ts';
+import { openTrial, readInstalled } from '../trial/trial-view.ts';
+import { afterTask, failureOf, readMark, readTaskStatus, unfinishedTasks, writeMark, writeProgress } from './marks.ts';
+
+const endMs = 30_000;
+/** These give way to a swap and to the removal of the service. */
+const routine = ['save', 'test'];
+
+function runnerOf({ unit, service }: ServiceGuardDeps): SnapshotRunner {
+  if (unit.snapshots !== undefined) return unit.snapshots;
+  throw new ClusterError('refused', `this host cannot take snapshots of ${service}`);
+}
+
+/** Records a task that has neither a result nor a conductor as unknown. Throws ClusterError. */
+export async function snapshotTaskStatus(deps: ServiceGuardDeps, id: string): Promise<TaskStatus> {
+  const read = (): TaskStatus | null => readTaskStatus(deps, id, deps.clock.nowMs());
+  const mark = readMark(deps, id);
+  if (mark === null) return { state: 'none' };
+  if (!mark.fields.status && (await runnerOf(deps).isRunning(id))) return read() ?? { state: 'running' };
+  const lost = { state: 'unknown', why: lostResult(deps, mark).why, next: 'try again' } as const;
+  afterTask(deps, id, lost);
+  return read() ?? lost;
+}
+
+/** Throws ClusterError 'unavailable' while a swap must wait for a process, errno errors, and those of the runner. */
+export async function applySnapshotRequest(deps: ServiceGuardDeps, request: SnapshotTaskRequest): Promise<void> {
+  const { id } = request;
+  const runner = runnerOf(deps);
+  createServiceBase(deps.base, deps.disk);
+  const { state } = await snapshotTaskStatus(deps, id);
+  const fail = (why: string): void => writeMark(deps, id, { status: failureOf(`not started: ${why}`) });
+  if (request.verb === 'stop-snapshot-task' && state === 'running') return runner.stop(id);
+  if (state !== 'none') return;
+  // The mark keeps a late request from starting the task.
+  if (request.verb === 'stop-snapshot-task') return fail('it was cancelled');
+  const { task } = request;
+  if (task.does === 'swap') {
+    const isDown = isStopped(deps.base) || readInstalled(deps.base) === emptyRelease;
+    if (!isDown || openTrial(deps.base) !== null) return fail(`${deps.service} is not stopped on this host`);
+    await endUsersOfData(deps);
+  }
+  writeMark(deps, id, { does: task.does, bootId: deps.bootId });
+  writeProgress(deps, id, { step: 'starting' });
+  await runner.start({ id, task }).catch(async (thrown: unknown) => {
+    // A service manager may have accepted a start that timed out.
+    if (!(await runner.isRunning(id))) afterTask(deps, id, failureOf(thrown));
+  });
+}
+
+async function runningTasks(deps: ServiceGuardDeps, kinds: unknown[]): Promise<string[]> {
+  const ids: string[] = [];
+  for (const { id, fields } of unfinishedTasks(deps))
+    if (kinds.includes(fields.does) && (await snapshotTaskStatus(deps, id)).state === 'running') ids.push(id);
+  return ids;
+}
+
+async function awaitEnd({ clock, service }: ServiceGuardDeps, what: string, runs: () => Promise<boolean>) {
+  const untilMs = clock.nowMs() + endMs;
+  while (await runs()) {
+    if (clock.nowMs() >= untilMs)
+      throw new ClusterError('unavailable', `${what} of ${service} has not ended yet`, { next: 'try again' });
+    await clock.sleep(100);
+  }
+}
+
+async function endRoutineTasks(deps: ServiceGuardDeps): Promise<void> {
+  for (const id of await runningTasks(deps, routine)) await runnerOf(deps).stop(id);
+  await awaitEnd(deps, 'a snapshot', async () => (await runningTasks(deps, routine)).length > 0);
+}
+
+async function endUsersOfData(deps: ServiceGuardDeps): Promise<void> {
+  const { unit } = deps;
+  const job = unfinishedJob(deps)?.id ?? '';
+  const hasJob = async (): Promise<boolean> => job !== '' && (await unit.jobs?.isRunning(job)) === true;
+  if (await hasJob()) await unit.jobs?.stop(job);
+  await endAllRuns(deps);
+  await endRoutineTasks(deps);
+  await awaitEnd(deps, 'a process', async () => {
+    await unit.refresh?.().catch(() => {});
+    const records = [readProcess(deps), ...readReplicas(deps).values(), ...readSlots(deps).values()];
+    return records.some((one) => one?.state === 'running') || hasJob();
+  });
+}
+
+const usesData: HostRequest['verb'][] = [
+  'activate',
+  'start',
+  'restart',
+  'start-beside',
+  'start-job',
+  'start-run',
+  'start-one-off',
+];
+
+/** Whether `requireNoRestore` must precede this request. */
+export const mayMeetSwap = (deps: ServiceGuardDeps, { verb }: HostRequest): boolean =>
+  deps.unit.snapshots !== undefined && usesData.includes(verb);
+
+/** Throws ClusterError 'unavailable' while one of these tasks runs. */
+export async function requireNoRestore(deps: ServiceGuardDeps, kinds = ['swap']): Promise<void> {
+  if ((await runningTasks(deps, kinds)).length === 0) return;
+  const next = 'try again when the restore has ended';
+  throw new ClusterError('unavailable', `${deps.service} is being restored on this host`, { next });
+}
+
+/** A service that is being restored on a new host looks like a leftover. Throws ClusterError 'unavailable'. */
+export async function endTasksBeforeRemoval(deps: ServiceGuardDeps): Promise<void> {
+  await requireNoRestore(deps, ['open', 'list', 'describe', 'fetch', 'swap', 'discard']);
+  await endRoutineTasks(deps);
+}

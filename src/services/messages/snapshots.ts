@@ -1,0 +1,103 @@
+/** The schemas of a host's answers in ports/snapshots.ts. They repeat what a repository says, so nothing is trusted. */
+import { z } from 'zod';
+import type { SealedCertificate } from '../../ports/proxy.ts';
+import type { SealedSecret } from '../../ports/services.ts';
+import { snapshotReasons, type TaskResults, type TaskStatus } from '../../ports/snapshots.ts';
+import { isFloor } from '../../release/floor.ts';
+import { domainsMax, isDomain, specPatterns } from '../../release/service-spec.ts';
+import { isSealedSecret, maxSecrets } from '../secrets/format.ts';
+import { isSealedCertificate } from '../site.ts';
+import { listedSnapshotsMax, sqliteFilesMax } from '../snapshots/format.ts';
+import { amount, clipped, count, hash, partNameSchema, secretNameSchema, sentence, word } from './fields.ts';
+import { serviceRelease } from './reports.ts';
+
+export const sealedSecretSchema = z.custom<SealedSecret>(isSealedSecret, 'an encrypted value');
+
+const nodeId = z.string().regex(specPatterns.nodeId);
+const domains = z.array(z.string().refine(isDomain)).max(2 * domainsMax);
+const notes = z.array(sentence).transform((all) => all.slice(0, 20));
+const version = word.exactOptional();
+const labels = z.record(z.string().regex(specPatterns.labelKey), z.string().regex(specPatterns.labelValue));
+
+const snapshot = z.object({
+  id: hash,
+  at: z.iso.datetime({ offset: true }).max(40),
+  cluster: word,
+  nodeId,
+  reason: z.enum(snapshotReasons),
+  version: word,
+  bytes: count,
+});
+
+const contents = z.object({
+  v: z.literal(1),
+  service: word,
+  release: serviceRelease
+    .pick({ version: true, spec: true })
+    .extend({ virtualenv: z.literal(true).exactOptional() })
+    .nullable(),
+  platform: z.object({ arch: word, node: version, python: version, libc: version }),
+  settings: z.object({
+    hosts: z.object({
+      names: z.array(nodeId).max(2_000),
+      roles: z.array(z.enum(['voter', 'worker'])).max(2),
+      labels: z.array(labels).max(1_000).exactOptional(),
+      byData: z.literal(true).exactOptional(),
+    }),
+    domains,
+    ownCertificates: domains,
+    floor: z.string().refine(isFloor).exactOptional(),
+    blocked: z.array(hash).max(10_000),
+    pausedSchedules: z.array(partNameSchema).max(1_000),
+    at: word,
+    keep: z.object({ daily: count, weekly: count, monthly: count, days: count }),
+  }),
+  secrets: z.array(secretNameSchema).max(maxSecrets),
+  variables: z.array(word).max(10_000),
+  dumps: z.object({
+    sqlite: z.array(clipped(4096)).max(sqliteFilesMax),
+    postgres: z.object({ major: count, bytes: count }).exactOptional(),
+  }),
+});
+
+const results: { [Does in keyof TaskResults]: z.ZodType<TaskResults[Does]> } = {
+  open: z.object({ created: z.boolean() }),
+  test: z.object({ snapshot, started: z.boolean(), why: sentence }),
+  save: z.object({ snapshot, notes }),
+  list: z.object({ snapshots: z.array(snapshot).max(listedSnapshotsMax) }),
+  describe: z.object({ contents, neededBytes: count, spareBytes: count }),
+  fetch: z.object({
+    secrets: z.array(sealedSecretSchema).max(maxSecrets),
+    certificates: z.array(z.custom<SealedCertificate>(isSealedCertificate)).max(2 * domainsMax),
+    notes,
+  }),
+  swap: z.object({ path: sentence.nullable() }),
+  discard: z.strictObject({}),
+};
+
+const invalidResult = {
+  state: 'failed',
+  why: 'the host returned an invalid result',
+  next: 'the snapshot may be damaged, or from a newer claudecluster: update the cluster, or choose another snapshot',
+} as const;
+
+/** An invalid result is a failure, because the host would repeat it forever. */
+export const taskStatusSchema: z.ZodType<TaskStatus> = z.union([
+  z.object({ state: z.literal('none') }),
+  z.object({
+    state: z.literal('running'),
+    progress: z
+      .object({ step: word, bytes: amount.exactOptional(), totalBytes: amount.exactOptional() })
+      .exactOptional(),
+  }),
+  z.object({ state: z.enum(['failed', 'unknown']), why: sentence, next: sentence }),
+  z.object({ state: z.literal('succeeded'), result: z.union(Object.values(results)) }),
+  z.object({ state: z.literal('succeeded') }).transform(() => invalidResult),
+]);
+
+/** Narrows the answer to `snapshotTask`. The result of another kind of task becomes a failure. */
+export function statusOfTask<Does extends keyof TaskResults>(does: Does, status: TaskStatus): TaskStatus<Does> {
+  if (status.state !== 'succeeded') return status;
+  const parsed = results[does].safeParse(status.result);
+  return parsed.success ? { state: 'succeeded', result: parsed.data } : invalidResult;
+}

@@ -1,0 +1,78 @@
+/** Validates the tasks of snapshots for root, which trusts neither the daemon nor a step. Builtins only. */
+import { isBuildHash } from '../../base/build-hash.ts';
+import { isCount, isRecord, isText } from '../../base/strict-fields.ts';
+import {
+  type Dumps,
+  type RepositoryKeys,
+  type SnapshotContents,
+  type SnapshotInfo,
+  type SnapshotTask,
+  snapshotReasons,
+} from '../../ports/snapshots.ts';
+import { type Check, domainsMax, invalidSpecField, isDomain, matches } from '../../release/service-spec.ts';
+import { isRunId } from '../job.ts';
+import { isSealedSecret } from '../secrets/format.ts';
+import { isNodeId, listOf, shaped } from '../site.ts';
+
+export const listedSnapshotsMax = 1_000;
+export const sqliteFilesMax = 10_000;
+
+const isFlag: Check = (value) => typeof value === 'boolean';
+const isLine = matches(/^\P{Cc}{1,2000}$/u);
+const oneOf =
+  (...allowed: unknown[]): Check =>
+  (value) =>
+    allowed.includes(value);
+const absentOr =
+  (check: Check): Check =>
+  (value) =>
+    value === undefined || check(value);
+
+const ofRepository = { keys: isSealedSecret, cluster: matches(/^[\w.:-]{1,200}$/), nodeId: isNodeId };
+/** Root only copies the other settings and the platform into the snapshot. */
+const settings = shaped({
+  ownCertificates: listOf(2 * domainsMax, isDomain),
+  keep: shaped({ daily: isCount, weekly: isCount, monthly: isCount, days: isCount }),
+});
+const reason = oneOf(...snapshotReasons);
+
+const fieldsOfTask: Record<SnapshotTask['does'], Record<string, Check>> = {
+  open: { ...ofRepository, create: isFlag },
+  save: { ...ofRepository, reason, settings, platform: isRecord, prune: oneOf('none', 'own', 'all') },
+  list: ofRepository,
+  describe: { ...ofRepository, snapshot: isBuildHash },
+  test: ofRepository,
+  fetch: { ...ofRepository, snapshot: isBuildHash, release: isFlag, secrets: isFlag },
+  swap: { aside: isRunId, to: oneOf('restored', 'replaced') },
+  discard: { aside: isRunId },
+};
+
+export const isSnapshotTask = (value: unknown): value is SnapshotTask =>
+  Object.entries(fieldsOfTask).some(([does, fields]) => shaped({ does: oneOf(does), ...fields })(value));
+
+export const isRepositoryKeys = (value: unknown): value is RepositoryKeys =>
+  shaped({
+    repository: matches(/^(s3:|\/)\P{Cc}{1,2000}$/u),
+    password: isLine,
+    s3: absentOr(shaped({ accessKeyId: isLine, secretAccessKey: isLine, region: absentOr(isLine) })),
+  })(value);
+
+export const isSnapshotInfo = (value: unknown): value is SnapshotInfo =>
+  shaped({ id: isBuildHash, at: isText, cluster: isText, nodeId: isText, reason, version: isText, bytes: isCount })(
+    value,
+  );
+
+export const isDumps = (value: unknown): value is Dumps =>
+  shaped({
+    sqlite: listOf(sqliteFilesMax, (path) => isText(path, 4096)),
+    postgres: absentOr(shaped({ major: isCount, bytes: isCount })),
+  })(value);
+
+const isRelease = shaped({
+  version: shaped({ buildHash: isBuildHash }),
+  spec: (spec) => invalidSpecField(spec) === null,
+});
+
+/** It checks what a host uses. The leader checks the rest. */
+export const isSnapshotContents = (value: unknown): value is SnapshotContents =>
+  shaped({ v: oneOf(1), service: isText, release: (one) => one === null || isRelease(one), dumps: isDumps })(value);
