@@ -56,6 +56,7 @@ const rootLibraries = {
   'helper.ts': ['yaml', 'semver', 'zod'],
   'service-helper.ts': ['yaml', 'semver'],
   'service-proxy.ts': ['yaml'],
+  'service-snapshot.ts': ['yaml', 'semver'],
   'service-watch.ts': ['semver'],
 };
 /** Only an operator's commands share code with root's programs. */

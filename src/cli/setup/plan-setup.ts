@@ -231,7 +231,8 @@ function stepsOf(
         replaces: host.package && releaseText(host.package),
       }),
     ),
-    ...members.flatMap((member) => packagesStep(survey, member)),
+    // The package's installation includes restic.
+    ...members.flatMap((member) => packagesStep(survey, member, installs(member) ? [] : ['restic'])),
     ...each('init', ({ change }) => change === 'init'),
     ...each('show-key', ({ change, host }) => change === 'init' || host.hasKey),
     // During an update, a node is down because it restarts.
@@ -258,12 +259,12 @@ function stepsOf(
   return [...steps, ...saveStep(input, hosts, steps)];
 }
 
-function packagesStep({ needs, cluster }: Survey, { nodeId, role, host }: Member): Step[] {
+function packagesStep({ needs, cluster }: Survey, { nodeId, role, host }: Member, own: string[]): Step[] {
   const labels = cluster?.labels[nodeId];
   const wanted = needs
     .filter((need) => matchesPlacement(need.hosts, { nodeId, role, labels }))
     .flatMap((need) => need.packages);
-  const packages = [...new Set(wanted)].filter((name) => !host.debianPackages.includes(name)).sort();
+  const packages = [...new Set([...own, ...wanted])].filter((name) => !host.debianPackages.includes(name)).sort();
   return packages.length === 0 ? [] : [{ do: 'packages', nodeId, packages }];
 }
 

@@ -169,7 +169,10 @@ it("setup takes the cluster's name and the packages of its environments from the
   const manifest = `name: shop\nrun: ./shop\nport: 8000\ncluster: prod\npackages: [make]\nenvironments: ${environments}\n`;
   writeFileSync(join(home, 'claudecluster.yaml'), manifest);
   expect((await setup([1])).result).toBe(0);
-  expect([saved()[0]?.name, hosts.facts.get('root@host1')?.debianPackages]).toEqual(['prod', ['ffmpeg', 'make']]);
+  expect([saved()[0]?.name, hosts.facts.get('root@host1')?.debianPackages]).toEqual([
+    'prod',
+    ['restic', 'ffmpeg', 'make'],
+  ]);
 });
 
 it('without a manifest, setup installs the packages of the build that deploy will propose', async () => {

@@ -53,6 +53,7 @@ import { recordEndedRuns, withRuns } from '../service/runs.ts';
 import { createSystemdGuard, type SystemdGuard } from '../service/unit.ts';
 import { createVerifier, isReadOnly } from '../service/verified-releases.ts';
 import { verifyService } from '../service/verify.ts';
+import { withSnapshots } from '../snapshots/task-unit.ts';
 
 const host = hostPaths();
 const log = createRootLog(host.nodeConfig, rootClock.wallIso);
@@ -160,7 +161,7 @@ async function main([command, name]: string[]): Promise<number> {
   // Root may adopt the service while this process waits, so each request gets its own guard.
   const createGuard = (decidesStarts = false): SystemdGuard => {
     const packaged = withReplicas(createSystemdGuard(host, paths, createReleases(paths, imported)));
-    return withBuilds(withRuns(withAdoption(decidesStarts ? withQueueGuard(packaged, log) : packaged)), {
+    return withBuilds(withSnapshots(withRuns(withAdoption(decidesStarts ? withQueueGuard(packaged, log) : packaged))), {
       reserveBytes: () => readReleaseRules(host.nodeConfig).diskReserveBytes,
     });
   };

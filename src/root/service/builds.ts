@@ -25,9 +25,9 @@ const watcherOf = ({ name }: ServicePaths, id: string): string => `claudecluster
 const buildsOf = ({ base }: ServicePaths): string => join(base, 'builds');
 
 /** Shares of the available memory: for a build by default, and for one that asks for more. */
-const memoryShare = { default: 0.75, max: 0.9 };
+export const memoryShare = { default: 0.75, max: 0.9 };
 /** Less would not suffice for the build's program and a package manager. */
-const memoryBytesMin = 256 * 2 ** 20;
+export const memoryBytesMin = 256 * 2 ** 20;
 /** The build's program keeps the cache smaller than this, unless it is killed or the script interferes. */
 const cacheMax = { bytes: 4 * 2 ** 30, shareOfDisk: 0.1 };
 
@@ -58,7 +58,11 @@ async function start(guard: SystemdGuard, host: BuildHost, plan: BuildPlan): Pro
   const { reserveBytes, spareBytes, cacheBytes } = await readDiskLimits(paths, host);
   const { template, dropIns } = await readUnitFiles(guard, `claudecluster-build@${paths.name}.service`);
   const { memoryBytes, swapBytes } = memoryLimits((host.availableBytes ?? freemem)(), plan.memoryBytes);
-  const settings = formatSettings(paths, { ...plan, memoryBytes, swapBytes, spareBytes }, linkLocalResolvers(host));
+  const settings = formatSettings(
+    paths,
+    { ...plan, memoryBytes, swapBytes, spareBytes },
+    linkLocalResolvers(host.resolvConf),
+  );
   try {
     createDirectories(paths, id);
     writeTextAtomic(
@@ -128,7 +132,7 @@ function memoryLimits(availableBytes: number, wantedBytes?: number): { memoryByt
 }
 
 /** Some clouds have their name server at such an address. */
-function linkLocalResolvers({ resolvConf = '/etc/resolv.conf' }: BuildHost): string[] {
+export function linkLocalResolvers(resolvConf = '/etc/resolv.conf'): string[] {
   const text = orElse(() => readTextOrNull(resolvConf), null) ?? '';
   return (text.match(/(?<=^nameserver[ \t]+)(?:169\.254\.|fe80:)[\da-f.:]+/gim) ?? []).filter((one) => isIP(one) !== 0);
 }

@@ -9,14 +9,14 @@ import { ClusterError } from '../../errors.ts';
 import { type ServicePaths, serviceUnit } from '../../systemd/service-paths.ts';
 import { type Systemctl, showUnit } from '../../systemd/systemctl.ts';
 
-interface UnitHost {
+export interface UnitHost {
   paths: ServicePaths;
   disk: Disk;
   systemctl: Systemctl;
 }
 
 /** Matches each assignment to these keys, with its continuation lines. */
-const settings = (keys: string): RegExp => new RegExp(`^[ \\t]*(?:${keys})[ \\t]*=(?:.*\\\\\\n)*.*\\n?`, 'gm');
+export const settings = (keys: string): RegExp => new RegExp(`^[ \\t]*(?:${keys})[ \\t]*=(?:.*\\\\\\n)*.*\\n?`, 'gm');
 
 /** An operator's drop-in cannot change these in a derived unit. */
 const identity = 'Description|Type|ExecStart|Restart|Sockets|SyslogIdentifier';

@@ -1,5 +1,6 @@
 /** Feeds the program of a step, and reads its lines. The program may be hostile, so all its output is bounded. */
 import type { ChildProcessWithoutNullStreams } from 'node:child_process';
+import type { EventEmitter } from 'node:events';
 import { orElse } from '../../base/files.ts';
 import { createTail, errorIn } from '../../base/process-output.ts';
 import { ClusterError } from '../../errors.ts';
@@ -14,7 +15,7 @@ export const stepLineBytesMax = 64 * 1024 ** 2;
  * SIGTERM and rejects at once. The caller ends all processes that remain. Throws ClusterError.
  */
 export function followStep(
-  child: ChildProcessWithoutNullStreams,
+  child: EventEmitter & Pick<ChildProcessWithoutNullStreams, 'stdin' | 'stdout' | 'stderr' | 'kill'>,
   input: StepInput,
   watch: StepWatch,
 ): Promise<unknown> {

@@ -20,7 +20,7 @@ export const bareHost = (number: number, change: Partial<HostFacts> = {}): HostF
   sshAddresses: [],
   etcdVersion: null,
   runsDebianEtcd: false,
-  debianPackages: [],
+  debianPackages: ['restic'],
   package: null,
   isFromTarball: false,
   isBusy: false,

@@ -1,0 +1,102 @@
+/**
+ * Runs each step of a task in a unit of its own. systemd connects the unit's three streams to root's sockets, so the
+ * keys and the step's output reach no file, no property and no journal.
+ */
+import { execFile } from 'node:child_process';
+import { EventEmitter, once } from 'node:events';
+import { mkdirSync, rmSync } from 'node:fs';
+import { createServer, type Server, type Socket } from 'node:net';
+import { join } from 'node:path';
+import { promisify } from 'node:util';
+import { ClusterError } from '../../errors.ts';
+import { followStep } from '../../services/snapshots/follow-step.ts';
+import type { RunStep, StepInput, StepWatch } from '../../services/snapshots/steps.ts';
+import { showUnit } from '../../systemd/systemctl.ts';
+import { type UnitHost, unitFile, writeUnit } from '../service/derived-unit.ts';
+import { prepareSandbox } from './sandboxes.ts';
+import { taskDirectory, taskUnit } from './task-unit.ts';
+
+const streams = ['Input', 'Output', 'Error'];
+
+export function createStepRunner(host: UnitHost, id: string): RunStep {
+  const { paths, systemctl } = host;
+  let count = 0;
+  return async (given, watch) => {
+    watch.signal.throwIfAborted();
+    const input = given as StepInput;
+    count += 1;
+    const unit = `claudecluster-step-${id}-${count}@${paths.name}.service`;
+    const dir = join(taskDirectory(paths, id), String(count));
+    mkdirSync(join(dir, 'root'), { recursive: true });
+    const sandbox = await prepareSandbox(host, input, join(dir, 'root'));
+    writeUnit(host, unit, [...sandbox.unit, formatProgram(input.step, taskUnit(paths, id), dir)].join('\n'));
+    const servers = streams.map((_, fd) => createServer({ allowHalfOpen: fd === 0 }).listen(join(dir, String(fd))));
+    const connections = servers.map(firstConnection);
+    try {
+      await Promise.all(servers.map((server) => once(server, 'listening')));
+      // The unit's user exists only now. Its program waits for its input.
+      await handOver(sandbox.owned, await start(host, unit), watch.signal);
+      return await follow(host, unit, await Promise.all(connections), { ...input, dirs: sandbox.dirs as never }, watch);
+    } finally {
+      for (const server of servers) server.close();
+      await systemctl(['stop', unit]);
+      rmSync(unitFile(paths, unit), { force: true });
+      for (const connection of connections) void connection.then((socket) => socket.destroy());
+    }
+  };
+}
+
+/** It follows an operator's drop-ins, because each other command of the unit would get the streams too. */
+const formatProgram = (step: string, task: string, dir: string): string => `[Unit]
+Description=%i: ${step} (claudecluster snapshot)
+BindsTo=${task}
+[Service]
+Type=exec
+${['Condition', 'StartPre', 'Start', 'StartPost', 'Stop', 'StopPost'].map((name) => `Exec${name}=`).join('\n')}
+ExecStart=/usr/lib/claudecluster/node --v8-pool-size=1 --max-semi-space-size=4 /usr/lib/claudecluster/snapshot-step.js
+${streams.map((name, fd) => `Standard${name}=file:${dir}/${fd}`).join('\n')}
+Environment=TMPDIR=/var/tmp
+SuccessExitStatus=
+SuccessExitStatus=1 SIGTERM
+KillMode=mixed
+TimeoutStopSec=${step === 'start' ? 2 : 8}s
+`;
+
+const firstConnection = (server: Server): Promise<Socket> =>
+  new Promise((resolve) => server.once('connection', (socket) => resolve(socket.on('error', () => {}))));
+
+/** Returns the unit's user and group, for chown. */
+async function start({ systemctl }: UnitHost, unit: string): Promise<string> {
+  await systemctl(['start', unit]).catch(() => '');
+  const { UID, GID, ActiveState } = await showUnit(systemctl, unit, ['UID', 'GID', 'ActiveState']);
+  if (ActiveState === 'active' && Number(UID) > 0) return `+${UID}:+${GID}`;
+  const next = `on that host, see journalctl -u ${unit}`;
+  throw new ClusterError('service-manager', 'the sandbox of the snapshot did not start', { next });
+}
+
+/** GNU's chown follows no link, even in a tree that changes meanwhile. */
+async function handOver(dirs: string[], owner: string, signal: AbortSignal): Promise<void> {
+  const options = { env: { PATH: '/usr/bin:/bin' }, signal };
+  await promisify(execFile)('chown', ['-RPh', owner, '--', ...dirs], options).catch(({ stderr, message }) => {
+    signal.throwIfAborted();
+    // The restic of another task deletes its locks and cached files.
+    const seen = String(stderr || message)
+      .split('\n')
+      .find((line) => line !== '' && !line.endsWith('No such file or directory'));
+    const next = 'check that the disk is writable, and that root can change the owners of its files';
+    if (seen) throw new ClusterError('disk', 'cannot give a directory to the sandbox of the snapshot', { seen, next });
+  });
+}
+
+function follow(host: UnitHost, unit: string, sockets: Socket[], input: StepInput, watch: StepWatch): Promise<unknown> {
+  const [stdin, stdout, stderr] = sockets as [Socket, Socket, Socket];
+  // The caller stops the unit. The program prints its result last, so its exit code adds nothing.
+  const program = Object.assign(new EventEmitter(), { stdin, stdout, stderr, kill: () => true });
+  const closed = (socket: Socket): unknown => socket.closed || new Promise((done) => socket.once('close', done));
+  void Promise.all([stdout, stderr].map(closed)).then(() => program.emit('close', 0, `see journalctl -u ${unit}`));
+  return followStep(program, input, watch).catch(async (thrown: unknown) => {
+    if ((await showUnit(host.systemctl, unit, ['Result'])).Result !== 'oom-kill') throw thrown;
+    const next = 'add memory or swap to the host, and try again';
+    throw new ClusterError('unavailable', `the step "${input.step}" ran out of memory`, { next });
+  });
+}

@@ -1,0 +1,104 @@
+/** The sandbox of each role of a snapshot's steps (design/snapshots.md), as the text of a unit. */
+import { existsSync, lstatSync, mkdirSync, symlinkSync } from 'node:fs';
+import { freemem } from 'node:os';
+import { basename, dirname, join } from 'node:path';
+import { ClusterError } from '../../errors.ts';
+import { buildPath } from '../../services/build-protocol.ts';
+import { linkData } from '../../services/data.ts';
+import { type Dirs, roleOfStep, type StepInput, type StepName } from '../../services/snapshots/steps.ts';
+import { linkLocalResolvers, memoryBytesMin, memoryShare } from '../service/builds.ts';
+import { readUnitFiles, readUnitTemplate, settings, type UnitHost } from '../service/derived-unit.ts';
+import { prepareMounts } from '../service/mounts.ts';
+import { admitRepository } from './repository-directory.ts';
+
+export interface Sandbox {
+  /** The unit's text in pieces, without its program and streams. */
+  unit: string[];
+  /** As the step sees them. */
+  dirs: Dirs;
+  /** The host's directories that the step's user must own. */
+  owned: string[];
+}
+
+type Role = (typeof roleOfStep)[StepName];
+type InputOf<R extends Role> = { [N in StepName]: (typeof roleOfStep)[N] extends R ? StepInput<N> : never }[StepName];
+type Prepare<R extends Role> = (host: UnitHost, input: InputOf<R>, root: string) => Promise<Sandbox>;
+
+/** `root` is an empty directory. Throws ClusterError or errno errors. */
+export function prepareSandbox(host: UnitHost, input: StepInput, root: string): Promise<Sandbox> {
+  // systemd would follow a link. Only root can write to the parents.
+  for (const dir of Object.values(input.dirs))
+    if (!lstatSync(dir).isDirectory()) throw new ClusterError('refused', `${dir} is not a directory`);
+  const prepare = { restic: forRestic, service: forService, copy: forCopy }[roleOfStep[input.step]];
+  return prepare(host, input as never, root);
+}
+
+const forRestic: Prepare<'restic'> = async (host, input, root) => {
+  const { name, base } = host.paths;
+  if (!existsSync('/usr/bin/restic')) {
+    const next = 'run claudecluster setup, or on that host: apt-get install restic';
+    throw new ClusterError('operator-needed', 'restic is not installed on this host', { next });
+  }
+  const { repository } = input.order.keys;
+  const local = repository.startsWith('s3:') ? [] : [repository];
+  for (const dir of local) admitRepository(dir, input.step === 'open' && input.order.create);
+  // The service sees its base directory, and another unit may get restic's uid later, so the parent stays root's.
+  const cache = join(base, 'snapshot-cache', 'restic');
+  mkdirSync(cache, { recursive: true, mode: 0o700 });
+  const { template, dropIns } = await readUnitFiles(host, `claudecluster-restic@${name}.service`);
+  const parts = Object.entries(input.dirs as Dirs);
+  const uploads = input.step === 'upload';
+  return {
+    unit: [
+      template,
+      `RootDirectory=${root}`,
+      `BindPaths=${cache}:/cache ${local.join(' ')}`,
+      'Environment=RESTIC_CACHE_DIR=/cache',
+      ...parts.map(([part, dir]) => `${uploads ? 'BindReadOnlyPaths' : 'BindPaths'}=${dir}:/snapshot/${part}`),
+      ...(uploads ? ['CapabilityBoundingSet=CAP_DAC_READ_SEARCH', 'AmbientCapabilities=CAP_DAC_READ_SEARCH'] : []),
+      ...(local.length > 0 ? ['PrivateNetwork=yes'] : linkLocalResolvers().map((one) => `IPAddressAllow=${one}`)),
+      ...dropIns,
+    ],
+    dirs: Object.fromEntries(parts.map(([part]) => [part, `/snapshot/${part}`])),
+    owned: [cache, ...local, ...(input.step === 'download' ? [input.dirs.copy] : [])],
+  };
+};
+
+const forService: Prepare<'service'> = async (host, { order: { spec }, dirs }) => {
+  const { paths } = host;
+  const dumps = '/var/lib/claudecluster/dumps';
+  if (spec?.data !== undefined) linkData(paths.base, paths.state);
+  const mounts = prepareMounts(paths, basename(dirs.release), spec ?? {}, { handOver: false });
+  // It keeps the service's priority, because it holds locks that the application waits for.
+  const own = `[Service]\nBindPaths=${dirs.dumps}:${dumps}\nOOMScoreAdjust=900\n${mounts}`;
+  return { unit: [(await readUnitTemplate(host))(own)], dirs: { ...dirs, dumps }, owned: [dirs.dumps] };
+};
+
+/** A build's sandbox without its variables, its name servers, and an operator's additions. */
+const forCopy: Prepare<'copy'> = async (host, input, root) => {
+  const { name, state, jobOutput } = host.paths;
+  const { copy } = input.dirs;
+  const { template } = await readUnitFiles(host, `claudecluster-build@${name}.service`);
+  const link = (path: string, part: string): void => {
+    mkdirSync(dirname(join(root, path)), { recursive: true });
+    symlinkSync(join(copy, part), join(root, path));
+  };
+  // Builds and applications store absolute paths.
+  for (const path of [state, dirname(jobOutput)]) link(path, 'state');
+  const built = input.step === 'start' && input.order.spec.built;
+  if (built) link(join(buildPath, built.output ?? ''), 'release');
+  return {
+    unit: [
+      template.replace(settings('LoadCredential|SetCredential'), '').replace(/^Bind.*resolv.*\n/m, ''),
+      'User=cct-%i',
+      `RootDirectory=${root}`,
+      `BindPaths=${copy}`,
+      'PrivateNetwork=yes',
+      // Unlike a build, a restore is never refused for lack of memory, and it may use swap.
+      `MemoryMax=${Math.max(memoryBytesMin, Math.floor(freemem() * memoryShare.default))}`,
+      ...(input.step === 'start' ? ['MemorySwapMax=0'] : []),
+    ],
+    dirs: { copy },
+    owned: [copy],
+  };
+};
