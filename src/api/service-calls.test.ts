@@ -308,6 +308,7 @@ it("the leader's commands and their results lose no field, and the audit log get
         secrets: [['TOKEN', hash]],
         proxyProblem: { seen: 'nginx has port 80', next: 'stop it' },
         memory: { availableBytes: 2, webBytes: 1 },
+        stateDirectory: '/state',
         missingPackages: ['libvips42'],
       },
     ],

@@ -1,7 +1,9 @@
 /** Prepares a command of a release. It runs as the service's user, inside the service's sandbox. */
+
 import { accessSync, closeSync, constants, openSync, readSync, statSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { nodePaths } from '../base/paths.ts';
+import { asClusterError } from '../errors.ts';
 import { readRevisions } from '../guard/service/files.ts';
 import { readInstalled } from '../guard/trial/trial-view.ts';
 import type { ServiceSpec } from '../ports/services.ts';
@@ -15,6 +17,18 @@ import { readCredential } from '../systemd/credentials.ts';
 import { readUnitStart } from '../systemd/events.ts';
 import type { HostPaths } from '../systemd/host-paths.ts';
 import { eventsOf, servicePaths } from '../systemd/service-paths.ts';
+import { programsFor } from './postgres/programs.ts';
+
+/** The package's Node.js has it; the oldest one that a release supports does not. */
+export interface Execve {
+  execve(file: string, argv: string[], env: Record<string, string>): never;
+}
+
+/** One line for the log of a program that cannot start. */
+export function explain(thrown: unknown): string {
+  const { message, detail } = asClusterError(thrown);
+  return [message, detail.next].filter(Boolean).join('; next: ');
+}
 
 export interface Launch {
   cwd: string;
@@ -56,6 +70,7 @@ export function prepareLaunch(
     spec,
     release: release ?? readInstalled(base) ?? '',
     dir,
+    base,
     state,
     envFile,
     // A staged release asks the process that runs.
@@ -68,6 +83,8 @@ export function prepareLaunch(
   if (code !== undefined)
     return { cwd: code, spec, secrets, env: { ...env, ...unitEnv, ...readEnvFile(envFile).values, ...secrets } };
   createData(state, spec);
+  // The application itself would report only a missing socket.
+  if (spec.database !== undefined) programsFor(state);
   const path = (env.PATH ?? '').split(':').filter((dir) => dir !== fallback);
   return { cwd: join(dir, startDirectory(spec)), spec, secrets, env: { ...env, PATH: [...path, fallback].join(':') } };
 }

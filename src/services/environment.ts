@@ -1,4 +1,5 @@
 /** The environment of a release's programs: the service, its checks and its jobs. */
+
 import { existsSync, readdirSync, rmSync } from 'node:fs';
 import { dirname, isAbsolute, join } from 'node:path';
 import { hostAndPort } from '../base/address.ts';
@@ -10,6 +11,7 @@ import { readMembers } from './assignment.ts';
 import { nodeDirectory } from './build-protocol.ts';
 import { readEnvFile } from './env-file.ts';
 import { expandValues } from './expand.ts';
+import { databaseUrl, databaseVariables, urlVariable } from './postgres.ts';
 
 export type Variables = Record<string, string>;
 
@@ -19,6 +21,8 @@ export interface EnvironmentInput {
   release: string;
   /** The release's directory. With it, PATH begins with the release's own Node.js, if it has one. */
   dir?: string;
+  /** The base directory. With it, a release without `database` gets the database of an earlier one. */
+  base?: string;
   /** The state directory. */
   state: string;
   envFile: string;
@@ -33,14 +37,18 @@ export function serviceEnvironment({
   spec,
   release,
   dir,
+  base,
   state,
   envFile,
   port,
   secrets,
   host,
 }: EnvironmentInput): Variables {
+  const given = { ...readEnvFile(envFile).values, ...secrets };
+  const hasOtherDatabase = spec.database === undefined && urlVariable in { ...spec.env, ...spec.expand, ...given };
   const defaults = {
     ...host,
+    ...(!hasOtherDatabase && databaseVariables({ base, state }, spec)),
     ...releaseVariables(spec, release, dir),
     LANG: 'C.UTF-8',
     HOME: state,
@@ -53,8 +61,9 @@ export function serviceEnvironment({
     ...spec.env,
   };
   const overrides = {
-    ...readEnvFile(envFile).values,
-    ...secrets,
+    ...given,
+    // A later edit of the environment file must not split the processes between two databases.
+    ...(spec.database && { [urlVariable]: databaseUrl(state) }),
     STATE_DIRECTORY: state,
     ...(port === null ? {} : { PORT: String(port) }),
   };

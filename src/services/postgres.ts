@@ -5,7 +5,7 @@
 import { createHash } from 'node:crypto';
 import { existsSync, lstatSync } from 'node:fs';
 import { join } from 'node:path';
-import { type Disk, writeTextAtomic } from '../base/files.ts';
+import { type Disk, orElse, writeTextAtomic } from '../base/files.ts';
 import type { ServiceSpec } from '../ports/services.ts';
 
 /** In the state directory. */
@@ -47,11 +47,17 @@ export function keepDatabase(base: string, disk: Disk): void {
   if (!existsSync(keptMark(base))) writeTextAtomic(keptMark(base), '', disk);
 }
 
-/** Whether the programs of a release get the database. */
+/** Whether the programs of a release get the database. Never throws. */
 export const usesDatabase = (
-  { base, state }: { base?: string; state: string },
+  { base, state }: { base?: string | undefined; state: string },
   spec: Pick<ServiceSpec, 'database'>,
-): boolean => spec.database !== undefined || (base !== undefined && existsSync(keptMark(base)) && hasDatabase(state));
+): boolean =>
+  spec.database !== undefined ||
+  (base !== undefined && existsSync(keptMark(base)) && orElse(() => hasDatabase(state), true));
+
+/** The variables of a release that gets the database, or none. */
+export const databaseVariables = (...[paths, spec]: Parameters<typeof usesDatabase>): Record<string, string> =>
+  usesDatabase(paths, spec) ? { [urlVariable]: databaseUrl(paths.state), ...clientVariables(paths.state) } : {};
 
 /** The database in its service manager. Repeating a call has no effect. The promises reject with ClusterError. */
 export interface DatabaseRunner {

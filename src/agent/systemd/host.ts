@@ -195,7 +195,7 @@ export function createSystemdHost(deps: SystemdHostDeps): ServiceHost {
       throw new ClusterError('service-manager', `${unit} gave no valid answer`);
     },
     async facts(name, requires, withData) {
-      const { base, envFile } = of(name);
+      const { base, envFile, state } = of(name);
       const set = await readVariables(of(name));
       const space = await readDiskSpace(host.base, reserveBytes);
       return {
@@ -203,6 +203,7 @@ export function createSystemdHost(deps: SystemdHostDeps): ServiceHost {
         envFile,
         envProblem: set.problem,
         assignsPorts: false,
+        stateDirectory: state,
         diskAvailableBytes: Math.max(0, space.freeBytes - space.reserveBytes),
         ...(withData && hasData(base) && (await send<{ data: string[] }>(of(name), { verb: 'data' }))),
       };

@@ -11,6 +11,7 @@ import { webProcess } from '../../ports/services.ts';
 import { createServiceBase, emptyRelease } from '../../services/base-directory.ts';
 import { deploymentJob } from '../../services/job.ts';
 import type { Fenced } from '../../services/messages.ts';
+import { keepDatabase } from '../../services/postgres.ts';
 import { openRevision } from '../../services/secrets/revisions.ts';
 import type { HostRequest } from '../../services/service-host.ts';
 import { beginTrial } from '../commands/activate.ts';
@@ -31,7 +32,7 @@ import { openTrial, readInstalled } from '../trial/trial-view.ts';
 import { applyBuildCommand } from './builds.ts';
 import { beginCounting, countRequests } from './counting.ts';
 import { awaitsResponses } from './counts.ts';
-import { hasInstalledSecrets, isStopped, readProcess, readRevisions, stopMark } from './files.ts';
+import { hasInstalledSecrets, isStopped, readProcess, readRevisions, specOf, stopMark } from './files.ts';
 import { raiseFloor, requireNotBarred } from './floor.ts';
 import { readServiceRollback } from './instance.ts';
 import { requireNoJob, startJob, stopJob, unfinishedJob } from './jobs.ts';
@@ -294,6 +295,8 @@ async function commitRelease(
     throw new ClusterError('refused', `${deps.service} wrote into its own release`, { seen, next }, thrown);
   }
   if (!isStopped(deps.base)) quietly(() => removeDurable(stopMark(deps.base), deps.disk));
+  // Before the commit, a rollback must not hand a new, empty database to a release that never had one.
+  quietly(() => healthy && specOf(deps.base, healthy.release)?.database && keepDatabase(deps.base, deps.disk));
   // Only a committed process can be the proxy's last resort.
   await tryRouting(deps);
   // A slot that ended during the commit waits for a rollback that will not come.

@@ -20,6 +20,7 @@ import { jobUnit, runJobUnit, type ServicePaths } from '../../systemd/service-pa
 import { type Systemctl, showUnit } from '../../systemd/systemctl.ts';
 import { readSmall } from '../as-owner.ts';
 import { writeDropIn } from '../unit-conf.ts';
+import { requestDatabase } from './database.ts';
 import { prepareMounts } from './mounts.ts';
 
 type JobHost = ServiceGuardDeps & { paths: ServicePaths; systemctl: Systemctl };
@@ -34,6 +35,7 @@ export async function startJobUnit(guard: JobHost, { id, release, argv, spec, se
   await forgetFailure(guard);
   if (spec.unit === undefined) {
     if (spec.data !== undefined) linkData(paths.base, paths.state);
+    await requestDatabase(guard, spec);
     const reload = (): Promise<string> => guard.systemctl(['daemon-reload']);
     const mounts = prepareMounts(paths, release, spec, { handOver: true });
     await writeDropIn({ dropIns: paths.jobDropIns, disk: guard.disk, reload }, mounts);

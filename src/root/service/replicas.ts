@@ -19,6 +19,7 @@ import { logIdentifier } from '../../systemd/journal.ts';
 import type { RootLog } from '../../systemd/program-ports.ts';
 import { checkUnit, eventsOf, replicaUnit, type ServicePaths, startUnit } from '../../systemd/service-paths.ts';
 import { showUnit } from '../../systemd/systemctl.ts';
+import { requestDatabase } from './database.ts';
 import { readUnitTemplate, unitFile, writeUnit } from './derived-unit.ts';
 import { prepareMounts } from './mounts.ts';
 import { writeCheckUnits } from './slot-checks.ts';
@@ -168,6 +169,7 @@ export async function prepareReplicaStart(guard: SystemdGuard, replica: string, 
   else {
     writeCredential(guard, replica, { secrets: run.secrets, port: run.port, replica: { name: replica, release } });
     writeStop(guard, events, run.spec);
+    await requestDatabase(guard, run.spec);
     const complete = await readUnitTemplate(guard);
     const hasChanged = writeUnit(guard, unit, complete(formatUnit(paths, replica, { release, spec: run.spec })));
     const isChecked = isSlot(replica) && run.spec.health.kind === 'exec';

@@ -18,6 +18,7 @@ import { parseMemory } from '../../systemd/events.ts';
 import { logIdentifier } from '../../systemd/journal.ts';
 import { runEvent, runUnit, type ServicePaths, streamSocket } from '../../systemd/service-paths.ts';
 import { showUnit } from '../../systemd/systemctl.ts';
+import { requestDatabase } from './database.ts';
 import { formatSocket, readUnitTemplate, unitFile, writeUnit } from './derived-unit.ts';
 import { exitOfCode } from './jobs.ts';
 import { prepareMounts } from './mounts.ts';
@@ -42,6 +43,7 @@ async function start(guard: SystemdGuard, plan: RunPlan): Promise<void> {
   try {
     const complete = await readUnitTemplate(guard);
     if (spec.data !== undefined) linkData(paths.base, paths.state);
+    await requestDatabase(guard, spec);
     await ensureCopy(paths.base, release, 'writable');
     writeCredential(guard, `run-${id}`, { secrets, job: { id, release, argv: schedule?.argv ?? [] } });
     const socket = formatSocket('streams of a one-off command', streamSocket(paths, id), { untilUnneeded: true });

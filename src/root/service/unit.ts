@@ -26,6 +26,7 @@ import { type ServiceSpec, type Slot, webProcess } from '../../ports/services.ts
 import { linkData } from '../../services/data.ts';
 import { envFacts } from '../../services/env-file.ts';
 import { claimedPort, claimPort } from '../../services/port-claims.ts';
+import { databaseVariables } from '../../services/postgres.ts';
 import { childrenStopMs, hasPort } from '../../services/spec.ts';
 import { copyOf, ensureCopy } from '../../services/writable.ts';
 import { writeCredential } from '../../systemd/credentials.ts';
@@ -51,6 +52,7 @@ import {
 import { type Systemctl, showUnit, systemctl } from '../../systemd/systemctl.ts';
 import { readSmall } from '../as-owner.ts';
 import { writeDropIn } from '../unit-conf.ts';
+import { requestDatabase } from './database.ts';
 import { readJobOutput, recordEndedJob, startJobUnit, stopJobUnit } from './jobs.ts';
 import { prepareMounts } from './mounts.ts';
 
@@ -147,7 +149,10 @@ function readFacts(paths: ServicePaths, spec: ServiceSpec, slot: Slot | undefine
   const { requires, env, expand } = spec;
   const { bavail, bsize, files, ffree } = statfsSync(base);
   const diskFull = bavail * bsize < fullBelowBytes || (files > 0 && ffree === 0);
-  const facts: UnitFacts = { ...envFacts(envFile, requires, { ...env, ...expand }), diskFull };
+  const facts: UnitFacts = {
+    ...envFacts(envFile, requires, { ...databaseVariables(paths, spec), ...env, ...expand }),
+    diskFull,
+  };
   quietly(() => {
     const uid = readUnitStart(eventsOf(paths, slot))?.uid ?? null;
     if (hasPort(spec) && port !== null && uid !== null)
@@ -254,6 +259,8 @@ export async function prepareStart(guard: SystemdGuard, log: RootLog): Promise<v
     const revision = readProcess(guard)?.secrets ?? '';
     writeCredential(guard, 'service', secrets ? { secrets, revision, port: next.run?.port ?? null } : {});
   });
+  const { spec } = plan.run ?? plan.withoutWeb ?? {};
+  if (spec !== undefined) await requestDatabase(guard, spec);
   await applySettings(guard, plan).finally(async () => {
     await followWeb(guard);
     if (hasReplicas(guard)) writePlan(guard, paths.events, plan);

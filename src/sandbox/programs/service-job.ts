@@ -13,7 +13,7 @@ import { readCredential } from '../../systemd/credentials.ts';
 import type { JobOutput } from '../../systemd/events.ts';
 import { hostPaths } from '../../systemd/host-paths.ts';
 import { servicePaths } from '../../systemd/service-paths.ts';
-import { type Launch, prepareLaunch, resolveCommand, throughPipe } from '../launch.ts';
+import { explain, type Launch, prepareLaunch, resolveCommand, throughPipe } from '../launch.ts';
 import { acceptDaemon, detachedEnd, serveOneOff, shellCodeOf } from '../one-off/serve.ts';
 import { readLines } from '../read-lines.ts';
 
@@ -86,6 +86,6 @@ process.on('SIGTERM', () => {
 process.stdout.on('error', () => {});
 setInterval(save, saveEveryMs);
 run().then(finish, (thrown: Error) => {
-  print([thrown.message]);
+  print([explain(thrown)]);
   finish(127);
 });

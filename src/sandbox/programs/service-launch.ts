@@ -4,12 +4,7 @@ import { nodePaths } from '../../base/paths.ts';
 import { pruneBytecode } from '../../services/environment.ts';
 import { hostPaths } from '../../systemd/host-paths.ts';
 import { portUnit, servicePaths } from '../../systemd/service-paths.ts';
-import { prepareLaunch, resolveCommand, throughPipe } from '../launch.ts';
-
-/** The package's Node.js has it; the oldest one that a release supports does not. */
-interface Execve {
-  execve(file: string, argv: string[], env: Record<string, string>): never;
-}
+import { type Execve, explain, prepareLaunch, resolveCommand, throughPipe } from '../launch.ts';
 
 try {
   const name = process.argv[2] ?? '';
@@ -25,6 +20,6 @@ try {
   // Node.js aborts if execve fails, as for a binary of another architecture. The shell reports that in one line.
   (process as unknown as Execve).execve('/bin/sh', throughPipe(argv, { hasSocket }), env);
 } catch (thrown) {
-  writeSync(2, `${(thrown as Error).message}\n`);
+  writeSync(2, `${explain(thrown)}\n`);
   process.exitCode = 127;
 }

@@ -263,6 +263,8 @@ export const hostFacts = z.object({
     .array(z.tuple([secretNameSchema, word]))
     .max(maxSecrets)
     .exactOptional(),
+  /** For display. */
+  stateDirectory: sentence.exactOptional(),
   /** The paths of the service's `data` directories on this host, of any release. */
   data: z
     .array(sentence)

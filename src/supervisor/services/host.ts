@@ -113,7 +113,13 @@ export function createSupervisedHost(deps: SupervisedHostDeps): ServiceHost {
       const { freeBytes, reserveBytes } = await readDiskSpace(base, deps.reserveBytes);
       const diskAvailableBytes = Math.max(0, freeBytes - reserveBytes);
       const { envFile, state } = pathsOf(name);
-      return { ...envFacts(envFile, requires), assignsPorts: true, diskAvailableBytes, data: listData(state) };
+      return {
+        ...envFacts(envFile, requires),
+        assignsPorts: true,
+        diskAvailableBytes,
+        stateDirectory: state,
+        data: listData(state),
+      };
     },
     job: async (service, updateId, kind) =>
       JSON.parse(await ask({ cmd: 'job', service, updateId, kind }, requestTimeoutMs)),

@@ -1,11 +1,11 @@
 /** Keeps `web`, one of its slots, or one replica of a service running, as its systemd unit does on an installed host. */
+
 import { fstatSync, mkdirSync, rmSync, writeFileSync } from 'node:fs';
 import { totalmem } from 'node:os';
 import { dirname, join, relative } from 'node:path';
 import { quietly } from '../../base/files.ts';
 import { whenAborted } from '../../base/signals.ts';
 import { within } from '../../base/within.ts';
-import { asClusterError } from '../../errors.ts';
 import { readProcess, specOf } from '../../guard/service/files.ts';
 import type { ServiceGuardDeps } from '../../guard/service/ports.ts';
 import { followWeb } from '../../guard/service/replica-requests.ts';
@@ -22,6 +22,7 @@ import {
 import { openTrial } from '../../guard/trial/trial-view.ts';
 import type { Logger } from '../../ports/logger.ts';
 import { releasePath } from '../../release/store.ts';
+import { explain } from '../../sandbox/launch.ts';
 import { createQuorumRunner, noResult } from '../../sandbox/quorum-command.ts';
 import { createData, linkData } from '../../services/data.ts';
 import {
@@ -32,6 +33,7 @@ import {
   serviceEnvironment,
 } from '../../services/environment.ts';
 import type { LogLine } from '../../services/messages.ts';
+import { type DatabaseRunner, usesDatabase } from '../../services/postgres.ts';
 import { type ExceededLimit, exceededLimit, membersOf, type ProcessRow } from '../../services/process-tracking.ts';
 import { createMask } from '../../services/secrets/mask.ts';
 import type { QuorumRequest, QuorumResult } from '../../services/service-host.ts';
@@ -46,6 +48,7 @@ export interface RunnerDeps {
   guard: ServiceGuardDeps;
   paths: ServicePaths;
   logger: Logger;
+  database: DatabaseRunner;
   /** Added to the environment of every process. */
   env: Record<string, string>;
   writeLog(lines: LogLine[]): void;
@@ -124,6 +127,9 @@ export class Runner {
     // The link is relative, because the directory of a local cluster can be moved.
     if (spec.data !== undefined) linkData(paths.base, relative(paths.base, paths.state));
     createData(paths.state, spec);
+    // A release without the line may not need it any more.
+    if (usesDatabase(paths, spec))
+      await this.deps.database.start().catch((thrown: unknown) => spec.database && Promise.reject(thrown));
     // Without mounts, only a copy of the whole release can have writable directories.
     await ensureCopy(paths.base, release, 'release');
     const top = spec.writable === undefined ? dir : copyOf(paths.base, release);
@@ -235,7 +241,7 @@ export class Runner {
         how: 'itself',
         exitCode: null,
         signal: null,
-        why: `cannot start: ${asClusterError(thrown).message}`,
+        why: `cannot start: ${explain(thrown)}`,
       });
       throw thrown;
     });

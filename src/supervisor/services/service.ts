@@ -29,10 +29,12 @@ import { removeData } from '../../services/data.ts';
 import { envFacts } from '../../services/env-file.ts';
 import { deploymentJob } from '../../services/job.ts';
 import type { SiteCommands } from '../../services/messages.ts';
+import { databaseVariables } from '../../services/postgres.ts';
 import { hasPort } from '../../services/spec.ts';
 import { copyOf, ensureCopy, pruneCopies } from '../../services/writable.ts';
 import { createSupervisedBuilds } from './builds.ts';
 import { childArgv } from './control.ts';
+import { createSupervisedDatabase } from './database.ts';
 import { createJobs } from './jobs.ts';
 import type { LaunchOptions } from './launch.ts';
 import { servicePaths, supervisorPaths } from './layout.ts';
@@ -88,6 +90,7 @@ export function createSupervisedService(deps: ServiceDeps, service: string): Sup
   };
   const prepareJob = (plan: Omit<Planned, 'port'> & { release: string }, writer = {}): Promise<LaunchOptions> =>
     runner.prepare(plan.release, { ...plan, port: ports.get(undefined) ?? null }, writer);
+  const database = createSupervisedDatabase({ paths, clock, logger, env });
   const jobs = createJobs({
     prepare: prepareJob,
     ended: (id, exit) => afterJob(guard, id, exit),
@@ -127,7 +130,7 @@ export function createSupervisedService(deps: ServiceDeps, service: string): Sup
     facts(spec, slot) {
       const port = hasPort(spec) ? ports.get(slot) : undefined;
       return {
-        ...envFacts(paths.envFile, spec.requires, { ...spec.env, ...spec.expand }),
+        ...envFacts(paths.envFile, spec.requires, { ...databaseVariables(paths, spec), ...spec.env, ...spec.expand }),
         diskFull: isDiskFull(base),
         portTaken: port !== undefined && findListener(paths, port, slot).owner === 'other',
       };
@@ -151,6 +154,7 @@ export function createSupervisedService(deps: ServiceDeps, service: string): Sup
       prune: (protect) => prune(base, keep, protect).then(() => pruneCopies(base)),
       async removeAll(keepData) {
         await Promise.all([jobs.close(), builds.close()]);
+        await database.stop();
         await removeSite(proxy.host, service).finally(proxy.follow);
         // The base directory goes last, so that the leader repeats an interrupted removal.
         if (!keepData) await removeData(paths.state);
@@ -158,7 +162,7 @@ export function createSupervisedService(deps: ServiceDeps, service: string): Sup
       },
     },
   };
-  const shared = { guard, paths, env, writeLog: createLogWriter(paths.log) };
+  const shared = { guard, paths, env, database, writeLog: createLogWriter(paths.log) };
   const runner = new Runner({ ...shared, logger });
   const runners = new Map<string | undefined, Runner>([[undefined, runner]]);
   const restartReplicas = (names: string[]): void => {
@@ -211,6 +215,7 @@ export function createSupervisedService(deps: ServiceDeps, service: string): Sup
       closed.abort();
       const commands = messages.drained().then(() => Promise.all([jobs.close(), runs.close(), builds.close()]));
       await Promise.all([...[...runners.values()].map((one) => one.close()), commands, watchers.drained()]);
+      await database.stop();
     },
   };
 }
