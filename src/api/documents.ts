@@ -2,6 +2,7 @@
  * Parses the JSON documents in gRPC responses. Only the fields that readers rely on immediately are validated. All
  * others, including those of newer builds, pass through unchanged.
  */
+
 import { z } from 'zod';
 import { type AuditLine, auditLineSchema } from '../agent/audit/line.ts';
 import { releaseRefSchema } from '../base/release-ref.ts';
@@ -27,6 +28,7 @@ import {
   secretsViewSchema,
   stagingViewSchema,
 } from '../deploy/service-api.ts';
+import type { SnapshotAction, SnapshotCalls } from '../deploy/snapshots/api.ts';
 import type { Survey } from '../deploy/views/survey.ts';
 import { ClusterError } from '../errors.ts';
 import type { NodeHealth } from '../ports/agent.ts';
@@ -246,6 +248,10 @@ export const readScheduleView: Reader<ScheduleView> = reader(scheduleView, 'a sc
 export const readMaintenance: Reader<MaintenanceResult> = reader(
   maintenanceResultSchema.loose(),
   'the state of a maintenance',
+);
+export const readSnapshotResult: Reader<SnapshotCalls[SnapshotAction]['result']> = reader(
+  z.looseObject({}).nullable(),
+  'an answer about snapshots',
 );
 export const readScheduleViews: Reader<ScheduleView[]> = reader(z.array(scheduleView), 'a list of schedules');
 export const readDomains: Reader<DomainsView> = reader(

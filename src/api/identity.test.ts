@@ -242,6 +242,7 @@ describe('authorise', () => {
         'ChangeDomains',
         'ChangeSchedule',
         'ChangeMaintenance',
+        'ManageSnapshots',
         'ApproveDeployment',
         'AskMembers',
         'ListEndpoints',

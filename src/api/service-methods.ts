@@ -4,6 +4,7 @@ import { domainsChangeSchema } from '../deploy/domains/certificates/api.ts';
 import { maintenanceRequestSchema } from '../deploy/domains/maintenance-api.ts';
 import { scheduleRequestSchema } from '../deploy/schedules/api.ts';
 import { approvalSchema, type ServiceControl } from '../deploy/service-api.ts';
+import { describeSnapshotRequest, snapshotRequestSchema } from '../deploy/snapshots/requests.ts';
 import * as describe from './audit-texts.ts';
 import * as documents from './documents.ts';
 import { userRoles } from './identity.ts';
@@ -30,6 +31,8 @@ export type ServicePorts = { [P in keyof ServiceControl as `services.${P}`]: Ser
 
 /** The leader may have to fetch a whole release before it answers. */
 const buildCallMs = hourMs / 2;
+/** A host may have to read the repository twice. */
+const snapshotCallMs = hourMs / 6;
 
 export const serviceMethods = {
   ListServices: {
@@ -247,6 +250,20 @@ export const serviceMethods = {
       return services.changeMaintenance({ ...request, by: requests.recordedBy(caller, request.by) });
     },
     reply: documents.readMaintenance,
+  },
+  ManageSnapshots: {
+    port: 'services.snapshots',
+    roles: operators,
+    audit: describeSnapshotRequest,
+    timeoutMs: snapshotCallMs,
+    outlastsStall: true,
+    since: '0.6.0',
+    send: asJson,
+    serve({ json }, { services, caller }) {
+      const request = parseRequest(json, snapshotRequestSchema, 'snapshot');
+      return services.snapshots({ ...request, by: requests.recordedBy(caller, request.by) });
+    },
+    reply: documents.readSnapshotResult,
   },
   ApproveDeployment: {
     port: 'services.approve',

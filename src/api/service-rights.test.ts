@@ -91,6 +91,7 @@ const table: Row[] = [
   ]),
   ['ChangeMaintenance', json({ service: 'shop', on: true, by: '' }), 'ci'],
   ['ChangeMaintenance', json({ service: 'blog', on: true, by: '' }), ''],
+  ['ManageSnapshots', json({ action: 'list', service: 'shop', by: '' }), ''],
   ['AskMembers', { service: 'shop' }, 'ci'],
   ['AskMembers', { service: 'blog' }, ''],
   ['AdmitBuild', build('shop'), 'ci'],

@@ -62,6 +62,7 @@ export type RefusalCode =
   | 'no-question'
   | 'old-secrets'
   | 'job-running'
+  | 'snapshots'
   | 'adopted'
   | 'not-adopted';
 

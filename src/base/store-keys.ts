@@ -102,6 +102,9 @@ export const keys = {
   schedulesOf: (name: string): string => `${root}/schedules/${name}/`,
   schedule: (name: string, schedule: string): string => `${root}/schedules/${name}/${schedule}`,
   scheduleHistory: (name: string, schedule: string): string => `${root}/services/${name}/runs/${schedule}/`,
+  /** Each host's key and latest results (deploy/snapshots/stored.ts). */
+  snapshots: `${root}/snapshots/`,
+  snapshotsOf: (name: string): string => `${root}/snapshots/${name}/`,
   /** The encrypted secrets of a service by revision, and the pinned public key of each host (deploy/secrets/). */
   secretSets: (name: string): string => `${root}/secrets/${name}/`,
   secretSet: (name: string, revision: string): string => `${root}/secrets/${name}/${revision}`,

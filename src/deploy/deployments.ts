@@ -324,6 +324,7 @@ function createServiceControl(
         await certificates.change(change, (await deps.raft.leadership()).epoch).finally(wake);
       }),
     changeMaintenance: (request) => asLeader(() => changeMaintenance(deps, request, existing)),
+    snapshots: () => Promise.reject(new ClusterError('refused', 'snapshots are off')),
     labels: async () => Object.fromEntries(await deps.labels()),
     label: (nodeId, changes) => changeLabels(store, nodeId, changes).finally(wake),
   };

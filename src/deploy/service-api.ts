@@ -30,6 +30,7 @@ import type { CertificateView, DomainsChange, DomainsView } from './domains/cert
 import type { MaintenanceRequest, MaintenanceResult } from './domains/maintenance-api.ts';
 import type { HostFailure } from './model/record.ts';
 import type { ScheduleRequest } from './schedules/api.ts';
+import type { CallSnapshots, SnapshotsView } from './snapshots/api.ts';
 
 const count = z.int().nonnegative();
 
@@ -52,6 +53,8 @@ const optionsSchema = z.strictObject({
   again: z.boolean().exactOptional(),
   /** Resolves a `releaseCommand` whose result is unknown. Without `release`, the stopped deployment is repeated. */
   answer: z.enum(['done', 'again']).exactOptional(),
+  /** The `releaseCommand` runs without a snapshot before it. Default false. */
+  skipSnapshot: z.boolean().exactOptional(),
   /** For 'remove': the `data` directories stay on the hosts. Default false. */
   keepData: z.boolean().exactOptional(),
   /** For 'restart': only this process restarts. */
@@ -171,6 +174,8 @@ export interface DeployPlan {
   deletes?: { nodeId: string; paths: string[] }[];
   /** The commands of the release that it runs. */
   jobs?: JobKind[];
+  /** The hosts that take a snapshot before the `releaseCommand`. */
+  snapshotHosts?: string[];
   /** Present behind a load balancer. */
   rotation?: RotationTiming;
   /** Where the processes of the target run. Absent if it has only `web`, on all hosts. */
@@ -308,6 +313,9 @@ export interface ServiceView {
   /** Of the committed release. Both are absent without any. */
   singletons?: SingletonView[];
   schedules?: ScheduleView[];
+  snapshots?: SnapshotsView;
+  /** It has `data` or a database and could have snapshots, but they are off. */
+  lacksSnapshots?: true;
   /** What an operator should know, such as differences between the hosts of an adopted service. */
   notes?: string[];
 }
@@ -380,6 +388,8 @@ export interface ServiceControl {
   changeDomains(change: DomainsChange): Promise<void>;
   /** Returns when the responding proxies have the change. Throws 'not-found', or 'refused' without a domain. */
   changeMaintenance(request: MaintenanceRequest): Promise<MaintenanceResult>;
+  /** Only the leader serves it. */
+  snapshots: CallSnapshots;
   /** Returns the labels by node. */
   labels(): Promise<Record<string, Labels>>;
   /** Changes the labels of a node, and returns all of them. null removes one. */

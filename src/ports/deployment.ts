@@ -42,6 +42,10 @@ export interface Deployment {
   migratedBy?: string;
   /** The jobs that this deployment has to run. */
   jobsDue?: JobKind[];
+  /** The hosts that take a snapshot before the `releaseCommand`. Each gets restic's id when its snapshot is complete. */
+  snapshots?: HostSnapshot[];
+  /** For 'remove': the repository in which the service's snapshots stay. */
+  snapshotsKeptIn?: string;
   /** The nodes without a task that may run an older release, if an `afterCommand` is due. */
   behind?: string[];
   /** Present behind a load balancer. */
@@ -101,6 +105,12 @@ export interface Deployment {
   floor?: string;
   /** The local rollbacks that hosts reported at the start. */
   localRollbacks?: { nodeId: string; id: string }[];
+}
+
+export interface HostSnapshot {
+  nodeId: string;
+  begun?: true;
+  id?: string;
 }
 
 export type RotationTiming = Required<Pick<ServiceSpec, 'drainMs' | 'settleMs'>>;
@@ -232,6 +242,9 @@ export type HandOverStep = { nodeId: string; address: string } & (
   | { kind: 'stepDown'; successor: string }
   | { kind: 'handedOver'; leader: string | null }
 );
+
+/** Records these hosts in `Deployment.snapshots`, and starts the snapshot on those without an id. */
+export type SnapshotStep = { kind: 'snapshot'; hosts: HostSnapshot[] };
 
 /** Sets `Deployment.beside`. */
 export type OverlapStep = { kind: 'overlap'; healthyAfterMs?: number };

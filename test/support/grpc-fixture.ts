@@ -214,6 +214,7 @@ export async function createFixture(): Promise<Fixture> {
           schedules: no,
           changeSchedule: no,
           changeMaintenance: no,
+          snapshots: no,
           approve: no,
           admitBuild: no,
           finishBuild: no,

@@ -197,6 +197,7 @@ export function fakeServices(change: Partial<ServiceControl> = {}): ServiceContr
     domains: async () => ({ domains: [], settings: {}, defaultDirectory: null, localCa: null }),
     admitBuild: async ({ source }) => ({ reuse: { release: source, builtAt: '2026-01-01T00:00:00.000Z' } }),
     finishBuild: () => Promise.reject(new Error('no build was admitted')),
+    snapshots: () => Promise.reject(new Error('snapshots are off')),
     changeDomains: async () => undefined,
     changeMaintenance: async ({ service, on, message = '', by }) => {
       const maintenance = on ? { message, by, since: '2026-01-01T00:00:00.000Z' } : null;

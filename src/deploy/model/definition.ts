@@ -22,6 +22,7 @@ import { emptyRelease, emptyReleaseRef } from '../../services/base-directory.ts'
 import type { ServiceRelease } from '../../services/messages.ts';
 import { overlaps } from '../../services/spec.ts';
 import type { DeploymentSummary, ServiceView } from '../service-api.ts';
+import type { SnapshotSettings } from '../snapshots/api.ts';
 import { storedWatchSchema, type Watch, watchAfter } from '../watch/state.ts';
 import { jobAt, migration } from './jobs.ts';
 import { type LocalRollback, withRollbacks } from './local-rollbacks.ts';
@@ -96,6 +97,7 @@ export interface Definition {
   floor?: string;
   /** Only with a domain. */
   maintenance?: NonNullable<ServiceView['maintenance']>;
+  snapshots?: SnapshotSettings;
 }
 
 /** The target of a deployment that needs no release. */
@@ -155,6 +157,7 @@ const schema = z.looseObject({
   watch: storedWatchSchema,
   floor: z.string().optional(),
   maintenance: z.looseObject({ message: z.string() }).optional(),
+  snapshots: z.looseObject({ repository: z.string(), at: z.string(), since: z.string() }).optional(),
 }) as unknown as z.ZodType<Definition>;
 
 /** Returns an empty definition. One that replaces a tombstone still knows the releases on offline hosts. */
@@ -277,7 +280,10 @@ export function definitionAtEnd(before: Definition, record: DeploymentRecord): D
     maintenance,
     ...next
   } = withDataHosts(before, afterOutcome(withFloorOf(record, before), record), record);
-  if (next.removedAt !== null) delete next.floor;
+  if (next.removedAt !== null) {
+    delete next.floor;
+    delete next.snapshots;
+  }
   const watch = watchAfter(before, record);
   return { ...next, ...(watch && { watch }), ...(maintenance && next.domains && { maintenance }) };
 }

@@ -9,6 +9,9 @@ export interface RepositoryAccess {
   keys: SealedSecret;
 }
 
+/** Part of a service's definition while its snapshots are on. */
+export type SnapshotSettings = RepositoryAccess & Pick<SnapshotsView, 'at' | 'keep' | 'since'>;
+
 /** The client chooses the id, so a repeated request starts nothing. */
 export interface TaskRef {
   id: string;
@@ -87,7 +90,7 @@ export type SnapshotRequest<Action extends SnapshotAction = SnapshotAction> = {
 
 /** `ServiceControl.snapshots`. Throws ClusterError. */
 export type CallSnapshots = <Action extends SnapshotAction>(
-  request: SnapshotRequest<Action>,
+  request: SnapshotRequest<Action> & { action: Action },
 ) => Promise<SnapshotCalls[Action]['result']>;
 
 /** `ServiceView.snapshots`, for every role. It is absent while snapshots are off. */

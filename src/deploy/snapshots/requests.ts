@@ -1,0 +1,63 @@
+/** Validates the requests of api.ts, and describes them for the audit log. Every client loads this file. */
+import { z } from 'zod';
+import { parseAs } from '../../base/parse-as.ts';
+import type { SealedSecret } from '../../ports/services.ts';
+import { runIdSchema, serviceNameSchema } from '../../services/messages.ts';
+import { isSealedSecret } from '../../services/secrets/format.ts';
+import type { SnapshotAction, SnapshotRequest } from './api.ts';
+
+const access = z
+  .object({
+    // Every role sees it, so a URL has no user or password.
+    repository: z
+      .string()
+      .max(1_000)
+      .regex(/^(s3:[^\s@\p{Cc}]+|\/\P{Cc}*)$/u, 's3:URL without keys, or an absolute path'),
+    keys: z.custom<SealedSecret>(isSealedSecret, 'encrypted keys'),
+  })
+  .exactOptional();
+const id = runIdSchema;
+const nodeId = z.string().min(1).max(200);
+const snapshot = z.string().regex(/^[0-9a-f]{1,64}$/, "the hex digits of a snapshot's id");
+const count = z.int().min(0).max(10_000).exactOptional();
+const keep = z.strictObject({ daily: count, weekly: count, monthly: count, days: count });
+
+/** An unknown field is refused, because the caller relies on its effect. */
+const request = <Action extends SnapshotAction, Shape extends z.ZodRawShape>(action: Action, shape: Shape) =>
+  z.strictObject({ action: z.literal(action), service: serviceNameSchema, by: z.string(), ...shape });
+
+export const snapshotRequestSchema: z.ZodType<SnapshotRequest> = z.discriminatedUnion('action', [
+  request('setup', { access, at: z.string().max(200).exactOptional(), keep: keep.exactOptional() }),
+  request('off', {}),
+  request('list', { access, nodeId: nodeId.exactOptional() }),
+  request('save', { id, nodeId: nodeId.exactOptional() }),
+  request('test', { id, nodeId: nodeId.exactOptional() }),
+  request('task', { id, nodeId }),
+  request('planRestore', { access, snapshot: snapshot.exactOptional(), nodeId: nodeId.exactOptional() }),
+  request('restore', { access, snapshot, id, nodeId }),
+  request('undo', { id }),
+  request('restoreStatus', {}),
+  request('discard', {}),
+  request('resume', {}),
+]);
+
+const readOnly: readonly SnapshotAction[] = ['list', 'task', 'planRestore', 'restoreStatus'];
+
+/** Returns null for a request that changes nothing. */
+export function describeSnapshotRequest({ json }: { json: string }): { what: string; stopsOrRollsBack?: true } | null {
+  const parsed = parseAs(json, snapshotRequestSchema);
+  if ('problem' in parsed) return { what: 'invalid snapshot request' };
+  const { value } = parsed;
+  if (readOnly.includes(value.action)) return null;
+  const words = [
+    `service ${value.service}: snapshots ${value.action}`,
+    'snapshot' in value && value.snapshot?.slice(0, 8),
+    'nodeId' in value && `on ${value.nodeId}`,
+    'access' in value && `with ${value.access?.repository}`,
+    'at' in value && `at "${value.at}"`,
+    'keep' in value && `keeping ${JSON.stringify(value.keep)}`,
+  ];
+  const what = `${words.filter(Boolean).join(' ')}, by ${value.by || 'unknown'}`;
+  // A restore may have filled the disk of the audit log, and these two are the way out.
+  return { what, ...((value.action === 'discard' || value.action === 'undo') && { stopsOrRollsBack: true }) };
+}
