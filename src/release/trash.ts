@@ -41,7 +41,8 @@ export const hasTrash = (base: string): boolean => trashed(base).length > 0;
 export const emptyTrash = (base: string): Promise<void> => deleteTrees(trashed(base));
 
 /** GNU's tools follow no link, even in a tree that changes meanwhile or is deeper than a path can be long. */
-async function deleteTrees(trees: string[]): Promise<void> {
+export async function deleteTrees(paths: string[]): Promise<void> {
+  const trees = paths.filter((path) => orElse(() => lstatSync(path), null) !== null);
   const run = (...argv: string[]): Promise<unknown> =>
     new Promise((done) => execFile('nice', argv, { env: { PATH: process.env.PATH } }, done)).catch(() => {});
   if (trees.length === 0) return;

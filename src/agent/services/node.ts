@@ -66,7 +66,8 @@ export interface ServiceNodeDeps
     Pick<RecorderDeps, 'trafficFile' | 'onRequest'> {
   /** The base directory of claudecluster itself. */
   base: string;
-  releases: Handlers<'inspect' | 'stage'> & { progress?(service: string): Progress | null };
+  releases: Handlers<'inspect' | 'stage'> &
+    SnapshotSupport['releases'] & { progress?(service: string): Progress | null };
   /** Without it, this host runs no smoke test. */
   requestPage?: RequestPage;
   draining(): boolean;

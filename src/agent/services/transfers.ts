@@ -97,6 +97,8 @@ export interface ServiceTransfers extends Handlers<'inspect' | 'stage'> {
    * would take them for the remains of a removed service.
    */
   withoutUploads(instances: Record<string, InstanceSummary>): Record<string, InstanceSummary>;
+  /** A restore may bring the service to this host, so its base directory stays like that of an upload. */
+  awaitRestore(service: string): void;
   /**
    * Removes the remains of interrupted transfers, and pushed releases of services that were never created. It leaves a
    * service alone for an hour after a transfer. Never rejects.
@@ -343,6 +345,10 @@ export function createServiceTransfers(deps: ServiceTransfersDeps): ServiceTrans
       return () => {
         if (reservations.delete(reservation) && clock.nowMs() < reservation.untilMs) usedMs.set(service, clock.nowMs());
       };
+    },
+    awaitRestore(service) {
+      usedMs.set(service, clock.nowMs());
+      uploads.set(service, 'built');
     },
     withoutUploads(instances) {
       for (const service of uploads.keys())

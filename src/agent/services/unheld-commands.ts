@@ -8,6 +8,7 @@ import { type BuildOrders, type CommandDeps, type CommandParts, createFences, ty
 export interface SnapshotSupport {
   /** Throws ClusterError 'refused' if the host's package is too old for snapshots. Default: it is not. */
   requireSnapshots?(): void;
+  releases: { awaitRestore?(service: string): void };
 }
 
 export function createUnheldCommands(
@@ -77,6 +78,7 @@ export function createUnheldCommands(
     async startSnapshotTask(service, { epoch, id, task }) {
       deps.requireSnapshots?.();
       await admit(epoch);
+      if (['open', 'list', 'describe', 'fetch', 'swap'].includes(task.does)) deps.releases.awaitRestore?.(service);
       await host.request(service, { verb: 'start-snapshot-task', id, task });
       return null;
     },

@@ -26,7 +26,7 @@ const kept = { durable: 100, spare: 30 };
 type Kind = keyof typeof kept;
 /** A second run of these does no harm, so they also work on a full disk. Their large results displace no other mark. */
 const repeatable: unknown[] = ['open', 'list', 'describe', 'discard'];
-/** The conductor reports every second. After this silence, only its runner knows whether it still runs. */
+/** The conductor reports twice a second. After this silence, only its runner knows whether it still runs. */
 const silenceMs = 10_000;
 
 export const runDirOf = ({ base, runDir }: InstanceFiles): string => runDir ?? nodePaths(base).run;
@@ -67,10 +67,10 @@ export function afterTask(deps: Writer, id: string, status: TaskStatus): void {
   quietly(() => rmSync(progressFile(deps, id)));
 }
 
-export function failureOf(thrown: unknown): TaskStatus {
+export function failureOf(thrown: unknown, mask = (text: string): string => text): TaskStatus {
   const { message, detail } = asClusterError(thrown);
   const why = detail.seen && !message.includes(detail.seen) ? `${message}: ${detail.seen}` : message;
-  return { state: 'failed', why: why.slice(0, 1000), next: (detail.next ?? 'try again').slice(0, 1000) };
+  return { state: 'failed', why: mask(why).slice(0, 1000), next: mask(detail.next ?? 'try again').slice(0, 1000) };
 }
 
 /** Never throws. */

@@ -6,9 +6,11 @@
  * - meta.ts, import-release.ts: the parts of a snapshot that the conductor itself writes and reads
  * - aside.ts: restored and replaced state directories
  */
+
 import type { Disk } from '../../base/files.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Variables } from '../../services/environment.ts';
+import type { DatabaseRunner } from '../../services/postgres.ts';
 import type { RunStep } from '../../services/snapshots/steps.ts';
 import type { ProxyPaths } from '../proxy/files.ts';
 import type { InstanceFiles } from '../service/ports.ts';
@@ -42,6 +44,5 @@ export interface ConductorDeps extends InstanceFiles {
   runStep: RunStep;
   /** Gives an unpacked state directory to the service's user, without following links. Default: it has that owner. */
   handOver?(dir: string): Promise<void>;
-  /** Both wait, and do nothing for a service without a database. `start` precedes a dump, and `stop` a swap. */
-  database: { start(): Promise<void>; stop(): Promise<void> };
+  database: DatabaseRunner;
 }

@@ -38,18 +38,16 @@ export async function applySnapshotRequest(deps: ServiceGuardDeps, request: Snap
   const runner = runnerOf(deps);
   createServiceBase(deps.base, deps.disk);
   const { state } = await snapshotTaskStatus(deps, id);
-  const fail = (why: string): void => writeMark(deps, id, { status: failureOf(`not started: ${why}`) });
   if (request.verb === 'stop-snapshot-task' && state === 'running') return runner.stop(id);
   if (state !== 'none') return;
   // The mark keeps a late request from starting the task.
-  if (request.verb === 'stop-snapshot-task') return fail('it was cancelled');
+  if (request.verb === 'stop-snapshot-task')
+    return writeMark(deps, id, { status: failureOf('not started: it was cancelled') });
   const { task } = request;
-  if (task.does === 'swap') {
-    const isDown = isStopped(deps.base) || readInstalled(deps.base) === emptyRelease;
-    if (!isDown || openTrial(deps.base) !== null) return fail(`${deps.service} is not stopped on this host`);
-    await endUsersOfData(deps);
-  }
-  writeMark(deps, id, { does: task.does, bootId: deps.bootId });
+  // Otherwise a swap can only confirm that the service has the data already.
+  const isDown = (isStopped(deps.base) || readInstalled(deps.base) === emptyRelease) && openTrial(deps.base) === null;
+  if (task.does === 'swap' && isDown) await endUsersOfData(deps);
+  writeMark(deps, id, { does: task.does, bootId: deps.bootId, isDown });
   writeProgress(deps, id, { step: 'starting' });
   await runner.start({ id, task }).catch(async (thrown: unknown) => {
     // A service manager may have accepted a start that timed out.

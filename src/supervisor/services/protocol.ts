@@ -18,7 +18,7 @@ const request = z
   .pipe(z.custom<HostRequest>((value) => value !== null));
 
 export const messageSchema = z.discriminatedUnion('cmd', [
-  z.object({ cmd: z.literal('request'), service, request, keepReleases: count }),
+  z.object({ cmd: z.literal('request'), service, request, keepReleases: count, reserveBytes: count.optional() }),
   z.object({ cmd: z.literal('check'), service, timeoutMs: z.number().positive(), replica: z.string().optional() }),
   // The results of the rest are JSON. The guard validates a request about secrets.
   z.object({ cmd: z.literal('quorum'), service, request: z.custom<QuorumRequest>(isQuorumRequest) }),

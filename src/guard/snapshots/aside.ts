@@ -1,0 +1,97 @@
+/**
+ * The state directories that lie aside, each in `<store>/<id>/state`: a restored one before its swap, and the replaced
+ * one after it. The swap is one system call, so a power cut needs no repair. The file `restored` has the inode of the
+ * restored directory, which shows on which side it is.
+ */
+import { execFile } from 'node:child_process';
+import { existsSync, lstatSync, mkdirSync } from 'node:fs';
+import { dirname, join } from 'node:path';
+import { promisify } from 'node:util';
+import { makeDir, namesIn, readTextOrNull, renameDurable, writeTextAtomic } from '../../base/files.ts';
+import { ClusterError } from '../../errors.ts';
+import { hasDatabase, keepDatabase } from '../../services/postgres.ts';
+import type { ConductorDeps } from './ports.ts';
+
+/** Node.js lacks renameat2, and every Debian and Ubuntu has perl-base. -100 is AT_FDCWD, and 2 is RENAME_EXCHANGE. */
+const exchangeScript =
+  'my ($call, $one, $two) = @ARGV; syscall($call + 0, -100, $one, -100, $two, 2) == 0 or die "$!\\n"';
+const renameat2: Record<string, number> = { x64: 316, arm64: 276 };
+
+const run = (program: string, ...args: string[]): Promise<unknown> =>
+  promisify(execFile)(program, args, { env: { PATH: process.env.PATH } });
+
+const inodeOf = (dir: string): string => String(lstatSync(dir, { bigint: true }).ino);
+
+async function exchange(one: string, two: string): Promise<void> {
+  try {
+    await run('perl', '-e', exchangeScript, String(renameat2[process.arch] ?? -1), one, two);
+  } catch (cause) {
+    const seen = (cause as { stderr?: string }).stderr?.trim() || 'perl did not run';
+    const next = 'it needs perl, and both directories in one mount of a local file system such as ext4, XFS or Btrfs';
+    throw new ClusterError('disk', `cannot exchange ${one} and ${two}`, { seen, next }, cause);
+  }
+}
+
+export const createState = ({ state }: ConductorDeps): unknown => mkdirSync(state, { recursive: true, mode: 0o700 });
+
+/** Finds out, before the download and the stop of the service, whether a swap can work. Throws ClusterError 'disk'. */
+export async function rehearseSwap({ state, store }: ConductorDeps, work: string): Promise<void> {
+  if (existsSync(state) && (!lstatSync(state).isDirectory() || lstatSync(state).dev !== lstatSync(store).dev)) {
+    const next = `keep it a plain directory on the file system of ${store}`;
+    throw new ClusterError('disk', `${state} is a link or a mount of its own, so a restore cannot swap it`, { next });
+  }
+  const [one, two] = [join(work, 'one'), join(work, 'two')];
+  for (const dir of [one, two]) makeDir(dir);
+  await exchange(one, two);
+}
+
+/** The directory gets its name only when all its files are on the disk. Throws errno errors. */
+export async function putAside(
+  { store, disk }: ConductorDeps,
+  id: string,
+  unpacked: string,
+  work: string,
+): Promise<void> {
+  const partial = join(work, 'aside');
+  makeDir(partial);
+  disk.rename(unpacked, join(partial, 'state'));
+  writeTextAtomic(join(partial, 'restored'), inodeOf(join(partial, 'state')), disk);
+  await run('sync', '--file-system', partial);
+  renameDurable(partial, join(store, id), disk);
+}
+
+/**
+ * Gives the service the restored or the replaced data, and returns where the other lies, or null if that is empty.
+ * `beforeExchange` runs unless the service has that data already. Throws ClusterError and errno errors.
+ */
+export async function swap(
+  deps: ConductorDeps,
+  id: string,
+  to: 'restored' | 'replaced',
+  beforeExchange: () => Promise<void>,
+): Promise<string | null> {
+  const { service, state, store, disk } = deps;
+  const aside = join(store, id, 'state');
+  const restored = readTextOrNull(join(store, id, 'restored'));
+  const next = `restore a snapshot: claudecluster snapshots list ${service}`;
+  if (restored === null || !existsSync(aside))
+    throw new ClusterError('not-found', `the ${to} data of ${service} is no longer in ${aside}`, { next });
+  createState(deps);
+  if (![state, aside].map(inodeOf).includes(restored))
+    throw new ClusterError('refused', `${state} has been replaced since that restore, whose data is in ${aside}`, {
+      next,
+    });
+  if ((inodeOf(state) === restored) !== (to === 'restored')) {
+    await beforeExchange();
+    if (hasDatabase(aside)) keepDatabase(deps.base, disk);
+    await exchange(state, aside);
+  }
+  // An earlier attempt may have ended before this.
+  for (const dir of [state, aside]) disk.fsyncDir(dirname(dir));
+  return namesIn(aside).length === 0 ? null : aside;
+}
+
+/** It loses its name first, so that no swap finds a part of it. The caller deletes `work`. Throws errno errors. */
+export function discardAside({ store, disk }: ConductorDeps, id: string, work: string): void {
+  if (existsSync(join(store, id))) renameDurable(join(store, id), work, disk);
+}

@@ -1,0 +1,70 @@
+/** Imports the release of a snapshot. It is as untrusted as an upload, so it becomes one. */
+import { closeSync, lstatSync, mkdirSync, openSync, writeFileSync } from 'node:fs';
+import { orElse, quietly } from '../../base/files.ts';
+import { encodeWanted } from '../../release/exchange.ts';
+import { admitList, blockBytes, incomingFiles, incomingPath } from '../../release/incoming.ts';
+import { encodeList, pathIn, type ReleaseList, readListed, shownPath } from '../../release/list.ts';
+import { inSlices, toRead } from '../../release/tree-hash.js';
+import { ensureCopy } from '../../services/writable.ts';
+import { importList } from '../service/import.ts';
+import { unmarkDamaged } from '../trial/release-integrity.ts';
+import { damaged, type MetaFiles } from './meta.ts';
+import type { ConductorDeps } from './ports.ts';
+
+/** Throws like `admitList`. */
+export function listOf(deps: ConductorDeps, files: MetaFiles, hash: string): ReleaseList {
+  if (files['release.list'] === undefined) throw damaged(deps, 'meta/release.list');
+  return admitList(files['release.list'], hash, deps.imports.bytesMax);
+}
+
+/**
+ * Reads the listed files of the real directory `dir`, which no process can change any more. A list names each directory
+ * before its entries, so no link is followed.
+ */
+function* readFiles(
+  deps: ConductorDeps,
+  dir: string,
+  list: ReleaseList,
+  onPiece: (piece: Buffer) => void,
+): Generator<void, void> {
+  const buffer = Buffer.allocUnsafe(blockBytes);
+  for (const entry of list.entries) {
+    const path = pathIn(dir, entry.path);
+    const refusal = (): Error => damaged(deps, `release/${shownPath(entry.path)}`);
+    const stats = orElse(() => lstatSync(path), null);
+    if (entry.kind === 'dir' && !stats?.isDirectory()) throw refusal();
+    if (entry.kind !== 'file') continue;
+    if (!stats?.isFile() || stats.size !== entry.size) throw refusal();
+    const fd = openSync(path, toRead);
+    try {
+      const pieces = readListed(fd, entry, buffer);
+      let piece = pieces.next();
+      for (; !piece.done; piece = pieces.next()) yield onPiece(piece.value);
+      if (!piece.value) throw refusal();
+    } finally {
+      closeSync(fd);
+    }
+  }
+}
+
+/** Throws ClusterError 'verify-failed' if an import would. */
+export const checkRelease = (deps: ConductorDeps, dir: string, list: ReleaseList): Promise<void> =>
+  inSlices(readFiles(deps, dir, list, () => {}));
+
+/** `inbox` is a private directory, which the caller deletes. Throws ClusterError and errno errors. */
+export async function importRelease(deps: ConductorDeps, dir: string, list: ReleaseList, inbox: string): Promise<void> {
+  const { base, disk, reserveBytes, imports } = deps;
+  const { hash, entries } = list;
+  const files = incomingFiles(inbox, hash);
+  mkdirSync(incomingPath(inbox, hash), { recursive: true, mode: 0o700 });
+  writeFileSync(files.list, encodeList(list));
+  const positions = entries.flatMap(({ kind }, at) => (kind === 'file' ? at : []));
+  writeFileSync(files.wanted, encodeWanted({ positions, skipBytes: 0 }));
+  const contents = openSync(files.contents, 'wx', 0o600);
+  await inSlices(readFiles(deps, dir, list, (piece) => writeFileSync(contents, piece))).finally(() =>
+    closeSync(contents),
+  );
+  await importList({ base, inbox, hash, reserveBytes, ...imports }, disk);
+  await ensureCopy(base, hash, imports.copies);
+  quietly(() => unmarkDamaged(base, hash, disk));
+}

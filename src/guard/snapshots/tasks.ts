@@ -1,0 +1,276 @@
+/** The steps of each task. The conductor checks every result of a step before it uses one. */
+import { lstatSync, mkdirSync } from 'node:fs';
+import { join } from 'node:path';
+import { type Fields, isRecord, isText } from '../../base/strict-fields.ts';
+import { asClusterError, ClusterError } from '../../errors.ts';
+import type {
+  SnapshotContents,
+  SnapshotInfo,
+  SnapshotOrder,
+  SnapshotTask,
+  TaskResults,
+} from '../../ports/snapshots.ts';
+import { readDiskSpace } from '../../release/disk-space.ts';
+import { emptyRelease, readServiceVersion, readSpec } from '../../release/service-tree.ts';
+import { releasePath } from '../../release/store.ts';
+import { loadList } from '../../release/stored-list.ts';
+import { deleteTrees } from '../../release/trash.ts';
+import { readEnvFile } from '../../services/env-file.ts';
+import { serviceEnvironment } from '../../services/environment.ts';
+import { hasDatabase } from '../../services/postgres.ts';
+import { openRevision } from '../../services/secrets/revisions.ts';
+import { isDumps, isSnapshotInfo, listedSnapshotsMax } from '../../services/snapshots/format.ts';
+import { openRepositoryKeys } from '../../services/snapshots/open-keys.ts';
+import type { MetaFile, StepInput, StepName, Steps, StepWatch } from '../../services/snapshots/steps.ts';
+import { readRevisions } from '../service/files.ts';
+import { openTrial, readInstalled } from '../trial/trial-view.ts';
+import { createState, discardAside, putAside, rehearseSwap, swap } from './aside.ts';
+import { checkRelease, importRelease, listOf } from './import-release.ts';
+import { readMark, writeMark } from './marks.ts';
+import { contentsOf, damaged, type MetaFiles, restoreSecrets, secretsOf, variablesOf, writeMeta } from './meta.ts';
+import type { ConductorDeps } from './ports.ts';
+
+/** One task while it runs. */
+export interface Conductor extends ConductorDeps, StepWatch {
+  id: string;
+  /** It does not exist at first. */
+  work: string;
+  /** Keeps these values out of the task's texts. */
+  hide(values: string[]): void;
+  mask(text: string): string;
+}
+
+type Does = SnapshotTask['does'];
+type Task<One extends Does> = SnapshotTask & { does: One };
+type Repository = Steps['list']['order'];
+
+interface Found {
+  snapshot: SnapshotInfo;
+  contents: SnapshotContents;
+  files: MetaFiles;
+}
+
+const activities: Record<StepName, string> = {
+  open: 'opening the repository',
+  list: 'listing snapshots',
+  read: 'reading the snapshot',
+  upload: 'uploading',
+  prune: 'removing old snapshots',
+  download: 'downloading',
+  dump: 'copying databases',
+  unpack: 'checking databases',
+  start: 'starting the copy',
+};
+
+async function step<Name extends StepName>(
+  run: Conductor,
+  name: Name,
+  order: Steps[Name]['order'],
+  dirs: StepInput<Name>['dirs'],
+): Promise<Fields> {
+  const { signal, onProgress } = run;
+  signal.throwIfAborted();
+  onProgress({ step: activities[name] });
+  const result = await run.runStep({ step: name, order, dirs }, { signal, onProgress });
+  return checked(name, result, isRecord);
+}
+
+function checked<T>(name: StepName, value: unknown, check: (value: unknown) => value is T): T {
+  if (check(value)) return value;
+  throw new ClusterError('internal', `the step "${name}" returned an invalid result`);
+}
+
+const isTexts = (value: unknown): value is string[] => Array.isArray(value) && value.every((one) => isText(one, 8192));
+const notesOf = ({ mask }: Conductor, { notes }: Fields): string[] =>
+  isTexts(notes) ? notes.slice(0, 20).map(mask) : [];
+
+function repositoryOf(run: Conductor, order: SnapshotOrder): Repository {
+  const { keys } = openRepositoryKeys(run, order.keys);
+  run.hide([keys.password, keys.s3?.secretAccessKey ?? '']);
+  return { keys, service: run.service };
+}
+
+function workDir({ work }: Conductor, name: string): string {
+  mkdirSync(join(work, name), { recursive: true, mode: 0o700 });
+  return join(work, name);
+}
+
+async function list(run: Conductor, repository: Repository): Promise<SnapshotInfo[]> {
+  const { snapshots } = await step(run, 'list', repository, {});
+  return checked('list', snapshots, Array.isArray).filter(isSnapshotInfo).slice(0, listedSnapshotsMax);
+}
+
+async function read(run: Conductor, repository: Repository, snapshot: string, more: MetaFile[]): Promise<Found> {
+  const result = await step(run, 'read', { ...repository, snapshot, files: ['instance.json', ...more] }, {});
+  const encoded = Object.entries(checked('read', result.files, isRecord));
+  const files = Object.fromEntries(encoded.map(([name, text]) => [name, Buffer.from(String(text), 'base64')]));
+  return {
+    snapshot: { ...checked('read', result.snapshot, isSnapshotInfo), id: snapshot },
+    files,
+    contents: contentsOf(run, files),
+  };
+}
+
+/** A database is loaded beside its dump. */
+async function spaceFor(
+  run: Conductor,
+  { snapshot, contents }: Found,
+): Promise<{ neededBytes: number; spareBytes: number }> {
+  const { freeBytes, reserveBytes } = await readDiskSpace(run.store, run.reserveBytes);
+  return {
+    neededBytes: snapshot.bytes + (contents.dumps.postgres?.bytes ?? 0),
+    spareBytes: Math.max(0, freeBytes - reserveBytes),
+  };
+}
+
+/** Returns a part of the copy. A step may have put a link in its place. */
+function partOf(run: Conductor, copy: string, part: 'state' | 'release'): string {
+  if (lstatSync(join(copy, part), { throwIfNoEntry: false })?.isDirectory()) return join(copy, part);
+  throw damaged(run, `${part}/`);
+}
+
+async function download(run: Conductor, repository: Repository, found: Found, moreBytes = 0): Promise<string> {
+  const { neededBytes, spareBytes } = await spaceFor(run, found);
+  if (neededBytes + moreBytes > spareBytes) {
+    const [needed, spare] = [Math.ceil((neededBytes + moreBytes) / 1e6), Math.floor(spareBytes / 1e6)];
+    throw lackOfSpace(run, `a copy of the snapshot needs ${needed} MB, and ${spare} MB are free above the reserve`);
+  }
+  const copy = workDir(run, 'copy');
+  await step(run, 'download', { ...repository, snapshot: found.snapshot.id }, { copy });
+  return copy;
+}
+
+export function lackOfSpace({ service }: ConductorDeps, seen: string): ClusterError {
+  const next = `free up disk space on the host; \`claudecluster snapshots discard ${service}\` deletes the data that restores have replaced`;
+  return new ClusterError('disk', 'not enough disk space', { seen, next });
+}
+
+async function save(run: Conductor, task: Task<'save'>): Promise<TaskResults['save']> {
+  const { base, service, state, envFile } = run;
+  const { cluster, nodeId, reason, settings, platform } = task;
+  const repository = repositoryOf(run, task);
+  const at = run.clock.wallIso();
+  // A rollback switches `dist` before it ends its trial, so the trial is read first.
+  const hash = openTrial(base)?.knownGood ?? readInstalled(base) ?? emptyRelease;
+  writeMark(run, run.id, { release: hash });
+  const secrets = openRevision(run, readRevisions(base).committed);
+  const variables = readEnvFile(envFile).values;
+  run.hide(Object.values(secrets));
+  const dir = releasePath(base, hash);
+  const spec = readSpec(dir);
+  const files = spec && (await loadList(base, hash));
+  const virtualenv = files?.entries.some(({ path }) => /(^|\/)pyvenv\.cfg$/.test(path));
+  const release = spec && { version: readServiceVersion(dir), spec, ...(virtualenv && { virtualenv }) };
+
+  createState(run);
+  if (hasDatabase(state)) await run.database.start();
+  const env =
+    spec && serviceEnvironment({ ...run, spec, release: hash, dir, port: null, secrets, host: run.variables });
+  const dirs = { state, release: dir, dumps: workDir(run, 'dumps') };
+  const dumped = await step(run, 'dump', { spec, env: env ?? run.variables }, dirs);
+  const dumps = checked('dump', dumped.dumps, isDumps);
+  const leaveOut = checked('dump', dumped.leaveOut, isTexts);
+
+  const names = { secrets: Object.keys(secrets), variables: Object.keys(variables) };
+  const notes = writeMeta(run, { v: 1, service, release, platform, settings, ...names, dumps }, secrets, files);
+  const info = { at, cluster, nodeId, reason, version: spec?.version ?? '' };
+  const uploaded = await step(run, 'upload', { ...repository, info, leaveOut }, { ...dirs, meta: run.metaDir });
+  const snapshot = checked('upload', uploaded.snapshot, isSnapshotInfo);
+  notes.push(...notesOf(run, dumped), ...notesOf(run, uploaded));
+  if (task.prune === 'none') return { snapshot, notes };
+
+  await deleteTrees([run.metaDir, dirs.dumps]);
+  const only = task.prune === 'own' ? { cluster, nodeId } : null;
+  // The snapshot is complete, whatever happens to the old ones.
+  await step(run, 'prune', { ...repository, keep: settings.keep, only }, {}).catch((thrown: unknown) =>
+    notes.unshift(run.mask(`Old snapshots were not removed: ${asClusterError(thrown).message}`)),
+  );
+  return { snapshot, notes };
+}
+
+async function test(run: Conductor, task: Task<'test'>): Promise<TaskResults['test']> {
+  const { service, hostNetwork } = run;
+  const repository = repositoryOf(run, task);
+  const newest = (await list(run, repository)).find(
+    (one) => one.cluster === task.cluster && one.nodeId === task.nodeId,
+  );
+  if (newest === undefined)
+    throw new ClusterError('not-found', `${service} has no snapshot from ${task.nodeId}`, {
+      next: `claudecluster snapshots save ${service}`,
+    });
+  const found = await read(run, repository, newest.id, ['secrets.json', 'environment', 'release.list']);
+  const {
+    snapshot,
+    files,
+    contents: { release, dumps },
+  } = found;
+  const secrets = secretsOf(run, files);
+  run.hide(Object.values(secrets));
+  const copy = await download(run, repository, found);
+  const [state, dir] = [partOf(run, copy, 'state'), partOf(run, copy, 'release')];
+  if (release !== null) await checkRelease(run, dir, listOf(run, files, release.version.buildHash));
+  await step(run, 'unpack', { service, dumps }, { copy });
+  if (release === null) return { snapshot, started: false, why: 'the snapshot has no release' };
+  const { spec } = release;
+  const given = { envFile: '', secrets: { ...variablesOf(files), ...secrets }, host: run.variables };
+  const env = serviceEnvironment({ ...given, spec, release: release.version.buildHash, state, port: spec.port });
+  const { started, why } = await step(run, 'start', { spec, env, hostNetwork }, { copy });
+  return { snapshot, started: started === true, why: run.mask(String(why ?? '')).slice(0, 1000) };
+}
+
+async function fetch(run: Conductor, task: Task<'fetch'>): Promise<TaskResults['fetch']> {
+  const repository = repositoryOf(run, task);
+  await rehearseSwap(run, workDir(run, 'rehearsal'));
+  const found = await read(run, repository, task.snapshot, [
+    ...(task.release ? (['release.list'] as const) : []),
+    ...(task.secrets ? (['secrets.json', 'environment', 'certificates.json'] as const) : []),
+  ]);
+  const { release, dumps } = found.contents;
+  const files = task.release && release !== null ? listOf(run, found.files, release.version.buildHash) : null;
+  const copy = await download(run, repository, found, 2 * (files?.totalBytes ?? 0));
+  if (files !== null) {
+    run.onProgress({ step: 'importing the release' });
+    writeMark(run, run.id, { release: files.hash });
+    await importRelease(run, partOf(run, copy, 'release'), files, workDir(run, 'inbox'));
+  }
+  const notes = notesOf(run, await step(run, 'unpack', { service: run.service, dumps }, { copy }));
+  const state = partOf(run, copy, 'state');
+  await run.handOver?.(state);
+  run.signal.throwIfAborted();
+  const restored = task.secrets ? restoreSecrets(run, found.files) : { secrets: [], certificates: [], notes: [] };
+  await putAside(run, run.id, state, run.work);
+  return { ...restored, notes: [...notes, ...restored.notes] };
+}
+
+const tasks: { [One in Does]: (run: Conductor, task: Task<One>) => Promise<TaskResults[One]> } = {
+  save,
+  test,
+  fetch,
+  async open(run, task) {
+    const { created } = await step(run, 'open', { ...repositoryOf(run, task), create: task.create }, {});
+    return { created: created === true };
+  },
+  list: async (run, task) => ({ snapshots: await list(run, repositoryOf(run, task)) }),
+  async describe(run, task) {
+    const found = await read(run, repositoryOf(run, task), task.snapshot, []);
+    return { contents: found.contents, ...(await spaceFor(run, found)) };
+  },
+  async swap(run, { aside, to }) {
+    run.onProgress({ step: 'swapping' });
+    const path = await swap(run, aside, to, async () => {
+      if (readMark(run, run.id)?.fields.isDown !== true)
+        throw new ClusterError('refused', `${run.service} is not stopped on this host`);
+      await run.database.stop();
+      run.signal.throwIfAborted();
+    });
+    return { path };
+  },
+  async discard(run, { aside }) {
+    discardAside(run, aside, run.work);
+    return {};
+  },
+};
+
+/** Throws ClusterError and errno errors. */
+export const runTask = <One extends Does>(run: Conductor, task: Task<One>): Promise<TaskResults[One]> =>
+  tasks[task.does as One](run, task);

@@ -1,0 +1,113 @@
+/** Conducts the snapshot tasks of one service. Each step is a child process, without a sandbox. */
+import { spawn } from 'node:child_process';
+import { mkdirSync, mkdtempSync, readlinkSync } from 'node:fs';
+import { totalmem } from 'node:os';
+import { join } from 'node:path';
+import { readBootId, readStat } from '../../base/boot.ts';
+import { within } from '../../base/within.ts';
+import { ClusterError } from '../../errors.ts';
+import type { ServiceGuardDeps, SnapshotRunner } from '../../guard/service/ports.ts';
+import { conductTask } from '../../guard/snapshots/conduct.ts';
+import type { ConductorDeps } from '../../guard/snapshots/ports.ts';
+import { defaultPushBytesMax } from '../../release/disk-space.ts';
+import { deleteTrees } from '../../release/trash.ts';
+import { defaultPath, nodeVariables } from '../../services/environment.ts';
+import type { DatabaseRunner } from '../../services/postgres.ts';
+import {
+  endFamily,
+  exceededLimit,
+  type Family,
+  markVariable,
+  membersOf,
+  scanProcesses,
+} from '../../services/process-tracking.ts';
+import { followStep } from '../../services/snapshots/follow-step.ts';
+import type { StepInput, StepWatch } from '../../services/snapshots/steps.ts';
+import { proxyPaths, servicePaths, supervisorPaths } from './layout.ts';
+
+export interface SnapshotDeps extends Pick<ServiceGuardDeps, 'service' | 'clock' | 'disk'> {
+  nodeBase: string;
+  database: DatabaseRunner;
+  /** Returns the arguments that start the program of the steps. */
+  argv(): string[];
+  /** Added to the environment of every step. */
+  env: Record<string, string>;
+  reserveBytes(): number | undefined;
+}
+
+const pollMs = 1_000;
+/** restic removes its lock in this time. */
+const graceMs = 5_000;
+
+export function createSupervisedSnapshots(deps: SnapshotDeps): SnapshotRunner & { close(): Promise<void> } {
+  const { nodeBase, service } = deps;
+  const paths = servicePaths(nodeBase, service);
+  const store = join(nodeBase, 'service-snapshots', service);
+  const metaDir = join(store, 'meta');
+  const temporary = join(store, 'tmp');
+  const running = new Map<string, { stop: AbortController; ended: Promise<unknown> }>();
+  const markOf = (id: string): string => `${paths.base}/snapshot/${id}`;
+  const envOf = (id: string) => ({ PATH: defaultPath(), ...deps.env, [markVariable]: markOf(id) });
+  const conductorOf = (id: string): ConductorDeps => ({
+    ...deps,
+    ...paths,
+    store,
+    metaDir,
+    bootId: readBootId(),
+    keyFile: supervisorPaths(nodeBase).keyFile,
+    proxy: proxyPaths(nodeBase),
+    variables: { ...envOf(id), ...nodeVariables(paths.nodeConfig) },
+    reserveBytes: deps.reserveBytes(),
+    imports: { bytesMax: defaultPushBytesMax, share: false, copies: 'release' },
+    hostNetwork: readlinkSync('/proc/self/ns/net'),
+    runStep(input, watch) {
+      mkdirSync(temporary, { recursive: true, mode: 0o700 });
+      const dirs = { TMPDIR: mkdtempSync(`${temporary}/`), RESTIC_CACHE_DIR: join(paths.base, 'restic-cache') };
+      return runStep(deps, markOf(id), { ...envOf(id), ...dirs }, input, watch).finally(() =>
+        deleteTrees([dirs.TMPDIR]),
+      );
+    },
+  });
+  return {
+    async start(plan) {
+      const stop = new AbortController();
+      const ended = conductTask(conductorOf(plan.id), plan, stop.signal).then(() => running.delete(plan.id));
+      running.set(plan.id, { stop, ended });
+    },
+    stop: async (id) => running.get(id)?.stop.abort(),
+    isRunning: async (id) => running.has(id),
+    /** It also removes what the task of a killed supervisor has left. */
+    async close() {
+      for (const { stop } of running.values()) stop.abort();
+      await Promise.all([...running.values()].map(({ ended }) => ended));
+      await deleteTrees([metaDir, temporary, join(store, 'work')]);
+    },
+  };
+}
+
+/** Enforces a build's limit of memory, and ends all processes of the step. */
+async function runStep(
+  { argv, clock }: SnapshotDeps,
+  mark: string,
+  env: Record<string, string>,
+  input: StepInput,
+  watch: StepWatch,
+): Promise<unknown> {
+  const [file = '', ...args] = argv();
+  const child = spawn(file, args, { cwd: '/', env, detached: true });
+  const { pid } = child;
+  const main = pid === undefined ? null : { pid, startTime: readStat(pid)?.startTime ?? '', bootId: readBootId() };
+  const family: Family = { mark, main, known: [] };
+  const result = followStep(child, input, watch);
+  const ended = Promise.allSettled([result]);
+  try {
+    while ((await within(clock, pollMs, ended)) === null) {
+      family.known = membersOf(family, scanProcesses());
+      const exceeded = exceededLimit(family.known, { memoryBytes: totalmem() / 2, tasks: 1024 });
+      if (exceeded !== null) throw new ClusterError('refused', `the step "${input.step}" was killed: ${exceeded.why}`);
+    }
+    return await result;
+  } finally {
+    await endFamily(family, () => graceMs, clock);
+  }
+}
