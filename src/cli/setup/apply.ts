@@ -60,6 +60,10 @@ set -- install --no-install-recommends --no-remove -- "$@"
 { apt_get "$@" || { dpkg --force-confold --configure --pending; update; apt_get "$@"; }; } > "$0" 2>&1 ||
   { tail -n 5 "$0" >&2; exit 1; }`;
 
+/** The file stays, because the next major version would create Debian's own cluster too. */
+const noClusterScript = `umask 022; dir=/etc/postgresql-common/createcluster.d
+mkdir -p $dir && echo 'create_main_cluster = false' > $dir/claudecluster.conf`;
+
 /** Throws ClusterError, which names the host. A later run continues from what the hosts then report. */
 export async function applyPlan(deps: ApplyDeps, plan: SetupPlan): Promise<void> {
   const [voter] = plan.hosts;
@@ -136,6 +140,7 @@ async function execute(run: Run, step: Step, host: PlannedHost, shell: RootShell
       return run.hostPackage.install(shell, step.arch);
     case 'packages':
       await say(`installing ${step.packages.join(', ')}`);
+      if (step.forDatabase) outputOf(await shell(['sh', '-c', noClusterScript]), 'configuring PostgreSQL');
       return outputOf(await shell(['sh', '-c', aptScript, aptLog, ...step.packages]), 'apt-get install');
     case 'init':
       await say('creating the cluster');

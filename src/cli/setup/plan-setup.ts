@@ -1,4 +1,5 @@
 /** Computes the steps that take the surveyed hosts to a complete cluster, or every reason to refuse. Pure. */
+
 import { createHash } from 'node:crypto';
 import { isDeepStrictEqual } from 'node:util';
 import semver from 'semver';
@@ -7,6 +8,7 @@ import { releaseText } from '../../client/render/text.ts';
 import { listText } from '../../client/services/words.ts';
 import type { NodeRole } from '../../ports/membership.ts';
 import { assignedPorts } from '../../services/port-claims.ts';
+import { postgresPackage } from '../../services/postgres.ts';
 import { matchesPlacement } from '../../services/spec.ts';
 import { hostOf } from '../host/host-check.ts';
 import { chooseAddresses, publicAddressesOf, type Reached } from './addresses.ts';
@@ -19,7 +21,7 @@ import type { NodeView, Problem, Survey } from './survey.ts';
 /** Each step can be repeated. `nodeId` names the host that runs it. */
 export type Step = { nodeId: string } & (
   | { do: 'install'; arch: string; replaces: string | null }
-  | { do: 'packages'; packages: string[] }
+  | { do: 'packages'; packages: string[]; forDatabase?: true }
   | { do: 'init' | 'show-key' | 'start' | 'leave' | 'promote' | 'readvertise' | 'public-address' | 'join' }
   | { do: 'update'; acceptsDowntime: boolean }
   | { do: 'save'; newCertificate: boolean }
@@ -261,11 +263,13 @@ function stepsOf(
 
 function packagesStep({ needs, cluster }: Survey, { nodeId, role, host }: Member, own: string[]): Step[] {
   const labels = cluster?.labels[nodeId];
-  const wanted = needs
-    .filter((need) => matchesPlacement(need.hosts, { nodeId, role, labels }))
-    .flatMap((need) => need.packages);
+  const placed = needs.filter((need) => matchesPlacement(need.hosts, { nodeId, role, labels }));
+  const wanted = placed.flatMap((need) => need.packages);
   const packages = [...new Set([...own, ...wanted])].filter((name) => !host.debianPackages.includes(name)).sort();
-  return packages.length === 0 ? [] : [{ do: 'packages', nodeId, packages }];
+  const forDatabase =
+    packages.includes(postgresPackage) &&
+    !placed.some((need) => need.keepsDefaults && need.packages.includes(postgresPackage));
+  return packages.length === 0 ? [] : [{ do: 'packages', nodeId, packages, ...(forDatabase && { forDatabase }) }];
 }
 
 /** What the operator's file says about the cluster's nodes. It keeps the destinations of hosts that were left out. */

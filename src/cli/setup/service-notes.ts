@@ -16,6 +16,7 @@ export interface PlannedService {
   stopsOn: string[];
   /** The cluster is too old to say whether it has `data`. If it has, it leaves out `startsOn`. */
   unlessData?: true;
+  database?: true;
 }
 
 const reportsDataFrom = '0.6.0-0';
@@ -30,7 +31,13 @@ export function planServices({ cluster, services = [] }: Survey, members: Member
       .filter(({ nodeId }) => !data?.hosts.includes(nodeId));
     const idsOf = (some: { nodeId: string }[]): string[] => some.map(({ nodeId }) => nodeId);
     if (data?.pinned)
-      return { name, startsOn: [], leavesOut: idsOf(added.filter(({ change }) => change === 'join')), stopsOn: [] };
+      return {
+        name,
+        startsOn: [],
+        leavesOut: idsOf(added.filter(({ change }) => change === 'join')),
+        stopsOn: [],
+        ...(data.database && { database: true }),
+      };
     return {
       name,
       startsOn: idsOf(added.filter(({ nodeId, role }) => matches(nodeId, role))),
@@ -45,7 +52,8 @@ export function planServices({ cluster, services = [] }: Survey, members: Member
     .filter(({ startsOn, leavesOut }) => startsOn.length + leavesOut.length > 0);
 }
 
-export function serviceNotes({ name, startsOn, leavesOut, stopsOn, unlessData }: PlannedService): string[] {
+export function serviceNotes({ name, startsOn, leavesOut, stopsOn, unlessData, database }: PlannedService): string[] {
+  if (database) return [`${name} stays on the host of its database, and does not start on ${listText(leavesOut)}.`];
   if (leavesOut.length > 0) {
     return [
       `${name} stays on the hosts that have its data, and does not start on ${listText(leavesOut)}. \`claudecluster services\` shows how to include a host.`,

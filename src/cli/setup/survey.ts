@@ -48,7 +48,7 @@ const servicesSchema = z.object({
       release: z.object({}).nullable(),
       stopped: z.boolean(),
       urls: z.array(z.string()).default([]),
-      data: z.object({ hosts: z.array(z.string()), pinned: z.boolean() }).optional(),
+      data: z.object({ hosts: z.array(z.string()), pinned: z.boolean(), database: z.string().optional() }).optional(),
       nodes: z.array(
         z.object({ nodeId: z.string(), adopted: z.object({}).optional(), unplaced: z.object({}).optional() }),
       ),
@@ -64,6 +64,8 @@ const labelsSchema = z.object({ nodes: z.array(z.object({ nodeId: z.string(), la
 export interface Need {
   hosts: Placement;
   packages: string[];
+  /** It has no `database`, so postgresql in `packages` means Debian's own cluster. Default false. */
+  keepsDefaults?: boolean;
 }
 
 export interface Problem {
@@ -149,9 +151,14 @@ export async function survey(
   // A saved host that the cluster has removed joins again only if it is named.
   const isMember = ({ node }: HostFacts): boolean =>
     cluster?.cluster.nodes.some((one) => one.nodeId === node?.nodeId) === true;
+  const ofServices = (cluster?.services ?? []).map((one) => ({ ...one, keepsDefaults: !one.data?.database }));
   const needs = variants
     .filter((one) => (one.cluster ?? name) === name)
-    .map(({ manifest }) => ({ hosts: manifest.hosts, packages: manifest.packages ?? [] }));
+    .map(({ manifest }) => ({
+      hosts: manifest.hosts,
+      packages: manifest.packages ?? [],
+      keepsDefaults: !manifest.database,
+    }));
   return {
     name,
     isAssumed: current !== undefined && namedId === undefined && named.length > 0 && givenName === undefined,
@@ -160,7 +167,7 @@ export async function survey(
     saved: current === undefined ? null : { ...current, isRejected: await isRejected },
     cluster: cluster?.cluster ?? null,
     hosts: found !== null && cluster === null ? [] : own.filter((host) => !more.includes(host) || isMember(host)),
-    needs: [...needs, ...(variants.length === 0 ? proposedNeeds(ctx.cwd) : []), ...(cluster?.services ?? [])],
+    needs: [...needs, ...(variants.length === 0 ? proposedNeeds(ctx.cwd) : []), ...ofServices],
     services: cluster?.services ?? [],
     problems,
     notes: [...notes, ...(cluster?.notes ?? [])],
