@@ -376,6 +376,7 @@ it("the leader's commands and their results lose no field, and the audit log get
     operate: [{ ...fence, action: 'restart', process: 'worker', beside: 'i' }, null],
     assign: [
       {
+        onlyWeb: true,
         epoch: 3,
         sequence: 2,
         node: { nodeId: 'n1', role: 'worker', labels: { tier: 'jobs' } },

@@ -30,7 +30,7 @@ import type { CertificateView, DomainsChange, DomainsView } from './domains/cert
 import type { MaintenanceRequest, MaintenanceResult } from './domains/maintenance-api.ts';
 import type { HostFailure } from './model/record.ts';
 import type { ScheduleRequest } from './schedules/api.ts';
-import type { CallSnapshots, SnapshotsView } from './snapshots/api.ts';
+import type { CallSnapshots, RestoreView, SnapshotsView } from './snapshots/api.ts';
 
 const count = z.int().nonnegative();
 
@@ -124,6 +124,8 @@ export interface DeployRequest extends z.infer<typeof deployRequestSchema> {
    * certificate. Default false.
    */
   isOperator?: boolean;
+  /** The id of the restore that makes this request. The schema drops it too. Its 'start' may name a buildHash. */
+  restore?: string;
 }
 
 /** `by` is the caller, for the record. */
@@ -298,6 +300,8 @@ export interface ServiceView {
   stopped: boolean;
   /** Its proxies answer clients with 503. `since` is ISO 8601. */
   maintenance?: { message: string; by: string; since: string };
+  /** Its latest restore. `awaitsResume`: workers, schedules and pruning wait for `snapshots resume`. */
+  restore?: { phase: RestoreView['phase']; isRunning: boolean; awaitsResume: boolean };
   /** A one-way upgrade has set it, and no version below it starts. */
   minimumVersion?: string;
   /** Until this time, ISO 8601, the leader rolls the committed release back if it fails. */

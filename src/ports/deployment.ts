@@ -19,6 +19,8 @@ export interface Deployment {
   isFirst: boolean;
   hosts: Placement;
   soakMs: number;
+  /** The id of the restore that it stops or starts the service for. A failure blocks no release. */
+  restore?: string;
   /** The target was quarantined by this deployment. */
   blocked?: true;
   /** The target was the service's release already. A failure never blocks it. */

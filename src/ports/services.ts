@@ -83,6 +83,8 @@ export interface Assignment {
   singletons: string[];
   /** All members of a service with `quorum`, sorted by name. */
   members?: MemberAddress[];
+  /** Protocol 5. The other processes wait, because the service was restored and its old server may be alive. */
+  onlyWeb?: true;
 }
 
 /** A validated manifest with its defaults. It is part of the release, so hosts never parse YAML. */

@@ -33,6 +33,7 @@ export const assignmentFields: Record<keyof Assignment, FieldCheck> = {
     Object.values(node.labels).every((value) => isText(value)),
   singletons: (names) => Array.isArray(names) && names.length <= 100 && names.every(isPartName),
   members: (members) => members === undefined || isMemberList(members),
+  onlyWeb: (value) => value === undefined || value === true,
 };
 
 /** Returns null if the file is missing or corrupt. Throws errno errors. */

@@ -306,6 +306,7 @@ export const instanceCommands = {
       }),
       singletons: z.array(partNameSchema).max(100),
       members: z.custom<MemberAddress[]>(isMemberList, 'members and their addresses').exactOptional(),
+      onlyWeb: z.literal(true).exactOptional(),
     }),
     result: z.object({ assigned: z.tuple([count, count]), held: z.array(partNameSchema).max(100) }),
     timeoutMs: 120_000,

@@ -61,7 +61,7 @@ export function selectProcesses(
   const isHere = (hosts: Placement | undefined): boolean =>
     hosts === undefined || (assignment === null ? matchesAll(hosts) : matchesPlacement(hosts, assignment.node));
   const replicas = Object.entries(spec.processes ?? {}).flatMap(([process, { count, hosts, singleton }]) =>
-    isHere(hosts) && (!singleton || assignment?.singletons.includes(process))
+    isHere(hosts) && !assignment?.onlyWeb && (!singleton || assignment?.singletons.includes(process))
       ? Array.from({ length: count }, (_, at) => ({
           name: `${process}.${at + 1}`,
           process,

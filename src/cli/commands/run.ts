@@ -66,7 +66,7 @@ async function run(ctx: Context, names: string[], argv: string[], options: RunOp
   const service = checkServiceName(await serviceOf(ctx, names[0], options));
   const { stop, detach } = options;
   return withSession(ctx, options, async (session) => {
-    const node = await chooseHost(session, service, options.node);
+    const node = await chooseHost(session, service, options);
     if (stop === undefined && !detach) return attach(ctx, session, node, { service, argv });
     const { nodeId } = node;
     let run = { id: stop ?? '', version: '' };
@@ -96,9 +96,15 @@ const outputsOf = (ctx: Context): Pick<OneOffIo, 'stdout' | 'stderr' | 'signal'>
 });
 
 /** Each host has its own data, so the same state of the service always gives the same choice. */
-async function chooseHost(session: Session, service: string, wanted: string | undefined): Promise<NodeEndpoint> {
-  const [{ nodes: instances, release }, nodes] = await locateService(session, service);
+async function chooseHost(
+  session: Session,
+  service: string,
+  { node: wanted, stop }: RunOptions,
+): Promise<NodeEndpoint> {
+  const [{ nodes: instances, release, restore }, nodes] = await locateService(session, service);
   const next = `claudecluster services show ${service}`;
+  if (restore?.isRunning && stop === undefined)
+    throw new ClusterError('refused', `${service} is being restored`, { next: `wait until \`${next}\` shows the end` });
   const rank = (one: InstanceView): number =>
     2 * Number(!one.onTrial && one.release?.buildHash !== release?.buildHash) + Number(!one.healthy);
   const [best] = instances

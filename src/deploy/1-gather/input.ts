@@ -60,6 +60,10 @@ export interface DeployInput {
 export const isUsersDeploy = ({ request, stragglers }: DeployInput): boolean =>
   request.action === 'deploy' && stragglers === null;
 
+/** A restore names the release for its data. */
+export const startsRestored = ({ restore, release }: DeployRequest): boolean =>
+  restore !== undefined && release !== undefined;
+
 /** Whether failed requests can fail the target on the hosts that serve. */
 export function judgesRequests({ request: { action, options }, stragglers, target }: DeployInput): boolean {
   const isUsersChange = stragglers === null && (action === 'deploy' || action === 'secrets');
@@ -76,7 +80,7 @@ export const scopeOfInput = ({ definition, target, hosts, reports, request }: De
 /** Returns the buildHash that the target has on a host. Adopted code never leaves its host. */
 export function releaseFor(input: DeployInput, report: InstanceReport | undefined): string {
   const { target, definition, request } = input;
-  const endsLocalRollbacks = isUsersDeploy(input) || request.action === 'rollback';
+  const endsLocalRollbacks = isUsersDeploy(input) || request.action === 'rollback' || startsRestored(request);
   if (!endsLocalRollbacks && definition && report && keepsRelease(definition, report.installed, report.localRollback))
     return report.installed;
   return (target.isOriginal === true ? report?.adopted?.original : undefined) ?? target.version.buildHash;

@@ -85,6 +85,7 @@ function optionalPartsOf(input: DeployInput, plan: DeployPlan): Partial<Deployme
   const parts: Partial<Deployment> = { ...plannedRollbacks(input.reports), ...oneWayPartsOf(input, plan) };
   if (input.domains !== undefined) parts.domains = input.domains;
   if (plan.urls !== undefined) parts.urls = plan.urls;
+  if (input.request.restore !== undefined) parts.restore = input.request.restore;
   if (plan.overlap) parts.overlap = true;
   if (plan.urgent) parts.urgent = true;
   if (inheritsInPlace(input)) parts.inPlace = true;

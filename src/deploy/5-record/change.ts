@@ -182,6 +182,8 @@ function noteRevert(before: DeploymentRecord, record: DeploymentRecord): Deploym
 /** Only a rollback that a node reported without an external cause blocks a release, and only if it stopped the deployment (P10). */
 function reasonToBlock(record: DeploymentRecord): HostFailure | null {
   const { blocked, isCurrent, isOriginal } = record.deployment;
+  // The restored data may be the cause.
+  if (record.deployment.restore !== undefined) return null;
   if (blocked === true || isCurrent === true || isOriginal === true || record.failure === null) return null;
   for (const task of record.tasks) {
     const { nodeId, phase, direction, failure, stateBefore } = task;

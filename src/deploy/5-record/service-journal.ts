@@ -16,6 +16,7 @@ import type { DeploymentsDeps } from '../hosts.ts';
 import { definitionAtBegin, definitionAtEnd, definitionOp, readDefinition } from '../model/definition.ts';
 import type { DeploymentRecord } from '../model/record.ts';
 import { pruneSecretsOps } from '../secrets/sets.ts';
+import { admitDeployment } from '../snapshots/restore/state.ts';
 import { beginRollback } from '../watch/state.ts';
 import { storedForm } from './stored-form.ts';
 
@@ -58,7 +59,8 @@ export function createServiceJournal(
     const claim = await claimDomains(store, name, definition, record.deployment.domains);
     const builds = settings?.arch === undefined ? { compares: [], ops: [] } : await keepBuilds(store, name);
     const rollback = beginRollback(definition, record);
-    const next = { ...definitionAtBegin(definition, record), ...(rollback && { watch: rollback.watch }) };
+    const restore = admitDeployment(definition, record.id, record.deployment.restore);
+    const next = { ...definitionAtBegin(definition, record), ...restore, ...(rollback && { watch: rollback.watch }) };
     return {
       compares: [unchanged, update.unchanged, ...claim.compares, ...builds.compares],
       ops: [definitionOp(next), ...marks, ...claim.ops, ...builds.ops, ...(rollback ? [rollback.block] : [])],

@@ -182,7 +182,7 @@ export function createAssigner(deps: GatherDeps, service: string): Assigner {
 
     async beforeActivation(record, task, limits) {
       const { deliveries, definition, members } = await decideFor(record, task, 'activate');
-      if (!needsAssignment(findRelease(definition, task.to)?.settings)) return;
+      if (!needsAssignment(findRelease(definition, task.to)?.settings) && !definition.restore?.takesOver) return;
       if (!members.some((node) => node.nodeId === task.nodeId && isOnline(node)))
         throw new ClusterError('unavailable', `${task.nodeId} is offline`);
       // The host with the last `web` has no delivery, and keeps the assignment that it has.

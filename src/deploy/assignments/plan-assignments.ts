@@ -14,9 +14,10 @@ import { isOpen } from '../../rollout/record.ts';
 import { isMemberList } from '../../services/assignment.ts';
 import { matchesPlacement } from '../../services/spec.ts';
 import { hasInstance, isOnline } from '../hosts.ts';
-import { findRelease } from '../model/definition.ts';
+import { type Definition, findRelease } from '../model/definition.ts';
 import { selects, singletonsOf } from '../model/processes.ts';
 import { isDown } from '../model/record.ts';
+import { awaitsResume } from '../snapshots/restore/state.ts';
 import { type AssignmentInput, claimsOf, type Host, readHosts } from './hosts.ts';
 import { type AssignedHost, type Assignments, rivalsOf } from './stored.ts';
 
@@ -162,6 +163,9 @@ function chooseHost(
 
 const describe = ({ nodeId, role, labels = {} }: NodeInfo): Assignment['node'] => ({ nodeId, role, labels });
 
+const waitOf = (definition: Definition): Pick<Assignment, 'onlyWeb'> =>
+  awaitsResume(definition) ? { onlyWeb: true } : {};
+
 type Members = Assignment['members'];
 
 /** Returns undefined unless a host may run a release with `quorum`. */
@@ -181,7 +185,7 @@ function entryOf(
   { node, before, singletons, stopping, unconfirmed }: Host,
   members: Members,
 ): AssignedHost {
-  const digest = crc32(JSON.stringify({ ...describe(node), members }));
+  const digest = crc32(JSON.stringify({ ...describe(node), members, ...waitOf(input.definition) }));
   const isSame = before?.digest === digest && before.singletons.join() === singletons.join();
   const { epoch, sequence } = isSame ? before : input;
   return { nodeId: node.nodeId, epoch, sequence, digest, singletons, stopping, unconfirmed };
@@ -199,7 +203,14 @@ function deliveryOf(
   const isOutdated = hasInstance(node, definition.name) && (itsEpoch < entry.epoch || itsSequence !== sequence);
   return {
     node,
-    assignment: { epoch, sequence, node: describe(node), singletons, ...(members && { members }) },
+    assignment: {
+      epoch,
+      sequence,
+      node: describe(node),
+      singletons,
+      ...(members && { members }),
+      ...waitOf(definition),
+    },
     needs: owesAnswer(host) ? 'answer' : isOutdated ? 'update' : null,
   };
 }

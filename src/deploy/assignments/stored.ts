@@ -37,6 +37,7 @@ export function createAssignmentReader(store: Store): () => Promise<Map<string, 
 
 /** A host can return to any release that the definition knows. */
 export const usesAssignments = (definition: Definition | null): boolean =>
+  definition?.restore?.takesOver === true ||
   definition?.releases.some(({ settings }) => needsAssignment(settings)) === true;
 
 /**

@@ -7,6 +7,7 @@ import { isOnline, summaryOf } from '../hosts.ts';
 import { type Definition, findRelease } from '../model/definition.ts';
 import { processesOf, selects, singletonsOf } from '../model/processes.ts';
 import type { SingletonView } from '../service-api.ts';
+import { awaitsResume } from '../snapshots/restore/state.ts';
 import { type Assignments, rivalsOf } from './stored.ts';
 
 export function singletonViews(definition: Definition, members: NodeInfo[], stored?: Assignments): SingletonView[] {
@@ -31,7 +32,11 @@ export function singletonViews(definition: Definition, members: NodeInfo[], stor
     if (holder === undefined) return { name, nodeId, state: 'moving' };
     const summary = summaryOf(node, definition.name);
     const state = summary?.processes?.find((one) => one.name === name)?.state;
-    return { name, nodeId, state: state ?? (summary?.state === 'stopped' ? 'stopped' : 'starting') };
+    return {
+      name,
+      nodeId,
+      state: state ?? (summary?.state === 'stopped' || awaitsResume(definition) ? 'stopped' : 'starting'),
+    };
   });
 }
 

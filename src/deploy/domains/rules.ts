@@ -2,7 +2,7 @@
 
 import { type Refusal, refusal } from '../../base/refusal.ts';
 import { deployCommand } from '../../base/service-names.ts';
-import { type DeployInput, isUsersDeploy } from '../1-gather/input.ts';
+import { type DeployInput, isUsersDeploy, startsRestored } from '../1-gather/input.ts';
 import type { Definition } from '../model/definition.ts';
 import { hasWeb } from '../model/processes.ts';
 
@@ -18,6 +18,7 @@ export function ownerOf(domain: string, definitions: Definition[]): string | und
 /** Only a user's `deploy` takes the domains of its release. */
 export function domainsAfter(input: DeployInput): string[] | undefined {
   if (input.request.action === 'remove') return undefined;
+  if (startsRestored(input.request)) return input.definition?.restore?.latest.domains ?? input.definition?.domains;
   return isUsersDeploy(input) ? input.target.settings.domain : input.definition?.domains;
 }
 

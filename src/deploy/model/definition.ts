@@ -23,6 +23,7 @@ import type { ServiceRelease } from '../../services/messages.ts';
 import { overlaps } from '../../services/spec.ts';
 import type { DeploymentSummary, ServiceView } from '../service-api.ts';
 import type { SnapshotSettings } from '../snapshots/api.ts';
+import { type Restores, storedRestoresSchema } from '../snapshots/restore/state.ts';
 import { storedWatchSchema, type Watch, watchAfter } from '../watch/state.ts';
 import { jobAt, migration } from './jobs.ts';
 import { type LocalRollback, withRollbacks } from './local-rollbacks.ts';
@@ -93,6 +94,7 @@ export interface Definition {
   /** For the estimate of the next deployment. */
   pace?: Pace;
   watch?: Watch;
+  restore?: Restores;
   /** No version below this starts. Only the removal of the service lifts it. */
   floor?: string;
   /** Only with a domain. */
@@ -155,6 +157,7 @@ const schema = z.looseObject({
   localRollbacks: z.array(z.looseObject({ nodeId: z.string(), id: z.string() })).optional(),
   pace: paceSchema.optional().catch(undefined),
   watch: storedWatchSchema,
+  restore: storedRestoresSchema,
   floor: z.string().optional(),
   maintenance: z.looseObject({ message: z.string() }).optional(),
   snapshots: z.looseObject({ repository: z.string(), at: z.string(), since: z.string() }).optional(),
@@ -284,6 +287,8 @@ export function definitionAtEnd(before: Definition, record: DeploymentRecord): D
     delete next.floor;
     delete next.snapshots;
   }
+  if (next.removedAt !== null) delete next.restore;
+  if (next.restore && next.current !== null && !next.stopped) next.restore = { ...next.restore, unstarted: undefined };
   const watch = watchAfter(before, record);
   return { ...next, ...(watch && { watch }), ...(maintenance && next.domains && { maintenance }) };
 }

@@ -37,6 +37,8 @@ export interface ScheduleInput {
   /** Absent if the committed release does not have the schedule. */
   spec: Omit<ScheduleSpec, 'run'> | undefined;
   service: 'running' | 'stopped' | 'removed';
+  /** Why no run starts because of a restore. */
+  waits?: string | undefined;
   generation: number;
   nowMs: number;
   /** When `spec` and `service` took effect. The due times of a new expression count from here. */
@@ -93,7 +95,7 @@ export function planSchedule(stored: ScheduleRecord | null, input: ScheduleInput
   return isGone ? { ...plan, record: null } : plan;
 }
 
-function newRecord(generation: number, cursorMs: number): ScheduleRecord {
+export function newRecord(generation: number, cursorMs: number): ScheduleRecord {
   return {
     v: 1,
     at: '',
@@ -108,7 +110,8 @@ function newRecord(generation: number, cursorMs: number): ScheduleRecord {
 }
 
 /** Returns why due times do not count now, or null if they do. */
-function whyInactive(isPaused: boolean, { spec, service }: ScheduleInput): string | null {
+function whyInactive(isPaused: boolean, { spec, service, waits }: ScheduleInput): string | null {
+  if (waits !== undefined) return waits;
   if (service !== 'running') return `the service is ${service}`;
   if (spec === undefined) return 'the schedule was removed';
   return isPaused ? 'the schedule is paused' : null;
@@ -243,6 +246,7 @@ function planRequestedRun(plan: Draft, id: string, { service, schedule, by }: Sc
   const { spec, host } = input;
   const refused = (why: string, next: string): ClusterError =>
     new ClusterError('refused', `${schedule} of ${service} cannot run now: ${why}`, { next });
+  if (input.waits !== undefined) throw refused(input.waits, `claudecluster services show ${service}`);
   if (spec === undefined || input.service !== 'running')
     throw refused('the service is stopped', `claudecluster start ${service}`);
   const busy = whyBusy(plan.record, spec);

@@ -4,6 +4,7 @@ import type { ScheduleSpec } from '../../ports/services.ts';
 import type { GatherDeps } from '../1-gather/gather.ts';
 import { type Definition, findRelease } from '../model/definition.ts';
 import type { RunView, ScheduleView, ServiceView } from '../service-api.ts';
+import { whySchedulesWait } from '../snapshots/restore/state.ts';
 import { isChanged, nextDueMs } from './plan-schedule.ts';
 import { type HistoryEntry, noTotals, readHistory, type ScheduleRecord } from './record.ts';
 
@@ -37,7 +38,10 @@ async function readViews({ store, clock }: Deps, definition: Definition, records
     const ended = withHistory ? await readHistory(store, { service, schedule }) : last === undefined ? [] : [last];
     // The leader records a new expression a moment after its deployment.
     const recordedMs = record === null || isChanged(record, spec) ? null : record.nextMs;
-    const nextMs = paused || stopped ? Infinity : (recordedMs ?? nextDueMs(spec, Date.parse(clock.wallIso())));
+    const nextMs =
+      paused || stopped || whySchedulesWait(definition)
+        ? Infinity
+        : (recordedMs ?? nextDueMs(spec, Date.parse(clock.wallIso())));
     return {
       name: schedule,
       ...spec,

@@ -29,6 +29,7 @@ import type { DeploymentRecord } from '../model/record.ts';
 import { nameSome } from '../model/task-rules.ts';
 import { viewSchedules } from '../schedules/views.ts';
 import type { InstanceView, ServiceDetail, ServiceReleaseRow, ServiceView } from '../service-api.ts';
+import { awaitsResume, isRestoring, restoreNotes } from '../snapshots/restore/state.ts';
 import { watchedUntil } from '../watch/state.ts';
 import { whyNoRollback } from '../watch/watcher.ts';
 import { viewMembers } from './quorum-view.ts';
@@ -100,6 +101,7 @@ export function viewOf(
   const included = new Set(manageable(scopeOf(definition), members));
   const singletons = singletonViews(definition, members, assignments?.get(name));
   const notes = [
+    ...restoreNotes(definition),
     ...dataNotes(definition, members),
     ...processNotes(definition, members, singletons),
     ...adoptionNotes(scopeOf(definition), members),
@@ -135,6 +137,13 @@ export function viewOf(
       }),
     deployment: running === null ? last : summariseDeployment(running),
     ...(singletons.length > 0 && { singletons }),
+    ...(definition.restore && {
+      restore: {
+        phase: definition.restore.latest.phase,
+        isRunning: isRestoring(definition),
+        awaitsResume: awaitsResume(definition),
+      },
+    }),
     ...(notes.length > 0 ? { notes } : {}),
   };
 }

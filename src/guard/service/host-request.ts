@@ -99,7 +99,7 @@ const optionalFields: Partial<typeof fieldsOfVerb> = {
   restart: ['process', 'beside'],
   'start-beside': ['secrets', 'fresh'],
   'stop-beside': ['cause'],
-  assign: ['members'],
+  assign: ['members', 'onlyWeb'],
   remove: ['keepData'],
   'start-build': ['memoryBytes'],
 };

@@ -65,11 +65,11 @@ export async function restartAfterTrial(deps: ServiceGuardDeps): Promise<void> {
 
 /** Stores the assignment unless the stored one is newer, and starts and stops what it changes. Throws errno errors too. */
 export async function assign(deps: ServiceGuardDeps, assignment: Assignment): Promise<void> {
-  const { epoch, sequence, node, singletons, members } = assignment;
+  const { epoch, sequence, node, singletons, members, onlyWeb } = assignment;
   const { base, disk } = deps;
   createServiceBase(base, disk);
   const stored = readAssignment(base);
-  const given = { epoch, sequence, node, singletons, ...(members && { members }) };
+  const given = { epoch, sequence, node, singletons, ...(members && { members }), ...(onlyWeb && { onlyWeb }) };
   if (stored === null || (epoch - stored.epoch || sequence - stored.sequence) > 0) {
     renewSoak(deps, stored, given);
     writeJsonAtomic(assignmentFile(base), { v: 1, ...given }, disk);

@@ -4,12 +4,14 @@
  */
 import { z } from 'zod';
 import { type Refusal, refusal } from '../../../base/refusal.ts';
+import { ClusterError } from '../../../errors.ts';
 import type { ServiceSettings, SnapshotInfo } from '../../../ports/snapshots.ts';
 import type { RepositoryAccess, RestoreView } from '../api.ts';
 
 /** One restore, or the undoing of one. */
-export interface Restore extends Omit<RestoreView, 'progress'> {
+export interface Restore extends Omit<RestoreView, 'progress' | 'isUndo'> {
   by: string;
+  startedAt: string;
   /** In a later generation of the cluster, this record comes from a backup. */
   generation: number;
   /** The id of the fetch, and which of its two directories the service gets. */
@@ -19,6 +21,8 @@ export interface Restore extends Omit<RestoreView, 'progress'> {
   release: string | null;
   releaseBefore: string | null;
   wasStopped: boolean;
+  /** The domains that a new service takes. */
+  domains?: string[];
   /** The current attempt of the phase: how many came before, and the id of its task or of its deployment. */
   attempt: number;
   task: string;
@@ -26,7 +30,9 @@ export interface Restore extends Omit<RestoreView, 'progress'> {
   /** It has failed, and returns the service to its former state. */
   isReverting?: true;
   /** Absent at the end and in an undo. Only a new service takes `settings`. */
-  source?: { access: RepositoryAccess; withRelease: boolean; settings?: ServiceSettings } | undefined;
+  source?:
+    | { access: RepositoryAccess; withRelease: boolean; hasDatabase: boolean; settings?: ServiceSettings }
+    | undefined;
 }
 
 /** A state directory that a restore has left on a host. `path` is null if it has no replaced data. */
@@ -42,6 +48,8 @@ export interface Restores {
   latest: Restore;
   /** Oldest first. */
   asides: Aside[];
+  /** No release has become healthy since the latest swap, whose data belongs to this one. */
+  unstarted?: { release: string | null } | undefined;
   /** The service came from a snapshot. Until `resumed`, its old server may be alive. */
   takesOver?: true;
   resumed?: true;
@@ -75,9 +83,17 @@ export function refuseDuringRestore(definition: Restored, own?: string): Refusal
   const { id, by, nodeId, phase } = definition.restore.latest;
   if (id === own) return [];
   const cancel = phase === 'fetching' ? `, or cancel it with ${undoCommand(definition.name)}` : '';
-  const next = `wait until \`claudecluster services\` shows its end${cancel}`;
+  const next = `follow it with \`claudecluster snapshots status ${definition.name}\`${cancel}`;
   const seen = `${by} is restoring ${definition.name} on ${nodeId} (${phase})`;
   return [refusal('update-running', null, seen, 'no running restore', next)];
+}
+
+/** Records a deployment of the restore as it begins. Throws ClusterError 'update-running' for any other one. */
+export function admitDeployment(definition: Restored, id: string, own: string | undefined): { restore?: Restores } {
+  const [refused] = refuseDuringRestore(definition, own);
+  if (refused !== undefined) throw new ClusterError('update-running', refused.seen, { next: refused.next });
+  const restore = own === undefined ? undefined : definition?.restore;
+  return restore ? { restore: { ...restore, latest: { ...restore.latest, deployment: id } } } : {};
 }
 
 /** Returns why the application's schedules must not start, if so. */
@@ -87,14 +103,14 @@ export function whySchedulesWait(definition: Restored): string | undefined {
 }
 
 /** For `services`. */
-export function restoreNotes(definition: NonNullable<Restored> & { stopped: boolean; current: string | null }) {
-  const { name, restore, stopped, current } = definition;
+export function restoreNotes(definition: NonNullable<Restored>): string[] {
+  const { name, restore } = definition;
   if (restore === undefined) return [];
   const { by, nodeId, phase, snapshot, why, next } = restore.latest;
   if (isRestoring(definition))
     return [`${by} is restoring snapshot ${snapshot.id.slice(0, 8)} on ${nodeId} (${phase})`];
   const notes: string[] = [];
-  if (why !== '' && (stopped || current === null)) notes.push(`the last restore did not finish: ${why}. Next: ${next}`);
+  if (why !== '' && restore.unstarted) notes.push(`the last restore did not finish: ${why}. Next: ${next}`);
   if (awaitsResume(definition))
     notes.push(`workers, schedules and pruning wait. Once the old server is off, run ${resumeCommand(name)}`);
   const kept = restore.asides.flatMap(({ nodeId, path }) => (path === null ? [] : `${nodeId}:${path}`));
