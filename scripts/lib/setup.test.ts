@@ -37,6 +37,7 @@ const everything = {
   npm: 'exit 0',
   git: '',
   openssl: '',
+  restic: '',
   python3: '',
   etcd: '',
   rsync: '',

@@ -1,0 +1,69 @@
+/**
+ * The steps that have a repository's keys (design/snapshots.md). Each call of restic derives its key anew, which takes
+ * half a second, so they make few calls.
+ *
+ * - upload.ts saves the directories of sources.ts, and download.ts reads them back.
+ * - catalog.ts knows which snapshots are complete, and retention.ts which have expired.
+ * - run.ts starts restic, locks.ts waits for other hosts, and failures.ts explains errors.
+ */
+import { ClusterError } from '../../../errors.ts';
+import type { StepInput, Steps, StepWatch } from '../../../services/snapshots/steps.ts';
+import { completeOf, infoOf, readCatalog } from './catalog.ts';
+import { download, read } from './download.ts';
+import { failedAs, ResticError } from './failures.ts';
+import { runLocking } from './locks.ts';
+import { expiredOf } from './retention.ts';
+import { defaultLimits, runRestic, type Session } from './run.ts';
+import { upload } from './upload.ts';
+
+const listedMax = 1000;
+/** Bounds the command line. The next pruning takes the rest. */
+const forgottenMax = 10_000;
+
+async function open(session: Session, { order }: StepInput<'open'>): Promise<Steps['open']['result']> {
+  try {
+    const { otherService } = await readCatalog(session);
+    if (otherService === undefined) return { created: false };
+    throw new ClusterError('refused', `the repository ${order.keys.repository} has the snapshots of ${otherService}`, {
+      next: `give ${order.service} its own repository, such as another path in the same bucket`,
+    });
+  } catch (thrown) {
+    if (!order.create || !failedAs(thrown, 'missing')) throw thrown;
+    await runRestic(session, { args: ['init'] });
+    return { created: true };
+  }
+}
+
+async function list(session: Session): Promise<Steps['list']['result']> {
+  const { entries } = await readCatalog(session);
+  return { snapshots: completeOf(entries).slice(0, listedMax).map(infoOf) };
+}
+
+async function prune(session: Session, { order: { keep, only } }: StepInput<'prune'>): Promise<object> {
+  const { entries, unreadable } = await readCatalog(session);
+  // Without its receipt, a complete snapshot would look incomplete.
+  if (unreadable.length > 0) throw new ResticError(session.keys.repository, unreadable, 'other');
+  const own = entries.filter(({ cluster, nodeId }) => !only || (cluster === only.cluster && nodeId === only.nodeId));
+  const ids = expiredOf(own, keep, Date.now()).map(({ id }) => id);
+  if (ids.length === 0) return {};
+  session.onProgress({ step: 'removing old snapshots' });
+  const args = ['forget', '--prune', '--quiet', ...ids.slice(-forgottenMax)];
+  await runLocking(session, { args }, session.limits.pruneLockMs);
+  return {};
+}
+
+/** `env` has PATH, TMPDIR and RESTIC_CACHE_DIR. */
+export function createResticSteps(env: NodeJS.ProcessEnv, limits = defaultLimits) {
+  const step =
+    <Input extends Pick<StepInput<'list'>, 'order'>, Result>(run: (session: Session, input: Input) => Result) =>
+    (input: Input, watch: StepWatch): Result =>
+      run({ ...watch, keys: input.order.keys, service: input.order.service, env, limits }, input);
+  return {
+    open: step(open),
+    list: step(list),
+    read: step(read),
+    upload: step(upload),
+    prune: step(prune),
+    download: step(download),
+  };
+}
