@@ -70,7 +70,7 @@ export function createSupervisedHost(deps: SupervisedHostDeps): ServiceHost {
       return pathsOf(name).base;
     },
     async request(service, request) {
-      await ask({ cmd: 'request', service, request, keepReleases }, requestTimeoutMs);
+      await ask({ cmd: 'request', service, request, keepReleases, reserveBytes: deps.reserveBytes }, requestTimeoutMs);
     },
     process(name) {
       const latest = readProcess({ base: pathsOf(name).base, bootId });

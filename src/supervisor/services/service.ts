@@ -44,6 +44,7 @@ import type { Message } from './protocol.ts';
 import type { SupervisedProxy } from './proxy.ts';
 import { type Planned, Runner } from './runner.ts';
 import { createRuns } from './runs.ts';
+import { createSupervisedSnapshots } from './snapshots.ts';
 
 type QueuedMessage = Exclude<Message, { cmd: 'check' | 'quorum' }>;
 
@@ -76,6 +77,8 @@ export function createSupervisedService(deps: ServiceDeps, service: string): Sup
   const closed = new AbortController();
   const ports = new Map<Slot | undefined, number>();
   let keep = 0;
+  let reserveBytes: number | undefined;
+  const disk = createDisk();
   const messages = createQueue();
   const watchers = createQueue();
 
@@ -106,10 +109,17 @@ export function createSupervisedService(deps: ServiceDeps, service: string): Sup
     env,
     argv: () => [...childArgv(deps.base, deps.program), '--build'],
   });
+  const snapshots = createSupervisedSnapshots({
+    ...{ service, clock, disk, env, database },
+    nodeBase: deps.base,
+    argv: () => [...childArgv(deps.base, deps.program), '--snapshot-step'],
+    reserveBytes: () => reserveBytes,
+  });
   const unit: ServiceUnit = {
     jobs,
     runs,
     builds,
+    snapshots,
     proxy: createServiceProxy(proxy.host, service),
     restart: async () => runner.restart(),
     restartReplicas: async (names) => restartReplicas(names),
@@ -144,7 +154,7 @@ export function createSupervisedService(deps: ServiceDeps, service: string): Sup
     clock,
     unit,
     bootId: readBootId(),
-    disk: createDisk(),
+    disk,
     keyFile: supervisorPaths(deps.base).keyFile,
     releases: {
       verify,
@@ -193,6 +203,7 @@ export function createSupervisedService(deps: ServiceDeps, service: string): Sup
       return JSON.stringify(applySecretCommand(guard, message.cmd, message.request));
     if (message.cmd !== 'request') return changeSite(message.cmd, message.request);
     keep = message.keepReleases;
+    reserveBytes = message.reserveBytes;
     if (message.request.verb === 'activate' || message.request.verb === 'start-job') claimPort();
     await applyRequest(guard, message.request).finally(() => void emptyTrash(base));
     return '';
@@ -203,6 +214,7 @@ export function createSupervisedService(deps: ServiceDeps, service: string): Sup
     resume() {
       quietly(claimPort);
       void builds.close();
+      void messages.run(snapshots.close);
       const replicas = [...recordedSlots(guard), ...orElse(() => recordedReplicas(guard), [])];
       for (const name of [undefined, ...replicas])
         afterExit(guard, { how: 'by-hand', exitCode: null, signal: 'SIGKILL' }, name);
@@ -213,7 +225,9 @@ export function createSupervisedService(deps: ServiceDeps, service: string): Sup
     handle: (message) => messages.run(() => carryOut(message)),
     async close() {
       closed.abort();
-      const commands = messages.drained().then(() => Promise.all([jobs.close(), runs.close(), builds.close()]));
+      const commands = messages
+        .drained()
+        .then(() => Promise.all([jobs.close(), runs.close(), builds.close(), snapshots.close()]));
       await Promise.all([...[...runners.values()].map((one) => one.close()), commands, watchers.drained()]);
       await database.stop();
     },

@@ -1,0 +1,164 @@
+import { existsSync, readdirSync, rmSync } from 'node:fs';
+import { join } from 'node:path';
+import { expect, it, onTestFinished, vi } from 'vitest';
+import { createSnapshotHost, writeFiles } from '../../../test/support/snapshot-host.ts';
+import { createDisk } from '../../base/files.ts';
+import { whenAborted } from '../../base/signals.ts';
+import type { RunStep } from '../../services/snapshots/steps.ts';
+import { parseQueueRequest } from '../service/host-request.ts';
+import { applyRequest } from '../service/requests.ts';
+import { afterRun } from '../service/runs.ts';
+import { putAside } from './aside.ts';
+import { readTaskStatus, writeMark } from './marks.ts';
+
+const [first, second] = ['a'.repeat(16), 'b'.repeat(16)];
+
+/** Its steps last until they are stopped. The state has the file `old`. */
+async function withTasks() {
+  const step = vi.fn<RunStep>((_, { signal }) => whenAborted(signal).then(() => Promise.reject(signal.reason)));
+  const host = await createSnapshotHost({ repository: '/unused', password: 'swordfish' }, step);
+  const { state, store } = host.conductor;
+  const stop = (id: string) => applyRequest(host.deps, { verb: 'stop-snapshot-task', id }).then(() => host.ended(id));
+  onTestFinished(async () => void (await Promise.all([...host.running.keys()].map(stop))));
+  writeFiles(state, { old: '' });
+  return {
+    ...host,
+    step,
+    stop,
+    fetched(id: string, file: string): Promise<void> {
+      writeFiles(join(store, 'work/state'), { [file]: '' });
+      return putAside(host.conductor, id, join(store, 'work/state'), join(store, 'work'));
+    },
+    swap: (aside: string, to: 'restored' | 'replaced') => host.perform({ does: 'swap', aside, to }),
+    data: (aside?: string): string => readdirSync(aside ? join(store, aside, 'state') : state).join(),
+    steps: (): string[] => step.mock.calls.map(([input]) => input.step),
+    seen: (id: string, laterMs = 0) => readTaskStatus(host.deps, id, host.deps.clock.nowMs() + laterMs),
+  };
+}
+
+it('a task starts once, and neither after its stop nor after a power cut', async () => {
+  const host = await withTasks();
+  expect(await host.stop(first)).toMatchObject({ state: 'failed', why: 'not started: it was cancelled' });
+  writeMark(host.deps, second, { does: 'save', bootId: 'boot-0' });
+  for (const id of [first, second]) await host.begin(host.save, id);
+  expect(await host.ended(second)).toMatchObject({ state: 'unknown', why: 'the host rebooted while it ran' });
+  await host.begin(host.save, await host.begin(host.save));
+  await expect.poll(host.steps).toEqual(['dump']);
+});
+
+it('a save protects its release, lets only lists pass, and cleans up before and after itself', async () => {
+  const host = await withTasks();
+  const work = join(host.conductor.store, 'work');
+  writeFiles(work, { leftover: '' });
+  const id = await host.begin(host.save);
+  await expect.poll(host.steps).toEqual(['dump']);
+  expect(readdirSync(work)).toEqual(['dumps']);
+  expect([host.seen(id)?.state, host.seen(id, 11_000)]).toEqual(['running', null]);
+  await applyRequest(host.deps, { verb: 'import', release: host.v2 });
+  expect(host.prune).toHaveBeenLastCalledWith(expect.arrayContaining([host.v1]));
+  await host.begin({ ...host.order, does: 'open', create: false });
+  await host.begin({ ...host.order, does: 'list' });
+  expect(await host.stop(id)).toMatchObject({ state: 'failed', why: 'stopped before it finished' });
+  await expect.poll(host.steps).toEqual(['dump', 'list', 'open']);
+  expect(existsSync(work)).toBe(false);
+});
+
+it('a task ends at its time limit', async () => {
+  const host = await withTasks();
+  let nowMs = 0;
+  host.conductor.clock = { ...host.deps.clock, nowMs: () => (nowMs += 3_600_000) };
+  await expect(host.perform({ ...host.order, does: 'list' })).rejects.toThrow('timed out after 10 minutes');
+});
+
+it("the failure of a task does not quote the repository's password", async () => {
+  const host = await withTasks();
+  host.step.mockRejectedValue(new Error('refused swordfish'));
+  await expect(host.perform({ ...host.order, does: 'list' })).rejects.toThrow('refused ***');
+});
+
+it('a swap leaves the data of a running service alone, and confirms what it has', async () => {
+  const host = await withTasks();
+  await host.fetched(first, 'new');
+  await expect(host.swap(first, 'restored')).rejects.toThrow('shop is not stopped');
+  await host.swap(first, 'replaced');
+  expect([host.data(), host.database.stop.mock.calls]).toEqual(['old', []]);
+});
+
+it('a swap ends runs, saves and the database first, and lets nothing start meanwhile', async () => {
+  const host = await withTasks();
+  const { deps } = host;
+  const runs = new Set<string>();
+  deps.unit.runs = {
+    start: async ({ id }) => void runs.add(id),
+    stop: async (id) => void (runs.delete(id) && afterRun(deps, id, { how: 'requested', exitCode: 0, signal: null })),
+    isRunning: async (id) => runs.has(id),
+  };
+  await host.fetched(first, 'new');
+  await applyRequest(deps, { verb: 'start-one-off', id: first });
+  const save = await host.begin(host.save);
+  await host.stopService();
+  host.database.stop.mockImplementation(async () => {
+    expect([runs.size, host.seen(save)?.state, host.data()]).toEqual([0, 'failed', 'old']);
+    await expect(applyRequest(deps, { verb: 'start-one-off', id: second })).rejects.toThrow('is being restored');
+    await expect(host.ask('start')).rejects.toThrow('is being restored');
+  });
+  await host.swap(first, 'restored');
+  expect([host.data(), host.database.stop.mock.calls.length]).toEqual(['new', 1]);
+});
+
+it('a swap that is cut at any change of the disk loses neither side, and its repetition completes it', async () => {
+  const host = await withTasks();
+  await host.fetched(first, 'new');
+  await host.stopService();
+  const afterCuts = new Set<string>();
+  for (let cutAt = 0, left = -1; left < 0; cutAt += 1) {
+    left = cutAt;
+    host.conductor.disk = createDisk((_, path) => {
+      if (!path.includes('/run/') && left-- <= 0) throw new Error('power cut');
+    });
+    await host.swap(first, 'restored').catch(() => afterCuts.add(`${host.data()} ${host.data(first)}`));
+    host.conductor.disk = host.deps.disk;
+    await host.swap(first, 'restored');
+    expect([host.data(), host.data(first)]).toEqual(['new', 'old']);
+    await host.swap(first, 'replaced');
+  }
+  host.database.stop.mockRejectedValueOnce(new Error('power cut'));
+  await host.swap(first, 'restored').catch(() => afterCuts.add(`${host.data()} ${host.data(first)}`));
+  expect([...afterCuts]).toEqual(['new old', 'old new']);
+});
+
+it('swaps are undone in reverse order, and not after a discard', async () => {
+  const host = await withTasks();
+  await host.fetched(first, 'one');
+  await host.fetched(second, 'two');
+  await host.stopService();
+  for (const id of [first, second]) await host.swap(id, 'restored');
+  await expect(host.swap(first, 'replaced')).rejects.toThrow('has been replaced since');
+  for (const id of [second, first]) await host.swap(id, 'replaced');
+  for (const aside of [first, first, second]) await host.perform({ does: 'discard', aside });
+  await expect(host.swap(first, 'restored')).rejects.toThrow('is no longer in');
+  expect([host.data(), readdirSync(host.conductor.store)]).toEqual(['old', []]);
+});
+
+it('the removal of a service waits for a restore, and ends a save', async () => {
+  const host = await withTasks();
+  await host.deps.releases.removeAll(true);
+  rmSync(host.conductor.state, { recursive: true });
+  const id = await host.begin({ ...host.order, does: 'fetch', snapshot: host.v1, release: true, secrets: true });
+  await expect(applyRequest(host.deps, { verb: 'remove' })).rejects.toThrow('is being restored');
+  await host.stop(id);
+  await host.begin(host.save);
+  await applyRequest(host.deps, { verb: 'remove' });
+  expect([host.running.size, existsSync(host.base)]).toEqual([0, false]);
+});
+
+it.each([
+  { does: 'discard', aside: '../state' },
+  { does: 'swap', aside: first },
+  { does: 'list' },
+  { does: 'toString' },
+])('root refuses the task %j', (task) => {
+  expect(parseQueueRequest(JSON.stringify({ verb: 'start-snapshot-task', id: first, task }))).toBe(
+    'its task is invalid',
+  );
+});
