@@ -18,7 +18,8 @@
  * model/ defines the data that the steps share. Clients get views/ through service-api.ts.
  *
  * The other folders are features. builds/ runs before step 1, quorum/ extends steps 2 to 4, and watch/ may roll back
- * after the end. assignments/, domains/, notifications/, schedules/ and secrets/ also work between deployments.
+ * after the end. assignments/, domains/, notifications/, schedules/, secrets/ and snapshots/ also work between
+ * deployments.
  */
 
 import { createPrefixReader } from '../base/prefix-reader.ts';
@@ -67,6 +68,10 @@ import { viewHistories } from './schedules/views.ts';
 import { findRecipients } from './secrets/hosts.ts';
 import { readSecrets, viewSecrets } from './secrets/sets.ts';
 import type { DeployPlan, DeployRequest, ServiceControl, ServiceView } from './service-api.ts';
+import type { CallSnapshots } from './snapshots/api.ts';
+import { createSnapshotCalls } from './snapshots/control.ts';
+import { createDueTimes } from './snapshots/due.ts';
+import { hostRecordSchema } from './snapshots/stored.ts';
 import { askMembers } from './views/quorum-view.ts';
 import { routeDeployments } from './views/route.ts';
 import { createTrafficViews } from './views/traffic.ts';
@@ -126,6 +131,8 @@ export function createDeployments(ports: DeploymentsDeps & { certificatePorts: C
     labels: createLabelReader(store),
     assignments: createAssignmentReader(store),
     schedules: createPrefixReader(store, keys.schedules, scheduleRecordSchema),
+    snapshots: createPrefixReader(store, keys.snapshots, hostRecordSchema),
+    snapshotTimes: createDueTimes(),
   };
 
   const scheduler = createScheduler(deps);
@@ -259,6 +266,7 @@ function createServiceControl(
   };
   const domains: ServiceControl['domains'] = async () =>
     viewDomains(...(await Promise.all([deps.definitions(), readMembers(deps), certificates.view()])));
+  const snapshotCalls: Record<string, unknown> = createSnapshotCalls(deps, existing);
   const traffic = createTrafficViews(deps);
   const hasUrls = ({ urls = [] }: ServiceView): boolean => urls.length > 0;
   return {
@@ -324,7 +332,7 @@ function createServiceControl(
         await certificates.change(change, (await deps.raft.leadership()).epoch).finally(wake);
       }),
     changeMaintenance: (request) => asLeader(() => changeMaintenance(deps, request, existing)),
-    snapshots: () => Promise.reject(new ClusterError('refused', 'snapshots are off')),
+    snapshots: (request) => asLeader(() => (snapshotCalls[request.action] as CallSnapshots)(request)),
     labels: async () => Object.fromEntries(await deps.labels()),
     label: (nodeId, changes) => changeLabels(store, nodeId, changes).finally(wake),
   };

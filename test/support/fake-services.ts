@@ -23,6 +23,7 @@ import type {
   ProcessSummary,
   ServiceSpec,
 } from '../../src/ports/services.ts';
+import type { SnapshotTask, TaskStatus } from '../../src/ports/snapshots.ts';
 import type { Comparison } from '../../src/ports/traffic.ts';
 import { higherFloor, isBelow } from '../../src/release/floor.ts';
 import { isEnded } from '../../src/rollout/record.ts';
@@ -127,6 +128,9 @@ class FakeHost {
   readonly runs = new Map<string, RunStatus>();
   /** By id. A build has a release once the test has run it. */
   readonly builds = new Map<string, { order: BuildOrder; secrets: string; release?: string; notes?: string[] }>();
+  /** The tasks of snapshots, by id. `answer` gives a new one its status. */
+  readonly tasks = new Map<string, { task: SnapshotTask; status: TaskStatus }>();
+  answer = (_task: SnapshotTask, _id: string): TaskStatus => ({ state: 'running' });
   readonly instances = new Map<string, Instance>();
   /** The digests of each stored revision. */
   private readonly digests = new Map<string, [string, string][]>();
@@ -266,9 +270,15 @@ class FakeHost {
         if (this.runs.get(id)?.state === 'running') this.runs.set(id, { state: 'failed', why: 'stopped' });
       },
       run: ({ id }) => this.runs.get(id) ?? { state: 'none', why: '' },
-      startSnapshotTask: () => null,
-      stopSnapshotTask: () => null,
-      snapshotTask: () => ({ state: 'none' }),
+      startSnapshotTask: ({ id, task }) => {
+        if ('keys' in task && !task.keys.keys[this.publicKey]) throw new ClusterError('refused', 'it has no key');
+        if (!this.tasks.has(id)) this.tasks.set(id, { task, status: this.answer(task, id) });
+      },
+      stopSnapshotTask: ({ id }) => {
+        const found = this.tasks.get(id);
+        if (found?.status.state === 'running') found.status = { state: 'failed', why: 'stopped', next: '' };
+      },
+      snapshotTask: ({ id }) => this.tasks.get(id)?.status ?? { state: 'none' },
       shareSnapshotKeys: ({ keys }) => ({ key: keys.keys[this.publicKey] }),
       prepareBuild: ({ order, secrets }) => this.builds.set(order.id, { order, secrets }),
       buildResult: ({ id }) => {

@@ -42,6 +42,8 @@ import type { ScheduleRecord } from '../schedules/record.ts';
 import { findNewerSecrets } from '../secrets/recovered.ts';
 import { changeSecrets, readSecrets, type SecretSet } from '../secrets/sets.ts';
 import type { DeployRequest } from '../service-api.ts';
+import type { createDueTimes } from '../snapshots/due.ts';
+import type { HostRecord } from '../snapshots/stored.ts';
 import { placementAfter } from './data-hosts.ts';
 import { type DeployInput, isUsersDeploy, judgesRequests } from './input.ts';
 
@@ -51,6 +53,9 @@ export interface GatherDeps extends DeploymentsDeps {
   assignments(): Promise<Map<string, Assignments>>;
   /** By SERVICE/SCHEDULE. */
   schedules(): Promise<Map<string, ScheduleRecord>>;
+  /** By SERVICE/NODE. */
+  snapshots(): Promise<Map<string, HostRecord>>;
+  snapshotTimes: ReturnType<typeof createDueTimes>;
   journalOf(name: string): ServiceJournal;
   sites: Sites;
 }

@@ -20,6 +20,7 @@ import { isDown } from '../model/record.ts';
 import { staysStopped } from '../model/task-rules.ts';
 import { orderMembers, plannedQuorum, quorumOfInput } from '../quorum/preflight.ts';
 import type { DeployPlan, PlannedHost } from '../service-api.ts';
+import { plannedSnapshots, snapshotNotes } from '../snapshots/plan-migration.ts';
 import { bytesToSend, expectedMsOf } from './estimate.ts';
 import { isForeign } from './host-system.ts';
 import { notesOf } from './notes.ts';
@@ -76,7 +77,7 @@ export function preflight(input: DeployInput): DeployPlan {
     ...(process === undefined ? [] : [process]),
     ...(domains === undefined && !overlap ? [] : [domains, overlap]),
     ...(options.canaryShare || options.ignoreErrors ? [options.canaryShare ?? 0, options.ignoreErrors ?? false] : []),
-    ...(['acceptDowntime', 'membersChanged'] as const).filter((option) => options[option]),
+    ...(['acceptDowntime', 'membersChanged', 'skipSnapshot'] as const).filter((option) => options[option]),
   ];
   const servingAtOnce = rotation === undefined ? webAtOnce : Math.max(1, Math.min(webAtOnce, healthy(order) - 1));
   const plan: DeployPlan = {
@@ -98,6 +99,7 @@ export function preflight(input: DeployInput): DeployPlan {
     ...(deletes.length > 0 ? { deletes } : {}),
     ...(jobs.length > 0 ? { jobs } : {}),
     ...(rotation === undefined ? {} : { rotation }),
+    ...plannedSnapshots(input, order, jobs),
     ...plannedQuorum(input, order),
     ...(processes && { processes }),
     ...(process && { process }),
@@ -112,7 +114,7 @@ export function preflight(input: DeployInput): DeployPlan {
         ),
       }),
   };
-  plan.notes = notesOf(input, plan);
+  plan.notes = [...notesOf(input, plan), ...snapshotNotes(input, plan)];
   if (atOnce < Math.min(atOnceOf(input, placed), placed))
     plan.notes.push(`\`atOnce\` is limited to ${atOnce}, so that one host stays in rotation`);
   if (

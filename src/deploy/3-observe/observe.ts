@@ -31,6 +31,7 @@ import {
   startsBeside,
   timingOf,
 } from '../model/task-rules.ts';
+import { observeSnapshots } from '../snapshots/migration.ts';
 import { createBystanderObserver } from './observe-requests.ts';
 import { createReportCache } from './report-cache.ts';
 import { createPoller } from './silent-hosts.ts';
@@ -80,6 +81,7 @@ export function createInstanceObserver(deps: DeploymentsDeps, service: string): 
     });
     runTimers(timers, record, nodes, { busy, nowMs: clock.nowMs() });
     const job = record.deployment.jobs === undefined ? undefined : await observeJob(record, nodes, timers);
+    const snapshots = record.deployment.snapshots && (await observeSnapshots(deps, record, timers));
     const bystanders = await observeBystanders(record, nodes);
     const epoch = leadership.leader === selfNodeId && raft.isLeader() ? leadership.epoch : 0;
     return {
@@ -88,6 +90,7 @@ export function createInstanceObserver(deps: DeploymentsDeps, service: string): 
       nodes,
       waits: waitsOfReports(timers, askedAtMs, clock.nowMs()),
       ...(job === undefined ? {} : { job }),
+      ...(snapshots && { snapshots }),
       ...(bystanders && { bystanders }),
     };
   };

@@ -31,6 +31,7 @@ import {
 import { nextMember, passGate } from '../quorum/gate.ts';
 import { joinGroup, startsNext } from '../quorum/together.ts';
 import { planEnd, planMember } from '../quorum/verdict.ts';
+import { planSnapshots } from '../snapshots/plan-migration.ts';
 import { planUnreachable, stopAt } from './plan-host.ts';
 import {
   asksToStop,
@@ -204,7 +205,9 @@ function planOpen(observation: ServiceObservation, record: DeploymentRecord, ope
   const [jobHost] = jobCandidates(record, 'before-hosts');
   if (jobHost !== undefined) {
     const start = (): DeploymentStep =>
-      planJobStart(observation, record, 'before-hosts') ?? planUnreachable(observation, record, jobHost);
+      planSnapshots(observation, record) ??
+      planJobStart(observation, record, 'before-hosts') ??
+      planUnreachable(observation, record, jobHost);
     return record.deployment.oneWay?.at === 'release-command' ? planOneWay(observation, record, open, start) : start();
   }
   return (

@@ -14,6 +14,7 @@ export const deploymentWaitTexts = {
   'member-leader': { what: 'another member of $1 to take over from $2' },
   'member-catch-up': { what: '$1 to be caught up' },
   'member-holds': { what: 'the host holds of all members of $1 that are down' },
+  snapshot: { what: 'the snapshot of $1' },
   job: { what: '$1 to end on $2' },
 };
 

@@ -30,6 +30,8 @@ function describeDeploymentStep(step: DeploymentStep): string {
         : 'the new process is healthy beside the old one';
     case 'floor':
       return `record the minimum version ${step.below} on all hosts`;
+    case 'snapshot':
+      return 'take the snapshot before the releaseCommand';
     case 'clean':
       return 'delete the files of the service on its hosts';
     case 'startBeside':
@@ -53,6 +55,7 @@ function describeDeploymentStep(step: DeploymentStep): string {
 export function deploymentStepWaitReason(step: DeploymentStep): WaitReason {
   switch (step.kind) {
     case 'job':
+    case 'snapshot':
     case 'floor':
     case 'clean':
     case 'stepDown':

@@ -31,6 +31,7 @@ import {
 } from '../model/task-rules.ts';
 import { stepDown } from '../quorum/hand-over.ts';
 import { deliverSecrets } from '../secrets/hosts.ts';
+import { startSnapshots } from '../snapshots/migration.ts';
 
 /** Timeout of a command that may hash a large release, without the time to stop the service, ms. */
 const commandTimeoutMs = 60_000;
@@ -58,6 +59,7 @@ export function createInstanceExecutor(deps: GatherDeps, assigner: Assigner): De
 
 function createStepExecutor(deps: GatherDeps, assigner: Assigner): DeploymentStrategy['execute'] {
   return async (step, record, signal) => {
+    if (step.kind === 'snapshot') return startSnapshots(deps, record, step);
     const nodeId = nodeOf(step);
     if (nodeId === null || isEnded(record)) return { kind: 'ok', ms: 0 };
     const fenced = { updateId: record.id, epoch: record.epoch };

@@ -10,9 +10,11 @@ import type {
   JobStep,
   OverlapStep,
   RotationOrders,
+  SnapshotStep,
 } from '../../ports/deployment.ts';
 import type { ReleaseRef } from '../../ports/release-info.ts';
 import type { InstanceState } from '../../ports/services.ts';
+import type { TaskStatus } from '../../ports/snapshots.ts';
 import type { Comparison } from '../../ports/traffic.ts';
 import type { HostObservation, RolloutObservation } from '../../rollout/observation.ts';
 import type { Failure, Rollout, Step, Task } from '../../rollout/record.ts';
@@ -37,6 +39,7 @@ export type DeploymentStep =
   | (Step<HostFailure> & RotationOrders)
   | HandOverStep
   | JobStep
+  | SnapshotStep
   | FloorStep
   | { kind: 'clean' }
   | (OverlapStep & { failure?: HostFailure })
@@ -49,6 +52,8 @@ export interface ServiceObservation extends RolloutObservation {
   nodes: InstanceObservation[];
   /** The status of the unfinished job. Absent if there is none, or if its host did not respond. */
   job?: JobStatus;
+  /** The snapshots before a migration that have begun, for the hosts that responded. */
+  snapshots?: Map<string, TaskStatus<'save'>>;
   /** After a rollback for errors: the requests of the hosts that kept the previous release, then and before. */
   bystanders?: Comparison;
   /** With `quorum`: all members by their fresh answers. Present only when the planner has asked for them. */

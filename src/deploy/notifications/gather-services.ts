@@ -30,6 +30,7 @@ import {
   releaseDamaged,
 } from './service-drafts.ts';
 import { readSingletons } from './singletons.ts';
+import { readSnapshots } from './snapshots.ts';
 
 export interface ServiceGatherDeps {
   store: Pick<Store, 'get' | 'list' | 'txn'>;
@@ -59,6 +60,8 @@ const reportedSchema = z.object({
   quorumLost: z.literal(true).optional(),
   /** The former hosts that were reported. */
   unplaced: z.array(z.string()).optional(),
+  /** The types of the reported problems of its snapshots. */
+  snapshots: z.array(z.string()).optional(),
 });
 type Reported = z.infer<typeof reportedSchema>;
 
@@ -160,7 +163,9 @@ export function createServiceGatherer({ store, deployments, clock, logger }: Ser
     const quorum = readQuorum(view, before.quorumLost, (state) => hasLasted(state, ''));
     const wallMs = Date.parse(clock.wallIso());
     const former = readFormerHosts(view, before.unplaced, wallMs, (nodeId) => hasLasted('unplaced', nodeId));
+    const snapshots = readSnapshots(view, before.snapshots, (type) => hasLasted('recovered', `/${type}`));
     return {
+      snapshots: snapshots.reported,
       unplaced: former.reported,
       unknown: singletons.unknown,
       quorumLost: quorum.isLost,
@@ -171,6 +176,7 @@ export function createServiceGatherer({ store, deployments, clock, logger }: Ser
         ...singletons.drafts,
         ...quorum.drafts,
         ...former.drafts,
+        ...snapshots.drafts,
       ],
     };
   };
@@ -212,6 +218,7 @@ export function createServiceGatherer({ store, deployments, clock, logger }: Ser
       unknown: health.unknown,
       quorumLost: health.quorumLost,
       unplaced: health.unplaced,
+      snapshots: health.snapshots,
     };
     if (JSON.stringify(after) === JSON.stringify(before)) return;
     await save(view.name, stored?.modRevision ?? 0, after, [

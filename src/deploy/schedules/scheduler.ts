@@ -8,7 +8,7 @@
  *   5. hosts.ts           starts and stops runs
  *   6. notify.ts          words the problems (pure), which then go to the outbox
  *
- * Clients get views.ts, and send the requests of api.ts.
+ * Clients get views.ts, and send the requests of api.ts. Each round also does the work of ../snapshots/round.ts.
  */
 
 import { createQueue, type Queue } from '../../base/queue.ts';
@@ -22,6 +22,7 @@ import type { GatherDeps } from '../1-gather/gather.ts';
 import { type DeploymentsDeps, isOnline, readMembers } from '../hosts.ts';
 import { type Definition, readDefinition, unlessRemoved } from '../model/definition.ts';
 import type { ScheduleView } from '../service-api.ts';
+import { createSnapshotRound } from '../snapshots/round.ts';
 import type { ScheduleRequest } from './api.ts';
 import { createRunTracker, findHost, type RunTracker } from './hosts.ts';
 import { dueNotifications } from './notify.ts';
@@ -31,7 +32,7 @@ import { schedulesOf, viewHistories } from './views.ts';
 
 export interface Scheduler {
   /**
-   * Begins the steps that are due, in the background. It makes one read, or none in a cluster without schedules.
+   * Begins the steps that are due, in the background. It makes one read each if there are schedules or snapshots.
    * Throws ClusterError 'unavailable'.
    */
   tend(definitions: Definition[], members: NodeInfo[], epoch: number): Promise<void>;
@@ -70,6 +71,7 @@ export function createScheduler(deps: GatherDeps): Scheduler {
   const { store, clock, logger, selfNodeId } = deps;
   const fence = createFence(store, selfNodeId);
   const beginRound = createRounds(deps);
+  const tendSnapshots = createSnapshotRound(deps);
   /** All notifications compare one key, so concurrent ones would only fail each other. */
   const outbox = createQueue();
   const watched = new Map<string, Watched>();
@@ -193,10 +195,12 @@ export function createScheduler(deps: GatherDeps): Scheduler {
     async tend(definitions, members, epoch) {
       // Earlier releases count too, because a new leader must find the records of removed schedules.
       const hasSchedules = definitions.some(({ releases }) => releases.some(({ settings }) => settings.schedule));
-      if (!hasSchedules && watched.size === 0) return;
-      const records = await deps.schedules();
+      const snapshots = definitions.some((one) => one.snapshots) ? await deps.snapshots() : null;
+      if (!hasSchedules && watched.size === 0 && snapshots === null) return;
+      const records = hasSchedules || watched.size > 0 ? await deps.schedules() : new Map<string, ScheduleRecord>();
       const round = beginRound(members, epoch);
       if (round === null) return;
+      if (snapshots !== null) tendSnapshots(definitions, snapshots, round);
       const wanted = definitions.flatMap((one) => [...schedulesOf(one).keys()].map((name) => `${one.name}/${name}`));
       const all = new Set([...wanted, ...records.keys()]);
       for (const [key, { steps }] of watched) if (!all.has(key) && steps.size() === 0) watched.delete(key);

@@ -1,0 +1,226 @@
+/**
+ * The leader's side of snapshots (design/snapshots.md). This file serves the requests of api.ts, except those of restore/.
+ * - take.ts begins a snapshot or a test, with keys.ts and tasks.ts, and records it in stored.ts
+ * - round.ts does that for the scheduler, at the times of due.ts
+ * - plan-migration.ts and migration.ts do it as a step of a deployment
+ * - views.ts describes the results
+ */
+import pMap from 'p-map';
+import { keys } from '../../base/store-keys.ts';
+import { asClusterError, ClusterError } from '../../errors.ts';
+import type { NodeInfo } from '../../ports/membership.ts';
+import { defaultRetention, type SnapshotInfo, type TaskStatus } from '../../ports/snapshots.ts';
+import { protocol5Needs } from '../../release/service-spec.ts';
+import { cronProblem } from '../../services/cron.ts';
+import { listedSnapshotsMax } from '../../services/snapshots/format.ts';
+import type { GatherDeps } from '../1-gather/gather.ts';
+import { amendDefinition } from '../5-record/amend-definition.ts';
+import { concurrency, isOnline, readMembers } from '../hosts.ts';
+import { type Definition, readDefinition, unlessRemoved } from '../model/definition.ts';
+import { nameSome } from '../model/task-rules.ts';
+import { ownersOf } from '../secrets/pins.ts';
+import type { RepositoryAccess, SnapshotCalls, SnapshotRequest, SnapshotsView } from './api.ts';
+import { defaultTimeOf } from './due.ts';
+import { refuseDuringRestore } from './restore/state.ts';
+import { refuseOutdated, snapshotHostsOf, throwFirst, whyUnsupported } from './rules.ts';
+import type { TaskKind } from './stored.ts';
+import { beginTask, recordStatus, snapshotsOf } from './take.ts';
+import { orderFor, pollTask, runTask } from './tasks.ts';
+import { viewSnapshots } from './views.ts';
+
+type Action = 'setup' | 'off' | 'list' | 'save' | 'test' | 'task';
+type Result<One extends Action> = Promise<SnapshotCalls[One]['result']>;
+type Existing = (name: string) => Promise<Definition>;
+
+/** A client waits for these tasks in one call. */
+const awaited = { timeoutMs: 180_000 };
+
+/** @param existing throws ClusterError 'not-found' */
+export function createSnapshotCalls(
+  deps: GatherDeps,
+  existing: Existing,
+): { [One in Action]: (request: SnapshotRequest<One>) => Result<One> } {
+  const epoch = async (): Promise<number> => {
+    const now = await deps.raft.leadership();
+    if (now.leader === deps.selfNodeId) return now.epoch;
+    throw new ClusterError('no-leader', 'the leader has just changed', { next: 'try again in a few seconds' });
+  };
+  const begin = async (request: SnapshotRequest<TaskKind>) =>
+    beginOnHosts(deps, await epoch(), await existing(request.service), request);
+  return {
+    setup: async (request) => setUp(deps, await epoch(), existing, request),
+    async off({ service }) {
+      const { repository } = snapshotsOf(await existing(service));
+      await amendDefinition(deps, service, await epoch(), ({ snapshots: _, ...definition }) => {
+        throwFirst(refuseDuringRestore(definition));
+        return { definition, ops: [{ removeAll: keys.snapshotsOf(service) }] };
+      });
+      return { repository };
+    },
+    async list(request) {
+      if (request.access === undefined) await existing(request.service);
+      return { snapshots: await listSnapshots(deps, await epoch(), request) };
+    },
+    save: begin,
+    test: begin,
+    task: async (request) => readTask(deps, await epoch(), request),
+  };
+}
+
+async function setUp(
+  deps: GatherDeps,
+  epoch: number,
+  existing: Existing,
+  request: SnapshotRequest<'setup'>,
+): Result<'setup'> {
+  const { service } = request;
+  const [definition, members] = await Promise.all([existing(service), readMembers(deps)]);
+  const access = request.access ?? snapshotsOf(definition);
+  const settingsFor = (now: Definition) => {
+    throwFirst([whyUnsupported(now), ...refuseDuringRestore(now)]);
+    const before = now.snapshots;
+    const { repository, keys } = request.access ?? snapshotsOf(now);
+    const at = request.at ?? before?.at ?? defaultTimeOf(service);
+    const keep = { ...defaultRetention, ...before?.keep, ...request.keep };
+    return {
+      repository,
+      keys,
+      at,
+      keep,
+      since: before?.repository === repository ? before.since : deps.clock.wallIso(),
+    };
+  };
+  const { at, keep } = settingsFor(definition);
+  const wanted = cronProblem(at);
+  if (wanted !== null) throw new ClusterError('usage', 'invalid time for snapshots', { seen: at, wanted });
+  if (keep.daily + keep.weekly + keep.monthly === 0)
+    throw new ClusterError('usage', 'this would keep no scheduled snapshot', {
+      wanted: 'at least one daily, weekly or monthly snapshot',
+    });
+  // An older voter could become the leader, and would take no snapshots.
+  throwFirst(
+    refuseOutdated(members.filter(({ role, protocol }) => role === 'voter' && protocol.max < protocol5Needs.protocol)),
+  );
+  throwFirst(refuseOutdated(snapshotHostsOf(definition, members)));
+
+  // A host that has joined since lacks its directory. But a bucket that has lost its repository must be noticed.
+  const create = request.access !== undefined || isDirectory(access);
+  const open = async (node: NodeInfo): Promise<boolean> => {
+    const host = { service, node, epoch };
+    const task = { ...(await orderFor(deps, host, access.keys)), does: 'open', create } as const;
+    return (await runTask(deps, host, deps.clock.randomId(8), task, awaited)).created;
+  };
+  // The hosts may share one mounted directory, which only the first one must create.
+  const readers = await findReaders(deps, service, definition, members, access);
+  const created = [
+    ...(await pMap(readers.slice(0, 1), open)),
+    ...(await pMap(readers.slice(1), open, { concurrency })),
+  ];
+  await amendDefinition(deps, service, epoch, (now) => ({ definition: { ...now, snapshots: settingsFor(now) } }));
+  const [view] = await viewSnapshots(deps, [await existing(service)], members);
+  return { ...(view?.snapshots as SnapshotsView), created: created.includes(true) };
+}
+
+const isDirectory = ({ repository }: RepositoryAccess): boolean => repository.startsWith('/');
+
+/** One online host can read a bucket, but each has its own directory. Without an instance, the keys' recipients do. */
+async function findReaders(
+  deps: GatherDeps,
+  service: string,
+  definition: Definition | null,
+  members: NodeInfo[],
+  access: RepositoryAccess,
+): Promise<NodeInfo[]> {
+  let nodes = definition === null ? [] : snapshotHostsOf(definition, members).filter(isOnline);
+  if (nodes.length === 0) {
+    const recipients = await ownersOf(deps.store, Object.keys(access.keys.keys));
+    nodes = members.filter((node) => isOnline(node) && recipients.has(node.nodeId));
+  }
+  const able = nodes.filter((node) => refuseOutdated([node]).length === 0);
+  if (able.length > 0) return isDirectory(access) ? able : able.slice(0, 1);
+  throwFirst(refuseOutdated(nodes));
+  const next = 'start one of its hosts, or name its restore file';
+  throw new ClusterError('refused', `no online host can open the repository of ${service}`, { next });
+}
+
+/** Returns the snapshots of all hosts, newest first. `nodeId` is the host that reads. Throws ClusterError. */
+export async function listSnapshots(
+  deps: GatherDeps,
+  epoch: number,
+  {
+    service,
+    nodeId,
+    access: given,
+  }: { service: string; access?: RepositoryAccess | undefined; nodeId?: string | undefined },
+): Promise<SnapshotInfo[]> {
+  const [stored, members] = await Promise.all([readDefinition(deps.store, service), readMembers(deps)]);
+  const definition = unlessRemoved(stored.definition);
+  const access = given ?? snapshotsOf(definition ?? { name: service });
+  const readers =
+    nodeId === undefined
+      ? await findReaders(deps, service, definition, members, access)
+      : [named(members, nodeId, 'the cluster')];
+  const list = async (node: NodeInfo): Promise<SnapshotInfo[]> => {
+    const host = { service, node, epoch };
+    const task = { ...(await orderFor(deps, host, access.keys)), does: 'list' } as const;
+    return (await runTask(deps, host, deps.clock.randomId(8), task, awaited)).snapshots;
+  };
+  const byId = new Map((await onAny(readers, list)).flat().map((one) => [one.id, one]));
+  return [...byId.values()].sort((one, two) => Date.parse(two.at) - Date.parse(one.at)).slice(0, listedSnapshotsMax);
+}
+
+/** Returns the results of the hosts that succeed. Throws the first error if none does. */
+async function onAny<T>(nodes: NodeInfo[], work: (node: NodeInfo) => Promise<T>): Promise<T[]> {
+  const all = await pMap(nodes, (node) => work(node).catch((thrown) => asClusterError(thrown)), { concurrency });
+  const results = all.filter((one) => !(one instanceof ClusterError)) as T[];
+  if (results.length === 0) throw all[0];
+  return results;
+}
+
+function named(nodes: NodeInfo[], nodeId: string, of: string): NodeInfo {
+  const node = nodes.find((one) => one.nodeId === nodeId);
+  if (node !== undefined) return node;
+  throw new ClusterError('not-found', `${nodeId} is not a host of ${of}`, {
+    wanted: nameSome(nodes.map((one) => one.nodeId)),
+  });
+}
+
+/** A host that refuses has that as the result of its task. */
+async function beginOnHosts(
+  deps: GatherDeps,
+  epoch: number,
+  definition: Definition,
+  { action, service, id, nodeId }: SnapshotRequest<TaskKind>,
+): Result<TaskKind> {
+  throwFirst([whyUnsupported(definition), ...refuseDuringRestore(definition)]);
+  snapshotsOf(definition);
+  const all = snapshotHostsOf(definition, await readMembers(deps));
+  if (all.length === 0)
+    throw new ClusterError('refused', `no host has an instance of ${service}`, { next: 'deploy it first' });
+  const nodes = nodeId === undefined ? all : [named(all, nodeId, service)];
+  const purpose = action === 'test' ? 'test' : 'manual';
+  await onAny(nodes, (node) => beginTask(deps, definition, { service, node, epoch }, { id, purpose }));
+  return { tasks: nodes.map((node) => ({ id, nodeId: node.nodeId })) };
+}
+
+/** It records a result before it returns it, so that `services` agrees. */
+async function readTask(
+  deps: GatherDeps,
+  epoch: number,
+  { service, id, nodeId }: SnapshotRequest<'task'>,
+): Result<'task'> {
+  const [members, records] = await Promise.all([readMembers(deps), deps.snapshots()]);
+  const record = records.get(`${service}/${nodeId}`);
+  const failure = [record?.save.failure, record?.test.failure].find((one) => one?.id === id);
+  if (failure !== undefined) return { state: 'failed', why: failure.why, next: failure.next };
+  const host = { service, node: named(members, nodeId, 'the cluster'), epoch };
+  if (!isOnline(host.node))
+    return {
+      state: 'unknown',
+      why: `${nodeId} is offline`,
+      next: '`claudecluster services` shows the result when it returns',
+    };
+  const status = await pollTask(deps, host, id);
+  await recordStatus(deps, host, id, status);
+  return status as TaskStatus<TaskKind>;
+}

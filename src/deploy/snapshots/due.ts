@@ -1,0 +1,60 @@
+/** When a host's next snapshot and test are due. They stay due until they succeed. Pure; times are wall-clock ms. */
+import { createHash } from 'node:crypto';
+import { nextDueMs } from '../schedules/plan-schedule.ts';
+import { type HostRecord, type TaskKind, taskKinds } from './stored.ts';
+
+const minuteMs = 60_000;
+export const hourMs = 60 * minuteMs;
+const dayMs = 24 * hourMs;
+/** A user often saves right after the setup, which makes this first snapshot unnecessary. */
+const firstAfterMs = 5 * minuteMs;
+const lateAfterMs = { save: 6 * hourMs, test: dayMs };
+/** The pause after a failure doubles from `first` to `most`. */
+const retryMs = { save: { first: 10 * minuteMs, most: 4 * hourMs }, test: { first: hourMs, most: dayMs } };
+
+/** Each service has its own minute between 01:00 and 05:00 UTC. */
+export function defaultTimeOf(service: string): string {
+  const minutes = createHash('sha256').update(service).digest().readUInt16BE() % 240;
+  return `${minutes % 60} ${1 + Math.floor(minutes / 60)} * * *`;
+}
+
+/** Cron is slow, and every round asks for every host. A record is the same object until it changes. */
+export function createDueTimes(): (at: string, record: HostRecord) => DueTimes {
+  const known = new WeakMap<HostRecord, { at: string; times: DueTimes }>();
+  return (at, record) => {
+    const cached = known.get(record);
+    const times = cached?.at === at ? cached.times : dueTimesOf(at, record);
+    known.set(record, { at, times });
+    return times;
+  };
+}
+
+type DueTimes = Record<TaskKind, number>;
+
+function dueTimesOf(at: string, { createdMs, save, test }: HostRecord): DueTimes {
+  if (save.doneMs === undefined) return { save: createdMs + firstAfterMs, test: Infinity };
+  // A test follows a scheduled snapshot if it can, because that is the service's quiet hour.
+  const fromMs = test.doneMs === undefined ? createdMs : test.doneMs + 6.5 * dayMs;
+  return { save: nextDueMs({ at }, save.doneMs), test: Math.min(nextDueMs({ at }, fromMs), fromMs + dayMs) };
+}
+
+export const isLate = (times: DueTimes, kind: TaskKind, nowMs: number): boolean =>
+  nowMs > times[kind] + lateAfterMs[kind];
+
+/** Returns what the host should begin now, and since when. */
+export function dueTask(
+  times: DueTimes,
+  record: HostRecord,
+  nowMs: number,
+): { does: TaskKind; sinceMs: number } | null {
+  for (const does of record.running.length > 0 ? [] : taskKinds) {
+    if (does === 'test' && record.last === null) continue;
+    const { doneMs = record.createdMs, failure } = record[does];
+    const { first, most } = retryMs[does];
+    const sinceMs = failure ? failure.atMs + Math.min(most, first * 2 ** (failure.count - 1)) : times[does];
+    if (sinceMs <= nowMs) return { does, sinceMs };
+    // A clock that was far ahead must not suspend snapshots.
+    if ((failure?.atMs ?? doneMs) > nowMs + hourMs) return { does, sinceMs: nowMs };
+  }
+  return null;
+}

@@ -1,0 +1,84 @@
+/** Starts, polls and awaits a task on a host. The id decides whether a task is new, so every call may be repeated. */
+import { parseOrNull } from '../../base/parse-as.ts';
+import { keys as storeKeys } from '../../base/store-keys.ts';
+import { storedClusterSchema } from '../../cluster/members/records.ts';
+import { ClusterError } from '../../errors.ts';
+import type { SealedSecret } from '../../ports/services.ts';
+import type { SnapshotOrder, SnapshotTask, TaskProgress, TaskResults, TaskStatus } from '../../ports/snapshots.ts';
+import { bestEffort } from '../../rollout/attempt.ts';
+import { statusOfTask } from '../../services/messages/snapshots.ts';
+import { instanceCommands } from '../../services/messages.ts';
+import type { GatherDeps } from '../1-gather/gather.ts';
+import { obtainKey, sealedFor, type TaskHost } from './keys.ts';
+import { refuseOutdated, throwFirst } from './rules.ts';
+
+const limits = { timeoutMs: instanceCommands.startSnapshotTask.timeoutMs };
+const pollTimeoutMs = 10_000;
+
+/** Returns what every order for this host has. Throws ClusterError 'refused' or 'unavailable'. */
+export async function orderFor(
+  deps: GatherDeps,
+  host: TaskHost,
+  keys: SealedSecret,
+): Promise<Pick<SnapshotOrder, 'keys' | 'cluster' | 'nodeId'>> {
+  throwFirst(refuseOutdated([host.node]));
+  const [key, stored] = await Promise.all([obtainKey(deps, host, keys), deps.store.get(storeKeys.cluster)]);
+  const cluster = parseOrNull(stored?.value, storedClusterSchema)?.clusterId ?? '';
+  return { keys: sealedFor(keys, key), cluster, nodeId: host.node.nodeId };
+}
+
+export const startTask = (
+  { agents }: GatherDeps,
+  { service, node, epoch }: TaskHost,
+  id: string,
+  task: SnapshotTask,
+): Promise<null> => agents(node).call(service, 'startSnapshotTask', { epoch, id, task }, limits);
+
+/** Never rejects. */
+export const stopTask = ({ agents }: GatherDeps, { service, node, epoch }: TaskHost, id: string): Promise<void> =>
+  bestEffort(() => agents(node).call(service, 'stopSnapshotTask', { epoch, id }, limits));
+
+export const pollTask = (
+  { agents }: Pick<GatherDeps, 'agents'>,
+  { service, node }: { service: string; node: { nodeId: string; address: string } },
+  id: string,
+): Promise<TaskStatus> => agents(node).call(service, 'snapshotTask', { id }, { timeoutMs: pollTimeoutMs });
+
+interface RunOptions {
+  onProgress?(progress: TaskProgress): void;
+  /** The task is stopped after this time, ms. Default: never. */
+  timeoutMs?: number;
+  /** Ends the wait with 'unavailable'. The task continues. */
+  signal?: AbortSignal;
+}
+
+/** Throws ClusterError 'refused' if the task fails or times out, and 'unavailable' if its host does not respond. */
+export async function runTask<Task extends SnapshotTask>(
+  deps: GatherDeps,
+  host: TaskHost,
+  id: string,
+  task: Task,
+  { onProgress, timeoutMs = Infinity, signal }: RunOptions = {},
+): Promise<TaskResults[Task['does']]> {
+  const { clock } = deps;
+  const { nodeId } = host.node;
+  const startMs = clock.nowMs();
+  await startTask(deps, host, id, task);
+  for (;;) {
+    const status = statusOfTask<Task['does']>(task.does, await pollTask(deps, host, id));
+    if (status.state === 'succeeded') return status.result;
+    if ('why' in status) throw new ClusterError('refused', status.why, { nodeId, next: status.next });
+    if (status.state === 'none' || signal?.aborted)
+      throw new ClusterError('unavailable', `${nodeId} has not reported a result`, { nodeId, next: 'try again' });
+    if (status.progress) onProgress?.(status.progress);
+    const waitedMs = clock.nowMs() - startMs;
+    if (waitedMs >= timeoutMs) {
+      await stopTask(deps, host, id);
+      throw new ClusterError('refused', `${nodeId} did not read the repository within ${timeoutMs / 1000}s`, {
+        nodeId,
+        next: 'check that the host can reach it, or try again when its running snapshot has ended',
+      });
+    }
+    await clock.sleep(Math.min(1_000, 100 + waitedMs / 50), signal);
+  }
+}

@@ -1,0 +1,43 @@
+/** Describes snapshots for clients, from the records of their hosts. No host is asked. */
+import type { NodeInfo } from '../../ports/membership.ts';
+import type { GatherDeps } from '../1-gather/gather.ts';
+import { type Definition, findRelease } from '../model/definition.ts';
+import type { ServiceView } from '../service-api.ts';
+import { isLate } from './due.ts';
+import { snapshotHostsOf, whyUnsupported } from './rules.ts';
+import { type HostRecord, recordFor } from './stored.ts';
+
+/** Returns each service's part of a `ServiceView`. It makes one read, or none if no service has snapshots. */
+export async function viewSnapshots(
+  deps: GatherDeps,
+  definitions: Definition[],
+  members: NodeInfo[],
+): Promise<Pick<ServiceView, 'snapshots' | 'lacksSnapshots'>[]> {
+  const records = definitions.some(({ snapshots }) => snapshots) ? await deps.snapshots() : null;
+  const nowMs = Date.parse(deps.clock.wallIso());
+  return definitions.map((definition) => {
+    const { name, current, snapshots: settings } = definition;
+    if (settings === undefined) {
+      const { hasData, database } = findRelease(definition, current)?.settings ?? {};
+      return (hasData || database) && whyUnsupported(definition) === null ? { lacksSnapshots: true } : {};
+    }
+    const { repository, at, keep, since } = settings;
+    const hosts = snapshotHostsOf(definition, members).map(({ nodeId }) => {
+      const record = recordFor(settings, records?.get(`${name}/${nodeId}`), nowMs);
+      const times = deps.snapshotTimes(at, record);
+      return {
+        nodeId,
+        last: record.last,
+        lastTest: record.lastTest,
+        problem: problemOf(record.save),
+        testProblem: problemOf(record.test),
+        isLate: isLate(times, 'save', nowMs),
+        isTestLate: isLate(times, 'test', nowMs),
+      };
+    });
+    return { snapshots: { repository, at, keep, since, hosts } };
+  });
+}
+
+const problemOf = ({ failure }: HostRecord['save']): string =>
+  failure === undefined ? '' : [failure.why || 'no reason given', failure.next].filter(Boolean).join('; ');
