@@ -53,6 +53,7 @@ export type RefusalCode =
   | 'requires'
   | 'env-file'
   | 'architecture'
+  | 'database'
   | 'missing-packages'
   | 'build-secrets'
   | 'not-created'

@@ -214,6 +214,10 @@ const settings = {
     'Directories of the release that it may change. The changes end with the release.',
     orEmpty(data),
   ),
+  database: described(
+    'Gives a service on one host its own PostgreSQL, and DATABASE_URL.',
+    matching(/^postgres(ql)?$/, '`postgres`; an SQLite file needs only a directory in `data`'),
+  ),
   snapshots: described(
     'What a snapshot contains. `claudecluster snapshots setup` turns them on.',
     orEmpty(
@@ -304,6 +308,9 @@ export const manifestFields = mapping(
       cpu: 'limits.cpu',
       role: 'hosts.role',
       labels: 'hosts.labels',
+      db: 'database',
+      postgres: 'database',
+      addons: 'database',
       volumes: 'data',
       linked_dirs: 'data',
       release: 'releaseCommand',
@@ -354,6 +361,7 @@ export type ManifestFields = ValueOf<typeof manifestFields>;
 /** A unit has its own path and its own Node.js, so the paths that a build writes would not hold. */
 export const fieldsNotWithUnit = {
   ...notWithUnit,
+  database: 'keep the database that the unit has',
   install: 'install first, and deploy the result',
   build: 'build it first, and deploy the result',
 };

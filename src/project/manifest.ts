@@ -1,4 +1,5 @@
 /** Parses claudecluster.yaml as people save it, and reports all of its problems at once. */
+
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { type Document, isMap, isNode, isScalar, isSeq, LineCounter, parseDocument, visit } from 'yaml';
@@ -8,6 +9,7 @@ import { decodeText, findPasteArtifact } from '../base/user-text.ts';
 import { ClusterError } from '../errors.ts';
 import type { ProcessSpec, ServiceSpec } from '../ports/services.ts';
 import { findNestedPath, specBytesMax } from '../release/service-spec.ts';
+import { postgresPackage, urlVariable } from '../services/postgres.ts';
 import { hasPort } from '../services/spec.ts';
 import { type BuildSettings, resolveBuild } from './build-fields.ts';
 import { applyEnvironment, checkEnvironment, locateProblem, serviceIn } from './environments.ts';
@@ -265,6 +267,7 @@ function toManifest(fields: ManifestFields, value: Record<string, unknown>, at: 
     ...(fields.packages?.length ? { packages: fields.packages } : {}),
     ...(fields.watch === undefined ? {} : { watchMs: fields.watch }),
     ...(fields.snapshots?.dump || fields.snapshots?.exclude?.length ? { snapshots: fields.snapshots } : {}),
+    ...resolveDatabase(fields, value, at),
     ...resolveQuorum(fields, value, at),
     ...resolveOneWay(fields, value, at),
   };
@@ -291,6 +294,20 @@ function resolveDomain(
     ...(errors !== undefined && { errors }),
     ...(smoke !== undefined && { smoke }),
   };
+}
+
+function resolveDatabase(
+  { database, env, processes = {}, packages = [] }: ManifestFields,
+  written: Record<string, unknown>,
+  at: Place,
+): Pick<Manifest, 'database' | 'packages'> {
+  if (database === undefined) return {};
+  const variables = [env, ...Object.values(processes).map((one) => one.env)];
+  if (variables.some((one) => urlVariable in { ...one?.env, ...one?.expand }))
+    refuse(database, inside(at, 'database'), `either this line or ${urlVariable} in \`env\`, because both set it`);
+  if ('quorum' in written)
+    refuse(database, inside(at, 'database'), 'no `quorum`; for several hosts, use Patroni or a managed database');
+  return { database: 'postgres', packages: [...new Set([...packages, postgresPackage])].sort() };
 }
 
 function resolveSchedules({ schedule = {}, processes = {} }: ManifestFields, place: Place): Pick<Manifest, 'schedule'> {

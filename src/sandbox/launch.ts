@@ -83,17 +83,17 @@ export function prepareLaunch(
   if (code !== undefined)
     return { cwd: code, spec, secrets, env: { ...env, ...unitEnv, ...readEnvFile(envFile).values, ...secrets } };
   createData(state, spec);
-  // The application itself would report only a missing socket.
-  if (spec.database !== undefined) programsFor(state);
   const path = (env.PATH ?? '').split(':').filter((dir) => dir !== fallback);
   return { cwd: join(dir, startDirectory(spec)), spec, secrets, env: { ...env, PATH: [...path, fallback].join(':') } };
 }
 
-/** Expands a command of the release. Throws if its program cannot be started. */
+/** Expands a command of the release. Throws if its program or its database cannot be started. */
 export function resolveCommand(command: string[], { cwd, spec, env }: Launch): string[] {
   const argv = expandArgv(command, env, spec.v);
   const why = whyNotRunnable(argv[0] ?? '', cwd, env.PATH);
   if (why !== '') throw new Error(`cannot run ${command[0]}: ${why}`);
+  // The application itself would report only a missing socket.
+  if (spec.database !== undefined) programsFor(env.STATE_DIRECTORY ?? '');
   return argv;
 }
 

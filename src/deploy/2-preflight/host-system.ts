@@ -2,6 +2,7 @@
 
 import { type Refusal, refusal } from '../../base/refusal.ts';
 import type { NodeInfo } from '../../ports/membership.ts';
+import { postgresPackage } from '../../services/postgres.ts';
 import { matchesPlacement } from '../../services/spec.ts';
 import { type DeployInput, isUsersDeploy } from '../1-gather/input.ts';
 import { hasInstance, isOnline } from '../hosts.ts';
@@ -36,7 +37,11 @@ function refuseArchitecture({ request, target, stragglers }: DeployInput, { node
 
 /** A host may answer with any names. */
 export function missingOn({ facts, target }: DeployInput, nodeId: string): string[] {
-  return target.settings.packages?.filter((name) => facts.get(nodeId)?.missingPackages?.includes(name)) ?? [];
+  const { missingPackages = [], assignsPorts } = facts.get(nodeId) ?? {};
+  const { packages = [], database } = target.settings;
+  // `dev up` takes PostgreSQL from any source.
+  const optional = database && assignsPorts ? postgresPackage : '';
+  return packages.filter((name) => name !== optional && missingPackages.includes(name));
 }
 
 /**
@@ -51,9 +56,13 @@ function refusePackages(input: DeployInput, node: NodeInfo): Refusal[] {
     (name) => isNewHost || (isUsersDeploy(input) && !before.includes(name)),
   );
   if (missing.length === 0) return [];
-  const next = `run \`claudecluster setup\` in the application's directory, or on ${node.nodeId}: \`sudo apt install ${missing.join(' ')}\``;
+  // apt alone would also start Debian's own PostgreSQL.
+  const isForDatabase = input.target.settings.database && missing.includes(postgresPackage);
+  const byHand = isForDatabase ? '' : `, or on ${node.nodeId}: \`sudo apt install ${missing.join(' ')}\``;
+  const next = `run \`claudecluster setup\` in the application's directory${byHand}`;
+  const wanted = isForDatabase ? 'the packages of `database` and `packages`' : 'every package in `packages`';
   const seen = `not installed: ${missing.join(', ')}`;
-  return [refusal('missing-packages', node.nodeId, seen, 'every package in `packages`', next)];
+  return [refusal('missing-packages', node.nodeId, seen, wanted, next)];
 }
 
 /** Names the hosts that are left out for their architecture, and those that lack packages without being refused. */
