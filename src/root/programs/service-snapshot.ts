@@ -1,0 +1,62 @@
+/** `service-snapshot.js NAME:ID` runs as root, and conducts one task of a service's snapshots. SIGTERM aborts it. */
+import { readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { readBootId } from '../../base/boot.ts';
+import { keepHeapSmall } from '../../base/small-heap.ts';
+import { conductTask } from '../../guard/snapshots/conduct.ts';
+import type { ConductorDeps } from '../../guard/snapshots/ports.ts';
+import { defaultPushBytesMax } from '../../release/disk-space.ts';
+import { defaultPath, nodeVariables } from '../../services/environment.ts';
+import { hostPaths } from '../../systemd/host-paths.ts';
+import { createHostDisk, createRootLog, exitWith, rootClock } from '../../systemd/program-ports.ts';
+import { installedProxy } from '../../systemd/proxy.ts';
+import { hostKeyFile, servicePaths } from '../../systemd/service-paths.ts';
+import { systemctl } from '../../systemd/systemctl.ts';
+import { readReleaseRules } from '../release-rules.ts';
+import { createSystemdDatabase } from '../service/database.ts';
+import { createStepRunner } from '../snapshots/run-step.ts';
+import { taskDirectory } from '../snapshots/task-unit.ts';
+
+const host = hostPaths();
+const log = createRootLog(host.nodeConfig, rootClock.wallIso);
+
+async function main([service = '', id = '']: string[]): Promise<number> {
+  const stopped = new AbortController();
+  process.on('SIGTERM', () => stopped.abort());
+  const paths = servicePaths(host, service);
+  const { base, runDir, envFile, state } = paths;
+  const read = (name: string): string => readFileSync(join(taskDirectory(paths, id), name), 'utf8');
+  const units = { paths, disk: createHostDisk(), systemctl };
+  const database = createSystemdDatabase(units);
+  const rules = readReleaseRules(host.nodeConfig);
+  const deps: ConductorDeps = {
+    service,
+    base,
+    runDir,
+    envFile,
+    state,
+    bootId: readBootId(),
+    clock: rootClock,
+    disk: units.disk,
+    keyFile: hostKeyFile(host),
+    proxy: installedProxy(host),
+    // The state directories may have a disk of their own.
+    store: join(state, '..', '.snapshots', service),
+    metaDir: join(taskDirectory(paths, id), 'meta'),
+    variables: { ...nodeVariables(host.nodeConfig), PATH: `${defaultPath('/usr/bin')}:${join(host.package, 'bin')}` },
+    reserveBytes: rules.diskReserveBytes,
+    imports: { bytesMax: Math.max(rules.pushBytesMax, defaultPushBytesMax), share: true, copies: 'writable' },
+    hostNetwork: read('network'),
+    runStep: createStepRunner(units, id),
+    database: {
+      start: database.start,
+      // An idle server of health checks would keep the replaced directory mounted. Its socket starts the next one.
+      stop: () => systemctl(['stop', `claudecluster-check*@${service}.service`]).then(database.stop),
+    },
+  };
+  await conductTask(deps, { id, task: JSON.parse(read('task.json')) }, stopped.signal);
+  return 0;
+}
+
+keepHeapSmall();
+exitWith(main((process.argv[2] ?? '').split(':')), (thrown) => log(`the snapshot's task failed: ${String(thrown)}`));
