@@ -597,3 +597,37 @@ tests:
             exp_annotations:
               summary: A member of kv is down, is not caught up, or gives no answer.
               runbook_url: file:///usr/share/doc/claudecluster/troubleshooting.md#quorum-of-a-service
+  - name: SnapshotLate fires after 15 minutes, and ends with the next success
+    interval: 1m
+    input_series:
+      - series: 'claudecluster_service_snapshot_late_hosts{instance="n1",service="shop",task="save"}'
+        values: "1x17 0x3"
+      - series: 'claudecluster_service_snapshot_late_hosts{instance="n1",service="shop",task="test"}'
+        values: "0x21"
+    alert_rule_test:
+      - { eval_time: 14m, alertname: ClaudeclusterSnapshotLate, exp_alerts: [] }
+      - eval_time: 16m
+        alertname: ClaudeclusterSnapshotLate
+        exp_alerts:
+          - exp_labels: { severity: warning, service: shop, task: save }
+            exp_annotations:
+              summary: The snapshots of shop are late (save).
+              runbook_url: file:///usr/share/doc/claudecluster/troubleshooting.md#snapshot-late-or-failed
+      - { eval_time: 20m, alertname: ClaudeclusterSnapshotLate, exp_alerts: [] }
+  - name: SnapshotFailed fires after 15 minutes, and ends with the next success
+    interval: 1m
+    input_series:
+      - series: 'claudecluster_service_snapshot_failed_hosts{instance="n1",service="shop",task="test"}'
+        values: "1x17 0x3"
+      - series: 'claudecluster_service_snapshot_failed_hosts{instance="n1",service="shop",task="save"}'
+        values: "0x21"
+    alert_rule_test:
+      - { eval_time: 14m, alertname: ClaudeclusterSnapshotFailed, exp_alerts: [] }
+      - eval_time: 16m
+        alertname: ClaudeclusterSnapshotFailed
+        exp_alerts:
+          - exp_labels: { severity: warning, service: shop, task: test }
+            exp_annotations:
+              summary: The snapshots of shop fail (test).
+              runbook_url: file:///usr/share/doc/claudecluster/troubleshooting.md#snapshot-late-or-failed
+      - { eval_time: 20m, alertname: ClaudeclusterSnapshotFailed, exp_alerts: [] }

@@ -248,3 +248,17 @@ groups:
         annotations:
           summary: "{{ $labels.service }} has been in maintenance for an hour."
           runbook_url: '{{ or $externalLabels.claudecluster_docs "file:///usr/share/doc/claudecluster" }}/troubleshooting.md#maintenance-still-on'
+      - alert: ClaudeclusterSnapshotLate
+        expr: max without (instance) (claudecluster_service_snapshot_late_hosts) > 0
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "The snapshots of {{ $labels.service }} are late ({{ $labels.task }})."
+          runbook_url: '{{ or $externalLabels.claudecluster_docs "file:///usr/share/doc/claudecluster" }}/troubleshooting.md#snapshot-late-or-failed'
+      - alert: ClaudeclusterSnapshotFailed
+        expr: max without (instance) (claudecluster_service_snapshot_failed_hosts) > 0
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "The snapshots of {{ $labels.service }} fail ({{ $labels.task }})."
+          runbook_url: '{{ or $externalLabels.claudecluster_docs "file:///usr/share/doc/claudecluster" }}/troubleshooting.md#snapshot-late-or-failed'

@@ -21,6 +21,7 @@ const groups: Record<string, Record<string, Loader>> = {
     deployments: () => import('./commands/deployments.ts'),
     jobs: () => import('./commands/jobs.ts'),
     secrets: () => import('./commands/secrets.ts'),
+    snapshots: () => import('./commands/snapshots.ts'),
     domains: () => import('./commands/domains.ts'),
     maintenance: () => import('./commands/maintenance.ts'),
     clusters: () => import('./commands/clusters.ts'),

@@ -192,6 +192,20 @@ export const domainsOutput = z.looseObject({
   ),
 });
 
+const snapshots = z.looseObject({
+  hosts: z.array(
+    z.looseObject({
+      nodeId: z.string(),
+      last: z.looseObject({ id: z.string(), at: z.string() }).nullable().describe('the last complete snapshot'),
+      lastTest: z.looseObject({ at: z.string(), started: z.boolean() }).nullable().describe('the last passed test'),
+      problem: z.string().describe(`why the latest attempt failed. It may quote ${output}`),
+      testProblem: z.string().describe('the same for the test'),
+      isLate: z.boolean(),
+      isTestLate: z.boolean(),
+    }),
+  ),
+});
+
 export const servicesOutput = z.looseObject({
   partial,
   services: z.array(
@@ -246,6 +260,8 @@ export const servicesOutput = z.looseObject({
         .optional()
         .describe('unknown: its host is silent and may still run it. moving: its host has not confirmed the stop'),
       schedules: z.array(schedule).optional(),
+      snapshots: snapshots.optional().describe('only the user can save or restore, with `claudecluster snapshots`'),
+      lacksSnapshots: z.boolean().optional().describe('true: it has data, which is lost with its host'),
       deployment: z.looseObject({ id: z.string(), state: z.string() }).nullable().describe('running, or the last one'),
     }),
   ),

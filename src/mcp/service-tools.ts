@@ -80,12 +80,12 @@ export function registerServiceTools(server: McpServer, ctx: Context, config: st
     {
       title: 'Status of the services',
       description:
-        'Returns each service with its release, its `urls`, the health and URL of its instances, its quorum, processes, singletons and schedules, and its latest deployment.',
+        'Returns each service with its release, its `urls`, the health and URL of its instances, its quorum, processes, singletons and schedules, its last snapshots and their tests, and its latest deployment.',
       inputSchema: servicesInput,
       outputSchema: servicesOutput,
       annotations: reading,
     },
-    ({ service }) => inSession(ctx, config, (session) => listServices(session, service)),
+    ({ service }) => inSession(ctx, config, (session) => listServices(session, service, ctx.clock.wallIso())),
   );
   server.registerTool(
     'list_domains',
@@ -127,7 +127,7 @@ const maxListedInstances = 20;
 const maxLineLength = 2_000;
 const maxLogLength = 100_000;
 
-async function listServices(session: Session, name: string | undefined): Promise<CallToolResult> {
+async function listServices(session: Session, name: string | undefined, now: string): Promise<CallToolResult> {
   const outputOf = (view: ServiceView, limit: number) => ({
     ...view,
     instances: view.nodes.length,
@@ -143,12 +143,12 @@ async function listServices(session: Session, name: string | undefined): Promise
     const [found = read] = await addLags([read]);
     const { partial, ...detail } = found;
     const services = [outputOf(detail, detail.nodes.length)];
-    return toolResult(detailLines(found), { services, ...(partial && { partial }) });
+    return toolResult(detailLines(found, now), { services, ...(partial && { partial }) });
   }
   const read = await readServices(session);
   const found = { ...read, services: await addLags(read.services) };
   const services = found.services.map((view) => outputOf(view, maxListedInstances));
-  return toolResult(listLines(found), { ...found, services });
+  return toolResult(listLines(found, now), { ...found, services });
 }
 
 async function readLogs(session: Session, input: z.infer<typeof logsInput>): Promise<CallToolResult> {

@@ -22,7 +22,7 @@ import { type Draft, isListed, type ListedFile } from './draft.ts';
 import { pathBelow } from './project.ts';
 
 /** The checksum covers it, so a file of another format counts as damaged. */
-const format = 'claudecluster digests 1\n';
+const format = 'claudecluster digests 2\n';
 const checksumBytes = 32;
 /**
  * A row has size, mtime, ctime and inode as doubles, the digest, two lengths, the path, and the traits as JSON. With JSON

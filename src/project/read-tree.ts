@@ -74,16 +74,21 @@ export async function readTree(
   return { linkNotes, secretNotes };
 }
 
-/** Returns a note for each file that may have secrets. Throws ClusterError 'release-invalid' for a key of a cluster. */
+/**
+ * Returns a note for each file that may have secrets. Throws ClusterError 'release-invalid' for a key of a cluster or a
+ * restore file.
+ */
 function findSecrets(root: string, entries: DraftEntry[]): string[] {
   const notes: string[] = [];
+  const remedy = 'move it out of the deployed directory';
   for (const { path, sizeBytes, traits } of entries.filter(isFile)) {
+    if (traits?.isRestoreFile)
+      throw cannotUpload(path, 'a restore file, which opens all snapshots', 'a release without such keys', remedy);
     if (isNamedLikeSecret(path))
       notes.push(`${visible(path)} is uploaded. If it has secrets, list it in ${ignoreFile}.`);
     // The certificates beside a key tell whose it is, so that is not cached.
     const owner = traits?.hasKey ? findPrivateKey(root, path, sizeBytes) : null;
     if (owner === 'cluster') {
-      const remedy = 'move it out of the deployed directory';
       throw cannotUpload(path, 'a private key of a cluster', 'a release without such keys', remedy);
     }
     if (owner === 'other')

@@ -4,6 +4,7 @@
  */
 import { decodeText } from '../base/user-text.ts';
 import { type BinaryTarget, binaryTargetOf } from './binary-target.ts';
+import { isRestoreFile } from './restore-marker.ts';
 import { hasPrivateKey } from './secrets.ts';
 
 export interface Traits {
@@ -11,6 +12,7 @@ export interface Traits {
   /** The file starts with `#!`. This is how that line ends. */
   script?: 'lf' | 'crlf';
   hasKey?: true;
+  isRestoreFile?: true;
   isLfsPointer?: true;
 }
 
@@ -29,6 +31,7 @@ export function findTraits(path: string, start: Buffer): Traits | undefined {
   if (target !== null) traits.target = target;
   if (text.startsWith('#!')) traits.script = /^[^\n]*\r\n/.test(text) ? 'crlf' : 'lf';
   if (hasPrivateKey(path, start)) traits.hasKey = true;
+  if (isRestoreFile(start)) traits.isRestoreFile = true;
   if (start.length < headBytes && lfsPointer.test(text)) traits.isLfsPointer = true;
   return Object.keys(traits).length > 0 ? traits : undefined;
 }

@@ -8,6 +8,7 @@ import {
   fakeQuorumDetail,
   fakeServiceView,
 } from '../client/testing/services.ts';
+import { fakeSnapshot, fakeSnapshotsView } from '../client/testing/snapshots.ts';
 import type { UpdateRecord } from '../cluster/update/record.ts';
 import { ClusterError } from '../errors.ts';
 import { createMetrics, type MetricsDeps, type NodeFacts } from './metrics.ts';
@@ -61,6 +62,25 @@ async function scrape(
 const began = '2026-02-01T00:00:00.000Z';
 
 describe('/metrics', () => {
+  it('has the snapshot that is furthest behind, and no time while a host has none', async () => {
+    const behind = { last: { ...fakeSnapshot, at: began }, isLate: true, lastTest: null, testProblem: 'corrupt' };
+    const all = [
+      { snapshots: fakeSnapshotsView({}, behind) },
+      { name: 'blog', lacksSnapshots: true as const },
+      { name: 'api' },
+    ];
+    const found = await scrape({ services: async () => all.map(fakeServiceView) });
+    expect(found('service_snapshot').map((line) => line.replace('claudecluster_service_', ''))).toEqual([
+      'snapshots_enabled{service="shop"} 1',
+      'snapshots_enabled{service="blog"} 0',
+      `snapshot_last_success_timestamp_seconds{service="shop",task="save"} ${Date.parse(began) / 1_000}`,
+      'snapshot_failed_hosts{service="shop",task="save"} 0',
+      'snapshot_failed_hosts{service="shop",task="test"} 1',
+      'snapshot_late_hosts{service="shop",task="save"} 1',
+      'snapshot_late_hosts{service="shop",task="test"} 0',
+    ]);
+  });
+
   it('of the leader covers the cluster: quorum margin, nodes by status, stragglers, quarantine', async () => {
     const old = { ...newVersion, buildHash: '0'.repeat(64) };
     const nodes = fakeStatus().nodes.map((node, at) => ({
@@ -270,7 +290,12 @@ it.each(['grafana/claudecluster.json', 'prometheus/alerts.yaml'])('%s uses only 
   const of = await scrape({
     status: async () => status,
     ended: async () => [fakeRecord({ tasks: [failed] })],
-    services: async () => [fakeProcessesDetail(), fakeDomainsDetail(), fakeQuorumDetail()],
+    services: async () => [
+      fakeProcessesDetail(),
+      fakeDomainsDetail(),
+      fakeQuorumDetail(),
+      { ...shop, snapshots: fakeSnapshotsView({}) },
+    ],
     traffic: async () => trafficOf('8'),
   });
   const other = await scrape(

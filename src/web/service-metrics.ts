@@ -1,12 +1,18 @@
 /**
  * The leader's metrics for services. A service has at most 15 series, and a few more for each process, schedule and domain and for a
- * quorum, on any number of hosts. All are gauges of the stored state, so the next leader reports the same values.
+ * quorum and snapshots, on any number of hosts.
+ * All are gauges of the stored state, so the next leader reports the same values.
  */
 import type { Gauge } from 'prom-client';
+import { oldestAt } from '../client/services/snapshot-text.ts';
 import type { ServiceView } from '../deploy/service-api.ts';
 
 const states = ['healthy', 'starting', 'unhealthy', 'stopped', 'absent', 'offline'] as const;
 const singletonStates = ['healthy', 'starting', 'unhealthy', 'stopped', 'absent', 'moving', 'unknown'] as const;
+const snapshotFields = [
+  ['save', 'last', 'problem', 'isLate'],
+  ['test', 'lastTest', 'testProblem', 'isTestLate'],
+] as const;
 
 /** Registers the gauges. The returned function replaces all their series. */
 export function createServiceMetrics(
@@ -51,6 +57,25 @@ export function createServiceMetrics(
     stalled: gauge('schedule_stalled', 'Whether a schedule does not run although it is not paused.', 'schedule'),
     success: gauge('schedule_last_success_timestamp_seconds', 'When a run last succeeded.', 'schedule'),
     next: gauge('schedule_next_timestamp_seconds', 'The next due time; absent while paused or stopped.', 'schedule'),
+    saves: gauge('snapshots_enabled', 'Whether a service has snapshots; absent if it has neither them nor data.'),
+    saved: gauge(
+      'snapshot_last_success_timestamp_seconds',
+      'The last complete snapshot or passed test of the host that is furthest behind; absent while a host has none.',
+      'task',
+    ),
+    unsaved: gauge('snapshot_failed_hosts', 'Hosts whose latest snapshot or test failed.', 'task'),
+    late: gauge('snapshot_late_hosts', 'Hosts whose snapshot or test is overdue.', 'task'),
+  };
+
+  const recordSnapshots = ({ name: service, snapshots, lacksSnapshots }: ServiceView): void => {
+    if (snapshots || lacksSnapshots) gauges.saves.set({ service }, Number(snapshots !== undefined));
+    if (snapshots === undefined) return;
+    for (const [task, last, problem, isLate] of snapshotFields) {
+      const at = oldestAt(snapshots, last);
+      if (at !== null) gauges.saved.set({ service, task }, Date.parse(at) / 1_000);
+      gauges.unsaved.set({ service, task }, snapshots.hosts.filter((host) => host[problem]).length);
+      gauges.late.set({ service, task }, snapshots.hosts.filter((host) => host[isLate]).length);
+    }
   };
 
   const recordProcesses = ({ name: service, nodes, singletons = [] }: ServiceView): void => {
@@ -117,7 +142,7 @@ export function createServiceMetrics(
 
   return (services) => {
     for (const one of Object.values(gauges)) one.reset();
-    for (const recorder of [record, recordProcesses, recordSchedules, recordDomains, recordQuorum])
+    for (const recorder of [record, recordProcesses, recordSchedules, recordDomains, recordQuorum, recordSnapshots])
       services.forEach(recorder);
   };
 }

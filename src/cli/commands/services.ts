@@ -67,7 +67,7 @@ async function list(ctx: Context, options: GlobalOptions): Promise<ExitCode> {
     readWithTraffic(ctx, session, readServices(session)),
   );
   const all = { ...found, services: found.services.map(withTraffic) };
-  return printResult(ctx, options, all, listLines(all));
+  return printResult(ctx, options, all, listLines(all, ctx.clock.wallIso()));
 }
 
 async function show(ctx: Context, name: string, options: GlobalOptions): Promise<ExitCode> {
@@ -76,7 +76,7 @@ async function show(ctx: Context, name: string, options: GlobalOptions): Promise
     readWithTraffic(ctx, session, readService(session, name), name),
   );
   const detail = withTraffic(found);
-  return printResult(ctx, options, detail, detailLines(detail));
+  return printResult(ctx, options, detail, detailLines(detail, ctx.clock.wallIso()));
 }
 
 /** Returns what was read, and a function that adds the figures to a service. The command succeeds without them. */

@@ -64,6 +64,15 @@ set -- install --no-install-recommends --no-remove -- "$@"
 const noClusterScript = `umask 022; dir=/etc/postgresql-common/createcluster.d
 mkdir -p $dir && echo 'create_main_cluster = false' > $dir/claudecluster.conf`;
 
+/** Throws ClusterError. */
+export async function installWithApt(
+  shell: RootShell,
+  step: { packages: string[]; forDatabase?: boolean },
+): Promise<void> {
+  if (step.forDatabase) outputOf(await shell(['sh', '-c', noClusterScript]), 'configuring PostgreSQL');
+  outputOf(await shell(['sh', '-c', aptScript, aptLog, ...step.packages]), 'apt-get install');
+}
+
 /** Throws ClusterError, which names the host. A later run continues from what the hosts then report. */
 export async function applyPlan(deps: ApplyDeps, plan: SetupPlan): Promise<void> {
   const [voter] = plan.hosts;
@@ -140,8 +149,7 @@ async function execute(run: Run, step: Step, host: PlannedHost, shell: RootShell
       return run.hostPackage.install(shell, step.arch);
     case 'packages':
       await say(`installing ${step.packages.join(', ')}`);
-      if (step.forDatabase) outputOf(await shell(['sh', '-c', noClusterScript]), 'configuring PostgreSQL');
-      return outputOf(await shell(['sh', '-c', aptScript, aptLog, ...step.packages]), 'apt-get install');
+      return installWithApt(shell, step);
     case 'init':
       await say('creating the cluster');
       return outputOf(

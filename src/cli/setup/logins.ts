@@ -11,6 +11,7 @@ import { createQueue } from '../../base/queue.ts';
 import { sshDestination } from '../../base/ssh.ts';
 import { type Context, printRemark } from '../../client/context.ts';
 import { ClusterError } from '../../errors.ts';
+import { readSecretInput } from '../secret-input.ts';
 import { lastLines, type RootShell } from './root-shell.ts';
 import { remoteCommand, rootLine, runAsRoot, type SshProcess, spawnSsh } from './ssh-process.ts';
 
@@ -44,6 +45,13 @@ const hopelessPattern =
   /Please login as|timed out|Could not resolve|Connection refused|No route|unreachable|HAS CHANGED/;
 
 export const interrupted = (): ClusterError => new ClusterError('unavailable', 'setup was interrupted');
+
+/** Reads the file of `--sudo-password-file`, if there is one. Throws ClusterError 'usage'. */
+export async function readSudoPassword(ctx: Context, file: string | undefined): Promise<string | undefined> {
+  const password = file && (await readSecretInput(ctx, { what: 'password', flag: '--sudo-password-file', file }));
+  if (password?.includes('\n')) throw new ClusterError('usage', 'the password for sudo has several lines');
+  return password;
+}
 
 export function createLogins(ctx: Context, options: LoginOptions): Logins {
   const { signal, sharesConnections = process.platform !== 'win32' } = options;

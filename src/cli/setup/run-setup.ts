@@ -15,12 +15,11 @@ import { hostsText, listText } from '../../client/services/words.ts';
 import type { ClusterStatus } from '../../cluster/control/status.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
 import { type ConsentOptions, isConfirmed } from '../consent.ts';
-import { readSecretInput } from '../secret-input.ts';
 import { probesOf } from './addresses.ts';
 import { applyPlan } from './apply.ts';
 import { readHostFacts } from './host-facts.ts';
 import { type HostPackage, openHostPackage } from './host-package.ts';
-import { createLogins, interrupted } from './logins.ts';
+import { createLogins, interrupted, readSudoPassword } from './logins.ts';
 import { planSetup, type SetupPlan } from './plan-setup.ts';
 import { planLines } from './plan-text.ts';
 import { runProbes } from './probe.ts';
@@ -42,9 +41,7 @@ export interface SetupDeps {
 
 /** Runs the command against real hosts. Throws ClusterError. */
 export async function setupOverSsh(ctx: Context, named: string[], options: SetupOptions): Promise<ExitCode> {
-  const file = options.sudoPasswordFile;
-  const sudoPassword = file && (await readSecretInput(ctx, { what: 'password', flag: '--sudo-password-file', file }));
-  if (sudoPassword?.includes('\n')) throw new ClusterError('usage', 'the password for sudo has several lines');
+  const sudoPassword = await readSudoPassword(ctx, options.sudoPasswordFile);
   const hostPackage = await openHostPackage(ctx);
   const signal = ctx.interrupts();
   const logins = createLogins(ctx, { signal, sudoPassword });

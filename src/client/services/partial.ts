@@ -81,14 +81,14 @@ export function partialText({ reason, unreachable }: PartialView): string {
 
 const partialLines = (partial?: PartialView): Line[] => (partial ? [line(partialText(partial), 'warn'), []] : []);
 
-export function listLines({ services, partial }: MaybePartial<{ services: ServiceView[] }>): Line[] {
+export function listLines({ services, partial }: MaybePartial<{ services: ServiceView[] }>, now: string): Line[] {
   const isEmpty = partial !== undefined && services.length === 0;
   return [
     ...partialLines(partial),
-    ...(isEmpty ? [line('No responding host runs a service.')] : servicesLines(services)),
+    ...(isEmpty ? [line('No responding host runs a service.')] : servicesLines(services, now)),
   ];
 }
 
-export function detailLines(detail: MaybePartial<ServiceDetail>): Line[] {
-  return [...partialLines(detail.partial), ...serviceDetailLines(detail)];
+export function detailLines(detail: MaybePartial<ServiceDetail>, now: string): Line[] {
+  return [...partialLines(detail.partial), ...serviceDetailLines(detail, now)];
 }

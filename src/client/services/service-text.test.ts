@@ -4,7 +4,8 @@ import { paintAll } from '../render/text.ts';
 import { fakeDomainsDetail, fakeProcessesDetail, fakeServiceView } from '../testing/services.ts';
 import { serviceDetailLines, servicesLines, servicesStatusLines } from './service-text.ts';
 
-const listed = (service: ServiceView): string => paintAll(servicesLines([service]), false);
+const now = '2026-02-17T15:00:00.000Z';
+const listed = (service: ServiceView): string => paintAll(servicesLines([service], now), false);
 const oneHost = (change: Partial<InstanceView>): InstanceView[] =>
   fakeServiceView()
     .nodes.slice(0, 1)
@@ -27,7 +28,7 @@ it('the list of services shows the replicas of each host, singletons and schedul
 });
 
 it('the details of a service have a row for each process on each host', () => {
-  expect(paintAll(serviceDetailLines(fakeProcessesDetail()), false)).toMatchInlineSnapshot(`
+  expect(paintAll(serviceDetailLines(fakeProcessesDetail(), now), false)).toMatchInlineSnapshot(`
     "shop 1.8.0  1 of 3 healthy, singleton beat unknown and job cleanup failed
     hosts: all nodes
 

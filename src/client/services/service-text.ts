@@ -25,6 +25,7 @@ import {
   singletonText,
 } from './process-words.ts';
 import { expectedQuorum, memberRemark, memberStyle, quorumProblems, quorumStyle, quorumText } from './quorum-text.ts';
+import { snapshotProblems, snapshotsDetail, snapshotsSummary } from './snapshot-text.ts';
 import { trafficLine, trafficTable, type WithTraffic } from './traffic-text.ts';
 import { crashLoopText, listText, mixedReleasesText, realRelease, restartsText, versionText } from './words.ts';
 
@@ -34,7 +35,7 @@ const maxShownDeployments = 10;
 
 export const isWell = ({ healthy, crashLoop }: InstanceView): boolean => healthy && !crashLoop;
 
-export function servicesLines(services: WithTraffic<ServiceView>[]): Line[] {
+export function servicesLines(services: WithTraffic<ServiceView>[], now: string): Line[] {
   if (services.length === 0) return [line('No services yet. Deploy one with: claudecluster deploy DIR')];
   return services.flatMap((service, index) => {
     const { name, nodes } = service;
@@ -50,12 +51,13 @@ export function servicesLines(services: WithTraffic<ServiceView>[]): Line[] {
       ...(hidden > 0 ? [line(`  … ${hidden} more: claudecluster services show ${name}`, 'dim')] : []),
       ...singletonsTable(service),
       ...schedulesTable(service),
+      ...snapshotsSummary(service, now),
       ...notesOf(service),
     ];
   });
 }
 
-export function serviceDetailLines(service: WithTraffic<ServiceDetail>): Line[] {
+export function serviceDetailLines(service: WithTraffic<ServiceDetail>, now: string): Line[] {
   const { hosts, nodes, releases, deployments } = service;
   const sections = [
     instancesTable(service, nodes, { withProcesses: false }),
@@ -63,6 +65,7 @@ export function serviceDetailLines(service: WithTraffic<ServiceDetail>): Line[] 
     processesTable(nodes),
     singletonsTable(service),
     schedulesTable(service),
+    snapshotsDetail(service, now),
     adoptionTable(nodes),
     notesOf(service),
     section(['RELEASE', 'VERSION', ''], releases.map(releaseRow)),
@@ -120,7 +123,13 @@ export function allProblemsOf(service: ServiceView): string[] {
   });
   const withoutProxy = nodes.filter(({ proxyProblem }) => proxyProblem).map(({ nodeId }) => nodeId);
   const ofProxies = withoutProxy.length === 0 ? [] : [`proxy problem on ${listText(withoutProxy)}`];
-  return [...quorumProblems(service), ...problemsOf(service), ...ofCertificates, ...ofProxies];
+  return [
+    ...quorumProblems(service),
+    ...problemsOf(service),
+    ...ofCertificates,
+    ...ofProxies,
+    ...snapshotProblems(service),
+  ];
 }
 
 function urlLines({ urls = [], certificates = [] }: ServiceView, indent: string): Line[] {

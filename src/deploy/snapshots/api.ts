@@ -49,6 +49,8 @@ export interface RestoreView extends TaskRef {
   snapshot: SnapshotInfo;
   /** The last four are final. After 'failed' the service has its old data; after 'unhealthy' the restored data. */
   phase: 'fetching' | 'stopping' | 'swapping' | 'starting' | 'restored' | 'needs-rebuild' | 'unhealthy' | 'failed';
+  /** It swaps back to the data that `snapshot` had replaced. */
+  isUndo?: true;
   progress?: TaskProgress;
   why: string;
   next: string;

@@ -14,7 +14,7 @@ import { gapsOf } from './overview.ts';
 import type { PlotSpec } from './plot-spec.ts';
 import type { ServiceReading } from './service-feed.ts';
 import { countText, errorShare, hasFailed, responseText, runningVersion, stateOf } from './service-state.ts';
-import { certificatesCard, historyCard, hostsCard, jobsCard } from './service-tables.ts';
+import { certificatesCard, historyCard, hostsCard, jobsCard, snapshotsCard } from './service-tables.ts';
 
 export function serviceParts(name: string, reading: ServiceReading | Error, given: Access | null): Parts {
   // The other sections keep what they showed last.
@@ -33,6 +33,7 @@ export function serviceParts(name: string, reading: ServiceReading | Error, give
     hosts: () => hostsCard(service, view),
     logs: () => logsCard(name, given),
     jobs: () => jobsCard(service),
+    snapshots: () => snapshotsCard(service),
     certificates: () => certificatesCard(service),
   };
 }

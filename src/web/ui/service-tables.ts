@@ -14,6 +14,7 @@ import {
 } from '../../client/services/process-words.ts';
 import { memberRemark, memberStyle, withLags } from '../../client/services/quorum-text.ts';
 import { isWell, placementText } from '../../client/services/service-text.ts';
+import { idText, policyText, testText } from '../../client/services/snapshot-text.ts';
 import { realRelease, restartsText, secondsText, versionText } from '../../client/services/words.ts';
 import type { DeploymentSummary, InstanceView, RunView, ServiceDetail, ServiceView } from '../../deploy/service-api.ts';
 import type { ProcessSummary } from '../../ports/services.ts';
@@ -118,6 +119,27 @@ export function jobsCard({ schedules = [] }: ServiceView): Tree {
     },
   );
   return card('Jobs', all && [all, folded('Recent runs', recent)]);
+}
+
+export function snapshotsCard({ name, snapshots, lacksSnapshots }: ServiceView): Tree {
+  if (snapshots === undefined) {
+    const advice = html`<p>Its data has no snapshots. Run <code>claudecluster snapshots setup ${name}</code></p>`;
+    return card('Snapshots', lacksSnapshots ? advice : null);
+  }
+  const trouble = (problem: string, isLate: boolean): Tree =>
+    problem || isLate ? aside(marked(problem ? `the latest attempt failed: ${problem}` : 'late', 'bad')) : null;
+  const hosts = tableOf(snapshots.hosts, {
+    Host: ({ nodeId }) => nodeId,
+    'Last snapshot': ({ last, problem, isLate }) => [
+      last ? [agoOf(last.at), aside(`${idText(last)}, ${formatBytes(last.bytes)}`)] : 'none yet',
+      trouble(problem, isLate),
+    ],
+    'Last test': ({ lastTest, testProblem, isTestLate }) => [
+      lastTest ? [agoOf(lastTest.at), aside(testText(lastTest))] : 'none yet',
+      trouble(testProblem, isTestLate),
+    ],
+  });
+  return card('Snapshots', [hosts, aside(html`<code>${snapshots.repository}</code> ${policyText(snapshots)}`)]);
 }
 
 export function certificatesCard({ urls = [], certificates = [] }: ServiceView): Tree {

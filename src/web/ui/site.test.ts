@@ -13,6 +13,7 @@ import {
   fakeServices,
   fakeTrafficView,
 } from '../../client/testing/services.ts';
+import { fakeSnapshotsView } from '../../client/testing/snapshots.ts';
 import { fakeSession } from '../../client/testing/world.ts';
 import type { UpdateRecord } from '../../cluster/update/record.ts';
 import type { ServiceDetail } from '../../deploy/service-api.ts';
@@ -171,6 +172,16 @@ describe('the page of a service', () => {
   it('shows certificates, and asks for the missing DNS records', async () => {
     const page = await siteOf([fakeDomainsDetail()]).text(shopPath);
     expect(page).toMatch(/nginx has port 80.*shop.example.com valid R10 2026-05-01.*www.example.com. A 192.0.2.1/);
+  });
+
+  it('shows the last snapshot and test, or that the data has none', async () => {
+    const snapshots = fakeSnapshotsView({ problem: 'no bucket' });
+    expect(await siteOf([fakeServiceDetail({ snapshots })]).text(shopPath)).toMatch(
+      /Needs attention.*2026-02-17.*4f1c09ab.*failed: no bucket.*2026-02-14.*data verified, not started/,
+    );
+    expect(await siteOf([fakeServiceDetail({ lacksSnapshots: true })]).text(shopPath)).toContain(
+      'snapshots setup shop',
+    );
   });
 
   it('shows notes and adopted units', async () => {

@@ -1,0 +1,219 @@
+import { existsSync, readFileSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { describe, expect, it } from 'vitest';
+import { tempDir } from '../../../test/support/temp.ts';
+import { refusal } from '../../base/refusal.ts';
+import type { Context } from '../../client/context.ts';
+import { operatorFileOf } from '../../client/testing/operator-file.ts';
+import { fakeServiceDetail, fakeServices } from '../../client/testing/services.ts';
+import { fakeSnapshot, fakeSnapshotsView } from '../../client/testing/snapshots.ts';
+import type { ServiceDetail } from '../../deploy/service-api.ts';
+import type {
+  CallSnapshots,
+  RestorePlan,
+  RestoreView,
+  SnapshotAction,
+  SnapshotRequest,
+} from '../../deploy/snapshots/api.ts';
+import { snapshotRequestSchema } from '../../deploy/snapshots/requests.ts';
+import { ClusterError } from '../../errors.ts';
+import { createKeyPair, openSecret } from '../../services/secrets/seal.ts';
+import { fakeSession, fakeWorld, run, unavailable } from '../testing/fakes.ts';
+
+const hostKey = createKeyPair();
+const view = fakeSnapshotsView({});
+const refused = new ClusterError('refused', 'the bucket rejects the key');
+
+/** The leader gives the answers to an action in turn, and repeats the last one. It throws errors and calls functions. */
+function cluster(answers: Partial<Record<SnapshotAction, unknown[]>>, service: Partial<ServiceDetail> = {}) {
+  const requests: SnapshotRequest[] = [];
+  const cwd = tempDir('snapshots');
+  const services = fakeServices({
+    list: async () => [fakeServiceDetail(service)],
+    show: async () => fakeServiceDetail(service),
+    recipients: async () => ['n1', 'n2'].map((nodeId) => ({ nodeId, publicKey: hostKey.publicKey })),
+    snapshots: (async (request) => {
+      requests.push(snapshotRequestSchema.parse(request));
+      const queue: unknown[] = answers[request.action] ?? [];
+      const answer = queue.length > 1 ? queue.shift() : queue[0];
+      if (answer instanceof Error) throw answer;
+      return typeof answer === 'function' ? answer() : answer;
+    }) as CallSnapshots,
+  });
+  const env = { CLAUDECLUSTER_CONFIG: 'config', HOME: cwd, AWS_ACCESS_KEY_ID: 'id', AWS_SECRET_ACCESS_KEY: 'hunter2' };
+  return {
+    cwd,
+    file: join(cwd, 'shop.restore'),
+    sent: <Action extends SnapshotAction>(action: Action) =>
+      requests.filter((one) => one.action === action) as SnapshotRequest<Action>[],
+    cli: (words: string, change: Partial<Context> = {}) =>
+      run(words.split(' '), fakeWorld(fakeSession({}, { services }), { cwd, env, ...change })),
+  };
+}
+
+describe('snapshots setup', () => {
+  const setup = `snapshots setup shop --restore-file ~/shop.restore --repository ${view.repository}`;
+
+  it('writes the file before the request, sends only sealed keys, and reuses the file', async () => {
+    const texts: string[] = [];
+    const { cli, file, sent } = cluster({ setup: [() => texts.push(readFileSync(file, 'utf8')) && view] });
+    const [first, second] = [await cli(`${setup} --json`), await cli(setup)];
+    expect([first.code, second.code, texts[1]]).toEqual([0, 0, texts[0]]);
+    const opened = sent('setup').map(
+      ({ access }) => access && openSecret('shop/snapshots', access.keys, hostKey)?.value,
+    );
+    expect(opened).toEqual([expect.stringContaining('hunter2'), opened[0]]);
+    expect(JSON.stringify([sent('setup'), first.out(), second.out()])).not.toMatch(/hunter2|claudecluster-restore-/);
+    const readInput = async () => Buffer.from('AWS_ACCESS_KEY_ID=new\nAWS_SECRET_ACCESS_KEY=new');
+    for (const other of [`${setup}2`, `${setup} --env staging`, `${setup} --keys-from -`])
+      expect((await cli(other, { readInput })).err()).toContain('is never overwritten');
+    expect([sent('setup').length, readFileSync(file, 'utf8')]).toEqual([2, texts[0]]);
+  });
+
+  it.each([
+    ['deletes its new file if that opens nothing', refused, refused, false],
+    ['keeps its new file if the answer was lost', unavailable, refused, true],
+    ['keeps its new file if the repository was created', refused, { snapshots: [] }, true],
+    ['keeps its new file if it cannot check the repository', refused, unavailable, true],
+  ])('after a failure %s', async (_, failure, listed, isKept) => {
+    const { cli, file } = cluster({ setup: [failure], list: [listed] });
+    const { err } = await cli(setup);
+    expect([existsSync(file), err().includes(`keep ${file}`)]).toEqual([isKept, isKept]);
+  });
+
+  it('never deletes a file that existed before', async () => {
+    const { cli, file } = cluster({ setup: [view, refused], list: [refused] });
+    expect([(await cli(setup)).code, (await cli(setup)).code, existsSync(file)]).toEqual([0, 3, true]);
+  });
+
+  it('asks for missing keys, and sends nothing without them', async () => {
+    const { cli, file, sent } = cluster({ setup: [view] });
+    const env = { CLAUDECLUSTER_CONFIG: 'config' };
+    const words = setup.replace('~/', '');
+    for (const canAsk of [false, true]) expect((await cli(words, { env, canAsk })).code).toBe(2);
+    expect([existsSync(file), sent('setup')]).toEqual([false, []]);
+    expect((await cli(words, { env, canAsk: true, readInput: async () => Buffer.from('typed') })).code).toBe(0);
+  });
+
+  it.each(['hunter2', '--secret=hunter2', '--keys-from hunter2', '--repository s3:https://id:hunter2@example.com/b'])(
+    'refuses a key in the arguments without repeating it: %s',
+    async (words) => {
+      const { code, err } = await cluster({ setup: [view] }).cli(`${setup} ${words}`);
+      expect([code, err()]).toEqual([2, expect.not.stringContaining('hunter2')]);
+    },
+  );
+
+  it('changes settings without the file, and the repository only after confirmation', async () => {
+    const { cli, sent } = cluster({ setup: [view] }, { snapshots: view });
+    expect((await cli(setup)).err()).toContain('a new file would not open it');
+    expect((await cli(`${setup}2`)).err()).toContain('pass --yes');
+    await cli('snapshots setup shop --at @hourly --keep-weekly 0');
+    expect(sent('setup')).toEqual([
+      { action: 'setup', service: 'shop', by: 'op@host', at: '@hourly', keep: { weekly: 0 } },
+    ]);
+  });
+});
+
+it.each([
+  [0, 'Saved snapshot 4f1c09ab', { state: 'succeeded', result: { snapshot: fakeSnapshot, notes: [] } }],
+  [4, 'failed: the disk is full', { state: 'failed', why: 'the disk is full', next: 'free space' }],
+  [6, 'snapshots status shop', unavailable],
+])('snapshots save survives lost connections, and exits with %i and "%s"', async (exitCode, text, last) => {
+  const { cli, sent } = cluster({
+    save: [unavailable, { tasks: [{ id: '0'.repeat(16), nodeId: 'n1' }] }],
+    task: [{ state: 'running' }, unavailable, last],
+  });
+  const { code, out } = await cli('snapshots save shop');
+  expect([code, out(), sent('save')[1]]).toEqual([exitCode, expect.stringContaining(text), sent('save')[0]]);
+});
+
+describe('snapshots restore', () => {
+  const common = { snapshot: fakeSnapshot, nodeId: 'n1', notes: [] };
+  const plan: RestorePlan = {
+    ...common,
+    service: 'shop',
+    isNew: false,
+    release: { version: '1.8.0', buildHash: 'ab'.repeat(32), from: 'snapshot' },
+    domains: [],
+    secrets: [],
+    neededBytes: 1e7,
+    spareBytes: 1e9,
+    missingPackages: [],
+    refusals: [],
+  };
+  const at = (phase: RestoreView['phase']): RestoreView => ({
+    ...common,
+    id: 'r',
+    phase,
+    why: '',
+    next: '',
+    replaced: '/old',
+  });
+
+  it.each([
+    ['restored', 0],
+    ['failed', 4],
+    ['unhealthy', 5],
+    ['needs-rebuild', 5],
+  ] as const)(
+    'restores the planned snapshot through an outage, and after "%s" exits with %i',
+    async (phase, exitCode) => {
+      const { cli, sent } = cluster({
+        planRestore: [plan],
+        restore: [at('fetching')],
+        restoreStatus: [unavailable, at(phase)],
+      });
+      const { code, out } = await cli('snapshots restore shop --yes --cluster new');
+      expect([code, out().includes('snapshots discard shop --cluster new')]).toEqual([exitCode, phase === 'restored']);
+      expect(sent('restore')).toMatchObject([{ snapshot: fakeSnapshot.id, nodeId: 'n1' }]);
+    },
+  );
+
+  it('changes nothing without consent, and neither do --undo, discard and off', async () => {
+    const { cli, sent } = cluster({ planRestore: [plan], restoreStatus: [at('restored')] });
+    for (const verb of ['restore', 'restore --undo', 'discard', 'off'])
+      for (const canAsk of [false, true])
+        expect((await cli(`snapshots ${verb} shop`, { canAsk })).code).toBe(canAsk ? 0 : 2);
+    expect((await cli('snapshots restore shop --dry-run --yes --json')).json()).toEqual([plan]);
+    expect([sent('restore'), sent('undo'), sent('discard'), sent('off')].flat()).toEqual([]);
+  });
+
+  it('asks which host gets the data, and whose snapshot', async () => {
+    const pick = new ClusterError('usage', 'several hosts');
+    const snapshots = [fakeSnapshot, { ...fakeSnapshot, id: 'beef'.repeat(16), nodeId: 'old2' }];
+    const { cli, sent } = cluster({ planRestore: [pick, pick, plan], list: [{ snapshots }] });
+    const typed = ['n2', 'BEEF'];
+    const { out } = await cli('snapshots restore shop', { canAsk: true, askLine: async () => typed.shift() ?? null });
+    expect(out()).toMatch(/beefbeef .* old2/);
+    expect(sent('planRestore').at(-1)).toMatchObject({ nodeId: 'n2', snapshot: 'beef' });
+  });
+
+  it.each([
+    [{}, 'sudo apt install'],
+    [{ hosts: { n1: 'root@127.0.0.1:1' } }, 'invalid package'],
+  ])('installs nothing without a saved login or with an invalid name: %j', async (settings, text) => {
+    const refusals = [refusal('missing-packages', 'n1', 'not installed', 'packages', 'sudo apt install')];
+    const { cli, cwd } = cluster({ planRestore: [{ ...plan, missingPackages: ['./a.deb'], refusals }] });
+    writeFileSync(join(cwd, 'config'), await operatorFileOf('c1', settings));
+    const { code, out, err } = await cli(`snapshots restore shop --yes --config ${cwd}/config`);
+    expect([code, out() + err()]).toEqual([3, expect.stringContaining(text)]);
+  });
+});
+
+describe('services', () => {
+  it('shows the age of the snapshot that is furthest behind, and why', async () => {
+    const last = { ...fakeSnapshot, at: '2026-02-13T03:00:00.000Z' };
+    const { cli } = cluster({}, { snapshots: fakeSnapshotsView({}, { last, isLate: true, problem: 'no bucket' }) });
+    expect((await cli('services')).out()).toMatch(
+      /snapshot failed on n2.*last snapshot 4 days ago, last test 3 days ago/s,
+    );
+    expect((await cli('services show shop')).out()).toMatch(
+      /12 h ago.*not started.*late: 4 days ago.*n2 failed: no bucket/s,
+    );
+  });
+
+  it('has one line for data without snapshots', async () => {
+    const { out } = await cluster({}, { lacksSnapshots: true }).cli('services');
+    expect(out().match(/.*snapshot.*/g)).toEqual(['  Its data has no snapshots: claudecluster snapshots setup shop']);
+  });
+});

@@ -1,0 +1,33 @@
+/** Installs the Debian packages that a snapshot needs, with the login that `claudecluster setup` has saved. */
+import { type Context, clientConfigFile, printRemark } from '../../client/context.ts';
+import { loadClientConfig } from '../../config/client.ts';
+import { ClusterError } from '../../errors.ts';
+import { specPatterns } from '../../release/service-spec.ts';
+import { postgresPackage } from '../../services/postgres.ts';
+import type { Scope } from './calls.ts';
+
+/** Returns the destination for ssh, if the configuration has one. */
+export async function findLogin({ ctx, options }: Scope, nodeId: string): Promise<string | undefined> {
+  return loadClientConfig(await clientConfigFile(ctx, options)).hosts?.[nodeId];
+}
+
+/** Throws ClusterError. */
+export async function installPackages(ctx: Context, login: string, packages: string[], sudoPasswordFile?: string) {
+  // The names come from a repository, and root passes them to apt-get.
+  if (!packages.every((name) => specPatterns.debianPackage.test(name)))
+    throw new ClusterError('refused', 'the snapshot names an invalid package', { next: 'restore another snapshot' });
+  const { installWithApt } = await import('../setup/apply.ts');
+  const { createLogins, readSudoPassword } = await import('../setup/logins.ts');
+  const sudoPassword = await readSudoPassword(ctx, sudoPasswordFile);
+  await printRemark(ctx, `${login}: installing ${packages.join(', ')}`);
+  // Ctrl-C must end the whole command, so that no restore follows it. The connection ends with this process.
+  const logins = createLogins(ctx, { signal: new AbortController().signal, sudoPassword });
+  try {
+    await installWithApt((await logins.open(login)).shell, {
+      packages,
+      forDatabase: packages.includes(postgresPackage),
+    });
+  } finally {
+    logins.close();
+  }
+}

@@ -1,0 +1,84 @@
+/** The plan of a restore, and its closing report. */
+import { formatBytes } from '../../client/duration.ts';
+import { minuteOf } from '../../client/render/report.ts';
+import { type Line, line, releaseText, span } from '../../client/render/text.ts';
+import { refusalLines } from '../../client/render/update-plan.ts';
+import { noteLine } from '../../client/services/plan-text.ts';
+import { ageText, idText } from '../../client/services/snapshot-text.ts';
+import { listText } from '../../client/services/words.ts';
+import type { ServiceView } from '../../deploy/service-api.ts';
+import type { RestorePlan, RestoreView } from '../../deploy/snapshots/api.ts';
+import { commandOf, type Scope } from './calls.ts';
+
+export const isRunning = ({ phase }: RestoreView): boolean =>
+  ['fetching', 'stopping', 'swapping', 'starting'].includes(phase);
+
+/** @param login where ssh installs the missing packages */
+export function restorePlanLines(plan: RestorePlan, now: string, login: string | undefined): Line[] {
+  const { service, snapshot, nodeId, isNew, release, refusals } = plan;
+  if (refusals.length > 0)
+    return [
+      [span(`Refused to restore ${service}.`, 'bad'), span(' Its data is unchanged.')],
+      ...refusals.flatMap(refusalLines),
+    ];
+  const facts = {
+    snapshot: `${idText(snapshot)} of ${snapshot.nodeId}, ${minuteOf(snapshot.at)} (${ageText(snapshot.at, now)}, ${snapshot.reason})`,
+    release: release === null ? 'none' : `${releaseText(release)}, from the ${release.from}; no migration runs`,
+    secrets: isNew && listText(plan.secrets),
+    domains: isNew && listText(plan.domains),
+    keeps: !isNew && 'the current secrets, hosts and domains',
+    installs: login && `${plan.missingPackages.join(', ')}, through ssh to ${login}`,
+    space: `${formatBytes(plan.neededBytes)} needed, ${formatBytes(plan.spareBytes)} available`,
+  };
+  const effects = [
+    `After the download, ${service} stops with its jobs and \`run\` commands, and gets the snapshot's data.`,
+    'Writes since the snapshot are then only in the replaced data, which stays until you discard it.',
+  ];
+  return [
+    line(`Restore ${service} on ${nodeId}${isNew ? ', as a new service' : ''}`, 'bold'),
+    ...Object.entries(facts).flatMap(([name, text]) =>
+      text ? [[span(`  ${name.padEnd(10)}`, 'dim'), span(text)]] : [],
+    ),
+    ...(isNew ? [] : effects.map((text) => line(text))),
+    ...plan.notes.map(noteLine),
+  ];
+}
+
+/**
+ * Returns what the user does next, in order.
+ * @param now null if the service is unknown
+ * @param addresses the host's public ones
+ */
+export function nextSteps(scope: Scope, view: RestoreView, now: ServiceView | null, addresses: string[]): string[] {
+  const command = (verb: string, flag = ''): string => commandOf(scope, `snapshots ${verb} ${scope.service}${flag}`);
+  if (isRunning(view)) return [`follow it: ${command('status')}`];
+  const takesOver = view.phase !== 'failed' && now?.restore?.awaitsResume;
+  const domains = listText((now?.urls ?? []).map((url) => new URL(url).hostname));
+  // The replaced data is the way out of an unhealthy restore, so only a success suggests deleting it.
+  const hasReplaced = view.phase === 'restored' && view.replaced !== null;
+  return [
+    view.next.replace(/`claudecluster ([^`]+)`/g, (_, words: string) => `\`${commandOf(scope, words)}\``),
+    takesOver && domains && `point the DNS records of ${domains} to ${listText(addresses) || view.nodeId}`,
+    takesOver && `once the old server is off, start workers, schedules and pruning: ${command('resume')}`,
+    hasReplaced && !view.isUndo && `to swap back: ${command('restore', ' --undo')}`,
+    hasReplaced && `to delete the replaced data: ${command('discard')}`,
+  ].flatMap((step) => step || []);
+}
+
+export function outcomeLines(service: string, view: RestoreView, steps: string[]): Line[] {
+  const { nodeId, phase, why, replaced, isUndo } = view;
+  const data = isUndo ? 'its data from before the restore' : `the data of snapshot ${idText(view.snapshot)}`;
+  const subject = `The ${isUndo ? 'undo' : 'restore'} of ${service} on ${nodeId}`;
+  const headlines: Partial<Record<RestoreView['phase'], Line>> = {
+    restored: line(`${service} on ${nodeId} has ${data}.`, 'good'),
+    'needs-rebuild': line(`${service} on ${nodeId} has ${data}, but needs a new release${why && `: ${why}`}`, 'warn'),
+    unhealthy: line(`${subject} left it unhealthy: ${why}`, 'bad'),
+    failed: line(`${subject} failed, and its data is unchanged: ${why}`, 'bad'),
+  };
+  return [
+    headlines[phase] ?? line(`${subject} continues in the cluster (${phase}).`),
+    ...(replaced === null ? [] : [line(`The replaced data is in ${replaced}`)]),
+    ...view.notes.map(noteLine),
+    ...(steps.length === 0 ? [] : [line('Next:', 'bold'), ...steps.map((step) => line(`  ${step}`))]),
+  ];
+}

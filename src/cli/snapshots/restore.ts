@@ -1,0 +1,191 @@
+/** `snapshots restore`: choose, plan, confirm, install missing packages, and follow. The leader does the rest. */
+import { type Context, jsonLine, printLines, printRemark, printResult } from '../../client/context.ts';
+import { type ExitCode, exit } from '../../client/exit-codes.ts';
+import { line } from '../../client/render/text.ts';
+import { idText, snapshotsDetail, snapshotsTable } from '../../client/services/snapshot-text.ts';
+import { listText } from '../../client/services/words.ts';
+import type { RestoreChoice, RestorePlan, RestoreView } from '../../deploy/snapshots/api.ts';
+import { asClusterError, ClusterError } from '../../errors.ts';
+import {
+  call,
+  confirm,
+  follow,
+  inScope,
+  mayAsk,
+  type Scope,
+  type SnapshotOptions,
+  sealKeys,
+  showing,
+  start,
+} from './calls.ts';
+import { findLogin, installPackages } from './packages.ts';
+import { readRestoreFile } from './restore-file.ts';
+import { isRunning, nextSteps, outcomeLines, restorePlanLines } from './restore-text.ts';
+
+interface RestoreOptions extends SnapshotOptions {
+  undo?: boolean;
+  dryRun?: boolean;
+  sudoPasswordFile?: string;
+}
+
+const exitOfPhase: Partial<Record<RestoreView['phase'], ExitCode>> = {
+  restored: exit.done,
+  failed: exit.failed,
+  unhealthy: exit.operator,
+  'needs-rebuild': exit.operator,
+};
+
+function checkId(id: string): string {
+  if (/^[0-9a-f]{4,64}$/i.test(id)) return id.toLowerCase();
+  throw new ClusterError('usage', 'invalid ID of a snapshot', {
+    wanted: 'at least 4 hex digits from `claudecluster snapshots list`',
+    next: 'omit it for the newest snapshot; a restore file needs --from',
+  });
+}
+
+export async function restore(ctx: Context, service: string, id: string | undefined, options: RestoreOptions) {
+  const { undo, from, host, dryRun, yes } = options;
+  if (undo && (id ?? from ?? host ?? dryRun) !== undefined)
+    throw new ClusterError('usage', '--undo takes no ID, --from, --host or --dry-run');
+  const named = id !== undefined && { snapshot: checkId(id) };
+  if (!dryRun && !yes && !mayAsk({ ctx, options }))
+    throw new ClusterError('usage', 'cannot ask for confirmation of the restore', {
+      next: `pass --yes to confirm${undo ? '' : ', or --dry-run to see the plan'}`,
+    });
+  return inScope(ctx, service, options, async (scope) => {
+    if (undo) return swapBack(scope);
+    const choice = { ...(await repositoryOf(scope)), ...named };
+    return applyPlan(scope, options, choice, await chooseAndPlan(scope, choice));
+  });
+}
+
+/** The repository of `--from`, and the host of `--host`. */
+export async function repositoryOf(scope: Scope): Promise<Omit<RestoreChoice, 'snapshot'>> {
+  const { from, host } = scope.options;
+  return {
+    ...(from !== undefined && { access: await sealKeys(scope, await readRestoreFile(scope.ctx, from, scope.service)) }),
+    ...(host !== undefined && { nodeId: host }),
+  };
+}
+
+const planOf = (scope: Scope, choice: RestoreChoice): Promise<RestorePlan> =>
+  showing(scope, 'reading the repository', call(scope, 'planRestore', choice));
+
+/** The leader answers 'usage' if it cannot tell the host or the snapshot. On a terminal, the user then picks. */
+async function chooseAndPlan(scope: Scope, choice: RestoreChoice): Promise<RestorePlan> {
+  const { ctx, session, service, options } = scope;
+  try {
+    return await planOf(scope, choice);
+  } catch (thrown) {
+    if (asClusterError(thrown).code !== 'usage' || options.yes || !mayAsk(scope)) throw thrown;
+    const ask = async (question: string): Promise<string> =>
+      (await ctx.askLine(question))?.trim() || Promise.reject(thrown);
+    const hosts = (await session.services.recipients(service)).map(({ nodeId }) => nodeId);
+    if (choice.nodeId === undefined && hosts.length > 1)
+      return chooseAndPlan(scope, { ...choice, nodeId: await ask(`Which of ${listText(hosts)} gets the data? `) });
+    if (choice.snapshot !== undefined || (choice.nodeId !== undefined && !hosts.includes(choice.nodeId))) throw thrown;
+    const { snapshots } = await call(scope, 'list', choice);
+    const newest = snapshots.filter(
+      (one) => one === snapshots.find(({ cluster, nodeId }) => cluster === one.cluster && nodeId === one.nodeId),
+    );
+    if (newest.length < 2) throw thrown;
+    const title = line('Each host has snapshots of its own data. These are the newest:');
+    await printLines(ctx, [title, ...snapshotsTable(newest, ctx.clock.wallIso())]);
+    return planOf(scope, { ...choice, snapshot: checkId(await ask('ID of the snapshot to restore: ')) });
+  }
+}
+
+async function applyPlan(scope: Scope, options: RestoreOptions, choice: RestoreChoice, first: RestorePlan) {
+  const { ctx, service } = scope;
+  // A snapshot that completes meanwhile must not replace the confirmed one.
+  const pinned = { ...choice, snapshot: first.snapshot.id, nodeId: first.nodeId };
+  /** Returns an exit code if the command ends here. */
+  const review = async (plan: RestorePlan, login?: string): Promise<ExitCode | null> => {
+    const refusals = plan.refusals.filter(({ code }) => code !== 'missing-packages' || login === undefined);
+    const shown = { ...plan, refusals };
+    const rows = restorePlanLines(shown, ctx.clock.wallIso(), login);
+    await printResult(ctx, options, options.dryRun ? shown : { plan: shown }, rows);
+    if (refusals.length === 0) return !options.dryRun && (await confirm(scope, 'Restore?')) ? null : exit.done;
+    if (options.json && !options.dryRun) await jsonLine(ctx, { service, phase: 'refused', refusals });
+    return exit.refused;
+  };
+  const login = first.missingPackages.length > 0 ? await findLogin(scope, first.nodeId) : undefined;
+  let code = await review(first, login);
+  if (code === null && login !== undefined) {
+    await installPackages(ctx, login, first.missingPackages, options.sudoPasswordFile);
+    // The packages take space, and may bring a Python that the release does not fit.
+    const second = await planOf(scope, pinned);
+    if (second.refusals.length > 0 || second.release?.buildHash !== first.release?.buildHash)
+      code = await review(second);
+  }
+  if (code !== null) return code;
+  const id = ctx.clock.randomId(8);
+  return conclude(scope, await start(scope, () => call(scope, 'restore', { ...pinned, id })));
+}
+
+async function swapBack(scope: Scope): Promise<ExitCode> {
+  const { ctx, service, options } = scope;
+  const last = await call(scope, 'restoreStatus', {});
+  const question =
+    last?.phase === 'fetching'
+      ? `Cancel the restore of snapshot ${idText(last.snapshot)}?`
+      : `Stop ${service}, and swap back to the data and the release from before its last restore? The present data is kept.`;
+  if (last === null) throw new ClusterError('refused', `${service} has no restore to undo`);
+  if (!(await confirm(scope, question))) return exit.done;
+  const id = ctx.clock.randomId(8);
+  const view = await start(scope, () => call(scope, 'undo', { id }));
+  if (view.id === id) return conclude(scope, view);
+  return printResult(ctx, options, { service, ...view }, `The restore is cancelled. ${service} keeps its data.\n`);
+}
+
+function watch(scope: Scope, first: RestoreView): Promise<RestoreView> {
+  let shown = '';
+  return follow(scope, {
+    verb: `restoring on ${first.nodeId}`,
+    first,
+    async read() {
+      const view = await call(scope, 'restoreStatus', {});
+      if (view?.id !== first.id)
+        throw new ClusterError('conflict', `another command has since restored or removed ${scope.service}`, {
+          next: `claudecluster snapshots status ${scope.service}`,
+        });
+      // A terminal has the phase in its bar.
+      if (!scope.ctx.stderr.isTty && isRunning(view) && view.phase !== shown)
+        await printRemark(scope.ctx, `${view.nodeId}: ${view.phase}`);
+      shown = view.phase;
+      return view;
+    },
+    progressOf: (view) => (isRunning(view) ? (view.progress ?? { step: view.phase }) : null),
+    signal: scope.ctx.interrupts(),
+  });
+}
+
+/** The report is complete without the service and the host's addresses. */
+async function reportOf(scope: Scope, view: RestoreView) {
+  const { session, service } = scope;
+  const now = isRunning(view) ? null : await session.services.show(service).catch(() => null);
+  const status = now?.restore?.awaitsResume ? await session.control.status().catch(() => null) : null;
+  const addresses = status?.nodes.find(({ nodeId }) => nodeId === view.nodeId)?.publicAddresses ?? [];
+  const steps = nextSteps(scope, view, now, addresses);
+  return { document: { ...view, steps }, rows: outcomeLines(service, view, steps) };
+}
+
+async function conclude(scope: Scope, started: RestoreView): Promise<ExitCode> {
+  const { document, rows } = await reportOf(scope, await watch(scope, started));
+  await printResult(scope.ctx, scope.options, { service: scope.service, ...document }, rows);
+  return exitOfPhase[document.phase] ?? exit.detached;
+}
+
+/** `snapshots status`: where a user returns after an interrupt or a lost connection. */
+export async function showStatus(scope: Scope): Promise<ExitCode> {
+  const { ctx, session, service, options } = scope;
+  const latest = await call(scope, 'restoreStatus', {});
+  const report = latest && (await reportOf(scope, await watch(scope, latest)));
+  const view = await session.services.show(service);
+  const { snapshots = null } = view;
+  return printResult(ctx, options, { service, snapshots, restore: report?.document ?? null }, [
+    line(`Snapshots of ${service} are ${snapshots === null ? 'off' : 'on'}.`),
+    ...snapshotsDetail(view, ctx.clock.wallIso()),
+    ...(report === null ? [] : [[], line('Last restore:', 'bold'), ...report.rows]),
+  ]);
+}

@@ -1,0 +1,159 @@
+/** `snapshots setup`. The restore file is on the disk before any repository has its password. */
+import { existsSync, rmSync } from 'node:fs';
+import { type Context, printRemark, printResult } from '../../client/context.ts';
+import { parseCount } from '../../client/duration.ts';
+import { type ExitCode, exit } from '../../client/exit-codes.ts';
+import { line } from '../../client/render/text.ts';
+import { noteLine } from '../../client/services/plan-text.ts';
+import { policyText } from '../../client/services/snapshot-text.ts';
+import type { RepositoryAccess, SnapshotCalls } from '../../deploy/snapshots/api.ts';
+import { asClusterError, ClusterError, isTransient } from '../../errors.ts';
+import type { RepositoryKeys } from '../../ports/snapshots.ts';
+import { findManifest } from '../../project/manifest.ts';
+import { pathBelow } from '../../project/project.ts';
+import { cronProblem } from '../../services/cron.ts';
+import { checkRegion, readBucketKeys } from './bucket-keys.ts';
+import {
+  call,
+  commandOf,
+  confirm,
+  inScope,
+  mayAsk,
+  type Scope,
+  type SnapshotOptions,
+  sealKeys,
+  showing,
+} from './calls.ts';
+import { isBucket, parseRepository } from './repository.ts';
+import { createRestoreFile, newPassword, pathOf, readRestoreFile } from './restore-file.ts';
+
+interface SetupOptions extends SnapshotOptions {
+  repository?: string;
+  restoreFile?: string;
+  keysFrom?: string;
+  region?: string;
+  at?: string;
+  keepDaily?: string;
+  keepWeekly?: string;
+  keepMonthly?: string;
+  keepDays?: string;
+}
+
+type Setup = SnapshotCalls['setup'];
+
+const incomplete = (service: string): ClusterError =>
+  new ClusterError('usage', 'name a repository, and the restore file to create', {
+    next: `claudecluster snapshots setup ${service} --repository s3:https://ENDPOINT/BUCKET/${service} --restore-file ~/${service}.restore`,
+  });
+
+export async function setup(ctx: Context, service: string, given: SetupOptions): Promise<ExitCode> {
+  const options = {
+    ...given,
+    ...(given.repository !== undefined && { repository: parseRepository(given.repository) }),
+  };
+  const policy = policyOf(options);
+  const { repository, restoreFile, keysFrom, region } = options;
+  if (restoreFile === '-' || (!restoreFile && (restoreFile ?? repository ?? keysFrom ?? region) !== undefined))
+    throw incomplete(service);
+  return inScope(ctx, service, options, async (scope) => {
+    const current = (await scope.session.services.show(service)).snapshots?.repository;
+    if (restoreFile === undefined) {
+      if (current === undefined) throw incomplete(service);
+      return report(scope, await call(scope, 'setup', policy), null);
+    }
+    const file = pathOf(ctx, restoreFile);
+    const isNew = !existsSync(file);
+    const keys = await (isNew ? newKeys(scope, options, current) : reusedKeys(scope, options, file));
+    const question = `Save to ${keys.repository} from now on? The snapshots in ${current} stay, and need their own restore file.`;
+    if (current !== undefined && current !== keys.repository && !(await confirm(scope, question))) return exit.done;
+    const access = await sealKeys(scope, keys);
+    if (isNew) createRestoreFile(file, service, keys);
+    const opening = call(scope, 'setup', { ...policy, access }).catch(async (thrown: unknown) => {
+      throw isNew ? await afterFailure(scope, asClusterError(thrown), file, access) : thrown;
+    });
+    return report(scope, await showing(scope, 'opening the repository', opening), file);
+  });
+}
+
+function policyOf({ at, keepDaily, keepWeekly, keepMonthly, keepDays }: SetupOptions): Setup['request'] {
+  const wanted = at === undefined ? null : cronProblem(at);
+  if (wanted !== null) throw new ClusterError('usage', 'invalid value of --at', { wanted });
+  const counts = Object.entries({ daily: keepDaily, weekly: keepWeekly, monthly: keepMonthly, days: keepDays }).flatMap(
+    ([name, text]) => (text === undefined ? [] : [[name, parseCount(text, `--keep-${name}`, 0)]]),
+  );
+  return { ...(at !== undefined && { at }), keep: Object.fromEntries(counts) };
+}
+
+async function newKeys(scope: Scope, options: SetupOptions, current: string | undefined): Promise<RepositoryKeys> {
+  const { repository, keysFrom, region } = options;
+  if (repository === undefined) throw incomplete(scope.service);
+  if (repository === current)
+    throw new ClusterError('usage', `${scope.service} already uses this repository, and a new file would not open it`, {
+      next: 'pass its restore file; if that is lost, name another repository, such as a new path in the bucket',
+    });
+  const keys = { repository, password: newPassword() };
+  if (!isBucket(repository)) {
+    if ((keysFrom ?? region) === undefined) return keys;
+    throw new ClusterError('usage', '--keys-from and --region need a repository that begins with s3:');
+  }
+  const inRegion = region !== undefined && { region: checkRegion(region) };
+  return { ...keys, s3: { ...(await readBucketKeys(scope.ctx, keysFrom, mayAsk(scope))), ...inRegion } };
+}
+
+async function reusedKeys({ ctx, service }: Scope, options: SetupOptions, file: string): Promise<RepositoryKeys> {
+  const taken = (seen: string, next = 'choose another name for --restore-file'): ClusterError =>
+    new ClusterError('usage', `${file} exists, and is never overwritten`, { seen, next });
+  const keys = await readRestoreFile(ctx, file, service).catch(({ message }: Error) => {
+    throw taken(message);
+  });
+  const { s3 } = keys;
+  const { repository = keys.repository, keysFrom, region = s3?.region } = options;
+  if (repository !== keys.repository) throw taken(`it opens another repository, ${keys.repository}`);
+  const given = keysFrom === undefined ? s3 : await readBucketKeys(ctx, keysFrom, false);
+  const change = "to change the bucket's keys or region, edit the file's AWS_ lines and pass only --restore-file";
+  if (given?.accessKeyId !== s3?.accessKeyId || given?.secretAccessKey !== s3?.secretAccessKey || region !== s3?.region)
+    throw taken('it has other keys or another region', change);
+  // The environment may have keys for something else, so they are no reason to refuse.
+  if (s3 && ctx.env.AWS_SECRET_ACCESS_KEY && ctx.env.AWS_SECRET_ACCESS_KEY !== s3.secretAccessKey)
+    await printRemark(ctx, `Using the keys in ${file}, not those of the environment; ${change}.`);
+  return keys;
+}
+
+/**
+ * Deletes the new file if it opens nothing, because its mistyped key or bucket would block the corrected command. Any
+ * doubt keeps it: it may have the only password of a repository. Returns the error to show.
+ */
+async function afterFailure(scope: Scope, error: ClusterError, file: string, access: RepositoryAccess) {
+  const isDefinite = (thrown: unknown): boolean => !isTransient(asClusterError(thrown).code);
+  const isUnused = () =>
+    scope.session.services.show(scope.service).then(
+      ({ snapshots }) => snapshots?.repository !== access.repository,
+      () => false,
+    );
+  const opensNothing = () => call(scope, 'list', { access }).then(() => false, isDefinite);
+  if (isDefinite(error) && (await opensNothing()) && (await isUnused())) {
+    rmSync(file, { force: true });
+    return error;
+  }
+  const kept = `keep ${file}, because the repository may have its password; the same command continues with it`;
+  const next = [error.detail.next, kept].filter(Boolean).join('\n');
+  return new ClusterError(error.code, error.message, { ...error.detail, next }, error);
+}
+
+function report(scope: Scope, view: Setup['result'], restoreFile: string | null): Promise<ExitCode> {
+  const { ctx, service, options } = scope;
+  const isInProject =
+    restoreFile !== null && findManifest(ctx.cwd) !== null && pathBelow(ctx.cwd, restoreFile) !== null;
+  const notes = [
+    !isBucket(view.repository) && 'this directory is lost with the server, unless it is on storage elsewhere',
+    isInProject && 'move the restore file out of the project: `deploy` refuses to upload it, and git could publish it',
+  ].filter((note) => note !== false);
+  const advice = `Copy ${restoreFile} to a password manager. If the server is lost, only this file opens the snapshots.`;
+  return printResult(ctx, options, { service, ...view, restoreFile, notes }, [
+    line(`Snapshots of ${service} go to ${view.repository}`, 'good'),
+    line(policyText(view)),
+    ...(restoreFile === null ? [] : [line(advice, 'warn')]),
+    ...notes.map(noteLine),
+    line(`Take one now: ${commandOf(scope, `snapshots save ${service}`)}`),
+  ]);
+}
