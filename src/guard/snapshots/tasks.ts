@@ -17,11 +17,12 @@ import { loadList } from '../../release/stored-list.ts';
 import { deleteTrees } from '../../release/trash.ts';
 import { readEnvFile } from '../../services/env-file.ts';
 import { serviceEnvironment } from '../../services/environment.ts';
-import { hasDatabase } from '../../services/postgres.ts';
+import { hasDatabase, urlVariable } from '../../services/postgres.ts';
 import { openRevision } from '../../services/secrets/revisions.ts';
 import { isDumps, isSnapshotInfo, listedSnapshotsMax } from '../../services/snapshots/format.ts';
 import { openRepositoryKeys } from '../../services/snapshots/open-keys.ts';
 import type { MetaFile, StepInput, StepName, Steps, StepWatch } from '../../services/snapshots/steps.ts';
+import { hasPort, specOfProcess } from '../../services/spec.ts';
 import { readRevisions } from '../service/files.ts';
 import { openTrial, readInstalled } from '../trial/trial-view.ts';
 import { createState, discardAside, putAside, rehearseSwap, swap } from './aside.ts';
@@ -49,6 +50,9 @@ interface Found {
   contents: SnapshotContents;
   files: MetaFiles;
 }
+
+/** For a release whose port the host assigns. All ports are free in the network namespace of a test. */
+const testPort = 20_000;
 
 const activities: Record<StepName, string> = {
   open: 'opening the repository',
@@ -209,12 +213,28 @@ async function test(run: Conductor, task: Task<'test'>): Promise<TaskResults['te
   const copy = await download(run, repository, found);
   const [state, dir] = [partOf(run, copy, 'state'), partOf(run, copy, 'release')];
   if (release !== null) await checkRelease(run, dir, listOf(run, files, release.version.buildHash));
-  await step(run, 'unpack', { service, dumps }, { copy });
-  if (release === null) return { snapshot, started: false, why: 'the snapshot has no release' };
-  const { spec } = release;
   const given = { envFile: '', secrets: { ...variablesOf(files), ...secrets }, host: run.variables };
-  const env = serviceEnvironment({ ...given, spec, release: release.version.buildHash, state, port: spec.port });
-  const { started, why } = await step(run, 'start', { spec, env, hostNetwork }, { copy });
+  const spec = release && specOfProcess(release.spec);
+  // A release without `database` may use that of an earlier one.
+  const usesOurs = dumps.postgres && !(urlVariable in { ...spec?.env, ...spec?.expand, ...given.secrets });
+  const env =
+    spec &&
+    serviceEnvironment({
+      ...given,
+      spec: usesOurs ? { ...spec, database: 'postgres' } : spec,
+      release: release.version.buildHash,
+      dir,
+      state,
+      port: hasPort(spec) ? (spec.port ?? testPort) : null,
+    });
+  const { damage } = await step(run, 'unpack', { service, dumps }, { copy });
+  if (damage !== undefined)
+    throw new ClusterError('verify-failed', `in snapshot ${snapshot.id.slice(0, 8)}, ${damage}`, {
+      next: 'repair or delete the file, or list it under `snapshots.exclude`; then save a new snapshot',
+    });
+  if (spec === null || env === null) return { snapshot, started: false, why: 'the snapshot has no release' };
+  const domains = found.contents.settings?.domains ?? [];
+  const { started, why } = await step(run, 'start', { spec, env, hostNetwork, domains }, { copy });
   return { snapshot, started: started === true, why: run.mask(String(why ?? '')).slice(0, 1000) };
 }
 

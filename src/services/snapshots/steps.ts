@@ -58,12 +58,18 @@ export interface Steps {
     result: { dumps: Dumps; leaveOut: string[]; notes: string[] };
   };
   /** Checks the dumps and puts them into `state/` of the copy, which then is a complete state directory on the disk. */
-  unpack: { order: { service: string; dumps: Dumps }; dirs: 'copy'; result: { notes: string[] } };
+  unpack: {
+    order: { service: string; dumps: Dumps };
+    dirs: 'copy';
+    /** `damage` fails a test. It does not stop a restore, which may be all that the user has. */
+    result: { notes: string[]; damage?: string };
+  };
   /** Starts `web` on an unpacked copy, if this process is not in `hostNetwork`, a link text of /proc/PID/ns/net. */
   start: {
-    order: { spec: ServiceSpec; env: Record<string, string>; hostNetwork: string };
+    order: { spec: ServiceSpec; env: Record<string, string>; hostNetwork: string; domains: string[] };
     dirs: 'copy';
-    result: Pick<TestResult, 'started' | 'why'>;
+    /** `output` has the last lines of a `web` that failed. */
+    result: Pick<TestResult, 'started' | 'why'> & { output?: string[] };
   };
 }
 

@@ -1,0 +1,114 @@
+/** The step 'dump'. It runs as the service, beside the application. */
+import { chmodSync, lstatSync, mkdirSync, type Stats, utimesSync } from 'node:fs';
+import { dirname, join } from 'node:path';
+import { orElse } from '../../../base/files.ts';
+import { withSignals } from '../../../base/signals.ts';
+import { ClusterError } from '../../../errors.ts';
+import type { ServiceSpec } from '../../../ports/services.ts';
+import { createData, dataRoot } from '../../../services/data.ts';
+import { hasDatabase, postgresDirectory } from '../../../services/postgres.ts';
+import { sqliteFilesMax } from '../../../services/snapshots/format.ts';
+import type { Step, StepInput } from '../../../services/snapshots/steps.ts';
+import { startDirectory } from '../../../services/spec.ts';
+import { dumpPostgres } from './postgres.ts';
+import { type Application, runCommand } from './programs.ts';
+import { checkPages } from './sqlite-check.ts';
+import { copyDatabase, regularFile } from './sqlite-copy.ts';
+import { companions, findDatabases } from './sqlite-files.ts';
+
+const hourMs = 3_600_000;
+const ownFiles = [
+  postgresDirectory,
+  `${postgresDirectory}.partial`,
+  '.claudecluster-bytecode',
+  '.claudecluster-job.json',
+];
+const ownCopyAdvice = 'write a copy with `snapshots.dump`, and list the original under `snapshots.exclude`';
+
+const isDirectory = (path: string): boolean => orElse(() => lstatSync(path).isDirectory(), false);
+const withCompanions = (path: string): string[] => [path, ...companions.map((ending) => path + ending)];
+
+/** A path of the state directory as the manifest would name it. */
+export const shownPath = (path: string): string => JSON.stringify(path.replace(`${dataRoot('')}/`, ''));
+
+function excludedBy({ data = [], snapshots }: ServiceSpec): string[] {
+  const isData = (path: string): boolean => data.some((dir) => `${path}/`.startsWith(`${dir}/`));
+  return (snapshots?.exclude ?? []).map((path) => (isData(path) ? join(dataRoot(''), path) : path));
+}
+
+async function runDumpCommand(command: string[], application: Application, signal: AbortSignal): Promise<void> {
+  const timeUp = AbortSignal.timeout(hourMs);
+  const { failure, output } = await withSignals([signal, timeUp], (both) => runCommand(command, application, both));
+  if (failure === '') return;
+  const why = timeUp.aborted ? 'it did not end within 1h' : failure;
+  throw new ClusterError('unavailable', `the command of \`snapshots.dump\` failed: ${why}`, {
+    evidence: output.slice(-10),
+    next: `try the command with \`claudecluster run ${application.spec.name}\`, and deploy a fix with --skip-snapshot`,
+  });
+}
+
+/** An upload is written once, and has no journal. */
+const isInUse = (file: string, { birthtimeMs, mtimeMs }: Stats): boolean =>
+  companions.some((ending) => regularFile(file + ending)) || (birthtimeMs > 0 && mtimeMs - birthtimeMs > hourMs);
+
+/** Returns notes, or null if the file is gone. */
+async function dumpSqlite({ dirs }: StepInput<'dump'>, path: string, signal: AbortSignal): Promise<string[] | null> {
+  const [from, to] = [join(dirs.state, path), join(dirs.dumps, 'sqlite', path)];
+  const stats = regularFile(from);
+  if (stats === null) return null;
+  const wasInUse = isInUse(from, stats);
+  mkdirSync(dirname(to), { recursive: true });
+  const why = await copyDatabase(from, to, signal);
+  if (why !== '') {
+    if (!regularFile(from)) return null;
+    const next = /disk/.test(why)
+      ? 'free up disk space on the host'
+      : `use journal_mode=WAL without an exclusive lock, or ${ownCopyAdvice}`;
+    throw new ClusterError('unavailable', `cannot copy the SQLite database ${shownPath(path)}: ${why}`, { next });
+  }
+  const found = await checkPages(to);
+  chmodSync(to, (stats.mode & 0o777) | 0o400);
+  utimesSync(to, stats.atime, stats.mtime);
+  if (found === null || found.kind === 'unchecked') return [];
+  const damage = `SQLite database ${shownPath(path)} is damaged (${found.seen})`;
+  if (found.kind !== 'broken' || !wasInUse) return [`The ${damage}. It is saved as it is.`];
+  // Further snapshots would push the intact ones out of the repository.
+  const next = 'restore a snapshot, repair the file, or list it under `snapshots.exclude`';
+  throw new ClusterError('verify-failed', `the ${damage}`, { next });
+}
+
+export const dump: Step<'dump'> = async (input, { signal, onProgress }) => {
+  const { spec, env } = input.order;
+  const { state, dumps, release } = input.dirs;
+  if (spec?.snapshots?.dump) {
+    onProgress({ step: 'running the dump command' });
+    createData(state, spec);
+    await runDumpCommand(spec.snapshots.dump, { spec, env, cwd: join(release, startDirectory(spec)) }, signal);
+    onProgress({ step: 'copying databases' });
+  }
+  const postgres = hasDatabase(state) && (await dumpPostgres(state, join(dumps, 'postgres'), signal));
+  const excluded = (spec ? excludedBy(spec) : []).flatMap((path) =>
+    regularFile(join(state, path)) ? withCompanions(path) : path,
+  );
+  const leftOut = new Set([...ownFiles, ...excluded]);
+  const [sqlite, notes]: [string[], string[]] = [[], []];
+  for await (const { path, isOpaque } of findDatabases(state, leftOut)) {
+    signal.throwIfAborted();
+    if (isOpaque) {
+      notes.push(
+        `The SQLite database ${shownPath(path)} is encrypted or damaged, so its copy may be unusable. If it is encrypted, ${ownCopyAdvice}.`,
+      );
+      continue;
+    }
+    if (sqlite.length === sqliteFilesMax) {
+      const next = 'pack them with `snapshots.dump`, and list their directory under `snapshots.exclude`';
+      throw new ClusterError('refused', `the service has more than ${sqliteFilesMax} SQLite databases`, { next });
+    }
+    const more = await dumpSqlite(input, path, signal);
+    if (more === null) continue;
+    sqlite.push(path);
+    notes.push(...more);
+    for (const one of withCompanions(path)) if (!isDirectory(join(state, one))) leftOut.add(one);
+  }
+  return { dumps: { sqlite, ...(postgres && { postgres }) }, leaveOut: [...leftOut], notes };
+};

@@ -1,0 +1,87 @@
+/** Runs the programs of a step: the host's tools, and the commands of a release. */
+import { execFile, spawn } from 'node:child_process';
+import { basename } from 'node:path';
+import { createTail } from '../../../base/process-output.ts';
+import { createGroupStopper } from '../../../base/tasks/run.ts';
+import { realTimers, within } from '../../../base/within.ts';
+import { ClusterError } from '../../../errors.ts';
+import { createMask } from '../../../services/secrets/mask.ts';
+import { explain, type Launch, resolveCommand, throughPipe } from '../../launch.ts';
+
+interface ToolOptions {
+  signal: AbortSignal;
+  env?: Record<string, string>;
+  input?: string;
+}
+
+/** Returns the tool's output. Throws ClusterError with one line of its errors, because the others may quote data. */
+export function runTool([file = '', ...args]: string[], { signal, env, input }: ToolOptions): Promise<string> {
+  return new Promise((resolve, reject) => {
+    const options = { signal, cwd: '/', env: { PATH: process.env.PATH, ...env }, maxBuffer: 16 * 1024 ** 2 };
+    const child = execFile(file, args, options, (error, stdout, stderr) => {
+      if (error === null) return resolve(stdout);
+      const lines = stderr.split('\n');
+      const why = lines.find((line) => /error:/i.test(line)) || lines[0] || String(error.signal ?? error.code);
+      const message = `${basename(file)} failed: ${why.replace(/^\w+: (error: )?/, '').slice(0, 500)}`;
+      if (!/No space left|quota exceeded/.test(stderr)) return reject(new ClusterError('unavailable', message));
+      reject(new ClusterError('disk', message, { next: 'free up disk space on the host, and try again' }));
+    });
+    child.stdin?.on('error', () => {}).end(input);
+  });
+}
+
+export type Application = Omit<Launch, 'secrets'>;
+
+export interface Ending {
+  /** Such as "exit code 1"; '' after a success. */
+  failure: string;
+  /** The last lines, masked. */
+  output: string[];
+}
+
+/** A step cannot tell which variables are secrets, so it masks all that come neither from the manifest nor from us. */
+function maskOf({ spec, env }: Application): (text: string) => string {
+  const ours = /^(CLAUDECLUSTER_\w+|PYTHON\w+|PG(HOST|USER|DATABASE)|PATH|HOME|LANG|PORT|STATE_DIRECTORY)$/;
+  const given = Object.entries(env).filter(([name, value]) => !ours.test(name) && spec.env[name] !== value);
+  return createMask(given.map(([, value]) => value));
+}
+
+const announceSocket = ['/bin/sh', '-c', 'export LISTEN_FDS=1 LISTEN_PID=$$; exec "$@"', 'claudecluster'];
+
+/**
+ * Starts a command at once, and resolves when its process group has ended. An abort kills it. Never rejects.
+ * @param socket a descriptor that it gets as its third
+ */
+export async function runCommand(
+  command: string[],
+  application: Application,
+  signal: AbortSignal,
+  socket?: number,
+): Promise<Ending> {
+  const [tail, mask] = [createTail(128 * 1024), maskOf(application)];
+  try {
+    signal.throwIfAborted();
+    const argv = throughPipe(resolveCommand(command, { ...application, secrets: {} }));
+    const [file = '', ...args] = socket === undefined ? argv : [...announceSocket, ...argv];
+    const child = spawn(file, args, {
+      cwd: application.cwd,
+      env: { ...process.env, ...application.env },
+      detached: true,
+      stdio: ['ignore', 'pipe', 'ignore', socket ?? 'ignore'],
+    });
+    if (child.pid === undefined) throw await new Promise((resolve) => child.once('error', resolve));
+    const { kill } = createGroupStopper(child.pid, 0);
+    signal.addEventListener('abort', kill);
+    const closed = new Promise((resolve) => child.stdout?.on('data', tail.add).once('close', resolve));
+    await new Promise((resolve) => child.once('exit', resolve));
+    await within(realTimers, 500, closed);
+    signal.removeEventListener('abort', kill);
+    kill();
+    const lines = mask(tail.text()).split('\n').filter(Boolean).slice(-30);
+    const failure = child.signalCode === null ? `exit code ${child.exitCode}` : `killed by ${child.signalCode}`;
+    const output = lines.map((line) => line.slice(0, 300).replace(/\p{C}/gu, ' '));
+    return { failure: child.exitCode === 0 ? '' : failure, output };
+  } catch (thrown) {
+    return { failure: mask(explain(thrown)), output: [] };
+  }
+}
