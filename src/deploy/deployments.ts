@@ -68,9 +68,10 @@ import { viewHistories } from './schedules/views.ts';
 import { findRecipients } from './secrets/hosts.ts';
 import { readSecrets, viewSecrets } from './secrets/sets.ts';
 import type { DeployPlan, DeployRequest, ServiceControl, ServiceView } from './service-api.ts';
-import type { CallSnapshots } from './snapshots/api.ts';
+import type { CallSnapshots, SnapshotAction } from './snapshots/api.ts';
 import { createSnapshotCalls } from './snapshots/control.ts';
 import { createDueTimes } from './snapshots/due.ts';
+import { createRestores, type LeaderRestores } from './snapshots/restore/restores.ts';
 import { hostRecordSchema } from './snapshots/stored.ts';
 import { askMembers } from './views/quorum-view.ts';
 import { routeDeployments } from './views/route.ts';
@@ -143,6 +144,9 @@ export function createDeployments(ports: DeploymentsDeps & { certificatePorts: C
     return deployer;
   };
 
+  const startDeployment = (request: DeployRequest) => deployerOf(request.service).start(request);
+  const restores = createRestores({ ...deps, certificates, wake, startDeployment });
+
   /** One round makes three reads, and one each for labels and schedules, whatever the number of services (P12). */
   const tendAll = async (signal: AbortSignal, kind: 'poll' | undefined): Promise<void> => {
     const [definitions, nodes] = await Promise.all([deps.definitions(), readNodes(deps, kind)]);
@@ -165,12 +169,13 @@ export function createDeployments(ports: DeploymentsDeps & { certificatePorts: C
       const isSurplus = definition?.removedAt != null && definition.removedAt <= newestSurplus;
       deployerOf(name).tend(definition, { members, epoch, isSurplus }, signal);
     }
+    restores.tend(definitions, epoch, signal);
     sites.tend(definitions, members, epoch, signal);
     await scheduler.tend(definitions, members, epoch);
   };
 
   return {
-    control: createServiceControl(deps, { deployerOf, scheduler, certificates, wake }),
+    control: createServiceControl(deps, { deployerOf, scheduler, certificates, restores, wake }),
     async lead(signal) {
       const stalls = createStallLogger(deps.logger, 'deployment');
       signal.addEventListener('abort', wake, { once: true });
@@ -240,13 +245,14 @@ async function planDeployment(
 interface ControlParts {
   deployerOf(name: string): Deployer;
   scheduler: Scheduler;
+  restores: LeaderRestores;
   certificates: LeaderCertificates;
   wake(): void;
 }
 
 function createServiceControl(
   deps: GatherDeps,
-  { deployerOf, scheduler, certificates, wake }: ControlParts,
+  { deployerOf, scheduler, certificates, restores, wake }: ControlParts,
 ): ServiceControl {
   const { store } = deps;
   const asLeader = <T>(work: () => Promise<T>): Promise<T> => atLeader({ ...deps, controlAt: null }, work, work);
@@ -266,7 +272,7 @@ function createServiceControl(
   };
   const domains: ServiceControl['domains'] = async () =>
     viewDomains(...(await Promise.all([deps.definitions(), readMembers(deps), certificates.view()])));
-  const snapshotCalls: Record<string, unknown> = createSnapshotCalls(deps, existing);
+  const snapshotCalls: Record<SnapshotAction, unknown> = { ...createSnapshotCalls(deps, existing), ...restores.calls };
   const traffic = createTrafficViews(deps);
   const hasUrls = ({ urls = [] }: ServiceView): boolean => urls.length > 0;
   return {

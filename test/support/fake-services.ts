@@ -69,6 +69,8 @@ interface Instance {
   starts: number;
   startedMs: number;
   stopped: boolean;
+  /** It was stopped before its trial, so a rollback stops it again. */
+  wasStopped?: boolean;
   trial: TrialView | null;
   lastRollback: ServiceRollback | null;
   secrets: { installed: string; committed: string; stored: Set<string> };
@@ -304,6 +306,7 @@ class FakeHost {
         one.counted = judge && release;
         this.requireHealthy(one, beside);
         if (!one.secrets.stored.has(secrets)) throw new ClusterError('not-found', 'the revision is not stored');
+        one.wasStopped = one.stopped;
         one.trial = {
           updateId,
           epoch,
@@ -531,7 +534,7 @@ class FakeHost {
     const before = this.releases.get(one.trial.knownGood)?.version.version;
     if (one.floor && before && isBelow(before, one.floor)) one.lastRollback.kept = true;
     else if (one.beside?.release === one.trial.knownGood) this.moveTraffic(one);
-    else this.run(one, one.trial.knownGood);
+    else this.run(one, one.trial.knownGood, one.wasStopped);
     one.secrets.installed = one.secrets.committed;
     one.trial = null;
     this.heldBy = null;

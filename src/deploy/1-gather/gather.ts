@@ -43,9 +43,10 @@ import { findNewerSecrets } from '../secrets/recovered.ts';
 import { changeSecrets, readSecrets, type SecretSet } from '../secrets/sets.ts';
 import type { DeployRequest } from '../service-api.ts';
 import type { createDueTimes } from '../snapshots/due.ts';
+import { refuseDuringRestore } from '../snapshots/restore/state.ts';
 import type { HostRecord } from '../snapshots/stored.ts';
 import { placementAfter } from './data-hosts.ts';
-import { type DeployInput, isUsersDeploy, judgesRequests } from './input.ts';
+import { type DeployInput, isUsersDeploy, judgesRequests, startsRestored } from './input.ts';
 
 export interface GatherDeps extends DeploymentsDeps {
   definitions(): Promise<Definition[]>;
@@ -103,6 +104,7 @@ export async function gather(
     sources: [],
     obstacles: [
       ...update.refusals,
+      ...refuseDuringRestore(definition, request.restore),
       ...refuseOlderNodes(members, deps.selfNodeId),
       ...refuseCaller(request, definition),
     ],
@@ -231,7 +233,7 @@ function chooseRelease(input: DeployInput): { target: KnownRelease; hosts?: Depl
       ? none('the stopped release is no longer known')
       : { target, hosts: definition.unanswered.hosts };
   }
-  const current = findRelease(definition, definition.current);
+  const current = findRelease(definition, startsRestored(input.request) ? release : definition.current);
   if (action === 'secrets') return { target: current ?? noRelease };
   if (current === undefined) return none(`${service} has no committed release`);
   if (action !== 'rollback') return { target: current };

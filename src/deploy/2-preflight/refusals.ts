@@ -20,6 +20,7 @@ import { refuseOldSecrets } from '../secrets/recovered.ts';
 import type { PlannedHost } from '../service-api.ts';
 import { refuseSnapshotFields } from '../snapshots/manifest-rule.ts';
 import { watchedUntil } from '../watch/state.ts';
+import { hostsLine } from './data-notes.ts';
 import { packageAdvice, refuseFormat } from './format.ts';
 import { refuseSystem } from './host-system.ts';
 import { refuseBelowFloor } from './one-way.ts';
@@ -219,10 +220,13 @@ function refuseWorkersRelease(
   return [refusal('release-invalid', null, seen, 'a release that a user uploaded', next)];
 }
 
-function refusePlacement({ request, hosts, members, stragglers }: DeployInput, order: PlannedHost[]): Refusal[] {
+function refusePlacement(input: DeployInput, order: PlannedHost[]): Refusal[] {
+  const { request, hosts, members, stragglers, definition } = input;
   if (stragglers !== null) return [];
-  const next =
-    hosts.labels === undefined
+  const restoredOn = definition?.restore?.takesOver && definition.restore.latest.nodeId;
+  const next = restoredOn
+    ? `${request.service} was restored on ${restoredOn}: set ${hostsLine([restoredOn])} in claudecluster.yaml`
+    : hosts.labels === undefined
       ? 'correct `hosts` in claudecluster.yaml; `claudecluster status` lists the nodes'
       : 'correct `hosts` in claudecluster.yaml, or run `claudecluster nodes label NODE KEY=VALUE`';
   const unknown =

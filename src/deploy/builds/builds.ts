@@ -94,7 +94,7 @@ function withResult(builds: Builds, ticket: StoredTicket, own: StoredResult, los
 }
 
 /** Only the leader of the latest epoch may act (P6). */
-async function ownEpoch({ raft, selfNodeId }: GatherDeps): Promise<number> {
+export async function ownEpoch({ raft, selfNodeId }: GatherDeps): Promise<number> {
   const { epoch, leader } = await raft.leadership();
   if (leader === selfNodeId) return epoch;
   throw new ClusterError('no-leader', 'the leader has just changed', { next: 'try again in a few seconds' });

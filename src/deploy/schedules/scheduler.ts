@@ -22,6 +22,7 @@ import type { GatherDeps } from '../1-gather/gather.ts';
 import { type DeploymentsDeps, isOnline, readMembers } from '../hosts.ts';
 import { type Definition, readDefinition, unlessRemoved } from '../model/definition.ts';
 import type { ScheduleView } from '../service-api.ts';
+import { whySchedulesWait } from '../snapshots/restore/state.ts';
 import { createSnapshotRound } from '../snapshots/round.ts';
 import type { ScheduleRequest } from './api.ts';
 import { createRunTracker, findHost, type RunTracker } from './hosts.ts';
@@ -154,10 +155,13 @@ export function createScheduler(deps: GatherDeps): Scheduler {
     const nowMs = round.nowMs();
     // The leader may have died between a deployment and its next round. A recovered definition may be much older.
     const last = definition?.generation === generation ? definition.last : null;
-    const deployedMs = Date.parse(last?.endedAt || last?.startedAt || '');
+    // Until a restored service was resumed, its old server may have run the due times.
+    const resumedMs = Date.parse(definition?.restore?.resumedAt ?? '') || 0;
+    const deployedMs = Math.max(resumedMs, Date.parse(last?.endedAt || last?.startedAt || ''));
     return {
       spec: schedulesOf(definition).get(schedule),
       service: definition === null ? 'removed' : definition.stopped ? 'stopped' : 'running',
+      waits: whySchedulesWait(definition),
       generation,
       nowMs,
       sinceMs: Number.isNaN(deployedMs) ? nowMs : Math.min(nowMs, deployedMs - round.aheadMs),

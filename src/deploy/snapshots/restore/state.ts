@@ -50,9 +50,9 @@ export interface Restores {
   asides: Aside[];
   /** No release has become healthy since the latest swap, whose data belongs to this one. */
   unstarted?: { release: string | null } | undefined;
-  /** The service came from a snapshot. Until `resumed`, its old server may be alive. */
+  /** The service came from a snapshot. Until `resumedAt`, ISO 8601, its old server may be alive. */
   takesOver?: true;
-  resumed?: true;
+  resumedAt?: string;
 }
 
 /** Restores that this build cannot read must not make the service unreadable. */
@@ -72,7 +72,7 @@ export const isRestoring = (definition: Restored): boolean =>
 
 /** Whether workers, the application's schedules and pruning wait for the user. */
 export const awaitsResume = (definition: Restored): boolean =>
-  definition?.restore?.takesOver === true && definition.restore.resumed !== true;
+  definition?.restore?.takesOver === true && definition.restore.resumedAt === undefined;
 
 export const undoCommand = (service: string): string => `\`claudecluster snapshots restore ${service} --undo\``;
 export const resumeCommand = (service: string): string => `\`claudecluster snapshots resume ${service}\``;

@@ -1,0 +1,129 @@
+/** How a restore goes from phase to phase: fetching, stopping, swapping, starting. Pure. */
+import { deployCommand } from '../../../base/service-names.ts';
+import type { Definition } from '../../model/definition.ts';
+import { type Aside, type Restore, type Restores, undoCommand } from './state.ts';
+
+export type Restoring = Definition & { restore: Restores };
+
+/** How one attempt has ended. */
+export type Outcome =
+  | { kind: 'done'; path?: string | null; notes?: string[] }
+  /** 'refused': the host has done nothing. 'interrupted': another attempt may succeed. 'lost': the host stays silent. */
+  | { kind: 'refused' | 'failed' | 'interrupted' | 'lost'; why: string; next: string }
+  /** The record comes from a backup, so the host may have got further. */
+  | { kind: 'recovered' };
+type Failure = Extract<Outcome, { why: string }>;
+
+const maxAttempts = 3;
+/** `discard` remembers this many directories without replaced data. Their hosts have been told to delete them already. */
+const maxLeftovers = 5;
+
+/** A swap that reverts gives the service the data that it had before. */
+export const directionOf = ({ to, isReverting }: Restore): Restore['to'] =>
+  (to === 'restored') === (isReverting === true) ? 'replaced' : 'restored';
+
+/** @param task a new id */
+export function advance(definition: Restoring, outcome: Outcome, task: string): Restoring {
+  const { latest } = definition.restore;
+  if (outcome.kind === 'recovered') {
+    const restore: Restores = { ...definition.restore, latest: { ...latest, phase: 'swapping' } };
+    return advance({ ...definition, restore }, { kind: 'lost', why: 'the cluster was recovered', next: '' }, task);
+  }
+  const isAgain = outcome.kind === 'interrupted' && latest.attempt + 1 < maxAttempts;
+  const changes: Partial<Restore> = isAgain
+    ? { attempt: latest.attempt + 1, ...(latest.phase === 'fetching' && latest.source && { aside: task }) }
+    : outcome.kind === 'done'
+      ? afterSuccess(definition, outcome)
+      : afterFailure(definition, outcome);
+  const next: Restore = { ...latest, attempt: 0, task, deployment: null, ...changes };
+  const mayHaveSwapped = latest.phase === 'swapping' && next.phase !== 'swapping' && !hasOldData(next);
+  const asides = asidesAfter(definition.restore, next, mayHaveSwapped);
+  if (!['fetching', 'stopping', 'swapping'].includes(next.phase)) next.source = undefined;
+  const unstarted = mayHaveSwapped && { unstarted: { release: latest.release } };
+  const after = { ...definition, restore: { ...definition.restore, latest: next, asides, ...unstarted } };
+  return mayHaveSwapped ? withTakeOver(after, latest) : after;
+}
+
+const hasOldData = ({ phase, isReverting }: Restore): boolean =>
+  phase === 'failed' || (phase === 'starting' && isReverting === true);
+
+function afterSuccess(definition: Restoring, outcome: Extract<Outcome, { kind: 'done' }>): Partial<Restore> {
+  const { latest } = definition.restore;
+  const { phase, isReverting, release, notes } = latest;
+  if (phase === 'fetching') return { phase: 'stopping', notes: [...notes, ...(outcome.notes ?? [])] };
+  if (phase === 'stopping') return { phase: 'swapping' };
+  if (phase === 'starting') return { phase: isReverting ? 'failed' : 'restored' };
+  if (isReverting) return restart(latest);
+  const replaced = outcome.path ?? null;
+  if (release !== null) return { phase: 'starting', replaced };
+  const next = `run ${deployCommand(definition.name, '--rebuild')} in the application's directory`;
+  return { phase: 'needs-rebuild', replaced, next };
+}
+
+const restart = ({ wasStopped }: Restore): Partial<Restore> =>
+  wasStopped ? { phase: 'failed' } : { phase: 'starting', isReverting: true };
+
+function afterFailure(
+  { name, restore: { latest, asides } }: Restoring,
+  { kind, why, next }: Failure,
+): Partial<Restore> {
+  const { phase, isReverting, nodeId, attempt } = latest;
+  if (phase === 'fetching') return { phase: 'failed', why, next };
+  if (phase === 'stopping') return { ...restart(latest), why, next };
+  if (phase === 'swapping') {
+    if (!isReverting && kind === 'refused' && attempt === 0) return { ...restart(latest), why, next };
+    // A swap may fail after its exchange. Only the opposite one proves which data the service has.
+    if (!isReverting && kind !== 'lost') return { isReverting: true, why, next };
+    return {
+      phase: 'unhealthy',
+      why: `${nodeId} has not confirmed the swap (${why}), so ${name} has either all of the old data or all of the new, and was not started`,
+      next: `check ${nodeId}, then run ${undoCommand(name)}`,
+    };
+  }
+  if (isReverting) {
+    const both = `${latest.why}. ${name} has its former data, but did not start again: ${why}`;
+    return { phase: 'failed', why: both, next: `\`claudecluster start ${name}\`` };
+  }
+  const fix = `check \`claudecluster logs ${name}\`, and run ${deployCommand(name, '--rebuild')} with a fix`;
+  const canUndo = asides.some(({ undo }) => undo);
+  return { phase: 'unhealthy', why, next: canUndo ? `swap back with ${undoCommand(name)}, or ${fix}` : fix };
+}
+
+function asidesAfter({ latest, asides, unstarted }: Restores, next: Restore, mayHaveSwapped: boolean): Aside[] {
+  const { aside: id, nodeId, snapshot, releaseBefore: release, to } = latest;
+  const path = next.replaced;
+  if (to === 'replaced') {
+    const isUndone = mayHaveSwapped && next.phase !== 'unhealthy';
+    return asides.map((one) => (one.id === id && isUndone ? { id, nodeId, path } : one));
+  }
+  if (mayHaveSwapped) {
+    // Earlier restores can be undone in turn only if the service has not run since.
+    const earlier = unstarted ? asides : asides.map((one) => ({ ...one, undo: undefined }));
+    const hadNothing = (path ?? release) === null && next.phase !== 'unhealthy';
+    return [
+      ...earlier.filter((one) => one.id !== id),
+      { id, nodeId, path, ...(!hadNothing && { undo: { snapshot, release } }) },
+    ];
+  }
+  if (!isAbandoned(latest, next)) return asides;
+  const forgotten = asides.filter((one) => one.path === null && !one.undo).slice(0, 1 - maxLeftovers);
+  return [...asides.filter((one) => !forgotten.includes(one)), { id, nodeId, path: null }];
+}
+
+/** Whether the download of `before` has become useless. It then certainly holds no replaced data. */
+export const isAbandoned = (before: Restore, after: Restore): boolean =>
+  before.to === 'restored' && (after.phase === 'failed' || after.aside !== before.aside);
+
+/** A new service gets its snapshots only with its data, so none of them is empty. */
+function withTakeOver(definition: Restoring, { source, nodeId, startedAt }: Restore): Restoring {
+  if (source?.settings === undefined) return definition;
+  const { at, keep } = source.settings;
+  const { resumedAt: _, ...restore } = definition.restore;
+  return {
+    ...definition,
+    dataOn: [nodeId],
+    ...(source.hasDatabase && { databaseOn: nodeId }),
+    snapshots: definition.snapshots ?? { ...source.access, at, keep, since: startedAt },
+    restore: { ...restore, takesOver: true },
+  };
+}

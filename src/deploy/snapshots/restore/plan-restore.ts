@@ -1,0 +1,247 @@
+/** Chooses the host, the snapshot and the release of a restore, and finds every reason not to begin. Pure. */
+import { type Refusal, refusal } from '../../../base/refusal.ts';
+import { deployCommand } from '../../../base/service-names.ts';
+import { ClusterError } from '../../../errors.ts';
+import type { NodeInfo } from '../../../ports/membership.ts';
+import { webProcess } from '../../../ports/services.ts';
+import type { SnapshotContents, SnapshotInfo, TaskResults } from '../../../ports/snapshots.ts';
+import type { HostFacts } from '../../../services/messages.ts';
+import { postgresPackage } from '../../../services/postgres.ts';
+import { matchesPlacement } from '../../../services/spec.ts';
+import { hostsLine } from '../../2-preflight/data-notes.ts';
+import { isBelowFloor } from '../../2-preflight/one-way.ts';
+import { ownerOf } from '../../domains/rules.ts';
+import { asKnownRelease, type Definition, findRelease, type KnownRelease } from '../../model/definition.ts';
+import { hasWeb, selects } from '../../model/processes.ts';
+import { nameSome } from '../../model/task-rules.ts';
+import type { RestorePlan } from '../api.ts';
+import { refuseDuringRestore, resumeCommand } from './state.ts';
+
+export interface Cluster {
+  service: string;
+  /** null if the service does not exist. */
+  definition: Definition | null;
+  members: NodeInfo[];
+}
+
+export type RestoreInput = Cluster &
+  TaskResults['describe'] & {
+    node: NodeInfo;
+    snapshot: SnapshotInfo;
+    others: Definition[];
+    /** The buildHashes that this cluster has blocked. */
+    blocked: string[];
+  };
+
+/** Bounds the size of the definition. */
+const maxAsides = 20;
+
+const idsOf = (all: { nodeId: string }[]): string[] => [...new Set(all.map(({ nodeId }) => nodeId))];
+
+/** The nodes that could get the data. */
+const candidatesOf = ({ definition, members }: Cluster): NodeInfo[] =>
+  members.filter((node) => definition?.current == null || matchesPlacement(definition.hosts, node));
+
+/** Throws ClusterError 'refused' or 'usage'. */
+export function chooseHost(cluster: Cluster, nodeId: string | undefined): NodeInfo {
+  const { service } = cluster;
+  const all = candidatesOf(cluster);
+  const [only, second] = all.filter((node) => node.nodeId === (nodeId ?? node.nodeId));
+  if (only !== undefined && second === undefined) return only;
+  if (all.length === 0)
+    throw new ClusterError('refused', `no host of ${service} is left in the cluster`, {
+      next: `run \`claudecluster services remove ${service} --keep-data\`, which keeps its snapshots, and restore it with --from FILE`,
+    });
+  const problem = only ? `several hosts could get the data of ${service}` : `${nodeId} is not a host for ${service}`;
+  throw new ClusterError('usage', problem, { next: `add --host with one of ${nameSome(idsOf(all))}` });
+}
+
+/** `all` has the newest first. Throws ClusterError 'not-found', or 'usage' if the user has to pick. */
+export function chooseSnapshot(
+  all: SnapshotInfo[],
+  {
+    service,
+    prefix,
+    cluster,
+    nodeId,
+  }: { service: string; prefix?: string | undefined; cluster: string; nodeId: string },
+): SnapshotInfo {
+  const next = `name an id that \`claudecluster snapshots list ${service}\` shows`;
+  const own = all.filter((one) => one.cluster === cluster && one.nodeId === nodeId);
+  const [newest, ...older] = prefix ? all.filter(({ id }) => id.startsWith(prefix)) : own.length > 0 ? own : all;
+  if (newest === undefined)
+    throw new ClusterError('not-found', `${service} has no complete snapshot${prefix ? ` ${prefix}` : ''}`, {
+      next: all.length > 0 ? next : `\`claudecluster snapshots save ${service}\` takes one`,
+    });
+  if (prefix && older.length > 0) throw new ClusterError('usage', `several snapshots begin with ${prefix}`, { next });
+  // A cluster whose snapshots ended before those of the newest one began is its predecessor.
+  const rivals = older
+    .slice(0, older.findLastIndex((one) => one.cluster === newest.cluster) + 1)
+    .filter((one) => one.cluster !== newest.cluster || one.nodeId !== newest.nodeId);
+  if (rivals.length === 0) return newest;
+  const seen = `snapshots of ${nameSome(idsOf([newest, ...rivals]))}`;
+  throw new ClusterError('usage', `several hosts have snapshots of ${service}, each of its own data`, { seen, next });
+}
+
+/** Returns why a release must not start in this cluster, or ''. */
+export function whyBarred({ version }: KnownRelease, blocked: string[], floor: string | undefined): string {
+  if (blocked.includes(version.buildHash)) return 'is blocked';
+  return isBelowFloor(version, floor) ? `is below the minimum version ${floor}` : '';
+}
+
+const minorOf = (version = ''): string => version.split('.', 2).join('.');
+
+/** Returns how the host's system differs in a way that breaks compiled programs, or ''. */
+function systemChange({ platform: old }: SnapshotContents, { nodeId, platform = old }: NodeInfo): string {
+  if (old.arch !== platform.arch) return `${old.arch}, and ${nodeId} is ${platform.arch}`;
+  const isOlder = old.libc && platform.libc && platform.libc.localeCompare(old.libc, 'en', { numeric: true }) < 0;
+  return isOlder ? `libc ${old.libc}, and ${nodeId} has ${platform.libc}` : '';
+}
+
+/** Returns why the snapshot's release cannot run, or ''. An uploaded one may have no compiled program, so it gets a trial. */
+function whyUnfit(input: RestoreInput, saved: KnownRelease): string {
+  const { contents, node, definition } = input;
+  const { settings, version } = saved;
+  const isNew = definition?.current == null;
+  const barred =
+    whyBarred(saved, input.blocked, definition?.floor) ||
+    whyBarred(saved, isNew ? contents.settings.blocked : [], contents.settings.floor);
+  if (barred !== '' || version.buildHash === definition?.current) return barred;
+  const change = systemChange(contents, node);
+  if (settings.arch !== undefined && change !== '') return `was built for ${change}`;
+  const [before, now] = [minorOf(contents.platform.python), minorOf(node.platform?.python)];
+  // A heartbeat shows a Python from `packages` only later. The same distribution brings the same one.
+  const getsPython =
+    now === '' &&
+    node.platform?.libc === contents.platform.libc &&
+    settings.packages?.some((name) => name.startsWith('python3'));
+  if (contents.release?.virtualenv && before !== '' && before !== now && !getsPython)
+    return `has a virtual environment for Python ${before}, ${now ? `and ${node.nodeId} has ${now}` : `which ${node.nodeId} lacks`}`;
+  if (hasWeb(settings) && !selects(settings, webProcess, node)) return `does not run \`web\` on ${node.nodeId}`;
+  if (isNew) return '';
+  if (candidatesOf(input).length > 1) return 'is not the release of the other hosts';
+  const isReachable = settings.port !== null || (settings.domain === undefined) === (definition.domains === undefined);
+  return isReachable ? '' : 'would get no requests, because `domain` has changed';
+}
+
+export interface ReleaseChoice {
+  release: KnownRelease | null;
+  from: 'snapshot' | 'cluster';
+  /** Why it is not the snapshot's release, or ''. */
+  why: string;
+  /** The Debian packages that the release and the data need. */
+  packages: string[];
+}
+
+export function chooseRelease(input: RestoreInput): ReleaseChoice {
+  const { contents, definition, blocked, node } = input;
+  const choice = (release: KnownRelease | null, from: ReleaseChoice['from'], why: string): ReleaseChoice => {
+    // The rebuild needs the packages too. `dev up` takes PostgreSQL from any source.
+    const { packages = [] } = release?.settings ?? contents.release?.spec ?? {};
+    const all = new Set([...packages, ...(contents.dumps.postgres ? [postgresPackage] : [])]);
+    if (node.host === undefined) all.delete(postgresPackage);
+    return { release, from, why, packages: [...all] };
+  };
+  const saved = contents.release && asKnownRelease({ ...contents.release, sizeBytes: 0, inodes: 0 });
+  const unfit = saved && whyUnfit(input, saved);
+  if (unfit === '') return choice(saved, 'snapshot', '');
+  const why = saved ? `the snapshot's release ${saved.version.version} ${unfit}` : 'the snapshot has no release';
+  const current = findRelease(definition, definition?.current);
+  const mayRun = current !== undefined && whyBarred(current, blocked, definition?.floor) === '';
+  return choice(mayRun ? current : null, 'cluster', why);
+}
+
+export function refuseBusy(definition: Definition | null): Refusal[] {
+  const during = refuseDuringRestore(definition);
+  if (during.length > 0 || definition?.running == null) return during;
+  const { id } = definition.running;
+  const next = `\`claudecluster updates watch ${id}\`, or \`claudecluster updates abort ${id}\``;
+  return [refusal('update-running', null, `${id} is running`, `no deployment of ${definition.name}`, next)];
+}
+
+/** `facts` answer for the chosen release. */
+export function planRestore(input: RestoreInput, choice: ReleaseChoice, facts: HostFacts): RestorePlan {
+  const { service, definition, contents, node, snapshot, neededBytes, spareBytes } = input;
+  const isNew = definition?.current == null;
+  const { version, buildHash = '' } = choice.release?.version ?? {};
+  const plan: RestorePlan = {
+    service,
+    snapshot,
+    nodeId: node.nodeId,
+    isNew,
+    release: version === undefined ? null : { version, buildHash, from: choice.from },
+    domains: isNew ? contents.settings.domains : (definition.domains ?? []),
+    secrets: isNew ? contents.secrets : [],
+    neededBytes,
+    spareBytes,
+    missingPackages: choice.packages.filter((name) => facts.missingPackages?.includes(name)),
+    notes: [...releaseNotes(input, choice), ...(isNew ? takeOverNotes(input) : replaceNotes(input))],
+    refusals: [],
+  };
+  return { ...plan, refusals: [...refuseBusy(definition), ...refusalsOf(input, plan, facts)] };
+}
+
+function refusalsOf({ definition, contents, others }: RestoreInput, plan: RestorePlan, facts: HostFacts): Refusal[] {
+  const { service, nodeId, neededBytes, spareBytes, missingPackages } = plan;
+  const found: Refusal[] = [];
+  const refuse = (code: Refusal['code'], seen: string, wanted: string, next: string): void =>
+    void found.push(refusal(code, nodeId, seen, wanted, next));
+  const asides = definition?.restore?.asides.filter(({ path }) => path !== null).length ?? 0;
+  const discard = `delete replaced data with \`claudecluster snapshots discard ${service}\``;
+  if (asides >= maxAsides) refuse('limits', `${asides} restores have left data`, `fewer than ${maxAsides}`, discard);
+  if (neededBytes > spareBytes) {
+    const next = `free up disk space on ${nodeId}${asides > 0 ? `, or ${discard}` : ''}`;
+    refuse('disk', `${spareBytes} bytes available`, `${neededBytes} bytes beside the current data`, next);
+  }
+  if (missingPackages.length > 0) {
+    const next = `on ${nodeId}, run \`sudo apt install ${missingPackages.join(' ')}\``;
+    refuse('missing-packages', `not installed: ${missingPackages.join(', ')}`, 'the packages of the snapshot', next);
+  }
+  for (const domain of plan.isNew ? plan.domains : []) {
+    const owner = ownerOf(domain, others);
+    if (owner) refuse('domain', `${domain} belongs to ${owner}`, 'a free domain', `first deploy ${owner} without it`);
+  }
+  if (plan.isNew && facts.proxyProblem)
+    refuse('proxy', facts.proxyProblem.seen, 'a host on which the proxy can run', facts.proxyProblem.next);
+  if (facts.missing.length > 0) {
+    const next = `run \`claudecluster secrets set ${service} ${facts.missing[0]}\``;
+    refuse('requires', `not set: ${facts.missing.join(', ')}`, `the \`requires\` of ${plan.release?.version}`, next);
+  }
+  // The start would be a one-way upgrade, after which nothing could be swapped back.
+  const { floor } = contents.settings;
+  if (floor !== definition?.floor && isBelowFloor(findRelease(definition, definition?.current)?.version, floor)) {
+    const seen = `the snapshot's data has the minimum version ${floor}`;
+    refuse('minimum-version', seen, 'a service that has made that upgrade', `first deploy ${floor} or higher`);
+  }
+  return found;
+}
+
+function releaseNotes({ service, contents, node }: RestoreInput, { release, why }: ReleaseChoice): string[] {
+  if (release === null) return [`${why}, so nothing starts until you run ${deployCommand(service, '--rebuild')}`];
+  const { version } = release.version;
+  const change = why === '' ? systemChange(contents, node) : '';
+  return [
+    why && `${why}, so ${version} runs on the restored data, without a migration`,
+    change && `${version} ran on ${change}. It fails if it contains compiled programs`,
+    release.settings.database &&
+      !contents.dumps.postgres &&
+      `the snapshot has no database, so ${version} gets an empty one`,
+  ].flatMap((note) => note || []);
+}
+
+function takeOverNotes({ service, contents, node, members }: RestoreInput): string[] {
+  const { hosts = contents.settings.hosts } = contents.release?.spec ?? {};
+  const isOutdated = !matchesPlacement(hosts, node) || hosts.names.some((name) => !idsOf(members).includes(name));
+  return [
+    `workers, schedules and pruning wait for ${resumeCommand(service)}, because the old server may be alive`,
+    ...(isOutdated ? [`before your next deployment, set ${hostsLine([node.nodeId])} in claudecluster.yaml`] : []),
+  ];
+}
+
+function replaceNotes(input: RestoreInput): string[] {
+  const others = idsOf(candidatesOf(input)).filter((nodeId) => nodeId !== input.node.nodeId);
+  return [
+    ...(others.length > 0 ? [`${input.service} also stops on ${nameSome(others)}, where it keeps its data`] : []),
+    ...(input.definition?.stopped ? [`${input.service} is stopped now, and the restore starts it`] : []),
+  ];
+}

@@ -1,0 +1,383 @@
+import { randomBytes } from 'node:crypto';
+import { describe, expect, it } from 'vitest';
+import { fakeServices, processSpec } from '../../../../test/support/fake-services.ts';
+import { generationOfEpoch } from '../../../cluster/complete-recovery.ts';
+import { ClusterError } from '../../../errors.ts';
+import type { ServiceSpec } from '../../../ports/services.ts';
+import {
+  defaultRetention,
+  type SnapshotContents,
+  type SnapshotInfo,
+  type SnapshotTask,
+} from '../../../ports/snapshots.ts';
+import type { ServiceRelease } from '../../../services/messages.ts';
+import { readDefinition } from '../../model/definition.ts';
+import type { RestoreView } from '../api.ts';
+import { chooseSnapshot } from './plan-restore.ts';
+
+const info = (digit: string, cluster = 'old', nodeId = 'gone'): SnapshotInfo => ({
+  id: digit.repeat(64),
+  at: '2026-01-01T00:00:00.000Z',
+  cluster,
+  nodeId,
+  reason: 'manual',
+  version: '1',
+  bytes: 10,
+});
+const on = (...names: string[]): Pick<ServiceSpec, 'hosts'> => ({ hosts: { names, roles: [] } });
+const shop = { service: 'shop', by: 'ann' };
+const newId = (): string => randomBytes(8).toString('hex');
+const running = ['fetching', 'stopping', 'swapping', 'starting'] as const;
+const failed = { state: 'failed', why: 'the disk is full', next: 'free it' };
+const unknown = { state: 'unknown', why: 'the host restarted', next: '' };
+
+/** A repository with a snapshot of version 1, for h2. With `runs`, the cluster has that version on the data 'live'. */
+async function setUp({
+  runs,
+  spec = {},
+  hosts = on('h2'),
+}: {
+  runs?: string;
+  spec?: Partial<ServiceSpec>;
+  hosts?: ReturnType<typeof on>;
+} = {}) {
+  const world = fakeServices();
+  const h2 = world.host('h2');
+  const { release = '' } = world.upload('1', { ...on('gone'), ...spec });
+  const saved = world.host('h1').commands('shop').inspect({ release }) as ServiceRelease;
+  world.host('h1').instances.clear();
+  if (runs) await world.deploy(runs, hosts);
+  const { publicKey } = h2.commands('shop').hostKey({}) as { publicKey: string };
+  const sealed = (name: string) => ({ name, box: 'b'.repeat(64), keys: { [publicKey]: 'k'.repeat(107) } });
+  const contents: SnapshotContents = {
+    v: 1,
+    service: 'shop',
+    release: { version: saved.version, spec: saved.spec },
+    platform: { arch: 'x64' },
+    settings: {
+      ...on('gone'),
+      domains: spec.domain ?? [],
+      ownCertificates: [],
+      blocked: [],
+      pausedSchedules: [],
+      at: '0 3 * * *',
+      keep: defaultRetention,
+    },
+    secrets: ['KEY'],
+    variables: [],
+    dumps: { sqlite: [] },
+  };
+  const disk = {
+    data: runs ? 'live' : null,
+    asides: new Map<string, { data: string | null; has: string }>(),
+    spareBytes: 100,
+  };
+  /** Each release that has started, with its data. */
+  const starts: string[] = [];
+  /** The answers that replace those of the next tasks, after their effect. An error refuses the start. */
+  const faults: Partial<Record<SnapshotTask['does'], object[]>> = {};
+  const perform = (id: string, task: SnapshotTask): object => {
+    if (task.does === 'list') return { snapshots: [info('a')] };
+    if (task.does === 'describe') return { contents, neededBytes: 10, spareBytes: disk.spareBytes };
+    if (task.does === 'fetch') {
+      disk.asides.set(id, { data: 'saved', has: 'replaced' });
+      if (task.release) h2.instance('shop').staged.add(release);
+      return { secrets: task.secrets ? [sealed('KEY')] : [], certificates: [], notes: [] };
+    }
+    if (task.does === 'discard') disk.asides.delete(task.aside);
+    if (task.does !== 'swap') return {};
+    const aside = disk.asides.get(task.aside);
+    if (aside?.has !== task.to && !['stopped', 'absent'].includes(h2.report('shop').state))
+      starts.push('swapped while it ran');
+    if (aside && aside.has !== task.to) [aside.data, disk.data, aside.has] = [disk.data, aside.data, task.to];
+    return { path: aside?.data ? `/aside/${task.aside}` : null };
+  };
+  const tasks = new Map<string, { endsMs: number; status: object }>();
+  const commands = h2.commands.bind(h2);
+  h2.commands = (service) => ({
+    ...commands(service),
+    startSnapshotTask({ id, task }) {
+      if (tasks.has(id)) return;
+      const fault = faults[task.does]?.shift();
+      if (fault instanceof Error) throw fault;
+      const result = perform(id, task);
+      const endsMs = world.clock.nowMs() + (['fetch', 'swap'].includes(task.does) ? 3_000 : 0);
+      tasks.set(id, { endsMs, status: fault ?? { state: 'succeeded', result } });
+    },
+    snapshotTask({ id }) {
+      const { endsMs = 0, status = { state: 'none' } } = tasks.get(id) ?? {};
+      return endsMs > world.clock.nowMs() ? { state: 'running' } : status;
+    },
+    async operate(request) {
+      if (request.action === 'stop') await world.clock.sleep(500);
+      return commands(service).operate(request);
+    },
+  });
+  const run = h2.run.bind(h2);
+  h2.run = (one, installed, stopped) => {
+    run(one, installed, stopped);
+    const { state, release } = h2.report('shop');
+    if (state === 'starting') starts.push(`${release.version} on ${disk.data}`);
+  };
+
+  const choice = { ...shop, nodeId: 'h2', access: { repository: '/repository', keys: sealed('keys') } };
+  /** Waits for a phase, by default for the end. */
+  const until = async (phase?: RestoreView['phase'], stepMs = 200): Promise<RestoreView> => {
+    for (let step = 0; ; step += 1) {
+      const view = await world.control.snapshots({ ...shop, action: 'restoreStatus' });
+      if (view && (phase ? view.phase === phase : !running.some((one) => one === view.phase))) return view;
+      if (step > 400) throw new Error(`timed out: ${JSON.stringify(view)}`);
+      await world.clock.pass(stepMs);
+    }
+  };
+  const begin = (id = newId()) => world.control.snapshots({ ...choice, action: 'restore', snapshot: 'a', id });
+  return {
+    world,
+    h2,
+    contents,
+    release,
+    disk,
+    starts,
+    faults,
+    until,
+    begin,
+    plan: () => world.control.snapshots({ ...choice, action: 'planRestore' }),
+    restore: () => begin().then(() => until()),
+    undo: () => world.control.snapshots({ ...shop, action: 'undo', id: newId() }).then(() => until()),
+    definition: async () => (await readDefinition(world.memory.store, 'shop')).definition,
+    block: (buildHash: string) =>
+      world.deployments.journalOf('shop').setQuarantine({ buildHash, why: '', at: '', by: '', evidence: null }),
+  };
+}
+
+describe('a restore of an existing service', () => {
+  it("starts the snapshot's release without jobs, and keeps hosts, secrets and the replaced data", async () => {
+    const { world, h2, restore, undo, starts, disk, definition } = await setUp({
+      runs: '2',
+      spec: { releaseCommand: ['migrate'], afterCommand: ['clean'] },
+    });
+    const { phase, replaced } = await restore();
+    expect([phase, h2.jobs.size, (await definition())?.secrets]).toEqual(['restored', 0, undefined]);
+    expect(await world.control.show('shop')).toMatchObject({
+      ...on('h2'),
+      release: { version: '1' },
+      restore: { awaitsResume: false },
+    });
+    expect((await undo()).phase).toBe('restored');
+    expect(starts).toEqual(['1 on saved', '2 on live']);
+    await expect(undo()).rejects.toThrow('no restore to undo');
+    expect(disk.asides.size).toBe(1);
+    expect(await world.control.snapshots({ ...shop, action: 'discard' })).toEqual({ paths: [replaced] });
+    expect([disk.asides.size, disk.data]).toEqual([0, 'live']);
+  });
+
+  it.each(running)('excludes deployments while %s, and the next leader finishes it', async (phase) => {
+    const { world, begin, until, starts } = await setUp({ runs: '2' });
+    const { id } = await begin();
+    await until(phase);
+    expect((await world.plan({ action: 'restart' })).refusals).toMatchObject([{ code: 'update-running' }]);
+    await expect(begin()).rejects.toThrow('ann is restoring');
+    world.elect('h3', 2);
+    expect((await begin(id)).id).toBe(id);
+    expect([(await until()).phase, starts]).toEqual(['restored', ['1 on saved']]);
+  });
+
+  it('refuses a deployment that was planned before it began', async () => {
+    const { world, h2, begin } = await setUp({ runs: '2' });
+    const { commands } = h2;
+    h2.commands = (service) => ({
+      ...commands(service),
+      async facts(request) {
+        h2.commands = commands;
+        await begin();
+        return commands(service).facts(request);
+      },
+    });
+    await expect(world.deploy('3', on('h2'))).rejects.toThrow('ann is restoring');
+  });
+
+  it('blocks nothing and starts no other release after a failed health check, and swaps back in turn', async () => {
+    const { world, h2, restore, undo, starts } = await setUp({ runs: '2' });
+    h2.broken.add('1');
+    expect(await restore()).toMatchObject({ phase: 'unhealthy', next: expect.stringContaining('restore shop --undo') });
+    await world.clock.pass(15_000);
+    expect(await world.deployments.journalOf('shop').quarantined()).toEqual([]);
+    await restore();
+    expect((await undo()).next).toContain('--undo');
+    expect((await undo()).phase).toBe('restored');
+    expect([...new Set(starts)]).toEqual(['1 on saved', '2 on live']);
+  });
+
+  it.each([
+    ['a failed download', { fetch: [failed] }, []],
+    ['three interrupted downloads', { fetch: [unknown, unknown, unknown] }, []],
+    ['a refused swap', { swap: [new ClusterError('disk', 'full'), new ClusterError('disk', 'full')] }, ['2 on live']],
+    ['a swap that fails after its exchange', { swap: [failed] }, ['2 on live']],
+  ])('runs on its old data after %s', async (_, given, started) => {
+    const { world, restore, faults, disk, starts } = await setUp({ runs: '2' });
+    Object.assign(faults, given);
+    expect((await restore()).phase).toBe('failed');
+    expect([world.runs(), disk.data, disk.asides.size, starts]).toEqual(['absent 2 absent', 'live', 0, started]);
+  });
+
+  it('repeats a download and a swap that a power cut has interrupted', async () => {
+    const { restore, faults, disk, starts } = await setUp({ runs: '2' });
+    Object.assign(faults, { fetch: [unknown], swap: [unknown] });
+    expect([(await restore()).phase, starts]).toEqual(['restored', ['1 on saved']]);
+    expect([...disk.asides.values()]).toMatchObject([{ data: 'live' }]);
+  });
+
+  it('stops nothing if the release could not start', async () => {
+    const { begin, until, block, release, h2 } = await setUp({ runs: '2' });
+    await begin();
+    await block(release);
+    expect([(await until()).phase, h2.stops]).toEqual(['failed', []]);
+  });
+
+  it('keeps running if an undo finds that the replaced data is gone', async () => {
+    const { world, restore, undo, faults } = await setUp({ runs: '2' });
+    await restore();
+    faults.swap = [failed, failed];
+    expect([(await undo()).phase, world.runs()]).toEqual(['failed', 'absent 1 absent']);
+  });
+
+  it('can be cancelled during the download', async () => {
+    const { world, begin, undo, disk, h2 } = await setUp({ runs: '2' });
+    await begin();
+    await world.clock.pass(1_000);
+    expect(await undo()).toMatchObject({ phase: 'failed', why: 'ann cancelled it' });
+    await world.clock.pass(10_000);
+    expect([disk.data, disk.asides.size, h2.stops]).toEqual(['live', 0, []]);
+  });
+
+  it('gives up on a host that stays silent during the swap, and can be undone later', async () => {
+    const { h2, begin, until, undo, starts } = await setUp({ runs: '2' });
+    await begin();
+    await until('swapping');
+    h2.online = false;
+    expect((await until(undefined, 30_000)).why).toContain('has not confirmed the swap');
+    h2.online = true;
+    expect([(await undo()).phase, starts]).toEqual(['restored', ['2 on live']]);
+  });
+
+  it('is not continued from the backup of a recovered store', async () => {
+    const { world, begin, until, disk } = await setUp({ runs: '2' });
+    await begin();
+    await world.clock.pass(1_000);
+    const epoch = 2 ** 40;
+    expect(generationOfEpoch(epoch)).toBeGreaterThan(0);
+    world.elect('h1', epoch);
+    expect((await until()).why).toContain('recovered');
+    expect([disk.data, disk.asides.size]).toEqual(['live', 1]);
+  });
+
+  it('keeps the release of the other hosts', async () => {
+    const { world, restore, starts } = await setUp({ runs: '2', hosts: on('h2', 'h3') });
+    expect([(await restore()).phase, starts, world.runs()]).toEqual(['restored', ['2 on saved'], 'absent 2 2']);
+  });
+});
+
+describe('a restore on a new cluster', () => {
+  const job = { at: '* * * * *', run: ['job'], timeoutMs: 1_000 };
+  const spec: Partial<ServiceSpec> = {
+    v: 2,
+    domain: ['shop.localhost'],
+    data: ['db'],
+    processes: { mail: processSpec() },
+    schedule: { bill: job, paused: job },
+  };
+
+  it('brings the settings back, and holds workers and schedules until the user resumes them', async () => {
+    const { world, h2, contents, plan, restore, definition } = await setUp({ spec });
+    Object.assign(contents.settings, { blocked: ['f'.repeat(64)], pausedSchedules: ['paused'] });
+    expect((await plan()).notes.join()).toContain('`hosts: [h2]`');
+    expect((await restore()).phase).toBe('restored');
+    expect(await definition()).toMatchObject({
+      ...on('h2'),
+      dataOn: ['h2'],
+      domains: spec.domain,
+      snapshots: { at: '0 3 * * *' },
+    });
+    expect(h2.instance('shop').secrets.committed).toBe((await definition())?.secrets?.revision);
+    expect(await world.deployments.journalOf('shop').quarantined()).toHaveLength(1);
+    const aMinuteLater = async () => {
+      await world.clock.pass(60_000);
+      return [h2.node('h2').services?.shop?.processes?.map(({ name }) => name), h2.runs.size];
+    };
+    expect(await aMinuteLater()).toEqual([['web'], 0]);
+    expect((await world.control.show('shop')).notes?.join()).toContain('snapshots resume shop');
+    await world.control.snapshots({ ...shop, action: 'resume' });
+    expect(await aMinuteLater()).toEqual([['web', 'mail'], 1]);
+  });
+
+  it.each(['fetching', 'swapping', 'starting'] as const)('survives a change of leader while %s', async (phase) => {
+    const { world, begin, until, starts } = await setUp();
+    await begin();
+    await until(phase);
+    world.elect('h3', 2);
+    expect([(await until()).phase, starts]).toEqual(['restored', ['1 on saved']]);
+  });
+
+  it('keeps data, secrets and the minimum version for a rebuild, which goes to that host', async () => {
+    const { world, h2, contents, restore, definition } = await setUp({ spec });
+    contents.settings.floor = '2.0.0';
+    expect(await restore()).toMatchObject({ phase: 'needs-rebuild', next: expect.stringContaining('--rebuild') });
+    await world.clock.pass(30_000);
+    expect([world.calls.includes('remove h2'), (await definition())?.floor]).toEqual([false, '2.0.0']);
+    expect((await world.plan(world.upload('2.0.0', on('gone')))).refusals[0]?.next).toContain('`hosts: [h2]`');
+    await world.deploy('2.0.0', spec);
+    expect(world.runs()).toBe('absent 2.0.0 absent');
+    expect(h2.node('h2').services?.shop).toMatchObject({ secrets: expect.any(String), processes: [{ name: 'web' }] });
+  });
+});
+
+describe('the plan of a restore', () => {
+  const debian12 = { arch: 'x64', python: '3.11.2', libc: '2.36' };
+  const debian13 = { arch: 'x64', python: '3.13.5', libc: '2.41' };
+  it.each([
+    ['a binary on a newer Debian', debian12, debian13, false, true],
+    ['a virtualenv with a patched Python', debian13, { ...debian13, python: '3.13.9' }, true, true],
+    ['a virtualenv with another Python', debian12, debian13, true, false],
+    ['a virtualenv on the same bare system', debian13, { arch: 'x64', libc: '2.41' }, true, true],
+    ['a virtualenv on another bare system', debian12, { arch: 'x64', libc: '2.41' }, true, false],
+    ['a build on an older libc', debian13, debian12, false, false],
+    ['a build on another architecture', debian13, { ...debian13, arch: 'arm64' }, false, false],
+  ])('judges %s', async (_, before, platform, virtualenv, fits) => {
+    const { h2, contents, plan } = await setUp({ spec: { v: 2, built: { arch: 'x64' }, packages: ['python3-venv'] } });
+    Object.assign(contents, { platform: before, release: { ...contents.release, ...(virtualenv && { virtualenv }) } });
+    h2.info = { platform };
+    expect((await plan()).release !== null).toBe(fits);
+  });
+
+  it('never names a blocked release', async () => {
+    const { plan, block, release, definition } = await setUp({ runs: '2' });
+    await block(release);
+    expect((await plan()).release).toMatchObject({ version: '2', from: 'cluster' });
+    await block((await definition())?.current ?? '');
+    expect((await plan()).release).toBeNull();
+  });
+
+  it('refuses too little space, missing packages and a taken domain', async () => {
+    const domain = ['shop.localhost'];
+    const { world, h2, disk, plan, begin, definition } = await setUp({ spec: { v: 2, domain, packages: ['git'] } });
+    await world.deploy('1', { name: 'blog', v: 2, domain, ...on('h1') });
+    h2.uninstalled.add('git');
+    disk.spareBytes = 9;
+    expect(await plan()).toMatchObject({
+      missingPackages: ['git'],
+      refusals: [{ code: 'disk' }, { code: 'missing-packages' }, { code: 'domain' }],
+    });
+    await expect(begin()).rejects.toMatchObject({ code: 'refused' });
+    expect(await definition()).toBeNull();
+  });
+
+  it("takes the host's newest snapshot, and lets the user pick among other hosts", () => {
+    const choose = (...all: SnapshotInfo[]) =>
+      chooseSnapshot(all, { service: 'shop', cluster: 'new', nodeId: 'h2' }).id[0];
+    expect(choose(info('a'), info('b', 'new', 'h2'))).toBe('b');
+    expect(choose(info('a'), info('b'), info('c', 'older'))).toBe('a');
+    expect(() => choose(info('a'), info('b', 'drill'), info('c'))).toThrow('several hosts');
+    expect(() => choose(info('a'), info('b', 'old', 'other'))).toThrow('several hosts');
+    expect(() => choose()).toThrow('no complete snapshot');
+  });
+});
