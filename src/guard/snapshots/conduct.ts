@@ -1,8 +1,8 @@
 /** Runs one task whose mark exists: waits for its turn, watches its time and the disk, cleans up, and records its end. */
-import { mkdirSync } from 'node:fs';
+import { existsSync, mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { errno } from '../../base/files.ts';
-import { tryLock, unlockInBackground } from '../../base/lock.ts';
+import { lockHolder, tryLock, unlockInBackground } from '../../base/lock.ts';
 import { ClusterError } from '../../errors.ts';
 import type { SnapshotTask, TaskProgress, TaskStatus } from '../../ports/snapshots.ts';
 import { readDiskSpace } from '../../release/disk-space.ts';
@@ -15,6 +15,7 @@ import { type Conductor, lackOfSpace, runTask } from './tasks.ts';
 
 const watchMs = 500;
 const turnMs = 100;
+const lockOf = (deps: ConductorDeps): string => join(runDirOf(deps), 'snapshots.lock');
 
 /** `minutes` includes the wait for other tasks. `writes` says that the task can fill the disk. */
 const rules: Record<SnapshotTask['does'], { minutes: number; isShared?: true; writes?: true }> = {
@@ -60,6 +61,8 @@ export async function conductTask(deps: ConductorDeps, { id, task }: SnapshotPla
   let status: TaskStatus;
   try {
     mkdirSync(deps.store, { recursive: true, mode: 0o700 });
+    // Otherwise the remains of a download could make the plan of the next restore refuse it for lack of space.
+    if (isShared && existsSync(run.work) && lockHolder(lockOf(run)) === null) await inTurn(run, async () => {});
     const work = async () =>
       writes ? watching(run, await createDiskWatch(run, over), () => runTask(run, task)) : runTask(run, task);
     status = { state: 'succeeded', result: await watching(run, report, isShared ? work : () => inTurn(run, work)) };
@@ -100,7 +103,7 @@ async function inTurn<T>(run: Conductor, work: () => Promise<T>): Promise<T> {
   const cleanUp = (): Promise<void> => deleteTrees([run.metaDir, run.work]);
   for (;;) {
     run.signal.throwIfAborted();
-    const lock = tryLock(join(runDirOf(run), 'snapshots.lock'), `task ${run.id}`);
+    const lock = tryLock(lockOf(run), `task ${run.id}`);
     if (lock.held)
       return cleanUp()
         .then(work)

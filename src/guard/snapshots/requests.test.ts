@@ -63,6 +63,14 @@ it('a save protects its release, lets only lists pass, and cleans up before and 
   expect(existsSync(work)).toBe(false);
 });
 
+it('the plan of a restore first frees the space of a download that a power cut has ended', async () => {
+  const host = await withTasks();
+  writeFiles(join(host.conductor.store, 'work'), { leftover: '' });
+  await host.begin({ ...host.order, does: 'describe', snapshot: host.v1 });
+  await expect.poll(host.steps).toEqual(['read']);
+  expect(readdirSync(host.conductor.store)).toEqual([]);
+});
+
 it('a task ends at its time limit', async () => {
   const host = await withTasks();
   let nowMs = 0;
@@ -70,10 +78,11 @@ it('a task ends at its time limit', async () => {
   await expect(host.perform({ ...host.order, does: 'list' })).rejects.toThrow('timed out after 10 minutes');
 });
 
-it("the failure of a task does not quote the repository's password", async () => {
+it("the failure of a task quotes neither the repository's password nor the environment file", async () => {
   const host = await withTasks();
-  host.step.mockRejectedValue(new Error('refused swordfish'));
-  await expect(host.perform({ ...host.order, does: 'list' })).rejects.toThrow('refused ***');
+  host.step.mockRejectedValue(new Error('refused swordfish and mysql://secret'));
+  writeFiles(host.conductor.state, { '../shop.env': 'URL=mysql://secret' });
+  await expect(host.perform(host.save)).rejects.toThrow('refused *** and ***');
 });
 
 it('a swap leaves the data of a running service alone, and confirms what it has', async () => {

@@ -159,7 +159,8 @@ async function save(run: Conductor, task: Task<'save'>): Promise<TaskResults['sa
   writeMark(run, run.id, { release: hash });
   const secrets = openRevision(run, readRevisions(base).committed);
   const variables = readEnvFile(envFile).values;
-  run.hide(Object.values(secrets));
+  // Short values of the file are settings, and masking them would garble the texts.
+  run.hide([...Object.values(secrets), ...Object.values(variables).filter(({ length }) => length >= 8)]);
   const dir = releasePath(base, hash);
   const spec = readSpec(dir);
   const files = spec && (await loadList(base, hash));
