@@ -91,6 +91,10 @@ export async function planDeployment(
 function explainOlderLeader({ service, options }: DeployRequest, thrown: unknown): never {
   const { code, detail } = asClusterError(thrown);
   if (code !== 'usage' || !detail.seen?.startsWith('options: ')) throw thrown;
+  if (options?.skipSnapshot) {
+    const message = "the leader's release takes no snapshots, so it has no --skip-snapshot; nothing was changed";
+    throw new ClusterError('refused', message, { wanted: '0.6.0 or newer', next: 'leave out --skip-snapshot' }, thrown);
+  }
   if (options?.canaryShare || options?.ignoreErrors) {
     const flag = options.canaryShare ? '--canary-share' : '--ignore-errors';
     const message = `the leader's release does not count requests, so it has no ${flag}; nothing was changed`;

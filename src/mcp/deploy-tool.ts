@@ -39,7 +39,7 @@ export function runDeployment(call: ToolCall, action: Action, input: Input): Pro
     const { target, planHash } = planned.plan;
     const { canary, canarySeconds, canaryShare, ignoreErrors, onFailure, again, answer, process } = input;
     const options = { canary, canarySeconds, canaryShare, ignoreErrors, onFailure, again, answer, process };
-    const { acceptDowntime, membersChanged } = input;
+    const { acceptDowntime, membersChanged, skipSnapshot } = input;
     // Name the release by its hash, so that the second call deploys the reviewed files and uploads nothing.
     const confirmed = {
       service,
@@ -47,6 +47,7 @@ export function runDeployment(call: ToolCall, action: Action, input: Input): Pro
       ...options,
       acceptDowntime,
       membersChanged,
+      skipSnapshot,
       plan: planHash,
     };
     return {
@@ -69,6 +70,7 @@ function optionsOf(input: Input): DeployOptions {
     ...(ignoreErrors ? { ignoreErrors } : {}),
     ...(input.acceptDowntime ? { acceptDowntime: true } : {}),
     ...(input.membersChanged ? { membersChanged: true } : {}),
+    ...(input.skipSnapshot ? { skipSnapshot: true } : {}),
     ...(onFailure ? { onFailure } : {}),
     ...(again ? { again } : {}),
     ...(answer ? { answer } : {}),

@@ -65,6 +65,10 @@ export const deployInput = z.strictObject({
     .describe(
       'true: failed requests never roll the release back. Only if the user says that it must stay. Default false',
     ),
+  skipSnapshot: z
+    .boolean()
+    .optional()
+    .describe('true: no snapshot before the releaseCommand. Only if the user says so'),
   membersChanged: z
     .boolean()
     .optional()

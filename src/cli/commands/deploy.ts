@@ -9,6 +9,7 @@
  *
  * The header of ../../deploy/deployments.ts continues on the leader.
  */
+
 import { Option } from 'commander';
 import { type Context, printLines, printRemark, wantsColor } from '../../client/context.ts';
 import { clean, paintAll, span } from '../../client/render/text.ts';
@@ -23,6 +24,7 @@ import {
   answerHelp,
   type ChangeOptions,
   manifestHelp,
+  skipSnapshotHelp,
   versionHelp,
   withChangeFlags,
   withRolloutFlags,
@@ -59,6 +61,7 @@ export const register: Register = (program) => {
     .addOption(new Option('--format <number>', formatHelp).choices(['1']))
     .addOption(new Option('--rebuild', rebuildHelp).conflicts('plan'))
     .option('--domain <names>', 'the domain for a proposed manifest (default: ask on a terminal, or none)')
+    .option('--skip-snapshot', skipSnapshotHelp)
     .option('--members-changed', membersChangedHelp)
     .option('--answer <done|again>', `after a releaseCommand with an unknown result: ${answerHelp} (default: refuse)`);
   withChangeFlags(

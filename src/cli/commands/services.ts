@@ -1,4 +1,5 @@
 /** `claudecluster services …` */
+
 import { checkServiceName } from '../../base/service-names.ts';
 import { type Context, type GlobalOptions, printRemark, printResult, withSession } from '../../client/context.ts';
 import type { ExitCode } from '../../client/exit-codes.ts';
@@ -14,6 +15,7 @@ import { changeNamedService, changeService } from '../services/change.ts';
 import {
   answerHelp,
   type ChangeOptions,
+  skipSnapshotHelp,
   withChangeFlags,
   withRolloutFlags,
   withTrafficFlags,
@@ -49,6 +51,7 @@ export const register: Register = (program) => {
   )
     .description('continue after a releaseCommand whose result is unknown')
     .argument('<done|again>', answerHelp)
+    .option('--skip-snapshot', skipSnapshotHelp)
     .runs(onService(answer));
   registerApproval(services);
   withChangeFlags(

@@ -15,6 +15,7 @@ export interface ChangeOptions extends RolloutOptions {
   ignoreErrors?: boolean;
   acceptDowntime?: boolean;
   membersChanged?: boolean;
+  skipSnapshot?: boolean;
   answer?: string;
   keepData?: boolean;
   acceptOld?: boolean;
@@ -98,6 +99,7 @@ export function deployOptionsOf(given: ChangeOptions): DeployOptions {
     ...(given.ignoreErrors ? { ignoreErrors: true } : {}),
     ...(given.acceptDowntime ? { acceptDowntime: true } : {}),
     ...(given.membersChanged ? { membersChanged: true } : {}),
+    ...(given.skipSnapshot ? { skipSnapshot: true } : {}),
     ...(again ? { again } : {}),
     ...(answer ? { answer } : {}),
     ...(keepData ? { keepData } : {}),
@@ -106,6 +108,7 @@ export function deployOptionsOf(given: ChangeOptions): DeployOptions {
   };
 }
 
+export const skipSnapshotHelp = 'run the releaseCommand without a snapshot (default: take one first, if they are on)';
 export const answerHelp = '`done` if the command completed, or `again` to run it once more';
 export const manifestHelp = 'use this manifest, for example for a build directory (default: claudecluster.yaml in DIR)';
 

@@ -1,6 +1,7 @@
 /** Renders the plan of a deployment: one sentence, then its warnings and refusals. */
 
 import { jobAt } from '../../deploy/model/jobs.ts';
+import { nameSome } from '../../deploy/model/task-rules.ts';
 import type { DeployOptions, DeployPlan, PlannedHost } from '../../deploy/service-api.ts';
 import { webProcess } from '../../ports/services.ts';
 import { formatBytes } from '../duration.ts';
@@ -95,6 +96,7 @@ function stepLines(plan: DeployPlan, { canary, canaryMs, canaryShare }: DeployOp
   const [firstJob, lastJob] = [jobAt('before-hosts', jobs), jobAt('after-hosts', jobs)];
   const texts: string[] = [];
   if (firstJob) texts.push(`${firstJob} runs once, before the first host changes.`);
+  if (plan.snapshotHosts) texts.push(`A snapshot is taken on ${nameSome(plan.snapshotHosts)} before it.`);
   const until = canaryMs ? `after ${secondsText(canaryMs)}` : 'when you resume';
   if (canaryShare && first)
     texts.push(

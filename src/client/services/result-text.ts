@@ -13,7 +13,7 @@ import { minuteOf } from '../render/report.ts';
 import { type Line, line, short, span } from '../render/text.ts';
 import { durationMs } from '../report.ts';
 import { errorLine, isErrorLine, plainOutput } from './error-line.ts';
-import { jobStateLine, outputLines, schemaNote } from './job-text.ts';
+import { jobStateLine, outputLines, restoreLines, schemaNote, snapshotsBefore } from './job-text.ts';
 import { noteLine } from './plan-text.ts';
 import { shareLines, trialLines } from './requests-text.ts';
 import { deployReportOf, droppedHosts } from './result.ts';
@@ -39,6 +39,7 @@ export function deployResultLines(record: UpdateRecord, options: ResultOptions =
   const jobLinesAt = (moment: JobMoment): Line[] =>
     jobs.flatMap((job) => (runsAt(moment, job.kind) ? jobLines(job, width) : []));
   return [
+    ...(jobs.some(({ kind }) => runsAt('before-hosts', kind)) ? snapshotLines(record, width) : []),
     ...jobLinesAt('before-hosts'),
     ...(options.withStart === false ? [] : startLines(record, width)),
     ...taskLines(record, tasks, width),
@@ -49,6 +50,11 @@ export function deployResultLines(record: UpdateRecord, options: ResultOptions =
     ...summaryLines(record, now, commandMs, options.buildMs),
   ];
 }
+
+export const snapshotLines = (record: UpdateRecord, width: number): Line[] =>
+  snapshotsBefore(record).map(({ nodeId, id }) =>
+    labelled(nodeId, width, [span('✓ ', 'good'), span(`snapshot ${id} saved`)]),
+  );
 
 function jobLines(job: RecordedJob, width: number): Line[] {
   const output = outputLines(job.lines, job.lineCount - job.lines.length);
@@ -268,6 +274,10 @@ function summaryLines(record: UpdateRecord, now: ServiceView | null, commandMs: 
     );
   const schema = schemaNote(record);
   if (schema !== null) rows.push(noteLine(schema));
+  rows.push(...restoreLines(record));
+  const keptIn = record.deployment?.snapshotsKeptIn;
+  if (keptIn && outcome === 'committed')
+    rows.push(line(`Its snapshots stay in ${keptIn}, and its restore file opens them.`));
   return operatorMust === null ? rows : [...rows, [span('Action required: ', 'bad'), span(operatorMust)]];
 }
 

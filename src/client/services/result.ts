@@ -20,6 +20,7 @@ export interface BuildReport {
 export interface DeployReport
   extends UpdateReport,
     Pick<Deployment, 'jobs' | 'migratedBy' | 'urls' | 'ignoreErrors' | 'canaryShare' | 'canaryRequests'>,
+    Pick<Deployment, 'snapshots' | 'snapshotsKeptIn'>,
     Pick<ShownPlan, 'unchanged'> {
   /** Null if the manifest could not be read. */
   service: string | null;
@@ -53,6 +54,8 @@ export function deployReportOf(record: UpdateRecord, pushedBytes: number, elapse
     ...(deployment?.jobs ? { jobs: deployment.jobs } : {}),
     ...(deployment?.urls ? { urls: deployment.urls } : {}),
     ...(deployment?.migratedBy ? { migratedBy: deployment.migratedBy } : {}),
+    ...(deployment?.snapshots && { snapshots: deployment.snapshots }),
+    ...(deployment?.snapshotsKeptIn && { snapshotsKeptIn: deployment.snapshotsKeptIn }),
     ...(requests && {
       requests: { ...requests, tooFew: hadTooFew(record), ...(findLostPages(record) && { more4xx: true }) },
     }),

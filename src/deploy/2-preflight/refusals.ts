@@ -19,6 +19,7 @@ import { refuseQuorum } from '../quorum/preflight.ts';
 import { refuseOldSecrets } from '../secrets/recovered.ts';
 import type { PlannedHost } from '../service-api.ts';
 import { refuseSnapshotFields } from '../snapshots/manifest-rule.ts';
+import { refuseWithSnapshots } from '../snapshots/plan-migration.ts';
 import { watchedUntil } from '../watch/state.ts';
 import { hostsLine } from './data-notes.ts';
 import { packageAdvice, refuseFormat } from './format.ts';
@@ -82,6 +83,7 @@ export function refuseDeployment(input: DeployInput, order: PlannedHost[]): Refu
     ...refuseOldSecrets(input),
     ...refuseDomains(input),
     ...refuseSnapshotFields(input),
+    ...refuseWithSnapshots(input),
     ...refuseShare(input, order),
   ];
   if (first.length > 0 || request.action === 'remove') return first;

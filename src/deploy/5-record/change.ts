@@ -21,12 +21,14 @@ import {
 import { isBackOnOldRelease, isRevertible, retires } from '../model/task-rules.ts';
 import { handOverOf } from '../quorum/gate.ts';
 import { noteHandOver } from '../quorum/hand-over.ts';
+import { recordSnapshots } from '../snapshots/plan-migration.ts';
 import { notStarted, recordJob } from './change-job.ts';
 
 export const deploymentChangeRules: ChangeRules<DeploymentRecord, ServiceObservation, DeploymentStep> = {
   words: deploymentWords,
   stepWaitReason: deploymentStepWaitReason,
   beforeStep(record, step, observation) {
+    if (step.kind === 'snapshot') return recordSnapshots(record, step);
     if (step.kind === 'floor') return withoutEvents(beforeFloor(record, step));
     if (step.kind === 'overlap' && step.failure !== undefined)
       return record.state === 'running' ? stopFor(record, step.failure) : withoutEvents(record);
@@ -36,6 +38,8 @@ export const deploymentChangeRules: ChangeRules<DeploymentRecord, ServiceObserva
     return recordJob(record, step, step.does === 'record' ? step.status : notStarted);
   },
   afterStep(record, step, outcome, durations) {
+    if (step.kind === 'snapshot' && outcome.kind === 'refused')
+      return record.state === 'running' ? stopFor(record, outcome.failure) : withoutEvents(record);
     if (step.kind === 'floor') return afterFloor(record, step);
     if (step.kind === 'job' && outcome.kind === 'refused')
       return recordJob(record, step, { ...notStarted, state: 'failed', why: `not started: ${outcome.failure.seen}` });

@@ -74,6 +74,7 @@ export function createServiceJournal(
     if (record.deployment.action === 'secrets' || next.removedAt !== null)
       ops.push(...(await pruneSecretsOps(store, name, [next.secrets?.revision ?? ''])));
     if (next.removedAt !== null && record.kind === 'update') ops.push({ remove: keys.builds(name) });
+    if (definition?.snapshots && !next.snapshots) ops.push({ removeAll: keys.snapshotsOf(name) });
     // Every blocked release has failed without the new secrets, which may be all that it lacked.
     const hasNewSecrets = record.deployment.action === 'secrets' && record.outcome === 'committed';
     if (next.removedAt !== null || hasNewSecrets) ops.push({ removeAll: own.quarantine });

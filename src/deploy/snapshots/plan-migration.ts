@@ -28,7 +28,7 @@ export function plannedSnapshots(
 ): Pick<DeployPlan, 'snapshotHosts'> {
   if (!definition?.snapshots || !jobs.includes(migration) || request.options?.skipSnapshot) return {};
   const entitled = new Set(members.filter((node) => isEntitled(definition, node)).map(({ nodeId }) => nodeId));
-  const withData = new Set(definition.dataOn);
+  const withData = new Set([...(definition.dataOn ?? []), definition.restore?.latest.nodeId]);
   const snapshotHosts = order
     .filter(({ nodeId, state, from }) => state !== 'offline' && entitled.has(nodeId) && (from || withData.has(nodeId)))
     .map(({ nodeId }) => nodeId);

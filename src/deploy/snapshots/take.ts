@@ -80,7 +80,7 @@ async function composeOrder(
   if (reason === 'test') return { ...order, does: 'test' };
   // Pruning locks the repository and takes long, so nobody waits for it. A pipeline must not cause it either.
   const prunes = reason === 'schedule' && !awaitsResume(definition);
-  const prune = !prunes ? 'none' : 'own';
+  const prune = !prunes ? 'none' : definition.restore?.takesOver ? 'all' : 'own';
   const { platform = { arch: '' } } = host.node;
   return { ...order, does: 'save', reason, prune, platform, settings: await readSettings(deps, definition) };
 }

@@ -30,6 +30,7 @@ import { nameSome } from '../model/task-rules.ts';
 import { viewSchedules } from '../schedules/views.ts';
 import type { InstanceView, ServiceDetail, ServiceReleaseRow, ServiceView } from '../service-api.ts';
 import { awaitsResume, isRestoring, restoreNotes } from '../snapshots/restore/state.ts';
+import { viewSnapshots } from '../snapshots/views.ts';
 import { watchedUntil } from '../watch/state.ts';
 import { whyNoRollback } from '../watch/watcher.ts';
 import { viewMembers } from './quorum-view.ts';
@@ -37,14 +38,16 @@ import { viewMembers } from './quorum-view.ts';
 export async function listServices(deps: GatherDeps): Promise<ServiceView[]> {
   const definitions = (await deps.definitions()).filter(({ removedAt }) => removedAt === null);
   const members = definitions.length === 0 ? [] : await readMembers(deps);
-  const [assignments, schedules] = await Promise.all([
+  const [assignments, schedules, snapshots] = await Promise.all([
     readAssignments(deps, definitions),
     viewSchedules(deps, definitions),
+    viewSnapshots(deps, definitions, members),
   ]);
   return Promise.all(
     definitions.map(async (one, at) => ({
       ...viewOf(one, members, one.running === null ? null : await deps.journalOf(one.name).current(), assignments),
       ...schedules[at],
+      ...snapshots[at],
     })),
   );
 }
@@ -77,6 +80,7 @@ export async function showService(deps: GatherDeps, definition: Definition): Pro
   const view = {
     ...viewOf(definition, members, running, assignments),
     ...(await viewSchedules(deps, [definition]))[0],
+    ...(await viewSnapshots(deps, [definition], members))[0],
   };
   const buildHosts = [...new Set((await readBuilds(deps.store, name)).builds.tickets.map(({ nodeId }) => nodeId))];
   return {

@@ -1,0 +1,314 @@
+import { describe, expect, it } from 'vitest';
+import { intercept, runningShop, type World } from '../../../test/support/fake-services.ts';
+import { keys } from '../../base/store-keys.ts';
+import { paint } from '../../client/render/text.ts';
+import { deployPlanLines } from '../../client/services/plan-text.ts';
+import { deployResultLines } from '../../client/services/result-text.ts';
+import type { UpdateRecord } from '../../cluster/update/record.ts';
+import { ClusterError } from '../../errors.ts';
+import type { ServiceSpec } from '../../ports/services.ts';
+import type { SnapshotTask, TaskStatus } from '../../ports/snapshots.ts';
+import { readSnapshots } from '../notifications/snapshots.ts';
+import type { SnapshotCalls } from './api.ts';
+import { defaultTimeOf, hourMs } from './due.ts';
+import { describeSnapshotRequest } from './requests.ts';
+
+const shop = { service: 'shop', by: 'ann' };
+const repository = 's3:https://s3.example.com/shop';
+const id = 'ab'.repeat(8);
+const on = (...names: string[]): Partial<ServiceSpec> => ({ hosts: { names, roles: [] } });
+const failed: TaskStatus = { state: 'failed', why: 'the bucket is full', next: 'raise its quota' };
+const running: TaskStatus = { state: 'running' };
+
+function succeed(task: SnapshotTask): TaskStatus {
+  const nodeId = 'nodeId' in task ? task.nodeId : '';
+  const snapshot = {
+    id: nodeId.replace('h', 'a').repeat(32),
+    at: '2026-01-01T00:00:00Z',
+    cluster: '',
+    nodeId,
+    reason: 'manual',
+    version: '1',
+    bytes: 1,
+  } as const;
+  const results = {
+    open: { created: true },
+    list: { snapshots: [snapshot] },
+    save: { snapshot, notes: [] },
+    test: { snapshot, started: true, why: '' },
+  };
+  return { state: 'succeeded', result: results[task.does as keyof typeof results] };
+}
+
+/** Only the first recipient gets a key. */
+async function accessFor(world: World, to = repository) {
+  const [{ publicKey = '' } = {}] = await world.control.recipients('shop');
+  return { repository: to, keys: { name: 'keys', box: 'b'.repeat(64), keys: { [publicKey]: 'k'.repeat(107) } } };
+}
+
+const setUp = async (world: World, more: SnapshotCalls['setup']['request'] & { service?: string } = {}) =>
+  world.control.snapshots({ action: 'setup', ...shop, access: await accessFor(world), at: '0 3 * * *', ...more });
+
+async function shopOn(spec: Partial<ServiceSpec> = {}): Promise<World> {
+  const world = await runningShop(spec);
+  for (const host of world.hosts.values()) host.answer = succeed;
+  return world;
+}
+
+async function withSnapshots(spec: Partial<ServiceSpec> = {}): Promise<World> {
+  const world = await shopOn(spec);
+  await setUp(world);
+  await world.clock.pass(4_000);
+  world.host('h1').tasks.clear();
+  return world;
+}
+
+/** Moves the wall clock, and lets the scheduler make some rounds. */
+async function later({ clock }: World, hours: number): Promise<void> {
+  const { wallIso } = clock;
+  clock.wallIso = () => new Date(Date.parse(wallIso()) + hours * hourMs).toISOString();
+  await clock.pass(24_000);
+}
+
+const tasksOf = (world: World): string =>
+  [...world.hosts]
+    .flatMap(([nodeId, { tasks }]) =>
+      [...tasks.values()].map(({ task }) => `${nodeId} ${task.does === 'save' ? task.reason : task.does}`),
+    )
+    .join(', ');
+const hostsOf = async (world: World) => (await world.control.show('shop')).snapshots?.hosts;
+const textOf = (record: UpdateRecord): string =>
+  deployResultLines(record)
+    .map((row) => paint(row, false))
+    .join('\n');
+
+describe('the setup of snapshots', () => {
+  it('stores nothing until a host has opened the repository, and shows no keys', async () => {
+    const world = await shopOn({ data: ['uploads'] });
+    world.host('h1').answer = () => failed;
+    await expect(setUp(world)).rejects.toMatchObject({ message: failed.why, detail: { next: failed.next } });
+    expect(await world.control.list()).toMatchObject([{ lacksSnapshots: true }]);
+    world.host('h1').answer = succeed;
+    expect(await setUp(world, { keep: { daily: 2 } })).toMatchObject({ created: true, keep: { daily: 2, weekly: 4 } });
+    expect(JSON.stringify(await world.control.list())).not.toMatch(/bbbbbbbb|kkkk|lacksSnapshots/);
+  });
+
+  it('refuses a wrong time, an empty retention, and an older voter or package', async () => {
+    const world = await shopOn(on('h1'));
+    await expect(setUp(world, { at: '61 * * * *' })).rejects.toThrow('invalid time');
+    await expect(setUp(world, { keep: { daily: 0, weekly: 0, monthly: 0 } })).rejects.toThrow('keep no');
+    world.host('h1').info = { lastContract: 3 };
+    await expect(setUp(world)).rejects.toThrow('the package on h1 is too old for snapshots');
+    world.host('h2').info = { protocol: { min: 1, max: 4 } };
+    await expect(setUp(world)).rejects.toThrow('claudecluster on h2 is too old for snapshots');
+    expect(tasksOf(world)).toBe('');
+  });
+
+  it('refuses an adopted unit, and a later release with quorum', async () => {
+    const world = await withSnapshots();
+    const plan = await world.plan(world.upload('2', { ...on('h1', 'h2', 'h3'), quorum: { status: ['status'] } }));
+    expect(plan.refusals).toMatchObject([{ code: 'snapshots', next: expect.stringContaining('snapshots off shop') }]);
+    const definition = JSON.parse((await world.memory.store.get(keys.definition('shop')))?.value ?? '');
+    const adopted = [{ nodeId: 'h1', unit: 'shop.service', original: '', asRoot: false }];
+    world.memory.put(keys.definition('shop'), JSON.stringify({ ...definition, adopted }));
+    await expect(world.control.snapshots({ action: 'setup', ...shop })).rejects.toThrow('adopted unit');
+  });
+
+  it('creates and lists a directory on every host', async () => {
+    const world = await shopOn();
+    await setUp(world, { access: await accessFor(world, '/mnt/shop') });
+    expect(tasksOf(world)).toBe('h1 open, h2 open, h3 open');
+    expect((await world.control.snapshots({ action: 'list', ...shop })).snapshots).toHaveLength(3);
+  });
+
+  it('keeps the results for new settings, but not for another repository', async () => {
+    const world = await withSnapshots(on('h1'));
+    await later(world, 1);
+    expect((await setUp(world, { at: '@hourly' })).hosts[0]?.last).not.toBeNull();
+    expect((await setUp(world, { access: await accessFor(world, '/mnt/shop') })).hosts[0]?.last).toBeNull();
+  });
+
+  it('is audited without keys', async () => {
+    const access = await accessFor(await shopOn());
+    const audit = (more: object) =>
+      describeSnapshotRequest({ json: JSON.stringify({ action: 'setup', ...shop, ...more }) })?.what;
+    expect(audit({ access })).toBe(`service shop: snapshots setup with ${repository}, by ann`);
+    expect(audit({ access: { ...access, repository: 's3:https://a:secret@s3.example.com' } })).toBe(
+      'invalid snapshot request',
+    );
+  });
+
+  it.each(['off', 'remove'])('ends with %s, which names the repository and leaves it alone', async (how) => {
+    const world = await withSnapshots();
+    const text =
+      how === 'off'
+        ? (await world.control.snapshots({ action: 'off', ...shop })).repository
+        : textOf(await world.run({ action: 'remove' }));
+    expect(text).toContain(repository);
+    expect((await world.memory.store.get(keys.definition('shop')))?.value ?? '').not.toContain('kkkk');
+    await later(world, 30);
+    expect(tasksOf(world)).toBe('');
+    expect(await world.memory.store.list(keys.snapshots)).toEqual([]);
+  });
+});
+
+describe('scheduled snapshots', () => {
+  it('run daily with a weekly test, also for a stopped service, and are no jobs', async () => {
+    const world = await withSnapshots(on('h1'));
+    await world.run({ action: 'stop' });
+    await later(world, 1);
+    await later(world, 1);
+    expect(tasksOf(world)).toBe('h1 schedule');
+    for (let day = 0; day < 8; day++) await later(world, day === 0 ? 1 : 24);
+    expect(tasksOf(world)).toBe(`h1 schedule, h1 schedule, h1 test, ${'h1 schedule, '.repeat(7)}h1 test`);
+    expect(await hostsOf(world)).toMatchObject([{ lastTest: { started: true }, isLate: false, isTestLate: false }]);
+    expect(await world.control.schedules('shop')).toEqual([]);
+    expect(defaultTimeOf('shop')).not.toBe(defaultTimeOf('blog'));
+  });
+
+  it('take one host at a time across leaders, pass one that hangs, and stop it after a day', async () => {
+    const world = await withSnapshots();
+    world.host('h1').answer = () => running;
+    world.host('h2').broken.add('1');
+    await later(world, 0.5);
+    world.elect('h2', 2);
+    await later(world, 0.5);
+    expect(tasksOf(world)).toBe('h1 schedule');
+    await later(world, 1);
+    expect(tasksOf(world)).toBe('h1 schedule, h2 schedule, h3 schedule');
+    await later(world, 24);
+    expect((await hostsOf(world))?.[0]?.problem).toContain('did not end within 24 hours');
+  });
+
+  it('take one service at a time on a host', async () => {
+    const world = await withSnapshots(on('h1'));
+    await world.deploy('1', { ...on('h1'), name: 'blog' });
+    await setUp(world, { service: 'blog' });
+    await world.clock.pass(4_000);
+    world.host('h1').answer = () => running;
+    await later(world, 0.5);
+    expect(tasksOf(world)).toBe('h1 open, h1 schedule');
+  });
+
+  it('are made up once, retried after a failure, and notify once for each problem', async () => {
+    const world = await withSnapshots(on('h1', 'h2'));
+    let reported: string[] | undefined;
+    const notifiedAfter = async (hours: number): Promise<string[]> => {
+      await later(world, hours);
+      const read = readSnapshots(await world.control.show('shop'), reported, () => true);
+      ({ reported } = read);
+      return read.drafts.map(({ type }) => type);
+    };
+    const h2 = world.host('h2');
+    expect(await notifiedAfter(1)).toEqual([]);
+    h2.online = false;
+    expect(await notifiedAfter(9)).toEqual(['snapshot.late']);
+    expect(await notifiedAfter(72)).toEqual(['snapshot.test-late']);
+    Object.assign(h2, { online: true, answer: () => failed });
+    expect(await notifiedAfter(0)).toEqual(['snapshot.failed', 'snapshot.test-failed']);
+    h2.answer = succeed;
+    expect(await notifiedAfter(0.1)).toEqual([]);
+    expect(h2.tasks.size).toBe(3);
+    expect(await notifiedAfter(1)).toEqual(['snapshot.recovered']);
+    expect(h2.tasks.size).toBe(5);
+  });
+
+  it('continue after a lost start, and after a clock that was a year ahead', async () => {
+    const world = await withSnapshots(on('h1'));
+    let losses = 1;
+    intercept(
+      world,
+      'h1',
+      'startSnapshotTask',
+      () => losses-- > 0 && Promise.reject(new ClusterError('unavailable', 'lost')),
+    );
+    for (let round = 0; round < 4; round++) await later(world, 0.2);
+    expect(tasksOf(world)).toBe('h1 schedule');
+    await later(world, 8_760);
+    world.host('h1').tasks.clear();
+    await later(world, -8_760);
+    expect(tasksOf(world)).toBe('h1 schedule, h1 test');
+  });
+
+  it('reach hosts that join after every recipient has left', async () => {
+    const world = await withSnapshots(on('h1'));
+    await world.deploy('2', on('h2'));
+    await world.clock.pass(4_000);
+    world.elect('h2', 2);
+    world.hosts.delete('h1');
+    await world.deploy('3', on('h3'));
+    await world.clock.pass(4_000);
+    await later(world, 1);
+    expect(tasksOf(world)).toBe('h3 schedule');
+    expect(await world.memory.store.get(`${keys.snapshotsOf('shop')}h1`)).toBeNull();
+  });
+
+  it('give no keys to a node that only reports an instance', async () => {
+    const world = await withSnapshots(on('h1'));
+    world.host('h3').info = { services: world.host('h1').node('h1').services ?? {} };
+    await later(world, 1);
+    expect(world.calls).not.toContain('shareSnapshotKeys h1');
+  });
+});
+
+it('a snapshot by hand starts once on each host, and an offline host fails alone', async () => {
+  const world = await withSnapshots();
+  world.host('h3').online = false;
+  await world.control.snapshots({ action: 'save', ...shop, id });
+  const { tasks } = await world.control.snapshots({ action: 'save', ...shop, id });
+  const results = await Promise.all(tasks.map((task) => world.control.snapshots({ action: 'task', ...shop, ...task })));
+  expect(results).toMatchObject([{ state: 'succeeded' }, { state: 'succeeded' }, { why: 'h3 is offline' }]);
+  expect((await hostsOf(world))?.map(({ last }) => last?.nodeId)).toEqual(['h1', 'h2', undefined]);
+  await later(world, 1);
+  expect(tasksOf(world)).toBe('h1 manual, h2 manual');
+  await expect(world.control.snapshots({ action: 'test', ...shop, id, nodeId: 'h9' })).rejects.toThrow('not a host');
+});
+
+describe('the snapshot before a migration', () => {
+  const migrates = { releaseCommand: ['migrate'] };
+  const jobsOf = (world: World) => [...world.hosts.values()].flatMap(({ jobs }) => [...jobs.values()]);
+
+  it('is complete on the hosts with data first, across leaders, and the report of a failure names it', async () => {
+    const world = await withSnapshots(on('h1', 'h2'));
+    world.host('h2').answer = () => running;
+    const request = world.upload('2', migrates);
+    expect(JSON.stringify(deployPlanLines(await world.plan(request), {}))).toContain('A snapshot is taken on h1, h2');
+    const started = await world.control.start(request);
+    await world.until(started, ({ waiting }) => waiting?.what === 'the snapshot of h2');
+    world.elect('h3', 2);
+    await world.clock.pass(5_000);
+    expect(jobsOf(world)).toEqual([]);
+    for (const one of world.host('h2').tasks.values()) one.status = succeed(one.task);
+    await world.until(started, () => jobsOf(world).length > 0);
+    expect(tasksOf(world)).toBe('h1 migration, h2 migration');
+    expect([...world.host('h1').tasks.values()]).toMatchObject([{ task: { prune: 'none' } }]);
+    for (const job of jobsOf(world)) job.state = 'failed';
+    expect(textOf(await world.until(started))).toContain('claudecluster snapshots restore shop a1a1a1a1 --host h1');
+  });
+
+  const rejects = (code: 'disk' | 'unavailable') => () => Promise.reject(new ClusterError(code, 'no space'));
+  it.each<[string, (world: World) => unknown]>([
+    ['the bucket is full', (world) => Object.assign(world.host('h1'), { answer: () => failed })],
+    ['no space', (world) => intercept(world, 'h1', 'startSnapshotTask', rejects('disk'))],
+    ['the host does not respond', (world) => intercept(world, 'h1', 'snapshotTask', rejects('unavailable'))],
+  ])('stops the deployment and names the flag: %s', async (why, cause) => {
+    const world = await withSnapshots();
+    cause(world);
+    const text = textOf(await world.deploy('2', migrates));
+    expect(text).toMatch(new RegExp(`failed on h1: ${why}\n.*is not blocked.\n.*deploy --skip-snapshot`));
+    expect([world.runs(), jobsOf(world)]).toEqual(['1 1 1', []]);
+    const again = await world.control.start({ ...world.upload('2', migrates), options: { skipSnapshot: true } });
+    await world.until(again, () => jobsOf(world).length > 0);
+  });
+
+  it('does not delay an abort, and a release without a migration takes none', async () => {
+    const world = await withSnapshots(on('h1'));
+    world.host('h1').answer = () => running;
+    const started = await world.control.start(world.upload('2', migrates));
+    await world.until(started, () => tasksOf(world) !== '');
+    await world.updates.controlUpdate(started.id, 'abort', 'ann', '');
+    expect((await world.until(started)).failure?.kind).toBe('operator');
+    expect((await world.deploy('3')).outcome).toBe('committed');
+    expect(tasksOf(world)).toBe('h1 migration');
+  });
+});
