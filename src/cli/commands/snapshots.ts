@@ -109,7 +109,7 @@ function registerSetup(command: CliCommand): void {
     )
     // Commander would quote a surplus argument or an unknown option, and either may be a key.
     .allowUnknownOption()
-    .argument('[EXTRA...]')
+    .argument('[KEY...]', 'refused, because other users and the shell history see arguments')
     .usage('[options] [NAME]')
     .examples(
       'claudecluster snapshots setup shop --repository s3:https://ENDPOINT/BUCKET/shop --restore-file ~/shop.restore',
