@@ -286,10 +286,10 @@ export interface ServiceView {
   release: ReleaseRef | null;
   hosts: Placement;
   /**
-   * With `data`: the nodes that have it. `pinned`: the leader keeps the service on them, because the manifest has no
+   * With `data` or `database`: the nodes that have it. `pinned`: the leader keeps the service on them, because the manifest has no
    * `hosts`. `webHosts` are those of the process `web`. Older releases do not report it.
    */
-  data?: { hosts: string[]; pinned: boolean; webHosts?: Placement };
+  data?: { hosts: string[]; pinned: boolean; database?: 'postgres'; webHosts?: Placement };
   /** One for each domain. Empty without any, and absent in older releases. */
   urls?: string[];
   /** Absent if it has no domain with HTTPS. */

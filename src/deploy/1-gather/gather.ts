@@ -9,6 +9,7 @@ import type { NodeInfo } from '../../ports/membership.ts';
 import type { Labels } from '../../ports/services.ts';
 import { emptyRelease } from '../../services/base-directory.ts';
 import { type HostFacts, type JobStatus, maxCompared } from '../../services/messages.ts';
+import { urlVariable } from '../../services/postgres.ts';
 import { matchesPlacement } from '../../services/spec.ts';
 import { protocolNeededBy } from '../2-preflight/format.ts';
 import { refuseOlderNodes } from '../2-preflight/refusals.ts';
@@ -46,6 +47,7 @@ import type { createDueTimes } from '../snapshots/due.ts';
 import { refuseDuringRestore } from '../snapshots/restore/state.ts';
 import type { HostRecord } from '../snapshots/stored.ts';
 import { placementAfter } from './data-hosts.ts';
+import { placementWithDatabase } from './database-host.ts';
 import { type DeployInput, isUsersDeploy, judgesRequests, startsRestored } from './input.ts';
 
 export interface GatherDeps extends DeploymentsDeps {
@@ -124,7 +126,7 @@ export async function gather(
   if (singletonsOf(found.target.settings).length > 0) input.assignments = (await deps.assignments()).get(service);
   const blocked = await journal.quarantine(found.target.version.buildHash);
   input.domains = domainsAfter({ ...input, ...found });
-  const hosts = placementAfter({ ...input, ...found });
+  const hosts = placementWithDatabase({ ...input, ...found }, placementAfter({ ...input, ...found }));
   const asked = await withFreshMembers(deps, await askHosts(deps, { ...input, ...found, hosts, blocked }));
   return { ...asked, newerSecrets: await findNewerSecrets(deps, asked) };
 }
@@ -289,7 +291,9 @@ async function askHosts(deps: GatherDeps, input: DeployInput): Promise<DeployInp
   const asked = online.filter((node) => isHost(node) || holders.includes(node) || node.nodeId === input.self);
   const { reports } = await pollReports(deps, service, asked);
   const requires = target.settings.requires.filter((name) => !input.secrets?.secrets.some((one) => one.name === name));
-  const { packages } = target.settings;
+  const { packages, database } = target.settings;
+  // The answer shows whether the environment file sets it too.
+  if (database !== undefined) requires.push(urlVariable);
   const optional = { ...(input.domains && { withProxy: true }), ...(packages && { packages }) };
   const request = { requires, withData: action === 'remove', ...optional };
   const facts = new Map<string, HostFacts>();

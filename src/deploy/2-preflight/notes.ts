@@ -8,6 +8,7 @@ import { nameSome } from '../model/task-rules.ts';
 import { quorumNotes } from '../quorum/preflight.ts';
 import type { DeployPlan } from '../service-api.ts';
 import { dataPlanNotes } from './data-notes.ts';
+import { databaseNotes } from './database.ts';
 import { systemPlanNotes } from './host-system.ts';
 import { isBelowFloor, oneWayNotes } from './one-way.ts';
 import { overlapNotes } from './overlap.ts';
@@ -52,6 +53,7 @@ export function notesOf(input: DeployInput, plan: DeployPlan): string[] {
   return [
     ...notes,
     ...dataPlanNotes(input, plan),
+    ...databaseNotes(input, plan),
     ...oneWayNotes(input, plan),
     ...watchNotes(input, plan),
     ...systemPlanNotes(input, plan),

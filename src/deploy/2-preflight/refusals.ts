@@ -22,6 +22,7 @@ import { refuseSnapshotFields } from '../snapshots/manifest-rule.ts';
 import { refuseWithSnapshots } from '../snapshots/plan-migration.ts';
 import { watchedUntil } from '../watch/state.ts';
 import { hostsLine } from './data-notes.ts';
+import { missingVariables, refuseDatabase } from './database.ts';
 import { packageAdvice, refuseFormat } from './format.ts';
 import { refuseSystem } from './host-system.ts';
 import { refuseBelowFloor } from './one-way.ts';
@@ -82,6 +83,7 @@ export function refuseDeployment(input: DeployInput, order: PlannedHost[]): Refu
     ...refuseFormat(input, order),
     ...refuseOldSecrets(input),
     ...refuseDomains(input),
+    ...refuseDatabase(input),
     ...refuseSnapshotFields(input),
     ...refuseWithSnapshots(input),
     ...refuseShare(input, order),
@@ -263,7 +265,8 @@ function refuseHost(input: DeployInput, node: NodeInfo): Refusal[] {
   }
   const facts = input.facts.get(nodeId);
   if (facts === undefined) return [];
-  const { envFile, envProblem, missing, diskAvailableBytes } = facts;
+  const { envFile, envProblem, diskAvailableBytes } = facts;
+  const missing = missingVariables(input, nodeId);
   const found = facts.assignsPorts || isOriginal === true ? [] : refusePort(input, node);
   found.push(...refuseProxy(input, nodeId));
   if (envProblem !== '')

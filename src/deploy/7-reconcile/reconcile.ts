@@ -7,6 +7,7 @@ import type { Compare, Op } from '../../ports/store.ts';
 import { createFence } from '../../rollout/journal/fence.ts';
 import type { StepOutcome } from '../../rollout/record.ts';
 import { matchesAll, matchesPlacement } from '../../services/spec.ts';
+import { pinnedTo } from '../1-gather/data-hosts.ts';
 import { type GatherDeps, gather, inspectTimeoutMs } from '../1-gather/gather.ts';
 import type { DeployInput } from '../1-gather/input.ts';
 import { preflight } from '../2-preflight/preflight.ts';
@@ -88,11 +89,14 @@ export function createReconciler(deps: GatherDeps, name: string): Reconciler {
     return nodes === checked.nodes && clock.nowMs() - checked.atMs < (retryMs[0] ?? 0) ? null : nodes;
   };
 
-  const isExpired = ({ removedAt, missed, dataOn }: Definition, { members, isSurplus }: Snapshot): boolean => {
+  const isExpired = (
+    { removedAt, missed, dataOn = [], databaseOn }: Definition,
+    { members, isSurplus }: Snapshot,
+  ): boolean => {
     if (removedAt === null || members.some((node) => hasInstance(node, name))) return false;
     // A later deployment must find the data that the removal has kept.
     const isNeeded = members.some(
-      (node) => dataOn?.includes(node.nodeId) || (!isOnline(node) && missed.includes(node.nodeId)),
+      (node) => [...dataOn, databaseOn].includes(node.nodeId) || (!isOnline(node) && missed.includes(node.nodeId)),
     );
     return isSurplus || (!isNeeded && Date.parse(clock.wallIso()) - Date.parse(removedAt) > tombstoneMs);
   };
@@ -204,9 +208,11 @@ async function followHosts(
     const staysPinned = hosts.byData && hasData && domain && matchesAll(found.spec.hosts);
     if (!staysPinned || !confirmed.some((node) => matchesPlacement(hosts, node))) hosts = found.spec.hosts;
   }
+  if (known.settings.database) hosts = pinnedTo([source.nodeId]);
   const unplaced = members.filter((node) => !hosts.byData && hasInstance(node, name) && !matchesPlacement(hosts, node));
   return {
     ...definition,
+    ...(known.settings.database && { databaseOn: source.nodeId }),
     current: release,
     previous: release === current ? previous : current,
     releases: releasesWith(definition, known),

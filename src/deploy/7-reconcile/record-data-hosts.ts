@@ -3,7 +3,7 @@
 import { generationOfEpoch } from '../../cluster/complete-recovery.ts';
 import { asClusterError } from '../../errors.ts';
 import type { NodeInfo } from '../../ports/membership.ts';
-import { correctedPlacement, currentHasData, dataHostsOf } from '../1-gather/data-hosts.ts';
+import { correctedPlacement, currentHasData, dataHostsOf, withoutMark } from '../1-gather/data-hosts.ts';
 import { type GatherDeps, inspectTimeoutMs } from '../1-gather/gather.ts';
 import { amendDefinition } from '../5-record/amend-definition.ts';
 import { isOnline, readMembers, summaryOf } from '../hosts.ts';
@@ -68,7 +68,8 @@ export function createDataHostRecorder(deps: GatherDeps, service: string): DataH
         const hosts = correctedPlacement(known, members, generationOfEpoch(epoch));
         if (hosts === null) return known === stored ? null : { definition: known };
         logger.info({ service, hosts: hosts.names, epoch }, 'service stays on the hosts that have its data');
-        return { definition: { ...known, hosts, dataOn: hosts.names } };
+        const databaseOn = hosts.names.find((name) => withoutMark(name) === known.databaseOn);
+        return { definition: { ...known, hosts, dataOn: hosts.names, ...(databaseOn && { databaseOn }) } };
       });
     },
   };

@@ -72,6 +72,8 @@ export interface Definition {
   installedOn?: string[];
   /** The nodes to which the leader last deployed a release with `data`. A removal that keeps the data keeps them. */
   dataOn?: string[];
+  /** The node that last committed a release with `database`. Its files outlive the line and the service. */
+  databaseOn?: string;
   /** Failed attempts to bring a node up to date, as pairs of nodeId and count. */
   attempts: [string, number][];
   /** The cluster generation in which a deployment confirmed this definition. In any other one, the hosts know better. */
@@ -143,6 +145,7 @@ const schema = z.looseObject({
   missed: z.array(z.string()),
   installedOn: z.array(z.string()).optional(),
   dataOn: z.array(z.string()).optional(),
+  databaseOn: z.string().optional(),
   attempts: z.array(z.tuple([z.string(), z.number()])),
   generation: z.number().nullable(),
   running: z.looseObject({ id: z.string(), hosts: placement, domains: domains.optional() }).nullable(),
@@ -182,6 +185,7 @@ export function newDefinition(name: string, createdBy: string, tombstone: Defini
     last: null,
     installedOn: tombstone?.installedOn ?? [],
     ...(tombstone?.dataOn && { dataOn: tombstone.dataOn }),
+    ...(tombstone?.databaseOn && { databaseOn: tombstone.databaseOn }),
     ...(tombstone?.secrets === undefined ? {} : { secrets: tombstone.secrets }),
   };
 }
@@ -193,6 +197,9 @@ export const unlessRemoved = (definition: Definition | null): Definition | null 
 export function findRelease(definition: Definition | null, hash: string | null | undefined): KnownRelease | undefined {
   return definition?.releases.find(({ version }) => version.buildHash === hash);
 }
+
+export const currentHasDatabase = (definition: Definition | null): boolean =>
+  findRelease(definition, definition?.current)?.settings.database !== undefined;
 
 export const refOf = ({ buildHash, version, gitCommit }: ReleaseRef): ReleaseRef => ({ buildHash, version, gitCommit });
 
@@ -316,6 +323,7 @@ function afterOutcome(before: Definition, record: DeploymentRecord): Definition 
     next.secrets = { revision: secrets?.revision ?? '', generation };
   if ((action === 'deploy' || action === 'rollback') && (before.localRollbacks ?? localRollbacks) !== undefined)
     next.localRollbacks = withRollbacks(before.localRollbacks, localRollbacks).map((one) => ({ ...one, ended: true }));
+  if (record.deployment.settings?.database && hosts.names[0] !== undefined) next.databaseOn = hosts.names[0];
   if (keepData === true) next.keepData = true;
   else delete next.keepData;
   if (domains === undefined) delete next.domains;

@@ -1,0 +1,128 @@
+import { describe, expect, it } from 'vitest';
+import { fakeServices, type World } from '../../../test/support/fake-services.ts';
+import type { ServiceSpec } from '../../ports/services.ts';
+import type { DeployRequest } from '../service-api.ts';
+
+const plain: Partial<ServiceSpec> = { v: 2, requires: ['DATABASE_URL'] };
+const shop: Partial<ServiceSpec> = { ...plain, database: 'postgres', packages: ['postgresql'] };
+const on = (...names: string[]): Partial<ServiceSpec> => ({ ...shop, hosts: { names, roles: [] } });
+const settled = (world: World): Promise<string> => world.clock.pass(25_000).then(world.runs);
+
+function join(world: World, nodeId: string): void {
+  world.host(nodeId).unset.add('DATABASE_URL');
+  world.host(nodeId).facts.stateDirectory = '/state';
+}
+
+function cluster(...names: string[]): World {
+  const world = fakeServices();
+  for (const nodeId of ['h2', 'h3']) world.hosts.delete(nodeId);
+  for (const nodeId of names) join(world, nodeId);
+  return world;
+}
+
+/** Deploys version 1 to a cluster of h1 alone. Then h2 joins. */
+async function grown(spec = shop): Promise<World> {
+  const world = cluster('h1');
+  await world.deploy('1', spec);
+  join(world, 'h2');
+  return world;
+}
+
+type Request = Parameters<World['plan']>[0];
+const refusals = async (world: World, request: Request): Promise<string> =>
+  (await world.plan(request)).refusals.map(({ seen, next }) => `${seen}; ${next}`).join('\n');
+const notes = async (world: World, request: Request): Promise<string> => (await world.plan(request)).notes.join('\n');
+
+async function settingUrl(world: World): Promise<DeployRequest> {
+  const recipients = await world.control.recipients('shop');
+  const keys = Object.fromEntries(recipients.map(({ publicKey }) => [publicKey, 'k'.repeat(107)]));
+  const set = [{ name: 'DATABASE_URL', box: 'b'.repeat(64), keys }];
+  return { service: 'shop', action: 'secrets', secrets: { set, remove: [] }, by: 'ann', isOperator: true };
+}
+
+describe('a service with a database', () => {
+  it.each<ServiceSpec['hosts']>([
+    { names: [], roles: [] },
+    { names: [], roles: ['voter', 'worker'] },
+  ])('stays on its host when another node matches %j', async (hosts) => {
+    const world = await grown({ ...shop, hosts });
+    expect(await settled(world)).toBe('1 absent');
+    await world.deploy('2', { ...shop, hosts });
+    for (const action of ['rollback', 'restart', 'stop', 'start'] as const)
+      expect((await world.run({ action })).outcome).toBe('committed');
+    expect(await settled(world)).toBe('1 absent');
+    expect(await world.control.list()).toMatchObject([{ data: { hosts: ['h1'], database: 'postgres' } }]);
+  });
+
+  it('is refused for several hosts', async () => {
+    const world = cluster('h1', 'h2');
+    for (const spec of [shop, { ...shop, domain: ['shop.test'], data: ['var'] }])
+      expect(await refusals(world, world.upload('1', spec))).toMatch(
+        /h1, h2; set `hosts: \[h1\]`.*Patroni or a managed/,
+      );
+    await world.deploy('1', on('h2'));
+    expect(await refusals(world, world.upload('2', on('h1', 'h2')))).toMatch(/`hosts: \[h2\]`.*Patroni/);
+  });
+
+  it('moves only after its removal, which says where the files stay', async () => {
+    const world = await grown();
+    expect(await refusals(world, world.upload('2', on('h2')))).toContain('away from its database on h1');
+    expect(await notes(world, { action: 'remove' })).toContain('stay in /state/.claudecluster-postgres on h1');
+    await world.run({ action: 'remove' });
+    expect(await notes(world, world.upload('2', on('h2')))).toContain('on h1 is not copied');
+    await world.deploy('3', shop);
+    expect(await settled(world)).toBe('3 absent');
+  });
+
+  it('starts empty after the loss of its host only on a host that `hosts` names', async () => {
+    const world = cluster('h1', 'h2');
+    await world.deploy('1', on('h2'));
+    world.hosts.delete('h2');
+    await settled(world);
+    join(world, 'h2');
+    expect(await settled(world)).toBe('absent absent');
+    expect(await refusals(world, world.upload('2', shop))).toContain('was on h2, which left the cluster');
+    await world.deploy('3', on('h1'));
+    expect(await settled(world)).toBe('3 absent');
+  });
+
+  it('keeps its host and its URL without the line, and returns there in a rollback', async () => {
+    const world = await grown();
+    expect(await notes(world, world.upload('2', plain))).toContain('stay in /state/.claudecluster-postgres on h1');
+    await world.deploy('2', plain);
+    expect(await settled(world)).toBe('2 absent');
+    await world.deploy('3', shop);
+    await world.deploy('4', { v: 2, hosts: { names: ['h1', 'h2'], roles: [] } });
+    expect(world.runs()).toBe('4 4');
+    await world.run({ action: 'rollback' });
+    expect(await settled(world)).toBe('3 absent');
+  });
+
+  it('never has a secret DATABASE_URL', async () => {
+    const world = await grown();
+    expect(await refusals(world, await settingUrl(world))).toContain('deploy without `database` first');
+    await world.deploy('2', plain);
+    await world.run(await settingUrl(world));
+    for (const request of [world.upload('3', shop), { action: 'rollback' as const }])
+      expect(await refusals(world, request)).toContain('secrets remove shop DATABASE_URL');
+    await world.run({ action: 'stop' });
+    await world.run({ action: 'secrets', secrets: { set: [], remove: ['DATABASE_URL'] } });
+    expect(await refusals(world, world.upload('3', shop))).toBe('');
+  });
+
+  it('is refused while the environment file sets DATABASE_URL, but still rolls back', async () => {
+    const world = await grown();
+    await world.deploy('2', shop);
+    world.host('h1').unset.clear();
+    expect(await refusals(world, world.upload('3', shop))).toContain('both shop.env and');
+    expect(await refusals(world, { action: 'rollback' })).toBe('');
+  });
+
+  it('needs `setup` on a host without the package, except in `dev up`', async () => {
+    const world = cluster('h1');
+    world.host('h1').uninstalled.add('postgresql');
+    expect(await refusals(world, world.upload('1', shop))).toMatch(/postgresql; run `claudecluster setup`[^`]*$/);
+    world.host('h1').facts.assignsPorts = true;
+    expect(await refusals(world, world.upload('1', shop))).toBe('');
+  });
+});
