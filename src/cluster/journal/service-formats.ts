@@ -1,4 +1,4 @@
-/** Finds the services that an older release of claudecluster could not manage: newer fields, format 2, or a minimum version (P11). */
+/** Finds the services that an older release of claudecluster could not manage: newer fields, format 2, snapshots, or a minimum version (P11). */
 import { z } from 'zod';
 import { parseOrNull } from '../../base/parse-as.ts';
 import { type Refusal, refusal } from '../../base/refusal.ts';
@@ -15,6 +15,7 @@ const definitionSchema = z.object({
   current: z.string().nullable(),
   running: z.object({}).nullable(),
   floor: z.string().optional(),
+  snapshots: z.object({}).optional(),
   releases: z.array(
     z.object({
       version: z.object({ buildHash: z.string(), version: z.string() }),
@@ -41,6 +42,11 @@ export async function refuseServiceFormats(store: Store, target: VersionInfo, no
         'no service with a minimum version',
         `run \`claudecluster services remove ${name} --keep-data\`, update, then deploy ${name} again`,
       );
+    }
+    if (definition.snapshots !== undefined) {
+      const seen = `the service ${name} has snapshots, which claudecluster ${target.version} does not take`;
+      const next = `run \`claudecluster snapshots off ${name}\`; then update again`;
+      return refusal('format', null, seen, 'no service with snapshots', next);
     }
     // The first release is the target of the latest deployment.
     const deploying = running === null ? null : releases[0]?.version.buildHash;
