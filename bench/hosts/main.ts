@@ -1,7 +1,7 @@
 /**
  * `npm run bench:hosts` compares claudecluster with other methods on the same hosts: its own updates, or with `--deploy`
- * deployments of applications. `--setup` measures the way from bare hosts to HTTPS, and `--quorum` the gap
- * between writes to clustered services. Like the host tests, it requires root and Debian.
+ * deployments of applications. `--setup` measures the way from bare hosts to HTTPS, `--quorum` the gap between writes
+ * to clustered services, and `--snapshots` saving and restoring. Like the host tests, it requires root and Debian.
  */
 import { untilInterrupted } from '../../scripts/lib/interrupts.ts';
 import { removeDir, tempDir } from '../../test/support/temp.ts';
@@ -9,9 +9,15 @@ import type { Comparison } from './comparison.ts';
 import { deployments } from './deploy/main.ts';
 import { quorum } from './quorum.ts';
 import { setup } from './setup.ts';
+import { snapshots } from './snapshots.ts';
 import { updates } from './updates.ts';
 
-const comparisons: Record<string, Comparison> = { '--deploy': deployments, '--setup': setup, '--quorum': quorum };
+const comparisons: Record<string, Comparison> = {
+  '--deploy': deployments,
+  '--setup': setup,
+  '--quorum': quorum,
+  '--snapshots': snapshots,
+};
 
 async function main(args: string[]): Promise<number> {
   const [flag, { help, parse }] = Object.entries(comparisons).find(([one]) => args.includes(one)) ?? [null, updates];

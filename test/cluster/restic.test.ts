@@ -17,8 +17,9 @@ import {
 import { defaultLimits } from '../../src/sandbox/snapshots/restic/run.ts';
 import { createResticSteps } from '../../src/sandbox/snapshots/restic/steps.ts';
 import type { Steps } from '../../src/services/snapshots/steps.ts';
-import { condaProgram } from '../support/conda.ts';
-import { longer } from '../support/longer.ts';
+import { withSsh } from '../hosts/support/laptop.ts';
+import { hostTree } from '../hosts/support/tree.ts';
+import { isShortRun, longer } from '../support/longer.ts';
 import { type ForgedNode, forgeRepository } from '../support/restic-repository.ts';
 import { startBucket } from '../support/s3.ts';
 import { tempDir } from '../support/temp.ts';
@@ -48,7 +49,8 @@ function createHost(program: string, { areSiblings = true, repository = tempDir(
   for (const dir of Object.values(dirs)) fs.mkdirSync(dir);
   write(join(dirs.meta, 'instance.json'), '{}');
   // Root could read every file.
-  const unprivileged = process.getuid?.() === 0 ? 'setpriv --bounding-set=-dac_override,-dac_read_search' : '';
+  const unprivileged =
+    process.getuid?.() === 0 ? 'setpriv --bounding-set=-dac_override,-dac_read_search,-sys_admin' : '';
   const wrapper = `#!/bin/sh\necho $1 >>${top}/calls\necho $$ >${top}/pid\nexec ${unprivileged} ${program} "$@"\n`;
   fs.writeFileSync(join(top, 'restic'), wrapper, { mode: 0o755 });
   const keys: RepositoryKeys = { repository, password: 'only a test' };
@@ -110,14 +112,16 @@ it('a missing restic names its package', async () => {
   });
 });
 
+const debian13 = isShortRun ? '' : await hostTree(withSsh, '13');
+
 describe.each([
-  { name: "the machine's restic", quick: it, program: () => findProgram('restic') ?? '/bin/false' },
-  { name: 'restic 0.18', quick: longer, program: () => condaProgram('restic', '0.18.0') },
+  { name: "the machine's restic", quick: it, program: findProgram('restic') ?? '/bin/false' },
+  { name: 'restic 0.18', quick: longer, program: join(debian13, 'usr/bin/restic') },
 ])('$name', ({ quick, program }) => {
   quick.each([true, false])(
     'saves four parts, without the literal exclusions (side by side: %s)',
     async (areSiblings) => {
-      const host = createHost(program(), { areSiblings });
+      const host = createHost(program, { areSiblings });
       const leaveOut = ['a*', 'b?', '[c]', 'd\\', '$HOME', 'e\nf', 'g ', '#h', '!i', '**', 'ü\r', 'sub/db'];
       const kept = ['ab', 'bb', 'c', 'e', 'f', 'g', '-x', 'sub/a*', 'sub/db2', 'meta'];
       for (const name of [...leaveOut, ...kept, 'cache/one']) write(join(host.dirs.state, name));
@@ -135,17 +139,18 @@ describe.each([
   );
 
   longer.each([true, false])('does not read an unchanged file again (side by side: %s)', async (areSiblings) => {
-    const host = createHost(program(), { areSiblings });
+    const host = createHost(program, { areSiblings });
     write(join(host.dirs.state, 'old'));
     const first = await host.save();
     write(join(host.dirs.state, 'new'));
     const second = await host.save({ version: '2.0.0', reason: 'migration' });
     expect(JSON.parse(host.restic('cat', 'snapshot', second.id)).parent).toBe(first.id);
+    expect(host.calls().length).toBeLessThanOrEqual(areSiblings ? 6 : 8);
     expect(await host.list()).toEqual([second, first]);
   });
 
   longer('creates a repository only on request, and refuses a wrong password or another service', async () => {
-    const host = createHost(program());
+    const host = createHost(program);
     await host.save();
     expect(await host.open(true)).toEqual({ created: false });
     await expect(host.read('0'.repeat(64))).rejects.toThrow('no such complete snapshot');
@@ -161,7 +166,7 @@ describe.each([
   });
 
   longer.each(['dir', 'dir/file'])('never counts a snapshot with an unreadable %s, and removes it', async (path) => {
-    const host = createHost(program());
+    const host = createHost(program);
     write(join(host.dirs.state, 'dir/file'));
     fs.chmodSync(join(host.dirs.state, path), 0);
     await expect(host.save()).rejects.toMatchObject({ detail: { seen: expect.stringContaining(`"state/${path}": `) } });
@@ -178,7 +183,7 @@ describe.each([
   });
 
   longer('saves while the application deletes files, directories and links', async () => {
-    const host = createHost(program());
+    const host = createHost(program);
     const script = `for (let n = 0; ; n++) {
       const dir = 'd' + (n % 200);
       fs.rmSync('d' + ((n + 100) % 200), { recursive: true, force: true });
@@ -192,7 +197,7 @@ describe.each([
   });
 
   longer('prunes its own or all hosts, but no foreign snapshot, and nothing if a receipt is unreadable', async () => {
-    const host = createHost(program());
+    const host = createHost(program);
     host.restic('backup', '--host=host1', '--time=2001-01-01 00:00:00', host.dirs.meta);
     const [foreign] = host.stored('snapshots');
     for (const days of [30, 20])
@@ -211,7 +216,7 @@ describe.each([
   });
 
   longer('removes the lock of its own killed run at once, and that of a lost server when it expires', async () => {
-    const host = createHost(program());
+    const host = createHost(program);
     await host.save({ at: daysAgo(30) });
     const killed = expect(host.save()).rejects.toThrow('SIGKILL');
     await waitFor('the lock', () => host.stored('locks').some((name) => name.length === 64), soon);
@@ -225,7 +230,7 @@ describe.each([
   });
 
   longer('waits for the live lock of a server with the same name, and restores in spite of it', async () => {
-    const host = createHost(program());
+    const host = createHost(program);
     const { id } = await host.save();
     // No process has this number.
     const lock = host.addLock({ time: minutesAgo(4), exclusive: true, hostname: hostname(), pid: 2 ** 22 + 1 });
@@ -242,19 +247,20 @@ describe.each([
     await saved;
   });
 
-  longer('leaves neither a lock nor a snapshot when it is stopped', async () => {
-    const host = createHost(program());
-    write(join(host.dirs.state, 'sparse'));
+  longer('leaves no lock, snapshot or data when it is stopped', async () => {
+    const host = createHost(program);
+    write(join(host.dirs.state, 'sparse'), randomBytes(60e6));
+    const packs = (): string[] => namesBelow(host.keys.repository).filter((name) => /^data.*\/\w{64}$/.test(name));
     fs.truncateSync(join(host.dirs.state, 'sparse'), 1e11);
     const saved = host.save();
-    await waitFor('progress', () => host.progress.some(({ bytes }) => bytes), soon);
+    await waitFor('progress', () => host.progress.some(({ bytes }) => bytes) && packs().length > 0, soon);
     host.stopped.abort(new Error('stopped'));
     await expect(saved).rejects.toThrow('stopped');
-    expect([...host.stored('locks'), ...host.stored('snapshots')]).toEqual([]);
+    expect([...host.stored('locks'), ...host.stored('snapshots'), ...packs()]).toEqual([]);
   });
 
   longer('writes through no link of a forged snapshot', async () => {
-    const host = createHost(program());
+    const host = createHost(program);
     const outside = tempDir('outside');
     write(join(outside, 'file'));
     const link = (name: string, linktarget: string): ForgedNode => ({ name, type: 'symlink', linktarget });
@@ -271,8 +277,15 @@ describe.each([
     }
   });
 
+  longer('restores a file whose attributes it may not set', async () => {
+    const host = createHost(program);
+    const file = { name: 'file', type: 'file' as const, extended_attributes: [{ name: 'security.x', value: 'eA==' }] };
+    const copy = await host.download(host.addSnapshot([{ name: 'state', type: 'dir', nodes: [file] }]));
+    expect(namesBelow(copy)).toContain('state/file');
+  });
+
   longer('reports a full disk, and frees what the failed upload took', async () => {
-    const [full, roomy] = [createHost(program(), { repository: smallDisk() }), createHost(program())];
+    const [full, roomy] = [createHost(program, { repository: smallDisk() }), createHost(program)];
     const first = await full.save();
     for (const { dirs } of [full, roomy]) write(join(dirs.state, 'large'), randomBytes(60e6));
     await expect(full.save()).rejects.toThrow('a disk is full');
@@ -283,7 +296,7 @@ describe.each([
   });
 
   longer('uses a bucket, and explains wrong keys and a missing, stopped or silent one', async () => {
-    const [host, bucket] = [createHost(program()), await startBucket()];
+    const [host, bucket] = [createHost(program), await startBucket()];
     onTestFinished(bucket.stop);
     const s3 = { accessKeyId: bucket.env.AWS_ACCESS_KEY_ID, secretAccessKey: bucket.env.AWS_SECRET_ACCESS_KEY };
     const use = (keys: Partial<RepositoryKeys>) =>

@@ -105,6 +105,10 @@ const kindOf = (text: string): Kind =>
 export const isFinal = (line: string): boolean =>
   line.startsWith('ignoring error for ') || (line.includes(', retrying after ') && 'isFinal' in causes[kindOf(line)]);
 
+/** A restore without root cannot set every extended attribute, and its sandbox refuses the setuid and setgid bits. */
+export const isRefusedAttribute = (line: string): boolean =>
+  /^ignoring error for .*: (chmod|xattr\.\w+) .*: (operation not (permitted|supported)|permission denied)$/.test(line);
+
 export class ResticError extends ClusterError {
   readonly kind: Kind;
   readonly output: string;

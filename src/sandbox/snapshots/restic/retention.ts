@@ -33,7 +33,10 @@ export function expiredOf(entries: Entry[], keep: Retention, nowMs: number): Ent
       if (latest.has(periodOf(entry))) kept.add(entry.run);
     }
   }
-  // A host's newest snapshot stays. So does a later one, whose receipt may be on its way.
   const newest = newestBy(complete, hostOf);
-  return entries.filter((entry) => !kept.has(entry.run) && entry.at < (newest.get(hostOf(entry))?.at ?? ''));
+  for (const { run } of newest.values()) kept.add(run);
+  // Otherwise its receipt may be on its way.
+  const hasEnded = (entry: Entry): boolean =>
+    entry.at < (newest.get(hostOf(entry))?.at ?? '') || nowMs - Date.parse(entry.at) > 7 * dayMs;
+  return entries.filter((entry) => !kept.has(entry.run) && hasEnded(entry));
 }

@@ -7,7 +7,7 @@ import { errno, orElse, readTextOrNull } from '../../../base/files.ts';
 import { ClusterError } from '../../../errors.ts';
 import type { RepositoryKeys } from '../../../ports/snapshots.ts';
 import type { StepWatch } from '../../../services/snapshots/steps.ts';
-import { isFinal, ResticError } from './failures.ts';
+import { isFinal, isRefusedAttribute, ResticError } from './failures.ts';
 
 export const defaultLimits = {
   /** How long a bucket may stay silent when restic only opens or lists it, and during a transfer. */
@@ -111,7 +111,7 @@ export async function runRestic(session: Session, call: Call): Promise<Outcome> 
   const { pid = 0 } = child;
   const chunks: Buffer[] = [];
   const warnings: string[] = [];
-  let [stdoutBytes, failedOpens] = [0, 0];
+  let [stdoutBytes, failedOpens, refusedAttributes] = [0, 0, 0];
   let failure: unknown;
   const guarded = (action: () => void): void => {
     try {
@@ -130,7 +130,8 @@ export async function runRestic(session: Session, call: Call): Promise<Outcome> 
     warnings.push(...lines.filter(Boolean));
     warnings.splice(0, warnings.length - 50);
     if (/^\w+\(<config\/.* retrying after /.test(line)) failedOpens += 1;
-    if (isFinal(line) || failedOpens === 3) throw new ResticError(keys.repository, [line]);
+    if (isRefusedAttribute(line)) refusedAttributes += 1;
+    else if (isFinal(line) || failedOpens === 3) throw new ResticError(keys.repository, [line]);
   };
   const keep = (chunk: Buffer): void => {
     stdoutBytes += chunk.length;
@@ -158,6 +159,7 @@ export async function runRestic(session: Session, call: Call): Promise<Outcome> 
     throw new ClusterError('unavailable', `restic was ended by ${killedBy}`, { next });
   }
   const skippedFiles = code === 3 && call.args[0] === 'backup';
-  if (code !== 0 && !skippedFiles) throw new ResticError(keys.repository, warnings);
+  const hasAllData = warnings.includes(`Fatal: There were ${refusedAttributes} errors`);
+  if (code !== 0 && !skippedFiles && !hasAllData) throw new ResticError(keys.repository, warnings);
   return { skippedFiles, stdout: Buffer.concat(chunks), warnings };
 }

@@ -34,8 +34,10 @@ export async function upload(session: Session, input: StepInput<'upload'>): Prom
     ]);
     return { snapshot: { ...info, id: fullId, bytes }, notes: [] };
   } catch (thrown) {
-    // The part that was uploaded must not keep the disk full.
-    if (failedAs(thrown, 'full')) await tidy(session, ['prune', '--max-repack-size=0']);
+    // The part that was uploaded must not keep the disk full. The conductor stops an upload at the disk's reserve.
+    if (failedAs(thrown, 'full') || (session.signal.aborted && session.keys.repository.startsWith('/'))) {
+      await tidy({ ...session, signal: new AbortController().signal }, ['prune', '--max-repack-size=0']);
+    }
     throw thrown;
   } finally {
     rmSync(work, { recursive: true, force: true });
