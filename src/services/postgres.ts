@@ -1,5 +1,5 @@
 /**
- * The PostgreSQL of a service with `database: postgres` (design/database.md): its paths, its URL, and the releases that
+ * The PostgreSQL of a service with `database: postgres` (design/snapshots.md): its paths, its URL, and the releases that
  * get it. The service controls its files, so root only checks that they exist.
  */
 import { createHash } from 'node:crypto';
