@@ -11,6 +11,7 @@ const longerFiles = [
   'deploy-failures',
   'no-quorum',
   'notifications',
+  'restore',
   'ssh',
   'store',
   'supervise',

@@ -7,6 +7,7 @@ import { breaksOlderReleases } from '../model/jobs.ts';
 import { nameSome } from '../model/task-rules.ts';
 import { quorumNotes } from '../quorum/preflight.ts';
 import type { DeployPlan } from '../service-api.ts';
+import { replacedDataNotes } from '../snapshots/restore/state.ts';
 import { dataPlanNotes } from './data-notes.ts';
 import { databaseNotes } from './database.ts';
 import { systemPlanNotes } from './host-system.ts';
@@ -53,6 +54,7 @@ export function notesOf(input: DeployInput, plan: DeployPlan): string[] {
   return [
     ...notes,
     ...dataPlanNotes(input, plan),
+    ...(plan.action === 'remove' ? replacedDataNotes(input.definition, true) : []),
     ...databaseNotes(input, plan),
     ...oneWayNotes(input, plan),
     ...watchNotes(input, plan),

@@ -7,9 +7,11 @@
 import { crc32 } from 'node:zlib';
 import { hostAndPort } from '../../base/address.ts';
 import { generationOfEpoch } from '../../cluster/complete-recovery.ts';
+import { outdatedPart } from '../../cluster/control/targets.ts';
 import type { ReleaseSettings } from '../../ports/deployment.ts';
 import type { NodeInfo } from '../../ports/membership.ts';
 import type { Assignment, Placement } from '../../ports/services.ts';
+import { protocol5Needs } from '../../release/service-spec.ts';
 import { isOpen } from '../../rollout/record.ts';
 import { isMemberList } from '../../services/assignment.ts';
 import { matchesPlacement } from '../../services/spec.ts';
@@ -163,8 +165,9 @@ function chooseHost(
 
 const describe = ({ nodeId, role, labels = {} }: NodeInfo): Assignment['node'] => ({ nodeId, role, labels });
 
-const waitOf = (definition: Definition): Pick<Assignment, 'onlyWeb'> =>
-  awaitsResume(definition) ? { onlyWeb: true } : {};
+/** An older package would refuse the field. A restore never chooses such a host. */
+const waitOf = (definition: Definition, node: NodeInfo): Pick<Assignment, 'onlyWeb'> =>
+  awaitsResume(definition) && outdatedPart(node, protocol5Needs) === undefined ? { onlyWeb: true } : {};
 
 type Members = Assignment['members'];
 
@@ -185,7 +188,7 @@ function entryOf(
   { node, before, singletons, stopping, unconfirmed }: Host,
   members: Members,
 ): AssignedHost {
-  const digest = crc32(JSON.stringify({ ...describe(node), members, ...waitOf(input.definition) }));
+  const digest = crc32(JSON.stringify({ ...describe(node), members, ...waitOf(input.definition, node) }));
   const isSame = before?.digest === digest && before.singletons.join() === singletons.join();
   const { epoch, sequence } = isSame ? before : input;
   return { nodeId: node.nodeId, epoch, sequence, digest, singletons, stopping, unconfirmed };
@@ -209,7 +212,7 @@ function deliveryOf(
       node: describe(node),
       singletons,
       ...(members && { members }),
-      ...waitOf(definition),
+      ...waitOf(definition, node),
     },
     needs: owesAnswer(host) ? 'answer' : isOutdated ? 'update' : null,
   };

@@ -29,6 +29,8 @@ export interface RestoreDeps extends GatherDeps {
 /** What the leader keeps in memory about a restore, for one epoch. */
 export interface Watch {
   epoch: number;
+  /** This leader has begun the latest deployment itself. */
+  hasDeployed?: true;
   progress?: TaskProgress | undefined;
   /** Since when no attempt has got anywhere, by the monotonic clock. */
   stalledSinceMs?: number | undefined;
@@ -95,7 +97,7 @@ async function attemptPhase(deps: RestoreDeps, definition: Restoring, watch: Wat
   const { epoch } = watch;
   // The restore may have ended long ago, and the service may have newer data.
   if (generation !== generationOfEpoch(epoch)) return { kind: 'recovered' } satisfies Outcome;
-  if (phase === 'stopping' || phase === 'starting') return deploy(deps, definition);
+  if (phase === 'stopping' || phase === 'starting') return deploy(deps, definition, watch);
 
   const node = await onlineNode(deps, nodeId);
   const place = { service, node, epoch };
@@ -159,13 +161,14 @@ async function prepareStart(deps: GatherDeps, definition: Restoring, node: NodeI
 }
 
 /** Begins the deployment of this attempt, or judges it after its end. */
-async function deploy(deps: RestoreDeps, definition: Restoring): Promise<Outcome | null> {
+async function deploy(deps: RestoreDeps, definition: Restoring, watch: Watch): Promise<Outcome | null> {
   const { name: service, current, restore } = definition;
   const { phase, nodeId, deployment, isReverting } = restore.latest;
   if (current === null && (phase === 'stopping' || isReverting)) return { kind: 'done' };
   // The other hosts start again without the one that has failed.
   const report = isReverting ? null : await deps.agents(await onlineNode(deps, nodeId)).call(service, 'report', {});
   if (deployment === null) {
+    watch.hasDeployed = true;
     const request = requestOf(definition, phase === 'stopping' ? 'stop' : 'start');
     const refused = await firstRefusal(deps, request);
     if (refused === undefined) return deps.startDeployment(request).then(() => null);
@@ -175,7 +178,8 @@ async function deploy(deps: RestoreDeps, definition: Restoring): Promise<Outcome
   const failure = (report && record?.tasks.find((task) => task.nodeId === nodeId)?.failure) ?? record?.failure;
   const next = `\`claudecluster services show ${service}\``;
   if (failure) {
-    const isFinal = failure.kind === 'operator' || releaseFailureKinds.includes(failure.kind);
+    // A power cut of the only server looks like a crash of the release.
+    const isFinal = failure.kind === 'operator' || (watch.hasDeployed && releaseFailureKinds.includes(failure.kind));
     const what = `${service} ${record?.target.version} did not ${phase === 'stopping' ? 'stop' : 'start'}`;
     return { kind: isFinal ? 'failed' : 'interrupted', why: `${what} on ${failure.nodeId}: ${failure.seen}`, next };
   }

@@ -166,7 +166,7 @@ describe('a restore of an existing service', () => {
     expect((await undo()).phase).toBe('restored');
     expect(starts).toEqual(['1 on saved', '2 on live']);
     await expect(undo()).rejects.toThrow('no restore to undo');
-    expect(disk.asides.size).toBe(1);
+    expect((await world.plan({ action: 'remove' })).notes.join()).toContain(replaced);
     expect(await world.control.snapshots({ ...shop, action: 'discard' })).toEqual({ paths: [replaced] });
     expect([disk.asides.size, disk.data]).toEqual([0, 'live']);
   });
@@ -225,6 +225,17 @@ describe('a restore of an existing service', () => {
     Object.assign(faults, { fetch: [unknown], swap: [unknown] });
     expect([(await restore()).phase, starts]).toEqual(['restored', ['1 on saved']]);
     expect([...disk.asides.values()]).toMatchObject([{ data: 'live' }]);
+  });
+
+  it('does not take a power cut during the health check of the same release for a failure', async () => {
+    const { world, h2, begin, until } = await setUp({ runs: '1', spec: on('h2') });
+    await begin();
+    await until('starting');
+    const record = await world.updates.getUpdate((await world.control.show('shop')).deployment?.id ?? '');
+    await world.until(record, ({ tasks }) => tasks[0]?.phase === 'trial');
+    h2.run(h2.instance('shop'), h2.instance('shop').installed);
+    world.elect('h1', 2);
+    expect([(await until()).phase, world.runs()]).toEqual(['restored', 'absent 1 absent']);
   });
 
   it('stops nothing if the release could not start', async () => {

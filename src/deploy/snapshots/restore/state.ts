@@ -113,8 +113,13 @@ export function restoreNotes(definition: NonNullable<Restored>): string[] {
   if (why !== '' && restore.unstarted) notes.push(`the last restore did not finish: ${why}. Next: ${next}`);
   if (awaitsResume(definition))
     notes.push(`workers, schedules and pruning wait. Once the old server is off, run ${resumeCommand(name)}`);
-  const kept = restore.asides.flatMap(({ nodeId, path }) => (path === null ? [] : `${nodeId}:${path}`));
-  if (kept.length > 0)
-    notes.push(`replaced data is kept in ${kept.join(', ')}; \`claudecluster snapshots discard ${name}\` deletes it`);
-  return notes;
+  return [...notes, ...replacedDataNotes(definition)];
+}
+
+/** A removal forgets these directories, and leaves them on their hosts. */
+export function replacedDataNotes(definition: Restored, isRemoval = false): string[] {
+  const kept = definition?.restore?.asides.flatMap(({ nodeId, path }) => (path === null ? [] : `${nodeId}:${path}`));
+  if (!kept?.length) return [];
+  const discard = `\`claudecluster snapshots discard ${definition?.name}\` deletes it`;
+  return [`replaced data is kept in ${kept.join(', ')}; ${discard}${isRemoval ? ' only before the removal' : ''}`];
 }
