@@ -20,6 +20,18 @@ function problemsOf(text: string): string {
   }
 }
 
+it('`database` adds its package', () =>
+  expect(parseManifest(`${least}database: postgres\npackages: [qpdf]`).packages).toEqual(['postgresql', 'qpdf']));
+
+it.each([
+  ['env: {DATABASE_URL: a}', 'both set it'],
+  ['processes: {mail: {run: a, env: {DATABASE_URL: {expand: a}}}}', 'both set it'],
+  ['quorum: {status: a}', 'Patroni'],
+  ['unit: shop.service', 'keep the database that the unit has'],
+])('`database` is refused beside %s', (line, problem) =>
+  expect(problemsOf(`${least}database: postgres\n${line}`)).toContain(problem),
+);
+
 it.each([
   ['plain text', full],
   ['a BOM and CRLF', `\ufeff${full.replaceAll('\n', '\r\n')}`],

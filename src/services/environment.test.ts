@@ -2,8 +2,10 @@ import { mkdirSync, readdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, expect, it } from 'vitest';
 import { removeDir, tempDir } from '../../test/support/temp.ts';
+import { createDisk } from '../base/files.ts';
 import type { ServiceSpec } from '../ports/services.ts';
 import { nodeVariables, pruneBytecode, serviceEnvironment } from './environment.ts';
+import { databaseUrl, keepDatabase, postgresRoot } from './postgres.ts';
 
 const root = tempDir('environment');
 afterAll(() => removeDir(root));
@@ -31,6 +33,20 @@ it("Python's bytecode is deleted with its release", () => {
     mkdirSync(dir, { recursive: true });
   pruneBytecode(root, releases);
   expect(readdirSync(cached)).toEqual(['kept']);
+});
+
+it('a release without `database` gets a committed database, unless it has another', () => {
+  const input = { release: '', base: root, state: root, envFile: join(root, 'none'), port: null, host: {} };
+  const variables = (spec: Partial<ServiceSpec>, secrets = {}): unknown[] => {
+    const env = serviceEnvironment({ ...input, spec: spec as ServiceSpec, secrets });
+    return [env.DATABASE_URL, env.PGUSER];
+  };
+  mkdirSync(postgresRoot(root));
+  expect(variables({})).toEqual([undefined, undefined]);
+  keepDatabase(root, createDisk());
+  expect(variables({})).toEqual([databaseUrl(root), 'app']);
+  expect(variables({}, { DATABASE_URL: 'other' })).toEqual(['other', undefined]);
+  expect(variables({ database: 'postgres' }, { DATABASE_URL: 'other' })).toEqual([databaseUrl(root), 'app']);
 });
 
 it.each([

@@ -273,6 +273,16 @@ describe('the plan of setup for a running cluster', () => {
     expect(planOf(survey).steps).toEqual([{ do: 'packages', nodeId: 'host1', packages: ['restic'] }]);
   });
 
+  it.each([true, false])(
+    "leaves out Debian's own PostgreSQL cluster unless `packages` asks for it: %s",
+    (keepsDefaults) => {
+      const needs = [{ hosts: { names: [], roles: [] }, packages: ['postgresql'], keepsDefaults }];
+      expect(planOf({ ...running('voter'), needs }).steps.map((step) => 'forDatabase' in step)).toEqual([
+        !keepsDefaults,
+      ]);
+    },
+  );
+
   it('installs missing packages only on the hosts of their service', () => {
     const survey = running('voter', 'voter', 'voter', 'worker');
     survey.cluster.labels = { host2: { zone: 'b' }, host3: { zone: 'b' } };
