@@ -92,6 +92,11 @@ const deploymentMutants: Mutant[] = [
     'if (awaitsFirstJob(record))',
     'if (false)',
   ]),
+  mutant('a migration does not wait for its snapshot', 'job order', [
+    'deploy/snapshots/plan-migration.ts',
+    'if (awaited[0] === undefined)',
+    'if (awaited.every(({ begun }) => begun))',
+  ]),
   mutant('a change of labels retires the last host', 'last host', [
     'deploy/7-reconcile/drift.ts',
     'othersServe && has(node)',

@@ -32,6 +32,7 @@ export class SimJobChecker implements JobChecker {
       if (this.inDoubt.has(service)) violate('while the result of an earlier one is unknown');
       if (request?.options?.answer === 'done') violate('after the answer "done"');
       this.inDoubt.add(service);
+      world.snapshots.migrates(instance, updateId);
     } else {
       world.overlap.afterCommandStarts(instance, release);
       const old = world.instancesOf(service).find((one) => ![release, emptyRelease].includes(one.checker.committed));

@@ -178,7 +178,10 @@ export class SimDaemon implements Daemon {
           const serve = async (): Promise<void> => {
             const isLate = 'updateId' in request && !world.checker.isRunning(service, String(request.updateId));
             try {
-              const result = await daemon.node.call(service, command, request);
+              const result =
+                world.features.snapshots && /snapshot/i.test(command)
+                  ? world.snapshots.serve(to.instance(service), command, request)
+                  : await daemon.node.call(service, command, request);
               if (isLate) world.checker.acceptedLate(to.instance(service), command);
               answer(() => result);
             } catch (thrown) {

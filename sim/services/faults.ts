@@ -217,6 +217,11 @@ function featureAims({ features }: World): [Moment[], string[]][] {
       ['draining', 'lastResort'],
       ['leader killed', 'daemon stopped', 'outage'],
     ]);
+  if (features.snapshots)
+    found.push([
+      ['shareSnapshotKeys', 'snapshotTask'],
+      ['late call', 'leader killed', 'power cut'],
+    ]);
   if (features.jobs)
     found.push(
       [['startJob'], ['late call', 'leader killed', 'power cut between writes']],

@@ -6,6 +6,8 @@ export interface Features {
   /** The manifests' times behind a load balancer, or null without one. */
   balancer: Pick<ServiceSpec, 'drainMs' | 'settleMs'> | null;
   jobs: boolean;
+  /** Only with `jobs`: the user sets up snapshots first. */
+  snapshots: boolean;
   secrets: boolean;
   labels: boolean;
   processes: boolean;
@@ -25,6 +27,7 @@ export interface Features {
 export const featureNames = [
   'balancer',
   'jobs',
+  'snapshots',
   'secrets',
   'labels',
   'processes',
@@ -40,6 +43,7 @@ export const featureNames = [
 export const noFeatures: Features = {
   balancer: null,
   jobs: false,
+  snapshots: false,
   secrets: false,
   labels: false,
   processes: false,
@@ -60,7 +64,9 @@ export function featuresOf(seed: number): Features {
   if (busy.chance(0.03)) return { ...noFeatures, busy: true, processes: true, domains: busy.chance(0.3) };
   const share = stateful.next();
   if (share < 0.06) return pickWithQuorum(stateful);
-  return { ...noFeatures, ...pickOrdinary(random), oneWay: share < 0.11 };
+  const features = { ...noFeatures, ...pickOrdinary(random), oneWay: share < 0.11 };
+  // With this name, no seed of an older mutant has snapshots.
+  return { ...features, snapshots: features.jobs && random.fork('snapshots 490').chance(0.2) };
 }
 
 function pickWithQuorum(random: Random): Features {

@@ -222,6 +222,7 @@ async function actAsUser(world: World, service: string, asksTwice: boolean): Pro
     world.reach('request', random.pick(world.instancesOf(service)));
     await pause(world, 50);
   }
+  if (world.features.snapshots) await world.snapshots.setUp(service);
   const first = pickRequest(world, service, null);
   const sent = send(world, first);
   const isRace = asksTwice && random.chance(0.15);

@@ -77,6 +77,7 @@ export interface World {
   readonly checker: ClusterChecker;
   readonly rotation: RotationChecker;
   readonly jobs: JobChecker;
+  readonly snapshots: Snapshots;
   readonly secrets: SecretChecker;
   readonly processes: ProcessChecker;
   readonly schedules: ScheduleChecker;
@@ -445,6 +446,13 @@ export interface JobChecker extends DeploymentListener {
   readonly migrated: Set<string>;
   started(instance: Instance, plan: JobPlan): JobRun;
   trialBegins(instance: Instance, trial: Trial): void;
+}
+
+export interface Snapshots {
+  setUp(service: string): Promise<void>;
+  /** Answers a command about snapshots in place of the host's daemon. */
+  serve(instance: Instance, command: string, request: object): unknown;
+  migrates(instance: Instance, updateId: string): void;
 }
 
 export interface ProcessChecker {

@@ -29,6 +29,8 @@ import { SimTrafficChecker } from './check-traffic.ts';
 import { type Features, featuresOf } from './features.ts';
 import { SimHost } from './host.ts';
 import { SimQuorum } from './quorum.ts';
+import { SimSnapshots } from './snapshots.ts';
+import type { Snapshots } from './types.ts';
 import {
   type ClusterChecker,
   type Daemon,
@@ -68,6 +70,7 @@ export class SimWorld implements World {
   readonly checker: ClusterChecker;
   readonly rotation: RotationChecker = new SimRotationChecker(this);
   readonly jobs: JobChecker = new SimJobChecker(this);
+  readonly snapshots: Snapshots = new SimSnapshots(this);
   readonly secrets: SecretChecker = new SimSecretChecker(this);
   readonly processes: ProcessChecker = new SimProcessChecker(this);
   readonly schedules: ScheduleChecker = new SimScheduleChecker(this);

@@ -5,6 +5,7 @@
  * - plan-migration.ts and migration.ts do it as a step of a deployment
  * - views.ts describes the results
  */
+
 import pMap from 'p-map';
 import { keys } from '../../base/store-keys.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
@@ -15,6 +16,8 @@ import { cronProblem } from '../../services/cron.ts';
 import { listedSnapshotsMax } from '../../services/snapshots/format.ts';
 import type { GatherDeps } from '../1-gather/gather.ts';
 import { amendDefinition } from '../5-record/amend-definition.ts';
+import { checkOwnUpdate } from '../5-record/service-journal.ts';
+import { ownEpoch } from '../builds/builds.ts';
 import { concurrency, isOnline, readMembers } from '../hosts.ts';
 import { type Definition, readDefinition, unlessRemoved } from '../model/definition.ts';
 import { nameSome } from '../model/task-rules.ts';
@@ -40,11 +43,7 @@ export function createSnapshotCalls(
   deps: GatherDeps,
   existing: Existing,
 ): { [One in Action]: (request: SnapshotRequest<One>) => Result<One> } {
-  const epoch = async (): Promise<number> => {
-    const now = await deps.raft.leadership();
-    if (now.leader === deps.selfNodeId) return now.epoch;
-    throw new ClusterError('no-leader', 'the leader has just changed', { next: 'try again in a few seconds' });
-  };
+  const epoch = (): Promise<number> => ownEpoch(deps);
   const begin = async (request: SnapshotRequest<TaskKind>) =>
     beginOnHosts(deps, await epoch(), await existing(request.service), request);
   return {
@@ -102,6 +101,7 @@ async function setUp(
     refuseOutdated(members.filter(({ role, protocol }) => role === 'voter' && protocol.max < protocol5Needs.protocol)),
   );
   throwFirst(refuseOutdated(snapshotHostsOf(definition, members)));
+  throwFirst((await checkOwnUpdate(deps.store, protocol5Needs.protocol)).refusals);
 
   // A host that has joined since lacks its directory. But a bucket that has lost its repository must be noticed.
   const create = request.access !== undefined || isDirectory(access);

@@ -1,4 +1,5 @@
 /** What snapshots add to the plan and the steps of a deployment: above all, one before each `releaseCommand`. Pure. */
+
 import type { Refusal } from '../../base/refusal.ts';
 import { deployCommand } from '../../base/service-names.ts';
 import type { HostSnapshot, SnapshotStep } from '../../ports/deployment.ts';
@@ -9,6 +10,7 @@ import { failureOf } from '../../rollout/plan.ts';
 import { currentTask } from '../../rollout/record.ts';
 import type { Change } from '../../rollout/strategy.ts';
 import { waitFor } from '../../rollout/waits.ts';
+import { matchesPlacement } from '../../services/spec.ts';
 import type { DeployInput } from '../1-gather/input.ts';
 import { waitReason } from '../4-plan/waits.ts';
 import { migration } from '../model/jobs.ts';
@@ -22,12 +24,14 @@ const atOnce = 32;
 
 /** A migration cannot change the data of an offline host, and a new host has none. */
 export function plannedSnapshots(
-  { definition, request, members }: DeployInput,
+  { definition, request, members, hosts }: DeployInput,
   order: PlannedHost[],
   jobs: JobKind[],
 ): Pick<DeployPlan, 'snapshotHosts'> {
   if (!definition?.snapshots || !jobs.includes(migration) || request.options?.skipSnapshot) return {};
-  const entitled = new Set(members.filter((node) => isEntitled(definition, node)).map(({ nodeId }) => nodeId));
+  const entitled = new Set(
+    members.filter((node) => isEntitled(definition, node) || matchesPlacement(hosts, node)).map(({ nodeId }) => nodeId),
+  );
   const withData = new Set([...(definition.dataOn ?? []), definition.restore?.latest.nodeId]);
   const snapshotHosts = order
     .filter(({ nodeId, state, from }) => state !== 'offline' && entitled.has(nodeId) && (from || withData.has(nodeId)))

@@ -4,10 +4,12 @@ import { keys } from '../../base/store-keys.ts';
 import { paint } from '../../client/render/text.ts';
 import { deployPlanLines } from '../../client/services/plan-text.ts';
 import { deployResultLines } from '../../client/services/result-text.ts';
+import { refuseServiceFormats } from '../../cluster/journal/service-formats.ts';
 import type { UpdateRecord } from '../../cluster/update/record.ts';
 import { ClusterError } from '../../errors.ts';
 import type { ServiceSpec } from '../../ports/services.ts';
 import type { SnapshotTask, TaskStatus } from '../../ports/snapshots.ts';
+import { noRelease, readDefinition } from '../model/definition.ts';
 import { readSnapshots } from '../notifications/snapshots.ts';
 import type { SnapshotCalls } from './api.ts';
 import { defaultTimeOf, hourMs } from './due.ts';
@@ -112,6 +114,14 @@ describe('the setup of snapshots', () => {
     const adopted = [{ nodeId: 'h1', unit: 'shop.service', original: '', asRoot: false }];
     world.memory.put(keys.definition('shop'), JSON.stringify({ ...definition, adopted }));
     await expect(world.control.snapshots({ action: 'setup', ...shop })).rejects.toThrow('adopted unit');
+  });
+
+  it('keeps the cluster from returning to a release that takes none', async () => {
+    const { memory } = await withSnapshots();
+    const older = { ...noRelease.version, protocol: { min: 1, max: 4 } };
+    expect(await refuseServiceFormats(memory.store, older, [])).toMatchObject([
+      { wanted: 'no service with snapshots' },
+    ]);
   });
 
   it('creates and lists a directory on every host', async () => {
@@ -241,6 +251,32 @@ describe('scheduled snapshots', () => {
     await later(world, 1);
     expect(tasksOf(world)).toBe('h3 schedule');
     expect(await world.memory.store.get(`${keys.snapshotsOf('shop')}h1`)).toBeNull();
+  });
+
+  it.each([
+    ['fetching', {}, []],
+    ['restored', {}, ['own']],
+    ['restored', { takesOver: true }, ['none']],
+    ['restored', { takesOver: true, resumedAt: '2026-01-01T00:00:00Z' }, ['all']],
+  ])('with a restore in phase %s and %j prune %j', async (phase, flags, pruned) => {
+    const world = await withSnapshots(on('h1'));
+    const { definition } = await readDefinition(world.memory.store, 'shop');
+    const latest = {
+      id,
+      task: id,
+      nodeId: 'h2',
+      phase,
+      generation: 0,
+      snapshot: { id },
+      source: { access: definition?.snapshots },
+    };
+    world.host('h2').answer = () => running;
+    world.memory.put(
+      keys.definition('shop'),
+      JSON.stringify({ ...definition, restore: { latest, asides: [], ...flags } }),
+    );
+    await later(world, 1);
+    expect([...world.host('h1').tasks.values()]).toMatchObject(pruned.map((prune) => ({ task: { prune } })));
   });
 
   it('give no keys to a node that only reports an instance', async () => {
