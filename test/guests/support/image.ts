@@ -10,8 +10,8 @@ import { type Architecture, startQemu } from './qemu.ts';
 
 const run = promisify(execFile);
 
-/** The package's dependencies are present, because a guest reaches no archive. */
-const packages = ['udev', 'kmod', 'openssh-server', 'haproxy'];
+/** The packages that `setup` installs are present, because a guest reaches no archive. */
+const packages = ['udev', 'kmod', 'openssh-server', 'haproxy', 'restic', 'postgresql'];
 
 const unpack = readFileSync(new URL('unpack.sh', import.meta.url), 'utf8');
 
@@ -26,7 +26,7 @@ printf '127.0.0.1 localhost\\n127.0.1.1 server\\n' > /etc/hosts
 printf '[Match]\\nType=ether\\n[Network]\\nAddress=10.0.2.15/24\\n' > /etc/systemd/network/lan.network
 systemd-machine-id-setup
 systemctl enable systemd-networkd
-systemctl mask etcd haproxy apt-daily.timer apt-daily-upgrade.timer
+systemctl mask etcd haproxy postgresql postgresql@.service apt-daily.timer apt-daily-upgrade.timer
 sync
 echo the image is complete
 `;
