@@ -47,14 +47,15 @@ export function dueTask(
   record: HostRecord,
   nowMs: number,
 ): { does: TaskKind; sinceMs: number } | null {
-  for (const does of record.running.length > 0 ? [] : taskKinds) {
-    if (does === 'test' && record.last === null) continue;
+  const due = (record.running.length > 0 ? [] : taskKinds).flatMap((does) => {
+    if (does === 'test' && record.last === null) return [];
     const { doneMs = record.createdMs, failure } = record[does];
     const { first, most } = retryMs[does];
     const sinceMs = failure ? failure.atMs + Math.min(most, first * 2 ** (failure.count - 1)) : times[does];
     if (sinceMs <= nowMs) return { does, sinceMs };
     // A clock that was far ahead must not suspend snapshots.
-    if ((failure?.atMs ?? doneMs) > nowMs + hourMs) return { does, sinceMs: nowMs };
-  }
-  return null;
+    return (failure?.atMs ?? doneMs) > nowMs + hourMs ? { does, sinceMs: nowMs } : [];
+  });
+  // The older one goes first, or frequent snapshots would leave no room for a test.
+  return due.sort((one, two) => one.sinceMs - two.sinceMs)[0] ?? null;
 }

@@ -190,6 +190,17 @@ describe('scheduled snapshots', () => {
     expect((await hostsOf(world))?.[0]?.problem).toContain('did not end within 24 hours');
   });
 
+  it('leave room for the test even if each lasts until the next is due', async () => {
+    const world = await withSnapshots(on('h1'));
+    await setUp(world, { at: '*/10 * * * *' });
+    world.host('h1').answer = () => running;
+    for (let round = 0; round < 3; round++) {
+      await later(world, 0.2);
+      for (const one of world.host('h1').tasks.values()) one.status = succeed(one.task);
+    }
+    expect(tasksOf(world)).toContain('h1 test');
+  });
+
   it('take one service at a time on a host', async () => {
     const world = await withSnapshots(on('h1'));
     await world.deploy('1', { ...on('h1'), name: 'blog' });
