@@ -15,6 +15,7 @@ import { keepsRelease } from '../model/local-rollbacks.ts';
 import type { DeploymentRecord } from '../model/record.ts';
 import type { SecretSet } from '../secrets/sets.ts';
 import type { DeployRequest, PlannedHost } from '../service-api.ts';
+import { hasOtherData } from '../snapshots/restore/state.ts';
 
 /** Everything that the plan of a deployment depends on. gather.ts collects it. */
 export interface DeployInput {
@@ -107,7 +108,7 @@ export function jobsOf(input: DeployInput, order: PlannedHost[]): JobKind[] {
   const { definition, target } = input;
   if (!isUsersDeploy(input)) return [];
   const occasion = {
-    isCurrent: definition?.current === target.version.buildHash,
+    isCurrent: definition?.current === target.version.buildHash && !hasOtherData(definition, target.version.buildHash),
     isIncomplete: definition?.afterCommandDue === target.version.buildHash,
     isMigrated: answerFor(input) === 'done',
     changesHosts: order.some(({ does }) => does === 'change'),

@@ -20,6 +20,7 @@ import { refuseOldSecrets } from '../secrets/recovered.ts';
 import type { PlannedHost } from '../service-api.ts';
 import { refuseSnapshotFields } from '../snapshots/manifest-rule.ts';
 import { refuseWithSnapshots } from '../snapshots/plan-migration.ts';
+import { hasOtherData, undoCommand } from '../snapshots/restore/state.ts';
 import { watchedUntil } from '../watch/state.ts';
 import { hostsLine } from './data-notes.ts';
 import { missingVariables, refuseDatabase } from './database.ts';
@@ -176,6 +177,10 @@ function refuseRelease({ request, blocked, target, sources, definition, reports 
     return definition?.stopped === true
       ? [refusal('stopped', null, `${service} is stopped`, 'a running service', `\`claudecluster start ${service}\``)]
       : [];
+  }
+  if (action === 'start' && request.restore === undefined && hasOtherData(definition, target.version.buildHash)) {
+    const next = `swap back with ${undoCommand(service)}, or migrate that data with ${deployCommand(service)}`;
+    return [refusal('snapshots', null, 'a restore has left the data of another release', `the data of ${name}`, next)];
   }
   // A release that became current only because most hosts had it after a recovery has passed no deployment.
   const isUnconfirmed = action === 'deploy' && definition?.generation === null;

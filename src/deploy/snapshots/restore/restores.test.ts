@@ -220,6 +220,28 @@ describe('a restore of an existing service', () => {
     expect([world.runs(), disk.data, disk.asides.size, starts]).toEqual(['absent 2 absent', 'live', 0, started]);
   });
 
+  it('lets the current release onto unhealthy restored data only with its migration', async () => {
+    const { world, h2, restore } = await setUp({ runs: '2' });
+    const upload = world.upload('3', { ...on('h2'), releaseCommand: ['migrate'] });
+    const record = await world.control.start(upload);
+    await world.until(record, () => h2.jobs.size > 0);
+    for (const job of h2.jobs.values()) job.state = 'succeeded';
+    await world.until(record);
+    h2.broken.add('1');
+    await restore();
+    expect((await world.plan({ action: 'start' })).refusals).toMatchObject([{ code: 'snapshots' }]);
+    await world.until(await world.control.start(upload), () => h2.jobs.size === 2);
+    expect(world.runs()).toBe('absent stopped absent');
+  });
+
+  it('moves to another node after a removal, if its host has left the cluster', async () => {
+    const { world, restore } = await setUp({ runs: '2', hosts: on('h3') });
+    world.hosts.delete('h3');
+    await expect(restore()).rejects.toThrow('no host of shop is left');
+    await world.run({ action: 'remove', options: { keepData: true } });
+    expect([(await restore()).phase, world.runs()]).toEqual(['restored', 'absent 1']);
+  });
+
   it('repeats a download and a swap that a power cut has interrupted', async () => {
     const { restore, faults, disk, starts } = await setUp({ runs: '2' });
     Object.assign(faults, { fetch: [unknown], swap: [unknown] });

@@ -88,6 +88,10 @@ export function refuseDuringRestore(definition: Restored, own?: string): Refusal
   return [refusal('update-running', null, seen, 'no running restore', next)];
 }
 
+/** Whether a restore has left data that this release has never run on, so that its migration is due again. */
+export const hasOtherData = (definition: Restored, release: string): boolean =>
+  definition?.restore?.unstarted !== undefined && definition.restore.unstarted.release !== release;
+
 /** Records a deployment of the restore as it begins. Throws ClusterError 'update-running' for any other one. */
 export function admitDeployment(definition: Restored, id: string, own: string | undefined): { restore?: Restores } {
   const [refused] = refuseDuringRestore(definition, own);
