@@ -46,6 +46,7 @@ const programs = {
   forTests: [
     { program: 'openssl', package: 'openssl' },
     { program: 'restic', package: 'restic' },
+    { program: 'postgres', package: 'postgresql', isInstalled: hasPostgres },
   ],
   forCertificates: [{ program: 'pebble', package: 'pebble' }],
   forProxyBench: [{ program: 'caddy', package: 'caddy' }],
@@ -302,13 +303,18 @@ function aptInstall(prefix, packages) {
   return apt('update', '-q') && install();
 }
 
+/** Debian keeps the server out of PATH. */
+function hasPostgres() {
+  return ['postgres', 'pg_ctlcluster'].some((name) => findProgram(name));
+}
+
 /**
  * Stops the service that Debian's package of the program starts. Called only right after setup installed that package.
  * @param {string[]} prefix
  * @param {string} program
  */
 function stopPackagedService(prefix, program) {
-  const unit = { etcd: 'etcd', haproxy: 'haproxy', caddy: 'caddy', sshd: 'ssh' }[program];
+  const unit = { etcd: 'etcd', haproxy: 'haproxy', caddy: 'caddy', sshd: 'ssh', postgres: 'postgresql' }[program];
   if (unit === undefined || !existsSync('/run/systemd/system')) return;
   logStep(`systemctl disable --now ${unit} (the service that the package just started; we run our own)`);
   tryRun([...prefix, 'systemctl', 'disable', '--now', unit, ...(unit === 'ssh' ? ['ssh.socket'] : [])]);

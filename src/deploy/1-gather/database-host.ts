@@ -4,13 +4,17 @@ import type { NodeInfo } from '../../ports/membership.ts';
 import type { Placement } from '../../ports/services.ts';
 import { matchesAll, matchesPlacement } from '../../services/spec.ts';
 import { pinnedTo } from './data-hosts.ts';
-import { type DeployInput, isUsersDeploy } from './input.ts';
+import { type DeployInput, isUsersDeploy, startsRestored } from './input.ts';
 
 /** Returns undefined if the service never had a database, or if that host has left the cluster. */
 export function databaseHostOf({ definition, tombstone, members }: DeployInput): NodeInfo | undefined {
   const { databaseOn } = tombstone ?? definition ?? {};
   return members.find(({ nodeId }) => nodeId === databaseOn);
 }
+
+/** Returns the host whose database the service uses. A removal frees the service, and a restore binds it before it runs. */
+export const boundHostOf = ({ definition }: DeployInput): string | undefined =>
+  definition?.current != null || definition?.restore?.takesOver ? definition.databaseOn : undefined;
 
 /**
  * Returns the placement of a deployment. If it does not pin a release with `database`, preflight refuses that release.
@@ -24,12 +28,12 @@ export function placementWithDatabase(input: DeployInput, hosts: Placement): Pla
     const wasPinned = definition?.hosts.byData && definition.hosts.names.join() === home?.nodeId;
     return wasPinned && matchesAll(input.hosts) ? definition.hosts : hosts;
   }
-  if (!isUsersDeploy(input) && request.action !== 'rollback') return hosts;
+  if (!isUsersDeploy(input) && request.action !== 'rollback' && !startsRestored(request)) return hosts;
   if (home !== undefined && request.action === 'rollback') return pinnedTo([home.nodeId]);
   if (input.hosts.names.length > 1) return input.hosts;
   if (home !== undefined && matchesPlacement(input.hosts, home)) return pinnedTo([home.nodeId]);
   // Only a host's name in `hosts` gives up a database whose host is gone.
-  const isBound = definition?.current != null && definition.databaseOn !== undefined;
+  const isBound = !startsRestored(request) && boundHostOf(input) !== undefined;
   if (isBound && (home !== undefined || input.hosts.names.length === 0)) return input.hosts;
   const matching = members.filter((node) => matchesPlacement(hosts, node)).map(({ nodeId }) => nodeId);
   return matching.length === 1 ? pinnedTo(matching) : input.hosts;

@@ -4,7 +4,7 @@ import { type Refusal, refusal } from '../../base/refusal.ts';
 import { postgresRoot, urlVariable } from '../../services/postgres.ts';
 import { matchesPlacement } from '../../services/spec.ts';
 import { withoutMark } from '../1-gather/data-hosts.ts';
-import { databaseHostOf } from '../1-gather/database-host.ts';
+import { boundHostOf, databaseHostOf } from '../1-gather/database-host.ts';
 import { type DeployInput, isUsersDeploy } from '../1-gather/input.ts';
 import { currentHasDatabase } from '../model/definition.ts';
 import { nameSome } from '../model/task-rules.ts';
@@ -17,7 +17,7 @@ export function refuseDatabase(input: DeployInput): Refusal[] {
 }
 
 function refuseHosts(input: DeployInput): Refusal[] {
-  const { hosts, members, definition } = input;
+  const { hosts, members } = input;
   const { service, action } = input.request;
   if ((hosts.byData && hosts.names.length === 1) || (action !== 'deploy' && action !== 'rollback')) return [];
   const names = members.filter((node) => matchesPlacement(hosts, node)).map(({ nodeId }) => nodeId);
@@ -27,7 +27,7 @@ function refuseHosts(input: DeployInput): Refusal[] {
     refusal('database', null, seen, 'one host, which has the database', next),
   ];
   const restore = `\`claudecluster snapshots restore ${service} --from FILE --host NODE\``;
-  const recorded = definition?.current == null ? undefined : definition.databaseOn;
+  const recorded = boundHostOf(input);
   if (recorded !== undefined && home === undefined)
     return refuse(
       `the database of ${service} was on ${withoutMark(recorded)}, which left the cluster`,
@@ -67,8 +67,9 @@ function refuseOtherUrl(input: DeployInput): Refusal[] {
 }
 
 /** Returns the variables of `requires` that a host lacks. Its database counts even for a release without the line. */
-export function missingVariables({ facts, target, definition }: DeployInput, nodeId: string): string[] {
-  const hasUrl = target.settings.database || (definition?.current != null && definition.databaseOn === nodeId);
+export function missingVariables(input: DeployInput, nodeId: string): string[] {
+  const { facts, target } = input;
+  const hasUrl = target.settings.database || boundHostOf(input) === nodeId;
   return facts.get(nodeId)?.missing.filter((name) => !hasUrl || name !== urlVariable) ?? [];
 }
 

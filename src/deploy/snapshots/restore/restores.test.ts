@@ -351,6 +351,17 @@ describe('a restore on a new cluster', () => {
     expect([(await until()).phase, starts]).toEqual(['restored', ['1 on saved']]);
   });
 
+  it.each(['restored', 'needs-rebuild'])('binds a service to the host of its database when it is %s', async (phase) => {
+    const shop = { v: 2, database: 'postgres' } as const;
+    const { world, contents, restore, definition } = await setUp({ spec: shop });
+    contents.dumps.postgres = { major: 15, bytes: 1 };
+    if (phase !== 'restored') contents.settings.floor = '2.0.0';
+    expect((await restore()).phase).toBe(phase);
+    if (phase === 'restored') expect((await definition())?.hosts).toMatchObject({ names: ['h2'], byData: true });
+    const { refusals } = await world.plan(world.upload('2.0.0', { ...shop, ...on('h3') }));
+    expect(refusals[0]?.seen).toContain('away from its database on h2');
+  });
+
   it('keeps data, secrets and the minimum version for a rebuild, which goes to that host', async () => {
     const { world, h2, contents, restore, definition } = await setUp({ spec });
     contents.settings.floor = '2.0.0';
