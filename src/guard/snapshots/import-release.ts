@@ -1,8 +1,10 @@
 /** Imports the release of a snapshot. It is as untrusted as an upload, so it becomes one. */
+
 import { closeSync, lstatSync, mkdirSync, openSync, writeFileSync } from 'node:fs';
 import { orElse, quietly } from '../../base/files.ts';
 import { encodeWanted } from '../../release/exchange.ts';
 import { admitList, blockBytes, incomingFiles, incomingPath } from '../../release/incoming.ts';
+import { findIntactRelease } from '../../release/install.ts';
 import { encodeList, pathIn, type ReleaseList, readListed, shownPath } from '../../release/list.ts';
 import { inSlices, toRead } from '../../release/tree-hash.js';
 import { ensureCopy } from '../../services/writable.ts';
@@ -55,6 +57,7 @@ export const checkRelease = (deps: ConductorDeps, dir: string, list: ReleaseList
 export async function importRelease(deps: ConductorDeps, dir: string, list: ReleaseList, inbox: string): Promise<void> {
   const { base, disk, reserveBytes, imports } = deps;
   const { hash, entries } = list;
+  if ((await findIntactRelease(base, hash)) !== null) return ensureCopy(base, hash, imports.copies);
   const files = incomingFiles(inbox, hash);
   mkdirSync(incomingPath(inbox, hash), { recursive: true, mode: 0o700 });
   writeFileSync(files.list, encodeList(list));

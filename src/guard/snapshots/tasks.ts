@@ -13,7 +13,7 @@ import type {
 import { readDiskSpace } from '../../release/disk-space.ts';
 import { emptyRelease, readServiceVersion, readSpec } from '../../release/service-tree.ts';
 import { releasePath } from '../../release/store.ts';
-import { loadList } from '../../release/stored-list.ts';
+import { compareRelease, loadList } from '../../release/stored-list.ts';
 import { deleteTrees } from '../../release/trash.ts';
 import { readEnvFile } from '../../services/env-file.ts';
 import { serviceEnvironment } from '../../services/environment.ts';
@@ -182,6 +182,9 @@ async function save(run: Conductor, task: Task<'save'>): Promise<TaskResults['sa
   const uploaded = await step(run, 'upload', { ...repository, info, leaveOut }, { ...dirs, meta: run.metaDir });
   const snapshot = checked('upload', uploaded.snapshot, isSnapshotInfo);
   notes.push(...notesOf(run, dumped), ...notesOf(run, uploaded));
+  await compareRelease(base, hash).catch(() =>
+    notes.unshift(`Release ${info.version} is damaged on this host and in the snapshot. Deploy it, and save again.`),
+  );
   if (task.prune === 'none') return { snapshot, notes };
 
   await deleteTrees([run.metaDir, dirs.dumps]);
@@ -249,12 +252,20 @@ async function fetch(run: Conductor, task: Task<'fetch'>): Promise<TaskResults['
   const { release, dumps } = found.contents;
   const files = task.release && release !== null ? listOf(run, found.files, release.version.buildHash) : null;
   const copy = await download(run, repository, found, 2 * (files?.totalBytes ?? 0));
+  const notes: string[] = [];
   if (files !== null) {
     run.onProgress({ step: 'importing the release' });
     writeMark(run, run.id, { release: files.hash });
-    await importRelease(run, partOf(run, copy, 'release'), files, workDir(run, 'inbox'));
+    await importRelease(run, partOf(run, copy, 'release'), files, workDir(run, 'inbox')).catch((thrown: unknown) => {
+      const { code, message } = asClusterError(thrown);
+      if (code !== 'verify-failed') throw thrown;
+      const next = `deploy ${release?.spec.version} again and repeat the restore, or choose another snapshot`;
+      if (!task.secrets) throw new ClusterError(code, message, { next }, thrown);
+      // A new service has nothing to lose, and its code can be deployed again.
+      notes.push(`The release was not restored: ${message}`);
+    });
   }
-  const notes = notesOf(run, await step(run, 'unpack', { service: run.service, dumps }, { copy }));
+  notes.push(...notesOf(run, await step(run, 'unpack', { service: run.service, dumps }, { copy })));
   const state = partOf(run, copy, 'state');
   await run.handOver?.(state);
   run.signal.throwIfAborted();

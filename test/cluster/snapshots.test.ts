@@ -1,0 +1,93 @@
+/** The snapshots of an application with SQLite in `dev up`. Each test continues from the one before. */
+import { existsSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { afterAll, beforeAll, expect, it } from 'vitest';
+import type { SnapshotInfo } from '../../src/ports/snapshots.ts';
+import { type Application, application, type Client, clientOf, eventually } from '../support/applications.ts';
+import { type DevCluster, type DevNode, startDevCluster } from '../support/dev-cluster.ts';
+import { longer } from '../support/longer.ts';
+import { alive, daemonOf, killHard } from '../support/processes.ts';
+import { tempDir } from '../support/temp.ts';
+
+let cluster: DevCluster;
+let client: Client;
+let node: DevNode;
+
+const dir = tempDir('snapshots');
+const restoreFile = join(dir, 'shop.restore');
+const sql = (statement: string): string[] => [
+  '/usr/bin/python3',
+  '-c',
+  'import sqlite3, sys; print(*(row[0] for row in sqlite3.connect("db/shop.db", isolation_level=None).execute(sys.argv[1])))',
+  statement,
+];
+const shop = (version: string, manifest: object): Application =>
+  application('node', version, { manifest: { data: ['db'], ...manifest } });
+const inShop = async (argv: string[]): Promise<string> =>
+  (await client.run(['run', 'shop', '--', ...argv])).stdout.trim();
+const orders = (): Promise<string> => inShop(sql('select item from orders'));
+const snapshots = (verb: string, ...args: string[]) => client.run(['snapshots', verb, 'shop', '--yes', ...args]);
+const list = async (): Promise<SnapshotInfo[]> =>
+  ((await snapshots('list', '--json')).json.at(-1) as { snapshots: SnapshotInfo[] }).snapshots;
+
+async function startCluster(): Promise<void> {
+  cluster = await startDevCluster({ nodes: 1 });
+  client = clientOf(cluster);
+  [node] = cluster.nodes as [DevNode];
+}
+beforeAll(startCluster);
+afterAll(() => cluster?.stop());
+
+it('the snapshot before a bad migration brings data and release back, and the restore can be undone', async () => {
+  const good = shop('1.0.0', { releaseCommand: sql("create table orders as select 'tea' as item") });
+  await client.deploy(good);
+  await snapshots('setup', '--repository', join(dir, 'repository'), '--restore-file', restoreFile);
+  await snapshots('save');
+  await inShop(sql("insert into orders values ('milk')"));
+  const bad = shop('2.0.0', { releaseCommand: sql("update orders set item = 'lost'") });
+  await client.deploy(bad);
+  const before = (await list()).find(({ reason }) => reason === 'migration');
+
+  await snapshots('restore', before?.id.slice(0, 8) ?? expect.unreachable());
+  expect(await orders()).toBe('tea milk');
+  await client.runsOn(good, [node.nodeId]);
+  await snapshots('restore', '--undo');
+  expect(await orders()).toBe('lost lost');
+  await client.runsOn(bad, [node.nodeId]);
+});
+
+longer('a save outlives the daemon', async () => {
+  const [began, go] = [join(dir, 'began'), join(dir, 'go')];
+  const dump = ['sh', '-c', `touch ${began}; until [ -e ${go} ]; do sleep 0.1; done`];
+  await client.deploy(shop('3.0.0', { snapshots: { dump } }));
+  const saving = cluster.cli(['snapshots', 'save', 'shop']);
+  await eventually('the dump to begin', () => existsSync(began));
+  killHard(daemonOf(node.base)?.pid);
+  writeFileSync(go, '');
+  expect(await saving).toMatchObject({ code: 0 });
+  expect((await list())[0]).toMatchObject({ version: '3.0.0', reason: 'manual' });
+});
+
+longer('a restore ends a one-off command', async () => {
+  await client.run(['run', 'shop', '--detach', '--', 'sh', '-c', 'echo $$ > db/pid; exec sleep 600']);
+  const pid = Number(await eventually('the command to start', () => inShop(['cat', 'db/pid'])));
+  await snapshots('restore');
+  expect(alive(pid)).toBe(false);
+  expect((await snapshots('discard')).stdout).toContain('Deleted');
+});
+
+longer(
+  'a new cluster restores the snapshot of a stopped service from the restore file, and saves and tests again',
+  async () => {
+    expect((await cluster.cli(['secrets', 'set', 'shop', 'TOKEN', '--yes'], { stdin: 'swordfish' })).code).toBe(0);
+    await client.run(['stop', 'shop', '--yes']);
+    await snapshots('save');
+    await cluster.stop();
+    await startCluster();
+    await snapshots('restore', '--from', restoreFile);
+    await client.runsOn({ name: 'shop', version: '3.0.0' }, [node.nodeId]);
+    expect([await orders(), await inShop(['printenv', 'TOKEN'])]).toEqual(['lost lost', 'swordfish']);
+    await snapshots('save');
+    expect((await snapshots('test')).stdout).toContain('data verified, not started');
+  },
+);
