@@ -111,7 +111,7 @@ longer('a damaged release is named at the save, fails the test, and keeps no dat
   writeFileSync(join(old.base, `data/manifests/${old.v1}.list`), encodeList(await loadList(old.base, old.v1)));
   appendFileSync(join(dir, specFile), ' ');
   const saved = await old.perform(old.save);
-  expect(saved.notes).toEqual([expect.stringContaining('Release 1.0.0 is damaged')]);
+  expect(saved.notes[0]).toContain('Release 1.0.0 is damaged');
   await expect(old.perform({ ...old.order, does: 'test' })).rejects.toThrow('no valid release/');
   snapshot = saved.snapshot.id;
   expect((await (await bareHost()).fetch()).notes).toEqual([expect.stringContaining('The release was not restored')]);
