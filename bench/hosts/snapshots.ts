@@ -27,7 +27,9 @@ const timeoutMs = 1_200_000;
 const state = '/var/lib/private/claudecluster-services/files';
 const port = 3000;
 const manifest = `name: files\nrun: node server.js\nport: ${port}\nhealth: /\n`;
-const server = "require('node:http').createServer((_, reply) => reply.end('ok')).listen(process.env.PORT);\n";
+/** It tells since when it listens. */
+const server = `let since;
+require('node:http').createServer((_, reply) => reply.end(since)).listen(process.env.PORT, () => (since = String(Date.now())));`;
 
 /** Like uploads, they do not compress. Each 10 MB are one file of 5 MB and fifty of 100 kB. */
 const fill = `const dir = process.env.STATE_DIRECTORY + '/uploads';
@@ -45,12 +47,14 @@ interface Bench {
 }
 
 interface Cost {
+  /** On the wall clock, which the host shares. */
+  beganAtMs: number;
   seconds: number;
   ownMb: number;
   resticMb: number;
 }
 
-type Run = Record<'save' | 'saveAgain' | 'restore' | 'backup' | 'backupAgain' | 'download' | 'start', Cost>;
+type Run = Record<'save' | 'saveAgain' | 'restore' | 'serving' | 'backup' | 'backupAgain' | 'download' | 'start', Cost>;
 
 export const snapshots: Comparison = {
   help,
@@ -129,9 +133,10 @@ async function measure({ host, bucket, type }: Bench, name: string): Promise<Run
   const save = await costOf(host, ours('save'));
   const saveAgain = await costOf(host, ours('save'));
   const restore = await costOf(host, ours('restore'));
+  const serving = { ...restore, seconds: (Number(await host.ok(['curl', '-fs', url])) - restore.beganAtMs) / 1000 };
   for (const verb of ['discard', 'off']) await ours(verb)();
   removeDir(join(bucket.dir, name));
-  return { save, saveAgain, restore, backup, backupAgain, download, start };
+  return { save, saveAgain, restore, serving, backup, backupAgain, download, start };
 }
 
 /** The anonymous memory of each process in claudecluster's units. Unlike PSS, it is cheap enough to sample. */
@@ -160,9 +165,9 @@ async function costOf(host: Host, work: () => Promise<unknown>): Promise<Cost> {
     for (const { isRestic, mb } of sampleMemory(host)) now[isRestic ? 'resticMb' : 'ownMb'] += mb;
     for (const whose of ['ownMb', 'resticMb'] as const) peak[whose] = Math.max(peak[whose], now[whose]);
   }, 250);
-  const beganMs = performance.now();
+  const [beganMs, beganAtMs] = [performance.now(), Date.now()];
   await work().finally(() => clearInterval(timer));
-  return { seconds: (performance.now() - beganMs) / 1000, ...peak };
+  return { beganAtMs, seconds: (performance.now() - beganMs) / 1000, ...peak };
 }
 
 function asTable(columns: { size: number; runs: Run[] }[]): string {
@@ -182,7 +187,13 @@ function asTable(columns: { size: number; runs: Run[] }[]): string {
     `|---${'|---'.repeat(columns.length)}|`,
     times('first `snapshots save`; `restic backup`', 'save', 'backup'),
     times('the same with unchanged files', 'saveAgain', 'backupAgain'),
-    times("`snapshots restore`; `restic restore`, `sync` and the application's start", 'restore', 'download', 'start'),
+    times(
+      '`snapshots restore` until the application listens; `restic restore`, `sync` and a restart',
+      'serving',
+      'download',
+      'start',
+    ),
+    times('the whole command, which then checks health for 10 s (`soak`); the same', 'restore', 'download', 'start'),
     memory('peak anonymous memory of claudecluster and etcd', 'ownMb'),
     memory('peak anonymous memory of the restic that they start', 'resticMb'),
   ].join('\n');

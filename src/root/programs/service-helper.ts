@@ -147,6 +147,8 @@ const isSideBySide = (request: QueueRequest): boolean =>
 
 /** The queue stays through a short build and until its import. A longer build needs the memory, ms. */
 const afterBuildMs = 2_000;
+/** The tasks of a restore follow each other closely. */
+const afterTaskMs = 3_000;
 
 async function main([command, name]: string[]): Promise<number> {
   if (name === undefined || (command !== 'serve' && command !== 'verify')) {
@@ -180,6 +182,8 @@ async function main([command, name]: string[]): Promise<number> {
       const answer = await work(createGuard(isSideBySide(request)), request);
       if (request.verb === 'start-build' || request.verb === 'stop-build')
         staysUntilMs = rootClock.nowMs() + afterBuildMs;
+      if (request.verb === 'start-snapshot-task')
+        staysUntilMs = Math.max(staysUntilMs, rootClock.nowMs() + afterTaskMs);
       if (request.verb === 'import' || request.verb === 'start-beside') awaited = 'activate';
       if (request.verb === 'activate') awaited = 'commit';
       return answer;

@@ -9,7 +9,9 @@
 import { refusedBy } from '../../../base/refusal.ts';
 import { generationOfEpoch } from '../../../cluster/complete-recovery.ts';
 import { asClusterError, ClusterError } from '../../../errors.ts';
+import type { SealedSecret } from '../../../ports/services.ts';
 import { webProcess } from '../../../ports/services.ts';
+import type { SnapshotInfo, TaskResults } from '../../../ports/snapshots.ts';
 import { createStallLogger } from '../../../rollout/stalls.ts';
 import { urlVariable } from '../../../services/postgres.ts';
 import { amendDefinition } from '../../5-record/amend-definition.ts';
@@ -27,7 +29,7 @@ import { processesOf } from '../../model/processes.ts';
 import { readSecrets } from '../../secrets/sets.ts';
 import type { RestoreChoice, RestoreView, SnapshotCalls, SnapshotRequest } from '../api.ts';
 import { refuseOutdated, throwFirst, whyUnsupported } from '../rules.ts';
-import { orderFor, runTask } from '../tasks.ts';
+import { orderFor, runTask, type TaskHost } from '../tasks.ts';
 import type { Restoring } from './phases.ts';
 import { chooseHost, chooseRelease, chooseSnapshot, planRestore, refuseBusy, whyBarred } from './plan-restore.ts';
 import { continueRestore, onlineNode, type RestoreDeps, recordOutcome, type Watch } from './restorer.ts';
@@ -48,6 +50,8 @@ const awaited = { timeoutMs: 120_000 };
 export function createRestores(deps: RestoreDeps): LeaderRestores {
   const watches = new Map<string, Watch & { isBusy?: boolean }>();
   const stalls = createStallLogger(deps.logger, 'deployment');
+  /** Spares a confirmed restore two tasks. A snapshot never changes, and the fetch checks keys and space again. */
+  let lastPlanned: Described | undefined;
   const statusOf = async (service: string): Promise<RestoreView | null> => {
     const { latest, asides } = (await read(deps, service))?.restore ?? {};
     if (latest === undefined) return null;
@@ -74,8 +78,12 @@ export function createRestores(deps: RestoreDeps): LeaderRestores {
   };
   return {
     calls: {
-      planRestore: async (request) => (await gatherPlan(deps, request, await ownEpoch(deps))).plan,
-      restore: (request) => once(request, (epoch) => beginRestore(deps, request, epoch)),
+      async planRestore(request) {
+        const { plan, described } = await gatherPlan(deps, request, await ownEpoch(deps));
+        lastPlanned = plan.refusals.length === 0 ? described : undefined;
+        return plan;
+      },
+      restore: (request) => once(request, (epoch) => beginRestore(deps, request, epoch, lastPlanned)),
       undo: (request) => once(request, (epoch) => beginUndo(deps, request, epoch)),
       restoreStatus: ({ service }) => statusOf(service),
       discard: async ({ service }) => discard(deps, service, await ownEpoch(deps)),
@@ -111,7 +119,22 @@ async function existing(deps: RestoreDeps, service: string): Promise<Definition>
 const readBlocked = async ({ journalOf }: RestoreDeps, service: string): Promise<string[]> =>
   (await journalOf(service).quarantined()).map(({ buildHash }) => buildHash);
 
-async function gatherPlan(deps: RestoreDeps, request: RestoreChoice & { service: string }, epoch: number) {
+type Described = TaskResults['describe'] & { nodeId: string; snapshot: SnapshotInfo };
+
+async function describe(deps: RestoreDeps, host: TaskHost, keys: SealedSecret, prefix?: string): Promise<Described> {
+  const order = await orderFor(deps, host, keys);
+  const { snapshots } = await runTask(deps, host, deps.clock.randomId(8), { ...order, does: 'list' }, awaited);
+  const snapshot = chooseSnapshot(snapshots, { ...order, service: host.service, prefix });
+  const task = { ...order, does: 'describe', snapshot: snapshot.id } as const;
+  return { ...(await runTask(deps, host, deps.clock.randomId(8), task, awaited)), nodeId: order.nodeId, snapshot };
+}
+
+async function gatherPlan(
+  deps: RestoreDeps,
+  request: RestoreChoice & { service: string },
+  epoch: number,
+  known?: Described,
+) {
   const { service } = request;
   const [definition, members] = await Promise.all([read(deps, service), readMembers(deps)]);
   throwFirst([whyUnsupported(definition)]);
@@ -125,24 +148,12 @@ async function gatherPlan(deps: RestoreDeps, request: RestoreChoice & { service:
   // An older leader would neither continue the restore nor keep deployments out.
   throwFirst(refuseOutdated(members.filter((one) => one === node || one.role === 'voter')));
 
-  const place = { service, node, epoch };
-  const order = await orderFor(deps, place, access.keys);
-  const { snapshots } = await runTask(deps, place, deps.clock.randomId(8), { ...order, does: 'list' }, awaited);
-  const snapshot = chooseSnapshot(snapshots, { ...order, service, prefix: request.snapshot });
-  const described = await runTask(
-    deps,
-    place,
-    deps.clock.randomId(8),
-    {
-      ...order,
-      does: 'describe',
-      snapshot: snapshot.id,
-    },
-    awaited,
-  );
+  const isKnown =
+    known?.contents.service === service && known.nodeId === node.nodeId && known.snapshot.id === request.snapshot;
+  const described = isKnown ? known : await describe(deps, { service, node, epoch }, access.keys, request.snapshot);
   const others = (await deps.definitions()).filter(({ name }) => name !== service);
   const blocked = await readBlocked(deps, service);
-  const input = { ...described, service, definition, members, node, snapshot, others, blocked };
+  const input = { ...described, service, definition, members, node, others, blocked };
   const choice = chooseRelease(input);
 
   const { contents } = described;
@@ -157,11 +168,16 @@ async function gatherPlan(deps: RestoreDeps, request: RestoreChoice & { service:
     ...(choice.packages.length > 0 && { packages: choice.packages }),
   });
   const { repository, keys } = access;
-  return { plan: planRestore(input, choice, facts), input, choice, access: { repository, keys } };
+  return { plan: planRestore(input, choice, facts), input, choice, described, access: { repository, keys } };
 }
 
-async function beginRestore(deps: RestoreDeps, request: SnapshotRequest<'restore'>, epoch: number): Promise<void> {
-  const { plan, input, choice, access } = await gatherPlan(deps, request, epoch);
+async function beginRestore(
+  deps: RestoreDeps,
+  request: SnapshotRequest<'restore'>,
+  epoch: number,
+  known?: Described,
+): Promise<void> {
+  const { plan, input, choice, access } = await gatherPlan(deps, request, epoch, known);
   if (plan.refusals.length > 0) throw refusedBy(plan);
   const { service, nodeId, snapshot, isNew, domains } = plan;
   const release = plan.release?.buildHash ?? null;

@@ -1,4 +1,5 @@
 /** Reads a snapshot, which is untrusted. It takes no lock, so neither a stale lock nor a full bucket blocks a restore. */
+import { execFile } from 'node:child_process';
 import { lstatSync, mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { withSignals } from '../../../base/signals.ts';
@@ -10,6 +11,7 @@ import { failedAs, ResticError } from './failures.ts';
 import { runRestic, type Session } from './run.ts';
 
 const parts = ['/state', '/dumps', '/release'];
+const flushBytes = 128 * 1024 ** 2;
 
 /** Another host's pruning may move data after restic has read the index. */
 const twice = <T>(work: () => Promise<T>): Promise<T> =>
@@ -74,6 +76,18 @@ async function checkTree(session: Session, snapshot: string): Promise<number> {
   return bytes;
 }
 
+/** Lets the disk write during the download. Otherwise it would begin at the end, when the copy must become durable. */
+function createFlusher(dir: string): (writtenBytes: number) => void {
+  let dueBytes = flushBytes;
+  return (writtenBytes) => {
+    if (writtenBytes < dueBytes) return;
+    dueBytes = Infinity;
+    execFile('sync', ['--file-system', dir], () => {
+      dueBytes = writtenBytes + flushBytes;
+    });
+  };
+}
+
 export async function download(session: Session, { order, dirs }: StepInput<'download'>): Promise<object> {
   session.onProgress({ step: 'downloading' });
   const totalBytes = await twice(() => checkTree(session, order.snapshot));
@@ -82,11 +96,13 @@ export async function download(session: Session, { order, dirs }: StepInput<'dow
     // restic would follow the links of the first attempt.
     for (const part of parts) await removeTree(join(dirs.copy, part));
     let written = 0;
+    const flush = createFlusher(dirs.copy);
     await runRestic(session, {
       args: ['restore', '--no-lock', '--quiet', `--target=${dirs.copy}`, ...included, '--', order.snapshot],
       // restic 0.14 reports no progress.
       onTick(bytes) {
         written = Math.max(written, bytes);
+        flush(written);
         session.onProgress({ step: 'downloading', bytes: Math.min(written, totalBytes), totalBytes });
       },
       workDone: () => Math.floor(written / 1024 ** 2),
