@@ -28,8 +28,9 @@ import {
 import { processesOf } from '../../model/processes.ts';
 import { readSecrets } from '../../secrets/sets.ts';
 import type { RestoreChoice, RestoreView, SnapshotCalls, SnapshotRequest } from '../api.ts';
+import type { TaskHost } from '../keys.ts';
 import { refuseOutdated, throwFirst, whyUnsupported } from '../rules.ts';
-import { orderFor, runTask, type TaskHost } from '../tasks.ts';
+import { orderFor, runTask } from '../tasks.ts';
 import type { Restoring } from './phases.ts';
 import { chooseHost, chooseRelease, chooseSnapshot, planRestore, refuseBusy, whyBarred } from './plan-restore.ts';
 import { continueRestore, onlineNode, type RestoreDeps, recordOutcome, type Watch } from './restorer.ts';
