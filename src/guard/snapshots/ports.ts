@@ -45,4 +45,6 @@ export interface ConductorDeps extends InstanceFiles {
   /** Gives an unpacked state directory to the service's user, without following links. Default: it has that owner. */
   handOver?(dir: string): Promise<void>;
   database: DatabaseRunner;
+  /** Keeps the output of a step that failed, which viewers must not see. Returns where to read it. */
+  keepOutput?(lines: string[]): string;
 }

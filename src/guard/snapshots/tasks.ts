@@ -21,7 +21,14 @@ import { hasDatabase, urlVariable } from '../../services/postgres.ts';
 import { openRevision } from '../../services/secrets/revisions.ts';
 import { isDumps, isSnapshotInfo, listedSnapshotsMax } from '../../services/snapshots/format.ts';
 import { openRepositoryKeys } from '../../services/snapshots/open-keys.ts';
-import type { MetaFile, StepInput, StepName, Steps, StepWatch } from '../../services/snapshots/steps.ts';
+import {
+  type MetaFile,
+  roleOfStep,
+  type StepInput,
+  type StepName,
+  type Steps,
+  type StepWatch,
+} from '../../services/snapshots/steps.ts';
 import { hasPort, specOfProcess } from '../../services/spec.ts';
 import { readRevisions } from '../service/files.ts';
 import { openTrial, readInstalled } from '../trial/trial-view.ts';
@@ -75,8 +82,18 @@ async function step<Name extends StepName>(
   const { signal, onProgress } = run;
   signal.throwIfAborted();
   onProgress({ step: activities[name] });
-  const result = await run.runStep({ step: name, order, dirs }, { signal, onProgress });
+  const result = await run.runStep({ step: name, order, dirs }, { signal, onProgress }).catch((thrown: unknown) => {
+    if (thrown instanceof ClusterError && roleOfStep[name] !== 'restic')
+      thrown.detail.next = withOutput(run, thrown.detail.next ?? 'try again', thrown.detail.evidence);
+    throw thrown;
+  });
   return checked(name, result, isRecord);
+}
+
+/** Adds to `text` where the application's output is. */
+function withOutput({ keepOutput, mask }: Conductor, text: string, lines: unknown): string {
+  if (keepOutput === undefined || !isTexts(lines) || lines.length === 0) return text;
+  return `${text}; for its output, see ${keepOutput(lines.slice(-30).map(mask))}`;
 }
 
 function checked<T>(name: StepName, value: unknown, check: (value: unknown) => value is T): T {
@@ -238,8 +255,12 @@ async function test(run: Conductor, task: Task<'test'>): Promise<TaskResults['te
     });
   if (spec === null || env === null) return { snapshot, started: false, why: 'the snapshot has no release' };
   const domains = found.contents.settings?.domains ?? [];
-  const { started, why } = await step(run, 'start', { spec, env, hostNetwork, domains }, { copy });
-  return { snapshot, started: started === true, why: run.mask(String(why ?? '')).slice(0, 1000) };
+  const { started, why, output } = await step(run, 'start', { spec, env, hostNetwork, domains }, { copy });
+  return {
+    snapshot,
+    started: started === true,
+    why: withOutput(run, run.mask(String(why ?? '')).slice(0, 700), output),
+  };
 }
 
 async function fetch(run: Conductor, task: Task<'fetch'>): Promise<TaskResults['fetch']> {

@@ -15,7 +15,7 @@ import { systemctl } from '../../systemd/systemctl.ts';
 import { readReleaseRules } from '../release-rules.ts';
 import { createSystemdDatabase } from '../service/database.ts';
 import { createStepRunner } from '../snapshots/run-step.ts';
-import { taskDirectory } from '../snapshots/task-unit.ts';
+import { taskDirectory, taskUnit } from '../snapshots/task-unit.ts';
 
 const host = hostPaths();
 const log = createRootLog(host.nodeConfig, rootClock.wallIso);
@@ -47,6 +47,10 @@ async function main([service = '', id = '']: string[]): Promise<number> {
     reserveBytes: rules.diskReserveBytes,
     imports: { bytesMax: Math.max(rules.pushBytesMax, defaultPushBytesMax), share: true, copies: 'writable' },
     hostNetwork: read('network'),
+    keepOutput(lines) {
+      for (const line of lines) log(line);
+      return `journalctl -u ${taskUnit(paths, id)} on that host`;
+    },
     runStep: createStepRunner(units, id),
     database: {
       start: database.start,

@@ -114,6 +114,10 @@ export function createSupervisedService(deps: ServiceDeps, service: string): Sup
     nodeBase: deps.base,
     argv: () => [...childArgv(deps.base, deps.program), '--snapshot-step'],
     reserveBytes: () => reserveBytes,
+    keepOutput(lines): string {
+      shared.writeLog(lines.map((text) => ({ at: clock.wallIso(), release: '', version: '', job: 'snapshot', text })));
+      return `claudecluster logs ${service}`;
+    },
   });
   const unit: ServiceUnit = {
     jobs,

@@ -28,6 +28,7 @@ import { proxyPaths, servicePaths, supervisorPaths } from './layout.ts';
 export interface SnapshotDeps extends Pick<ServiceGuardDeps, 'service' | 'clock' | 'disk'> {
   nodeBase: string;
   database: DatabaseRunner;
+  keepOutput: NonNullable<ConductorDeps['keepOutput']>;
   /** Returns the arguments that start the program of the steps. */
   argv(): string[];
   /** Added to the environment of every step. */
