@@ -140,6 +140,7 @@ async function setUp({
     starts,
     faults,
     until,
+    choice,
     begin,
     plan: () => world.control.snapshots({ ...choice, action: 'planRestore' }),
     restore: () => begin().then(() => until()),
@@ -151,6 +152,16 @@ async function setUp({
 }
 
 describe('a restore of an existing service', () => {
+  it('does not list the repository again for the snapshot of its plan', async () => {
+    const { world, plan, choice, faults } = await setUp({ runs: '2' });
+    const { id } = (await plan()).snapshot;
+    const begin = (snapshot: string) =>
+      world.control.snapshots({ ...choice, action: 'restore', snapshot, id: newId() });
+    faults.list = [failed, failed];
+    await expect(begin('b'.repeat(64))).rejects.toThrow(failed.why);
+    expect(await begin(id)).toMatchObject({ phase: 'fetching' });
+  });
+
   it("starts the snapshot's release without jobs, and keeps hosts, secrets and the replaced data", async () => {
     const { world, h2, restore, undo, starts, disk, definition } = await setUp({
       runs: '2',
