@@ -38,12 +38,13 @@ async function withTasks() {
 
 it('a task starts once, and neither after its stop nor after a power cut', async () => {
   const host = await withTasks();
+  const start = vi.spyOn(host.deps.unit.snapshots ?? expect.unreachable(), 'start');
   expect(await host.stop(first)).toMatchObject({ state: 'failed', why: 'not started: it was cancelled' });
   writeMark(host.deps, second, { does: 'save', bootId: 'boot-0' });
   for (const id of [first, second]) await host.begin(host.save, id);
   expect(await host.ended(second)).toMatchObject({ state: 'unknown', why: 'the host rebooted while it ran' });
   await host.begin(host.save, await host.begin(host.save));
-  await expect.poll(host.steps).toEqual(['dump']);
+  expect(start).toHaveBeenCalledOnce();
 });
 
 it('a save protects its release, lets only lists pass, and cleans up before and after itself', async () => {
@@ -56,7 +57,8 @@ it('a save protects its release, lets only lists pass, and cleans up before and 
   expect([host.seen(id)?.state, host.seen(id, 11_000)]).toEqual(['running', null]);
   await applyRequest(host.deps, { verb: 'import', release: host.v2 });
   expect(host.prune).toHaveBeenLastCalledWith(expect.arrayContaining([host.v1]));
-  await host.begin({ ...host.order, does: 'open', create: false });
+  const next = await host.begin({ ...host.order, does: 'open', create: false });
+  await expect.poll(() => host.seen(next)).toMatchObject({ progress: { step: 'waiting for another snapshot task' } });
   await host.begin({ ...host.order, does: 'list' });
   expect(await host.stop(id)).toMatchObject({ state: 'failed', why: 'stopped before it finished' });
   await expect.poll(host.steps).toEqual(['dump', 'list', 'open']);
