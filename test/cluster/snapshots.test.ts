@@ -91,3 +91,21 @@ longer(
     expect((await snapshots('test')).stdout).toContain('data verified, not started');
   },
 );
+
+longer(
+  'a damaged upload is saved with a note and fails the test, and a failed dump has its output only in the log',
+  async () => {
+    await inShop(['sh', '-c', 'head -c 5000 db/shop.db > db/upload']);
+    const outcome = async (verb: string) => {
+      const { code, stdout, stderr } = await cluster.cli(['snapshots', verb, 'shop']);
+      return [code, stdout + stderr];
+    };
+    expect(await outcome('save')).toEqual([0, expect.stringContaining('"db/upload" is damaged')]);
+    expect(await outcome('test')).toEqual([4, expect.stringContaining('"db/upload" is damaged')]);
+    await client.deploy(shop('4.0.0', { snapshots: { dump: ['sh', '-c', 'echo rejected $TOKEN; exit 3'] } }));
+    const failed = await outcome('save');
+    expect(failed).toEqual([4, expect.stringMatching(/exit code 3.*claudecluster logs shop/s)]);
+    expect(failed[1]).not.toContain('rejected');
+    expect((await client.run(['logs', 'shop'])).stdout).toContain('rejected ***');
+  },
+);
