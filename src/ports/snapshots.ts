@@ -137,7 +137,8 @@ export interface TaskResults {
   /** `spareBytes` is this host's free space above its reserve. */
   describe: { contents: SnapshotContents; neededBytes: number; spareBytes: number };
   test: TestResult;
-  fetch: { secrets: SealedSecret[]; certificates: SealedCertificate[]; notes: string[] };
+  /** With `secrets`, a damaged release does not fail the task, and `releaseDamage` describes it. */
+  fetch: { secrets: SealedSecret[]; certificates: SealedCertificate[]; notes: string[]; releaseDamage?: string };
   /** Where the other data lies now. null if the service had none. */
   swap: { path: string | null };
   discard: object;

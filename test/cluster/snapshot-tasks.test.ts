@@ -114,7 +114,7 @@ longer('a damaged release is named at the save, fails the test, and keeps no dat
   expect(saved.notes[0]).toContain('Release 1.0.0 is damaged');
   await expect(old.perform({ ...old.order, does: 'test' })).rejects.toThrow('no valid release/');
   snapshot = saved.snapshot.id;
-  expect((await (await bareHost()).fetch()).notes).toEqual([expect.stringContaining('The release was not restored')]);
+  expect((await (await bareHost()).fetch()).releaseDamage).toContain('no valid release/');
   // This host has an intact copy.
   const other = await createSnapshotHost(keys, runStep);
   await other.perform({ ...other.order, does: 'fetch', snapshot, release: true, secrets: false });

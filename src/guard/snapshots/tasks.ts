@@ -273,7 +273,7 @@ async function fetch(run: Conductor, task: Task<'fetch'>): Promise<TaskResults['
   const { release, dumps } = found.contents;
   const files = task.release && release !== null ? listOf(run, found.files, release.version.buildHash) : null;
   const copy = await download(run, repository, found, 2 * (files?.totalBytes ?? 0));
-  const notes: string[] = [];
+  const damage: Pick<TaskResults['fetch'], 'releaseDamage'> = {};
   if (files !== null) {
     run.onProgress({ step: 'importing the release' });
     writeMark(run, run.id, { release: files.hash });
@@ -283,16 +283,16 @@ async function fetch(run: Conductor, task: Task<'fetch'>): Promise<TaskResults['
       const next = `deploy ${release?.spec.version} again and repeat the restore, or choose another snapshot`;
       if (!task.secrets) throw new ClusterError(code, message, { next }, thrown);
       // A new service has nothing to lose, and its code can be deployed again.
-      notes.push(`The release was not restored: ${message}`);
+      damage.releaseDamage = message;
     });
   }
-  notes.push(...notesOf(run, await step(run, 'unpack', { service: run.service, dumps }, { copy })));
+  const notes = notesOf(run, await step(run, 'unpack', { service: run.service, dumps }, { copy }));
   const state = partOf(run, copy, 'state');
   await run.handOver?.(state);
   run.signal.throwIfAborted();
   const restored = task.secrets ? restoreSecrets(run, found.files) : { secrets: [], certificates: [], notes: [] };
   await putAside(run, run.id, state, run.work);
-  return { ...restored, notes: [...notes, ...restored.notes] };
+  return { ...restored, ...damage, notes: [...notes, ...restored.notes] };
 }
 
 const tasks: { [One in Does]: (run: Conductor, task: Task<One>) => Promise<TaskResults[One]> } = {

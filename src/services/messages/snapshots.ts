@@ -67,6 +67,7 @@ const results: { [Does in keyof TaskResults]: z.ZodType<TaskResults[Does]> } = {
   list: z.object({ snapshots: z.array(snapshot).max(listedSnapshotsMax) }),
   describe: z.object({ contents, neededBytes: count, spareBytes: count }),
   fetch: z.object({
+    releaseDamage: sentence.exactOptional(),
     secrets: z.array(sealedSecretSchema).max(maxSecrets),
     certificates: z.array(z.custom<SealedCertificate>(isSealedCertificate)).max(2 * domainsMax),
     notes,

@@ -7,7 +7,7 @@ export type Restoring = Definition & { restore: Restores };
 
 /** How one attempt has ended. */
 export type Outcome =
-  | { kind: 'done'; path?: string | null; notes?: string[] }
+  | { kind: 'done'; path?: string | null; notes?: string[]; releaseDamage?: string }
   /** 'refused': the host has done nothing. 'interrupted': another attempt may succeed. 'lost': the host stays silent. */
   | { kind: 'refused' | 'failed' | 'interrupted' | 'lost'; why: string; next: string }
   /** The record comes from a backup, so the host may have got further. */
@@ -50,7 +50,8 @@ const hasOldData = ({ phase, isReverting }: Restore): boolean =>
 function afterSuccess(definition: Restoring, outcome: Extract<Outcome, { kind: 'done' }>): Partial<Restore> {
   const { latest } = definition.restore;
   const { phase, isReverting, release, notes } = latest;
-  if (phase === 'fetching') return { phase: 'stopping', notes: [...notes, ...(outcome.notes ?? [])] };
+  const damage = outcome.releaseDamage && { release: null, why: outcome.releaseDamage };
+  if (phase === 'fetching') return { phase: 'stopping', notes: [...notes, ...(outcome.notes ?? [])], ...damage };
   if (phase === 'stopping') return { phase: 'swapping' };
   if (phase === 'starting') return { phase: isReverting ? 'failed' : 'restored' };
   if (isReverting) return restart(latest);

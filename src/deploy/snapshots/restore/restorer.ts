@@ -117,6 +117,8 @@ async function attemptPhase(deps: RestoreDeps, definition: Restoring, watch: Wat
       const fetched = await runTask(deps, place, id, fetch, { onProgress, signal });
       notes.push(...fetched.notes);
       if (settings) notes.push(...(await takeOver(deps, definition, epoch, { ...fetched, settings })));
+      const { releaseDamage } = fetched;
+      if (settings && releaseDamage) return { kind: 'done', notes, releaseDamage } satisfies Outcome;
     }
     const refused = release === null ? undefined : await prepareStart(deps, definition, node, epoch, release);
     return refused ? failureOf(refused) : ({ kind: 'done', notes } satisfies Outcome);
