@@ -1,5 +1,5 @@
 /** The snapshots of an application with SQLite in `dev up`. Each test continues from the one before. */
-import { existsSync, writeFileSync } from 'node:fs';
+import { appendFileSync, chmodSync, existsSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import type { SnapshotInfo } from '../../src/ports/snapshots.ts';
@@ -109,3 +109,15 @@ longer(
     expect((await client.run(['logs', 'shop'])).stdout).toContain('rejected ***');
   },
 );
+
+longer('a snapshot with a damaged release still gives a new service its data', async () => {
+  const file = join(node.base, 'services/shop/dist/server.js');
+  chmodSync(file, 0o644);
+  appendFileSync(file, ' ');
+  expect((await snapshots('save')).stdout).toContain('is damaged');
+  await client.run(['services', 'remove', 'shop', '--yes']);
+  const { stdout, stderr } = await client.run(['snapshots', 'restore', 'shop', '--from', restoreFile, '--yes'], 5);
+  expect(stdout + stderr).toContain('needs a new release: the snapshot has no valid release/server.js');
+  await client.deploy(shop('4.0.0', {}));
+  expect(await orders()).toBe('lost lost');
+});
