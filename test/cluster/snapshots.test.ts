@@ -92,6 +92,18 @@ longer(
   },
 );
 
+longer('a snapshot with a damaged release still gives a new service its data', async () => {
+  const file = join(node.base, 'services/shop/dist/server.js');
+  chmodSync(file, 0o644);
+  appendFileSync(file, ' ');
+  expect((await snapshots('save')).stdout).toContain('is damaged');
+  await client.run(['services', 'remove', 'shop', '--yes']);
+  const { stdout, stderr } = await client.run(['snapshots', 'restore', 'shop', '--from', restoreFile, '--yes'], 5);
+  expect(stdout + stderr).toContain('needs a new release: the snapshot has no valid release/server.js');
+  await client.deploy(shop('3.1.0', {}));
+  expect(await orders()).toBe('lost lost');
+});
+
 longer(
   'a damaged upload is saved with a note and fails the test, and a failed dump has its output only in the log',
   async () => {
@@ -109,15 +121,3 @@ longer(
     expect((await client.run(['logs', 'shop'])).stdout).toContain('rejected ***');
   },
 );
-
-longer('a snapshot with a damaged release still gives a new service its data', async () => {
-  const file = join(node.base, 'services/shop/dist/server.js');
-  chmodSync(file, 0o644);
-  appendFileSync(file, ' ');
-  expect((await snapshots('save')).stdout).toContain('is damaged');
-  await client.run(['services', 'remove', 'shop', '--yes']);
-  const { stdout, stderr } = await client.run(['snapshots', 'restore', 'shop', '--from', restoreFile, '--yes'], 5);
-  expect(stdout + stderr).toContain('needs a new release: the snapshot has no valid release/server.js');
-  await client.deploy(shop('4.0.0', {}));
-  expect(await orders()).toBe('lost lost');
-});
