@@ -81,6 +81,13 @@ describe('snapshots setup', () => {
     expect([existsSync(file), err().includes(`keep ${file}`)]).toEqual([isKept, isKept]);
   });
 
+  it('keeps its new file if the cluster has stored its keys despite an error', async () => {
+    const service: Partial<ServiceDetail> = {};
+    const storeAndFail = () => Object.assign(service, { snapshots: view }) && Promise.reject(refused);
+    const { cli, file } = cluster({ setup: [storeAndFail], list: [refused] }, service);
+    expect([(await cli(setup)).code, existsSync(file)]).toEqual([3, true]);
+  });
+
   it('never deletes a file that existed before', async () => {
     const { cli, file } = cluster({ setup: [view, refused], list: [refused] });
     expect([(await cli(setup)).code, (await cli(setup)).code, existsSync(file)]).toEqual([0, 3, true]);
@@ -95,7 +102,7 @@ describe('snapshots setup', () => {
     expect((await cli(words, { env, canAsk: true, readInput: async () => Buffer.from('typed') })).code).toBe(0);
   });
 
-  it.each(['hunter2', '--secret=hunter2', '--keys-from hunter2', '--repository s3:https://id:hunter2@example.com/b'])(
+  it.each(['hunter2', '--secret=hunter2', '--keys-from hunter2', '--repository s3:https://id:hunter2@example.com/abc'])(
     'refuses a key in the arguments without repeating it: %s',
     async (words) => {
       const { code, err } = await cluster({ setup: [view] }).cli(`${setup} ${words}`);

@@ -36,5 +36,6 @@ function parseBucketUrl(text: string): string {
   const path = posix.resolve(pathname);
   if (path === '/' || /\.s3([.-][\w-]+)?\.(amazonaws|backblazeb2)\.com$|\.\w+\.digitaloceanspaces\.com$/.test(hostname))
     throw invalid('no bucket follows the endpoint', 'put the bucket into the path, not into the host name');
+  if (!/^[\w.:-]{3,63}$/.test(path.split('/')[1] ?? '')) throw invalid('an invalid name of a bucket');
   return origin + path;
 }

@@ -106,7 +106,7 @@ describe('a repository', () => {
   it.each([
     [' S3:HTTPS://S3.example.com//bucket/shop/ ', keys.repository],
     ['s3:s3.example.com/bucket/shop', keys.repository],
-    ['s3:http://[::1]:9000/b', 's3:http://[::1]:9000/b'],
+    ['s3:http://[::1]:9000/b-1', 's3:http://[::1]:9000/b-1'],
     ['/mnt//backup/shop/', '/mnt/backup/shop'],
   ])('%j is stored as %s', (given, stored) => expect(parseRepository(given)).toBe(stored));
 
@@ -118,6 +118,8 @@ describe('a repository', () => {
     ['s3:https://example.com/', 'no bucket'],
     ['s3:https://b.s3.eu-west-1.amazonaws.com/shop', 'no bucket'],
     ['s3:https://…', 'beyond ASCII'],
+    ['s3:https://example.com/b/shop', 'invalid name of a bucket'],
+    ['s3:https://example.com/<bucket>/shop', 'invalid name of a bucket'],
     ['~/backups', 'neither'],
     ['sftp:ann@example.com:/b', 'another backend'],
   ])('%j is refused', (given, seen) => {

@@ -58,7 +58,9 @@ export function nextSteps(scope: Scope, view: RestoreView, now: ServiceView | nu
   const hasReplaced = view.phase === 'restored' && view.replaced !== null;
   return [
     view.next.replace(/`claudecluster ([^`]+)`/g, (_, words: string) => `\`${commandOf(scope, words)}\``),
-    takesOver && domains && `point the DNS records of ${domains} to ${listText(addresses) || view.nodeId}`,
+    takesOver &&
+      domains &&
+      `point the DNS records of ${domains} to ${listText(addresses) || `the public address of ${view.nodeId}`}`,
     takesOver && `once the old server is off, start workers, schedules and pruning: ${command('resume')}`,
     hasReplaced && !view.isUndo && `to swap back: ${command('restore', ' --undo')}`,
     hasReplaced && `to delete the replaced data: ${command('discard')}`,
@@ -70,7 +72,7 @@ export function outcomeLines(service: string, view: RestoreView, steps: string[]
   const data = isUndo ? 'its data from before the restore' : `the data of snapshot ${idText(view.snapshot)}`;
   const subject = `The ${isUndo ? 'undo' : 'restore'} of ${service} on ${nodeId}`;
   const headlines: Partial<Record<RestoreView['phase'], Line>> = {
-    restored: line(`${service} on ${nodeId} has ${data}.`, 'good'),
+    restored: line(`${service} on ${nodeId} has ${data}${isUndo ? '' : ', and passed its health check'}.`, 'good'),
     'needs-rebuild': line(`${service} on ${nodeId} has ${data}, but needs a new release${why && `: ${why}`}`, 'warn'),
     unhealthy: line(`${subject} left it unhealthy: ${why}`, 'bad'),
     failed: line(`${subject} failed, and its data is unchanged: ${why}`, 'bad'),
