@@ -185,6 +185,13 @@ describe('snapshots restore', () => {
     expect([sent('restore'), sent('undo'), sent('discard'), sent('off')].flat()).toEqual([]);
   });
 
+  it('adds the restore file to the advice to list snapshots, because a new cluster has no repository', async () => {
+    const next = 'name an id that `claudecluster snapshots list shop` shows';
+    const { cli, file } = cluster({ planRestore: [new ClusterError('usage', 'several hosts', { next })] });
+    writeFileSync(file, 'RESTIC_REPOSITORY=/mnt/shop\nRESTIC_PASSWORD=own');
+    expect((await cli(`snapshots restore shop --yes --from ${file}`)).err()).toContain(`list shop --from ${file}\``);
+  });
+
   it('asks which host gets the data, and whose snapshot', async () => {
     const pick = new ClusterError('usage', 'several hosts');
     const snapshots = [fakeSnapshot, { ...fakeSnapshot, id: 'beef'.repeat(16), nodeId: 'old2' }];

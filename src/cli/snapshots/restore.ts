@@ -1,4 +1,5 @@
 /** `snapshots restore`: choose, plan, confirm, install missing packages, and follow. The leader does the rest. */
+import { shellWord } from '../../base/shell.ts';
 import { type Context, jsonLine, printLines, printRemark, printResult } from '../../client/context.ts';
 import { type ExitCode, exit } from '../../client/exit-codes.ts';
 import { line } from '../../client/render/text.ts';
@@ -8,6 +9,7 @@ import type { RestoreChoice, RestorePlan, RestoreView } from '../../deploy/snaps
 import { asClusterError, ClusterError } from '../../errors.ts';
 import {
   call,
+  commandOf,
   confirm,
   follow,
   inScope,
@@ -68,8 +70,17 @@ export async function repositoryOf(scope: Scope): Promise<Omit<RestoreChoice, 's
   };
 }
 
-const planOf = (scope: Scope, choice: RestoreChoice): Promise<RestorePlan> =>
-  showing(scope, 'reading the repository', call(scope, 'planRestore', choice));
+function planOf(scope: Scope, choice: RestoreChoice): Promise<RestorePlan> {
+  return showing(scope, 'reading the repository', call(scope, 'planRestore', choice)).catch((thrown: unknown) => {
+    const { code, message, detail } = asClusterError(thrown);
+    const { from } = scope.options;
+    if (from === undefined || detail.next === undefined) throw thrown;
+    // The leader does not know the name of the file.
+    const list = commandOf(scope, `snapshots list ${scope.service} --from ${shellWord(from)}`);
+    const next = detail.next.replace(/claudecluster snapshots list[^`]*/, () => list);
+    throw new ClusterError(code, message, { ...detail, next }, thrown);
+  });
+}
 
 /** The leader answers 'usage' if it cannot tell the host or the snapshot. On a terminal, the user then picks. */
 async function chooseAndPlan(scope: Scope, choice: RestoreChoice): Promise<RestorePlan> {
