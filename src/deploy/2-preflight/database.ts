@@ -88,7 +88,9 @@ export function databaseNotes(input: DeployInput, { service, action, refusals }:
   }
   const [nodeId] = hosts.names;
   if (databaseOn === nodeId)
-    return currentHasDatabase(definition) ? [] : [`${service} uses its earlier database ${where}`];
+    return currentHasDatabase(definition)
+      ? []
+      : [`${service} uses its earlier database ${where}, unless you have deleted it`];
   const earlier = databaseOn === undefined ? '' : `. Its earlier database ${where} is not copied`;
   return [`${service} gets its own PostgreSQL on ${nodeId}, and stays on that host${earlier}`];
 }

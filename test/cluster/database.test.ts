@@ -1,0 +1,84 @@
+/** `database: postgres` in `dev up`. Each test continues from the one before. */
+
+import { existsSync, readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { afterAll, beforeAll, expect } from 'vitest';
+import { type Application, application, type Client, clientOf, eventually } from '../support/applications.ts';
+import { type DevCluster, type DevNode, startDevCluster } from '../support/dev-cluster.ts';
+import { longer } from '../support/longer.ts';
+import { tempDir } from '../support/temp.ts';
+
+let cluster: DevCluster;
+let client: Client;
+let home: DevNode;
+let other: DevNode;
+
+beforeAll(async () => {
+  cluster = await startDevCluster({ nodes: 1, workers: 1 });
+  client = clientOf(cluster);
+  [home, other] = cluster.nodes as [DevNode, DevNode];
+});
+afterAll(() => cluster?.stop());
+
+const fields = {
+  database: 'postgres',
+  requires: ['DATABASE_URL'],
+  releaseCommand: ['psql', '-c', 'CREATE TABLE IF NOT EXISTS kept AS SELECT 42'],
+  env: { PRISMA_URL: { expand: 'postgresql://app@localhost/app?host=$PGHOST' } },
+};
+const shop = (version: string, manifest: object = {}): Application =>
+  application('node', version, { manifest: { hosts: [home.nodeId], ...manifest } });
+const shell = async (script: string): Promise<string> =>
+  (await client.run(['run', 'shop', '--', 'sh', '-c', script])).stdout.trim();
+const kept = (variable = 'DATABASE_URL'): Promise<string> => shell(`psql "$${variable}" -Atc "TABLE kept"`);
+const files = (): string => join(home.base, 'service-state/shop/.claudecluster-postgres');
+const lock = (): string => join(files(), 'postmaster.pid');
+const serverPid = (): number => (existsSync(lock()) ? Number.parseInt(readFileSync(lock(), 'utf8'), 10) : 0);
+
+longer('a release without the line gets the database only after a commit with it', async () => {
+  await client.deploy(shop('1.0.0'));
+  await client.deploy(shop('1.1.0', { ...fields, run: 'false' }), 4);
+  const pid = serverPid();
+  expect(await shell('echo $DATABASE_URL')).toBe('');
+  await client.deploy(shop('2.0.0', fields));
+  expect([await kept(), await kept('PRISMA_URL')]).toEqual(['42', '42']);
+  await client.run(['rollback', 'shop', '--yes']);
+  expect([await shell('echo $DATABASE_URL'), serverPid()]).toEqual([expect.stringMatching(/^postgresql:/), pid]);
+});
+
+longer('a move and a second host are refused', async () => {
+  for (const hosts of [[other.nodeId], [home.nodeId, other.nodeId]]) {
+    const { stdout, stderr } = await cluster.cli(['deploy', shop('3.0.0', { ...fields, hosts }).path, '--yes']);
+    expect(stdout + stderr).toContain(hosts.length === 1 ? 'away from its database' : 'Patroni');
+  }
+});
+
+longer('the database restarts after a crash', async () => {
+  const pid = serverPid();
+  expect(pid).toBeGreaterThan(1);
+  process.kill(pid, 'SIGKILL');
+  await eventually('another server', () => serverPid() > 0 && serverPid() !== pid);
+  expect(await kept()).toBe('42');
+});
+
+longer('a removal stops the database, and keeps its files', async () => {
+  const { stdout, stderr } = await client.run(['services', 'remove', 'shop', '--yes']);
+  expect(stdout + stderr).toContain(files());
+  await eventually('its end', () => serverPid() === 0);
+  await client.deploy(shop('4.0.0', { database: 'postgres' }));
+  expect(await kept()).toBe('42');
+});
+
+longer('its snapshots outlive the service, and move the database to another host', { timeout: 300_000 }, async () => {
+  const dir = tempDir('snapshots');
+  const file = join(dir, 'shop.restore');
+  for (const words of [
+    ['snapshots', 'setup', 'shop', '--repository', join(dir, 'repository'), '--restore-file', file],
+    ['stop', 'shop'],
+    ['snapshots', 'save', 'shop'],
+    ['services', 'remove', 'shop'],
+    ['snapshots', 'restore', 'shop', '--from', file, '--host', other.nodeId],
+  ])
+    await client.run([...words, '--yes']);
+  expect([await shell('echo $CLAUDECLUSTER_NODE'), await kept()]).toEqual([other.nodeId, '42']);
+});

@@ -1,0 +1,195 @@
+/** docs/guides/database.md on one installed host with Debian 13. Each test continues from the one before. */
+import { execFileSync } from 'node:child_process';
+import { cpSync, existsSync, mkdirSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { afterAll, beforeAll, expect, onTestFailed } from 'vitest';
+import { longer } from '../support/longer.ts';
+import { readDocument } from '../support/manual.ts';
+import { waitFor } from '../support/wait.ts';
+import { property } from './support/cluster.ts';
+import { offerPackages } from './support/debian-archive.ts';
+import type { Fleet } from './support/fleet.ts';
+import type { Host } from './support/host.ts';
+import { type Laptop, startWithLaptop } from './support/laptop.ts';
+
+const timeoutMs = 400_000;
+const unit = 'claudecluster-postgres@shop.service';
+const files = '/var/lib/private/claudecluster-services/shop/.claudecluster-postgres';
+
+let fleet: Fleet;
+let laptop: Laptop;
+let host: Host;
+
+beforeAll(async () => {
+  ({ fleet, laptop } = await startWithLaptop(1, { debians: ['13'] }));
+  [host] = fleet.hosts as [Host];
+  await offerPackages(host, ['postgresql', 'python3-venv'], '13');
+  mkdirSync(join(laptop.home, 'shop'));
+}, 2 * timeoutMs);
+afterAll(() => fleet?.stop());
+
+/** It exits unless the database is ready when it starts. */
+const server = `
+const sql = (text) => require('child_process').execFileSync('psql', [process.env.DATABASE_URL, '-Atc', text]);
+sql('SELECT 1');
+require('http').createServer((_, response) => response.end(sql('TABLE notes'))).listen(process.env.PORT);`;
+
+async function writeShop(version: string, fields: object = {}): Promise<void> {
+  const manifest = {
+    name: 'shop',
+    run: 'node server.js',
+    domain: 'shop.localhost',
+    soak: '1s',
+    database: 'postgres',
+    requires: ['DATABASE_URL'],
+    releaseCommand: ['psql', '-c', 'CREATE TABLE IF NOT EXISTS notes (note text)'],
+    processes: { worker: ['sh', '-c', 'psql -c "TABLE notes" && exec sleep infinity'] },
+    environments: { staging: { domain: null, port: 8001 } },
+    ...fields,
+  };
+  writeFileSync(join(laptop.home, 'shop/claudecluster.yaml'), JSON.stringify(manifest));
+  writeFileSync(join(laptop.home, 'shop/server.js'), `// ${version}${server}`);
+  await laptop.own();
+}
+
+/** Runs a script in the project's directory, confirms every plan, and returns both outputs. */
+async function sh(script: string, { fails = false } = {}): Promise<string> {
+  const confirmed = script.replace(/^claudecluster (?!run|logs).*/gm, '$& --yes');
+  const { code, stdout } = await laptop.run(['sh', '-ec', `exec 2>&1\n${confirmed}`], { cwd: 'shop', timeoutMs });
+  onTestFailed(() => void process.stdout.write(`$ ${script}\n${stdout}\n`));
+  expect(code !== 0, stdout).toBe(fails);
+  return stdout.trim();
+}
+
+/** The first commands below a heading of the guide. */
+const guide = (heading: string): string =>
+  new RegExp(`# ${heading}\n.*?\`\`\`sh\n(.*?)\`\`\``, 's')
+    .exec(readDocument('docs/guides/database.md'))?.[1]
+    ?.replace(/ +#.*/g, '') ?? expect.unreachable();
+
+const sql = (text: string, service = 'shop'): Promise<string> =>
+  sh(`claudecluster run ${service} -- psql -Atc "${text}"`);
+const page = async (): Promise<string> =>
+  (await host.run(['curl', '-skm', '10', 'https://shop.localhost/'])).stdout.trim();
+const serves = (text: string): Promise<unknown> =>
+  waitFor(`the page "${text}"`, async () => (await page()) === text, { timeoutMs: 90_000 });
+const startDaemon = async (): Promise<void> => {
+  await host.ok(['systemctl', 'enable', '--now', 'claudecluster']);
+  await waitFor('a leader', async () => (await host.run(['claudecluster', 'status'])).code === 0, {
+    timeoutMs: 90_000,
+  });
+};
+
+longer(
+  '`setup` installs PostgreSQL without a cluster, and the database precedes the migration',
+  { timeout: 2 * timeoutMs },
+  async () => {
+    await laptop.own();
+    await sh('claudecluster setup root@host1 --name prod');
+    await writeShop('1');
+    expect(await sh('claudecluster deploy', { fails: true })).toMatch(/postgresql.*claudecluster setup/s);
+    expect(await sh(guide('A PostgreSQL database'))).toContain('gets its own PostgreSQL on host1');
+    expect(await host.ok(['pg_lsclusters', '--no-header'])).toBe('');
+    await sh(guide('Connect'));
+    await sql("INSERT INTO notes VALUES ('first')");
+    expect(await page()).toBe('first');
+  },
+);
+
+longer("an environment has its own database, and cannot reach another service's", async () => {
+  await sh('claudecluster deploy --env staging');
+  expect(await sql('TABLE notes', 'shop-staging')).toBe('');
+  const url = await sh('claudecluster run shop -- printenv DATABASE_URL');
+  expect(await sh(`claudecluster run shop-staging -- psql ${url}`, { fails: true })).toContain('connection to server');
+  expect(await sql('SHOW listen_addresses')).toBe('');
+  const exposure = await host.ok(['systemd-analyze', 'security', '--no-pager', unit]);
+  expect(Number(/Overall exposure level for \S+: ([\d.]+)/.exec(exposure)?.[1])).toBeLessThanOrEqual(2);
+});
+
+longer('no deployment or rollback restarts the database, and a release without the line keeps its URL', async () => {
+  const before = await property(host, unit, 'InvocationID');
+  await writeShop('2', { database: undefined });
+  expect(await sh('claudecluster deploy')).toContain(files);
+  await writeShop('3');
+  await sh('claudecluster deploy\nclaudecluster rollback shop');
+  expect(await page()).toBe('first');
+  await sh('claudecluster deploy');
+  expect(await property(host, unit, 'InvocationID')).toBe(before);
+});
+
+longer('another source of DATABASE_URL is refused', async () => {
+  const envFile = join(host.root, 'etc/claudecluster/services/shop.env');
+  writeFileSync(envFile, 'DATABASE_URL=other\n', { mode: 0o600 });
+  expect(await sh('claudecluster deploy', { fails: true })).toContain('shop.env and `database: postgres`');
+  rmSync(envFile);
+  expect(await sh('echo other |\nclaudecluster secrets set shop DATABASE_URL', { fails: true })).toContain(
+    'both the secret',
+  );
+});
+
+longer('after a power cut, the database starts before the processes and without the daemon', async () => {
+  await host.ok(['systemctl', 'disable', 'claudecluster']);
+  await host.cutPower();
+  await host.boot();
+  await serves('first');
+  expect(await property(host, 'claudecluster.service', 'ActiveState')).toBe('inactive');
+  const restarts = ['show', '-P', 'NRestarts', 'claudecluster-process-*', 'claudecluster-service@shop-staging'];
+  expect(await host.ok(['systemctl', ...restarts])).toMatch(/^(0\s+)+$/);
+  await startDaemon();
+});
+
+longer("the guide imports another owner's dump", async () => {
+  const other = `CREATE EXTENSION pg_stat_statements; CREATE EXTENSION citext; CREATE ROLE u123;
+    INSERT INTO notes VALUES ('imported'); ALTER TABLE notes OWNER TO u123; GRANT ALL ON notes TO app`;
+  await sh(`claudecluster run shop-staging -- psql -U postgres -c "${other}"
+claudecluster run shop-staging -- pg_dump -U postgres -Fc > shop.dump
+${guide('Import a database')}rm shop.dump`);
+  expect(await page()).toBe('imported');
+});
+
+longer('a removal stops the database and keeps its files for the next deployment', async () => {
+  expect(await sh('claudecluster services remove shop')).toContain(files);
+  await waitFor('its end', async () => (await property(host, unit, 'ActiveState')) === 'inactive', {
+    timeoutMs: 60_000,
+  });
+  await sh('claudecluster deploy');
+  expect(await page()).toBe('imported');
+  await sh('claudecluster services remove shop');
+  await host.ok(['sh', '-ec', guide('Remove it')]);
+  expect(existsSync(join(host.root, files))).toBe(false);
+});
+
+/** Adds what an upgrade from Debian 12 leaves installed. */
+async function addPostgres15(): Promise<void> {
+  const root = join(host.root, 'srv/debian12');
+  for (const dir of ['srv', 'etc/apt']) mkdirSync(join(root, dir), { recursive: true });
+  await offerPackages({ root }, ['postgresql-15', 'postgresql-client-15', 'libicu72', 'libldap-2.5-0'], '12');
+  for (const name of readdirSync(join(root, 'srv/archive')).filter((one) =>
+    /^(postgresql.*-15|libicu72|libldap-2.5-0)_/.test(one),
+  ))
+    execFileSync('dpkg-deb', ['--extract', join(root, 'srv/archive', name), join(root, 'files')]);
+  cpSync(join(root, 'files/usr'), join(host.root, 'usr'), { recursive: true, verbatimSymlinks: true });
+}
+
+longer(
+  'a database of version 15 never starts empty, and the guide takes it to 17',
+  { timeout: 2 * timeoutMs },
+  async () => {
+    const hide = (major: number): Promise<string> => host.ok(['mv', `/usr/lib/postgresql/${major}`, '/srv']);
+    const show = (major: number): Promise<string> => host.ok(['mv', `/srv/${major}`, '/usr/lib/postgresql']);
+    await addPostgres15();
+    await hide(17);
+    await sh('claudecluster deploy');
+    await sql("INSERT INTO notes VALUES ('old')");
+    await show(17);
+    await hide(15);
+    expect((await host.run(['systemctl', 'restart', unit])).code).not.toBe(0);
+    await writeShop('4');
+    expect(await sh('claudecluster deploy', { fails: true })).toContain('install postgresql-15 again');
+    await show(15);
+    expect(await sql('SHOW server_version')).toMatch(/^15\./);
+    await sh('claudecluster snapshots setup shop --repository /srv/snapshots --restore-file ~/shop.restore');
+    expect(await sh(guide('The next major version'))).toMatch(/ 17\.\d+ \(Debian/);
+    await serves('old');
+  },
+);
