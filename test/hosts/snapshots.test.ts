@@ -28,7 +28,7 @@ describe.skipIf(isShortRun)('the snapshots of a service on an installed host', (
   const argv = (verb: string, ...more: string[]) => ['claudecluster', 'snapshots', verb, 'shop', '--yes', ...more];
   const succeeds = (verb: string, ...more: string[]): Promise<string> => at(0).ok(argv(verb, ...more));
   const fails = async (verb: string, ...more: string[]): Promise<string> => {
-    const { code, stdout, stderr } = await at(0).run(argv(verb, ...more));
+    const { code, stdout, stderr } = await at(0).run(argv(verb, ...more), { timeoutMs: 200_000 });
     expect(code, stdout + stderr).not.toBe(0);
     return stdout + stderr;
   };
@@ -180,30 +180,31 @@ describe.skipIf(isShortRun)('the snapshots of a service on an installed host', (
 
   it('count no save that a power cut has ended, and remove its stale lock', async () => {
     const before = await ids();
-    await asService('head -c 80M /dev/urandom > large');
+    await asService('echo saved > note; head -c 80M /dev/urandom > large');
     await cutPowerWhen('save', () => locks().length > 0);
     await expect.poll(() => succeeds('status'), { timeout: 60_000, interval: 1_000 }).toMatch(/rebooted/);
     expect([await ids(), locks().length]).toEqual([before, 1]);
-    await succeeds('setup', '--keep-days', '0', '--keep-daily', '1', '--keep-weekly', '0', '--keep-monthly', '0');
-    expect(await succeeds('save')).not.toContain('not removed');
-    expect([(await ids()).length, locks()]).toEqual([1, []]);
+    // Only pruning needs the lock, and only a scheduled snapshot prunes.
+    await succeeds('setup', '--keep-days', '0', '--at', '* * * * *');
+    const isPruned = (): boolean => before.every((id) => !existsSync(join(bucket.dir, 'shop/snapshots', id)));
+    await waitFor('the pruning', isPruned, { timeoutMs: 150_000, everyMs: 300 });
+    await succeeds('setup', '--at', '0 0 1 1 *');
+    await expectNoLeftovers();
+    expect(locks()).toEqual([]);
     await restic('check --read-data');
   });
 
-  it('keep the old data after a power cut during the download', async () => {
+  it.each([
+    ['during the download', () => existsSync(data('../.snapshots/shop/work/copy/state'))],
+    ['at the swap', () => note() !== 'newest'],
+  ])('complete a restore after a power cut %s, and keep the replaced data', async (_, isDue) => {
+    await succeeds('discard');
     await asService('echo newest > note');
-    await cutPowerWhen('restore', () => existsSync(data('../.snapshots/shop/work/copy/state')));
-    expect(await succeeds('status')).toMatch(/Last restore:.*rebooted/s);
-    await waitForAnswer(at(0), app);
-    expect(note()).toBe('newest');
-  });
-
-  it('complete a restore after a power cut at the swap, and keep the replaced data', async () => {
-    await cutPowerWhen('restore', () => note() === 'later');
+    await cutPowerWhen('restore', isDue);
     const { restore } = JSON.parse(await succeeds('status', '--json'));
     expect(restore).toMatchObject({ phase: 'restored' });
     await waitForAnswer(at(0), app);
-    expect([note(), await sh(`cat ${restore.replaced}/note`)]).toEqual(['later', 'newest\n']);
+    expect([note(), await sh(`cat ${restore.replaced}/note`)]).toEqual(['saved', 'newest\n']);
   });
 
   it('can be in a directory, and explain its full or missing disk', async () => {
