@@ -184,6 +184,7 @@ describe.skipIf(isShortRun)('the snapshots of a service on an installed host', (
     await cutPowerWhen('save', () => locks().length > 0);
     await expect.poll(() => succeeds('status'), { timeout: 60_000, interval: 1_000 }).toMatch(/rebooted/);
     expect([await ids(), locks().length]).toEqual([before, 1]);
+    await succeeds('save');
     // Only pruning needs the lock, and only a scheduled snapshot prunes.
     await succeeds('setup', '--keep-days', '0', '--at', '* * * * *');
     const isPruned = (): boolean => before.every((id) => !existsSync(join(bucket.dir, 'shop/snapshots', id)));
