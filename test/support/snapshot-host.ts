@@ -99,4 +99,3 @@ export async function createSnapshotHost(keys: RepositoryKeys, runStep: RunStep)
     stopService: () => host.ask('stop', 'd-stop').then(() => host.start()),
   };
 }
-export type SnapshotHost = Awaited<ReturnType<typeof createSnapshotHost>>;
