@@ -48,3 +48,11 @@ it('the platform has the version of the C library', async () => {
   install('ldd', 'echo "ldd (Debian GLIBC 2.36-9+deb12u10) 2.36"');
   await expect.poll(watch(), patiently).toEqual({ arch: process.arch, libc: '2.36' });
 });
+
+it('a Python that has just been installed shows without that minute', async () => {
+  const { install, watch } = host();
+  const platform = watch();
+  await expect.poll(platform, patiently).toEqual({ arch: process.arch });
+  install('python3', 'echo Python 3.13.5');
+  await expect.poll(platform, patiently).toEqual({ arch: process.arch, python: '3.13.5' });
+});

@@ -1,4 +1,5 @@
 /** Finds out what the host offers to services, for the heartbeat. Clients check a release against it before the upload. */
+import { existsSync } from 'node:fs';
 import type { Clock } from '../ports/clock.ts';
 import type { Platform } from '../ports/membership.ts';
 import { askVersion, fileStamp, lookUp } from './etcd/find.ts';
@@ -26,9 +27,13 @@ export function watchPlatform(
     const [node, python, libc] = await Promise.all(programs.map((versionOf) => versionOf().catch(() => undefined)));
     platform = { arch: process.arch, ...(node && { node }), ...(python && { python }), ...(libc && { libc }) };
   };
+  let hadPython = existsSync(python);
   void check();
   return () => {
-    if (clock.nowMs() - checkedMs >= recheckMs) void check();
+    // `setup` and a restore install it right before a deployment.
+    const hasPython = existsSync(python);
+    if (hasPython !== hadPython || clock.nowMs() - checkedMs >= recheckMs) void check();
+    hadPython = hasPython;
     return platform;
   };
 }
