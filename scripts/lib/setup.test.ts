@@ -38,6 +38,7 @@ const everything = {
   git: '',
   openssl: '',
   restic: '',
+  postgres: '',
   python3: '',
   etcd: '',
   rsync: '',
