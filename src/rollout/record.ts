@@ -355,7 +355,7 @@ export function describeStep(step: Step, nameRelease = shortHash): string {
     case 'trial':
       return `${step.nodeId} is on trial`;
     case 'commit':
-      return step.done === true ? `${step.nodeId} already rolled back automatically` : `commit ${step.nodeId}`;
+      return step.done === true ? `${step.nodeId} has no trial to commit` : `commit ${step.nodeId}`;
     case 'rollback':
       return `roll back ${step.nodeId}: ${step.failure.seen}`;
     case 'rolledBack':
