@@ -13,11 +13,12 @@ import { protocolNeededBy } from '../2-preflight/format.ts';
 import { keepBuilds } from '../builds/stored.ts';
 import { claimDomains } from '../domains/claims.ts';
 import type { DeploymentsDeps } from '../hosts.ts';
-import { definitionAtBegin, definitionAtEnd, definitionOp, readDefinition } from '../model/definition.ts';
+import { definitionOp, readDefinition } from '../model/definition.ts';
 import type { DeploymentRecord } from '../model/record.ts';
 import { pruneSecretsOps } from '../secrets/sets.ts';
 import { admitDeployment } from '../snapshots/restore/state.ts';
 import { beginRollback } from '../watch/state.ts';
+import { definitionAtBegin, definitionAtEnd } from './next-definition.ts';
 import { storedForm } from './stored-form.ts';
 
 export type ServiceJournal = RolloutJournal<DeploymentRecord, UpdateEvent>;
