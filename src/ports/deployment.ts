@@ -149,6 +149,11 @@ export type ReleaseSettings = ReleaseTiming &
     database?: 'postgres';
     /** The SHA-256 of its `snapshots`. */
     snapshots?: string;
+    static?: true;
+    /** Its URL prefixes. */
+    assets?: string[];
+    redirect?: string[];
+    compress?: true;
     watchMs?: number;
     /** Its `web` runs in a slot. */
     overlaps?: true;

@@ -28,6 +28,8 @@ export interface Site {
   digest: string;
   /** The first one is the Host of health checks. Without any, the site is removed. */
   domains: string[];
+  /** Protocol 5. Those of `domains` that answer with a redirect to the first one, which is never among them. */
+  redirects?: string[];
   /** The few proxies that get the requests while this host has no healthy instance. */
   forwardTo: { nodeId: string; host: string; port: number }[];
   /** The nodes whose proxies may forward to this one. */

@@ -166,7 +166,21 @@ export interface ServiceSpec {
   database?: 'postgres';
   /** `dump` runs before each snapshot. A path of `exclude` lies in a `data` directory, or else in the state directory. */
   snapshots?: { dump?: string[]; exclude?: string[] };
+  /**
+   * Protocol 5. `run` is then `[staticCommand]`. `dir` starts where the commands do, and may be '.'. `fallback` is a file
+   * in it, for the pages of a single-page application.
+   */
+  static?: { dir: string; fallback?: string };
+  /** Protocol 5, only with `domain`. By URL prefix, such as /assets: a directory that starts where the commands do. */
+  assets?: Record<string, string>;
+  /** Protocol 5. Further names, which redirect to the first of `domain`. Together they are at most `domainsMax`. */
+  redirect?: string[];
+  /** Protocol 5, only with `domain`. The proxy compresses the responses of `web`. */
+  compress?: true;
 }
+
+/** Stands for the host's own file server in `run`. */
+export const staticCommand = 'claudecluster-static';
 
 /**
  * The two places in which a release that overlaps runs `web` (design/traffic.md). Each has the files and the unit of a

@@ -47,6 +47,8 @@ export const specPatterns = {
   /** Only the form of these two. services/cron.ts decides whether they mean anything. */
   cron: /^[ -~]{1,200}$/,
   timeZone: /^[A-Za-z][\w+/-]{0,63}$/,
+  /** Up to four segments, none of them hidden. It is safe in the proxy's maps, and as a path. */
+  assetPrefix: /^(\/[\w@~+-][\w.@~+-]{0,63}){1,4}$/,
   /** A Debian package. It cannot be an option of apt, or a request to remove one. */
   debianPackage: /^[a-z0-9][a-z0-9+.-]{0,100}[a-z0-9+]$/,
   /** At least two labels, and no address. It is safe in the proxy's configuration, and as the name of a file. */
@@ -77,7 +79,9 @@ export const protocol5Needs: NodeNeeds = { protocol: 5, contract: 4, version: '0
 
 /** The fields that need protocol 5. Each has one name in the spec, the leader's settings and, except `workspace`, the manifest. */
 export const fieldsOfProtocol5 = (release: object): string[] =>
-  ['smoke', 'workspace', 'database', 'snapshots'].filter((field) => Reflect.get(release, field) !== undefined);
+  ['smoke', 'workspace', 'database', 'snapshots', 'static', 'assets', 'redirect', 'compress'].filter(
+    (field) => Reflect.get(release, field) !== undefined,
+  );
 
 /** The fields of the manifest that format 1 cannot express. */
 export function fieldsOfFormat2(spec: Omit<ServiceSpec, 'v' | 'version'>): string[] {
@@ -93,6 +97,10 @@ export function fieldsOfFormat2(spec: Omit<ServiceSpec, 'v' | 'version'>): strin
     smoke: spec.smoke,
     database: spec.database,
     snapshots: spec.snapshots,
+    static: spec.static,
+    assets: spec.assets,
+    redirect: spec.redirect,
+    compress: spec.compress,
     watch: spec.watchMs,
     quorum: spec.quorum,
     oneWay: spec.oneWay,
@@ -115,6 +123,7 @@ export const schedulesMax = 64;
 /** Each has a certificate, and one request to root carries them all. */
 export const domainsMax = 20;
 export const smokePagesMax = 20;
+export const assetPrefixesMax = 8;
 export const packagesMax = 100;
 /** Of a service with `quorum`. One request to root carries them all. */
 export const membersMax = 100;
@@ -272,6 +281,13 @@ const isErrorLimits = shaped({
 const isPages: Check = (value) =>
   Array.isArray(value) && inRange([1, smokePagesMax])(value.length) && value.every(matches(specPatterns.path));
 
+const isAssets: Check = (value) =>
+  isRecord(value) &&
+  inRange([1, assetPrefixesMax])(Object.keys(value).length) &&
+  Object.keys(value).every(matches(specPatterns.assetPrefix)) &&
+  findNestedPath(Object.keys(value)) === undefined &&
+  Object.values(value).every(isDataPath);
+
 const specFields: Record<keyof ServiceSpec, Check> = {
   v: oneOf(1, 2),
   name: isServiceName,
@@ -318,6 +334,10 @@ const specFields: Record<keyof ServiceSpec, Check> = {
   workspace: optional(isDataPath),
   database: optional(oneOf('postgres')),
   snapshots: optional(shaped({ dump: optional(isArgv), exclude: optional(isData) })),
+  static: optional(shaped({ dir: either(oneOf('.'), isDataPath), fallback: optional(isDataPath) })),
+  assets: optional(isAssets),
+  redirect: optional(isDomains),
+  compress: optional(oneOf(true)),
   built: optional(shaped({ arch: matches(/^\w{1,16}$/), output: optional(isDataPath), node: optional(oneOf(true)) })),
 };
 
@@ -337,6 +357,11 @@ const suitsQuorum = ({ hosts, web, run, unit, atOnce, atOncePercent }: ServiceSp
 const suitsOneWay = ({ version, releaseCommand }: ServiceSpec, { below, at }: OneWay): boolean =>
   numbersOf(version) !== null && !isBelow(version, below) && (at !== 'release-command' || releaseCommand !== undefined);
 
+const onlyWithDomain = ['overlap', 'atOnceGiven', 'errors', 'smoke', 'assets', 'redirect', 'compress'] as const;
+
+const suitsRedirect = ({ domain = [], redirect = [] }: ServiceSpec): boolean =>
+  domain.length + redirect.length <= domainsMax && !redirect.some((name) => domain.includes(name));
+
 /** Returns the first unknown or invalid field, or null if the value is a ServiceSpec. */
 export function invalidSpecField(value: unknown): string | null {
   const field = invalidField(specFields, value);
@@ -346,8 +371,8 @@ export function invalidSpecField(value: unknown): string | null {
   if (spec.v === 1 && (fieldsOfFormat2(spec).length > 0 || dataDirectories !== undefined)) return 'v';
   if (findNestedPath([...data, ...writable]) !== undefined) return 'writable';
   if (dataDirectories?.some((path) => !data.some((top) => path.startsWith(`${top}/`)))) return 'dataDirectories';
-  if (spec.domain === undefined && (spec.overlap ?? spec.atOnceGiven ?? spec.errors ?? spec.smoke) !== undefined)
-    return 'domain';
+  if (spec.domain === undefined && onlyWithDomain.some((name) => spec[name] !== undefined)) return 'domain';
+  if (!suitsRedirect(spec)) return 'redirect';
   if (spec.domain !== undefined && spec.run.length === 0 && port === null) return 'domain';
   if (usesOwnPort(health) && port === null && spec.domain === undefined) return 'port';
   if (spec.socket && (port === null || health.kind !== 'http')) return 'socket';

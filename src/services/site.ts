@@ -44,6 +44,7 @@ const perDomain = (check: Check): Check => listOf(2 * domainsMax, check);
 const siteFields: Record<keyof Site, Check> = {
   digest: matches(/^[0-9a-f]{16}$/),
   domains: perDomain(isDomain),
+  redirects: (value) => value === undefined || perDomain(isDomain)(value),
   forwardTo: listOf(
     forwardToMax,
     shaped({

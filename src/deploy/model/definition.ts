@@ -210,6 +210,9 @@ export function asKnownRelease({ version, spec, sizeBytes }: ServiceRelease): Kn
   const checksProcessOnly = (spec.health.kind === 'process' && hasWeb(parts)) || undefined;
   const behindProxy = {
     domain: spec.domain,
+    redirect: spec.redirect,
+    assets: spec.assets && Object.keys(spec.assets),
+    compress: spec.compress,
     atOnceGiven,
     overlap: spec.overlap,
     overlaps: overlaps(spec) || undefined,
@@ -222,6 +225,7 @@ export function asKnownRelease({ version, spec, sizeBytes }: ServiceRelease): Kn
     checksProcessOnly,
     ...behindProxy,
     ...ofHosts,
+    static: spec.static && true,
     errors: spec.errors,
     smoke: spec.smoke,
     workspace: spec.workspace,
