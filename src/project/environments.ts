@@ -6,6 +6,7 @@ import { isRecord } from '../base/strict-fields.ts';
 import { ClusterError } from '../errors.ts';
 import { buildFields } from './build-fields.ts';
 import { inside, namesText, type Place, type Problem, refuse, visible } from './field-types.ts';
+import { normalPrefix } from './site-fields.ts';
 
 type Written = Record<string, unknown>;
 
@@ -22,13 +23,19 @@ export const serviceIn = (name: string, environment: string | undefined): string
  * @param at the place of the section
  */
 export function applyEnvironment(base: Written, section: Written, at: Place): Written {
-  // A name belongs to one service, so an environment has only its own `domain`.
-  const { domain: _inherited, ...inherited } = base;
-  const { domain, ...changes } = section;
-  if (!domain) for (const field of ['overlap', 'errors', 'smoke']) if (section[field] !== null) delete inherited[field];
+  // A name belongs to one service, so an environment has only its own `domain` and `redirect`.
+  const { domain: _domain, redirect: _redirect, ...inherited } = base;
+  const { domain, redirect, ...changes } = section;
+  if (!domain)
+    for (const field of ['overlap', 'errors', 'smoke', 'assets', 'compress'])
+      if (section[field] !== null) delete inherited[field];
   // `build: null` removes `install` too, even if that stands alone.
   if (section.build === null && 'install' in base) inherited.build ??= '';
-  const merged: Written = { ...mergeMapping(inherited, changes, at), ...(domain ? { domain } : {}) };
+  const merged: Written = {
+    ...mergeMapping(inherited, changes, at),
+    ...(domain ? { domain } : {}),
+    ...(redirect ? { redirect } : {}),
+  };
   // An environment that removes a script does not inherit its settings.
   const hasNoBuild = section.build === null || (section.install === null && !('build' in merged));
   for (const field of hasNoBuild ? Object.keys(buildFields) : section.install === null ? ['installFiles'] : [])
@@ -55,6 +62,9 @@ function mergeMapping(base: Written, changes: Written, at: Place): Written {
   return Object.fromEntries(merged);
 }
 
+const byPrefix = (assets: Written): Written =>
+  Object.fromEntries(Object.entries(assets).map(([prefix, dir]) => [normalPrefix(prefix), dir]));
+
 function mergeValue(base: unknown, change: unknown, at: Place): unknown {
   // The path inside the section, with * for the name of a process.
   const field = at.path
@@ -65,12 +75,16 @@ function mergeValue(base: unknown, change: unknown, at: Place): unknown {
   // A list or mapping whose lines are all commented out changes nothing.
   const isList = ['hosts', 'requires', 'data', 'writable', 'packages', 'buildSecrets', 'installFiles'].includes(own);
   if (change === '' && (isList || (isRecord(base) && !own.startsWith('env/')))) return base ?? '';
+  // `static: dist` is short for `static: {dir: dist}`.
+  if (field === 'static' && isRecord(base) && typeof change === 'string') return { ...base, dir: change };
   // `hosts` is a list, even if its only entry is written without brackets.
   if (!isRecord(change) || isList) return change;
   if (own === 'health') {
     const check = typeof base === 'string' ? { path: base } : isRecord(base) ? base : {};
     return mergeMapping('exec' in check === 'exec' in change ? check : {}, change, at);
   }
+  if (field === 'static' && typeof base === 'string') return mergeMapping({ dir: base }, change, at);
+  if (field === 'assets' && isRecord(base)) return mergeMapping(byPrefix(base), byPrefix(change), at);
   const isCommand = field === 'processes/*' && base !== undefined;
   return mergeMapping(isRecord(base) ? base : isCommand ? { run: base } : {}, change, at);
 }

@@ -38,6 +38,7 @@ import {
   variableName,
 } from './manifest-values.ts';
 import { quorumFields } from './quorum-fields.ts';
+import { siteFields } from './site-fields.ts';
 
 /** `reserved` has the names that are refused, with what was expected. */
 const partName = (reserved: Record<string, string>): Field<string> => ({
@@ -238,6 +239,7 @@ const settings = {
     'Commands by name that run once in the cluster at each due time.',
     orEmpty(entriesOf(scheduleName, scheduleSettings, schedulesMax)),
   ),
+  ...siteFields,
   ...quorumFields,
   ...buildFields,
   packages: described('The Debian packages that the hosts need. `setup` installs them.', orEmpty(packages)),
@@ -296,6 +298,13 @@ export const manifestFields = mapping(
       domains: 'domain',
       hostname: 'domain',
       server_name: 'domain',
+      publish: 'static',
+      root: 'static',
+      fallback: 'static.fallback',
+      spa: 'static.fallback',
+      asset_path: 'assets',
+      gzip: 'compress',
+      compression: 'compress',
       nodes: 'hosts',
       servers: 'hosts',
       environment: 'env',
@@ -371,6 +380,6 @@ export const manifestJsonSchema = {
   $schema: 'http://json-schema.org/draft-07/schema#',
   title: 'claudecluster.yaml',
   ...manifestFields.schema,
-  anyOf: ['run', 'unit', 'processes', 'schedule'].map((field) => ({ required: [field] })),
+  anyOf: ['run', 'static', 'unit', 'processes', 'schedule'].map((field) => ({ required: [field] })),
   dependencies: { unit: { propertyNames: { not: { enum: Object.keys(fieldsNotWithUnit) } } } },
 };

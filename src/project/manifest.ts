@@ -19,6 +19,7 @@ import { clusterName } from './manifest-values.ts';
 import { refuseOwnPort, resolveProcesses } from './processes.ts';
 import { readStart } from './project.ts';
 import { resolveOneWay, resolveQuorum } from './quorum-fields.ts';
+import { resolveSite } from './site-fields.ts';
 
 export const manifestName = 'claudecluster.yaml';
 export const manifestNames = [manifestName, 'claudecluster.yml'];
@@ -50,7 +51,7 @@ export function commandsOf(manifest: Manifest): Command[] {
     command(`${prefix}health.exec`, one.health.kind === 'exec' ? one.health.argv : [], one),
   ];
   return [
-    ...ofProcess('', { run, health, ...web }),
+    ...ofProcess('', { run: manifest.static ? [] : run, health, ...web }),
     command('releaseCommand', releaseCommand),
     command('afterCommand', afterCommand),
     ...Object.entries(manifest.quorum ?? {}).map(([name, argv]) => command(`quorum.${name}`, argv, web)),
@@ -270,6 +271,7 @@ function toManifest(fields: ManifestFields, value: Record<string, unknown>, at: 
     ...resolveDatabase(fields, value, at),
     ...resolveQuorum(fields, value, at),
     ...resolveOneWay(fields, value, at),
+    ...resolveSite(fields, value, at),
   };
 }
 

@@ -1,6 +1,12 @@
 /** Gives each process of a manifest its settings. Those of `web` end at the top level, wherever they were written. */
 import { isRecord } from '../base/strict-fields.ts';
-import { type HealthCheckSpec, type ProcessSpec, type ServiceSpec, webProcess } from '../ports/services.ts';
+import {
+  type HealthCheckSpec,
+  type ProcessSpec,
+  type ServiceSpec,
+  staticCommand,
+  webProcess,
+} from '../ports/services.ts';
 import { processesMax } from '../release/service-spec.ts';
 import { hasPort } from '../services/spec.ts';
 import { inside, type Place, refuse } from './field-types.ts';
@@ -68,7 +74,8 @@ function checkWebFields(written: Written, at: Place): void {
   const web = writtenForWeb(written);
   for (const field of ['run', 'health'].filter((one) => one in web && one in written))
     refuse(web[field], inside(placeOf(at, webProcess), field), `\`${field}\` here or at the top level, but not both`);
-  if ('run' in written || 'run' in web) return;
+  if ('static' in written) checkStatic(written, at);
+  if ('run' in written || 'run' in web || 'static' in written) return;
   const hasOtherWork = [written.processes, written.schedule].some((one) => (isRecord(one) ? hasKeys(one) : one));
   if (hasKeys(web) || !hasOtherWork) {
     const place = hasKeys(web) ? placeOf(at, webProcess) : at;
@@ -77,6 +84,16 @@ function checkWebFields(written: Written, at: Place): void {
   }
   for (const field of ['port', 'health', 'socket', 'domain'].filter((one) => one in written))
     refuse(written[field], inside(at, field), '`run` as well, because this field belongs to the process `web`');
+}
+
+function checkStatic(written: Written, at: Place): void {
+  const web = writtenForWeb(written);
+  const expected = 'a command or `static`, but not both; for files beside an application, use `assets`';
+  if ('run' in written) refuse(written.run, inside(at, 'run'), expected);
+  if ('run' in web) refuse(web.run, placeOf(at, webProcess), expected);
+  if ('quorum' in written) refuse(written.static, inside(at, 'static'), 'no `quorum`, because files have no leader');
+  if (!written.domain && !('port' in written))
+    refuse(written.static, inside(at, 'static'), 'a `domain` of its own as well, such as site.localhost, or a `port`');
 }
 
 /** @param value that of PORT in the `env` at this place */
@@ -100,10 +117,10 @@ function resolveWeb(
     refuse(web.singleton, inside(here, 'singleton'), 'another process than `web`; for one host, name it in `hosts`');
   refuseOwnPort(own.env?.env.PORT ?? own.env?.expand.PORT, service, here);
 
-  const run = own.run ?? service.run ?? [];
+  const run = service.static ? [staticCommand] : (own.run ?? service.run ?? []);
   const given = own.health ?? service.health;
   const health: HealthCheckSpec = given ?? { kind: hasPort({ port, ...service }) ? 'tcp' : 'process' };
-  const hasWeb = 'run' in web || 'run' in written;
+  const hasWeb = 'run' in web || 'run' in written || 'static' in written;
   if ((hasWeb || 'unit' in written) && health.kind === 'http' && !('port' in written)) {
     const [typed, place] = [web.health ?? written.health, inside(own.health ? here : at, 'health')];
     if (health.port === null && !written.domain)
@@ -118,7 +135,13 @@ function resolveWeb(
       refuse(typed, place, 'only the path, because two releases cannot share a port; or `overlap: false`');
   }
   const isHealthInvalid = ('health' in web || 'health' in written) && given === undefined;
-  if (hasWeb && service.socket && (!('port' in written) || (health.kind !== 'http' && !isHealthInvalid))) {
+  if (service.socket && 'static' in written)
+    refuse(
+      written.socket,
+      inside(at, 'socket'),
+      'no `socket` with `static`; with `domain` and no `port`, no request fails',
+    );
+  else if (hasWeb && service.socket && (!('port' in written) || (health.kind !== 'http' && !isHealthInvalid))) {
     refuse(
       written.socket,
       inside(at, 'socket'),

@@ -6,7 +6,13 @@
 import { isPartName, isServiceName } from '../base/service-names.ts';
 import { isRecord } from '../base/strict-fields.ts';
 import { type OneWay, oneWayMoments } from '../ports/quorum.ts';
-import type { ProcessSpec, ScheduleSpec, ServiceSpec, StopSignal } from '../ports/services.ts';
+import {
+  type ProcessSpec,
+  type ScheduleSpec,
+  type ServiceSpec,
+  type StopSignal,
+  staticCommand,
+} from '../ports/services.ts';
 import { isBelow, isFloor, numbersOf } from './floor.ts';
 
 /** The least and the greatest value of each number. */
@@ -142,6 +148,7 @@ export function findNestedPath(paths: string[]): string | undefined {
 /** The fields that need the package's own unit, with what replaces them for an adopted one. */
 export const notWithUnit = {
   run: "the unit's ExecStart= starts the service",
+  static: 'for files beside the unit, use `assets`',
   limits: 'set MemoryMax=, CPUQuota=, TasksMax= or LimitNOFILE= in the unit',
   socket: 'give the unit a .socket unit',
   stopSignal: 'set KillSignal= in the unit',
@@ -362,6 +369,9 @@ const onlyWithDomain = ['overlap', 'atOnceGiven', 'errors', 'smoke', 'assets', '
 const suitsRedirect = ({ domain = [], redirect = [] }: ServiceSpec): boolean =>
   domain.length + redirect.length <= domainsMax && !redirect.some((name) => domain.includes(name));
 
+const suitsStatic = ({ run, socket, port, domain }: ServiceSpec): boolean =>
+  String(run) === staticCommand && !socket && (port ?? domain) !== undefined;
+
 /** Returns the first unknown or invalid field, or null if the value is a ServiceSpec. */
 export function invalidSpecField(value: unknown): string | null {
   const field = invalidField(specFields, value);
@@ -373,6 +383,9 @@ export function invalidSpecField(value: unknown): string | null {
   if (dataDirectories?.some((path) => !data.some((top) => path.startsWith(`${top}/`)))) return 'dataDirectories';
   if (spec.domain === undefined && onlyWithDomain.some((name) => spec[name] !== undefined)) return 'domain';
   if (!suitsRedirect(spec)) return 'redirect';
+  const isInData = (dir: string): boolean => data.some((top) => `${dir}/`.startsWith(`${top}/`));
+  if (spec.static !== undefined && (!suitsStatic(spec) || isInData(spec.static.dir))) return 'static';
+  if (Object.values(spec.assets ?? {}).some(isInData)) return 'assets';
   if (spec.domain !== undefined && spec.run.length === 0 && port === null) return 'domain';
   if (usesOwnPort(health) && port === null && spec.domain === undefined) return 'port';
   if (spec.socket && (port === null || health.kind !== 'http')) return 'socket';
