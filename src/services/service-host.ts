@@ -66,6 +66,8 @@ export type BuildEnd =
 export type HostRequest =
   /** Imports a release from the service's inbox. The first import creates the base directory. */
   | { verb: 'import'; release: string }
+  /** Publishes the assets of a staged release, and deletes old ones: at least `lackBytes`, if it has them. */
+  | { verb: 'assets'; release?: string; lackBytes?: number }
   | (Forwarded<'activate', 'activate'> & Judged)
   | (Forwarded<'share', 'share'> & Judged)
   | Forwarded<'commit', 'commit'>

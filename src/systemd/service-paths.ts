@@ -56,6 +56,7 @@ export const readyUnit = 'claudecluster-ready.service';
 export const proxyUnits = {
   socket: 'claudecluster-proxy.socket',
   service: 'claudecluster-proxy.service',
+  assets: 'claudecluster-assets.service',
   setup: 'claudecluster-proxy-setup.service',
   retry: 'claudecluster-proxy-setup.timer',
 };

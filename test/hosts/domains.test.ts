@@ -1,5 +1,5 @@
 /** A service with a domain on one host: the proxy's units, the slots, and certificates from the local CA. */
-import { appendFileSync, readFileSync, writeFileSync } from 'node:fs';
+import { appendFileSync, existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it } from 'vitest';
 import { repoRoot } from '../support/cli.ts';
@@ -220,6 +220,68 @@ longer('a slot that an operator has stopped stays stopped, until the service is 
   await host.ok(['systemctl', 'restart', unitOf('shop')]);
   expect(await fetchFrom(host, site)).toBe(greeting);
 });
+
+longer(
+  'an unprivileged server runs only for `assets`, survives restarts and a reboot, and forgets old ones',
+  async () => {
+    const host = at(0);
+    const [unit, socket] = ['claudecluster-assets.service', 'claudecluster-assets.socket'];
+    const kept = join(host.root, 'var/lib/claudecluster/services/.assets/docs');
+    const scriptOf = (n: number): string => `/assets/cart-4f9a1c0${n}.js`;
+    const deployDocs = async (n: number): Promise<void> => {
+      const app = writeApp(
+        host,
+        behindProxy('docs.test', { manifest: { assets: { '/assets': 'assets' }, writable: ['assets'] } }),
+      );
+      mkdirSync(join(host.root, app.dir, 'assets'));
+      writeFileSync(join(host.root, app.dir, scriptOf(n)), `v${n}`);
+      expectCommitted(await deploy(host, app));
+    };
+    const app = await shop();
+    const docs = await localSite(host, 'docs.test');
+    await waitForSite(host, { ...docs, domain: 'shop.test' }, app);
+    expect(await property(host, unit, 'MainPID')).toBe('0');
+    const load = (n: number): Promise<string> => fetchFrom(host, docs, scriptOf(n));
+    const patiently = { timeoutMs: 60_000, everyMs: 500 };
+    const waitForScript = () => waitFor('the first script', async () => (await load(1)) === 'v1', patiently);
+
+    for (const n of [1, 2, 3]) await deployDocs(n);
+    await waitForScript();
+    const proc = `/proc/${await property(host, unit, 'MainPID')}`;
+    expect(await host.ok(['cat', `${proc}/status`])).toMatch(/^Uid:\s+6\d{4}\s/m);
+    expect((await host.run(['ls', `${proc}/root/var/lib/claudecluster/services`])).stdout).toBe('');
+    expect(await host.ok(['stat', '-c', '%U %G %a', '/run/claudecluster-proxy/assets.sock'])).toContain(
+      'root claudecluster-proxy 660',
+    );
+    await host.ok(['systemd-analyze', 'security', '--threshold=20', unit]);
+    for (const command of [
+      `systemctl kill --signal=KILL ${unit}`,
+      `systemctl restart ${proxyUnit}`,
+      '/usr/lib/claudecluster/service-units upgrade',
+      // The proxy of 0.5.0 runs without the socket.
+      `systemctl stop ${socket} && /usr/lib/claudecluster/service-units upgrade`,
+    ]) {
+      await host.ok(['sh', '-c', command]);
+      await waitForScript();
+    }
+    await host.reboot();
+    await waitForScript();
+    await waitUntilHealthy(host, 1);
+
+    const index = join(kept, 'index.json');
+    writeFileSync(index, readFileSync(index, 'utf8').replace(/"forMs":\d+/, '"forMs":86400000'));
+    await deployDocs(4);
+    expect([(await load(1)) === 'v1', await load(2)]).toEqual([false, 'v2']);
+    expectCommitted(await change(host, 'services', 'remove', 'docs'));
+    await waitFor(
+      'the server to end',
+      async () => (await property(host, unit, 'ActiveState')) === 'inactive',
+      patiently,
+    );
+    expect(existsSync(kept)).toBe(false);
+  },
+  420_000,
+);
 
 longer('the proxy returns after a crash, and at boot without the daemon, once port 80 is free', async () => {
   const host = at(0);

@@ -22,6 +22,7 @@ import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { rsync } from '../../adapters/rsync/index.ts';
 import { systemClock } from '../../adapters/system-clock.ts';
 import { switchLink } from '../../base/files.ts';
+import { ClusterError } from '../../errors.ts';
 import { importList } from '../../guard/service/import.ts';
 import { markDamaged, readDamage } from '../../guard/trial/release-integrity.ts';
 import type { InstanceSummary } from '../../ports/services.ts';
@@ -40,6 +41,7 @@ import { hashServiceTreeSync, serviceStampFile } from '../../release/tree-hash.j
 import { changedDuringUpload, uploadRelease } from '../../release/upload.ts';
 import { verifyRelease } from '../../release/verify.ts';
 import { importHostRelease } from '../../root/import-release.ts';
+import { assetsBeside, assetsIndex, assetsOf } from '../../services/assets.ts';
 import { createServiceBase, createServiceInbox, emptyRelease } from '../../services/base-directory.ts';
 import { writeServiceTree } from '../../services/testing/service-tree.ts';
 import { createServiceTransfers, type ServiceTransfersDeps } from './transfers.ts';
@@ -89,14 +91,17 @@ function createCluster() {
       mkdirSync(join(root, nodeId, dir), { recursive: true });
       return (name: string) => join(root, nodeId, dir, name);
     }) as [(name: string) => string, (name: string) => string];
+    const assetRequests: object[] = [];
+    const names: string[] = [];
     const transfers = createServiceTransfers({
       nodeId,
       host: {
-        names: () => [],
+        names: () => names,
         baseOf,
         adoption: () => (share ? null : ({ asRoot: true } as never)),
         inboxOf: (name) => [createServiceInbox(inboxOf(name)), inboxOf(name)][1] as string,
         async request(name, request) {
+          if (request.verb === 'assets') assetRequests.push(request);
           if (request.verb !== 'import' || request.release === emptyRelease) return;
           const [base, inbox, hash] = [baseOf(name), inboxOf(name), request.release];
           createServiceBase(base);
@@ -129,6 +134,8 @@ function createCluster() {
     const at = (hash: string, path = ''): string => join(releasePath(base, hash), path);
     const node = {
       transfers,
+      assetRequests,
+      names,
       base,
       inbox,
       at,
@@ -621,4 +628,50 @@ it('pruning only renames a release, and emptying the trash leaves its shared fil
   await emptyTrash(leader.base);
   expect([hasTrash(leader.base), lstatSync(leader.at(kept.hash, 'lib/big.js')).nlink]).toEqual([false, 1]);
   await verifyRelease(leader.base, kept.hash);
+});
+
+describe('assets', () => {
+  it('are published by every stage, but not by an upload or for a service without them', async () => {
+    const { leader, addNode, pack } = createCluster();
+    const other = addNode('n2');
+    await other.stage((await leader.deploy()).hash, 'n1');
+    const source = pack({}, { v: 2, domain: ['shop.test'], assets: { '/lib': 'lib' } });
+    await leader.upload(source);
+    await other.stage(source.hash, 'n1', { asUpload: true });
+    for (const node of [leader, other, addNode('n3')]) {
+      await node.stage(source.hash, 'n1');
+      expect(node.assetRequests).toEqual([{ verb: 'assets', release: source.hash }]);
+    }
+  });
+
+  function keepOld({ base, names }: { base: string; names: string[] }): void {
+    const root = assetsBeside(base);
+    const entry = { release: 'a'.repeat(64), prefixes: [], unused: { forMs: 0, atMs: 0, bytes: 700 } };
+    names.push('blog');
+    for (const dir of [assetsOf(root, 'blog'), join(base, '../blog')]) mkdirSync(dir, { recursive: true });
+    writeFileSync(assetsIndex(root, 'blog'), JSON.stringify([entry]));
+  }
+
+  it.each(['upload', 'fetch'])('of any service make room for a release in its %s', async (way) => {
+    const { leader, addNode, pack } = createCluster();
+    const full = (): Promise<never> => Promise.reject(new ClusterError('disk', 'not enough disk space'));
+    const node: typeof leader = addNode('n2', { listJobs: () => (node.assetRequests.length > 0 ? runListJob : full) });
+    keepOld(node);
+    await (way === 'upload' ? node.upload(pack()) : node.stage((await leader.deploy()).hash, 'n1'));
+    expect(node.assetRequests).toEqual([{ verb: 'assets', lackBytes: 700 }]);
+  });
+
+  it.each([
+    ['once an hour', 0, [0, 0]],
+    ['at each cleanup while they use the reserve', 2 ** 52, [700, 700, 700]],
+  ])('expire %s', async (_, reserveBytes, lacks) => {
+    const { world, addNode } = createCluster();
+    const node = addNode('n2', { reserveBytes });
+    keepOld(node);
+    for (const minutes of [0, 10, 61]) {
+      world.laterMs = minutes * 60_000;
+      await node.transfers.cleanUp(async () => true);
+    }
+    expect(node.assetRequests).toEqual(lacks.map((lackBytes) => ({ verb: 'assets', lackBytes })));
+  });
 });

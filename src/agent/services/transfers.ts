@@ -54,6 +54,7 @@ import { verifyRelease } from '../../release/verify.ts';
 import { emptyRelease } from '../../services/base-directory.ts';
 import type { InstanceCommands } from '../../services/messages.ts';
 import type { ServiceHost } from '../../services/service-host.ts';
+import { createHostAssets } from './assets.ts';
 import type { Handlers } from './commands.ts';
 import { createComparer } from './compare-releases.ts';
 
@@ -112,6 +113,12 @@ const catchUpMs = 300_000;
 /** A release that was imported this recently is not verified again: its deployment follows its upload. */
 const freshMs = 300_000;
 
+/** Clients of every release repeat an upload once after this code. */
+const askForRepeat = (): Promise<never> =>
+  Promise.reject(
+    new ClusterError('verify-failed', 'the node had to free up disk space first', { next: 'deploy again' }),
+  );
+
 export function createServiceTransfers(deps: ServiceTransfersDeps): ServiceTransfers {
   const { nodeId, host, transfer, clock, logger, reserveBytes, pushBytesMax } = deps;
   const startedMs = clock.nowMs();
@@ -136,6 +143,7 @@ export function createServiceTransfers(deps: ServiceTransfersDeps): ServiceTrans
     return { base: host.inboxOf(service), store: host.baseOf(service) };
   };
 
+  const assets = createHostAssets(deps);
   const compare = createComparer();
   const progress = new Map<string, Progress>();
   /** By service: the last upload that no `stage` has used. */
@@ -171,8 +179,10 @@ export function createServiceTransfers(deps: ServiceTransfersDeps): ServiceTrans
       try {
         // Without a sandbox an application can write to its release, so releases share no files.
         if (!hasSeparateInbox(service) && existsSync(incomingFiles(base, hash).list))
-          await importList({ base, inbox: base, hash, bytesMax: fetchBytesMax, reserveBytes, share: false });
-        await host.request(service, { verb: 'import', release: hash });
+          await assets.withRoom(() =>
+            importList({ base, inbox: base, hash, bytesMax: fetchBytesMax, reserveBytes, share: false }),
+          );
+        await assets.withRoom(() => host.request(service, { verb: 'import', release: hash }));
         suspects.delete(service);
       } catch (thrown) {
         resumes = isResumable(asClusterError(thrown));
@@ -238,7 +248,7 @@ export function createServiceTransfers(deps: ServiceTransfersDeps): ServiceTrans
           () => false,
         ));
       if (!isIntact) {
-        const bytes = await fetch(service, request, signal);
+        const bytes = await assets.withRoom(() => fetch(service, request, signal));
         if (asUpload) imported.set(service, { hash, atMs: clock.nowMs() });
         return bytes;
       }
@@ -286,7 +296,8 @@ export function createServiceTransfers(deps: ServiceTransfersDeps): ServiceTrans
       };
       const bytesMax = pushBytesMax ?? defaultPushBytesMax;
       const checks = { isOnlyAttempt: isOnlyAttempt || isSuspect(service), trustsLstat: trustsLstat(service) };
-      await receiveIntoInbox(run, { inbox, store, hash, bytesMax, reserveBytes, upload, ...checks }, io);
+      const options = { inbox, store, hash, bytesMax, reserveBytes, upload, ...checks };
+      await assets.withRoom(() => receiveIntoInbox(run, options, io), askForRepeat);
     });
 
   const cleanUpOne = async (service: string, exists: (service: string) => Promise<boolean>): Promise<void> => {
@@ -316,7 +327,11 @@ export function createServiceTransfers(deps: ServiceTransfersDeps): ServiceTrans
         next: `claudecluster services show ${service}`,
       });
     },
-    stage: async (service, request, signal) => ({ bytesTransferred: await stage(service, request, signal) }),
+    async stage(service, request, signal) {
+      const bytesTransferred = await stage(service, request, signal);
+      if (!request.asUpload) await assets.publish(service, request.release);
+      return { bytesTransferred };
+    },
     progress: (service) => progress.get(service) ?? null,
     async serve(service, request) {
       request.input.on('error', () => {});
@@ -366,6 +381,7 @@ export function createServiceTransfers(deps: ServiceTransfersDeps): ServiceTrans
       try {
         const inboxes = (await readdir(deps.inboxes).catch(() => [])).filter(isServiceName);
         for (const service of new Set([...inboxes, ...host.names()])) await cleanUpOne(service, exists).catch(warn);
+        for (const service of host.names()) await assets.expire(service).catch(warn);
         await emptyTrash(join(deps.inboxes, 'any'));
       } catch (thrown) {
         warn(thrown);

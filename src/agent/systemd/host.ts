@@ -28,6 +28,7 @@ import type { Slot } from '../../ports/services.ts';
 import type { TaskStatus } from '../../ports/snapshots.ts';
 import { readDiskSpace } from '../../release/disk-space.ts';
 import { discard, emptyTrash } from '../../release/trash.ts';
+import { reclaimableBytes } from '../../services/assets.ts';
 import { createServiceInbox } from '../../services/base-directory.ts';
 import { hasData } from '../../services/data.ts';
 import { deploymentJob } from '../../services/job.ts';
@@ -204,7 +205,7 @@ export function createSystemdHost(deps: SystemdHostDeps): ServiceHost {
         envProblem: set.problem,
         assignsPorts: false,
         stateDirectory: state,
-        diskAvailableBytes: Math.max(0, space.freeBytes - space.reserveBytes),
+        diskAvailableBytes: Math.max(0, space.freeBytes + reclaimableBytes(servicesOf(host.base)) - space.reserveBytes),
         ...(withData && hasData(base) && (await send<{ data: string[] }>(of(name), { verb: 'data' }))),
       };
     },

@@ -54,6 +54,7 @@ type FieldOf<V extends Verb> = keyof (QueueRequest & { verb: V });
 const fenced = ['updateId', 'epoch'] as const;
 const fieldsOfChange: { [V in HostRequest['verb']]: readonly FieldOf<V>[] } = {
   import: ['release'],
+  assets: [],
   activate: [...fenced, 'release', 'trialMs', 'healthTimeoutMs', 'bootsMax'],
   commit: [...fenced, 'incarnation'],
   rollback: fenced,
@@ -94,6 +95,7 @@ export const fieldsOfVerb: Record<Verb, readonly string[]> = {
   shareSnapshotKeys: ['keys', 'publicKey'],
 };
 const optionalFields: Partial<typeof fieldsOfVerb> = {
+  assets: ['release', 'lackBytes'],
   activate: ['secrets', 'beside', 'judge', 'before', 'usual'],
   share: ['judge', 'before', 'usual'],
   restart: ['process', 'beside'],
@@ -114,6 +116,7 @@ const fields = {
   schedule: isPartName,
   timeoutMs: isCount,
   memoryBytes: isCount,
+  lackBytes: isCount,
   secrets: isRevision,
   names: (value: unknown) => Array.isArray(value) && value.every(isSecretName),
   sealed: isSealedSecrets,

@@ -72,7 +72,7 @@ const compareWaitMs = 2_000;
 const byLeader = { cause: 'leader', why: 'requested by the leader' } as const;
 
 /** What each request does, in words that fit between "cannot" and the name of the service. */
-const actions: Record<HostRequest['verb'], string> = {
+const actions: Record<Exclude<HostRequest['verb'], 'assets'>, string> = {
   import: 'import',
   activate: 'activate',
   commit: 'commit',
@@ -102,6 +102,8 @@ const actions: Record<HostRequest['verb'], string> = {
  * ClusterError, with the codes of the node commands.
  */
 export async function applyRequest(deps: ServiceGuardDeps, request: HostRequest): Promise<void> {
+  // It changes nothing in the base directory. `applyWithAssets` carries it out.
+  if (request.verb === 'assets') return;
   try {
     if (request.verb === 'import') return await importRelease(deps, request.release);
     if (request.verb === 'remove') return await remove(deps, request.keepData === true);

@@ -9,6 +9,7 @@ import { existsSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { keepHeapSmall } from '../../base/small-heap.ts';
 import { ClusterError } from '../../errors.ts';
+import { applyWithAssets } from '../../guard/assets/keep.ts';
 import {
   parseQueueRequest,
   type QueueRequest,
@@ -18,7 +19,6 @@ import {
 import { importList } from '../../guard/service/import.ts';
 import { jobStatus } from '../../guard/service/jobs.ts';
 import type { ServiceReleases } from '../../guard/service/ports.ts';
-import { applyRequest } from '../../guard/service/requests.ts';
 import { runStatus } from '../../guard/service/runs.ts';
 import { applySecretCommand } from '../../guard/service/secret-commands.ts';
 import { readBeside } from '../../guard/service/slots.ts';
@@ -46,7 +46,7 @@ import { type QueueDeps, serveQueue } from '../request-queue.ts';
 import { withBuilds } from '../service/builds.ts';
 import { recordEndedJob } from '../service/jobs.ts';
 import { serveAndLinger } from '../service/linger.ts';
-import { applySiteRequest, endSite } from '../service/proxy-requests.ts';
+import { applySiteRequest, endSite, withAssetsServer } from '../service/proxy-requests.ts';
 import { withQueueGuard } from '../service/queue-guard.ts';
 import { withReplicas } from '../service/replicas.ts';
 import { recordEndedRuns, withRuns } from '../service/runs.ts';
@@ -138,7 +138,7 @@ async function work(guard: SystemdGuard, request: QueueRequest): Promise<object>
     case 'proxy':
       return runProxySetup(host, guard.systemctl);
     default:
-      return applyRequest(guard, request).then(() => ({}));
+      return withAssetsServer(host, guard.systemctl, () => applyWithAssets(guard, request, log)).then(() => ({}));
   }
 }
 

@@ -3,9 +3,12 @@
 import { isProxyNeeded } from '../../guard/proxy/files.ts';
 import { applySiteCommand, removeSite } from '../../guard/proxy/store.ts';
 import { tryRouting } from '../../guard/service/traffic.ts';
+import { discard } from '../../release/trash.ts';
+import { assetsOf, assetsRoot, keepsAssets } from '../../services/assets.ts';
 import type { SiteCommands } from '../../services/messages.ts';
 import type { HostPaths } from '../../systemd/host-paths.ts';
 import { installedProxy, readProxyState, runProxySetup } from '../../systemd/proxy.ts';
+import { proxyUnits, servicePaths, servicesOf } from '../../systemd/service-paths.ts';
 import type { Systemctl } from '../../systemd/systemctl.ts';
 import type { SystemdGuard } from './unit.ts';
 
@@ -31,7 +34,22 @@ export async function applySiteRequest<C extends keyof SiteCommands>(
   });
 }
 
+/** Stops the assets server if `change` deletes the last assets of the host. Its socket starts it when it is needed. */
+export async function withAssetsServer(
+  host: HostPaths,
+  systemctl: Systemctl,
+  change: () => Promise<void>,
+): Promise<void> {
+  const root = assetsRoot(servicesOf(host.base));
+  const before = keepsAssets(root);
+  await change();
+  // A server that runs before the first assets has mounted a directory that somebody has deleted.
+  if (keepsAssets(root) !== before) await systemctl(['stop', '--no-block', proxyUnits.assets]).catch(() => '');
+}
+
 /** For a service that leaves this host. Throws ClusterError. */
 export async function endSite(host: HostPaths, name: string, systemctl: Systemctl): Promise<void> {
   await removeSite(installedProxy(host), name).finally(() => followSites(host, systemctl));
+  const assets = assetsOf(assetsRoot(servicesOf(host.base)), name);
+  await withAssetsServer(host, systemctl, () => discard(servicePaths(host, name).base, assets));
 }

@@ -91,7 +91,7 @@ export async function endLeftovers(base: string, clock: Clock): Promise<void> {
   const marks = new Set(
     table.map(({ mark }) => mark).filter((mark) => all.some(({ base }) => mark.startsWith(`${base}/`))),
   );
-  marks.add(supervisorPaths(base).proxyMark);
+  marks.add(supervisorPaths(base).proxyMark).add(supervisorPaths(base).assetsMark);
   const families = [...ofProcesses, ...[...marks].map((mark) => ({ mark, main: null, known: [] }))];
   const alive = families.filter((family) => membersOf(family, table).length > 0);
   await Promise.all(alive.map((family) => endFamily(family, () => 2_000, clock)));

@@ -20,6 +20,7 @@ import type { Logger } from '../../ports/logger.ts';
 import { defaultProxySettings } from '../../ports/proxy.ts';
 import { slots } from '../../ports/services.ts';
 import { readDiskSpace } from '../../release/disk-space.ts';
+import { reclaimableBytes } from '../../services/assets.ts';
 import { createServiceBase } from '../../services/base-directory.ts';
 import { listData } from '../../services/data.ts';
 import { envFacts } from '../../services/env-file.ts';
@@ -111,7 +112,10 @@ export function createSupervisedHost(deps: SupervisedHostDeps): ServiceHost {
       // The plan tells the user to create the environment file in this directory.
       quietly(() => makeDir(supervisorPaths(base).services));
       const { freeBytes, reserveBytes } = await readDiskSpace(base, deps.reserveBytes);
-      const diskAvailableBytes = Math.max(0, freeBytes - reserveBytes);
+      const diskAvailableBytes = Math.max(
+        0,
+        freeBytes + reclaimableBytes(supervisorPaths(base).services) - reserveBytes,
+      );
       const { envFile, state } = pathsOf(name);
       return {
         ...envFacts(envFile, requires),

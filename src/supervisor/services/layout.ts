@@ -19,6 +19,7 @@ export function supervisorPaths(nodeBase: string) {
     keyFile: join(nodeBase, 'service-key', 'host.key'),
     /** It identifies HAProxy's processes. */
     proxyMark: join(run, 'proxy'),
+    assetsMark: join(run, 'assets'),
   };
 }
 

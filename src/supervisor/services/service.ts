@@ -5,13 +5,13 @@ import { readBootId } from '../../base/boot.ts';
 import { createDisk, orElse, quietly, readTextOrNull } from '../../base/files.ts';
 import { createQueue } from '../../base/queue.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
+import { applyWithAssets } from '../../guard/assets/keep.ts';
 import { createServiceProxy } from '../../guard/proxy/route.ts';
 import { applySiteCommand, removeSite } from '../../guard/proxy/store.ts';
 import { findLockedFiles, readHoldings } from '../../guard/service/holdings.ts';
 import { afterJob, jobStatus } from '../../guard/service/jobs.ts';
 import type { ServiceGuardDeps, ServiceUnit } from '../../guard/service/ports.ts';
 import { recordedReplicas } from '../../guard/service/replicas.ts';
-import { applyRequest } from '../../guard/service/requests.ts';
 import { afterRun, runStatus } from '../../guard/service/runs.ts';
 import { applySecretCommand } from '../../guard/service/secret-commands.ts';
 import { recordedSlots } from '../../guard/service/slots.ts';
@@ -25,6 +25,7 @@ import type { Slot } from '../../ports/services.ts';
 import { prune } from '../../release/prune.ts';
 import { discard, emptyTrash } from '../../release/trash.ts';
 import { verifyRelease } from '../../release/verify.ts';
+import { assetsBeside, assetsOf } from '../../services/assets.ts';
 import { removeData } from '../../services/data.ts';
 import { envFacts } from '../../services/env-file.ts';
 import { deploymentJob } from '../../services/job.ts';
@@ -32,6 +33,7 @@ import type { SiteCommands } from '../../services/messages.ts';
 import { databaseVariables } from '../../services/postgres.ts';
 import { hasPort } from '../../services/spec.ts';
 import { copyOf, ensureCopy, pruneCopies } from '../../services/writable.ts';
+import type { AssetsServer } from './assets-server.ts';
 import { createSupervisedBuilds } from './builds.ts';
 import { childArgv } from './control.ts';
 import { createSupervisedDatabase } from './database.ts';
@@ -67,6 +69,7 @@ export interface ServiceDeps {
   logger: Logger;
   env: Record<string, string>;
   proxy: SupervisedProxy;
+  assets: AssetsServer;
 }
 
 export function createSupervisedService(deps: ServiceDeps, service: string): SupervisedService {
@@ -170,6 +173,7 @@ export function createSupervisedService(deps: ServiceDeps, service: string): Sup
         await Promise.all([jobs.close(), builds.close()]);
         await database.stop();
         await removeSite(proxy.host, service).finally(proxy.follow);
+        await discard(base, assetsOf(assetsBeside(base), service));
         // The base directory goes last, so that the leader repeats an interrupted removal.
         if (!keepData) await removeData(paths.state);
         await discard(base, base);
@@ -209,7 +213,8 @@ export function createSupervisedService(deps: ServiceDeps, service: string): Sup
     keep = message.keepReleases;
     reserveBytes = message.reserveBytes;
     if (message.request.verb === 'activate' || message.request.verb === 'start-job') claimPort();
-    await applyRequest(guard, message.request).finally(() => void emptyTrash(base));
+    await applyWithAssets(guard, message.request, (line) => logger.warn({}, line)).finally(() => void emptyTrash(base));
+    await deps.assets.follow();
     return '';
   };
 

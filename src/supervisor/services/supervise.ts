@@ -4,7 +4,7 @@
  * - host.ts, control.ts, protocol.ts: how the daemon and `dev` reach it
  * - service.ts, runner.ts, jobs.ts, runs.ts, builds.ts: one service
  * - hourly-hash.ts: the regular verification of releases
- * - launch.ts, ports.ts, held-socket.ts, log-files.ts, proxy.ts: what systemd provides on an installed host
+ * - launch.ts, ports.ts, held-socket.ts, log-files.ts, proxy.ts, assets-server.ts: what systemd provides elsewhere
  */
 
 import { spawn } from 'node:child_process';
@@ -24,7 +24,8 @@ import { runReadiness } from '../../sandbox/readiness/server.ts';
 import { type ProcessRow, scanProcesses } from '../../services/process-tracking.ts';
 import { rotationDirOf } from '../../services/readiness-files.ts';
 import { rotateLog } from '../node/daemon-process.ts';
-import { endLeftovers, hasNodeSupervisor, supervisorActivity, supervisorArgv } from './control.ts';
+import { createAssetsServer } from './assets-server.ts';
+import { childArgv, endLeftovers, hasNodeSupervisor, supervisorActivity, supervisorArgv } from './control.ts';
 import { createSupervisedHost } from './host.ts';
 import { createHashSchedule, hashInBackground } from './hourly-hash.ts';
 import { serviceNames, supervisorPaths } from './layout.ts';
@@ -68,10 +69,11 @@ async function serve(deps: ServiceSupervisorDeps): Promise<void> {
   const services = new Map<string, SupervisedService>();
   const env = { [idVariable]: id };
   const proxy = createSupervisedProxy({ base, clock, logger, env });
+  const assets = createAssetsServer({ ...deps, env, argv: () => [...childArgv(base, deps.program), '--files'] });
   let stopping = false;
   const serviceOf = (name: string): SupervisedService => {
     if (stopping) throw new ClusterError('unavailable', 'the service supervisor is stopping');
-    const service = services.get(name) ?? createSupervisedService({ ...deps, env, proxy }, name);
+    const service = services.get(name) ?? createSupervisedService({ ...deps, env, proxy, assets }, name);
     services.set(name, service);
     return service;
   };
@@ -81,13 +83,14 @@ async function serve(deps: ServiceSupervisorDeps): Promise<void> {
   const stopReadiness = startReadiness(deps);
   try {
     void proxy.follow();
+    void assets.follow();
     for (const name of serviceNames(base)) serviceOf(name).resume();
     logger.info({ why: await monitor(deps, services) }, 'stopping all services');
   } finally {
     stopping = true;
     await stopReadiness();
     await Promise.all([...services.values()].map((service) => service.close()));
-    await proxy.close();
+    await Promise.all([proxy.close(), assets.close()]);
     await Promise.all([dismissWatchdog(), server.close()]);
   }
 }
