@@ -12,6 +12,7 @@ export const purposes = /** @type {const} */ ([
   'cluster',
   'versions',
   'hosts',
+  'apps',
   'lintian',
   'guests',
   'faults',
@@ -86,23 +87,24 @@ export async function setup(purpose) {
   if (['sim', 'ci', 'page'].includes(purpose)) installSimulationNode();
   if (purpose === 'sim') return;
   if (['ci', 'page'].includes(purpose)) installInspector();
-  const forTests = ['test', 'cluster', 'faults', 'versions', 'hosts', 'guests', 'ci'].includes(purpose);
-  const forHosts = ['hosts', 'guests', 'ci'].includes(purpose);
-  const forHistory = ['test', 'versions', 'hosts', 'ci'].includes(purpose);
+  const forTests = ['test', 'cluster', 'faults', 'versions', 'hosts', 'apps', 'guests', 'ci'].includes(purpose);
+  const forHosts = ['hosts', 'apps', 'guests', 'ci'].includes(purpose);
+  const forHistory = ['test', 'versions', 'hosts', 'apps', 'ci'].includes(purpose);
   installPrograms(
     [...programs.required, ...(forTests ? programs.forTests : []), ...(forHistory ? programs.forHistory : [])],
     { optional: false },
   );
   if (['cluster', 'ci'].includes(purpose))
     installPrograms([...programs.forServices, ...programs.forSsh], { optional: false });
-  if (['cluster', 'hosts', 'ci'].includes(purpose)) installPrograms(programs.forCertificates, { optional: false });
+  if (['cluster', 'hosts', 'apps', 'ci'].includes(purpose))
+    installPrograms(programs.forCertificates, { optional: false });
   if (purpose === 'bench') installPrograms(programs.forProxyBench, { optional: true });
   // CI goes on without a suite's programs. That suite then fails, unless the caller has excluded it.
   if (forHosts) installPrograms(programs.forHosts, { optional: purpose === 'ci' });
   if (purpose === 'lintian') installPrograms(programs.forPackages, { optional: false });
   if (purpose === 'guests') installPrograms(programs.forGuests, { optional: false });
   if (purpose === 'ci') installPrograms([...programs.forAlerts, ...programs.forPage], { optional: true });
-  if (purpose === 'bench') installPrograms(programs.forPage, { optional: true });
+  if (['bench', 'apps'].includes(purpose)) installPrograms(programs.forPage, { optional: true });
   if (purpose === 'page') installPrograms([...programs.forPage, ...programs.forAlerts], { optional: false });
   checkEtcd(spawnSync(findProgram('etcd') ?? 'etcd', ['--version'], { encoding: 'utf8' }).stdout);
   if (forTests) installPrograms(programs.forFaults, { optional: ['test', 'ci'].includes(purpose) });

@@ -59,7 +59,7 @@ describe('setup of a fresh clone', () => {
   it('prints its usage without any installed package', () => {
     freshClone();
     const { code, output } = runSetup('--for', 'nothing');
-    expect(output).toContain('test|cluster|versions|hosts|lintian|guests|faults|page|demo|bench|sim|ci');
+    expect(output).toContain('test|cluster|versions|hosts|apps|lintian|guests|faults|page|demo|bench|sim|ci');
     expect(code).toBe(2);
   });
 

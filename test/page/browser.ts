@@ -26,9 +26,11 @@ export interface TestBrowser {
   visit(session: Session, options?: { path?: string; steers?: boolean; zone?: string }): Promise<Tab & { ui: Ui }>;
 }
 
-export function launchChromium(...args: string[]): Promise<Browser> {
+export const chromiumPath = (): string => findProgram('chromium') ?? 'chromium';
+
+export function launchChromium(args: string[] = [], executablePath = chromiumPath()): Promise<Browser> {
   return chromium.launch({
-    executablePath: findProgram('chromium') ?? 'chromium',
+    executablePath,
     args: ['--disable-background-networking', '--disable-sync', '--disable-gpu', '--disable-quic', ...args],
   });
 }

@@ -35,7 +35,7 @@ it("Chromium follows the redirect to HTTPS, and loads an application's page over
   const [host] = await hostsOfDomain(cluster, domain);
   const base = cluster.nodes[0]?.base ?? '';
   const key = await verifiedKeyHash(proxyPort(base), await exportCa(cluster));
-  const browser = await launchChromium(`--ignore-certificate-errors-spki-list=${key}`);
+  const browser = await launchChromium([`--ignore-certificate-errors-spki-list=${key}`]);
   onTestFinished(() => browser.close());
   const tab = await browser.newPage();
 

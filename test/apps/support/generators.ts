@@ -58,6 +58,14 @@ export const nextJs: Generated = {
   },
 };
 
+export const vite = {
+  name: 'spa',
+  generate: `
+    npx --yes create-vite@9.4.1 spa --template vanilla --no-interactive
+    cd spa
+    npm install`,
+};
+
 const svelteKit: Generated = {
   title: 'SvelteKit with npm',
   name: 'kit',
@@ -174,5 +182,5 @@ const pnpmWorkspace: Generated = {
 export const generatedProjects = [pnpmWorkspace, npmWorkspace, nextJs, svelteKit, nestJs, express, bun];
 
 /** The script that installs the package manager into .tools, which is on its PATH, and runs the generator. */
-export const scriptOf = ({ manager, generate }: Generated): string =>
+export const scriptOf = ({ manager, generate }: Pick<Generated, 'manager' | 'generate'>): string =>
   manager === undefined ? generate : `npm install --prefix .tools ${manager}\n${generate}`;
