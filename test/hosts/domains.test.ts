@@ -264,6 +264,10 @@ longer(
       await host.ok(['sh', '-c', command]);
       await waitForScript();
     }
+    const dropIns = join('/run/systemd/system', `${unit}.d`);
+    const breakServer = `mkdir ${dropIns} && printf '[Service]\nExecStartPre=false\n' > ${dropIns}/broken.conf`;
+    await host.ok(['sh', '-c', `${breakServer} && systemctl daemon-reload && systemctl stop ${unit}`]);
+    expect(await load(1)).toBe(await fetchFrom(host, docs, '/elsewhere.js'));
     await host.reboot();
     await waitForScript();
     await waitUntilHealthy(host, 1);

@@ -3,12 +3,12 @@
 import { isProxyNeeded } from '../../guard/proxy/files.ts';
 import { applySiteCommand, removeSite } from '../../guard/proxy/store.ts';
 import { tryRouting } from '../../guard/service/traffic.ts';
-import { discard } from '../../release/trash.ts';
+import { deleteTrees } from '../../release/trash.ts';
 import { assetsOf, assetsRoot, keepsAssets } from '../../services/assets.ts';
 import type { SiteCommands } from '../../services/messages.ts';
 import type { HostPaths } from '../../systemd/host-paths.ts';
 import { installedProxy, readProxyState, runProxySetup } from '../../systemd/proxy.ts';
-import { proxyUnits, servicePaths, servicesOf } from '../../systemd/service-paths.ts';
+import { proxyUnits, servicesOf } from '../../systemd/service-paths.ts';
 import type { Systemctl } from '../../systemd/systemctl.ts';
 import type { SystemdGuard } from './unit.ts';
 
@@ -51,5 +51,5 @@ export async function withAssetsServer(
 export async function endSite(host: HostPaths, name: string, systemctl: Systemctl): Promise<void> {
   await removeSite(installedProxy(host), name).finally(() => followSites(host, systemctl));
   const assets = assetsOf(assetsRoot(servicesOf(host.base)), name);
-  await withAssetsServer(host, systemctl, () => discard(servicePaths(host, name).base, assets));
+  await withAssetsServer(host, systemctl, () => deleteTrees([assets]));
 }
