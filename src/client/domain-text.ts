@@ -51,9 +51,9 @@ function cellsOf(view: CertificateView | null): Line[] {
 
 export function domainsLines({ domains }: DomainsView): Line[] {
   if (domains.length === 0) return [line('No service has a domain. Add `domain: NAME` to a manifest, and deploy it.')];
-  const rows = domains.map(({ domain, service, certificate }) => [
+  const rows = domains.map(({ domain, service, redirectsTo, certificate }) => [
     line(domain),
-    line(service),
+    line(redirectsTo === undefined ? service : `${service} (redirects to ${redirectsTo})`),
     ...cellsOf(certificate),
   ]);
   const problems = domains.map(({ domain, certificate }) =>

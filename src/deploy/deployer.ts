@@ -28,6 +28,8 @@ import { createDataHostRecorder } from './7-reconcile/record-data-hosts.ts';
 import { createRepairer } from './7-reconcile/repair.ts';
 import { createUnblocker } from './7-reconcile/unblock.ts';
 import { createAssigner } from './assignments/assigner.ts';
+import { createAssetSpreader } from './domains/assets.ts';
+import { forgetFormerTargets, mayForgetFormerTargets } from './domains/former-targets.ts';
 import type { Definition } from './model/definition.ts';
 import type { DeploymentRecord, DeploymentStep, DeploymentStrategy } from './model/record.ts';
 import { besideHosts } from './model/task-rules.ts';
@@ -79,6 +81,7 @@ type Work =
   | 'assign'
   | 'leftovers'
   | 'watch'
+  | 'redirects'
   | 'data';
 
 /** @param onChange called when a deployment has begun or ended */
@@ -95,7 +98,11 @@ export function createDeployer(deps: GatherDeps, service: string, onChange: () =
     rules: deploymentRules,
     changes: deploymentChangeRules,
     admit: (record) => refuseNewerRecord(withKnownRoles(record), deps.selfNodeId),
-    observe: createInstanceObserver(deps, service),
+    observe: createInstanceObserver(
+      deps,
+      service,
+      createAssetSpreader(deps, () => drive.wake()),
+    ),
     askFurther: createMemberObserver(deps, deploymentRules),
     execute: (step, record, signal) =>
       step.kind === 'clean' ? reconciler.clean(record) : execute(step, record, signal),
@@ -233,6 +240,8 @@ export function createDeployer(deps: GatherDeps, service: string, onChange: () =
         void spawn('reconcile', () => reconcile(snapshot));
       if (dataHosts.isDue(definition, snapshot))
         void spawn('data', () => dataHosts.apply(definition, snapshot).then(() => false));
+      if (mayForgetFormerTargets(definition, snapshot.members))
+        void spawn('redirects', () => forgetFormerTargets(deps, service, snapshot).then(() => true));
       if (assigner.isDue(definition, snapshot))
         void spawn('assign', () => assigner.apply(snapshot.epoch).then(() => false));
       const change = lastResort.due(definition, snapshot.members);

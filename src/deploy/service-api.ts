@@ -187,6 +187,8 @@ export interface DeployPlan {
   /** With a domain: the addresses of the service afterwards, and whether `web` starts beside the old process. */
   urls?: string[];
   overlap?: boolean;
+  /** The names that redirect to the first of `urls`. Absent without any. */
+  redirects?: string[];
   /** A rollback in which all hosts switch together. */
   urgent?: true;
   /** With `quorum`. `together` are the members that change at once, because there is no quorum. */
@@ -292,6 +294,8 @@ export interface ServiceView {
   data?: { hosts: string[]; pinned: boolean; database?: 'postgres'; webHosts?: Placement };
   /** One for each domain. Empty without any, and absent in older releases. */
   urls?: string[];
+  /** The names that redirect to the first of `urls`. Absent without any. */
+  redirects?: string[];
   /** Absent if it has no domain with HTTPS. */
   certificates?: (CertificateView & { domain: string })[];
   /** The Debian packages that the committed release needs on its hosts. Absent without any. */

@@ -56,6 +56,10 @@ export interface Deployment {
   serving?: string[];
   /** The domains of the service after this deployment. Absent if it has none. */
   domains?: string[];
+  /** Those of them that redirect to the first one. */
+  redirects?: string[];
+  /** Those of its old and new releases that have `assets`, and the nodes that may get requests for them. */
+  assets?: { releases: string[]; hosts: string[] };
   /** `web` starts beside the old process on all hosts, before the first one switches (design/traffic.md). */
   overlap?: true;
   /** A rollback in which all hosts that respond switch together. A leader before 0.6.0 still takes one host first. */

@@ -53,6 +53,8 @@ export interface SnapshotInfo {
 export interface ServiceSettings {
   hosts: Placement;
   domains: string[];
+  /** Those of them that redirect to the first one. */
+  redirects?: string[];
   /** The domains whose certificate a user has imported. */
   ownCertificates: string[];
   floor?: string;

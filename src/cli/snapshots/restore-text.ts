@@ -25,7 +25,8 @@ export function restorePlanLines(plan: RestorePlan, now: string, login: string |
     snapshot: `${idText(snapshot)} of ${snapshot.nodeId}, ${minuteOf(snapshot.at)} (${ageText(snapshot.at, now)}, ${snapshot.reason})`,
     release: release === null ? 'none' : `${releaseText(release)}, from the ${release.from}; no migration runs`,
     secrets: isNew && listText(plan.secrets),
-    domains: isNew && listText(plan.domains),
+    domains:
+      isNew && listText(plan.domains.map((name) => (plan.redirects?.includes(name) ? `${name} (redirect)` : name))),
     keeps: !isNew && 'the current secrets, hosts and domains',
     installs: login && `${plan.missingPackages.join(', ')}, through ssh to ${login}`,
     space: `${formatBytes(plan.neededBytes)} needed, ${formatBytes(plan.spareBytes)} available`,
@@ -53,7 +54,7 @@ export function nextSteps(scope: Scope, view: RestoreView, now: ServiceView | nu
   const command = (verb: string, flag = ''): string => commandOf(scope, `snapshots ${verb} ${scope.service}${flag}`);
   if (isRunning(view)) return [`follow it: ${command('status')}`];
   const takesOver = view.phase !== 'failed' && now?.restore?.awaitsResume;
-  const domains = listText((now?.urls ?? []).map((url) => new URL(url).hostname));
+  const domains = listText([...(now?.urls ?? []).map((url) => new URL(url).hostname), ...(now?.redirects ?? [])]);
   // The replaced data is the way out of an unhealthy restore, so only a success suggests deleting it.
   const hasReplaced = view.phase === 'restored' && view.replaced !== null;
   return [

@@ -132,9 +132,10 @@ export function allProblemsOf(service: ServiceView): string[] {
   ];
 }
 
-function urlLines({ urls = [], certificates = [] }: ServiceView, indent: string): Line[] {
+function urlLines({ urls = [], redirects, certificates = [] }: ServiceView, indent: string): Line[] {
   const hint = certificates.some(({ state }) => state !== 'valid') ? '  (see `claudecluster domains`)' : '';
-  return urls.length === 0 ? [] : [[span(`${indent}${urls.join(' ')}`), span(hint, 'dim')]];
+  const from = redirects === undefined ? '' : `  (redirects from ${redirects.join(', ')})`;
+  return urls.length === 0 ? [] : [[span(`${indent}${urls.join(' ')}`), span(from + hint, 'dim')]];
 }
 
 function quorumLines(service: ServiceView, indent: string): Line[] {

@@ -15,6 +15,7 @@ const definitionSchema = z.object({
   current: z.string().nullable(),
   running: z.object({}).nullable(),
   floor: z.string().optional(),
+  redirects: z.array(z.string()).optional(),
   snapshots: z.object({}).optional(),
   releases: z.array(
     z.object({
@@ -56,6 +57,12 @@ export async function refuseServiceFormats(store: Store, target: VersionInfo, no
         inUse.has(version.buildHash) &&
         (readsFormat2 ? fieldsOfProtocol5(settings).length > 0 : settings.format !== undefined),
     );
+    // A rollback keeps them, also to a release without `redirect`.
+    if (found === undefined && definition.redirects !== undefined) {
+      const seen = `the service ${name} redirects ${definition.redirects.join(', ')}, which claudecluster ${target.version} cannot do`;
+      const next = `remove \`redirect\` from the manifest of ${name} and run ${deployCommand(name)}; then update again`;
+      return refusal('format', null, seen, 'no service with `redirect`', next);
+    }
     if (found === undefined) return [];
     if (readsFormat2) {
       const fields = fieldsOfProtocol5(found.settings)

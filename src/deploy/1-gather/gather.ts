@@ -17,7 +17,7 @@ import { findBusyHosts } from '../3-observe/observe-requests.ts';
 import { checkOwnUpdate, type ServiceJournal } from '../5-record/service-journal.ts';
 import type { Assignments } from '../assignments/stored.ts';
 import type { Sites } from '../domains/ports.ts';
-import { domainsAfter } from '../domains/rules.ts';
+import { namesAfter } from '../domains/rules.ts';
 import {
   concurrency,
   type DeploymentsDeps,
@@ -125,7 +125,7 @@ export async function gather(
     input.unblocks.push(findRelease(definition, buildHash)?.version.version ?? buildHash.slice(0, 12));
   if (singletonsOf(found.target.settings).length > 0) input.assignments = (await deps.assignments()).get(service);
   const blocked = await journal.quarantine(found.target.version.buildHash);
-  input.domains = domainsAfter({ ...input, ...found });
+  Object.assign(input, namesAfter({ ...input, ...found }));
   const hosts = placementWithDatabase({ ...input, ...found }, placementAfter({ ...input, ...found }));
   const asked = await withFreshMembers(deps, await askHosts(deps, { ...input, ...found, hosts, blocked }));
   return { ...asked, newerSecrets: await findNewerSecrets(deps, asked) };

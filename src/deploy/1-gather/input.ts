@@ -36,6 +36,8 @@ export interface DeployInput {
   hosts: Placement;
   /** The domains that the service has afterwards. Absent if it has none. */
   domains?: string[] | undefined;
+  /** Those of them that redirect to the first one. */
+  redirects?: string[] | undefined;
   /** Read only if the target has a singleton. */
   assignments?: Assignments | undefined;
   /** The secrets that the hosts get, or null if they keep what they have. */

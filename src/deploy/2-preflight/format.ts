@@ -21,6 +21,10 @@ export const packageAdvice = (nodes: string): string =>
 const needsOf = (settings: ReleaseSettings): NodeNeeds =>
   fieldsOfProtocol5(settings).length > 0 ? protocol5Needs : format2Needs;
 
+/** The redirects of a service outlast a rollback to a release without any. */
+const withRedirects = (release: KnownRelease, redirect: string[] | undefined): KnownRelease =>
+  redirect === undefined ? release : { ...release, settings: { ...release.settings, format: 2, redirect } };
+
 /** Returns the protocol that a running update of claudecluster must have, because its nodes may roll back. */
 export function protocolNeededBy(action: Deployment['action'], settings: ReleaseSettings | undefined): number {
   const bringsFormat2 = (action === 'deploy' || action === 'rollback') && settings?.format === 2;
@@ -32,7 +36,8 @@ export function protocolNeededBy(action: Deployment['action'], settings: Release
  * so that one older node elsewhere never blocks a rollback.
  */
 export function refuseFormat(input: DeployInput, order: PlannedHost[]): Refusal[] {
-  const { request, target, members } = input;
+  const { request, members } = input;
+  const target = withRedirects(input.target, input.redirects);
   const hasDomain = input.domains !== undefined;
   const needsFormat2 = target.settings.format === 2 || hasDomain;
   const hasFloor = input.definition?.floor !== undefined && request.action !== 'remove';
@@ -51,7 +56,8 @@ export function refuseFormat(input: DeployInput, order: PlannedHost[]): Refusal[
 /** Names the hosts that joined, returned or rolled back with something too old for the current release. */
 export function formatNotes(definition: Definition, members: NodeInfo[]): string[] {
   const { name, current, hosts } = definition;
-  const release = findRelease(definition, current);
+  const found = findRelease(definition, current);
+  const release = found && withRedirects(found, definition.redirects);
   const hasFloor = definition.floor !== undefined;
   if (release === undefined || (release.settings.format !== 2 && !hasFloor)) return [];
   const own = members.filter((node) => hasInstance(node, name) || matchesPlacement(hosts, node));

@@ -14,6 +14,8 @@ import {
 import { emptyRelease, emptyReleaseRef } from '../../services/base-directory.ts';
 import { type DeployInput, judgesRequests, lacksSecrets, migratedByOf, releaseFor } from '../1-gather/input.ts';
 import { usesAssignments } from '../assignments/stored.ts';
+import { plannedAssets } from '../domains/assets.ts';
+import { namesOf } from '../domains/rules.ts';
 import { isOnline, summaryOf } from '../hosts.ts';
 import { findRelease } from '../model/definition.ts';
 import { breaksOlderReleases } from '../model/jobs.ts';
@@ -83,7 +85,7 @@ function optionalPartsOf(input: DeployInput, plan: DeployPlan): Partial<Deployme
   // The plan may not show it, but a revert to a release that does not overlap drains its hosts.
   const rotation = rotationOf(input);
   const parts: Partial<Deployment> = { ...plannedRollbacks(input.reports), ...oneWayPartsOf(input, plan) };
-  if (input.domains !== undefined) parts.domains = input.domains;
+  Object.assign(parts, namesOf(input), plannedAssets(input, plan));
   if (plan.urls !== undefined) parts.urls = plan.urls;
   if (input.request.restore !== undefined) parts.restore = input.request.restore;
   if (plan.overlap) parts.overlap = true;

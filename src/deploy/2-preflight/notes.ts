@@ -1,6 +1,7 @@
 /** The warnings in the plan of a deployment. Pure. */
 
 import { type DeployInput, lacksSecrets, migratedByOf, scopeOfInput } from '../1-gather/input.ts';
+import { changesDomains } from '../domains/rules.ts';
 import { adoptionNotes } from '../model/adopted.ts';
 import { findRelease } from '../model/definition.ts';
 import { breaksOlderReleases } from '../model/jobs.ts';
@@ -34,6 +35,8 @@ export function notesOf(input: DeployInput, plan: DeployPlan): string[] {
   }
   if (action === 'deploy' && input.target.settings.checksProcessOnly)
     notes.push('without `port` or `health`, only the process is checked: a release that hangs counts as healthy');
+  if (action === 'deploy' && plan.redirects !== undefined && changesDomains(input))
+    notes.push(`${plan.redirects.join(', ')} will redirect to ${plan.urls?.[0]}`);
   if (input.request.options?.ignoreErrors)
     notes.push('failed requests do not roll this change back, and `watch` does not apply; health checks still count');
   if (input.unblocks.length > 0)

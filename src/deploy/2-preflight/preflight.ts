@@ -10,7 +10,7 @@ import type { InstanceReport } from '../../services/messages.ts';
 import { matchesPlacement } from '../../services/spec.ts';
 import { awaitsPin } from '../1-gather/data-hosts.ts';
 import { type DeployInput, isUsersDeploy, jobsOf, lacksSecrets, releaseFor, scopeOfInput } from '../1-gather/input.ts';
-import { urlsOf } from '../domains/addresses.ts';
+import { addressesOf } from '../domains/addresses.ts';
 import { hasInstance, isOnline } from '../hosts.ts';
 import { manageable } from '../model/adopted.ts';
 import { findRelease, refOf } from '../model/definition.ts';
@@ -76,6 +76,7 @@ export function preflight(input: DeployInput): DeployPlan {
     options.keepData ?? false,
     ...(process === undefined ? [] : [process]),
     ...(domains === undefined && !overlap ? [] : [domains, overlap]),
+    ...(input.redirects ?? []),
     ...(options.canaryShare || options.ignoreErrors ? [options.canaryShare ?? 0, options.ignoreErrors ?? false] : []),
     ...(['acceptDowntime', 'membersChanged', 'skipSnapshot'] as const).filter((option) => options[option]),
   ];
@@ -107,12 +108,11 @@ export function preflight(input: DeployInput): DeployPlan {
     ...((overlap || domains) && { overlap }),
     ...(isUrgent(input) && { urgent: true }),
     ...(domains &&
-      !ends && {
-        urls: urlsOf(
-          domains,
-          input.members.filter((node) => matchesPlacement(input.hosts, node)),
-        ),
-      }),
+      !ends &&
+      addressesOf(
+        input,
+        input.members.filter((node) => matchesPlacement(input.hosts, node)),
+      )),
   };
   plan.notes = [...notesOf(input, plan), ...snapshotNotes(input, plan)];
   if (atOnce < Math.min(atOnceOf(input, placed), placed))

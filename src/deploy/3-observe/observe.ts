@@ -9,6 +9,7 @@ import { noteAwait, type Timers, waitsAt } from '../../rollout/timers.ts';
 import { emptyRelease, emptyReleaseRef } from '../../services/base-directory.ts';
 import type { InstanceReport, JobStatus } from '../../services/messages.ts';
 import { asksToStop, endsWithJob, jobCandidates, latestJob } from '../4-plan/plan-job.ts';
+import type { AssetSpreader } from '../domains/assets.ts';
 import { type DeploymentsDeps, isOnline, readNodes, reportTimeoutMs, summaryOf } from '../hosts.ts';
 import { isUnfinished, jobMoments } from '../model/jobs.ts';
 import { reportedWeb, summarisedWeb } from '../model/processes.ts';
@@ -46,7 +47,11 @@ const witnesses = 3;
 const jobPollMs = 1_000;
 const jobTimeoutMs = 5 * reportTimeoutMs;
 
-export function createInstanceObserver(deps: DeploymentsDeps, service: string): DeploymentStrategy['observe'] {
+export function createInstanceObserver(
+  deps: DeploymentsDeps,
+  service: string,
+  spreadAssets: AssetSpreader,
+): DeploymentStrategy['observe'] {
   const { selfNodeId, raft, clock } = deps;
   const observeJob = createJobObserver(deps);
   const observeBystanders = createBystanderObserver(deps);
@@ -92,6 +97,7 @@ export function createInstanceObserver(deps: DeploymentsDeps, service: string): 
       ...(job === undefined ? {} : { job }),
       ...(snapshots && { snapshots }),
       ...(bystanders && { bystanders }),
+      ...(record.deployment.assets && epoch === record.epoch && { lackAssets: spreadAssets(record, members) }),
     };
   };
 }

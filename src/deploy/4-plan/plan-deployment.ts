@@ -22,6 +22,7 @@ import {
   checkLogAdvice,
   isBackOnOldRelease,
   isRevertible,
+  nameSome,
   retires,
   revertsOnStop,
   shouldServe,
@@ -54,15 +55,27 @@ export const deploymentRules: DeploymentStrategy['rules'] = {
     stopBesideFirst(
       observation,
       record,
-      withFloorAdvice(record, planEnd(observation, record, planBetweenHosts(observation, record))),
+      withFloorAdvice(
+        record,
+        planEnd(observation, record, assetsFirst(observation, planBetweenHosts(observation, record))),
+      ),
     ),
   planActive: (observation, record, task) =>
     planMember(observation, record, task, (now) => planOverlappingHost(observation, now, task)),
-  planAnother,
-  planTogether,
+  planAnother: (observation, record, task) => assetsFirst(observation, planAnother(observation, record, task)),
+  planTogether: (observation, record, active) => assetsFirst(observation, planTogether(observation, record, active)),
   isAside: isBesideStep,
   stepWaitReason: deploymentStepWaitReason,
 };
+
+/** A page from one host loads its assets from any other, so no host begins its switch or a share while one lacks them. */
+function assetsFirst<S extends DeploymentStep | null>(observation: ServiceObservation, step: S): S | DeploymentStep {
+  const { lackAssets = [] } = observation;
+  const bringsClients = step?.kind === 'drain' || (step?.kind === 'share' && step.percent > 0);
+  if (!bringsClients || lackAssets.length === 0) return step;
+  const reason = waitReason('unknown', 'the assets to reach all hosts');
+  return waitFor(observation, 'assets', null, reason, `not yet on ${nameSome(lackAssets, 3)}`, 0);
+}
 
 /** However a deployment ends, it first stops the processes that do not serve. Before a last job, it has done so. */
 function stopBesideFirst(

@@ -1,8 +1,10 @@
 /** How the beginning and the end of a deployment change its service's definition. Pure. */
+
 import { generationOfEpoch } from '../../cluster/complete-recovery.ts';
 import { higherFloor } from '../../release/floor.ts';
 import { releaseFailureKinds } from '../../rollout/record.ts';
 import { emptyRelease } from '../../services/base-directory.ts';
+import { namesOf, withNames } from '../domains/rules.ts';
 import {
   type Definition,
   findRelease,
@@ -23,13 +25,13 @@ const withFloorOf = ({ deployment: { floor } }: DeploymentRecord, definition: De
   floor === undefined ? definition : { ...definition, floor: higherFloor(definition.floor, floor) };
 
 export function definitionAtBegin(stored: Definition | null, record: DeploymentRecord): Definition {
-  const { action, hosts, settings, isFirst, domains } = record.deployment;
+  const { action, hosts, settings, isFirst } = record.deployment;
   const before =
     (record.kind === 'straggler' ? stored : unlessRemoved(stored)) ??
     newDefinition(record.service, record.startedBy, stored);
   const next: Definition = {
     ...withFloorOf(record, before),
-    running: { id: record.id, port: settings?.port ?? null, hosts, ...(domains && { domains }) },
+    running: { id: record.id, port: settings?.port ?? null, hosts, ...namesOf(record.deployment) },
     last: summariseDeployment(record),
   };
   // Without a revision, hosts keep the secrets that they have. That is right only for those that a recovery has lost.
@@ -68,7 +70,7 @@ function afterOutcome(before: Definition, record: DeploymentRecord): Definition 
   next.installedOn = installedAfter(before, record);
   const pace = paceAfter(before.pace, record);
   if (pace !== undefined) next.pace = pace;
-  const { action, hosts, later = [], keepData, secrets, isOriginal, localRollbacks, domains } = record.deployment;
+  const { action, hosts, later = [], keepData, secrets, isOriginal, localRollbacks } = record.deployment;
   if (action === 'restart') return next;
   // A rollback skips a host without starting or stopping it.
   const reached = record.tasks.filter((task) => (action === 'rollback' ? task.phase === 'committed' : isDone(task)));
@@ -89,8 +91,6 @@ function afterOutcome(before: Definition, record: DeploymentRecord): Definition 
   if (record.deployment.settings?.database && hosts.names[0] !== undefined) next.databaseOn = hosts.names[0];
   if (keepData === true) next.keepData = true;
   else delete next.keepData;
-  if (domains === undefined) delete next.domains;
-  else next.domains = domains;
   if (record.deployment.inPlace) next.inPlace = true;
   else delete next.inPlace;
 
@@ -100,7 +100,7 @@ function afterOutcome(before: Definition, record: DeploymentRecord): Definition 
   const current = record.target.buildHash === emptyRelease ? null : record.target.buildHash;
   const previous = current === before.current ? before.previous : before.current;
   return {
-    ...next,
+    ...withNames(before, next, record.deployment),
     current,
     previous,
     hosts,
@@ -181,7 +181,7 @@ function afterFailure(before: Definition, record: DeploymentRecord): Definition 
   const attempts = new Map(before.attempts);
   const missed = new Set(before.missed);
   const isAborted = record.tasks.some(({ direction, failure }) => direction === 'back' && failure?.kind === 'operator');
-  let { domains } = before;
+  let names = namesOf(before);
   for (const { nodeId, phase, direction } of record.tasks) {
     const isKept =
       direction === 'forward'
@@ -190,10 +190,10 @@ function afterFailure(before: Definition, record: DeploymentRecord): Definition 
     if (isKept) attempts.set(nodeId, maxAttempts);
     else if (direction === 'back' && phase === 'rolled-back') attempts.set(nodeId, 1);
     // The release that stays may have no port of its own.
-    if (isKept) domains ??= record.deployment.domains;
+    if (isKept && names.domains === undefined) names = namesOf(record.deployment);
     if (before.stopped) missed.add(nodeId);
   }
-  return { ...before, ...(domains && { domains }), attempts: [...attempts], missed: [...missed] };
+  return { ...before, ...names, attempts: [...attempts], missed: [...missed] };
 }
 
 /** A failure of the release on a host is final. Other failures get a few more attempts, and a closed gate uses none. */

@@ -1,15 +1,17 @@
 /** Where the proxies of a service's hosts listen. Pure. */
+
 import { hostAndPort, isLoopback } from '../../base/address.ts';
 import type { NodeInfo } from '../../ports/membership.ts';
 import { defaultProxySettings, type ProxySettings } from '../../ports/proxy.ts';
 import { isOnline } from '../hosts.ts';
+import { type Names, servedNames } from './rules.ts';
 
 export const proxyOf = (node: NodeInfo | undefined): ProxySettings => node?.proxy ?? defaultProxySettings;
 
 export const servesHttps = (node: NodeInfo): boolean => proxyOf(node).https !== null;
 
 /** Returns one URL for each domain. If the hosts listen on different ports, an online one with HTTPS decides. */
-export function urlsOf(domains: string[], hosts: NodeInfo[]): string[] {
+function urlsOf(domains: string[], hosts: NodeInfo[]): string[] {
   const secure = hosts.filter(servesHttps);
   const candidates = secure.length > 0 ? secure : hosts;
   const { http, https } = proxyOf(candidates.find(isOnline) ?? candidates[0]);
@@ -18,4 +20,9 @@ export function urlsOf(domains: string[], hosts: NodeInfo[]): string[] {
   if (https === null && isLoopback(host)) return domains.map((domain) => `https://${domain}`);
   const [scheme, usual] = https === null ? ['http', 80] : ['https', 443];
   return domains.map((domain) => `${scheme}://${domain}${port === usual ? '' : `:${port}`}`);
+}
+
+/** For plans and views. A name that redirects is never one of the service's URLs. */
+export function addressesOf(names: Names, hosts: NodeInfo[]): { urls: string[]; redirects?: string[] } {
+  return { urls: urlsOf(servedNames(names), hosts), ...(names.redirects && { redirects: names.redirects }) };
 }

@@ -3,7 +3,7 @@ import { keys } from '../../base/store-keys.ts';
 import { ClusterError } from '../../errors.ts';
 import type { Compare, Op, Store } from '../../ports/store.ts';
 import { createDefinitionReader, type Definition, findRelease } from '../model/definition.ts';
-import { ownerOf, refuseTaken } from './rules.ts';
+import { haveSameNames, namesOfRelease, ownerOf, refuseTaken, withNames } from './rules.ts';
 
 /** Parts of the transaction that writes the definition. */
 interface Claim {
@@ -50,11 +50,11 @@ export async function followDomains(
   const older = before.releases.slice(1).map(({ version }) => version.buildHash);
   const isNewer = ![before.current, ...older].includes(after.current);
   const release = findRelease(after, after.current);
-  const wanted = release?.settings.domain;
-  if (!isNewer || release?.fromWorkers || wanted?.join() === before.domains?.join())
+  const { domain = [], redirect = [] } = release?.settings ?? {};
+  if (!isNewer || release?.fromWorkers || haveSameNames(namesOfRelease({ domain, redirect }), before))
     return { ...noClaim, definition: after };
   const { others, ...claim } = await readOthers(store, after.name);
-  const domains = (wanted ?? []).filter((domain) => ownerOf(domain, others) === undefined);
-  const { domains: _former, ...rest } = after;
-  return { ...claim, definition: domains.length === 0 ? rest : { ...rest, domains } };
+  const isFree = (name: string): boolean => ownerOf(name, others) === undefined;
+  const names = namesOfRelease({ domain: domain.filter(isFree), redirect: redirect.filter(isFree) });
+  return { ...claim, definition: withNames(before, after, names) };
 }

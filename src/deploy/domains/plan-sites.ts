@@ -11,7 +11,7 @@ import { type Definition, findRelease } from '../model/definition.ts';
 import { selects } from '../model/processes.ts';
 import { proxyOf, servesHttps } from './addresses.ts';
 import type { CertificateLookup } from './ports.ts';
-import { domainsOf } from './rules.ts';
+import { domainsOf, redirectsOf } from './rules.ts';
 
 /**
  * The hosts of a service by nodeId, and who forwards to whom. Only the placement makes a node a host, never what the node
@@ -23,7 +23,8 @@ const sha256 = (text: string): string => createHash('sha256').update(text).diges
 const hashOf = (value: unknown): number => Number.parseInt(sha256(JSON.stringify(value)).slice(0, 8), 16);
 
 /** A digest begins with that of the domains, so a heartbeat also shows whether a host has the same ones. */
-const digestOfDomains = (domains: string[]): string => sha256(domains.join()).slice(0, 8);
+export const digestOfDomains = (definition: Definition): string =>
+  sha256([...domainsOf(definition), ...redirectsOf(definition)].join()).slice(0, 8);
 
 /** It removes a host's site. */
 export const noSite: Site = {
@@ -99,7 +100,8 @@ export function layoutKeyOf(definition: Definition): string {
 }
 
 /** The part of a service's sites that is the same on all hosts. */
-export interface Shared extends Pick<Site, 'domains' | 'certificates' | 'challenges' | 'maintenance'> {
+export interface Shared extends Pick<Site, 'domains' | 'redirects' | 'certificates' | 'challenges' | 'maintenance'> {
+  prefix: string;
   hash: number;
 }
 
@@ -111,13 +113,15 @@ export function sharedOf(definition: Definition, lookup: CertificateLookup): Sha
   // A certificate that is imported again has the same id, and may be encrypted for other hosts.
   const versions = certificates.map(({ domain, id, key }) => [domain, id, key.box.slice(0, 22)]);
   const page = definition.maintenance && { maintenance: { message: definition.maintenance.message } };
-  const hash = hashOf([domains, versions, challenges, ...(page ? [page] : [])]);
-  return { domains, certificates, challenges, ...page, hash };
+  const declared = redirectsOf(definition);
+  const redirects = declared.filter((domain) => !definition.formerTargets?.includes(domain));
+  const hash = hashOf([domains, versions, challenges, ...(page ? [page] : []), ...declared, ...redirects]);
+  const prefix = digestOfDomains(definition);
+  return { domains, ...(redirects.length > 0 && { redirects }), certificates, challenges, ...page, prefix, hash };
 }
 
 /** Returns the site of each host. A digest combines two hashes, because hashing 50,000 sites would stall the leader. */
-export function sitesOf(layout: Layout, { certificates, hash, ...shared }: Shared): Map<string, Site> {
-  const prefix = digestOfDomains(shared.domains);
+export function sitesOf(layout: Layout, { certificates, prefix, hash, ...shared }: Shared): Map<string, Site> {
   const sites = new Map<string, Site>();
   for (const [nodeId, { forwardTo, acceptFrom, hasHttps, hash: own }] of layout) {
     const digest = prefix + ((hash ^ own) >>> 0).toString(16).padStart(8, '0');
@@ -143,5 +147,5 @@ export function knowsBetter(definition: Definition, node: NodeInfo, generation: 
   const isKnown = release === adopted?.original || findRelease(definition, release) !== undefined;
   if (isKnown && definition.generation === generation) return false;
   const isDeciding = definition.running !== null && definition.last?.kind === 'update';
-  return !isDeciding && !site.digest.startsWith(digestOfDomains(domainsOf(definition)));
+  return !isDeciding && !site.digest.startsWith(digestOfDomains(definition));
 }

@@ -2,13 +2,49 @@
 
 import { type Refusal, refusal } from '../../base/refusal.ts';
 import { deployCommand } from '../../base/service-names.ts';
+import type { ReleaseSettings } from '../../ports/deployment.ts';
 import { type DeployInput, isUsersDeploy, startsRestored } from '../1-gather/input.ts';
 import type { Definition } from '../model/definition.ts';
 import { hasWeb } from '../model/processes.ts';
 
+/** `domains` has all names of a service, and `redirects` marks some of them. */
+export type Names = Pick<DeployInput, 'domains' | 'redirects'>;
+
+/** Returns only these fields, and no empty list. The first name never redirects, whatever a snapshot says. */
+export function namesOf({ domains = [], redirects: marked = [] }: Names): Pick<Definition, keyof Names> {
+  const redirects = domains.slice(1).filter((domain) => marked.includes(domain));
+  return { ...(domains.length > 0 && { domains }), ...(redirects.length > 0 && { redirects }) };
+}
+
+export const namesOfRelease = ({ domain = [], redirect = [] }: Pick<ReleaseSettings, 'domain' | 'redirect'>): Names =>
+  domain.length === 0 ? {} : namesOf({ domains: [...domain, ...redirect], redirects: redirect });
+
+/** The names whose requests reach the application. */
+export const servedNames = ({ domains = [], redirects = [] }: Names): string[] =>
+  domains.filter((domain) => !redirects.includes(domain));
+
+/** The order counts too, because the first domain is the Host of health checks and the target of redirects. */
+export const haveSameNames = (one: Names, other: Names): boolean =>
+  one.domains?.join() === other.domains?.join() && one.redirects?.join() === other.redirects?.join();
+
 /** During a deployment, a service has the domains of before and after. */
 export function domainsOf({ domains = [], running }: Definition): string[] {
   return [...new Set([...domains, ...(running?.domains ?? [])])];
+}
+
+/** During a deployment, a name redirects only if neither release serves it. */
+export function redirectsOf(definition: Definition): string[] {
+  const served = [...servedNames(definition), ...servedNames(definition.running ?? {})];
+  return domainsOf(definition).filter((domain) => !served.includes(domain));
+}
+
+/** Hosts learn of new names one by one, so the target of the former redirects is remembered (former-targets.ts). */
+export function withNames(before: Definition, after: Definition, names: Names): Definition {
+  const { domains: _domains, redirects: _redirects, formerTargets: known = [], ...rest } = after;
+  const isKept = names.redirects !== undefined && names.domains?.[0] === domainsOf(before)[0];
+  const ended = isKept || redirectsOf(before).length === 0 ? [] : domainsOf(before).slice(0, 1);
+  const formerTargets = [...new Set([...known, ...ended])];
+  return { ...rest, ...namesOf(names), ...(names.domains && formerTargets.length > 0 && { formerTargets }) };
 }
 
 export function ownerOf(domain: string, definitions: Definition[]): string | undefined {
@@ -16,21 +52,21 @@ export function ownerOf(domain: string, definitions: Definition[]): string | und
 }
 
 /** Only a user's `deploy` takes the domains of its release. */
-export function domainsAfter(input: DeployInput): string[] | undefined {
-  if (input.request.action === 'remove') return undefined;
-  if (startsRestored(input.request)) return input.definition?.restore?.latest.domains ?? input.definition?.domains;
-  return isUsersDeploy(input) ? input.target.settings.domain : input.definition?.domains;
+export function namesAfter(input: DeployInput): Names {
+  const { request, definition, target } = input;
+  if (request.action === 'remove') return {};
+  const restored = definition?.restore?.latest;
+  if (startsRestored(request)) return namesOf(restored?.domains ? restored : (definition ?? {}));
+  return isUsersDeploy(input) ? namesOfRelease(target.settings) : namesOf(definition ?? {});
 }
 
-/** The order counts too, because the first domain is the Host of health checks. */
-export const changesDomains = ({ domains, definition }: DeployInput): boolean =>
-  domains?.join() !== definition?.domains?.join();
+export const changesDomains = (input: DeployInput): boolean => !haveSameNames(input, input.definition ?? {});
 
-export function refuseTaken(domains: string[], others: Definition[]): Refusal[] {
+export function refuseTaken(domains: string[], others: Definition[], redirects: string[] = []): Refusal[] {
   return domains.flatMap((domain) => {
     const owner = ownerOf(domain, others);
     if (owner === undefined) return [];
-    const next = `change \`domain\` in claudecluster.yaml, or first deploy ${owner} without ${domain}`;
+    const next = `change \`${redirects.includes(domain) ? 'redirect' : 'domain'}\` in claudecluster.yaml, or first deploy ${owner} without ${domain}`;
     return refusal('domain', null, `${domain} belongs to ${owner}`, 'a domain that no other service has', next);
   });
 }
@@ -38,18 +74,22 @@ export function refuseTaken(domains: string[], others: Definition[]): Refusal[] 
 export function refuseDomains(input: DeployInput): Refusal[] {
   if (input.request.action === 'rollback') return refuseUnreachable(input);
   if (!isUsersDeploy(input) || !changesDomains(input)) return [];
-  const { request, domains = [], definition, others } = input;
-  if (request.isOperator === true) return refuseTaken(domains, others);
-  const before = definition?.domains ?? [];
-  const added = domains.filter((domain) => !before.includes(domain));
-  const removed = before.filter((domain) => !domains.includes(domain));
-  if (added.length + removed.length === 0) return [];
-  const changes = [
-    added.length > 0 && `adds ${added.join(', ')}`,
-    removed.length > 0 && `removes ${removed.join(', ')}`,
-  ];
-  const seen = `this release ${changes.filter(Boolean).join(' and ')}, and only operators change domains`;
-  const keep = before.length === 0 ? 'remove `domain` from' : `set \`domain: [${before.join(', ')}]\` in`;
+  const { request, domains = [], redirects = [], definition, others } = input;
+  if (request.isOperator === true) return refuseTaken(domains, others, redirects);
+  const { domains: before = [], redirects: redirected = [] } = definition ?? {};
+  const served = servedNames(definition ?? {});
+  const changes = Object.entries({
+    adds: domains.filter((domain) => !before.includes(domain)),
+    removes: before.filter((domain) => !domains.includes(domain)),
+    redirects: redirects.filter((domain) => served.includes(domain)),
+    'stops redirecting': servedNames(input).filter((domain) => redirected.includes(domain)),
+  }).flatMap(([verb, names]) => (names.length === 0 ? [] : `${verb} ${names.join(', ')}`));
+  if (changes.length === 0) return [];
+  const seen = `this release ${changes.join(' and ')}, and only operators change domains`;
+  const restore = (field: string, names: string[]): string =>
+    names.length === 0 ? `remove \`${field}\`` : `set \`${field}: [${names.join(', ')}]\``;
+  const also = redirects.length + redirected.length === 0 ? '' : ` and ${restore('redirect', redirected)}`;
+  const keep = `${restore('domain', served)}${also} ${before.length === 0 ? 'from' : 'in'}`;
   const next = `ask an operator to run ${deployCommand(request.service)} once, or ${keep} claudecluster.yaml`;
   return [refusal('denied', null, seen, 'an operator', next)];
 }

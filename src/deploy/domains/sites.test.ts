@@ -13,7 +13,7 @@ import type { ServiceAgent } from '../../services/messages.ts';
 import { isSite } from '../../services/site.ts';
 import { type Definition, type KnownRelease, newDefinition, noRelease } from '../model/definition.ts';
 import type { DeploymentRecord, HostTask } from '../model/record.ts';
-import { urlsOf } from './addresses.ts';
+import { addressesOf } from './addresses.ts';
 import { layoutOf } from './plan-sites.ts';
 import type { Certificates } from './ports.ts';
 import { createSites } from './sites.ts';
@@ -206,7 +206,9 @@ it.each([
   [{ https: null, http: ':8080' }, 'http://shop.test:8080'],
   [{ https: null, http: '127.0.0.1:8080' }, 'https://shop.test'],
 ])('with the proxy settings %j the URL of a service is %s', (settings, url) => {
-  expect(urlsOf([domain], [nodeOf('h1', { proxy: { ...defaultProxySettings, ...settings } })])).toEqual([url]);
+  expect(
+    addressesOf({ domains: [domain] }, [nodeOf('h1', { proxy: { ...defaultProxySettings, ...settings } })]).urls,
+  ).toEqual([url]);
 });
 
 describe('the leader', () => {

@@ -3,6 +3,7 @@
  * their digests with the heartbeats, and sends those that differ.
  * - rules.ts: which service has which domain (pure)
  * - plan-sites.ts: the site of each host (pure)
+ * - former-targets.ts: when the target of former redirects may redirect itself
  * - share-keys.ts: keys of certificates, from host to host
  * - certificates/: obtains and renews certificates
  * - addresses.ts, views.ts: what clients see

@@ -10,7 +10,7 @@ import { servesHttps } from './addresses.ts';
 import type { DomainsView } from './certificates/api.ts';
 import type { LeaderCertificates } from './certificates/certificates.ts';
 import { hostsOf } from './plan-sites.ts';
-import { domainsOf } from './rules.ts';
+import { domainsOf, redirectsOf } from './rules.ts';
 
 export function viewDomains(
   definitions: Definition[],
@@ -21,9 +21,12 @@ export function viewDomains(
     const service = definition.name;
     const hosts = hostsOf(definition, members);
     const isPlain = hosts.length > 0 && !hosts.some(servesHttps);
+    const [redirectsTo = ''] = domainsOf(definition);
+    const redirects = redirectsOf(definition);
     return domainsOf(definition).map((domain) => ({
       domain,
       service,
+      ...(redirects.includes(domain) && { redirectsTo }),
       certificate: isPlain ? null : of(service, domain),
     }));
   });

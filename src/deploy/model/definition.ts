@@ -57,6 +57,10 @@ export interface Definition {
   hosts: Placement;
   /** Like `hosts`, they follow the latest deployment. Never empty. */
   domains?: string[];
+  /** Those of `domains` that redirect to the first one. Never empty. */
+  redirects?: string[];
+  /** The names to which a host may still redirect. They do not redirect themselves yet, because that could loop. */
+  formerTargets?: string[];
   /** A rollback has left a release with `overlap: false`. That line counts until the next `deploy`. */
   inPlace?: true;
   stopped: boolean;
@@ -74,7 +78,7 @@ export interface Definition {
   attempts: [string, number][];
   /** The cluster generation in which a deployment confirmed this definition. In any other one, the hosts know better. */
   generation: number | null;
-  running: { id: string; port: number | null; hosts: Placement; domains?: string[] } | null;
+  running: { id: string; port: number | null; hosts: Placement; domains?: string[]; redirects?: string[] } | null;
   /** The running deployment, or else the last one. */
   last: DeploymentSummary | null;
   /** The committed secrets, and the cluster generation in which a deployment confirmed them. */
@@ -136,6 +140,8 @@ const schema = z.looseObject({
   ),
   hosts: placement,
   domains: domains.optional(),
+  redirects: domains.optional(),
+  formerTargets: domains.optional(),
   stopped: z.boolean(),
   removedAt: z.string().nullable(),
   missed: z.array(z.string()),
@@ -144,7 +150,9 @@ const schema = z.looseObject({
   databaseOn: z.string().optional(),
   attempts: z.array(z.tuple([z.string(), z.number()])),
   generation: z.number().nullable(),
-  running: z.looseObject({ id: z.string(), hosts: placement, domains: domains.optional() }).nullable(),
+  running: z
+    .looseObject({ id: z.string(), hosts: placement, domains: domains.optional(), redirects: domains.optional() })
+    .nullable(),
   last: z.looseObject({ id: z.string() }).nullable(),
   secrets: z.looseObject({ revision: z.string(), generation: z.number().nullable() }).optional(),
   unanswered: z

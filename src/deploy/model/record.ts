@@ -58,6 +58,8 @@ export interface ServiceObservation extends RolloutObservation {
   bystanders?: Comparison;
   /** With `quorum`: all members by their fresh answers. Present only when the planner has asked for them. */
   members?: Member[];
+  /** With `assets`: the hosts that are still getting the files of the release to which the others switch. */
+  lackAssets?: string[];
 }
 
 export interface InstanceObservation extends HostObservation {

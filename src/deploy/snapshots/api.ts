@@ -36,6 +36,8 @@ export interface RestorePlan {
   /** The release that will run. null if none fits: then only data and secrets are restored. */
   release: { version: string; buildHash: string; from: 'snapshot' | 'cluster' } | null;
   domains: string[];
+  /** Those of them that redirect to the first one. */
+  redirects?: string[];
   secrets: string[];
   neededBytes: number;
   spareBytes: number;

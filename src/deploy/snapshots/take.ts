@@ -86,7 +86,7 @@ async function composeOrder(
 }
 
 async function readSettings(deps: GatherDeps, definition: Definition): Promise<ServiceSettings> {
-  const { name, hosts, domains = [], floor } = definition;
+  const { name, hosts, domains = [], redirects, floor } = definition;
   const { at, keep } = snapshotsOf(definition);
   const [blocked, schedules, certificates] = await Promise.all([
     deps.journalOf(name).quarantined(),
@@ -96,6 +96,7 @@ async function readSettings(deps: GatherDeps, definition: Definition): Promise<S
   return {
     hosts,
     domains,
+    ...(redirects && { redirects }),
     ownCertificates: certificates.flatMap(({ record }) => (record.certificate?.source === 'own' ? record.domain : [])),
     ...(floor && { floor }),
     blocked: blocked.map(({ buildHash }) => buildHash),

@@ -16,7 +16,8 @@ import { reportedOutages } from '../7-reconcile/unblock.ts';
 import type { Assignments } from '../assignments/stored.ts';
 import { processNotes, singletonViews } from '../assignments/views.ts';
 import { readBuilds } from '../builds/stored.ts';
-import { urlsOf } from '../domains/addresses.ts';
+import { addressesOf } from '../domains/addresses.ts';
+import { redirectNotes } from '../domains/former-targets.ts';
 import { hostsOf } from '../domains/plan-sites.ts';
 import { proxyNotes } from '../domains/views.ts';
 import { hasInstance, isOnline, readMembers, summaryOf } from '../hosts.ts';
@@ -114,6 +115,7 @@ export function viewOf(
     ...localRollbackNotes(definition, members),
     ...damageNotes(definition, members),
     ...proxyNotes(definition, members),
+    ...redirectNotes(definition, members),
     ...(running === null ? [...floorNotes(definition, members), ...notesOf(definition, members)] : []),
   ];
   const { members: roles, quorum } = viewMembers(definition, members, running);
@@ -124,7 +126,7 @@ export function viewOf(
     release: current === undefined ? null : refOf(current.version),
     hosts,
     ...(data && { data }),
-    urls: definition.domains === undefined ? [] : urlsOf(definition.domains, hostsOf(definition, members)),
+    ...addressesOf(definition, hostsOf(definition, members)),
     ...(current?.settings.packages && { packages: current.settings.packages }),
     stopped,
     ...(maintenance && { maintenance }),

@@ -45,6 +45,7 @@ const contents = z.object({
       byData: z.literal(true).exactOptional(),
     }),
     domains,
+    redirects: domains.exactOptional(),
     ownCertificates: domains,
     floor: z.string().refine(isFloor).exactOptional(),
     blocked: z.array(hash).max(10_000),

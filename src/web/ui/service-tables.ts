@@ -142,10 +142,14 @@ export function snapshotsCard({ name, snapshots, lacksSnapshots }: ServiceView):
   return card('Snapshots', [hosts, aside(html`<code>${snapshots.repository}</code> ${policyText(snapshots)}`)]);
 }
 
-export function certificatesCard({ urls = [], certificates = [] }: ServiceView): Tree {
-  const rows = urls.map((url) => ({ url, own: certificates.find(({ domain }) => domain === new URL(url).hostname) }));
+export function certificatesCard({ urls = [], redirects = [], certificates = [] }: ServiceView): Tree {
+  const rowOf = (name: string, label: Tree) => ({ label, own: certificates.find(({ domain }) => domain === name) });
+  const rows = [
+    ...urls.map((url) => rowOf(new URL(url).hostname, urlOf(url))),
+    ...redirects.map((name) => rowOf(name, [name, aside(`redirects to ${urls[0]}`)])),
+  ];
   const domains = tableOf(rows, {
-    Domain: ({ url }) => urlOf(url),
+    Domain: ({ label }) => label,
     Certificate({ own }) {
       if (own === undefined) return 'none (plain HTTP)';
       const { state, problem, dns } = own;

@@ -10,7 +10,7 @@ import { postgresPackage } from '../../../services/postgres.ts';
 import { matchesPlacement } from '../../../services/spec.ts';
 import { hostsLine } from '../../2-preflight/data-notes.ts';
 import { isBelowFloor } from '../../2-preflight/one-way.ts';
-import { ownerOf } from '../../domains/rules.ts';
+import { namesOf, ownerOf } from '../../domains/rules.ts';
 import { asKnownRelease, type Definition, findRelease, type KnownRelease } from '../../model/definition.ts';
 import { hasWeb, selects } from '../../model/processes.ts';
 import { nameSome } from '../../model/task-rules.ts';
@@ -170,7 +170,8 @@ export function planRestore(input: RestoreInput, choice: ReleaseChoice, facts: H
     nodeId: node.nodeId,
     isNew,
     release: version === undefined ? null : { version, buildHash, from: choice.from },
-    domains: isNew ? contents.settings.domains : (definition.domains ?? []),
+    domains: [],
+    ...namesOf(isNew ? contents.settings : definition),
     secrets: isNew ? contents.secrets : [],
     neededBytes,
     spareBytes,

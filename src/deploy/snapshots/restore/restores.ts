@@ -6,6 +6,7 @@
  * - restorer.ts: carries the phases out, also those that a former leader began
  * - take-over.ts: secrets, certificates and settings of a new service
  */
+
 import { refusedBy } from '../../../base/refusal.ts';
 import { generationOfEpoch } from '../../../cluster/complete-recovery.ts';
 import { asClusterError, ClusterError } from '../../../errors.ts';
@@ -16,6 +17,7 @@ import { createStallLogger } from '../../../rollout/stalls.ts';
 import { urlVariable } from '../../../services/postgres.ts';
 import { amendDefinition } from '../../5-record/amend-definition.ts';
 import { ownEpoch } from '../../builds/builds.ts';
+import { namesOf } from '../../domains/rules.ts';
 import { readMembers, readNodes } from '../../hosts.ts';
 import {
   type Definition,
@@ -180,7 +182,7 @@ async function beginRestore(
 ): Promise<void> {
   const { plan, input, choice, access } = await gatherPlan(deps, request, epoch, known);
   if (plan.refusals.length > 0) throw refusedBy(plan);
-  const { service, nodeId, snapshot, isNew, domains } = plan;
+  const { service, nodeId, snapshot, isNew } = plan;
   const release = plan.release?.buildHash ?? null;
   const { staged } = await deps.agents(input.node).call(service, 'report', {});
   const { dumps, settings } = input.contents;
@@ -194,7 +196,7 @@ async function beginRestore(
     aside: request.id,
     why: release === null ? choice.why : '',
     source: { access, withRelease, hasDatabase: dumps.postgres !== undefined, ...(isNew && { settings }) },
-    ...(isNew && domains.length > 0 && { domains }),
+    ...(isNew && namesOf(plan)),
   });
 }
 
@@ -235,7 +237,10 @@ async function begin(
   { service, id, by }: { service: string; id: string; by: string },
   epoch: number,
   planned: Definition | null,
-  parts: Pick<Restore, 'nodeId' | 'snapshot' | 'release' | 'phase' | 'to' | 'aside' | 'why' | 'source' | 'domains'>,
+  parts: Pick<
+    Restore,
+    'nodeId' | 'snapshot' | 'release' | 'phase' | 'to' | 'aside' | 'why' | 'source' | 'domains' | 'redirects'
+  >,
 ): Promise<void> {
   const { definition: stored, unchanged } = await readDefinition(store, service);
   if (stored?.restore?.latest.id === id) return;

@@ -23,6 +23,7 @@ export interface Restore extends Omit<RestoreView, 'progress' | 'isUndo'> {
   wasStopped: boolean;
   /** The domains that a new service takes. */
   domains?: string[];
+  redirects?: string[];
   /** The current attempt of the phase: how many came before, and the id of its task or of its deployment. */
   attempt: number;
   task: string;
