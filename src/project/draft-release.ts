@@ -7,6 +7,7 @@ import type { Draft } from './draft.ts';
 import type { IsIgnored } from './ignore-rules.ts';
 import { preparePrograms } from './programs.ts';
 import { listTree, readTree, type Tree } from './read-tree.ts';
+import { checkServedFiles, withoutUnserved } from './served-files.ts';
 import type { Host } from './target-nodes.ts';
 import { checkVirtualenv, relocateVirtualenv, virtualenvsIn } from './virtualenv.ts';
 import { linkHoistedPrograms } from './workspace-files.ts';
@@ -30,7 +31,7 @@ export async function draftRelease(
   const data = (manifest.data ?? []).map((path) => posix.join(home, path));
   const isBuilt = manifest.built !== undefined;
   const notes = checkDataDirectories(project, data);
-  const { draft, notes: leftOutNotes } = await listTree(tree, isIgnored, data);
+  const { draft, notes: leftOutNotes } = await listTree(tree, withoutUnserved(manifest, isIgnored), data);
   const virtualenvs = virtualenvsIn([...draft.entries.values()]);
   const virtualenvNotes = virtualenvs.flatMap((name) => checkVirtualenv(project, name, hosts, isBuilt));
   const { linkNotes, secretNotes } = await readTree(tree, draft, data);
@@ -38,7 +39,7 @@ export async function draftRelease(
   notes.push(...leftOutNotes, ...subdirectories.notes);
   // The client has looked at the checkout that a build starts from.
   if (!isBuilt) notes.push(...notesOnCheckout(project, [...draft.entries.values()], archive !== null));
-  notes.push(...virtualenvNotes, ...linkNotes, ...secretNotes);
+  notes.push(...virtualenvNotes, ...linkNotes, ...secretNotes, ...(await checkServedFiles(draft, manifest)));
 
   for (const name of virtualenvs) relocateVirtualenv(draft, project, name);
   addWritableDirectories(draft, writable);

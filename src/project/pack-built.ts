@@ -5,7 +5,7 @@ import { ClusterError } from '../errors.ts';
 import type { BuildOrder } from '../ports/builds.ts';
 import type { ReleaseSource } from '../release/list.ts';
 import { buildPath, nodeDirectory, outputPath } from '../services/build-protocol.ts';
-import { startDirectory } from '../services/spec.ts';
+import { servesOnlyFiles, startDirectory } from '../services/spec.ts';
 import { addDataDirectories } from './data-directories.ts';
 import { parentsOf } from './draft.ts';
 import { draftRelease } from './draft-release.ts';
@@ -94,7 +94,7 @@ async function packOutput(
   if (dir !== buildPath) for (const name of virtualenvsIn([...draft.entries.values()])) relocateActivate(draft, name);
   const lost = ['node_modules', '.venv', 'venv']
     .flatMap((name) => (home === '' ? name : [name, `${home}/${name}`]))
-    .filter((name) => existsSync(join(project, name)) && isListed(`${name}/`));
+    .filter((name) => !servesOnlyFiles(order.spec) && existsSync(join(project, name)) && isListed(`${name}/`));
   notes.push(...lost.map((name) => `${ignoreFile} also applies after the build, so the release has no ${name}.`));
   const spec = { ...order.spec, ...(dataDirectories.length > 0 && { dataDirectories }) };
   addDataDirectories(draft, spec, home);

@@ -15,6 +15,7 @@ import type { Progress } from '../ports/transfer.ts';
 import type { UnpackedArchive } from '../release/archive.ts';
 import { specPatterns } from '../release/service-spec.ts';
 import { wholeScript, withOneScript } from '../services/build-script.ts';
+import { servesOnlyFiles } from '../services/spec.ts';
 import { addDataDirectories } from './data-directories.ts';
 import { cacheDirectory } from './digest-cache.ts';
 import { type Draft, follow, hashDraft } from './draft.ts';
@@ -268,7 +269,8 @@ async function packProject(project: string, options: FullOptions): Promise<Omit<
   const target = { manifest: { v: format.v, ...manifest }, hosts, isIgnored: readIgnoreRules(project) };
   const { draft, dataDirectories, ...found } = await draftRelease(tree, target);
   notes.push(...found.notes);
-  const { dependencies = {}, engines } = (follow(draft, 'package.json') && readPackageJson(root)) ?? {};
+  const usesPackage = !servesOnlyFiles(manifest) && follow(draft, 'package.json') !== null;
+  const { dependencies = {}, engines } = (usesPackage && readPackageJson(root)) || {};
   notes.push(...notesOnDependencies(archive === null ? project : null, draft, Object.keys(dependencies)));
   notes.push(...notesOnNativeModules([...draft.entries.values()], hosts));
   // An adopted unit names its own Node.js.

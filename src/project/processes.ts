@@ -103,6 +103,12 @@ export function refuseOwnPort(value: string | undefined, { port, domain }: Manif
   refuse(value, inside(inside(at, 'env'), 'PORT'), `no such variable, because ${why}`);
 }
 
+function defaultHealth(service: ManifestFields): HealthCheckSpec {
+  if (service.static === undefined) return { kind: hasPort({ port: null, ...service }) ? 'tcp' : 'process' };
+  const { fallback = '' } = service.static;
+  return { kind: 'http', host: '127.0.0.1', port: null, path: `/${fallback}`.replace(/\/index\.html$/, '/') };
+}
+
 function resolveWeb(
   own: ProcessSettings,
   service: ManifestFields,
@@ -119,14 +125,14 @@ function resolveWeb(
 
   const run = service.static ? [staticCommand] : (own.run ?? service.run ?? []);
   const given = own.health ?? service.health;
-  const health: HealthCheckSpec = given ?? { kind: hasPort({ port, ...service }) ? 'tcp' : 'process' };
+  const health: HealthCheckSpec = given ?? defaultHealth(service);
   const hasWeb = 'run' in web || 'run' in written || 'static' in written;
-  if ((hasWeb || 'unit' in written) && health.kind === 'http' && !('port' in written)) {
+  if ((hasWeb || 'unit' in written) && given?.kind === 'http' && !('port' in written)) {
     const [typed, place] = [web.health ?? written.health, inside(own.health ? here : at, 'health')];
-    if (health.port === null && !written.domain)
+    if (given.port === null && !written.domain)
       refuse(typed, place, 'the field `port` as well, or a `domain` of its own, or a URL with a port');
     else if (
-      health.port !== null &&
+      given.port !== null &&
       hasWeb &&
       service.domain !== undefined &&
       service.overlap !== false &&

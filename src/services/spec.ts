@@ -31,6 +31,12 @@ export const startDirectory = ({ workspace = '', built }: Pick<ServiceSpec, 'wor
 
 export const hasWeb = ({ run, unit }: ServiceSpec): boolean => run.length > 0 || unit !== undefined;
 
+/** Whether it is a static site that runs no command of its own. */
+export const servesOnlyFiles = (spec: Omit<ServiceSpec, 'v' | 'version'>): boolean =>
+  spec.static !== undefined &&
+  spec.health.kind !== 'exec' &&
+  (spec.processes ?? spec.schedule ?? spec.releaseCommand ?? spec.afterCommand ?? spec.snapshots?.dump) === undefined;
+
 /** Whether `web` gets a PORT: that of the manifest, or one that the host assigns. */
 export const hasPort = ({ port, domain }: Pick<ServiceSpec, 'port' | 'domain'>): boolean =>
   port !== null || domain !== undefined;

@@ -140,10 +140,10 @@ function buildLine({ node, timeoutMs }: BuildRecipe): Line {
   return line(`  A host builds it${runtime}, within ${formatDuration(timeoutMs)}. \`deploy --dry-run\` tries that.`);
 }
 
-function processLines({ run, web, processes, hosts: all }: ServiceSpec): Line[] {
+function processLines({ run, web, processes, hosts: all, static: site }: ServiceSpec): Line[] {
   if (processes === undefined && web === undefined) return [];
   const own: Record<string, Pick<ProcessSpec, 'run' | 'count' | 'hosts' | 'singleton'>> = {
-    ...(run.length > 0 && { [webProcess]: { run, count: 1, ...web } }),
+    ...(run.length > 0 && { [webProcess]: { run: site ? [`(serves ${site.dir})`] : run, count: 1, ...web } }),
     ...processes,
   };
   const rows = Object.entries(own).map(([name, { run: argv, count, singleton, hosts = all }]) =>

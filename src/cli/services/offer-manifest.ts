@@ -35,8 +35,8 @@ function parseDomains(text: string): string[] {
 }
 
 /** A script may repeat `--domain` after the manifest is saved. Throws ClusterError 'usage' if they disagree. */
-export function checkDomainFlag(flag: string | undefined, { domain = [] }: ServiceSpec): void {
-  const missing = parseDomains(flag ?? '').find((name) => !domain.includes(name));
+export function checkDomainFlag(flag: string | undefined, { domain = [], redirect = [] }: ServiceSpec): void {
+  const missing = parseDomains(flag ?? '').find((name) => ![...domain, ...redirect].includes(name));
   if (missing === undefined) return;
   throw new ClusterError('usage', `--domain only fills in a proposal, and the manifest lacks ${missing}`, {
     next: `add it to \`domain\` in ${manifestName}, or omit --domain`,

@@ -12,7 +12,7 @@ import { outputPath } from '../../services/build-protocol.ts';
 import { wholeScript, withOneScript } from '../../services/build-script.ts';
 import { platformsMax } from '../../services/messages/builds.ts';
 import { secretDigest } from '../../services/secrets/revisions.ts';
-import { matchesPlacement } from '../../services/spec.ts';
+import { matchesPlacement, servesOnlyFiles } from '../../services/spec.ts';
 import { type DeployInput, scopeOfInput } from '../1-gather/input.ts';
 import { missingOn, oneArchitectureAdvice } from '../2-preflight/host-system.ts';
 import { preflight } from '../2-preflight/preflight.ts';
@@ -60,7 +60,8 @@ export function planBuild(request: BuildRequest, input: DeployInput, lastHost?: 
   const script = wholeScript(recipe);
   const inputs = install?.inputs.length ? install.inputs : undefined;
   const output = outputPath(request);
-  const built = { arch, ...(output !== undefined && { output }), ...(node !== undefined && { node: true as const }) };
+  const releasesNode = node !== undefined && !servesOnlyFiles(request.spec);
+  const built = { arch, ...(output !== undefined && { output }), ...(releasesNode && { node: true as const }) };
   const spec = { ...request.spec, built };
   const secrets = input.secrets?.secrets.filter(({ name }) => recipe.secrets.includes(name)) ?? [];
   const platforms = new Map(targets.toReversed().map((host) => [digestOf({ ...host, nodeId: '' }), host]));

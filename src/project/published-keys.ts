@@ -1,0 +1,49 @@
+/**
+ * Recognises a private key in a file that visitors could download. Unlike secrets.ts, it also reads large files and
+ * packages. A finding stops the deployment, so a header or a placeholder alone is not a key.
+ */
+import { createPrivateKey } from 'node:crypto';
+import { orElse } from '../base/files.ts';
+import { decodeText } from '../base/user-text.ts';
+import { readStart } from './project.ts';
+
+/** A key in DER is smaller. Images and videos are read no further. */
+const headBytes = 16 * 1024;
+const textBytesMax = 32 * 1024 ** 2;
+
+const armored = /-----BEGIN ([A-Z0-9 ]{0,20})PRIVATE KEY(?: BLOCK)?-----((?:(?!-----).){60,32768})-----END/gs;
+const putty = /^PuTTY-User-Key-File-\d.*\nPrivate-Lines: \d/s;
+
+function isKeyBlock([, kind = '', written = '']: string[]): boolean {
+  // Scripts and JSON escape line breaks and slashes, or join the lines from several strings.
+  const lines = written.replace(/\\+[rn]|["']\s*[+,]\s*["']/g, '\n').replaceAll('\\/', '/');
+  const body = lines.replace(/^[ \t]*[\w-]+: .*/gm, '').replace(/\s/g, '');
+  if (!/^[A-Za-z0-9+/=]{60,}$/.test(body)) return false;
+  const bytes = Buffer.from(body, 'base64');
+  if (kind === 'OPENSSH ') return bytes.includes('openssh-key-v1') && bytes.length > 200;
+  return kind === 'PGP ' || lines.includes('DEK-Info:') ? new Set(body).size > 40 : isWholeSequence(bytes);
+}
+
+/** Whether the bytes are one SEQUENCE of DER. A shortened example has the wrong length. */
+function isWholeSequence(bytes: Buffer): boolean {
+  const [tag, first = 0] = bytes;
+  if (tag !== 0x30 || first > 0x82 || bytes.length < 4) return false;
+  const lengthBytes = Math.max(0, first - 0x80);
+  return bytes.length === 2 + lengthBytes + (lengthBytes === 0 ? first : bytes.readUIntBE(2, lengthBytes));
+}
+
+function isBinaryKey(key: Buffer): boolean {
+  const isPkcs12 = /^3082.{4}02010330/.test(key.toString('hex', 0, 8));
+  const types = ['pkcs8', 'pkcs1', 'sec1'] as const;
+  return isPkcs12 || types.some((type) => orElse(() => createPrivateKey({ key, format: 'der', type }), null));
+}
+
+/** Throws errno errors. */
+export function publishesKey(file: string, sizeBytes: number): boolean {
+  const head = readStart(file, Math.min(sizeBytes, headBytes));
+  if (isWholeSequence(head) && isBinaryKey(head)) return true;
+  const start = decodeText(head);
+  const isLongText = sizeBytes > headBytes && !start.slice(0, 512).includes('\0');
+  const text = isLongText ? decodeText(readStart(file, Math.min(sizeBytes, textBytesMax))) : start;
+  return putty.test(start) || [...text.matchAll(armored)].some(isKeyBlock);
+}
