@@ -4,11 +4,13 @@ import { join } from 'node:path';
 import { isPartName, partNameRule } from '../base/service-names.ts';
 import { findPasteArtifact } from '../base/user-text.ts';
 import { processesMax } from '../release/service-spec.ts';
+import { detectBundle } from './bundlers.ts';
 import { isPhp } from './first-manifest.ts';
 import type { Framework } from './frameworks.ts';
 import { readPackageJson, readProjectFile, readStart } from './project.ts';
 import type { ProposedBuild } from './propose-build.ts';
 import { resolveScripts } from './propose-command.ts';
+import { isBrowserScript } from './propose-site.ts';
 import { findTraits } from './traits.ts';
 import { looksExecutable } from './windows-modes.ts';
 
@@ -70,8 +72,13 @@ export function fromMainFile(dir: string, build: ProposedBuild | null): Guess | 
     [...build.install, ...build.build].some((line) => line.startsWith('bun '))
   )
     return { source: 'package.json', line: `bun ${project.module}` };
-  const built = build !== null && project?.scripts?.build ? project.main : undefined;
-  const main = project && (firstPresent(dir, ['server.js', project.main ?? '', 'index.js', 'app.js']) ?? built);
+  // `npm init` names index.js, which the build of a site does not write.
+  const isSite = project?.main === 'index.js' && (existsSync(join(dir, 'index.html')) || detectBundle(dir)?.site);
+  const built = build !== null && !isSite && project?.scripts?.build ? project.main : undefined;
+  const files = ['server.js', project?.main ?? '', 'index.js', 'app.js'].filter(
+    (file) => !file.endsWith('.html') && !isBrowserScript(dir, file),
+  );
+  const main = project && (firstPresent(dir, files) ?? files.find((file) => file === built));
   return main ? { source: 'package.json', line: `node ${main}` } : null;
 }
 
@@ -92,7 +99,7 @@ export function fromPyproject(dir: string, build: ProposedBuild | null): Guess |
 }
 
 /** Hidden files, the tools of Java's and PHP's frameworks, and files that are executable only by accident. */
-const notAServer = /^\.|^(mvnw|gradlew|artisan|spark|yii|craft|index\.php|composer\.phar)$|\.(jar|bat|cmd)$/;
+const notAServer = /^\.|^(mvnw|gradlew|artisan|spark|yii|craft|index\.php|composer\.phar)$|\.(jar|bat|cmd|html)$/;
 
 export function fromExecutable(dir: string): Guess | null {
   const files = readdirSync(dir, { withFileTypes: true }).filter(

@@ -10,6 +10,7 @@ export const isPhp = (dir: string): boolean =>
   ['composer.json', 'index.php', 'public/index.php', 'web/index.php'].some((path) => existsSync(join(dir, path)));
 
 const create = (run: string): string => `create it with two lines such as \`name: shop\` and \`run: ${run}\``;
+const orStatic = ' (for a site without a server, write `static: DIRECTORY` and a `domain` instead of `run`)';
 const php = 'copy the manifest and apache.conf from the recipe for PHP in docs/guides/frameworks.md#php';
 
 /** By the name of a file. Projects in any language have a package.json for their assets, so that comes last. */
@@ -37,5 +38,7 @@ export function adviseOnManifest(dir: string): string {
   if (jars.length > 0) return jars.length === 1 ? forJar : `keep only one of ${namesText(jars)}, or ${forJar}`;
   const names = orElse(() => readdirSync(dir), []);
   const known = languages.find(([file]) => names.some((name) => file.test(name)));
-  return known?.[1] ?? 'create it with `name: shop`, and `run` with the command that starts the application';
+  if (known === undefined)
+    return `create it with \`name: shop\`, and \`run\` with the command that starts the application${orStatic}`;
+  return known[1] + (names.includes('index.html') || known === languages.at(-1) ? orStatic : '');
 }

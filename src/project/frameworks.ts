@@ -1,6 +1,7 @@
 /** What a proposal knows about common servers. docs/guides/frameworks.md has complete manifests for some of them. */
 import { existsSync, readdirSync } from 'node:fs';
 import { join } from 'node:path';
+import { dependsOn, readConfig } from './bundlers.ts';
 import { findJars } from './jar.ts';
 import { readPackageJson, readProjectFile } from './project.ts';
 import { pipIn, requiresPython } from './propose-python.ts';
@@ -63,8 +64,7 @@ const nextJs: Detect = (dir, line, isSource) => {
   }
   if (!/\bnext start\b/.test(line) && !uses(dir, 'next')) return null;
   if (isSource) {
-    const config = ['js', 'mjs', 'ts'].map((ending) => readProjectFile(dir, `next.config.${ending}`)).join('\n');
-    if (!/^(?!\s*\/\/).*\boutput:\s*["']standalone["']/m.test(config))
+    if (!/\boutput:\s*["']standalone["']/.test(readConfig(dir, 'next')))
       return { ...framework, start: 'next start', cache: '.next/cache' };
     const buildOutput = '.next/standalone';
     // In a workspace, the output repeats the path of the package.
@@ -165,17 +165,14 @@ function notesOnForms(dir: string, { name, port }: Framework, domain: string | u
   if (name === 'SvelteKit' && domain === undefined)
     return [`Over plain HTTP, SvelteKit refuses forms with 403. Add \`ORIGIN: http://HOST:${port}\` to \`env\`.`];
   if (name !== 'Astro' || domain === undefined) return [];
-  const config = ['js', 'mjs', 'ts', 'mts'].map((ending) => readProjectFile(dir, `astro.config.${ending}`)).join('\n');
-  if (config.includes('allowedDomains')) return [];
+  if (readConfig(dir, 'astro').includes('allowedDomains')) return [];
   const setting = `security: {allowedDomains: [{hostname: '${domain}'}]}`;
   return [`Behind a proxy, Astro refuses forms with 403. Add \`${setting}\` to its configuration.`];
 }
 
 const builtServer: Detect = (dir, _, isSource, domain) => {
-  const { dependencies, devDependencies } = readPackageJson(dir) ?? {};
   const found = builtServers.find(
-    ({ builder, file, beside = file }) =>
-      (has(dir, file) && has(dir, beside)) || (isSource && builder in { ...dependencies, ...devDependencies }),
+    ({ builder, file, beside = file }) => (has(dir, file) && has(dir, beside)) || (isSource && dependsOn(dir, builder)),
   );
   if (found === undefined) return null;
   const { name, port, file, env } = found;

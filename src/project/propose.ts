@@ -17,9 +17,12 @@ import {
 import { detectFramework, detectJar, type Framework } from './frameworks.ts';
 import { proposeJava } from './jar.ts';
 import { readPackageJson, readProjectFile } from './project.ts';
+import { proposeAssets } from './propose-assets.ts';
 import { type BuildChoice, type ProposedBuild, proposeBuild } from './propose-build.ts';
 import { commandOf, resolveScripts } from './propose-command.ts';
 import { onLoopback } from './propose-loopback.ts';
+import { previewCommand, proposeSite, type Site } from './propose-site.ts';
+import type { Steps } from './propose-steps.ts';
 import { startsNode } from './variable-notes.ts';
 
 export interface Proposal {
@@ -50,37 +53,23 @@ export function proposeManifest(dir: string, options: ProposalOptions = {}): Pro
   const procfile = readProcfile(dir);
   const { web: webLine, release: releaseLine = '', ...otherLines } = Object.fromEntries(procfile.lines);
   const others = Object.entries(otherLines).map(([name, line]) => proposeProcess(dir, name, line, build));
-  const declared: Guess | null =
-    webLine !== undefined || others.length > 0
-      ? { source: 'Procfile', line: webLine, listens: true }
-      : fromStartScript(dir);
-  // A worker shares its project with a server, but none of the server's settings.
-  const hasNoWeb = declared !== null && declared.line === undefined;
-  const detected = hasNoWeb
-    ? null
-    : detectFramework(dir, resolveScripts(dir, declared?.line ?? '').line, build !== null, options.domain?.[0]);
-  const known =
-    (isBuilt || detected?.buildOutput ? null : declared) ??
-    fromFramework(detected) ??
-    fromMainFile(dir, build) ??
-    fromPyproject(dir, build) ??
-    fromExecutable(dir);
-  const framework = known === null ? detectJar(dir) : detected;
-  const guess = known ?? fromFramework(framework);
+  const listed: Guess | null =
+    webLine !== undefined || others.length > 0 ? { source: 'Procfile', line: webLine, listens: true } : null;
+  const { guess, framework, site, isJar } = chooseStart(dir, listed ?? fromStartScript(dir), build, isBuilt, options);
   // Only Heroku's buildpack has the servers that this script starts.
   if (guess === null || guess.line?.includes('heroku-php-')) return null;
-  // Without its virtual environment, this directory cannot have been built.
-  if (options.build?.isUnattended && guess.line?.startsWith('.venv/') && !existsSync(join(dir, '.venv')))
+  const isUnbuilt = site?.isMissing ?? (guess.line?.startsWith('.venv/') && !existsSync(join(dir, '.venv')));
+  if (options.build?.isUnattended && isUnbuilt)
     return proposeManifest(dir, { ...options, build: { ...options.build, isUnattended: false } });
-  const web = hasNoWeb ? null : splitLine(dir, guess.line ?? '', build, framework);
+  const web = guess.line === undefined ? null : splitLine(dir, guess.line, build, framework);
   const release = resolveScripts(dir, releaseLine, build);
   const domain = web !== null && options.domain?.length ? options.domain : undefined;
   const proxied = web && domain && onLoopback(dir, web.line, framework?.name);
-  const command = proxied ? splitLine(dir, proxied.line, build) : web;
+  const command = site ? null : proxied ? splitLine(dir, proxied.line, build) : web;
   const { PORT, ...variables } = command?.variables ?? {};
   const found = web === null ? null : findPort(dir, web.line, framework?.port ?? (guess.listens && 3000));
   // Behind the proxy the host chooses the port, so that two releases can run side by side.
-  const port = domain === undefined || found?.isFixed || framework?.hasFixedPort ? found?.port : undefined;
+  const port = domain === undefined || (found?.isFixed && !site) || framework?.hasFixedPort ? found?.port : undefined;
   const { health, env: defaults, stopSignal, ...settings } = framework?.fields ?? {};
   // Other processes would inherit these from the top level.
   const own = present({ env: others.length > 0 ? variables : undefined, stopSignal });
@@ -89,19 +78,32 @@ export function proposeManifest(dir: string, options: ProposalOptions = {}): Pro
     ? proposeJava(dir)
     : null;
   // Scripts deploy such projects to hosts with another Java, for which `packages` would be refused.
-  const keepsJava = options.build === undefined || (options.build.isUnattended && known !== null);
+  const keepsJava = options.build === undefined || (options.build.isUnattended && !isJar);
   const packages = [...(build?.packages ?? []), ...(keepsJava ? [] : (java?.packages ?? []))];
   const isNode =
     guess.source === 'package.json' ||
-    [web, ...[...procfile.lines.values()].map((line) => splitLine(dir, line, build))].some((one) =>
+    [site ? null : web, ...[...procfile.lines.values()].map((line) => splitLine(dir, line, build))].some((one) =>
       startsNode([one?.run].flat().join(' ')),
     );
+  const steps = build && stepsOf(build, framework);
+  const built = {
+    build: steps ? { script: steps.build.join('\n'), output: framework?.buildOutput } : undefined,
+    site: site?.static.dir,
+  };
+  const assets = domain && servesFiles(options) ? proposeAssets(dir, built, site?.bundle) : null;
   const fields = present({
     name: proposeName(dir),
-    ...(build && buildFieldsOf(build, framework)),
+    ...(steps && {
+      install: scriptOf(steps.install),
+      installFiles: steps.installFiles.length > 0 ? steps.installFiles : undefined,
+      build: scriptOf(steps.build),
+      buildOutput: framework?.buildOutput,
+    }),
     packages: packages.length > 0 ? packages : undefined,
     run: command?.run,
+    static: site?.static.fallback ? site.static : site?.static.dir,
     domain: domain?.length === 1 ? domain[0] : domain,
+    assets: assets ?? undefined,
     port,
     health,
     env: {
@@ -122,7 +124,7 @@ export function proposeManifest(dir: string, options: ProposalOptions = {}): Pro
       node.flow = isSeq(node) || (key !== undefined && key !== 'env' && key !== 'processes');
     },
   });
-  const hints = web === null ? [] : [port || domain ? '' : '# port: 3000\n', health ? '' : '# health: /healthz\n'];
+  const hints = command === null ? [] : [port || domain ? '' : '# port: 3000\n', health ? '' : '# health: /healthz\n'];
   const migrate = release.line === '' && framework?.migrate;
   const migration = migrate
     ? { notes: [`To migrate the database with each release, set releaseCommand: ${migrate}`] }
@@ -130,6 +132,9 @@ export function proposeManifest(dir: string, options: ProposalOptions = {}): Pro
   const notes = [build, procfile, web, ...others, release, framework, migration, proxied, java].flatMap(
     (part) => part?.notes ?? [],
   );
+  if (site && web?.line) notes.push(`The hosts serve the site's files, so the proposal leaves out \`${web.line}\`.`);
+  if (assets && !site)
+    notes.push(`The hosts serve ${Object.keys(assets)} to everyone, without the application's login or headers.`);
   if (keepsJava && java?.packages.length)
     notes.push(`If the hosts have no Java, add \`packages: [${java.packages}]\`.`);
   // A pipeline that never commits its manifest gets a new proposal for a service that ran without the variable.
@@ -144,13 +149,50 @@ export function proposeManifest(dir: string, options: ProposalOptions = {}): Pro
   };
 }
 
-function buildFieldsOf(steps: ProposedBuild, framework: Framework | null): Fields {
-  const { addServer = [], afterInstall = [], cache, buildOutput } = framework ?? {};
+/** Whether all hosts know `static` and `assets`. */
+const servesFiles = ({ build }: ProposalOptions): boolean => build !== undefined && !build.hasOlderHosts;
+
+interface Start {
+  guess: Guess | null;
+  framework: Framework | null;
+  /** It replaces the command of `guess`. */
+  site?: Site;
+  isJar?: true;
+}
+
+/** With `isBuilt`, the directory is the output of a framework's build. */
+function chooseStart(
+  dir: string,
+  declared: Guess | null,
+  build: ProposedBuild | null,
+  isBuilt: boolean,
+  options: ProposalOptions,
+): Start {
+  // A worker shares its project with a server, but none of the server's settings.
+  if (declared !== null && declared.line === undefined) return { guess: declared, framework: null };
+  const { line } = resolveScripts(dir, declared?.line ?? '');
+  const framework = detectFramework(dir, line, build !== null, options.domain?.[0]);
+  // Older hosts can run a preview. A site without any command is proposed for them too, and `deploy` asks for the upgrade.
+  const maybeSite = declared === null || (previewCommand.test(line) && servesFiles(options));
+  const site = maybeSite ? proposeSite(dir, framework, build !== null) : null;
+  const guess =
+    (site || isBuilt || framework?.buildOutput ? null : declared) ??
+    (site ? null : fromFramework(framework)) ??
+    fromMainFile(dir, build) ??
+    fromPyproject(dir, build) ??
+    (site?.bundle ? null : fromExecutable(dir));
+  if (site && (declared || guess === null)) return { guess: { source: site.name, line }, framework: site, site };
+  if (guess !== null) return { guess, framework };
+  const jar = detectJar(dir);
+  return { guess: fromFramework(jar), framework: jar, isJar: true };
+}
+
+function stepsOf(steps: Steps, framework: Framework | null): Steps {
+  const { addServer = [], afterInstall = [], cache } = framework ?? {};
   const [install, build] = [[...steps.install], [...steps.build]];
   (install.some((line) => line.includes('.venv')) ? install : build).push(...addServer);
   build.push(...afterInstall, ...(cache && install.length === 0 ? [`rm -rf ${cache}`] : []));
-  const installFiles = steps.installFiles.length > 0 ? steps.installFiles : undefined;
-  return { install: scriptOf(install), installFiles, build: scriptOf(build), buildOutput };
+  return { install, installFiles: steps.installFiles, build };
 }
 
 function scriptOf(lines: string[]): string | undefined {
