@@ -39,6 +39,7 @@ import {
 import { notesOnManifest, notesOnScript } from './manifest-notes.ts';
 import { chooseNode } from './node-version.ts';
 import { askGit, findRepository, type Git, pathBelow, readPackageJson } from './project.ts';
+import { notesOnAssets } from './propose-assets.ts';
 import { checkPythonVersion } from './python-version.ts';
 import { checkOneWayVersion } from './quorum-fields.ts';
 import type { Tree } from './read-tree.ts';
@@ -142,7 +143,7 @@ function projectIn(unpacked: string): string {
   return project;
 }
 
-interface LoadedManifest extends Omit<Variant, 'written'> {
+interface LoadedManifest extends Variant {
   environments: string[];
   /** What the release has as its manifest, unless that is the project's file. */
   content?: string | Buffer;
@@ -153,9 +154,10 @@ function loadManifest(project: string, options: PackOptions): LoadedManifest {
   const [plain, ...others] = parseVariants(content, name);
   const environments = others.flatMap(({ environment }) => environment ?? []);
   checkEnvironment(options.environment, environments, name);
-  const { written, ...variant } = others.find(({ environment }) => environment === options.environment) ?? plain;
+  const variant = others.find(({ environment }) => environment === options.environment) ?? plain;
   // A release has only its own settings, so the section of another environment does not change its hash.
-  if (others.length > 0) return { ...variant, environments, content: stringify(written, { schema: 'failsafe' }) };
+  if (others.length > 0)
+    return { ...variant, environments, content: stringify(variant.written, { schema: 'failsafe' }) };
   return { ...variant, environments, ...(isInProject ? {} : { content }) };
 }
 
@@ -236,6 +238,8 @@ async function packProject(project: string, options: FullOptions): Promise<Omit<
     ...notesOnScript(build?.install?.script ?? '', 'install'),
     ...notesOnScript(build?.script ?? ''),
   ];
+  if (manifest.domain && !('assets' in loaded.written) && !nodes.some(({ outdatedFor5 }) => outdatedFor5))
+    notes.push(...notesOnAssets(project, { build, site: manifest.static?.dir }));
   const specOf = async (draft: Draft, dataDirectories: string[] = []): Promise<ServiceSpec> => ({
     v: format.v,
     ...manifest,

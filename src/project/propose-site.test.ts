@@ -1,9 +1,12 @@
 import { afterAll, expect, it } from 'vitest';
-import { type Files, writeProject } from '../../test/support/project.ts';
+import { writeProject } from '../../test/support/project.ts';
 import { removeDir, tempDir } from '../../test/support/temp.ts';
 import { adviseOnManifest } from './first-manifest.ts';
 import { parseManifest } from './manifest.ts';
+import { packService } from './pack.ts';
 import { type ProposalOptions, proposeManifest } from './propose.ts';
+
+type Files = Record<string, string>;
 
 const root = tempDir('sites');
 afterAll(() => removeDir(root));
@@ -135,6 +138,20 @@ it.each<[string, Files, object?]>([
 
 it('a script that has installed Vite, but not built the site, gets a build', () => {
   expect(textOf({ ...vite(), 'node_modules/a': '' }, { build: { isUnattended: true } })).toContain('npm run build');
+});
+
+it.each([
+  ['domain: shop.example.com', true],
+  ['domain: shop.example.com\nassets: {}', false],
+  ['port: 8080', false],
+])('whether a saved manifest of Vite with %j gets a note about `assets` is %s', async (lines, isNoted) => {
+  const manifestText = `name: shop\nbuild: npm run build\nstatic: dist\n${lines}`;
+  const { notes } = await packService({
+    path: writeProject(root, vite()),
+    manifestText,
+    env: { XDG_CACHE_HOME: root },
+  });
+  expect(notes.join().includes('add `assets: {/assets: dist/assets}`')).toBe(isNoted);
 });
 
 it('older hosts get no `assets`, and keep a preview server', () => {
