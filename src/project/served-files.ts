@@ -109,7 +109,10 @@ function nothingToServe(served: Served): ClusterError {
   const { draft, manifest, dir, top } = served;
   if (draft.entries.has(top) && draft.entries.get(top)?.kind !== 'directory')
     return invalid(served, `${dir} is a file`, { next: 'name the directory that has it' });
-  const names = orElse(() => readdirSync(join(draft.root, top)), null);
+  const namesIn = (path: string): string[] => orElse(() => readdirSync(join(draft.root, path)), []);
+  // macOS and Windows find `Dist` for `dist`, but hosts do not.
+  const exists = (path: string): boolean => path === '.' || namesIn(posix.dirname(path)).includes(posix.basename(path));
+  const names = [...parentsOf(top), top].every(exists) ? namesIn(top) : null;
   if (names?.some((name) => isPublic(name) && !draft.entries.has(posix.join(top, name))))
     return invalid(served, `the files of ${dir} are ignored`, { next: `remove their pattern from ${ignoreFile}` });
   const { built } = manifest;
