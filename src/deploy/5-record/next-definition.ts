@@ -78,7 +78,10 @@ function afterOutcome(before: Definition, record: DeploymentRecord): Definition 
   const stillMissed = before.missed.filter((nodeId) => !done.has(nodeId));
   if (record.kind === 'straggler')
     return { ...next, missed: stillMissed, attempts: countAttempts(before.attempts, record) };
-  if (record.outcome !== 'committed') return afterFailure(next, record);
+  if (record.outcome !== 'committed') {
+    const failed = afterFailure(next, record);
+    return withNames(before, failed, failed);
+  }
   if (next.adopted !== undefined && (action === 'deploy' || (action === 'secrets' && isOriginal === true)))
     next.adopted = next.adopted.map((host) => ({ ...host, deployed: true }));
   if (action === 'secrets') return afterSecrets(next, record);

@@ -42,7 +42,8 @@ export function redirectsOf(definition: Definition): string[] {
 export function withNames(before: Definition, after: Definition, names: Names): Definition {
   const { domains: _domains, redirects: _redirects, formerTargets: known = [], ...rest } = after;
   const isKept = names.redirects !== undefined && names.domains?.[0] === domainsOf(before)[0];
-  const ended = isKept || redirectsOf(before).length === 0 ? [] : domainsOf(before).slice(0, 1);
+  const hadRedirects = (before.redirects ?? before.running?.redirects) !== undefined;
+  const ended = hadRedirects && !isKept ? domainsOf(before).slice(0, 1) : [];
   const formerTargets = [...new Set([...known, ...ended])];
   return { ...rest, ...namesOf(names), ...(names.domains && formerTargets.length > 0 && { formerTargets }) };
 }

@@ -56,7 +56,8 @@ async function setUp({
     platform: { arch: 'x64' },
     settings: {
       ...on('gone'),
-      domains: spec.domain ?? [],
+      domains: [...(spec.domain ?? []), ...(spec.redirect ?? [])],
+      ...(spec.redirect && { redirects: spec.redirect }),
       ownCertificates: [],
       blocked: [],
       pausedSchedules: [],
@@ -326,6 +327,7 @@ describe('a restore on a new cluster', () => {
   const spec: Partial<ServiceSpec> = {
     v: 2,
     domain: ['shop.localhost'],
+    redirect: ['www.localhost'],
     data: ['db'],
     processes: { mail: processSpec() },
     schedule: { bill: job, paused: job },
@@ -339,7 +341,8 @@ describe('a restore on a new cluster', () => {
     expect(await definition()).toMatchObject({
       ...on('h2'),
       dataOn: ['h2'],
-      domains: spec.domain,
+      domains: ['shop.localhost', 'www.localhost'],
+      redirects: spec.redirect,
       snapshots: { at: '0 3 * * *' },
     });
     expect(h2.instance('shop').secrets.committed).toBe((await definition())?.secrets?.revision);
