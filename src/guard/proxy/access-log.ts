@@ -8,8 +8,8 @@ import { orElse } from '../../base/files.ts';
 import { isServiceName } from '../../base/service-names.ts';
 import type { HostProxy, RequestEntry } from '../../services/service-host.ts';
 import type { ProxyHost, ProxyPaths } from './files.ts';
+import { logFields } from './frontends.ts';
 import { parseBackend } from './maps.ts';
-import { logFields } from './render.ts';
 
 /** Reading in batches costs far less than waking up for each request. */
 const readEveryMs = 100;

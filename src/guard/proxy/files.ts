@@ -4,7 +4,7 @@
  * - route.ts: the guard's `ServiceProxy`
  * - counters.ts, counters-socket.ts, access-log.ts: what the proxy reports about requests
  * - sync.ts: derives HAProxy's files from the records, and applies the difference through control.ts
- * - render.ts, maps.ts, health-script.ts, wait-script.ts: the configuration
+ * - render.ts: the configuration, from frontends.ts, backends.ts, maps.ts, health-script.ts and wait-script.ts
  * - services/site.ts, services/proxy-settings.ts: validation
  *
  * This file has the paths, and the records of this boot. The records contain no key, so the daemon may read them.

@@ -7,8 +7,9 @@ import type { HealthCheckSpec } from '../../ports/services.ts';
 import { specPatterns } from '../../release/service-spec.ts';
 import { parseProxySettings } from '../../services/proxy-settings.ts';
 import { ownBinds, type SiteRecord } from './files.ts';
-import { type ProxyInput, render } from './render.ts';
+import { render } from './render.ts';
 import { createServiceProxy } from './route.ts';
+import type { ProxyInput } from './sections.ts';
 import { applySiteCommand, prepareProxy } from './store.ts';
 
 function inputOf(site: Partial<SiteRecord> = {}, health = healthz, serves: 'web.1' | null = 'web.1'): ProxyInput {

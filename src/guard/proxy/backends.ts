@@ -1,0 +1,143 @@
+/** HAProxy's backends, which lead to the instances on this host and on others. */
+import type { HealthCheckSpec } from '../../ports/services.ts';
+import { specPatterns } from '../../release/service-spec.ts';
+import { isPort } from '../../services/proxy-settings.ts';
+import { isHost, isNodeId } from '../../services/site.ts';
+import { checkGridMs } from './health-script.ts';
+import { backendOf, checked, type ServedService, upstreamNames } from './maps.ts';
+import { onceHeader, type ProxyInput, peerTls, section, toRouter } from './sections.ts';
+import { standings } from './wait-script.ts';
+
+/** The first refused connection marks a server down, so that the request's next attempt goes elsewhere. */
+const observed = 'rise 1 observe layer4 error-limit 1 on-error mark-down pool-max-conn 256 pool-purge-delay 1s';
+const drainOn404 = 'http-check disable-on-404';
+/** A line has at most 64 words, and a check must fit into one buffer. */
+const checkHeadersMax = 18;
+const checkBytesMax = 12_000;
+
+/** One word of the configuration, whatever ASCII characters it has. */
+const word = (text: string): string =>
+  text.replace(/[^\w/.:-]/g, (char) => `\\x${char.charCodeAt(0).toString(16).padStart(2, '0')}`);
+
+/**
+ * When the application closes its connection without a response, HAProxy silently closes a reused client connection,
+ * and the client repeats its POST. Behind the hop, each request is the first of its connection. It therefore gets a 502
+ * instead, and never a pooled connection that the application may be closing.
+ */
+export const hopBackend = (input: ProxyInput): string =>
+  section('backend hop', [
+    'option http-server-close',
+    'http-request set-log-level silent',
+    // HAProxy 3.0 does not notice behind the hop that a waiting client has left, so this table has the open requests.
+    'stick-table type string len 36 size 16k expire 70s store conn_cur',
+    `http-request set-header ${onceHeader} %[uuid]`,
+    `http-request track-sc0 req.fhdr(${onceHeader})`,
+    `server router ${toRouter(input)}`,
+  ]);
+
+/** The other side may close a pooled connection at any time. `router` turns the second reason off for its requests. */
+const retryOn = 'retry-on conn-failure empty-response';
+
+/** health-script.ts explains the three backends of an upstream. */
+export function localBackends(input: ProxyInput, { name, route }: ServedService): string[] {
+  return upstreamNames.flatMap((upstream) => {
+    const { port, health } = route?.upstreams[upstream] ?? {};
+    if (health === undefined) return [];
+    const { lines, kind } = healthCheck(name, health, port);
+    const backend = backendOf(name, upstream);
+    const address = `127.0.0.1:${checked(port, isPort)}`;
+    return [
+      section(`backend ${backend}`, [
+        retryOn,
+        // A retry avoids the previous server, so the only repetition of a request happens behind `router`.
+        'balance first',
+        'retries 1',
+        // `observe` needs a check, which the script enables only rarely.
+        `server app ${address} check inter ${checkGridMs}ms ${observed}`,
+        `server again ${toRouter(input)}`,
+      ]),
+      section(`backend ${backend}.up`, [`server app 127.0.0.1:1 track ${backend}/app`]),
+      section(`backend ${backend}.check`, [
+        ...lines,
+        `server ${kind} ${address} check inter ${checkGridMs}ms fall 1000000`,
+      ]),
+    ];
+  });
+}
+
+/** The request of the daemon's check. Other kinds, and a request that is too large, only connect. */
+export function healthCheck(
+  service: string,
+  health: HealthCheckSpec,
+  ownPort?: number,
+): { lines: string[]; kind: 'tcp' | 'http' | 'other-port' } {
+  if (health.kind !== 'http' || JSON.stringify(health).length > checkBytesMax)
+    return {
+      lines: ['option tcp-check', 'timeout check 10ms', 'tcp-check connect linger', 'tcp-check expect rstring a^'],
+      kind: 'tcp',
+    };
+  // Values are in HAProxy's log format. The Host comes from the map, so that a change of domains needs no reload.
+  const given = Object.entries(health.headers ?? {}).map(([name, value]): [string, string] => [
+    checked(name, specPatterns.headerName).toLowerCase(),
+    checked(value, specPatterns.headerValue).trim().replaceAll('%', '%%'),
+  ]);
+  const headers = new Map(given);
+  const host = `%[str(${service}/host),map(sites.map)]`;
+  const standard = { host, 'x-forwarded-proto': 'https', 'user-agent': 'claudecluster', accept: '*/*' };
+  for (const [name, value] of Object.entries(standard)) if (!headers.has(name)) headers.set(name, value);
+  const sent = [...headers].filter(([, value]) => value !== '').slice(0, checkHeadersMax);
+  const request = `meth GET uri ${word(checked(health.path, specPatterns.path))} ver HTTP/1.1`;
+  // The instance's own port is checked where the requests go.
+  const isElsewhere = health.port !== null && health.port !== ownPort;
+  const address = checked(health.host, specPatterns.loopback).replace('::1', '[::1]');
+  return {
+    lines: [
+      'option httpchk',
+      ...(isElsewhere ? [`http-check connect addr ${address} port ${checked(health.port, isPort)}`] : []),
+      ['http-check send', request, ...sent.map(([name, value]) => `hdr ${name} ${word(value)}`)].join(' '),
+      'http-check expect ! rstatus .',
+    ],
+    kind: isElsewhere ? 'other-port' : 'http',
+  };
+}
+
+export function peerBackends(input: ProxyInput, { name, site }: ServedService): string[] {
+  if (site.forwardTo.length === 0) return [];
+  // Each check is a TLS handshake, so a host sends only about five a second, however many services it has.
+  const all = input.services.reduce((sum, service) => sum + service.site.forwardTo.length, 0);
+  const everyMs = 2_000 * Math.ceil(all / 10);
+  const check = [
+    'option httpchk',
+    `http-check send meth OPTIONS uri / ver HTTP/1.1 hdr host ${name}`,
+    drainOn404,
+    // HAProxy forgets the code during the next check, so the script reads the standing from these names.
+    `http-check expect error-status L7OKC ! status ${standings.starting}`,
+    `http-check expect error-status L7STS ! status ${standings.lastResort}`,
+    `http-check expect error-status L7RSP status ${standings.healthy}`,
+  ];
+  const servers = site.forwardTo.map(({ nodeId, host, port }, index): [string, string] => {
+    const address = `${checked(host, isHost).includes(':') ? `[${host}]` : host}:${checked(port, isPort)}`;
+    const tls = `${peerTls} verifyhost ${checked(nodeId, isNodeId)}`;
+    const checks = `check inter ${everyMs}ms fastinter 500ms downinter ${everyMs / 4}ms fall 2`;
+    // A name that does not resolve must not stop the proxy, and a host that has lost power must not hold requests.
+    return [`${index + 1}.${nodeId}`, `${address} init-addr libc,none tcp-ut 20s ${tls} ${checks}`];
+  });
+  return [
+    section(`backend ${name}.peers`, [
+      retryOn,
+      ...check,
+      // A host that has only a last resort fails its check.
+      'force-persist if { var(txn.resort) -m found }',
+      'use-server %[var(txn.resort)] if { var(txn.resort) -m found }',
+      ...servers.map(([server, rest]) => `server ${server} ${rest} ${observed}`),
+      `server again ${toRouter(input)} backup`,
+    ]),
+    // It has the same servers without `again`, so it shows whether one of them is up.
+    section(`backend ${name}.peers.up`, [
+      // HAProxy requires these options in both backends.
+      'option httpchk',
+      drainOn404,
+      ...servers.map(([server]) => `server ${server} 127.0.0.1:1 track ${name}.peers/${server}`),
+    ]),
+  ];
+}

@@ -1,0 +1,158 @@
+/**
+ * HAProxy's frontends, which decide where a request goes.
+ *
+ * A request goes from `public` or `peers` to the backend `SERVICE.UPSTREAM`, or from `public` to `SERVICE.peers`. Only GET
+ * and HEAD go there directly. All others, and all that find no server, pass through `hop` to `router`, where they can
+ * wait. A failed connection, or one that closes without a response, leads there too, through the server `again`. The
+ * last frontend that a request passes on a host writes its line of the access log.
+ */
+import { hostAndPort } from '../../base/address.ts';
+import { isNetwork, isPort } from '../../services/proxy-settings.ts';
+import { checked } from './maps.ts';
+import { bind, onceHeader, type ProxyInput, page, peerTls, section } from './sections.ts';
+import { standings } from './wait-script.ts';
+
+/** A line of the access log, for access-log.ts. The client's texts come last, because a long line is cut. */
+export const logFields = [
+  ...['%[date(0,ms)]', '%[var(txn.service)]', '%b', '%s', '%[var(txn.forwarded)]'],
+  ...['%ts', '%ST', '%B', '%Ta', '%[var(txn.client)]', '%[var(txn.host)]', '%HM', '%HPO', '%HQ'],
+];
+
+const findService = [
+  `http-request set-var(txn.host) 'req.fhdr(host),lower,regsub("[.]?(:[0-9]*)?$","")'`,
+  // The other keys of the map have a slash.
+  'http-request set-var(txn.service) var(txn.host),map(sites.map) unless { var(txn.host) -m sub / }',
+];
+const refuseUnknown = `http-request return ${page(404, 'No application has this domain on this server.')} unless { var(txn.service) -m found }`;
+
+/** `public` has found the client, here or on another host. */
+const findClient = 'http-request set-var(txn.client) req.fhdr(x-real-ip)';
+
+/** HAProxy's own `return` would encode the line breaks of the message. */
+const refuseInMaintenance =
+  'http-request use-service lua.maintenance if { var(txn.service),concat(/maintenance),map(sites.map) -m found }';
+
+/** A write of at most 4 kB to a pipe is never mixed with another one. */
+const logRequests = ({ binds }: ProxyInput): string[] => [
+  `log ${bind(binds.accessLog)} len 2048 format raw local0`,
+  `log-format "${logFields.join('\\t')}"`,
+  'option dontlognull',
+];
+
+/** Sets txn.backend to the first that is healthy: the canary for its share of clients, or this host's instance. */
+const chooseInstance = [
+  'http-request set-var(txn.share) var(txn.service),concat(/share),map(routes.map)',
+  'http-request set-var(txn.percent) var(txn.share),field(2,/)',
+  'http-request set-var(txn.backend) var(txn.share),field(1,/) if { var(txn.share),field(1,/),concat(.up),nbsrv gt 0 } { var(txn.client),concat(),crc32(1),mod(100),sub(txn.percent) lt 0 }',
+  'http-request set-var(txn.route) var(txn.service),map(routes.map,none)',
+  'http-request set-var(txn.backend) var(txn.route) if !{ var(txn.backend) -m found } { var(txn.route),concat(.up),nbsrv gt 0 }',
+];
+/** HAProxy cannot repeat a body. An old worker has old maps, so it passes its requests to the new one. */
+const useDirectly = [
+  `use_backend %[var(txn.backend)] if METH_GET { var(txn.backend) -m found } { req.body_size eq 0 } !{ req.fhdr(${onceHeader}) -m found } !{ stopping }`,
+  'default_backend hop',
+];
+
+/** A dual-stack socket reports IPv4 addresses with this prefix. `ipmask` would also turn ::1 into 0.0.0.1. */
+const unmapped = 'regsub(^::ffff:,)';
+
+export function publicFrontend(input: ProxyInput): string {
+  const { settings, binds } = input;
+  const httpsPort = settings.https === null ? null : checked(hostAndPort(settings.https).port, isPort);
+  const behindProxies = [
+    ...settings.trusted.map((network) => `acl trusted var(txn.client) -m ip ${checked(network, isNetwork)}`),
+    httpsPort === null && 'http-request set-var(txn.proto) str(https) if trusted',
+    'http-request set-var(txn.proto) req.hdr(x-forwarded-proto,-1) if trusted { req.hdr(x-forwarded-proto,-1) -m str http https }',
+    // The client is the last address that is not a trusted proxy.
+    ...[1, 2, 3, 4].map(
+      (nth) => `http-request set-var(txn.client) req.hdr_ip(x-forwarded-for,-${nth}),${unmapped} if trusted`,
+    ),
+  ];
+  const redirect = [
+    'acl plain var(txn.proto) -m str http',
+    // A program in front may have a certificate although this host has none.
+    `http-request redirect prefix https://%[var(txn.host)]${httpsPort === 443 ? '' : `:${httpsPort}`} code 308 if plain { var(txn.host),concat(/certificate),map(sites.map) -m found }`,
+    `http-request return ${page(503, 'This domain has no certificate yet. Its operator can see why with: claudecluster domains')} if plain`,
+  ];
+  return section('frontend public', [
+    `bind ${bind(binds.http)}`,
+    binds.https !== null && `bind ${bind(binds.https)} ssl crt-list certificates.list strict-sni alpn h2,http/1.1`,
+    // The rest is left for `router` and `peers`.
+    'maxconn 10000',
+    ...logRequests(input),
+    ...findService,
+    refuseUnknown,
+    `http-request set-var(txn.client) src,${unmapped}`,
+    'http-request set-var(txn.proto) ssl_fc,iif(https,http)',
+    ...(settings.trusted.length > 0 ? behindProxies : []),
+    "http-request set-var(txn.thumbprint) var(txn.host),concat(/challenge),map(sites.map) if { path_beg /.well-known/ } { path_reg '^/[.]well-known/acme-challenge/[A-Za-z0-9_-]{22,128}$' }",
+    'http-request return status 200 content-type text/plain hdr x-content-type-options nosniff lf-string "%[path,field(4,/)].%[var(txn.thumbprint)]" if { var(txn.thumbprint) -m found }',
+    ...(httpsPort === null ? [] : redirect),
+    refuseInMaintenance,
+    "http-request del-header '^(x[-_](forwarded[-_]|real[-_]ip$)|forwarded$|proxy$)' -m reg",
+    'http-request add-header x-forwarded-for %[var(txn.client)]',
+    'http-request add-header x-real-ip %[var(txn.client)]',
+    'http-request add-header x-forwarded-proto %[var(txn.proto)]',
+    'http-request add-header x-forwarded-host %[req.fhdr(host)]',
+    ...chooseInstance,
+    'http-request set-var(txn.backend) var(txn.service),concat(.peers) if !{ var(txn.backend) -m found } { var(txn.service),concat(.peers.up),nbsrv gt 0 }',
+    ...useDirectly,
+  ]);
+}
+
+/** A check has the name of the service as its Host. That has no dot, so it is never a domain. */
+export function peersFrontend(input: ProxyInput): string {
+  const { binds, peer } = input;
+  if (peer === null) return section('frontend peers', [`bind ${bind(binds.peer)}`, 'tcp-request connection reject']);
+  return section('frontend peers', [
+    `bind ${bind(binds.peer)} ${peerTls}`,
+    'maxconn 5000',
+    ...logRequests(input),
+    "acl check req.fhdr(host) -m reg '^[a-z0-9-]+$'",
+    'http-request set-log-level silent if check',
+    findClient,
+    'http-request set-var(txn.forwarded) bool(1)',
+    ...findService,
+    'http-request set-var(txn.service) var(txn.host) if check',
+    refuseUnknown,
+    'http-request set-var(txn.node) ssl_c_s_dn(CN)',
+    `http-request return ${page(403, 'This host does not accept requests for this application from that host.')} unless { var(txn.service),concat(/from/,txn.node),map(sites.map) -m found }`,
+    ...chooseInstance,
+    'http-request lua.standing if check',
+    ...Object.values(standings).map(
+      (status) => `http-request return status ${status} if { var(txn.standing) -m int ${status} }`,
+    ),
+    refuseInMaintenance,
+    ...useDirectly,
+  ]);
+}
+
+export function routerFrontend(input: ProxyInput): string {
+  return section('frontend router', [
+    `bind ${bind(input.binds.hop)} accept-proxy`,
+    ...logRequests(input),
+    'http-request disable-l7-retry',
+    findClient,
+    // A request from another host is never forwarded again.
+    `http-request set-var(txn.forwarded) bool(1) if { dst_port ${checked(hostAndPort(input.settings.peer).port, isPort)} }`,
+    ...findService,
+    refuseUnknown,
+    // Only a request from `again` lacks the header.
+    `http-request lua.pause unless { req.fhdr(${onceHeader}) -m found }`,
+    ...chooseInstance,
+    'http-request lua.wait unless { var(txn.backend) -m found }',
+    // The next process must not be blamed for it. After a reload, the table lacks the request.
+    `http-request return status 499 if { var(txn.waited) -m found } { req.fhdr(${onceHeader}),in_table(hop) } { req.fhdr(${onceHeader}),table_conn_cur(hop) eq 0 }`,
+    `http-request del-header ${onceHeader}`,
+    `http-request add-header ${onceHeader} 1 if { var(txn.backend) -m end .peers }`,
+    'use_backend %[var(txn.backend)] if { var(txn.backend) -m found }',
+  ]);
+}
+
+/** The daemon's socket. Even the lowest level of HAProxy's command socket could change the maps. */
+export const countersFrontend = ({ binds }: ProxyInput): string =>
+  section('frontend counters', [
+    `bind ${bind(binds.counters)}`,
+    'stats uri /',
+    'http-after-response set-header worker %[var(proc.worker)]',
+  ]);

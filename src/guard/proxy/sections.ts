@@ -1,0 +1,24 @@
+/** What the sections of HAProxy's configuration share. */
+import type { PeerRecord, ProxySetup } from './files.ts';
+import { checked, type ServedService } from './maps.ts';
+
+export interface ProxyInput extends ProxySetup {
+  services: ServedService[];
+  peer: PeerRecord | null;
+}
+
+export const section = (head: string, lines: (string | false)[]): string =>
+  [head, ...lines.filter((line) => line !== false)].join('\n  ');
+
+export const page = (status: number, text: string): string =>
+  `status ${status} content-type text/plain hdr cache-control no-store string "${text}\\n"`;
+
+export const bind = (address: string): string => checked(address, /^[\w@/.:[\]-]+$/);
+
+export const peerTls = 'ssl crt peer.pem ca-file peer-ca.pem verify required';
+
+/** The PROXY protocol tells `router` on which port the request arrived. */
+export const toRouter = ({ binds }: ProxyInput): string => `${bind(binds.hop)} send-proxy-v2 pool-max-conn 0`;
+
+/** The request must not be repeated. `router` sets it for other hosts, because it may have reached a process already. */
+export const onceHeader = 'x-forwarded-once';
