@@ -187,7 +187,7 @@ export interface RequestEntry {
    * 'peer': it was forwarded, and the other host logs it too. 'unavailable': there was no instance.
    * 'proxy': a redirect, a challenge, or another answer of the proxy that is no failure of the service.
    */
-  handledBy: 'instance' | 'peer' | 'unavailable' | 'maintenance' | 'proxy';
+  handledBy: 'instance' | 'peer' | 'unavailable' | 'maintenance' | 'assets' | 'proxy';
   /** Another host has forwarded it. */
   fromPeer: boolean;
   client: string;

@@ -1,46 +1,32 @@
 /** What the real HAProxy counts and logs, and its canary share and maintenance page. No client repeats a request. */
 import { once } from 'node:events';
-import * as https from 'node:https';
 import { connect } from 'node:net';
-import { onTestFinished as defer, describe, expect } from 'vitest';
+import { describe, expect } from 'vitest';
 import { hostAndPort } from '../../src/base/address.ts';
 import { createLogFollower } from '../../src/guard/proxy/access-log.ts';
 import { askWorker } from '../../src/guard/proxy/control.ts';
 import { createCountersReader } from '../../src/guard/proxy/counters-socket.ts';
 import { reloadProxy } from '../../src/guard/proxy/store.ts';
-import { addTallies, noRequests, plainTally } from '../../src/services/errors.ts';
-import type { Counters, RequestEntry, Upstream } from '../../src/services/service-host.ts';
+import { noRequests } from '../../src/services/errors.ts';
 import { longer } from '../support/longer.ts';
-import { type Asked, send, slotRoute, type TestProxy } from '../support/proxy.ts';
-import { addService, eventually, openWebSocket, peerState, shop, startPair, startShop } from './support/proxies.ts';
-
-const sumOf = (counters: Counters, upstream: Upstream = 'web.1') =>
-  Object.values(counters).reduce(
-    (sum, worker) => addTallies(sum, plainTally(worker[upstream] ?? noRequests)),
-    noRequests,
-  );
-const counted = (proxy: TestProxy, upstream?: Upstream) =>
-  eventually(async () => sumOf(await proxy.service('shop').counters(), upstream));
-
-function follow({ host }: TestProxy, followRequests = createLogFollower(host.accessLog, host.clock)): RequestEntry[] {
-  const entries: RequestEntry[] = [];
-  const end = new AbortController();
-  defer(() => end.abort());
-  followRequests((entry) => entries.push(entry), end.signal);
-  return entries;
-}
-const logged = (entries: RequestEntry[]) =>
-  eventually(() => entries.map((one) => `${one.method} ${one.path} ${one.status} ${one.upstream ?? one.handledBy}`));
-
-function keepAlive(): https.Agent {
-  const agent = new https.Agent({ keepAlive: true });
-  defer(() => agent.destroy());
-  return agent;
-}
-
-const behindProxy = { https: null, trusted: ['127.0.0.1', '::1'] };
-const from = (client: number): Asked => ({ headers: { 'x-forwarded-for': `192.0.2.${client}` } });
-const idle = { serves: null, isChecked: false, upstreams: {} };
+import { send, slotRoute, type TestProxy } from '../support/proxy.ts';
+import {
+  addService,
+  behindProxy,
+  counted,
+  eventually,
+  follow,
+  from,
+  idle,
+  keepAlive,
+  logged,
+  openWebSocket,
+  peerState,
+  shop,
+  startPair,
+  startShop,
+  sumOf,
+} from './support/proxies.ts';
 
 describe("the proxy's counters and access log", () => {
   longer('have each request once, and take 5xx and missing responses for failures', async () => {

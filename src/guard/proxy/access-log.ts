@@ -23,17 +23,21 @@ export function openLogPipe({ accessLog }: ProxyPaths): number {
   return openSync(accessLog, constants.O_RDWR | constants.O_NONBLOCK);
 }
 
+const ownBackends: Record<string, RequestEntry['handledBy']> = { router: 'unavailable', assets: 'assets' };
+
 /** Returns null for HAProxy's own messages, for unknown domains, and for a request that has another line. */
 export function parseEntry(line: string): RequestEntry | null {
   const fields = line.replace(/[^\t -~]/g, '?').split('\t');
   const [at, service, backend = '', server, forwarded, ending = '', code, bytes, duration] = fields;
   const [client = '', host = '', method = '', path = '', query = ''] = fields.slice(9);
   // A long path cuts off the query.
-  if (fields.length < logFields.length - 1 || !isServiceName(service) || server === 'again') return null;
+  if (fields.length < logFields.length - 1 || !isServiceName(service)) return null;
+  // The backend `assets` can replace the response that comes back through `again`.
+  if (server === 'again' && !(backend === 'assets' && /^[LP]H/.test(ending))) return null;
   const { upstream } = parseBackend(backend);
   // The client ended it, at any step before the response's data.
   const status = /^C[^DL]/.test(ending) ? 499 : Number(code) > 0 ? Number(code) : 502;
-  const own = server === '<lua.maintenance>' ? 'maintenance' : backend === 'router' ? 'unavailable' : 'proxy';
+  const own = server === '<lua.maintenance>' ? 'maintenance' : (ownBackends[backend] ?? 'proxy');
   const elsewhere = /^[Ss][^DL]/.test(ending) ? 'unavailable' : 'peer';
   return {
     ...{ atMs: Number(at), service, upstream },

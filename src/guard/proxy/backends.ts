@@ -24,18 +24,22 @@ const word = (text: string): string =>
  * and the client repeats its POST. Behind the hop, each request is the first of its connection. It therefore gets a 502
  * instead, and never a pooled connection that the application may be closing.
  */
+export const hopRules = (input: ProxyInput): string[] => [
+  'option http-server-close',
+  'http-request set-log-level silent',
+  `http-request set-header ${onceHeader} %[uuid]`,
+  `http-request track-sc0 req.fhdr(${onceHeader}) table hop`,
+  `server router ${toRouter(input)}`,
+];
+
 export const hopBackend = (input: ProxyInput): string =>
   section('backend hop', [
-    'option http-server-close',
-    'http-request set-log-level silent',
     // HAProxy 3.0 does not notice behind the hop that a waiting client has left, so this table has the open requests.
     'stick-table type string len 36 size 16k expire 70s store conn_cur',
-    `http-request set-header ${onceHeader} %[uuid]`,
-    `http-request track-sc0 req.fhdr(${onceHeader})`,
-    `server router ${toRouter(input)}`,
+    ...hopRules(input),
   ]);
 
-/** The other side may close a pooled connection at any time. `router` turns the second reason off for its requests. */
+/** The other side may close a pooled connection at any time. `router` turns the second reason off for most requests. */
 const retryOn = 'retry-on conn-failure empty-response';
 
 /** health-script.ts explains the three backends of an upstream. */

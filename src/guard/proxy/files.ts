@@ -5,6 +5,7 @@
  * - counters.ts, counters-socket.ts, access-log.ts: what the proxy reports about requests
  * - sync.ts: derives HAProxy's files from the records, and applies the difference through control.ts
  * - render.ts: the configuration, from frontends.ts, backends.ts, maps.ts, health-script.ts and wait-script.ts
+ * - assets.ts, compression.ts: its rules for the fields `assets` and `compress`
  * - services/site.ts, services/proxy-settings.ts: validation
  *
  * This file has the paths, and the records of this boot. The records contain no key, so the daemon may read them.

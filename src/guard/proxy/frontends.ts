@@ -4,12 +4,15 @@
  * A request goes from `public` or `peers` to the backend `SERVICE.UPSTREAM`, or from `public` to `SERVICE.peers`. Only GET
  * and HEAD go there directly. All others, and all that find no server, pass through `hop` to `router`, where they can
  * wait. A failed connection, or one that closes without a response, leads there too, through the server `again`. The
- * last frontend that a request passes on a host writes its line of the access log.
+ * last frontend that a request passes on a host writes its line of the access log. assets.ts and compression.ts add two
+ * further ways to `router`.
  */
 import { hostAndPort } from '../../base/address.ts';
 import { isNetwork, isPort } from '../../services/proxy-settings.ts';
+import { findAsset, isAsset, isMiss, receiveMiss } from './assets.ts';
+import { isGzipOfGet, receiveGzip, wantsGzip } from './compression.ts';
 import { checked } from './maps.ts';
-import { bind, onceHeader, type ProxyInput, page, peerTls, section } from './sections.ts';
+import { bind, isOnce, isRepeatable, onceHeader, type ProxyInput, page, peerTls, section } from './sections.ts';
 import { standings } from './wait-script.ts';
 
 /** A line of the access log, for access-log.ts. The client's texts come last, because a long line is cut. */
@@ -47,14 +50,39 @@ const chooseInstance = [
   'http-request set-var(txn.route) var(txn.service),map(routes.map,none)',
   'http-request set-var(txn.backend) var(txn.route) if !{ var(txn.backend) -m found } { var(txn.route),concat(.up),nbsrv gt 0 }',
 ];
-/** HAProxy cannot repeat a body. An old worker has old maps, so it passes its requests to the new one. */
+/** An old worker has old maps, so it passes its requests to the new one. */
 const useDirectly = [
-  `use_backend %[var(txn.backend)] if METH_GET { var(txn.backend) -m found } { req.body_size eq 0 } !{ req.fhdr(${onceHeader}) -m found } !{ stopping }`,
+  ...findAsset('!{ stopping }'),
+  `use_backend assets if ${isAsset}`,
+  `use_backend gzip if ${wantsGzip}`,
+  `use_backend %[var(txn.backend)] if ${isRepeatable} { var(txn.backend) -m found } !${isOnce} !{ stopping }`,
   'default_backend hop',
 ];
 
 /** A dual-stack socket reports IPv4 addresses with this prefix. `ipmask` would also turn ::1 into 0.0.0.1. */
 const unmapped = 'regsub(^::ffff:,)';
+
+/** One response leads both to HTTPS and, from a name of `redirect`, to the first domain. */
+function redirects(httpsPort: number | null): string[] {
+  const findTarget = [
+    'http-request set-var(txn.target) var(txn.host),concat(/redirect),map(sites.map)',
+    // Browsers keep a 308 forever, and would loop after the two names swap their roles.
+    'http-after-response set-header cache-control no-store if { var(txn.target) -m found }',
+  ];
+  // The scheme stays, so the client's port does too. A program in front may have another one than this proxy.
+  const toTarget = `http-request redirect prefix '%[var(txn.proto)]://%[var(txn.target)]%[req.fhdr(host),regsub("^[^:]*","")]' code 308 if { var(txn.target) -m found }`;
+  if (httpsPort === null) return [...findTarget, toTarget];
+  return [
+    ...findTarget,
+    'acl plain var(txn.proto) -m str http',
+    'http-request set-var(req.domain) var(txn.host) if plain',
+    'http-request set-var(req.domain) var(txn.target) if plain',
+    // A program in front may have a certificate although this host has none.
+    `http-request redirect prefix https://%[var(req.domain)]${httpsPort === 443 ? '' : `:${httpsPort}`} code 308 if plain { var(req.domain),concat(/certificate),map(sites.map) -m found }`,
+    toTarget,
+    `http-request return ${page(503, 'This domain has no certificate yet. Its operator can see why with: claudecluster domains')} if plain`,
+  ];
+}
 
 export function publicFrontend(input: ProxyInput): string {
   const { settings, binds } = input;
@@ -67,12 +95,6 @@ export function publicFrontend(input: ProxyInput): string {
     ...[1, 2, 3, 4].map(
       (nth) => `http-request set-var(txn.client) req.hdr_ip(x-forwarded-for,-${nth}),${unmapped} if trusted`,
     ),
-  ];
-  const redirect = [
-    'acl plain var(txn.proto) -m str http',
-    // A program in front may have a certificate although this host has none.
-    `http-request redirect prefix https://%[var(txn.host)]${httpsPort === 443 ? '' : `:${httpsPort}`} code 308 if plain { var(txn.host),concat(/certificate),map(sites.map) -m found }`,
-    `http-request return ${page(503, 'This domain has no certificate yet. Its operator can see why with: claudecluster domains')} if plain`,
   ];
   return section('frontend public', [
     `bind ${bind(binds.http)}`,
@@ -87,7 +109,7 @@ export function publicFrontend(input: ProxyInput): string {
     ...(settings.trusted.length > 0 ? behindProxies : []),
     "http-request set-var(txn.thumbprint) var(txn.host),concat(/challenge),map(sites.map) if { path_beg /.well-known/ } { path_reg '^/[.]well-known/acme-challenge/[A-Za-z0-9_-]{22,128}$' }",
     'http-request return status 200 content-type text/plain hdr x-content-type-options nosniff lf-string "%[path,field(4,/)].%[var(txn.thumbprint)]" if { var(txn.thumbprint) -m found }',
-    ...(httpsPort === null ? [] : redirect),
+    ...redirects(httpsPort),
     refuseInMaintenance,
     "http-request del-header '^(x[-_](forwarded[-_]|real[-_]ip$)|forwarded$|proxy$)' -m reg",
     'http-request add-header x-forwarded-for %[var(txn.client)]',
@@ -131,20 +153,27 @@ export function routerFrontend(input: ProxyInput): string {
   return section('frontend router', [
     `bind ${bind(input.binds.hop)} accept-proxy`,
     ...logRequests(input),
-    'http-request disable-l7-retry',
     findClient,
     // A request from another host is never forwarded again.
     `http-request set-var(txn.forwarded) bool(1) if { dst_port ${checked(hostAndPort(input.settings.peer).port, isPort)} }`,
     ...findService,
     refuseUnknown,
+    ...receiveMiss,
+    ...receiveGzip,
+    // An old worker leaves its assets to this one.
+    ...findAsset(`${isOnce} !${isMiss}`),
+    `http-request disable-l7-retry unless ${isAsset} || ${isMiss} !${isOnce} || ${isGzipOfGet}`,
     // Only a request from `again` lacks the header.
-    `http-request lua.pause unless { req.fhdr(${onceHeader}) -m found }`,
+    `http-request lua.pause unless ${isOnce} || ${isMiss}`,
     ...chooseInstance,
+    // It waits for no instance, and keeps its header in case of a miss.
+    `http-request allow if ${isAsset}`,
     'http-request lua.wait unless { var(txn.backend) -m found }',
     // The next process must not be blamed for it. After a reload, the table lacks the request.
     `http-request return status 499 if { var(txn.waited) -m found } { req.fhdr(${onceHeader}),in_table(hop) } { req.fhdr(${onceHeader}),table_conn_cur(hop) eq 0 }`,
     `http-request del-header ${onceHeader}`,
     `http-request add-header ${onceHeader} 1 if { var(txn.backend) -m end .peers }`,
+    `use_backend assets if ${isAsset}`,
     'use_backend %[var(txn.backend)] if { var(txn.backend) -m found }',
   ]);
 }

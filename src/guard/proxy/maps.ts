@@ -1,16 +1,20 @@
 /** Computes HAProxy's maps, which hold everything that changes without a reload. It is pure, and checks every value. */
 import { createHash } from 'node:crypto';
+import { isBuildHash } from '../../base/build-hash.ts';
 import { ClusterError } from '../../errors.ts';
 import { slots } from '../../ports/services.ts';
-import { isDomain } from '../../release/service-spec.ts';
+import { isDomain, specPatterns } from '../../release/service-spec.ts';
 import type { Upstream } from '../../services/service-host.ts';
 import { isMaintenanceMessage, isNodeId, isThumbprint } from '../../services/site.ts';
+import type { ServedRelease } from '../service/ports.ts';
 import type { RouteRecord, SiteRecord } from './files.ts';
 
 export interface ServedService {
   name: string;
   site: SiteRecord;
   route: RouteRecord | null;
+  /** Of all releases whose assets the host keeps. */
+  assetPrefixes: string[];
 }
 
 export type ProxyMap = Map<string, string>;
@@ -50,13 +54,21 @@ export function routeEntries(name: string, route: RouteRecord | null): [key: str
     const readyMs = checked(process?.readyMs ?? defaultReadyMs, /^\d+$/);
     entries.push([backend(upstream), [id, readyMs, ...Object.keys(flags).filter((flag) => flags[flag])].join('/')]);
   };
-  if (route.serves !== null)
+  const addRelease = (owner: string, { assets, compress }: ServedRelease): void => {
+    if (assets !== undefined) entries.push([`${owner}/assets`, checked(assets, isBuildHash)]);
+    if (compress) entries.push([`${owner}/compress`, 'yes']);
+  };
+  if (route.assets !== undefined) addRelease(name, { assets: route.assets });
+  if (route.serves !== null) {
+    addRelease(serves, route);
     addProcess(route.serves, [version, process?.incarnation], {
       checked: isChecked,
       trial: process?.isOnTrial,
       crashing: process?.isCrashing,
     });
+  }
   if (share !== undefined) {
+    addRelease(backend(share.upstream), share);
     addProcess(share.upstream, ['share'], { checked: true, trial: true });
     entries.push([`${name}/share`, `${backend(share.upstream)}/${checked(share.percent, /^(\d\d?|100)$/)}`]);
   }
@@ -67,10 +79,20 @@ export function siteMaps(services: ServedService[]): Record<'sites' | 'certifica
   const sites: ProxyMap = new Map();
   const certificates: ProxyMap = new Map();
   // While a domain moves between services, both sites list it.
-  for (const { name, site } of [...services].sort((a, b) => b.site.storedAtMs - a.site.storedAtMs)) {
+  for (const { name, site, route, assetPrefixes } of [...services].sort(
+    (a, b) => b.site.storedAtMs - a.site.storedAtMs,
+  )) {
     const owns = ({ domain }: { domain: string }): boolean => sites.get(domain) === name;
     for (const domain of site.domains) if (!sites.has(checked(domain, isDomain))) sites.set(domain, name);
-    if (site.domains[0] !== undefined) sites.set(`${name}/host`, site.domains[0]);
+    const [first] = site.domains;
+    if (first !== undefined) {
+      sites.set(`${name}/host`, first);
+      for (const domain of site.redirects ?? [])
+        if (domain !== first && owns({ domain })) sites.set(`${domain}/redirect`, first);
+    }
+    // Without an instance here, the service is stopped, or another host has the release that serves.
+    if (!route?.isIdle)
+      for (const prefix of assetPrefixes) sites.set(`/${name}${checked(prefix, specPatterns.assetPrefix)}/`, 'yes');
     if (site.maintenance !== undefined) {
       const text = checked(site.maintenance.message, isMaintenanceMessage).trim() || defaultNotice;
       sites.set(`${name}/maintenance`, Buffer.from(`${text}\n`).toString('base64'));

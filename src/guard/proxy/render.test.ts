@@ -19,7 +19,7 @@ function inputOf(site: Partial<SiteRecord> = {}, health = healthz, serves: 'web.
     settings: defaultProxySettings,
     binds: ownBinds(defaultProxySettings),
     peer: { id: 'a', summary: { until: '', ca: 'a' } },
-    services: [{ name: 'shop', site: { ...record, ...site }, route }],
+    services: [{ name: 'shop', site: { ...record, ...site }, route, assetPrefixes: [] }],
   };
 }
 

@@ -2,7 +2,9 @@
 import { createHash } from 'node:crypto';
 import { isServiceName } from '../../base/service-names.ts';
 import { isPort } from '../../services/proxy-settings.ts';
+import { assetsBackend } from './assets.ts';
 import { healthCheck, hopBackend, localBackends, peerBackends } from './backends.ts';
+import { gzipBackend } from './compression.ts';
 import type { RouteRecord } from './files.ts';
 import { countersFrontend, peersFrontend, publicFrontend, routerFrontend } from './frontends.ts';
 import { checked, type ProxyMap, routeEntries, siteMaps } from './maps.ts';
@@ -15,10 +17,11 @@ export interface Rendered {
   configId: string;
   /**
    * By service: the backend of its instance, 'none' while one is expected, or 'idle'. By `SERVICE/share`: the canary, as
-   * `BACKEND/PERCENT`. By each of these backends: its process, as `ID/READY_MS/FLAG/…`.
+   * `BACKEND/PERCENT`. By each of these backends: its process, as `ID/READY_MS/FLAG/…`. By `BACKEND/assets` and
+   * `BACKEND/compress`: the fields of its `ServedRelease`. `SERVICE/assets` applies while no instance is healthy.
    */
   routes: ProxyMap;
-  /** Domains, challenges, maintenance pages and the nodes that may forward. */
+  /** Domains, redirects, challenges, maintenance pages, the nodes that may forward, and assets as `/SERVICE/PREFIX/`. */
   sites: ProxyMap;
   /** The domain of each PEM file. */
   certificates: ProxyMap;
@@ -37,6 +40,8 @@ export function render(input: ProxyInput): Rendered {
     publicFrontend(input),
     peersFrontend(input),
     hopBackend(input),
+    assetsBackend(input),
+    gzipBackend(input),
     routerFrontend(input),
     countersFrontend(input),
     ...services.flatMap((service) => localBackends(input, service)),

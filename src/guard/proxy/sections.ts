@@ -22,3 +22,7 @@ export const toRouter = ({ binds }: ProxyInput): string => `${bind(binds.hop)} s
 
 /** The request must not be repeated. `router` sets it for other hosts, because it may have reached a process already. */
 export const onceHeader = 'x-forwarded-once';
+export const isOnce = `{ req.fhdr(${onceHeader}) -m found }`;
+/** GET and HEAD. HAProxy cannot repeat a body. */
+export const isRepeatable = 'METH_GET { req.body_size eq 0 }';
+export const isWebSocket = '{ req.fhdr(upgrade) -i -m sub websocket }';

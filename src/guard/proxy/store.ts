@@ -88,6 +88,7 @@ function prepareSite(paths: ProxyPaths, name: string): void {
       !certificates.some((one) => one.domain === domain));
   writeRecord(paths, `${name}.site`, {
     ...{ digest, domains, forwardTo, acceptFrom, challenges, certificates, stamp },
+    ...(known?.redirects && { redirects: known.redirects }),
     ...(maintenance && { maintenance }),
     ...(expiresAt && { expiresAt }),
     missing: domains.filter(isMissing),
@@ -97,7 +98,7 @@ function prepareSite(paths: ProxyPaths, name: string): void {
 }
 
 function storeSite(paths: ProxyPaths, name: string, site: Site, disk: Disk): string[] {
-  const { digest, domains, acceptFrom } = site;
+  const { digest, domains, redirects, acceptFrom } = site;
   if (domains.length === 0) {
     removeDurable(siteFile(paths, name), disk);
     return [];
@@ -115,7 +116,8 @@ function storeSite(paths: ProxyPaths, name: string, site: Site, disk: Disk): str
   const forwardTo = site.forwardTo.map(({ nodeId, host, port }) => ({ nodeId, host, port }));
   const challenges = site.challenges.map(({ domain, thumbprint }) => ({ domain, thumbprint }));
   const closed = site.maintenance && { maintenance: { message: site.maintenance.message } };
-  const text = storedText({ digest, domains, forwardTo, acceptFrom, certificates, challenges, missing, ...closed });
+  const names = { domains, ...(redirects && { redirects }) };
+  const text = storedText({ digest, ...names, forwardTo, acceptFrom, certificates, challenges, missing, ...closed });
   if (text !== readOrEmpty(siteFile(paths, name))) {
     createServiceBase(baseOf(paths, name), disk);
     writeTextAtomic(siteFile(paths, name), text, disk);

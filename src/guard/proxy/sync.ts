@@ -7,6 +7,7 @@ import { join } from 'node:path';
 import { errno, quietly } from '../../base/files.ts';
 import { tryLock, unlockInBackground } from '../../base/lock.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
+import { assetsRoot, readKeptAssets } from '../../services/assets.ts';
 import { askWorker, reload } from './control.ts';
 import {
   createDirectories,
@@ -78,7 +79,10 @@ export function writeProxyFiles(host: ProxyHost): Rendered | null {
   if (setup === null) return null;
   const services = servedNames(host).flatMap((name): ServedService[] => {
     const site = readRecord(host, `${name}.site`);
-    return site === null ? [] : [{ name, site, route: readRecord(host, `${name}.route`) }];
+    const assetPrefixes = readKeptAssets(assetsRoot(host.services), name)
+      .flatMap(({ prefixes }) => prefixes)
+      .sort();
+    return site === null ? [] : [{ name, site, assetPrefixes, route: readRecord(host, `${name}.route`) }];
   });
   const peer = readRecord(host, 'peer');
   const rendered = render({ ...setup, services, peer });

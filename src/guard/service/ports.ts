@@ -106,7 +106,15 @@ export interface SnapshotRunner {
   isRunning(id: string): Promise<boolean>;
 }
 
-export interface Route {
+/** What the proxy does for the clients of one release. */
+export interface ServedRelease {
+  /** Its hash, if it has `assets`. The host looks for a file there first. */
+  assets?: string;
+  compress?: true;
+}
+
+/** Its release is the one that serves, or that is about to. */
+export interface Route extends ServedRelease {
   /** With null, new requests go to other hosts, or wait. */
   serves: Upstream | null;
   /** The process passed a check before it got the traffic. Otherwise the proxy's own check must pass first. */
@@ -124,7 +132,7 @@ export interface Route {
     isCrashing: boolean;
   };
   /** This percentage of the clients, chosen by a hash of their address, goes to another upstream while it is up. */
-  share?: { upstream: Upstream; percent: number };
+  share?: { upstream: Upstream; percent: number } & ServedRelease;
   /** All listen on 127.0.0.1. A change here may reload the proxy, so a release that overlaps always lists both slots. */
   upstreams: Partial<Record<Upstream, { port: number; health: HealthCheckSpec }>>;
 }

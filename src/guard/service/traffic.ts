@@ -11,7 +11,7 @@ import type { Upstream } from '../../services/service-host.ts';
 import { overlaps } from '../../services/spec.ts';
 import { readHealthyMarker } from '../trial/trial-view.ts';
 import { addMarks, type ProcessRecord, readProcess, specOf } from './files.ts';
-import type { Route, ServiceGuardDeps } from './ports.ts';
+import type { Route, ServedRelease, ServiceGuardDeps } from './ports.ts';
 import {
   chooseSlot,
   isOnTrial,
@@ -59,8 +59,16 @@ export function deriveRoute(deps: ServiceGuardDeps): Route | null {
   const share = readLiveShare(deps);
   const isShared = share !== null && share.upstream !== serving?.serves && share.upstream in upstreams;
   const main = serving !== null && serving.serves in upstreams ? serving : nobody;
-  return { ...main, ...(isShared && { share }), upstreams };
+  const route = { ...main, ...servedRelease(target.release, target.spec), upstreams };
+  const canary = isShared ? readProcess(deps, share.upstream)?.release : undefined;
+  if (share === null || canary === undefined) return route;
+  return { ...route, share: { ...share, ...servedRelease(canary, specOf(base, canary)) } };
 }
+
+const servedRelease = (release: string, spec: ServiceSpec | null): ServedRelease => ({
+  ...(spec?.assets && { assets: release }),
+  ...(spec?.compress && { compress: true }),
+});
 
 type Serving = Pick<Route, 'isChecked' | 'version' | 'process'> & { serves: Upstream };
 

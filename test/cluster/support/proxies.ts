@@ -3,11 +3,22 @@ import * as https from 'node:https';
 import type { Socket } from 'node:net';
 import { expect, onTestFinished } from 'vitest';
 import { hostAndPort } from '../../../src/base/address.ts';
+import { createLogFollower } from '../../../src/guard/proxy/access-log.ts';
 import { askWorker } from '../../../src/guard/proxy/control.ts';
 import { applySiteCommand } from '../../../src/guard/proxy/store.ts';
 import type { ProxySettings, Site } from '../../../src/ports/proxy.ts';
+import { addTallies, noRequests, plainTally } from '../../../src/services/errors.ts';
+import type { Counters, RequestEntry, Upstream } from '../../../src/services/service-host.ts';
 import { patience } from '../../support/patience.ts';
-import { createTestCa, sealCertificate, slotRoute, startApp, startProxy, type TestProxy } from '../../support/proxy.ts';
+import {
+  type Asked,
+  createTestCa,
+  sealCertificate,
+  slotRoute,
+  startApp,
+  startProxy,
+  type TestProxy,
+} from '../../support/proxy.ts';
 
 export const ca = createTestCa();
 export const peerCa = createTestCa();
@@ -41,7 +52,12 @@ export async function openWebSocket(
   proxy: TestProxy,
   domain: string,
 ): Promise<{ echo(): Promise<string>; socket: Socket }> {
-  const headers = { connection: 'upgrade', upgrade: 'websocket', 'sec-websocket-key': 'dGhlIHNhbXBsZSBub25jZQ==' };
+  const headers = {
+    'accept-encoding': 'gzip',
+    connection: 'upgrade',
+    upgrade: 'websocket',
+    'sec-websocket-key': 'dGhlIHNhbXBsZSBub25jZQ==',
+  };
   const [, socket] = await once(
     https.request({ ...proxy.options(domain, { headers }), agent: false }).end(),
     'upgrade',
@@ -72,3 +88,34 @@ export const untilWaiting = (proxy: TestProxy, count: number) =>
   eventually(async () =>
     Number((await askWorker(proxy.host, 'show stat router 1 -1')).split('\n')[1]?.split(',')[4]),
   ).toBe(count);
+
+export const sumOf = (counters: Counters, upstream: Upstream = 'web.1') =>
+  Object.values(counters).reduce(
+    (sum, worker) => addTallies(sum, plainTally(worker[upstream] ?? noRequests)),
+    noRequests,
+  );
+export const counted = (proxy: TestProxy, upstream?: Upstream) =>
+  eventually(async () => sumOf(await proxy.service('shop').counters(), upstream));
+
+export function follow(
+  { host }: TestProxy,
+  followRequests = createLogFollower(host.accessLog, host.clock),
+): RequestEntry[] {
+  const entries: RequestEntry[] = [];
+  const end = new AbortController();
+  defer(() => end.abort());
+  followRequests((entry) => entries.push(entry), end.signal);
+  return entries;
+}
+export const logged = (entries: RequestEntry[]) =>
+  eventually(() => entries.map((one) => `${one.method} ${one.path} ${one.status} ${one.upstream ?? one.handledBy}`));
+
+export function keepAlive(): https.Agent {
+  const agent = new https.Agent({ keepAlive: true });
+  defer(() => agent.destroy());
+  return agent;
+}
+
+export const behindProxy = { https: null, trusted: ['127.0.0.1', '::1'] };
+export const from = (client: number): Asked => ({ headers: { 'x-forwarded-for': `192.0.2.${client}` } });
+export const idle = { serves: null, isChecked: false, upstreams: {} };

@@ -1,0 +1,58 @@
+/**
+ * The way of a request to a release with `compress`. HAProxy decides whether it compresses a response before any rule
+ * sees it. So the request passes the backend `gzip` instead of `hop`, and `router` marks what must stay as it is.
+ */
+import { hopRules } from './backends.ts';
+import { isOnce, isRepeatable, isWebSocket, type ProxyInput, section } from './sections.ts';
+
+/** Tells `router` that the request comes from `gzip`, and whether it may be repeated. */
+const gzipHeader = 'x-forwarded-gzip';
+/** HAProxy leaves a response with any encoding alone. */
+const mark = 'as-it-is';
+/** A smaller response fits into one packet anyway. */
+const bytesMin = 1024;
+/** HAProxy compares only the beginning, so `text/` would include event streams. */
+const types = [
+  ...['html', 'plain', 'css', 'javascript', 'xml', 'csv', 'markdown', 'x-component', 'vnd.turbo-stream.html'].map(
+    (type) => `text/${type}`,
+  ),
+  ...['javascript', 'json', 'xml', 'wasm'].map((type) => `application/${type}`),
+  ...['ld', 'manifest', 'geo', 'hal', 'vnd.api', 'graphql-response'].map((type) => `application/${type}+json`),
+  ...['xhtml', 'rss', 'atom'].map((type) => `application/${type}+xml`),
+  'image/svg+xml',
+];
+
+const compresses = '{ var(txn.backend),concat(/compress),map(routes.map) -m found }';
+
+export const wantsGzip = `${compresses} { req.fhdr(accept-encoding) -m sub gzip } !METH_HEAD !${isWebSocket} !{ req.fhdr(range) -m found }`;
+/** In `router`: without `compress`, the request would have gone directly to the instance. */
+export const isGzipOfGet = '{ var(txn.gzip) -m str repeatable }';
+
+const leaveAlone = (condition: string): string =>
+  `http-response set-header content-encoding ${mark} if { var(txn.gzip) -m found } !{ res.fhdr(content-encoding) -m found } ${condition}`;
+
+/** For `router`. */
+export const receiveGzip = [
+  `http-request set-var(txn.gzip) req.fhdr(${gzipHeader})`,
+  `http-request del-header ${gzipHeader}`,
+  // After a switch or a repetition, the response may come from a release without `compress`.
+  leaveAlone(`!${compresses}`),
+  leaveAlone('{ srv_name -m str again }'),
+  leaveAlone(`{ res.hdr_val(content-length) lt ${bytesMin} }`),
+  // These versions keep the last bytes of a chunk until the next one arrives.
+  ...['.if version_before(3.0)', leaveAlone('!{ res.fhdr(content-length) -m found }'), '.endif'],
+];
+
+export const gzipBackend = (input: ProxyInput): string =>
+  section('backend gzip', [
+    'compression algo gzip',
+    `compression type ${types.join(' ')}`,
+    // Otherwise the kernel may keep a small chunk for 200 ms.
+    'option http-no-delay',
+    `http-request set-header ${gzipHeader} once`,
+    `http-request set-header ${gzipHeader} repeatable if ${isRepeatable} !${isOnce}`,
+    `http-response del-header content-encoding if { res.fhdr(content-encoding) -m str ${mark} }`,
+    // The application's ranges count the bytes before compression.
+    'http-response del-header accept-ranges if { res.comp }',
+    ...hopRules(input),
+  ]);
