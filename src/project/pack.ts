@@ -238,7 +238,7 @@ async function packProject(project: string, options: FullOptions): Promise<Omit<
     ...notesOnScript(build?.install?.script ?? '', 'install'),
     ...notesOnScript(build?.script ?? ''),
   ];
-  if (manifest.domain && !('assets' in loaded.written) && !nodes.some(({ outdatedFor5 }) => outdatedFor5))
+  if (manifest.domain && !('assets' in loaded.written) && nodes.every(({ outdatedFor5 }) => outdatedFor5 === null))
     notes.push(...notesOnAssets(project, { build, site: manifest.static?.dir }));
   const specOf = async (draft: Draft, dataDirectories: string[] = []): Promise<ServiceSpec> => ({
     v: format.v,

@@ -8,7 +8,7 @@ import { readIgnoreRules } from './ignore-rules.ts';
 
 interface Release {
   /** The commands that a host runs, and the subdirectory that they leave. Default: the project is deployed as it is. */
-  build?: { script: string; output?: string | undefined } | undefined;
+  build?: { script?: string | undefined; output?: string | undefined } | undefined;
   /** The directory of `static`. */
   site?: string | undefined;
 }
@@ -20,14 +20,15 @@ export function proposeAssets(
   bundle = detectBundle(dir),
 ): Record<string, string> | null {
   if (bundle === null || bundle.base.startsWith('//')) return null;
+  const script = build?.script ?? '';
   const prefix = posix.join('/', bundle.base, bundle.hashed, '.');
   const inProject = posix.join(bundle.output, bundle.hashed, '.');
-  const path = build?.output === undefined ? inProject : pathInOutput(inProject, build.output, build.script);
+  const path = build?.output === undefined ? inProject : pathInOutput(inProject, build.output, script);
   if (!specPatterns.assetPrefix.test(prefix) || !isDataPath(path) || (bundle.site && bundle.hashed === '')) return null;
   if (site !== undefined && site !== '.' && !path.startsWith(`${site}/`)) return null;
   const hasFiles = orElse(() => readdirSync(join(dir, inProject)), []).some((name) => !name.startsWith('.'));
   // Inside a static site, the directory may be missing.
-  const isSafe = build ? isBuiltBy(dir, build.script, bundle) && (site || !bundle.mayLackHashed || hasFiles) : hasFiles;
+  const isSafe = build ? isBuiltBy(dir, script, bundle) && (site || !bundle.mayLackHashed || hasFiles) : hasFiles;
   return isSafe && !readIgnoreRules(dir)(`${path}/`) ? { [prefix]: path } : null;
 }
 
