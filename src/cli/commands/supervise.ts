@@ -18,6 +18,7 @@ interface SuperviseOptions extends GlobalOptions {
   hash?: string;
   build?: boolean;
   snapshotStep?: boolean;
+  files?: string[];
 }
 
 export const register: Register = (program) => {
@@ -30,6 +31,7 @@ export const register: Register = (program) => {
     .addOption(new Option('--hash <service>', 'with --services-of: hash the releases of a service').hideHelp())
     .addOption(new Option('--build', 'with --services-of: run the build that the supervisor passes').hideHelp())
     .addOption(new Option('--snapshot-step', 'with --services-of: run one step of a snapshot').hideHelp())
+    .addOption(new Option('--files <arguments...>', 'with --services-of: run the file server').hideHelp())
     .examples('claudecluster supervise --config /srv/node/config.yaml')
     .runs(supervise, '\nOn SIGTERM or SIGINT the supervisor stops the daemon and exits. Logs go to stderr.');
 };
@@ -42,6 +44,10 @@ async function supervise(ctx: Context, options: SuperviseOptions): Promise<ExitC
   if (options.snapshotStep) {
     const { serveStep } = await import('../../sandbox/snapshots/serve.ts');
     return (await serveStep()) === 0 ? exit.done : exit.failed;
+  }
+  if (options.files) {
+    const { serveFiles } = await import('../../sandbox/files/server.ts');
+    return (await serveFiles(options.files)) === 0 ? exit.done : exit.failed;
   }
   if (options.servicesOf !== undefined) return superviseServices(ctx, options.servicesOf, options.hash);
   const [{ loadNodeConfig }, { runSupervisor }, { predecessorOf }, { convertDist }, { importerOf }] = await Promise.all(

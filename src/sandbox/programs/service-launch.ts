@@ -1,16 +1,19 @@
 /** `service-launch.js NAME` replaces itself with the service's program. Exit code 127: that program cannot be run. */
 import { writeSync } from 'node:fs';
+import { join } from 'node:path';
 import { nodePaths } from '../../base/paths.ts';
 import { pruneBytecode } from '../../services/environment.ts';
 import { hostPaths } from '../../systemd/host-paths.ts';
 import { portUnit, servicePaths } from '../../systemd/service-paths.ts';
+import { siteCommand } from '../files/command.ts';
 import { type Execve, explain, prepareLaunch, resolveCommand, throughPipe } from '../launch.ts';
 
 try {
   const name = process.argv[2] ?? '';
   const launch = prepareLaunch(hostPaths(), name);
   const { cwd, spec, env } = launch;
-  const argv = resolveCommand(spec.run, launch);
+  const site = siteCommand(spec, env, [process.execPath, join(hostPaths().package, 'service-files.js')]);
+  const argv = resolveCommand(site?.argv ?? spec.run, launch);
   // The script service-launch has moved the socket to standard input.
   const hasSocket = process.env.LISTEN_FDS !== undefined;
   if (spec.socket && !hasSocket)
@@ -18,7 +21,7 @@ try {
   pruneBytecode(process.env.STATE_DIRECTORY ?? '', nodePaths(servicePaths(hostPaths(), name).base).releases);
   process.chdir(cwd);
   // Node.js aborts if execve fails, as for a binary of another architecture. The shell reports that in one line.
-  (process as unknown as Execve).execve('/bin/sh', throughPipe(argv, { hasSocket }), env);
+  (process as unknown as Execve).execve('/bin/sh', throughPipe(argv, { hasSocket }), site?.env ?? env);
 } catch (thrown) {
   writeSync(2, `${explain(thrown)}\n`);
   process.exitCode = 127;

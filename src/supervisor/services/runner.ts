@@ -22,6 +22,7 @@ import {
 import { openTrial } from '../../guard/trial/trial-view.ts';
 import type { Logger } from '../../ports/logger.ts';
 import { releasePath } from '../../release/store.ts';
+import { siteCommand } from '../../sandbox/files/command.ts';
 import { explain } from '../../sandbox/launch.ts';
 import { createQuorumRunner, noResult } from '../../sandbox/quorum-command.ts';
 import { createData, linkData } from '../../services/data.ts';
@@ -51,6 +52,7 @@ export interface RunnerDeps {
   database: DatabaseRunner;
   /** Added to the environment of every process. */
   env: Record<string, string>;
+  fileServerArgv(): string[];
   writeLog(lines: LogLine[]): void;
   /** A replica or a slot. Default: `web`. */
   replica?: string;
@@ -290,7 +292,8 @@ export class Runner {
       prepared.onLines(lines);
     };
     const options = { ...prepared, onLines };
-    const launched = launch({ ...options, socket: this.socket?.descriptor() });
+    const site = siteCommand(planned.spec, options.env, this.deps.fileServerArgv());
+    const launched = launch({ ...options, ...site, socket: this.socket?.descriptor() });
     quietly(() => writeFileSync(this.files.main, JSON.stringify(launched.family.main)));
     const runQuorumCommand = createQuorumRunner(guard.base, prepared.onLines);
     return {

@@ -180,7 +180,8 @@ export function createSupervisedService(deps: ServiceDeps, service: string): Sup
       },
     },
   };
-  const shared = { guard, paths, env, database, writeLog: createLogWriter(paths.log) };
+  const fileServerArgv = (): string[] => [...childArgv(deps.base, deps.program), '--files'];
+  const shared = { guard, paths, env, database, fileServerArgv, writeLog: createLogWriter(paths.log) };
   const runner = new Runner({ ...shared, logger });
   const runners = new Map<string | undefined, Runner>([[undefined, runner]]);
   const restartReplicas = (names: string[]): void => {

@@ -86,6 +86,7 @@ async function awaitHealth(web: Application, domains: string[], ended: Promise<E
 export const start: Step<'start'> = async ({ order, dirs: { copy } }, { signal }) => {
   const { spec, env, hostNetwork, domains } = order;
   if (!hasWeb(spec)) return { started: false, why: 'the service has no process `web`' };
+  if (spec.static) return { started: false, why: 'a static site does not read its data' };
   if (!orElse(() => isIsolated(hostNetwork), false))
     return { started: false, why: 'this host cannot give the test a network namespace of its own' };
   const state = directoryIn(copy, 'state');

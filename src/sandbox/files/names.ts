@@ -1,0 +1,44 @@
+/** Derives a file's media type and cache lifetime from its URL path. */
+import { basename, extname } from 'node:path';
+import { contentType } from 'mime-types';
+
+export const unknownType = 'application/octet-stream';
+
+export function mediaTypeOf(path: string): string {
+  if (path.endsWith('/apple-app-site-association')) return 'application/json';
+  return contentType(extname(path)) || unknownType;
+}
+
+export const isCompressible = (mediaType: string): boolean =>
+  /^text\/|[/+](json|xml|javascript|wasm|ttf|otf|vnd\.microsoft\.icon)(;|$)/.test(mediaType);
+
+/** These frameworks put only hashed files there. */
+const hashedDirectory = /\/(_next\/static\/(chunks|css|media)|_app\/immutable)\//;
+/** Django has 12 digits, webpack 16 or 20, and Sprockets 32 or 64. A UUID also ends in 12, but after a dash. */
+const longHash = /(?:\.([\da-f]{12})|[.-]([\da-f]{16}|[\da-f]{20}|[\da-f]{32}|[\da-f]{64})|^([\da-f]{20}))$/;
+const shortHash = /(?:^|[.-])([\w-]{8})$/;
+const bundlerDirectory = /\/(assets|_nuxt|static\/(js|css|media))\//;
+
+/** Words, dates and sizes have few changes between letters and digits, or between cases. */
+function looksRandom(text: string): boolean {
+  const runs = text.match(/[A-Z]?[a-z]+|[A-Z]+|\d+/g) ?? [];
+  if (/^[\da-f]+$/.test(text)) return runs.length >= 4;
+  const hasWord = runs.some((run) => /^\d{4}/.test(run) || (/[a-z]{3}/.test(run) && /[aeiou]/i.test(run)));
+  return runs.length >= 4 && !hasWord && /[A-Z].*[A-Z]/.test(text) && /[a-z]/.test(text) && !/[-_].*[-_]/.test(text);
+}
+
+/** A wrong yes leaves a stale file in browsers for a year. A wrong no costs only a conditional request. */
+export function isCertainlyHashed(path: string): boolean {
+  if (/\.html?$/i.test(path)) return false;
+  if (hashedDirectory.test(path)) return true;
+  const stem = basename(path).replace(/(\.(chunk|bundle|min))?\.\w+?(\.map)?$/, '');
+  if (path.includes('/_astro/')) return /\.[\w-]{8,}$/.test(stem);
+  const long = longHash.exec(stem)?.slice(1).join('');
+  return looksRandom(long ?? (bundlerDirectory.test(path) ? shortHash.exec(stem)?.[1] : '') ?? '');
+}
+
+/** For the search in other releases, where a wrong no breaks an open tab. */
+export const mayBeHashed = (path: string): boolean =>
+  isCertainlyHashed(path) ||
+  path.includes('/_next/static/') ||
+  /(^|[.-])((?=[\w-]{0,7}[A-Z\d])[\w-]{8}|[\da-f]{8,})\./.test(basename(path));
