@@ -215,12 +215,15 @@ async function packProject(project: string, options: FullOptions): Promise<Omit<
   if (manifest.oneWay !== undefined) checkOneWayVersion(manifest.oneWay, await version);
 
   const top = workspace?.root ?? project;
-  const output = outputFile ? pathBelow(top, outputFile) : null;
+  // The file server hides a manifest only under its usual name.
+  const published =
+    (manifest.static ?? manifest.assets) && options.manifest && resolve(options.cwd ?? '.', options.manifest);
+  const ownFiles = [outputFile, published].flatMap((file) => (file && pathBelow(top, file)) || []);
   const tree: Tree = {
     project: top,
     root,
     home,
-    leftOut: [...(output ? [output] : []), ...(content ? manifestNames.map((name) => posix.join(home, name)) : [])],
+    leftOut: [...ownFiles, ...(content ? manifestNames.map((name) => posix.join(home, name)) : [])],
     manifest: content,
     bytesMax,
     cacheDir: archive === null ? cacheDirectory(env) : null,

@@ -121,6 +121,12 @@ it.each<[string, Files, string]>([
   expect(await outcomeOf(manifest, files)).toContain(expected);
 });
 
+it('a manifest with another name is not among the files of a static site', async () => {
+  const cwd = writeProject(root, { 'live.yaml': `${named}static: .`, 'index.html': '' });
+  const { source } = await packService({ cwd, path: '.', manifest: 'live.yaml', env: {} });
+  expect(filesOf(source)).toEqual(['claudecluster.yaml', 'index.html']);
+});
+
 it('a served directory is never a link, and a link out of it gets a note', async () => {
   expect(await outcomeOf(withAssets, {}, { dist: '.' })).toContain('dist is a link to . |  | copy the public files');
   expect(await outcomeOf(site, { 'out/index.html': '' }, { dist: 'out' })).toContain('write out instead');
