@@ -25,13 +25,14 @@ import { siege } from './siege.ts';
 import { speed } from './speed.ts';
 import { spread } from './spread.ts';
 import { start } from './start.ts';
+import { staticFiles } from './static-files.ts';
 import { streams } from './streams.ts';
 import { writeGap, writeGapOnDisk } from './write-gap.ts';
 
 const benchmarks: Benchmark[] = [
   ...[writeGap, writeGapOnDisk, overhead, delta, crash, idle, leaderKilled, hang, guard],
   ...[growth, deployGrowth, crowdIdle, crowdUpdate, streams, spread], // large clusters
-  ...[siege, page, deploy, speed, start, proxy],
+  ...[siege, page, deploy, speed, start, proxy, staticFiles],
 ];
 
 const help = `Usage: npm run bench -- [--only NAME]… [--runs N] [--json] [--write]

@@ -8,7 +8,7 @@ import type { Variables } from '../../services/environment.ts';
  * @param program Node.js and the arguments that start the file server
  */
 export function siteCommand(
-  spec: ServiceSpec,
+  spec: Pick<ServiceSpec, 'static' | 'run' | 'domain'>,
   env: Variables,
   [node = '', ...program]: string[],
 ): { argv: string[]; env: Variables } | null {

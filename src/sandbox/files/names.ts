@@ -17,7 +17,9 @@ const hashedDirectory = /\/(_next\/static\/(chunks|css|media)|_app\/immutable)\/
 /** Django has 12 digits, webpack 16 or 20, and Sprockets 32 or 64. A UUID also ends in 12, but after a dash. */
 const longHash = /(?:\.([\da-f]{12})|[.-]([\da-f]{16}|[\da-f]{20}|[\da-f]{32}|[\da-f]{64})|^([\da-f]{20}))$/;
 const shortHash = /(?:^|[.-])([\w-]{8})$/;
-const bundlerDirectory = /\/(assets|_nuxt|static\/(js|css|media))\//;
+/** People give documents codes of that length, as in report-Q1FY24v2.pdf. */
+const bundlerOutput =
+  /\/(assets|_nuxt|static\/(js|css|media))\/.*\.(m?js|css|map|wasm|woff2?|svg|png|jpe?g|webp|avif)$/;
 
 /** Words, dates and sizes have few changes between letters and digits, or between cases. */
 function looksRandom(text: string): boolean {
@@ -34,11 +36,12 @@ export function isCertainlyHashed(path: string): boolean {
   const stem = basename(path).replace(/(\.(chunk|bundle|min))?\.\w+?(\.map)?$/, '');
   if (path.includes('/_astro/')) return /\.[\w-]{8,}$/.test(stem);
   const long = longHash.exec(stem)?.slice(1).join('');
-  return looksRandom(long ?? (bundlerDirectory.test(path) ? shortHash.exec(stem)?.[1] : '') ?? '');
+  const short = bundlerOutput.test(path) ? shortHash.exec(stem)?.[1] : undefined;
+  return looksRandom(long ?? short ?? '');
 }
 
 /** For the search in other releases, where a wrong no breaks an open tab. */
 export const mayBeHashed = (path: string): boolean =>
   isCertainlyHashed(path) ||
-  path.includes('/_next/static/') ||
-  /(^|[.-])((?=[\w-]{0,7}[A-Z\d])[\w-]{8}|[\da-f]{8,})\./.test(basename(path));
+  /\/(_next\/static|_nuxt)\//.test(path) ||
+  /([.-](?=[\w-]{0,7}[A-Z\d])[\w-]{8}|[\da-f]{8})\./.test(basename(path));

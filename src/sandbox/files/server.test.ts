@@ -1,0 +1,225 @@
+import { randomBytes } from 'node:crypto';
+import { once } from 'node:events';
+import { mkdirSync, renameSync, rmSync, symlinkSync, utimesSync, writeFileSync } from 'node:fs';
+import { Agent, type IncomingMessage, type OutgoingHttpHeaders, request } from 'node:http';
+import { type AddressInfo, connect } from 'node:net';
+import { dirname, join } from 'node:path';
+import { buffer } from 'node:stream/consumers';
+import { gunzipSync } from 'node:zlib';
+import { describe, expect, it, onTestFinished, vi } from 'vitest';
+import { tempDir } from '../../../test/support/temp.ts';
+import { assetsHeader } from '../../services/assets.ts';
+import { createAssetsResolver } from './assets.ts';
+import { FileCache } from './cache.ts';
+import { findFile } from './find.ts';
+import type { Resolver } from './respond.ts';
+import { createFileServer, stopWhenUnused } from './server.ts';
+import { createSiteResolver } from './site.ts';
+
+type Files = Record<string, string | Buffer>;
+const html = { accept: 'text/html,*/*;q=0.8' };
+const gzip = { 'accept-encoding': 'gzip, br' };
+const script = '0123456789'.repeat(100);
+
+function write(files: Files, dir = tempDir('files')): string {
+  for (const [name, content] of Object.entries(files)) {
+    const path = join(dir, name);
+    mkdirSync(dirname(path), { recursive: true });
+    writeFileSync(`${path}.new`, content);
+    renameSync(`${path}.new`, path);
+    utimesSync(path, 1, 1);
+  }
+  return dir;
+}
+
+async function serve(resolver: Resolver) {
+  const { server, stop } = createFileServer(resolver);
+  await once(server.listen(0, '127.0.0.1'), 'listening');
+  onTestFinished(() => server.close().closeAllConnections());
+  const at = { host: '127.0.0.1', port: (server.address() as AddressInfo).port };
+  const agent = new Agent({ keepAlive: true });
+  const open = async (path: string, headers: OutgoingHttpHeaders = {}, method = 'GET'): Promise<IncomingMessage> =>
+    (await once(request({ ...at, agent, path, headers, method }).end(), 'response'))[0];
+  const get = async (...asked: Parameters<typeof open>): Promise<Record<string, string>> => {
+    const response = await open(...asked);
+    const bytes = await buffer(response);
+    const body = response.headers['content-encoding'] && bytes.length > 0 ? gunzipSync(bytes) : bytes;
+    return { ...(response.headers as object), says: `${response.statusCode} ${body}`.trim() };
+  };
+  const says = async (...asked: Parameters<typeof open>) => (await get(...asked)).says;
+  return { server, stop, at, open, get, says };
+}
+const site = (files: Files, fallback?: string) => serve(createSiteResolver(write(files), '.', fallback));
+
+describe('a static site', () => {
+  it('has index files, pages without extension, Unicode names and 404.html', async () => {
+    const odd = { 'cafe\u0301 100%#.txt': 'cafe' };
+    const { says } = await site({ 'index.html': 'home', 'a.html': 'a', 'a/b.html': 'b', '404.html': 'lost', ...odd });
+    const answers = await Promise.all(['/?x=/..', '/a', '/a/b', '/a/'].map((path) => says(path)));
+    expect(answers).toEqual(['200 home', '200 a', '200 b', '404 lost']);
+    expect(await says('/caf%C3%A9%20100%25%23.txt', { range: 'bytes=1-' })).toBe('206 afe');
+    expect(await says(`/${'x'.repeat(5000)}`, { range: 'bytes=1-', 'if-none-match': '*' })).toBe('404 lost');
+  });
+
+  it('redirects to a directory with the query, and never to another host', async () => {
+    const { get } = await site({ 'other.test/index.html': '' });
+    for (const path of ['/other.test', '//other.test', '/%2Fother.test'])
+      expect((await get(`${path}?a=%20`)).location).toBe('/other.test/?a=%20');
+  });
+
+  it('has a fallback only for pages', async () => {
+    const { get, says } = await site({ 'index.html': 'app', '404.html': 'lost' }, '/index.html');
+    for (const path of ['/cart', '/users/j.doe']) expect(await says(path)).toBe('200 app');
+    expect(await says('/sites/example.org', html)).toBe('200 app');
+    for (const path of ['/.env', '/.well-known/a']) expect(await says(path, html)).toBe('404 lost');
+    const others = [get('/a.js', html), get('/a.css'), get('/a.png'), get('/a', { 'sec-fetch-dest': 'script' })];
+    for (const answer of await Promise.all(others))
+      expect(answer).toMatchObject({ says: '404 Not Found', 'cache-control': 'no-store' });
+  });
+
+  it('hides dotfiles, manifests and links to them or out of the directory', async () => {
+    const hidden = [
+      '.env',
+      '.claudecluster/version.json',
+      '.well-known/.a',
+      'claudecluster.yaml',
+      'a/ClaudeCluster.staging.yml~',
+    ];
+    const top = write({ 'dist-data/a': 'secret', 'dist/.well-known/a': 'public' });
+    const dist = write(Object.fromEntries(hidden.map((name) => [name, 'secret'])), join(top, 'dist'));
+    const links = { data: '../dist-data', env: '.env', loop: 'loop', good: '.well-known/a', '.link': 'good' };
+    for (const [name, target] of Object.entries(links)) symlinkSync(target, join(dist, name));
+    const { says } = await serve(createSiteResolver(top, 'dist'));
+    for (const name of [...hidden, '%2Eenv', 'data/a', 'env', 'loop', '.link'])
+      expect(await says(`/${name}`), name).toBe('404 Not Found');
+    for (const path of ['/../dist-data/a', '/%2e%2e%2fdist-data/a', '/..%5Ca', '/good%00', '/%E0', '*'])
+      expect(await says(path), path).toBe('400 Bad Request');
+    for (const path of ['/good', '/.well-known/a']) expect(await says(path)).toBe('200 public');
+    expect(() => createSiteResolver(dist, 'data')).toThrow('data is a link');
+  });
+
+  it('does not start without its directory or its fallback', () => {
+    const top = write({ 'dist/a': '' });
+    expect(() => createSiteResolver(top, './out')).toThrow('the release has no directory out. Set `static`');
+    expect(() => createSiteResolver(top, './dist', '/app.html')).toThrow('no public file dist/app.html');
+  });
+});
+
+describe('the file server', () => {
+  it('tags a file by its content, even at equal size and time', async () => {
+    const dir = write({ a: 'one', 'assets/a-BxK3a9_f.js': 'one' });
+    const { get, says } = await serve(createSiteResolver(dir, '.'));
+    const { etag, ...rest } = await get('/a');
+    expect(rest).toMatchObject({ 'cache-control': 'no-cache', 'x-content-type-options': 'nosniff' });
+    expect(await get('/assets/a-BxK3a9_f.js')).toMatchObject({
+      etag,
+      'cache-control': expect.stringContaining('immutable'),
+    });
+    expect(await says('/a', { 'if-none-match': `"x", W/${etag}` })).toBe('304');
+    write({ a: 'two' }, dir);
+    expect(await says('/a', { 'if-none-match': etag })).toBe('200 two');
+  });
+
+  it('answers ranges, HEAD and other methods', async () => {
+    const { get, says } = await site({ 'a.js': script });
+    const head = await get('/a.js', {}, 'HEAD');
+    expect(head).toMatchObject({ says: '200', 'content-length': '1000' });
+    const part = await get('/a.js', { ...gzip, range: 'bytes=2-4', 'if-range': head.etag });
+    expect([part.says, part['last-modified']]).toEqual(['206 234', undefined]);
+    const { etag } = await get('/a.js', gzip);
+    expect(await says('/a.js', { range: 'bytes=2-4', 'if-range': etag })).toBe(`200 ${script}`);
+    expect(await get('/a.js', { range: 'bytes=5000-' })).toMatchObject({
+      'content-range': 'bytes */1000',
+      'cache-control': 'no-store',
+    });
+    expect(await says('/a.js', { 'if-match': '"x"' })).toBe('412 Precondition Failed');
+    expect(await get('/a.js', {}, 'POST')).toMatchObject({ says: '405 Method Not Allowed', allow: 'GET, HEAD' });
+  });
+
+  it.each([
+    ['br, GZIP ; q=0.5', 'gzip'],
+    ['*', 'gzip'],
+    ['gzip;q=0, *', undefined],
+    ['gzip;q=0.1, identity', undefined],
+    ['', undefined],
+  ])('answers Accept-Encoding "%s" with the encoding %s', async (accepted, encoding) => {
+    const answer = await (await site({ 'a.js': script })).get('/a.js', { 'accept-encoding': accepted });
+    expect([answer['content-encoding'], answer.vary, answer.says]).toEqual([
+      encoding,
+      'Accept-Encoding',
+      `200 ${script}`,
+    ]);
+  });
+
+  it('compresses a large file as a stream', async () => {
+    const answer = await (await site({ 'a.js': script.repeat(9000) })).get('/a.js', gzip);
+    expect([answer['content-encoding'], answer['transfer-encoding'], answer.says?.length]).toEqual([
+      'gzip',
+      'chunked',
+      9_000_004,
+    ]);
+  });
+
+  it('counts the bodies of slow clients against its memory, and forgets a failed read', async () => {
+    const dir = write({ a: Buffer.alloc(400_000), b: Buffer.alloc(400_000) });
+    const find = (name: string) => findFile([dir], name) ?? expect.unreachable();
+    const [cache, a, b] = [new FileCache(500_000), find('/a'), find('/b')];
+    const use = async (): Promise<void> => {};
+    expect(await cache.lend(a, 'identity', async () => expect(await cache.lend(b, 'identity', use)).toBe(false))).toBe(
+      true,
+    );
+    rmSync(b.path);
+    await expect(cache.lend(b, 'identity', use)).rejects.toThrow('ENOENT');
+    write({ b: '' }, dir);
+    expect(await cache.lend(b, 'identity', use)).toBe(true);
+  });
+
+  it('finishes a slow download when it stops, and does not wait for a client that has left', async () => {
+    const { server, stop, open, at } = await site({ 'a.wasm': randomBytes(7 << 20) });
+    const gone = connect(at);
+    gone.write('GET /a.wasm HTTP/1.1\r\nHost: a\r\n\r\n'.repeat(3));
+    await once(gone, 'data');
+    gone.destroy();
+    const response = await open('/a.wasm', gzip);
+    const closed = once(server, 'close');
+    stop();
+    expect(gunzipSync(await buffer(response)).length).toBe(7 << 20);
+    await closed;
+  });
+
+  it('counts as unused only without a connection', async () => {
+    const { server, at } = await site({});
+    vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout'] });
+    onTestFinished(() => void vi.useRealTimers());
+    const stop = vi.fn();
+    stopWhenUnused(server, stop);
+    const client = connect(at);
+    const [socket] = await once(server, 'connection');
+    vi.advanceTimersByTime(600_000);
+    expect(stop).not.toHaveBeenCalled();
+    client.end();
+    await once(socket, 'close');
+    vi.advanceTimersByTime(600_000);
+    expect(stop).toHaveBeenCalledOnce();
+  });
+});
+
+it("the assets server prefers the client's release, and follows the index at once", async () => {
+  const [one, two] = ['1'.repeat(64), '2'.repeat(64)];
+  const root = tempDir('assets');
+  const keep = (...releases: string[]) =>
+    write({ 'shop/index.json': JSON.stringify(releases.map((release) => ({ release, prefixes: ['/assets'] }))) }, root);
+  write({ 'assets/logo.svg': 'one', 'assets-more/a': '' }, join(root, 'shop', one));
+  write({ 'assets/logo.svg': 'two', 'assets/a-BxK3a9_f.js': 'new' }, join(root, 'shop', two));
+  const { says } = await serve(createAssetsResolver(root));
+  const load = (named: string) =>
+    Promise.all(['/assets/logo.svg', '/assets/a-BxK3a9_f.js'].map((path) => says(path, { [assetsHeader]: named })));
+  const missing = '404 Not Found';
+  keep(one);
+  expect(await load(`shop/${one}`)).toEqual(['200 one', missing]);
+  keep(two, one);
+  expect(await load(`shop/${one}`)).toEqual(['200 one', '200 new']);
+  expect(await load('shop/-')).toEqual([missing, '200 new']);
+  for (const named of ['', '../shop', `blog/${one}`]) expect(await load(named)).toEqual([missing, missing]);
+  expect(await says('/assets-more/a', { [assetsHeader]: `shop/${one}` })).toBe(missing);
+});
