@@ -373,6 +373,14 @@ const busyMutants: Mutant[] = [
   mutant('busy: a worker may exit with any code', 'one trial', [recycling, ' || exitCode !== 0', '']),
 ];
 
+const assetMutants: Mutant[] = [
+  mutant('assets: a switch waits for no other host', 'assets first', [
+    'deploy/4-plan/plan-deployment.ts',
+    'lackAssets.length === 0',
+    'true',
+  ]),
+];
+
 export const serviceMutants: Mutant[] = [
   ...deploymentMutants,
   ...processMutants.map((one) => ({ ...one, feature: 'processes' as const })),
@@ -380,6 +388,7 @@ export const serviceMutants: Mutant[] = [
   ...scheduleMutants.map((one) => ({ ...one, feature: 'schedules' as const })),
   ...domainMutants.map((one) => ({ ...one, feature: 'domains' as const })),
   ...rollbackMutants.map((one) => ({ ...one, feature: 'rollback' as const })),
+  ...assetMutants.map((one) => ({ ...one, feature: 'assets' as const })),
   ...errorMutants.map((one) => ({ ...one, feature: 'errors' as const })),
   ...quorumMutants.map((one) => ({ ...one, feature: 'quorum' as const })),
   ...oneWayMutants.map((one) => ({ ...one, feature: 'oneWay' as const })),

@@ -35,6 +35,8 @@ export class SimClusterChecker implements ClusterChecker {
   /** The ids of the trials that replaced a flawless, serving process, and of the deployments in which one failed. */
   private readonly interruptions = new Set<string>();
   private readonly mustBlock = new Set<string>();
+  /** By deployment and host: the old `web` had only just opened its port, so it may have passed no check yet. */
+  private readonly justListening = new Set<string>();
 
   constructor(world: World) {
     this.world = world;
@@ -92,6 +94,7 @@ export class SimClusterChecker implements ClusterChecker {
     // The leader saw an instance as down if a replica had not passed its first check.
     const isStarting = [...instance.replicas.running.values()].some((one) => world.sched.now() - one.startedAtMs < 500);
     if (app?.flaw === null && !hasFlawedReplica && !isStarting && instance.illness() === '') this.interruptions.add(id);
+    if (app && world.sched.now() - app.listensAtMs < 500) this.justListening.add(`${updateId} ${instance.host.id}`);
     const open = world.hosts.filter((host) => host.instance(service).checker.trial?.updateId === updateId).length;
     const target = world.releases.get(record?.target.buildHash ?? '');
     // Only a release that overlaps switches without an interruption. A revert to one moves all traffic at once.
@@ -194,8 +197,13 @@ export class SimClusterChecker implements ClusterChecker {
     const looksLikeOutage = tasks.some(
       ({ from, failure: own }) => own?.errors === 'dependency' && world.errors.mayFail(from?.buildHash ?? ''),
     );
+    const wasUnchecked = tasks.some(
+      ({ nodeId, phase, stateBefore }) =>
+        phase === 'rolled-back' && stateBefore === 'starting' && this.justListening.has(`${id} ${nodeId}`),
+    );
     if (
       this.mustBlock.has(id) &&
+      !wasUnchecked &&
       (outcome === 'committed' || !(looksLikeOutage || this.blocked.has(target.buildHash)))
     ) {
       world.violate('P10', `${id} failed on a healthy host, but its release is not blocked`);

@@ -217,7 +217,7 @@ export class SimOverlapChecker implements OverlapChecker {
 }
 
 /** Nothing but the release can make a deployment fail on this host. */
-function isInReach({
+export function isInReach({
   host,
   world,
   portWanted,

@@ -36,6 +36,7 @@ export class SimTrafficChecker implements TrafficChecker {
         if (world.features.errors) world.errors.tick(instance);
       }
     world.overlap.tick();
+    if (world.features.assets) world.assets.tick();
     const isBusy = world.checker.running.size > 0 && world.sched.now() < 20_000;
     world.after(isBusy ? random.int(20, 200) : 500, () => this.start());
   }

@@ -183,6 +183,7 @@ export class SimDaemon implements Daemon {
                   ? world.snapshots.serve(to.instance(service), command, request)
                   : await daemon.node.call(service, command, request);
               if (isLate) world.checker.acceptedLate(to.instance(service), command);
+              if (world.features.assets) world.assets.served(to.instance(service), command, request);
               answer(() => result);
             } catch (thrown) {
               if (daemon.proc.dead) return;

@@ -17,6 +17,8 @@ export interface Features {
   errors: boolean;
   /** Only with `domains`: the story begins with a rollback, which is often urgent. */
   rollback: boolean;
+  /** Only with `domains`: the releases have `assets`. */
+  assets: boolean;
   /** The number of members of each service, or 0 for ordinary services. */
   quorum: number;
   oneWay: boolean;
@@ -35,6 +37,7 @@ export const featureNames = [
   'domains',
   'errors',
   'rollback',
+  'assets',
   'quorum',
   'oneWay',
   'busy',
@@ -51,6 +54,7 @@ export const noFeatures: Features = {
   domains: false,
   errors: false,
   rollback: false,
+  assets: false,
   quorum: 0,
   oneWay: false,
   busy: false,
@@ -62,6 +66,13 @@ export function featuresOf(seed: number): Features {
   const stateful = random.fork('stateful 1520');
   const busy = random.fork('busy 6');
   if (busy.chance(0.03)) return { ...noFeatures, busy: true, processes: true, domains: busy.chance(0.3) };
+  // With this name, no seed of an older mutant has assets.
+  const assets = random.fork('assets 134');
+  if (assets.chance(0.03)) {
+    const errors = assets.chance(0.3);
+    const story = { errors, rollback: !errors && assets.chance(0.4) };
+    return { ...noFeatures, ...pickWithDomains(assets), ...story, labels: false, assets: true };
+  }
   const share = stateful.next();
   if (share < 0.06) return pickWithQuorum(stateful);
   const features = { ...noFeatures, ...pickOrdinary(random), oneWay: share < 0.11 };

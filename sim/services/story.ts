@@ -159,6 +159,7 @@ function newRelease(world: World, name: string, label: string, hosts: Placement,
     ...jobs,
     ...parts,
     ...access,
+    ...(features.assets && access.domain && { assets: { '/assets': 'assets' } }),
     ...(features.errors && pickVerdicts(random, access)),
     ...pickStateful(world, name, label),
   });

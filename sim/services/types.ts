@@ -85,6 +85,7 @@ export interface World {
   readonly overlap: OverlapChecker;
   readonly errors: ErrorChecker;
   readonly smoke: SmokeChecker;
+  readonly assets: AssetChecker;
   readonly members: QuorumChecker;
   readonly oneWay: OneWayChecker;
   /** By service. */
@@ -500,6 +501,12 @@ export interface OverlapChecker extends DeploymentListener {
   /** The guard has the process stopped. */
   stops(instance: Instance, app: App): void;
   afterCommandStarts(instance: Instance, release: string): void;
+}
+
+export interface AssetChecker {
+  tick(): void;
+  /** The host has carried out a command of the leader. */
+  served(instance: Instance, command: string, request: object): void;
 }
 
 export interface SmokeChecker {

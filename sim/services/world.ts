@@ -14,6 +14,7 @@ import { readBack } from '../world/texts.ts';
 import { createTrace, type Trace } from '../world/trace.ts';
 import type { Violation } from '../world/types.ts';
 import { type Release, serviceNames } from './applications.ts';
+import { SimAssetChecker } from './check-assets.ts';
 import { SimClusterChecker } from './check-cluster.ts';
 import { SimErrorChecker } from './check-errors.ts';
 import { SimJobChecker } from './check-jobs.ts';
@@ -76,6 +77,7 @@ export class SimWorld implements World {
   readonly schedules: ScheduleChecker = new SimScheduleChecker(this);
   readonly traffic: TrafficChecker;
   readonly overlap: OverlapChecker = new SimOverlapChecker(this);
+  readonly assets = new SimAssetChecker(this);
   readonly smoke = new SimSmokeChecker();
   readonly errors: ErrorChecker;
   readonly members: QuorumChecker = new SimQuorumChecker(this);

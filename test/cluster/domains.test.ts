@@ -1,6 +1,7 @@
 /** Services with a domain in `dev up`, seen by clients that trust the local CA and never retry. */
 import { existsSync, writeFileSync } from 'node:fs';
 import { get } from 'node:http';
+import { Agent, get as getSecurely } from 'node:https';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { ask, startWebClient, type WebHost } from '../../scripts/lib/web-client.ts';
@@ -19,7 +20,7 @@ import {
 } from '../support/applications.ts';
 import { makeBuild } from '../support/builds.ts';
 import { type DevCluster, startDevCluster } from '../support/dev-cluster.ts';
-import { hostsOfDomain, proxyPort } from '../support/domains.ts';
+import { exportCa, hostsOfDomain, proxyPort } from '../support/domains.ts';
 import { isShortRun, longer } from '../support/longer.ts';
 import { alive, daemonOf, killHard, processesUsing } from '../support/processes.ts';
 import { tempDir } from '../support/temp.ts';
@@ -255,6 +256,36 @@ describe.skipIf(isShortRun)('a domain on three nodes', () => {
     },
     600_000,
   );
+
+  longer('redirects a name over HTTPS, swaps it with the domain, and keeps that after a rollback', async () => {
+    const [apex, www] = ['moved.localhost', 'www.moved.localhost'];
+    const deploy = (version: string, domain: string, redirect: string) => {
+      const manifest = { name: 'moved', port: undefined, domain, redirect: [redirect] };
+      return client.run(deployArgs(application('node', version, { manifest })));
+    };
+    expect((await deploy('1.0.0', apex, www)).stdout).not.toContain(`https://${www}`);
+    const agent = new Agent({ ca: await exportCa(cluster), host: '127.0.0.1' });
+    const answerTo = (url: string) =>
+      new Promise<string>((resolve) => {
+        getSecurely(url, { agent }, (response) =>
+          resolve(`${response.resume().statusCode} ${response.headers.location}`),
+        ).on('error', ({ message }) => resolve(message));
+      });
+    const expectRedirect = async (from: string, to: string): Promise<void> => {
+      for (const { url } of await hostsOfDomain(cluster, to)) {
+        const page = `${url}/a%20b?c=1`;
+        await expect
+          .poll(() => answerTo(page.replace(to, from)), { timeout: 60_000, interval: 200 })
+          .toBe(`308 ${page}`);
+      }
+      expect((await client.run(['services'])).stdout).toContain(`(redirects from ${from})`);
+    };
+    await expectRedirect(www, apex);
+    await deploy('2.0.0', www, apex);
+    await expectRedirect(apex, www);
+    await client.run(['rollback', 'moved', '--yes']);
+    await expectRedirect(apex, www);
+  });
 
   longer('forwards the requests of a node whose instance is down', async () => {
     const down = join(cluster.dir, 'n2', 'service-state', 'far', 'down');

@@ -174,6 +174,12 @@ describe('the page of a service', () => {
     expect(page).toMatch(/nginx has port 80.*shop.example.com valid R10 2026-05-01.*www.example.com. A 192.0.2.1/);
   });
 
+  it('shows a redirect with its certificate, and not as a URL', async () => {
+    const service = { ...fakeDomainsDetail(), urls: ['https://shop.example.com'], redirects: ['www.example.com'] };
+    const page = await siteOf([service]).text(shopPath);
+    expect(page).toMatch(/www.example.com redirects to https:..shop.example.com pending/);
+  });
+
   it('shows the last snapshot and test, or that the data has none', async () => {
     const snapshots = fakeSnapshotsView({ problem: 'no bucket' });
     expect(await siteOf([fakeServiceDetail({ snapshots })]).text(shopPath)).toMatch(
