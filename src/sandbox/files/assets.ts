@@ -14,8 +14,15 @@ interface KeptRelease {
   prefixes: string[];
 }
 
+/** Every request searches this many of the latest releases, whose files a repair may restore. */
+const latestReleases = 8;
+const missesMax = 2_000;
+const missLengthMax = 500;
+
 export function createAssetsResolver(root: string): Resolver {
   const indexes = new Map<string, { identity: string; releases: KeptRelease[] }>();
+  /** The paths that a service's older releases lack. */
+  const misses = new Set<string>();
   /** Another host may switch as soon as this one has staged, so every request checks the index. */
   const releasesOf = (service: string): KeptRelease[] => {
     const stats = statSync(assetsIndex(root, service), { throwIfNoEntry: false });
@@ -31,6 +38,7 @@ export function createAssetsResolver(root: string): Resolver {
       dir: join(top, release),
       prefixes: prefixes.map((prefix) => `${prefix}/`),
     }));
+    misses.clear();
     indexes.set(service, { identity, releases });
     return releases;
   };
@@ -42,12 +50,12 @@ export function createAssetsResolver(root: string): Resolver {
     const named = mapping.find((one) => one.release === release);
     // The application serves this prefix itself, and another release's logo.png must not hide its own.
     if (named === undefined && !mayBeHashed(path)) return { status: 404 };
-    const file =
-      (named && findFile([named.dir], path)) ??
-      findFile(
-        mapping.map(({ dir }) => dir),
-        path,
-      );
+    const own = named && findFile([named.dir], path);
+    if (own) return { status: 200, file: own };
+    const dirs = mapping.map(({ dir }) => dir);
+    const file = findFile(misses.has(service + path) ? dirs.slice(0, latestReleases) : dirs, path);
+    if (misses.size >= missesMax) misses.clear();
+    if (file === null && path.length <= missLengthMax) misses.add(service + path);
     return { status: file === null ? 404 : 200, file };
   };
 }

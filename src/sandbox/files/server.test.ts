@@ -217,7 +217,7 @@ it("the assets server prefers the client's release, and follows the index at onc
   const missing = '404 Not Found';
   keep(one);
   expect(await load(`shop/${one}`)).toEqual(['200 one', missing]);
-  keep(two, one);
+  keep(...[...'3456789a'].map((digit) => digit.repeat(64)), two, one);
   expect(await load(`shop/${one}`)).toEqual(['200 one', '200 new']);
   expect(await load('shop/-')).toEqual([missing, '200 new']);
   for (const named of ['', '../shop', `blog/${one}`]) expect(await load(named)).toEqual([missing, missing]);
