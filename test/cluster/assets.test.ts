@@ -1,10 +1,13 @@
 /** A tab that was opened before a deployment still gets its scripts. The application itself serves none. */
+
 import { existsSync, mkdirSync, writeFileSync } from 'node:fs';
 import { get } from 'node:https';
 import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import type { WebHost } from '../../scripts/lib/web-client.ts';
+import { readBootId } from '../../src/base/boot.ts';
+import { readLiveShare } from '../../src/guard/service/slots.ts';
 import { assetsRoot, keepsAssets, readKeptAssets } from '../../src/services/assets.ts';
 import { scanProcesses } from '../../src/services/process-tracking.ts';
 import { supervisorPaths } from '../../src/supervisor/services/layout.ts';
@@ -58,7 +61,8 @@ longer('a rollback restores the assets without a hash, and keeps the newer scrip
 
 longer("the scripts of both releases are served during a canary's share", async () => {
   const id = (await client.deploy(release(3), 0, ['--canary-share', '1%', '--detach'])).updateId ?? '';
-  await eventually('the share', async () => JSON.stringify((await client.show('shop')).nodes).includes('"share":1'));
+  const instance = { base: join(paths().services, 'shop'), bootId: readBootId() };
+  await eventually('the share', () => readLiveShare(instance) !== null);
   const major = /(\d)\.0\.0/.exec(String(await load('/')))?.[1];
   expect(await loadAll(1, 3)).toEqual([`v${major}`, 'v1', 'v3']);
   for (const command of ['resume', 'watch']) await client.run(['updates', command, id]);
