@@ -5,6 +5,7 @@ import { request } from 'node:https';
 import { createGunzip, gzipSync } from 'node:zlib';
 import { describe, expect } from 'vitest';
 import { askWorker } from '../../src/guard/proxy/control.ts';
+import { reloadProxy } from '../../src/guard/proxy/store.ts';
 import { longer } from '../support/longer.ts';
 import { type Asked, slotRoute, type TestProxy } from '../support/proxy.ts';
 import {
@@ -41,6 +42,7 @@ async function open(proxy: TestProxy, app: App, asked: Asked = {}) {
       .end(),
   ).then((response) => ({
     headers: response.headers,
+    raw: response,
     body: response.headers['content-encoding'] === 'gzip' ? response.pipe(createGunzip()) : response,
   }));
   await eventually(() => app.held).toHaveLength(1);
@@ -128,6 +130,19 @@ describe('a release with compress', () => {
     }
   });
 
+  longer('passes on the end of a broken connection in both directions', async () => {
+    const { proxy, first } = await startCompressing();
+    for (const breaks of ['application', 'client']) {
+      const { response, received } = await open(proxy, first);
+      response.writeHead(200, ofPage).write(text.slice(0, 5_000));
+      const { raw, body } = await received;
+      await once(body, 'data');
+      (breaks === 'client' ? raw : response).destroy();
+      await eventually(() => [raw.destroyed, response.destroyed]).toEqual([true, true]);
+      expect(raw.complete).toBe(false);
+    }
+  });
+
   longer('still gets a GET twice and a POST once if it closes the connection', async () => {
     const { proxy, first } = await startCompressing();
     const agent = keepAlive();
@@ -145,9 +160,16 @@ describe('a release with compress', () => {
     expect((await exchange(proxy, second)).encoding).toBeUndefined();
     await service.route({ ...slotRoute('web.1', ports), share: { ...share, compress: true } });
     expect((await exchange(proxy, second)).encoding).toBe('gzip');
+    expect(await proxy.workerPid()).toBe(worker);
+    // This connection stays with the old worker, which still has the canary.
+    const agent = keepAlive();
+    await proxy.ask(shop, { agent });
+    await reloadProxy(proxy.host);
+    await service.route(slotRoute('web.1', ports));
+    expect((await exchange(proxy, first, { agent })).encoding).toBeUndefined();
+    await service.route({ ...slotRoute('web.1', ports), share: { ...share, compress: true } });
     second.stop();
     expect((await exchange(proxy, first)).encoding).toBeUndefined();
-    expect(await proxy.workerPid()).toBe(worker);
   });
 
   longer('gets gzip for the requests that another host forwards', async () => {

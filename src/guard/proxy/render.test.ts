@@ -35,6 +35,15 @@ describe("the proxy's configuration", () => {
     expect(render(inputOf(site, healthz, null)).config).toBe(render(inputOf()).config);
   });
 
+  it('redirects a name only for the site that has it, and never uses it for health checks', () => {
+    const redirects = ['www.shop.test', 'old.test'];
+    const input = inputOf({ domains: ['shop.test', ...redirects], redirects });
+    const later = inputOf({ domains: ['old.test'], storedAtMs: 2 }).services.map((one) => ({ ...one, name: 'old' }));
+    const { sites } = render({ ...input, services: [...input.services, ...later] });
+    const keys = ['shop/host', 'www.shop.test/redirect', 'old.test/redirect'];
+    expect(keys.map((key) => sites.get(key))).toEqual(['shop.test', 'shop.test', undefined]);
+  });
+
   it('gives a domain that two sites list to the later one, with its certificate', () => {
     const input = inputOf({ certificates: [{ domain: 'shop.test', file: `${'a'.repeat(16)}.pem` }] });
     const later = inputOf({ storedAtMs: 2 }).services.map((service) => ({ ...service, name: 'store' }));
@@ -93,7 +102,7 @@ describe("the proxy's configuration", () => {
     forwardTo: fc.array(fc.record({ nodeId: name, host: fc.constantFrom('127.0.0.2', '::1'), port }), { maxLength: 4 }),
   });
   const service = fc.record({
-    name: fc.oneof(name, fc.constantFrom('hop', 'peers', 'none', 'idle')),
+    name: fc.oneof(name, fc.constantFrom('hop', 'peers', 'none', 'idle', 'assets', 'gzip')),
     site,
     health,
     port,

@@ -32,6 +32,19 @@ it('a share switches nothing, and a repeated command keeps the counts of both re
   expect(host.view()).toMatchObject({ trial: null, installed: host.a, requests });
 });
 
+it('the route has the assets and the compression of each release, also after the switch', async () => {
+  const assets = { '/assets': 'public' };
+  const host = await createSlotHost({ assets, compress: true });
+  const canary = host.add('c', { assets });
+  await host.startBeside(canary, 'd-c');
+  await host.runRestarts();
+  await host.share('d-c', 10);
+  expect(host.proxy.route).toMatchObject({ assets: host.a, compress: true });
+  expect(host.proxy.route.share).toEqual({ ...tenth, assets: canary });
+  await host.switchTo(canary, 'd-c');
+  expect([host.proxy.route.assets, host.proxy.route.compress]).toEqual([canary, undefined]);
+});
+
 it('a share of 0 ends the share and the watcher, and keeps the process', async () => {
   const host = await shared();
   await host.share('d-b', 0);
