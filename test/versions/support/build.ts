@@ -34,7 +34,7 @@ export function buildDir(release: Pick<Release, 'commit'>): string {
 /** Builds a release unless it is cached. Throws an Error with instructions if the git history lacks its commit. */
 export async function buildOf(release: Release): Promise<Build> {
   const dir = buildDir(release);
-  if (!existsSync(join(dir, 'version.json'))) await make(release, dir, ['scripts/build.js'], 'dist');
+  if (!existsSync(join(dir, 'version.json'))) await make(release, dir, [process.execPath, 'scripts/build.js'], 'dist');
   const version = readVersion(dir);
   if (!release.commit.startsWith(version.gitCommit)) {
     throw new Error(`${dir} is not of ${release.commit} but of ${version.gitCommit}: remove it, and try again`);
@@ -45,12 +45,25 @@ export async function buildOf(release: Release): Promise<Build> {
 /** Builds the Debian package of a release unless it is cached, and returns its path. Throws like `buildOf`. */
 export async function packageOf(release: Release, arch: string): Promise<string> {
   const dir = join(cache, 'packages', `${release.commit}-${arch}`);
-  if (!existsSync(dir)) await make(release, dir, ['scripts/package.js', '--arch', arch], 'packages');
+  if (!existsSync(dir)) await make(release, dir, [process.execPath, 'scripts/package.js', '--arch', arch], 'packages');
   return join(dir, readdirSync(dir).find((name) => name.endsWith('.deb')) ?? '');
 }
 
-/** Runs a script in a checkout of the release, and moves its `output` directory to `dir`. */
-async function make({ name, commit }: Release, dir: string, script: string[], output: string): Promise<void> {
+/** Packs the client of a release with npm unless it is cached, and returns the archive's path. Throws like `buildOf`. */
+export async function clientOf(release: Release): Promise<string> {
+  const dir = join(cache, 'clients', release.commit);
+  const pack = ['sh', '-c', 'mkdir client && npm pack --silent --pack-destination client'];
+  if (!existsSync(dir)) await make(release, dir, pack, 'client');
+  return join(dir, readdirSync(dir)[0] ?? '');
+}
+
+/** Runs a command in a checkout of the release, and moves its `output` directory to `dir`. */
+async function make(
+  { name, commit }: Release,
+  dir: string,
+  [file = '', ...args]: string[],
+  output: string,
+): Promise<void> {
   await requireCommit(repoRoot, name, commit);
   const source = join(cache, 'sources', `${commit}-${output}`);
   rmSync(source, { recursive: true, force: true });
@@ -59,7 +72,7 @@ async function make({ name, commit }: Release, dir: string, script: string[], ou
     await run('git', ['clone', '--quiet', '--shared', '--no-checkout', repoRoot, source]);
     await run('git', ['-C', source, 'checkout', '--quiet', '--detach', commit]);
     symlinkSync(await modulesFor(source), join(source, 'node_modules'));
-    await run(process.execPath, script, { cwd: source });
+    await run(file, args, { cwd: source });
     rmSync(dir, { recursive: true, force: true });
     renameSync(join(source, output), dir);
   } finally {
