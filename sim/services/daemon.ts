@@ -248,7 +248,7 @@ export class SimDaemon implements Daemon {
   }
 
   private transfers(): ServiceNodeDeps['releases'] {
-    const { world, host, proc } = this;
+    const { world, host, proc, clock } = this;
     const find = (on: Host, service: string, hash: string) => {
       if (on.instance(service).copies.isIntact(hash)) return world.release(hash);
       if (on.instance(service).has(hash)) throw new ClusterError('verify-failed', `the copy of ${on.id} is damaged`);
@@ -264,6 +264,8 @@ export class SimDaemon implements Daemon {
       inspect: async (service, { release }) =>
         overlooks(service, release) ? world.release(release) : find(host, service, release),
       async stage(service, { release, from, builtAt }) {
+        // Linking many files may take longer than the start of a process.
+        if (world.features.assets) await clock.sleep(world.random.pick([10, 1_400]));
         if ((builtAt === undefined || from.nodeId === host.id) && overlooks(service, release))
           return { bytesTransferred: 0 };
         const { copies, base } = host.instance(service);
