@@ -2,7 +2,7 @@
  * One user takes a bare server to a shop on two hosts, and uses each feature once. The user types on a laptop, and
  * visitors come over HTTPS. Each step builds on the ones before it.
  */
-import { appendFileSync, readFileSync, writeFileSync } from 'node:fs';
+import { appendFileSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import type { ClusterStatus } from '../../src/cluster/control/status.ts';
@@ -158,6 +158,19 @@ describe('the journey of a shop', { timeout: 600_000 * patience }, () => {
     await expectServed('1.1.0', 'grapes');
   });
 
+  step("a static site keeps its previous release's script, and redirects www", async () => {
+    for (const version of [1, 2]) {
+      await writeSite(version);
+      await claudecluster('deploy ../blog --yes');
+    }
+    for (const host of fleet.hosts) {
+      await eventually(() => visit(host, '/', 'blog.test'), 250).toContain(scriptOf(2));
+      for (const version of [1, 2]) expect(await visit(host, scriptOf(version), 'blog.test')).toBe(`show(${version});`);
+      const redirect = () => visit(host, '/a?b=c', 'www.blog.test', '--write-out', '%{http_code} %{redirect_url}');
+      await eventually(redirect, 250).toBe('308 https://blog.test/a?b=c');
+    }
+  });
+
   step('the schedule has fired again since the power cut', () => waitForReport(powerCutMs));
 });
 
@@ -179,6 +192,26 @@ function step(name: string, work: () => Promise<void>): void {
 
 async function writeVersion(version: string, first?: string): Promise<void> {
   writeShop(join(laptop.home, 'shop'), version, first);
+  await laptop.own();
+}
+
+const scriptOf = (version: number): string => `/assets/main-5f3a9c0${version}.js`;
+
+async function writeSite(version: number): Promise<void> {
+  const dir = join(laptop.home, 'blog');
+  const manifest = [
+    'name: blog',
+    'static: public',
+    'assets: {/assets: public/assets}',
+    'domain: blog.test',
+    'redirect: [www.blog.test]',
+    'soak: 0s',
+  ];
+  rmSync(dir, { recursive: true, force: true });
+  mkdirSync(join(dir, 'public/assets'), { recursive: true });
+  writeFileSync(join(dir, 'claudecluster.yaml'), manifest.join('\n'));
+  writeFileSync(join(dir, 'public/index.html'), `<script src="${scriptOf(version)}"></script>`);
+  writeFileSync(join(dir, 'public', scriptOf(version)), `show(${version});`);
   await laptop.own();
 }
 
@@ -210,9 +243,9 @@ async function status(): Promise<ClusterStatus> {
 }
 
 /** Returns the page, followed by curl's error if there is one. */
-async function visit(host: Host, path: string): Promise<string> {
-  const target = ['--cacert', 'ca.pem', '--resolve', `${domain}:443:${host.address}`, `https://${domain}${path}`];
-  const { stdout, stderr } = await laptop.run(['curl', '-sS', '--fail-with-body', ...target]);
+async function visit(host: Host, path: string, name = domain, ...flags: string[]): Promise<string> {
+  const target = ['--cacert', 'ca.pem', '--resolve', `${name}:443:${host.address}`, `https://${name}${path}`];
+  const { stdout, stderr } = await laptop.run(['curl', '-sS', '--fail-with-body', ...flags, ...target]);
   return `${stdout}${stderr}`.trim();
 }
 
