@@ -64,12 +64,17 @@ describe('a unit of the package', () => {
   it('that listens or watches is started with the node, enabled by the package, and disabled with it', () => {
     const started = textOf('claudecluster.service');
     const [installs, removes] = ['postinst', 'prerm'].map((name) => readFileSync(join(files, 'debian', name), 'utf8'));
-    // The sockets for adopted units and for the proxy run only on a host that needs them.
-    for (const unit of units.filter((name) => /(?<!@|adopted|proxy)\.(path|socket)$/.test(name))) {
+    // The sockets for adopted units, the proxy and assets run only on a host that needs them.
+    for (const unit of units.filter((name) => /(?<!@|adopted|proxy|assets)\.(path|socket)$/.test(name))) {
       expect(started).toMatch(new RegExp(`^Wants=.*${unit}`, 'm'));
       expect(installs).toContain(unit.replace('claudecluster-', ''));
       expect(removes).toContain(unit);
     }
+  });
+
+  it('that listens for requests of assets starts and stops with the proxy', () => {
+    expect(settings('claudecluster-proxy.service')).toContain('Wants=claudecluster-assets.socket');
+    expect(settings('claudecluster-assets.socket')).toContain('PartOf=claudecluster-proxy.socket');
   });
 });
 
