@@ -203,8 +203,7 @@ export class SimClusterChecker implements ClusterChecker {
     );
     if (
       this.mustBlock.has(id) &&
-      !wasUnchecked &&
-      (outcome === 'committed' || !(looksLikeOutage || this.blocked.has(target.buildHash)))
+      (outcome === 'committed' || !(wasUnchecked || looksLikeOutage || this.blocked.has(target.buildHash)))
     ) {
       world.violate('P10', `${id} failed on a healthy host, but its release is not blocked`);
     }
