@@ -6,14 +6,14 @@ import { type AddressInfo, connect } from 'node:net';
 import { dirname, join } from 'node:path';
 import { buffer } from 'node:stream/consumers';
 import { gunzipSync } from 'node:zlib';
-import { describe, expect, it, onTestFinished, vi } from 'vitest';
+import { describe, expect, it, onTestFinished } from 'vitest';
 import { tempDir } from '../../../test/support/temp.ts';
 import { assetsHeader } from '../../services/assets.ts';
 import { createAssetsResolver } from './assets.ts';
 import { FileCache } from './cache.ts';
 import { findFile } from './find.ts';
 import type { Resolver } from './respond.ts';
-import { createFileServer, stopWhenUnused } from './server.ts';
+import { createFileServer } from './server.ts';
 import { createSiteResolver } from './site.ts';
 
 type Files = Record<string, string | Buffer>;
@@ -185,22 +185,6 @@ describe('the file server', () => {
     stop();
     expect(gunzipSync(await buffer(response)).length).toBe(7 << 20);
     await closed;
-  });
-
-  it('counts as unused only without a connection', async () => {
-    const { server, at } = await site({});
-    vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout'] });
-    onTestFinished(() => void vi.useRealTimers());
-    const stop = vi.fn();
-    stopWhenUnused(server, stop);
-    const client = connect(at);
-    const [socket] = await once(server, 'connection');
-    vi.advanceTimersByTime(600_000);
-    expect(stop).not.toHaveBeenCalled();
-    client.end();
-    await once(socket, 'close');
-    vi.advanceTimersByTime(600_000);
-    expect(stop).toHaveBeenCalledOnce();
   });
 });
 

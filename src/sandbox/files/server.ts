@@ -16,7 +16,6 @@ const usage = 'usage: service-files site loopback|public DIR [/FALLBACK], or ser
 const backlog = 4096;
 /** Longer than common load balancers keep an idle connection. */
 const publicIdleMs = 620_000;
-const unusedMs = 300_000;
 /** During a stop, a busy connection has this long to send its last request. */
 const lastRequestMs = 250;
 
@@ -62,19 +61,6 @@ export function createFileServer(resolver: Resolver): { server: Server; stop(): 
   return { server, stop };
 }
 
-/** Calls `stop` after some minutes without a connection. systemd holds the socket, and starts the server again. */
-export function stopWhenUnused(server: Server, stop: () => void): void {
-  let connections = 0;
-  const timer = setTimeout(() => connections === 0 && stop(), unusedMs).unref();
-  server.on('connection', (socket) => {
-    connections += 1;
-    socket.once('close', () => {
-      connections -= 1;
-      timer.refresh();
-    });
-  });
-}
-
 function startSite([reach, dir, fallback]: string[]): ReturnType<typeof createFileServer> {
   if (dir === undefined) throw new Error(usage);
   const { server, stop } = createFileServer(createSiteResolver('.', dir, fallback));
@@ -86,7 +72,6 @@ function startSite([reach, dir, fallback]: string[]): ReturnType<typeof createFi
 function startAssets([root, socket]: string[]): ReturnType<typeof createFileServer> {
   if (root === undefined || (socket ?? process.env.LISTEN_FDS) === undefined) throw new Error(usage);
   const { server, stop } = createFileServer(createAssetsResolver(root));
-  if (socket === undefined) stopWhenUnused(server, stop);
   server.listen(socket === undefined ? { fd: 3 } : { path: socket }, backlog);
   return { server, stop };
 }
