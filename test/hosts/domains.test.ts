@@ -145,7 +145,8 @@ longer('the proxy runs without root, and only it and root can read its keys', as
   const keys = await host.ok([
     'sh',
     '-c',
-    "grep -rls 'PRIVATE KEY' /run/claudecluster* /var/lib/claudecluster/services",
+    // The compile cache has the patterns with which `deploy` looks for keys, but no key's first line.
+    "grep -rlsE -e '-----BEGIN [A-Z ]*PRIVATE KEY-----' /run/claudecluster* /var/lib/claudecluster/services",
   ]);
   expect(
     keys
