@@ -29,6 +29,8 @@ export async function certificateCluster(clock: Clock, portsOf: (store: Store) =
   const logger: Logger = { debug: log, info: log, warn: log, error: log, child: () => logger };
   /** The thumbprints that the proxies answer with, by domain. */
   const challenges = new Map<string, string>();
+  /** The hosts whose proxy has the site. */
+  const proxies = new Set(['h1', 'h2']);
   let wanted: string[] = [];
   let epochs = 0;
 
@@ -41,7 +43,7 @@ export async function certificateCluster(clock: Clock, portsOf: (store: Store) =
       challenges.clear();
       for (const { challenge } of wanted.map((domain) => find('shop', domain)))
         if (challenge !== undefined) challenges.set(challenge.domain, challenge.thumbprint);
-      return ['h1', 'h2'];
+      return [...proxies];
     };
     const deps = { store, agents, clock, logger, selfNodeId: 'h1', certificatePorts };
     const certificates = createCertificates(deps, { deliver });
@@ -64,6 +66,7 @@ export async function certificateCluster(clock: Clock, portsOf: (store: Store) =
     hosts,
     logged,
     challenges,
+    proxies,
     elect,
     recordOf,
     /** The private key as h2 decrypts it. */

@@ -197,6 +197,25 @@ describe('a failing check', () => {
     expect(await idOf()).toBeDefined();
   });
 
+  it.each([true, false])('says nothing about DNS while a host lacks its proxy (certain: %s)', async (isCertain) => {
+    const { round, ca, ports, proxies, certificates } = await start({ checkDomain: failing(isCertain) });
+    const view = async () => (await certificates.view()).of('shop', domain);
+    proxies.delete('h2');
+    for (const afterMs of [0, minuteMs]) await round(afterMs, domain);
+    expect(ca.createOrder).not.toHaveBeenCalled();
+    expect(await view()).toMatchObject({ dns: { state: 'unchecked' }, problem: { seen: expect.stringMatching('h2') } });
+    ports.checkDomain = async () => [];
+    await round(minuteMs, domain);
+    expect(await view()).toMatchObject({ state: 'valid', dns: { state: 'ok' } });
+  });
+
+  it('waits only five minutes for a proxy, and not at all for a renewal', async () => {
+    const { round, ca, proxies } = await start({ checkDomain: failing(false) });
+    proxies.delete('h2');
+    for (const afterMs of [0, 5 * minuteMs, 60 * dayMs]) await round(afterMs, domain);
+    expect(ca.createOrder).toHaveBeenCalledTimes(2);
+  });
+
   it('prevents the first order if it is certain, except once for each `renew`', async () => {
     const { round, ca, certificates, epoch } = await start({ checkDomain: failing(true) });
     ca.createOrder.mockRejectedValue(refused);

@@ -7,6 +7,7 @@ import { certificateContext } from '../../../ports/proxy.ts';
 import type { SealedSecret } from '../../../ports/services.ts';
 import type { Compare } from '../../../ports/store.ts';
 import { sealSecret } from '../../../services/secrets/seal.ts';
+import { isOnline } from '../../hosts.ts';
 import { findRecipients } from '../../secrets/hosts.ts';
 import type { SiteDelivery } from '../ports.ts';
 import {
@@ -39,6 +40,8 @@ const localDays = 365;
 /** Time for the CA's replicas to show a request of an earlier attempt. */
 const settleMs = 10_000;
 const recordsMax = 10;
+/** How long a host without the site excuses a failed check. It may still be fetching the first release. */
+const lateProxyMs = 5 * minuteMs;
 
 export function createStepRunner(deps: CertificateDeps, delivery: SiteDelivery, openKey: OpenVoterKey): RunStep {
   const { clock, logger, certificatePorts: ports } = deps;
@@ -58,10 +61,11 @@ export function createStepRunner(deps: CertificateDeps, delivery: SiteDelivery, 
     return sealSecret(certificateContext(service, domain), 'key', key, publicKeys);
   };
 
-  const deliverChallenge = async ({ record: { service }, epoch }: Attempt): Promise<void> => {
-    if ((await delivery.deliver(service, epoch)).length > 0) return;
-    const next = `claudecluster services ${service}`;
-    throw new ClusterError('unavailable', `no proxy of ${service} can answer the CA yet`, { next });
+  /** Returns an online host that cannot answer it yet. Throws if none can. */
+  const deliverChallenge = async ({ record: { service }, hosts, epoch }: Attempt): Promise<NodeInfo | undefined> => {
+    const ready = new Set(await delivery.deliver(service, epoch));
+    if (ready.size === 0) throw notReady(service, `no proxy of ${service} can answer the CA yet`);
+    return hosts.find((host) => isOnline(host) && !ready.has(host.nodeId));
   };
 
   const signLocal = async (attempt: Attempt): Promise<CertificateRecord> => {
@@ -77,10 +81,12 @@ export function createStepRunner(deps: CertificateDeps, delivery: SiteDelivery, 
     const { domain } = record;
     const { id: account } = await openKey('account', attempt.fence);
     if (record.challenge !== account) return { ...record, challenge: account };
-    await deliverChallenge(attempt);
+    const late = await deliverChallenge(attempt);
     const check = { domain, thumbprint: account, resolver: settings.resolver, port: settings.checkPort ?? 80 };
     const problems = settings.skipCheck ? [] : await ports.checkDomain(check, attempt.signal);
     const [ok, isCertain] = [problems.length === 0, problems.some((one) => one.isCertain)];
+    const mayWait = !record.certificate && !record.overrule && nowMs - (record.failure?.sinceMs ?? nowMs) < lateProxyMs;
+    if (!ok && late && mayWait) throw notReady(record.service, `the proxy on ${late.nodeId} cannot answer the CA yet`);
     const dns = { ok, atMs: nowMs, records: ok ? [] : recordsFor(domain, attempt.hosts) };
     if (!ok && !overrulesCheck(attempt, isCertain))
       return { ...record, dns, failure: failureAfter(attempt, wrongDns(record, problems)) };
@@ -225,6 +231,9 @@ function problemOf(error: ClusterError, { domain }: CertificateRecord): Problem 
       : 'the leader tries again; if this lasts, check its connection to the CA and `claudecluster domains settings`';
   return { seen, next, retryAfterMs };
 }
+
+const notReady = (service: string, message: string): ClusterError =>
+  new ClusterError('unavailable', message, { next: `claudecluster services ${service}` });
 
 const wrongDns = ({ service, domain, overruled }: CertificateRecord, problems: CheckProblem[]): Problem => ({
   seen:
