@@ -230,11 +230,15 @@ function commandDeps(world: World, host: Host, run: CommandRun): NodeCommandDeps
       kind: 'supervisor',
       armTrial: () => sched.later(proc, timing.int(1, 5), () => undefined),
       disarmTrial: () => sched.later(proc, timing.int(1, 5), () => undefined),
-      requestRestart: () => {
+      requestRestart: (_why, unlessRuns) => {
         host.acted.rollback = run.verb === 'rollback' ? host.acted.verb : null;
         const taken = sched.later(proc, timing.int(1, 8), () => undefined);
         sched.after(host.supervisor, timing.int(1, 8), () => {
           const runs = host.daemon?.release ?? null;
+          const supervisor = world.sideOf(host.code);
+          if (runs === unlessRuns && supervisor.name === 'HEAD') return;
+          if (run.verb === 'activate' && runs === linkedBy(host, 'dist') && sched.now() > world.faultsEndMs)
+            host.acted.repeatedRestart = unlessRuns === undefined ? host.acted.verb : supervisor;
           host.acted.needlessRestart = runs !== null && runs === linkedBy(host, 'dist') ? host.acted.verb : null;
           world.checkers.restartAsked(host, run);
           host.order = 'restart';

@@ -30,7 +30,7 @@ export function createHost(id: string, role: NodeRole): Host {
     wallOffsetMs: 0,
     supervisor: newProc(`${id}/none`, id, 1),
     code: '',
-    acted: { verb: null, guard: null, needlessRestart: null, rollback: null },
+    acted: { verb: null, guard: null, needlessRestart: null, repeatedRestart: null, rollback: null },
     ran: new Set(),
     furnished: [],
     ranLast: '',

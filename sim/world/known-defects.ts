@@ -71,6 +71,15 @@ const known: KnownDefect[] = [
     by: (host: Host | null): Side | null | undefined => host?.acted.needlessRestart,
     why: 'a rollback restarted a node that ran its known-good release already, when the leader had gone on',
   },
+  ...['0.1.0', '0.4.0', '0.5.0'].map((version) => ({
+    name: 'a repeated activation uses up the only start',
+    version,
+    promise: 'liveness',
+    text: /^\S+ does not run the closing build$/,
+    by: (_host: Host | null, { hosts, options }: World) =>
+      options.bootsMax === 1 ? hosts.find(({ acted }) => acted.repeatedRestart)?.acted.repeatedRestart : null,
+    why: 'its restart could arrive just after the first one; the supervisor of 0.6.0 drops it',
+  })),
   {
     name: 'a committed release with a damaged entry point',
     version: '0.1.0',

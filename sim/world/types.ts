@@ -146,9 +146,9 @@ export interface Host {
   probationRollback: { release: string; by: Side | null } | null;
   /**
    * The versions of the last node command, of the last guard run, and of the command behind the last restart if that
-   * restart was needless.
+   * restart was needless. `repeatedRestart` is the version that restarted a trial's release after the faults had ended.
    */
-  acted: Record<'verb' | 'guard' | 'needlessRestart' | 'rollback', Side | null>;
+  acted: Record<'verb' | 'guard' | 'needlessRestart' | 'repeatedRestart' | 'rollback', Side | null>;
   /** The versions whose daemons have run on it. */
   ran: Set<string>;
   /** The releases committed before the run. The host runs the last one. */

@@ -8,6 +8,9 @@ export interface ServiceManager {
   armTrial(): Promise<void>;
   /** The trial is over: stop watching. Never throws; a watcher that finds no trial does nothing. */
   disarmTrial(): Promise<void>;
-  /** Returns when the request is accepted, which may be before the restart. Throws ClusterError 'service-manager'. */
-  requestRestart(why: string): Promise<void>;
+  /**
+   * Returns when the request is accepted, which may be before the restart. Throws ClusterError 'service-manager'.
+   * @param unlessRuns a release that needs no restart if it has started meanwhile. systemd has no such condition.
+   */
+  requestRestart(why: string, unlessRuns?: string): Promise<void>;
 }

@@ -210,6 +210,15 @@ describe('node activate', () => {
     expect(guard('tick').action).toBe('rolled-back');
   });
 
+  it('when repeated, does not restart a release that starts meanwhile', async () => {
+    await activate(deps, update);
+    const spared: unknown[] = [];
+    const requestRestart = async (_why: string, unlessRuns?: string) => void spared.push(unlessRuns);
+    for (const armTrial of [async () => undefined, async () => void guard('start')])
+      await activate({ ...deps, serviceManager: { ...deps.serviceManager, armTrial, requestRestart } }, update);
+    expect(spared).toEqual([next]);
+  });
+
   it('makes the name of the release durable before dist points to it', async () => {
     const changes: string[] = [];
     const disk = createDisk((change, path) => void changes.push(`${change} ${path.slice(base.length)}`));

@@ -101,11 +101,11 @@ async function activateAgain(deps: TrialCommandDeps, request: TrialRequest, tria
       next: `end that trial first: claudecluster node rollback --update ${trial.updateId}`,
     });
   }
-  const view = readTrialView(deps.base, deps.clock, deps.bootId);
-  if (view?.bootsUsed !== 0) return result(deps, 'activate', updateId, false, 'already on trial');
-  // Switched but never started: the previous command died before it requested the restart.
-  await deps.serviceManager.armTrial();
-  await deps.serviceManager.requestRestart(`update ${updateId}: trial of ${release}`);
+  const hasStarted = (): boolean => readTrialView(deps.base, deps.clock, deps.bootId)?.bootsUsed !== 0;
+  if (!hasStarted()) await deps.serviceManager.armTrial();
+  if (hasStarted()) return result(deps, 'activate', updateId, false, 'already on trial');
+  // Either the previous command died before it requested the restart, or that restart is still under way.
+  await deps.serviceManager.requestRestart(`update ${updateId}: trial of ${release}`, release);
   return result(deps, 'activate', updateId, false, 'already on trial; requested the restart again');
 }
 

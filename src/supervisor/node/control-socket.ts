@@ -14,7 +14,7 @@ export type SupervisorRequest =
   | { cmd: 'stop' }
   | { cmd: 'arm' }
   | { cmd: 'disarm' }
-  | { cmd: 'restart'; why: string };
+  | { cmd: 'restart'; why: string; unlessRuns?: string | undefined };
 
 export interface SupervisorStatus {
   pid: number;
@@ -36,8 +36,9 @@ export type SupervisorReply =
   | { ok: false; error: { code: 'trial-busy' | 'service-manager' | 'usage'; message: string } };
 
 function parseRequest(line: string): SupervisorRequest | null {
-  const { cmd, why } = fieldsOf(line) ?? {};
-  if (cmd === 'restart') return { cmd, why: typeof why === 'string' ? why : '' };
+  const { cmd, why, unlessRuns } = fieldsOf(line) ?? {};
+  if (cmd === 'restart')
+    return { cmd, why: typeof why === 'string' ? why : '', ...(typeof unlessRuns === 'string' && { unlessRuns }) };
   return cmd === 'status' || cmd === 'stop' || cmd === 'arm' || cmd === 'disarm' ? { cmd } : null;
 }
 
@@ -133,8 +134,8 @@ export function createSupervisorServiceManager(base: string, timeoutMs = 5000): 
       // A watcher that finds no trial does nothing, so a message that is lost does no harm.
       await askSupervisor(base, { cmd: 'disarm' }, timeoutMs).catch(() => {});
     },
-    async requestRestart(why) {
-      await askSupervisor(base, { cmd: 'restart', why }, timeoutMs);
+    async requestRestart(why, unlessRuns) {
+      await askSupervisor(base, { cmd: 'restart', why, unlessRuns }, timeoutMs);
     },
   };
 }

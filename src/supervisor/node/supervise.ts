@@ -191,6 +191,9 @@ export async function handleRequest(state: SupervisorState, request: SupervisorR
       return { ok: true };
     case 'restart':
       if (stopping(state)) return refuse('the supervisor is stopping');
+      // It would use up one of the trial's starts. If the guard is starting another release, `watch` notices that.
+      if (request.unlessRuns && (state.phase === 'starting' || state.daemon?.release === request.unlessRuns))
+        return { ok: true };
       setOrder(state, { kind: 'restart', why: request.why });
       return { ok: true };
     case 'arm':
