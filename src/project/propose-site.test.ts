@@ -42,6 +42,11 @@ const django = (storage: string): Files => ({
   'shop/settings.py': `STATIC_URL = "static/"\nSTATIC_ROOT = BASE_DIR / "files"\nSTATICFILES_STORAGE = "${storage}"`,
 });
 const rails = { 'config.ru': '', 'bin/rails': '' };
+const laravel = {
+  ...source('laravel-vite-plugin', 'vite build'),
+  'composer.json': '{}',
+  Procfile: 'web: php artisan serve --port=$PORT',
+};
 const spa = { dir: 'dist', fallback: 'index.html' };
 const usual = { '/assets': 'dist/assets' };
 
@@ -132,6 +137,8 @@ it.each<[string, Files, object?]>([
   ['Rails', { ...rails, 'public/assets/a.js': '' }, { '/assets': 'public/assets' }],
   ['Rails with ignored assets', { ...rails, 'public/assets/a.js': '', '.claudeclusterignore': 'public' }],
   ['Rails as an API', rails],
+  ['Laravel', { ...laravel, 'public/build/assets/a.js': '' }, { '/build/assets': 'public/build/assets' }],
+  ['Laravel before its build', laravel],
 ])('a proposal for %s has `assets` only if the release will have them', (_, files, assets = undefined) => {
   expect(propose(files).assets).toEqual(assets);
 });

@@ -38,10 +38,21 @@ function isBinaryKey(key: Buffer): boolean {
   return isPkcs12 || types.some((type) => orElse(() => createPrivateKey({ key, format: 'der', type }), null));
 }
 
+/** A secret-key packet (RFC 9580), followed by a user ID or a signature. `gpg --export-secret-keys` writes this. */
+function isBinaryPgpKey(bytes: Buffer): boolean {
+  const [tag, first = 0, second = 0] = bytes;
+  const isKeyAt = (start: number, length: number): boolean =>
+    /^0[456].{8}(01|11|13|16|1b|1c)/.test(bytes.toString('hex', start, start + 6)) &&
+    [0x88, 0x89, 0xb4, 0xc2, 0xcd].includes(bytes[start + length] ?? 0);
+  if (tag === 0x94 || (tag === 0xc5 && first < 192)) return isKeyAt(2, first);
+  if (tag === 0x95) return isKeyAt(3, first * 256 + second);
+  return tag === 0xc5 && isKeyAt(3, (first - 192) * 256 + second + 192);
+}
+
 /** Throws errno errors. */
 export function publishesKey(file: string, sizeBytes: number): boolean {
   const head = readStart(file, Math.min(sizeBytes, headBytes));
-  if (isWholeSequence(head) && isBinaryKey(head)) return true;
+  if ((isWholeSequence(head) && isBinaryKey(head)) || isBinaryPgpKey(head)) return true;
   const start = decodeText(head);
   const isLongText = sizeBytes > headBytes && !start.slice(0, 512).includes('\0');
   const text = isLongText ? decodeText(readStart(file, Math.min(sizeBytes, textBytesMax))) : start;

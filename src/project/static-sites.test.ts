@@ -137,6 +137,9 @@ it('a served directory is never a link, and a link out of it gets a note', async
 const { privateKey, publicKey } = generateKeyPairSync('ec', { namedCurve: 'P-256' });
 const pem = String(privateKey.export({ type: 'pkcs8', format: 'pem' }));
 const block = (kind: string, body: string): string => `-----BEGIN ${kind}-----\n${body}\n-----END ${kind}-----`;
+/** A packet with an RSA key of version 4, and the start of the next packet. */
+const pgp = (header: string, sizeBytes: number, next: string): Buffer =>
+  Buffer.concat([Buffer.from(`${header}046b00000001`, 'hex'), randomBytes(sizeBytes - 6), Buffer.from(next, 'hex')]);
 
 it.each(
   Object.entries({
@@ -146,6 +149,13 @@ it.each(
     'utf16.txt': Buffer.from(`\ufeff${pem}`, 'utf16le'),
     der: privateKey.export({ type: 'sec1', format: 'der' }),
     encrypted: privateKey.export({ type: 'sec1', format: 'pem', cipher: 'aes-128-cbc', passphrase: 'secret' }),
+    'short.gpg': pgp('9458', 88, 'b4'),
+    'long.gpg': pgp('950558', 1368, 'b4'),
+    'short.pgp': pgp('c558', 88, 'c2'),
+    'long.pgp': pgp('c5c498', 1368, 'cd'),
+    asc: block('PGP PRIVATE KEY BLOCK', pgp('950558', 1368, 'b4').toString('base64')),
+    ppk: 'PuTTY-User-Key-File-3: ssh-ed25519\r\nEncryption: none\r\nPrivate-Lines: 1\r\nAAAA',
+    p12: Buffer.concat([Buffer.from('3082010002010330', 'hex'), randomBytes(252)]),
     id: block(
       'OPENSSH PRIVATE KEY',
       Buffer.concat([Buffer.from('openssh-key-v1'), randomBytes(220)]).toString('base64'),
@@ -162,6 +172,8 @@ it("a library's PEM header, a shortened example and a public key may be served",
   const files = {
     'dist/jose.js': block('PRIVATE KEY', `";const digits="${randomBytes(48).toString('base64')}",end="`),
     'dist/manual.html': block('PRIVATE KEY', pem.split('\n')[1] ?? ''),
+    'dist/keyring.gpg': pgp('99018d', 397, 'b4'),
+    'dist/model.bin': pgp('9458', 88, '00'),
     'dist/public.der': publicKey.export({ type: 'spki', format: 'der' }),
   };
   expect(await outcomeOf(site, { ...page, ...files })).toMatch(/^packed/);
