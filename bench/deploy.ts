@@ -25,6 +25,8 @@ const defaultSoakMs = 10_000;
 const shortSoakMs = 1000;
 /** Every idle service is checked once in this time. */
 const checkPeriodMs = 10_000;
+/** V8 can keep the garbage of deployments for 100 s after its last collection, and then returns it in steps. */
+const settleMs = 150_000;
 /** Incompressible files that all versions of the shop share. */
 const assets = { files: 100, fileBytes: 20_000 };
 const tickMs = 10;
@@ -62,8 +64,13 @@ export const deploy: Benchmark = {
       unit: 'ms',
     },
     cpuRatio: { what: 'the same, as a multiple of the CPU time of a bare start', unit: 'x' },
+    residentAtFirst: {
+      what: "resident memory of the leader's daemon just after deploying 20 services",
+      published: true,
+      unit: 'MB',
+    },
     resident: {
-      what: "resident memory of the leader's daemon with 20 idle services",
+      what: `resident memory of the leader's daemon after 20 services were idle for ${settleMs / 1000} s`,
       published: true,
       unit: 'MB',
     },
@@ -100,10 +107,10 @@ async function measure(run: Run): Promise<Record<string, number>> {
   const status = await run.session.control.status();
   const leader = nodes.find(({ nodeId }) => nodeId === status.cluster.leader);
   if (leader === undefined) throw new Error('the cluster has no leader');
-  const idleWith1 = await measureIdle(run, leader, checkPeriodMs);
+  const idleWith1 = await measureIdle(run, leader, settleMs);
   const costWith1 = await measureCost(run, '3.0.0', idleWith1.clusterCores);
   await addServices(run, leader, 20);
-  const idleWith20 = await measureIdle(run, leader, 2 * checkPeriodMs);
+  const idleWith20 = await measureIdle(run, leader, settleMs);
   await addServices(run, leader, 50);
   const idleWith50 = await measureIdle(run, leader, checkPeriodMs);
   const costWith50 = await measureCost(run, '4.0.0', idleWith50.clusterCores);
@@ -118,6 +125,7 @@ async function measure(run: Run): Promise<Record<string, number>> {
     bytesRatio: (rollout.bytes / first.bytes) * 100,
     cpu: costWith1.cpuMs / nodes.length,
     cpuRatio: costWith1.cpuMs / nodes.length / bare.cpuMs,
+    residentAtFirst: idleWith20.daemonBytesAtFirst / 1e6,
     resident: idleWith20.daemonBytes / 1e6,
     residentRatio: idleWith20.daemonBytes / idleWith1.daemonBytes,
     idle: idleWith20.daemonCores * 100,
@@ -205,7 +213,7 @@ async function measureIdle({ cluster, signal }: Run, node: DevNode, forMs: numbe
   if (pid === undefined) throw new Error(`no daemon runs in ${node.base}`);
   // The last deployment still causes heartbeats and notifications for a moment.
   await sleep(heartbeatMs, undefined, { signal });
-  const [before, daemonBeforeMs] = [sampleCpu(cluster), cpuMs(pid)];
+  const [before, daemonBeforeMs, daemonBytesAtFirst] = [sampleCpu(cluster), cpuMs(pid), residentBytes(pid)];
   await sleep(forMs, undefined, { signal });
   const after = sampleCpu(cluster);
   const tookMs = after.atMs - before.atMs;
@@ -213,6 +221,7 @@ async function measureIdle({ cluster, signal }: Run, node: DevNode, forMs: numbe
   return {
     clusterCores: (after.usedMs - before.usedMs) / tookMs,
     daemonCores: (cpuMs(pid) - daemonBeforeMs) / tookMs,
+    daemonBytesAtFirst,
     daemonBytes: residentBytes(pid),
   };
 }
