@@ -2,6 +2,8 @@
 import { once } from 'node:events';
 import type { IncomingMessage, OutgoingHttpHeaders, ServerResponse } from 'node:http';
 import { request } from 'node:https';
+import { connect } from 'node:net';
+import { join } from 'node:path';
 import { createGunzip, gzipSync } from 'node:zlib';
 import { describe, expect } from 'vitest';
 import { askWorker } from '../../src/guard/proxy/control.ts';
@@ -170,6 +172,20 @@ describe('a release with compress', () => {
     await service.route({ ...slotRoute('web.1', ports), share: { ...share, compress: true } });
     second.stop();
     expect((await exchange(proxy, first)).encoding).toBeUndefined();
+  });
+
+  longer('does not lend it to a release that took over while the request was on its way to the router', async () => {
+    const { proxy, first, service, ports } = await startCompressing();
+    // No test can time a switch between the two frontends, so this one sends what the backend `gzip` would.
+    const markOfRouter = async () => {
+      const socket = connect(join(proxy.host.dir, 'hop.sock'));
+      socket.write('PROXY TCP4 127.0.0.1 127.0.0.1 1 443\r\n');
+      const headers = { 'x-forwarded-gzip': 'once', 'x-forwarded-once': '1' };
+      return (await exchange(proxy, first, { agent: undefined, createConnection: () => socket, headers })).encoding;
+    };
+    expect(await markOfRouter()).toBeUndefined();
+    await service.route(slotRoute('web.1', ports));
+    expect(await markOfRouter()).toBe('as-it-is');
   });
 
   longer('gets gzip for the requests that another host forwards', async () => {
