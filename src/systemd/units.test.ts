@@ -39,6 +39,17 @@ describe('a unit of the package', () => {
     expect(Number(minutes) * 60_000).toBeGreaterThan(innerMs);
   });
 
+  it.each(['guard', 'helper', 'queue@', 'start@', 'adopted-start@', 'watch@'])(
+    'that rolls back keeps its memory on a full host: %s',
+    (name) => {
+      const unit = `claudecluster-${name}.service`;
+      // An instance of a template is in a slice below system.slice, and is protected only as far as that slice.
+      const slice = /^Slice=(system-[^-]+\.slice)$/m.exec(textOf(unit))?.[1];
+      expect(slice !== undefined).toBe(name.endsWith('@'));
+      expect(settings(slice ?? unit)).toContain('MemoryMin=96M');
+    },
+  );
+
   it('allows enough connections for all running and exiting tasks', () => {
     const most = /^MaxConnections=(\d+)$/m.exec(textOf('claudecluster-task.socket'))?.[1];
     expect(Number(most)).toBeGreaterThanOrEqual(2 * 32);
