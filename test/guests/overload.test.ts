@@ -1,6 +1,6 @@
 /** A service without limits, or a build, takes all that a server with one core and 1 GB has. */
 import { expect, it } from 'vitest';
-import { builds, cpuShare, failedUnits, pausedBuild } from './support/observe.ts';
+import { builds, cpuShare, failedUnits, pausedBuild, rereadMib } from './support/observe.ts';
 import { useGuest } from './support/user.ts';
 
 const { guest, type, deploy, get } = useGuest('amd64');
@@ -42,9 +42,13 @@ it('rollback works while a service without limits takes all CPU', async () => {
 
 it('rollback works while a service takes all memory, and the kernel spares the daemon, etcd and the proxy', async () => {
   const before = await ownProcesses();
-  // The kernel kills the service either during this request, or when the rollback needs memory.
-  console.log(await get('/fill/20').catch(String));
+  // The worst case: root's helper has room for its heap but not for its code, and none of that code is in memory.
+  await sh('sync; echo 3 > /proc/sys/vm/drop_caches');
+  const reread = await rereadMib(guest());
+  expect(await get('/fill/35')).toBe('full');
   await type(['rollback', 'shop', '--yes']);
+  // A helper whose code the kernel may evict rereads about 300 MiB a second, and does not finish.
+  expect((await rereadMib(guest())) - reread).toBeLessThan(2_000);
   expect(await get('/')).toBe('2.0.0');
   expect(await ownProcesses()).toBe(before);
   expect(await sh('dmesg')).toMatch(/global_oom.*@shop\.service,task=perl/);

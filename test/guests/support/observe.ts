@@ -9,6 +9,10 @@ export const builds = '/sys/fs/cgroup/claudecluster_builds.slice';
 
 export const failedUnits = ({ sh }: Guest): Promise<string> => sh('systemctl --failed --no-legend');
 
+/** Returns how much the kernel has read again since the boot, after it had evicted it from the page cache. */
+export const rereadMib = async ({ sh }: Guest): Promise<number> =>
+  Number(await sh("sed -n 's/^workingset_refault_file //p' /proc/vmstat")) / 256;
+
 /** Returns the pid of the build's `shop.pl pause`. */
 export const pausedBuild = ({ sh }: Guest): Promise<string> =>
   waitFor('the build to pause', () => sh('pgrep -x -r T paused'), slowly);
