@@ -20,7 +20,7 @@ async function write() {
   for (let number = first; isRunning; number += 1) {
     const writing = client.write(number).then(
       () => print({ kind: 'written', atMs: Date.now(), number }),
-      () => undefined,
+      (thrown) => print({ kind: 'failed', reason: String(thrown) }),
     );
     open.add(writing);
     void writing.then(() => open.delete(writing));

@@ -1,4 +1,5 @@
 /** Deploys a clustered service of contrib/examples, and observes it with a client of its own. The benchmark shares it. */
+import { fail } from 'node:assert';
 import { spawn } from 'node:child_process';
 import { cpSync, existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -52,6 +53,7 @@ export interface ClientOptions {
 
 export type ClientEvent =
   | { kind: 'written'; atMs: number; number: number }
+  | { kind: 'failed'; reason: string }
   | { kind: 'serves'; atMs: number; askedMs: number; address: string; leader: boolean; term?: number }
   | { kind: 'read'; numbers: number[] };
 
@@ -167,10 +169,12 @@ export function createRig(product: QuorumProduct, fleet: Fleet, pauseMs = 100): 
       const probes: Observed['probes'] = [];
       const writtenAtMs: number[] = [];
       let stored: Set<number> | undefined;
+      let lastFailure = 'none';
       createInterface({ input: client.stdout }).on('line', (line) => {
         const event = JSON.parse(line) as ClientEvent;
         if (event.kind === 'serves') probes.push(event);
         else if (event.kind === 'read') stored = new Set(event.numbers);
+        else if (event.kind === 'failed') lastFailure = event.reason;
         else {
           acknowledged.push(event.number);
           writtenAtMs.push(event.atMs);
@@ -180,7 +184,8 @@ export function createRig(product: QuorumProduct, fleet: Fleet, pauseMs = 100): 
       const works = async (): Promise<number> => {
         await view.roles();
         const count = writtenAtMs.length;
-        return waitFor(`${name} to acknowledge a write`, () => writtenAtMs[count], { timeoutMs: 60_000 });
+        const next = (): number => writtenAtMs[count] ?? fail(`the last failed write: ${lastFailure}`);
+        return waitFor(`${name} to acknowledge a write`, next, { timeoutMs: 60_000 });
       };
       try {
         const beganMs = await works();
