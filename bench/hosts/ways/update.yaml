@@ -35,7 +35,7 @@
           ansible.builtin.uri: *health
           register: later
           failed_when: later.status != 200 or 'claudecluster_node_healthy 1' not in later.content
-          loop: "{{ range(soak_seconds | int) }}"
+          loop: "{{ range(soak_seconds | int) | list }}"
           loop_control:
             pause: 1
       rescue:
