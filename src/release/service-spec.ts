@@ -82,6 +82,7 @@ export interface NodeNeeds {
 export const format2Needs: NodeNeeds = { protocol: 4, contract: 3, version: '0.5.0' };
 /** The first readers of format 2 refuse the fields that it has got since. */
 export const protocol5Needs: NodeNeeds = { protocol: 5, contract: 4, version: '0.6.0' };
+export const protocol6Needs: NodeNeeds = { protocol: 6, contract: 5, version: '0.7.0' };
 
 /** The fields that need protocol 5. Each has one name in the spec, the leader's settings and, except `workspace`, the manifest. */
 export const fieldsOfProtocol5 = (release: object): string[] =>

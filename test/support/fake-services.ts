@@ -405,7 +405,7 @@ class FakeHost {
       heartbeatSeq: 1,
       release: null,
       trial: null,
-      protocol: { min: 1, max: 5 },
+      protocol: { min: 1, max: 6 },
       ...(this.online && { platform: { arch: 'x64' } }),
       services: Object.fromEntries(this.online ? services : []),
       ...this.info,

@@ -4,7 +4,7 @@ import { outdatedPart } from '../../cluster/control/targets.ts';
 import { ClusterError } from '../../errors.ts';
 import type { ReleaseSettings } from '../../ports/deployment.ts';
 import type { NodeInfo } from '../../ports/membership.ts';
-import { protocol5Needs } from '../../release/service-spec.ts';
+import { type NodeNeeds, protocol5Needs } from '../../release/service-spec.ts';
 import { matchesPlacement } from '../../services/spec.ts';
 import { hasInstance, isOnline } from '../hosts.ts';
 import { type Definition, findRelease } from '../model/definition.ts';
@@ -25,24 +25,18 @@ export function whyUnsupported(definition: Definition | null, settings?: Release
   return refuse(seen, "use the host's own backups");
 }
 
-export function refuseOutdated(nodes: NodeInfo[]): Refusal[] {
+export function refuseOutdated(nodes: NodeInfo[], needs: NodeNeeds = protocol5Needs, feature = 'snapshots'): Refusal[] {
   return nodes.flatMap((node) => {
     const { nodeId } = node;
-    const part = outdatedPart(node, protocol5Needs);
+    const part = outdatedPart(node, needs);
     if (part === undefined) return [];
     const what = { release: 'claudecluster', package: 'the package', supervisor: 'the service supervisor' }[part];
     const next =
       part === 'supervisor'
         ? `end \`supervise --services-of\` on ${nodeId}, which restarts the services there`
         : 'run `claudecluster setup`';
-    const seen = `${what} on ${nodeId} is too old for snapshots`;
-    return refusal(
-      part === 'release' ? 'protocol' : 'package',
-      nodeId,
-      seen,
-      `${protocol5Needs.version} or newer`,
-      next,
-    );
+    const seen = `${what} on ${nodeId} is too old for ${feature}`;
+    return refusal(part === 'release' ? 'protocol' : 'package', nodeId, seen, `${needs.version} or newer`, next);
   });
 }
 

@@ -31,10 +31,11 @@ export const hasNodeSupervisor = (base: string): boolean => lockHolder(superviso
 export const hasServiceSupervisor = (base: string): boolean => lockHolder(supervisorPaths(base).lock) !== null;
 
 /** The text in its lock. Older supervisors wrote the other texts, and stand for a package of that contract. */
-export const supervisorActivity = 'supervise services with contract 4';
+export const supervisorActivity = 'supervise services with contract 5';
 const olderContracts = new Map([
   ['supervise services', 2],
   ['supervise services of format 2', 3],
+  ['supervise services with contract 4', 4],
 ]);
 /** Returns the contract of a supervisor that has outlived an update, and undefined for a current one. */
 export const olderSupervisorContract = (base: string): number | undefined =>
