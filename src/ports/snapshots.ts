@@ -47,6 +47,16 @@ export interface SnapshotInfo {
   version: string;
   /** The size of its files. */
   bytes: number;
+  /** The removal of the service took it, so it never expires. Its reason is 'manual', because 0.6.0 knows no other. */
+  final?: true;
+}
+
+/** Hosts before 0.7.0 ignore it. */
+export interface ListFilter {
+  /** Only the ids that begin with it. */
+  prefix?: string;
+  /** The last id of the previous page. */
+  after?: string;
 }
 
 /** What the leader knows about a service beyond its release. */
@@ -102,8 +112,10 @@ export type SnapshotOrder = {
       settings: ServiceSettings;
       platform: Platform;
       prune: 'none' | 'own' | 'all';
+      /** For a removal, which has retired this release. Jobs and runs end first. */
+      final?: { release: string };
     }
-  | { does: 'list' }
+  | ({ does: 'list' } & ListFilter)
   | { does: 'describe'; snapshot: string }
   /** Restores this node's newest snapshot aside, checks it, and deletes the copy. */
   | { does: 'test' }

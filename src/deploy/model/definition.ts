@@ -102,6 +102,10 @@ export interface Definition {
   /** Only with a domain. */
   maintenance?: NonNullable<ServiceView['maintenance']>;
   snapshots?: SnapshotSettings;
+  /** The settings from before `snapshots off`, without the keys. The next setup begins with them. */
+  snapshotsOff?: Pick<SnapshotSettings, 'repository' | 'at' | 'keep'>;
+  /** The same from before a removal. It outlives the service, and does not say that a user wants no snapshots. */
+  formerSnapshots?: NonNullable<Definition['snapshotsOff']>;
 }
 
 /** The target of a deployment that needs no release. */
@@ -189,6 +193,7 @@ export function newDefinition(name: string, createdBy: string, tombstone: Defini
     last: null,
     installedOn: tombstone?.installedOn ?? [],
     ...(tombstone?.dataOn && { dataOn: tombstone.dataOn }),
+    ...(tombstone?.formerSnapshots && { formerSnapshots: tombstone.formerSnapshots }),
     ...(tombstone?.databaseOn && { databaseOn: tombstone.databaseOn }),
     ...(tombstone?.secrets === undefined ? {} : { secrets: tombstone.secrets }),
   };

@@ -66,9 +66,10 @@ export interface SnapshotCalls {
   /** Stores the settings after a host has opened the repository. Without `access`, it keeps the repository. */
   setup: {
     request: { access?: RepositoryAccess; at?: string; keep?: Partial<Retention> };
-    result: SnapshotsView & { created: boolean };
+    /** `expiring` has the snapshots that the next scheduled one deletes because of this request, newest first. */
+    result: SnapshotsView & { created: boolean; expiring?: SnapshotInfo[]; notes?: string[] };
   };
-  /** The repository stays as it is. */
+  /** The repository stays as it is, and the next setup has the same settings. */
   off: { request: object; result: { repository: string } };
   list: { request: { access?: RepositoryAccess; nodeId?: string }; result: { snapshots: SnapshotInfo[] } };
   /** Starts the task on one host, or by default on all that have an instance. */
@@ -113,5 +114,7 @@ export interface SnapshotsView {
     testProblem: string;
     isLate: boolean;
     isTestLate: boolean;
+    /** Why the host deletes no old snapshots, and what to do. */
+    pruneProblem?: string;
   }[];
 }

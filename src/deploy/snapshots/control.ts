@@ -13,7 +13,6 @@ import type { NodeInfo } from '../../ports/membership.ts';
 import { defaultRetention, type SnapshotInfo, type TaskStatus } from '../../ports/snapshots.ts';
 import { protocol5Needs } from '../../release/service-spec.ts';
 import { cronProblem } from '../../services/cron.ts';
-import { listedSnapshotsMax } from '../../services/snapshots/format.ts';
 import type { GatherDeps } from '../1-gather/gather.ts';
 import { amendDefinition } from '../5-record/amend-definition.ts';
 import { checkOwnUpdate } from '../5-record/service-journal.ts';
@@ -28,7 +27,7 @@ import { refuseDuringRestore } from './restore/state.ts';
 import { refuseOutdated, snapshotHostsOf, throwFirst, whyUnsupported } from './rules.ts';
 import type { TaskKind } from './stored.ts';
 import { beginTask, recordStatus, snapshotsOf } from './take.ts';
-import { orderFor, pollTask, runTask } from './tasks.ts';
+import { gatheredSnapshotsMax, listOnHost, orderFor, pollTask, runTask } from './tasks.ts';
 import { viewSnapshots } from './views.ts';
 
 type Action = 'setup' | 'off' | 'list' | 'save' | 'test' | 'task';
@@ -49,12 +48,16 @@ export function createSnapshotCalls(
   return {
     setup: async (request) => setUp(deps, await epoch(), existing, request),
     async off({ service }) {
-      const { repository } = snapshotsOf(await existing(service));
-      await amendDefinition(deps, service, await epoch(), ({ snapshots: _, ...definition }) => {
+      const before = snapshotsOf(await existing(service));
+      await amendDefinition(deps, service, await epoch(), ({ snapshots = before, ...definition }) => {
         throwFirst(refuseDuringRestore(definition));
-        return { definition, ops: [{ removeAll: keys.snapshotsOf(service) }] };
+        const { repository, at, keep } = snapshots;
+        return {
+          definition: { ...definition, snapshotsOff: { repository, at, keep } },
+          ops: [{ removeAll: keys.snapshotsOf(service) }],
+        };
       });
-      return { repository };
+      return { repository: before.repository };
     },
     async list(request) {
       if (request.access === undefined) await existing(request.service);
@@ -162,11 +165,10 @@ export async function listSnapshots(
       : [named(members, nodeId, 'the cluster')];
   const list = async (node: NodeInfo): Promise<SnapshotInfo[]> => {
     const host = { service, node, epoch };
-    const task = { ...(await orderFor(deps, host, access.keys)), does: 'list' } as const;
-    return (await runTask(deps, host, deps.clock.randomId(8), task, awaited)).snapshots;
+    return listOnHost(deps, host, await orderFor(deps, host, access.keys), awaited);
   };
   const byId = new Map((await onAny(readers, list)).flat().map((one) => [one.id, one]));
-  return [...byId.values()].sort((one, two) => Date.parse(two.at) - Date.parse(one.at)).slice(0, listedSnapshotsMax);
+  return [...byId.values()].sort((one, two) => Date.parse(two.at) - Date.parse(one.at)).slice(0, gatheredSnapshotsMax);
 }
 
 /** Returns the results of the hosts that succeed. Throws the first error if none does. */

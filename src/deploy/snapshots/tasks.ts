@@ -4,16 +4,27 @@ import { keys as storeKeys } from '../../base/store-keys.ts';
 import { storedClusterSchema } from '../../cluster/members/records.ts';
 import { ClusterError } from '../../errors.ts';
 import type { SealedSecret } from '../../ports/services.ts';
-import type { SnapshotOrder, SnapshotTask, TaskProgress, TaskResults, TaskStatus } from '../../ports/snapshots.ts';
+import type {
+  ListFilter,
+  SnapshotInfo,
+  SnapshotOrder,
+  SnapshotTask,
+  TaskProgress,
+  TaskResults,
+  TaskStatus,
+} from '../../ports/snapshots.ts';
 import { bestEffort } from '../../rollout/attempt.ts';
 import { statusOfTask } from '../../services/messages/snapshots.ts';
 import { instanceCommands } from '../../services/messages.ts';
+import { listedSnapshotsMax } from '../../services/snapshots/format.ts';
 import type { GatherDeps } from '../1-gather/gather.ts';
 import { obtainKey, sealedFor, type TaskHost } from './keys.ts';
 import { refuseOutdated, throwFirst } from './rules.ts';
 
 const limits = { timeoutMs: instanceCommands.startSnapshotTask.timeoutMs };
 const pollTimeoutMs = 10_000;
+/** Bounds a list in the leader's memory and in its response. A prefix also finds older snapshots. */
+export const gatheredSnapshotsMax = 10 * listedSnapshotsMax;
 
 /** Returns what every order for this host has. Throws ClusterError 'refused' or 'unavailable'. */
 export async function orderFor(
@@ -83,4 +94,24 @@ export async function runTask<Task extends SnapshotTask>(
     }
     await clock.sleep(Math.min(1_000, 100 + waitedMs / 50), signal);
   }
+}
+
+/** Reads a host's list page by page, newest first. Throws like `runTask`. */
+export async function listOnHost(
+  deps: GatherDeps,
+  host: TaskHost,
+  order: Pick<SnapshotOrder, 'keys' | 'cluster' | 'nodeId'> & Pick<ListFilter, 'prefix'>,
+  options: RunOptions,
+): Promise<SnapshotInfo[]> {
+  const found = new Map<string, SnapshotInfo>();
+  for (let after: string | undefined; found.size < gatheredSnapshotsMax; ) {
+    const task = { ...order, does: 'list', ...(after && { after }) } as const;
+    const { snapshots } = await runTask(deps, host, deps.clock.randomId(8), task, options);
+    const before = found.size;
+    for (const one of snapshots) found.set(one.id, one);
+    // An older host repeats its first page.
+    if (found.size - before < listedSnapshotsMax) break;
+    after = snapshots.at(-1)?.id;
+  }
+  return [...found.values()];
 }

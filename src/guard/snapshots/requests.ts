@@ -32,7 +32,7 @@ export async function snapshotTaskStatus(deps: ServiceGuardDeps, id: string): Pr
   return read() ?? lost;
 }
 
-/** Throws ClusterError 'unavailable' while a swap must wait for a process, errno errors, and those of the runner. */
+/** Throws ClusterError 'unavailable' while a swap or a final save must wait for a process, errno errors, and those of the runner. */
 export async function applySnapshotRequest(deps: ServiceGuardDeps, request: SnapshotTaskRequest): Promise<void> {
   const { id } = request;
   const runner = runnerOf(deps);
@@ -46,7 +46,9 @@ export async function applySnapshotRequest(deps: ServiceGuardDeps, request: Snap
   const { task } = request;
   // Otherwise a swap can only confirm that the service has the data already.
   const isDown = (isStopped(deps.base) || readInstalled(deps.base) === emptyRelease) && openTrial(deps.base) === null;
-  if (task.does === 'swap' && isDown) await endUsersOfData(deps);
+  const isFinal = task.does === 'save' && task.final !== undefined;
+  if (isFinal && !isDown) return writeMark(deps, id, { status: failureOf(`${deps.service} is not stopped`) });
+  if (isFinal || (task.does === 'swap' && isDown)) await endUsersOfData(deps);
   writeMark(deps, id, { does: task.does, bootId: deps.bootId, isDown });
   writeProgress(deps, id, { step: 'starting' });
   await runner.start({ id, task }).catch(async (thrown: unknown) => {

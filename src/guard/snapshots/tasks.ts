@@ -172,7 +172,7 @@ async function save(run: Conductor, task: Task<'save'>): Promise<TaskResults['sa
   const repository = repositoryOf(run, task);
   const at = run.clock.wallIso();
   // A rollback switches `dist` before it ends its trial, so the trial is read first.
-  const hash = openTrial(base)?.knownGood ?? readInstalled(base) ?? emptyRelease;
+  const hash = task.final?.release ?? openTrial(base)?.knownGood ?? readInstalled(base) ?? emptyRelease;
   writeMark(run, run.id, { release: hash });
   const secrets = openRevision(run, readRevisions(base).committed);
   const variables = readEnvFile(envFile).values;
@@ -195,7 +195,14 @@ async function save(run: Conductor, task: Task<'save'>): Promise<TaskResults['sa
 
   const names = { secrets: Object.keys(secrets), variables: Object.keys(variables) };
   const notes = writeMeta(run, { v: 1, service, release, platform, settings, ...names, dumps }, secrets, files);
-  const info = { at, cluster, nodeId, reason, version: spec?.version ?? '' };
+  const info = {
+    at,
+    cluster,
+    nodeId,
+    reason,
+    version: spec?.version ?? '',
+    ...(task.final && { final: true as const }),
+  };
   const uploaded = await step(run, 'upload', { ...repository, info, leaveOut }, { ...dirs, meta: run.metaDir });
   const snapshot = checked('upload', uploaded.snapshot, isSnapshotInfo);
   notes.push(...notesOf(run, dumped), ...notesOf(run, uploaded));
@@ -303,7 +310,10 @@ const tasks: { [One in Does]: (run: Conductor, task: Task<One>) => Promise<TaskR
     const { created } = await step(run, 'open', { ...repositoryOf(run, task), create: task.create }, {});
     return { created: created === true };
   },
-  list: async (run, task) => ({ snapshots: await list(run, repositoryOf(run, task)) }),
+  async list(run, { prefix, after, ...task }) {
+    const filter = { ...(prefix && { prefix }), ...(after && { after }) };
+    return { snapshots: await list(run, { ...repositoryOf(run, task), ...filter }) };
+  },
   async describe(run, task) {
     const found = await read(run, repositoryOf(run, task), task.snapshot, []);
     return { contents: found.contents, ...(await spaceFor(run, found)) };

@@ -27,6 +27,7 @@ const snapshot = z.object({
   reason: z.enum(snapshotReasons),
   version: word,
   bytes: count,
+  final: z.literal(true).exactOptional(),
 });
 
 const contents = z.object({

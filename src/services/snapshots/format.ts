@@ -35,11 +35,12 @@ const settings = shaped({
   keep: shaped({ daily: isCount, weekly: isCount, monthly: isCount, days: isCount }),
 });
 const reason = oneOf(...snapshotReasons);
+const final = absentOr(shaped({ release: isBuildHash }));
 
 const fieldsOfTask: Record<SnapshotTask['does'], Record<string, Check>> = {
   open: { ...ofRepository, create: isFlag },
-  save: { ...ofRepository, reason, settings, platform: isRecord, prune: oneOf('none', 'own', 'all') },
-  list: ofRepository,
+  save: { ...ofRepository, reason, settings, platform: isRecord, prune: oneOf('none', 'own', 'all'), final },
+  list: { ...ofRepository, prefix: absentOr(matches(/^[0-9a-f]{1,64}$/)), after: absentOr(isBuildHash) },
   describe: { ...ofRepository, snapshot: isBuildHash },
   test: ofRepository,
   fetch: { ...ofRepository, snapshot: isBuildHash, release: isFlag, secrets: isFlag },

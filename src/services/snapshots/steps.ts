@@ -7,6 +7,7 @@
 import type { ServiceSpec } from '../../ports/services.ts';
 import type {
   Dumps,
+  ListFilter,
   RepositoryKeys,
   Retention,
   SnapshotInfo,
@@ -31,7 +32,7 @@ interface Repository {
 /** Every step has TMPDIR on the disk. Those of restic also have RESTIC_CACHE_DIR, and a local repository at its own path. */
 export interface Steps {
   open: { order: Repository & { create: boolean }; dirs: never; result: { created: boolean } };
-  list: { order: Repository; dirs: never; result: { snapshots: SnapshotInfo[] } };
+  list: { order: Repository & ListFilter; dirs: never; result: { snapshots: SnapshotInfo[] } };
   /** Returns the files that exist, in base64. */
   read: {
     order: Repository & { snapshot: string; files: MetaFile[] };

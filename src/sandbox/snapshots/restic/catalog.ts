@@ -21,7 +21,11 @@ export function labelArguments(entry: Omit<Entry, 'id'>): string[] {
   const tags = Object.entries(fields).map(([name, value]) => `${name}=${value}`.replace(/[,\s]/g, '_'));
   const time = new Date(Date.parse(at) - (isReceipt ? 1000 : 0)).toISOString().slice(0, 19).replace('T', ' ');
   const kind = isReceipt ? 'claudecluster-receipt' : 'claudecluster';
-  return [`--host=${entry.nodeId}`, `--time=${time}`, `--tag=${[kind, ...tags].join()}`];
+  return [
+    `--host=${entry.nodeId}`,
+    `--time=${time}`,
+    `--tag=${[kind, ...tags, ...(entry.final ? ['final'] : [])].join()}`,
+  ];
 }
 
 /** restic guarantees these types, but not the values. */
@@ -41,7 +45,8 @@ function parseEntry({ id, hostname: nodeId = '', tags = [] }: Listed): Entry[] {
   const isPrintable = Object.values(names).every((name) => /^[!-~]{0,128}$/.test(name));
   if (!isOurs || !isPrintable || Number.isNaN(atMs) || !Number.isSafeInteger(bytes) || bytes < 0) return [];
   const version = field('version').slice(0, 128).replace(/\p{C}/gu, '_');
-  return [{ ...names, id, at: new Date(atMs).toISOString(), reason, version, bytes, isReceipt }];
+  const final = tags.includes('final') && { final: true as const };
+  return [{ ...names, ...final, id, at: new Date(atMs).toISOString(), reason, version, bytes, isReceipt }];
 }
 
 export interface Catalog {

@@ -27,6 +27,7 @@ const datesOf = (entries: Entry[]): string =>
   completeOf(entries)
     .map(({ at }) => at.slice(5, 10))
     .join(' ');
+const nothing = { daily: 0, weekly: 0, monthly: 0, days: 0 };
 const ofOneYear = '12-30 12-29 12-28 12-27 12-26 12-25 12-24 12-20 12-13 11-30 10-31 09-30 08-31 07-31';
 
 describe('the retention of snapshots', () => {
@@ -60,8 +61,17 @@ describe('the retention of snapshots', () => {
     expect(datesOf(left.filter(({ cluster }) => cluster === 'lost'))).toBe('06-13');
   });
 
+  it('keeps every one for 48 hours with any settings', () => {
+    const hourly = Array.from({ length: 60 }, (_, hour) => taken(hour / 24, hour % 2 ? { reason: 'manual' } : {}));
+    expect(pruned(hourly.flat(), nothing)).toEqual(hourly.slice(0, 48).flat());
+  });
+
+  it('keeps the one of a removal for good', () => {
+    const entries = [...taken(0), ...taken(4000, { reason: 'manual', final: true })];
+    expect(pruned(entries, nothing)).toEqual(entries);
+  });
+
   it('keeps the newest one with any settings', () => {
-    const nothing = { daily: 0, weekly: 0, monthly: 0, days: 0 };
     expect(datesOf(pruned(daily(100, 3, { reason: 'manual' }), nothing))).toBe('09-21');
   });
 

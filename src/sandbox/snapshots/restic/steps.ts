@@ -34,9 +34,14 @@ async function open(session: Session, { order }: StepInput<'open'>): Promise<Ste
   }
 }
 
-async function list(session: Session): Promise<Steps['list']['result']> {
+async function list(
+  session: Session,
+  { order: { prefix = '', after } }: Pick<StepInput<'list'>, 'order'>,
+): Promise<Steps['list']['result']> {
   const { entries } = await readCatalog(session);
-  return { snapshots: completeOf(entries).slice(0, listedMax).map(infoOf) };
+  const matching = completeOf(entries).filter(({ id }) => id.startsWith(prefix));
+  const from = matching.findIndex(({ id }) => id === after) + 1;
+  return { snapshots: matching.slice(from, from + listedMax).map(infoOf) };
 }
 
 async function prune(session: Session, { order: { keep, only } }: StepInput<'prune'>): Promise<object> {
