@@ -286,6 +286,7 @@ export const readTargets: Reader<TargetNode[]> = reader(
       pushBytesMax: z.number().optional(),
       outdated: z.string().optional(),
       outdatedFor5: z.string().nullish(),
+      outdatedFor6: z.string().nullish(),
     }),
   ),
   'a list of nodes',

@@ -37,7 +37,7 @@ import type { Logger } from '../ports/logger.ts';
 import type { Membership, NodeInfo } from '../ports/membership.ts';
 import type { Raft } from '../ports/raft.ts';
 import type { LocalReleases } from '../ports/release-info.ts';
-import { protocol5Needs } from '../release/service-spec.ts';
+import { readsAllFields } from '../release/service-spec.ts';
 import { backOffMs, Drive } from '../rollout/drive.ts';
 import { currentTask, inFlightPhases } from '../rollout/record.ts';
 import { createStallLogger, type StallLogger } from '../rollout/stalls.ts';
@@ -131,7 +131,7 @@ export class RollingUpdater {
     const protocol = 'invalid' in release ? 0 : updateProtocol(observation.nodes, release.version);
     const dropsServices = !('invalid' in release) && release.version.protocol.max < servicesProtocol;
     const deployments = dropsServices ? await this.deps.journal.deployments() : null;
-    const isOlder = !('invalid' in release) && release.version.protocol.max < protocol5Needs.protocol;
+    const isOlder = !('invalid' in release) && !readsAllFields(release.version.protocol.max);
     return preflight({
       deployments: deployments ?? [],
       formats: isOlder

@@ -4,6 +4,7 @@ import { nearest } from '../base/nearest.ts';
 import { isServiceName } from '../base/service-names.ts';
 import { isRecord } from '../base/strict-fields.ts';
 import { ClusterError } from '../errors.ts';
+import { fieldsWith } from '../release/field-traits.ts';
 import { buildFields } from './build-fields.ts';
 import { inside, namesText, type Place, type Problem, refuse, visible } from './field-types.ts';
 import { normalPrefix } from './site-fields.ts';
@@ -23,19 +24,17 @@ export const serviceIn = (name: string, environment: string | undefined): string
  * @param at the place of the section
  */
 export function applyEnvironment(base: Written, section: Written, at: Place): Written {
-  // A name belongs to one service, so an environment has only its own `domain` and `redirect`.
-  const { domain: _domain, redirect: _redirect, ...inherited } = base;
-  const { domain, redirect, ...changes } = section;
-  if (!domain)
-    for (const field of ['overlap', 'errors', 'smoke', 'assets', 'compress'])
-      if (section[field] !== null) delete inherited[field];
+  const [inherited, changes, own]: [Written, Written, Written] = [{ ...base }, { ...section }, {}];
+  for (const field of fieldsWith('inherited', 'never')) {
+    if (section[field]) own[field] = section[field];
+    delete inherited[field];
+    delete changes[field];
+  }
+  if (!section.domain)
+    for (const field of fieldsWith('inherited', 'with domain')) if (section[field] !== null) delete inherited[field];
   // `build: null` removes `install` too, even if that stands alone.
   if (section.build === null && 'install' in base) inherited.build ??= '';
-  const merged: Written = {
-    ...mergeMapping(inherited, changes, at),
-    ...(domain ? { domain } : {}),
-    ...(redirect ? { redirect } : {}),
-  };
+  const merged = { ...mergeMapping(inherited, changes, at), ...own };
   // An environment that removes a script does not inherit its settings.
   const hasNoBuild = section.build === null || (section.install === null && !('build' in merged));
   for (const field of hasNoBuild ? Object.keys(buildFields) : section.install === null ? ['installFiles'] : [])
@@ -73,7 +72,7 @@ function mergeValue(base: unknown, change: unknown, at: Place): unknown {
     .replace(/^processes\/[^/]+/, 'processes/*');
   const own = field.replace('processes/*/', '');
   // A list or mapping whose lines are all commented out changes nothing.
-  const isList = ['hosts', 'requires', 'data', 'writable', 'packages', 'buildSecrets', 'installFiles'].includes(own);
+  const isList = fieldsWith('inherited', 'as list').some((list) => list === own);
   if (change === '' && (isList || (isRecord(base) && !own.startsWith('env/')))) return base ?? '';
   // `static: dist` is short for `static: {dir: dist}`.
   if (field === 'static' && isRecord(base) && typeof change === 'string') return { ...base, dir: change };

@@ -1,7 +1,8 @@
 import { isPartName, partNameRule } from '../base/service-names.ts';
 import { isRecord } from '../base/strict-fields.ts';
 import { webProcess } from '../ports/services.ts';
-import { notWithUnit, processesMax, schedulesMax, specPatterns, specRanges } from '../release/service-spec.ts';
+import type { FieldName, FieldWith } from '../release/field-traits.ts';
+import { processesMax, schedulesMax, specPatterns, specRanges } from '../release/service-spec.ts';
 import { cronProblem, timeZoneProblem } from '../services/cron.ts';
 import { buildFields } from './build-fields.ts';
 import { environmentPattern, environmentRule } from './environments.ts';
@@ -246,6 +247,9 @@ const settings = {
   cluster: described('The saved cluster that commands in this directory use. Default: the selected one.', clusterName),
 };
 
+/** A field without a row in release/field-traits.ts fails here. */
+settings satisfies { [Name in keyof typeof settings]: Name extends FieldName ? unknown : never };
+
 /** In an environment no field is required, and `null` removes one. */
 function asOverride(schema: object): object {
   const orNull = (one: unknown): object => ({ anyOf: [one, { type: 'null' }] });
@@ -367,10 +371,18 @@ export const manifestFields = mapping(
 
 export type ManifestFields = ValueOf<typeof manifestFields>;
 
-/** A unit has its own path and its own Node.js, so the paths that a build writes would not hold. */
-export const fieldsNotWithUnit = {
-  ...notWithUnit,
+/** The fields that need the package's own unit, with what replaces them for an adopted one. */
+export const fieldsNotWithUnit: Record<FieldWith<{ withUnit: false }>, string> = {
+  run: "the unit's ExecStart= starts the service",
+  static: 'for files beside the unit, use `assets`',
+  limits: 'set MemoryMax=, CPUQuota=, TasksMax= or LimitNOFILE= in the unit',
+  socket: 'give the unit a .socket unit',
+  stopSignal: 'set KillSignal= in the unit',
+  writable: 'list the directory in `data`, or let the application write outside its code',
+  processes: 'give each process a unit of its own',
+  schedule: 'use a systemd timer',
   database: 'keep the database that the unit has',
+  // A unit has its own path and its own Node.js, so the paths that a build writes would not hold.
   install: 'install first, and deploy the result',
   build: 'build it first, and deploy the result',
 };

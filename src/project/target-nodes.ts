@@ -3,19 +3,21 @@ import { ClusterError } from '../errors.ts';
 import type { NodeInfo, Platform } from '../ports/membership.ts';
 import type { ServiceSpec } from '../ports/services.ts';
 import { defaultPushBytesMax } from '../release/disk-space.ts';
-import { fieldsOfFormat2, fieldsOfProtocol5, format2Needs, protocol5Needs } from '../release/service-spec.ts';
+import { fieldsAbove, type LaterProtocol, laterProtocols } from '../release/field-traits.ts';
+import { fieldsOfFormat2, format2Needs, laterNeeds, needsOf } from '../release/service-spec.ts';
 import { findScript } from '../services/expand.ts';
 import { matchesPlacement } from '../services/spec.ts';
 import { namesText, visible } from './field-types.ts';
 import { commandsOf, type Manifest } from './manifest.ts';
 
-export interface TargetNode extends Pick<NodeInfo, 'nodeId' | 'role' | 'labels'> {
+/** Like `outdated`, for the fields of each later protocol, or null. Absent if the voter that was asked is older itself. */
+type OutdatedFor = { [Key in `outdatedFor${LaterProtocol}`]?: TargetNode['outdated'] | null };
+
+export interface TargetNode extends OutdatedFor, Pick<NodeInfo, 'nodeId' | 'role' | 'labels'> {
   /** Absent if the node is offline or does not report it. */
   platform?: Platform;
   /** What the node must update before it reads format 2. Absent if it does. */
   outdated?: 'release' | 'package' | 'supervisor';
-  /** The same for the fields of protocol 5, or null. Absent if the voter that was asked is older itself. */
-  outdatedFor5?: TargetNode['outdated'] | null;
   /** The size of the largest release that the node accepts. Absent if it does not report it. */
   pushBytesMax?: number;
 }
@@ -54,8 +56,9 @@ export const hasOlderVoter = (nodes: TargetNode[]): boolean =>
   nodes.some(({ role, outdatedFor5 = 'release' }) => role === 'voter' && outdatedFor5 === 'release');
 
 /** Returns pairs of what is too old and its remedy. `update` is the command that brings a newer release. */
-function describeOutdated(nodes: TargetNode[], key: 'outdated' | 'outdatedFor5', update: string): string[][] {
-  const isOlder = `is older than ${(key === 'outdated' ? format2Needs : protocol5Needs).version} on`;
+function describeOutdated(nodes: TargetNode[], update: string, later?: LaterProtocol): string[][] {
+  const key = later ? (`outdatedFor${later}` as const) : 'outdated';
+  const isOlder = `is older than ${(later ? laterNeeds[later] : format2Needs).version} on`;
   const namesOf = (part: TargetNode['outdated']): string =>
     namesText(nodes.filter((node) => node[key] === part).map(({ nodeId }) => nodeId));
   const [releases, packages, supervisors] = [namesOf('release'), namesOf('package'), namesOf('supervisor')];
@@ -80,19 +83,19 @@ function joinCauses(causes: string[][]): [seen: string, remedy: string] {
 const orRemove = (remedy: string, fields: string[]): string =>
   `${remedy}, or remove ${fields.length === 1 ? 'this field' : 'these fields'} from the manifest`;
 
-function refuseNewerFields(manifest: Manifest, nodes: TargetNode[]): void {
-  const { version } = protocol5Needs;
-  const fields = fieldsOfProtocol5(manifest);
-  const causes = nodes.some(({ outdatedFor5 }) => outdatedFor5 === undefined)
+function refuseNewerFields(manifest: Manifest, nodes: TargetNode[], protocol: LaterProtocol): void {
+  const { version } = laterNeeds[protocol];
+  const fields = fieldsAbove(protocol - 1, manifest);
+  const causes = nodes.some((node) => node[`outdatedFor${protocol}`] === undefined)
     ? [[`a voter is older than ${version}; \`claudecluster status\` shows which`, 'run `claudecluster setup`']]
-    : describeOutdated(nodes, 'outdatedFor5', 'setup');
+    : describeOutdated(nodes, 'setup', protocol);
   if (fields.length === 0 || causes.length === 0) return;
   const [seen, remedy] = joinCauses(causes);
   const names = fields.map((field) => (field === 'workspace' ? 'one package of a workspace' : `\`${field}\``));
   throw new ClusterError('refused', `not all nodes support ${namesText(names)}`, {
     seen,
-    wanted: `claudecluster ${version} and its package on all nodes`,
-    next: manifest.workspace ? `${remedy}, or deploy the workspace's root` : orRemove(remedy, fields),
+    wanted: `claudecluster ${needsOf(manifest).version} and its package on all nodes`,
+    next: fields.includes('workspace') ? `${remedy}, or deploy the workspace's root` : orRemove(remedy, fields),
   });
 }
 
@@ -105,10 +108,10 @@ export function chooseFormat(
   nodes: TargetNode[],
   requested?: 1,
 ): { v: ServiceSpec['v']; notes: string[] } {
-  refuseNewerFields(manifest, nodes);
+  for (const protocol of laterProtocols) refuseNewerFields(manifest, nodes, protocol);
   // Builds need the package too.
   const update = manifest.built || manifest.packages ? 'setup' : 'update';
-  const older = describeOutdated(nodes, 'outdated', update);
+  const older = describeOutdated(nodes, update);
   const causes = [...(requested ? [['you passed --format 1', 'omit --format']] : []), ...older];
   if (causes.length === 0) return { v: 2, notes: [] };
   const [seen, remedy] = joinCauses(causes);

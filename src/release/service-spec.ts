@@ -13,6 +13,15 @@ import {
   type StopSignal,
   staticCommand,
 } from '../ports/services.ts';
+import {
+  fieldsAbove,
+  fieldsWith,
+  keysOf,
+  type LaterProtocol,
+  laterProtocols,
+  type SpecKey,
+  type WithKeys,
+} from './field-traits.ts';
 import { isBelow, isFloor, numbersOf } from './floor.ts';
 
 /** The least and the greatest value of each number. */
@@ -84,38 +93,20 @@ export const format2Needs: NodeNeeds = { protocol: 4, contract: 3, version: '0.5
 export const protocol5Needs: NodeNeeds = { protocol: 5, contract: 4, version: '0.6.0' };
 export const protocol6Needs: NodeNeeds = { protocol: 6, contract: 5, version: '0.7.0' };
 
-/** The fields that need protocol 5. Each has one name in the spec, the leader's settings and, except `workspace`, the manifest. */
-export const fieldsOfProtocol5 = (release: object): string[] =>
-  ['smoke', 'workspace', 'database', 'snapshots', 'static', 'assets', 'redirect', 'compress'].filter(
-    (field) => Reflect.get(release, field) !== undefined,
-  );
+export const laterNeeds: Record<LaterProtocol, NodeNeeds> = { 5: protocol5Needs, 6: protocol6Needs };
+
+/** Whether a node with this protocol reads every release of this build. */
+export const readsAllFields = (protocol: number): boolean => laterProtocols.every((later) => later <= protocol);
+
+/** Returns what a node needs for a release of format 2. */
+export const needsOf = (release: WithKeys): NodeNeeds =>
+  Object.values(laterNeeds).findLast(({ protocol }) => fieldsAbove(protocol - 1, release).length > 0) ?? format2Needs;
 
 /** The fields of the manifest that format 1 cannot express. */
-export function fieldsOfFormat2(spec: Omit<ServiceSpec, 'v' | 'version'>): string[] {
-  const used = {
-    'health.host or health.headers': spec.health.kind === 'http' ? spec.health.headers : undefined,
-    'expand in env': spec.expand,
-    stopSignal: spec.stopSignal,
-    writable: spec.writable,
-    processes: spec.processes ?? spec.web,
-    schedule: spec.schedule,
-    domain: spec.domain,
-    errors: spec.errors,
-    smoke: spec.smoke,
-    database: spec.database,
-    snapshots: spec.snapshots,
-    static: spec.static,
-    assets: spec.assets,
-    redirect: spec.redirect,
-    compress: spec.compress,
-    watch: spec.watchMs,
-    quorum: spec.quorum,
-    oneWay: spec.oneWay,
-    packages: spec.packages,
-    build: spec.built ?? spec.workspace,
-  };
-  return Object.entries(used).flatMap(([field, value]) => (value === undefined ? [] : [field]));
-}
+export const fieldsOfFormat2 = (spec: Omit<ServiceSpec, 'v' | 'version'>): string[] => [
+  ...(spec.health.kind === 'http' && spec.health.headers ? ['health.host or health.headers'] : []),
+  ...fieldsAbove(format2Needs.protocol - 1, spec),
+];
 
 export const specBytesMax = 64 * 1024;
 /** Of one node, and of one entry of `hosts`. */
@@ -145,18 +136,6 @@ export function isDataPath(value: unknown): value is string {
 export function findNestedPath(paths: string[]): string | undefined {
   return paths.find((path, index) => paths.some((other, at) => at !== index && `${path}/`.startsWith(`${other}/`)));
 }
-
-/** The fields that need the package's own unit, with what replaces them for an adopted one. */
-export const notWithUnit = {
-  run: "the unit's ExecStart= starts the service",
-  static: 'for files beside the unit, use `assets`',
-  limits: 'set MemoryMax=, CPUQuota=, TasksMax= or LimitNOFILE= in the unit',
-  socket: 'give the unit a .socket unit',
-  stopSignal: 'set KillSignal= in the unit',
-  writable: 'list the directory in `data`, or let the application write outside its code',
-  processes: 'give each process a unit of its own',
-  schedule: 'use a systemd timer',
-} satisfies Partial<Record<keyof ServiceSpec, string>>;
 
 export type Check = (value: unknown) => boolean;
 
@@ -347,7 +326,7 @@ const specFields: Record<keyof ServiceSpec, Check> = {
   redirect: optional(isDomains),
   compress: optional(oneOf(true)),
   built: optional(shaped({ arch: matches(/^\w{1,16}$/), output: optional(isDataPath), node: optional(oneOf(true)) })),
-};
+} satisfies Record<SpecKey | 'v' | 'version', Check>;
 
 const usesOwnPort = (health: ServiceSpec['health']): boolean =>
   health.kind === 'tcp' || (health.kind === 'http' && health.port === null);
@@ -365,7 +344,10 @@ const suitsQuorum = ({ hosts, web, run, unit, atOnce, atOncePercent }: ServiceSp
 const suitsOneWay = ({ version, releaseCommand }: ServiceSpec, { below, at }: OneWay): boolean =>
   numbersOf(version) !== null && !isBelow(version, below) && (at !== 'release-command' || releaseCommand !== undefined);
 
-const onlyWithDomain = ['overlap', 'atOnceGiven', 'errors', 'smoke', 'assets', 'redirect', 'compress'] as const;
+const onlyWithDomain = [...fieldsWith('inherited', 'with domain'), 'domain' as const, 'redirect' as const].flatMap(
+  keysOf,
+);
+const notWithUnit: string[] = fieldsWith('withUnit', false);
 
 const suitsRedirect = ({ domain = [], redirect = [] }: ServiceSpec): boolean =>
   domain.length + redirect.length <= domainsMax && !redirect.some((name) => domain.includes(name));
@@ -379,7 +361,7 @@ export function invalidSpecField(value: unknown): string | null {
   if (field !== null) return field;
   const spec = value as ServiceSpec;
   const { health, port, data = [], writable = [], dataDirectories, processes = {}, schedule = {} } = spec;
-  if (spec.v === 1 && (fieldsOfFormat2(spec).length > 0 || dataDirectories !== undefined)) return 'v';
+  if (spec.v === 1 && fieldsOfFormat2(spec).length > 0) return 'v';
   if (findNestedPath([...data, ...writable]) !== undefined) return 'writable';
   if (dataDirectories?.some((path) => !data.some((top) => path.startsWith(`${top}/`)))) return 'dataDirectories';
   if (spec.domain === undefined && onlyWithDomain.some((name) => spec[name] !== undefined)) return 'domain';
@@ -401,5 +383,5 @@ export function invalidSpecField(value: unknown): string | null {
     return port === null && health.kind === 'process' ? null : 'run';
   }
   if (health.kind === 'exec') return 'health';
-  return Object.entries(spec).find(([key, given]) => Object.hasOwn(notWithUnit, key) && !isEmpty(given))?.[0] ?? null;
+  return Object.entries(spec).find(([key, given]) => notWithUnit.includes(key) && !isEmpty(given))?.[0] ?? null;
 }

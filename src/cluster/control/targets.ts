@@ -3,7 +3,7 @@ import { keys } from '../../base/store-keys.ts';
 import type { Membership, NodeInfo } from '../../ports/membership.ts';
 import type { Store } from '../../ports/store.ts';
 import type { TargetNode } from '../../project/pack.ts';
-import { format2Needs, type NodeNeeds, protocol5Needs } from '../../release/service-spec.ts';
+import { format2Needs, laterNeeds, type NodeNeeds } from '../../release/service-spec.ts';
 import { parseRunningRecord } from '../../rollout/journal/stored-record.ts';
 import { createLabelReader, withLabels } from '../members/labels.ts';
 
@@ -47,7 +47,9 @@ export async function readTargets({
       ...(platform && { platform }),
       ...(pushBytesMax && { pushBytesMax }),
       ...(outdated && { outdated }),
-      outdatedFor5: lackOf(node, protocol5Needs) ?? null,
+      ...Object.fromEntries(
+        Object.values(laterNeeds).map((needs) => [`outdatedFor${needs.protocol}`, lackOf(node, needs) ?? null]),
+      ),
     };
   });
 }

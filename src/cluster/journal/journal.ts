@@ -8,7 +8,7 @@ import type { Logger } from '../../ports/logger.ts';
 import type { NodeInfo } from '../../ports/membership.ts';
 import type { ReleaseRef, VersionInfo } from '../../ports/release-info.ts';
 import type { Compare, Store } from '../../ports/store.ts';
-import { protocol5Needs } from '../../release/service-spec.ts';
+import { readsAllFields } from '../../release/service-spec.ts';
 import { createRolloutJournal, type RolloutJournal } from '../../rollout/journal/journal.ts';
 import type { QuarantineEntry } from '../../rollout/journal/quarantine.ts';
 import type { Companion } from '../../rollout/journal/write-queue.ts';
@@ -95,7 +95,7 @@ async function readDeployments(store: Store): Promise<{ ids: string[] | null; un
 async function beginUpdate(store: Store, clock: Clock, record: UpdateRecord): ReturnType<Companion<UpdateRecord>> {
   const agreed = await lowerAgreed(store, clock, record.protocol ?? 1);
   const { max } = record.target.protocol;
-  if (max >= protocol5Needs.protocol) return agreed;
+  if (readsAllFields(max)) return agreed;
   const { ids, unchanged } = await readDeployments(store);
   // A deployment may have begun since preflight.
   const refusals = ids === null ? [] : await refuseServiceFormats(store, record.target, []);

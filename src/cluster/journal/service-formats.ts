@@ -7,7 +7,8 @@ import { keys } from '../../base/store-keys.ts';
 import type { NodeInfo } from '../../ports/membership.ts';
 import type { VersionInfo } from '../../ports/release-info.ts';
 import type { Store } from '../../ports/store.ts';
-import { fieldsOfProtocol5, format2Needs } from '../../release/service-spec.ts';
+import { fieldsAbove } from '../../release/field-traits.ts';
+import { format2Needs, protocol5Needs } from '../../release/service-spec.ts';
 
 /** A part of deploy/model/definition.ts. */
 const definitionSchema = z.object({
@@ -20,17 +21,18 @@ const definitionSchema = z.object({
   releases: z.array(
     z.object({
       version: z.object({ buildHash: z.string(), version: z.string() }),
-      settings: z.looseObject({ format: z.number().optional() }),
+      settings: z.record(z.string(), z.unknown()),
     }),
   ),
 });
 
 /**
- * Returns one refusal for each such service, for a target below protocol 5. Throws 'unavailable'.
+ * Returns one refusal for each such service. Throws 'unavailable'.
  * @param nodes their instances count too, because an aborted deployment leaves hosts on its release
  */
 export async function refuseServiceFormats(store: Store, target: VersionInfo, nodes: NodeInfo[]): Promise<Refusal[]> {
-  const readsFormat2 = target.protocol.max >= format2Needs.protocol;
+  const { max } = target.protocol;
+  const readsFormat2 = max >= format2Needs.protocol;
   return (await store.list(keys.definitions)).flatMap(({ value }) => {
     const definition = parseOrNull(value, definitionSchema);
     if (definition === null) return [];
@@ -44,7 +46,7 @@ export async function refuseServiceFormats(store: Store, target: VersionInfo, no
         `run \`claudecluster services remove ${name} --keep-data\`, update, then deploy ${name} again`,
       );
     }
-    if (definition.snapshots !== undefined) {
+    if (definition.snapshots !== undefined && max < protocol5Needs.protocol) {
       const seen = `the service ${name} has snapshots, which claudecluster ${target.version} does not take`;
       const next = `run \`claudecluster snapshots off ${name}\`; then update again`;
       return refusal('format', null, seen, 'no service with snapshots', next);
@@ -55,25 +57,24 @@ export async function refuseServiceFormats(store: Store, target: VersionInfo, no
     const found = releases.find(
       ({ version, settings }) =>
         inUse.has(version.buildHash) &&
-        (readsFormat2 ? fieldsOfProtocol5(settings).length > 0 : settings.format !== undefined),
+        (readsFormat2 ? fieldsAbove(max, settings).length > 0 : settings.format !== undefined),
     );
     // A rollback keeps them, also to a release without `redirect`.
-    if (found === undefined && definition.redirects !== undefined) {
+    if (found === undefined && definition.redirects !== undefined && max < protocol5Needs.protocol) {
       const seen = `the service ${name} redirects ${definition.redirects.join(', ')}, which claudecluster ${target.version} cannot do`;
       const next = `remove \`redirect\` from the manifest of ${name} and run ${deployCommand(name)}; then update again`;
       return refusal('format', null, seen, 'no service with `redirect`', next);
     }
     if (found === undefined) return [];
     if (readsFormat2) {
-      const fields = fieldsOfProtocol5(found.settings)
-        .map((field) => `\`${field}\``)
-        .join(', ');
+      const unread = fieldsAbove(max, found.settings);
+      const fields = unread.map((field) => `\`${field}\``).join(', ');
       return refusal(
         'format',
         null,
         `the service ${name} runs ${found.version.version} with ${fields}, which claudecluster ${target.version} cannot read`,
         `no service with ${fields}`,
-        found.settings.workspace !== undefined
+        unread.includes('workspace')
           ? `deploy ${name} from the root of its workspace; then update again`
           : `remove ${fields} from the manifest of ${name} and run ${deployCommand(name)}; then update again`,
       );

@@ -7,7 +7,8 @@ import { servicesProtocol } from '../../cluster/update/features.ts';
 import type { Deployment, ReleaseSettings } from '../../ports/deployment.ts';
 import type { NodeInfo } from '../../ports/membership.ts';
 import type { TargetNode } from '../../project/pack.ts';
-import { fieldsOfProtocol5, format2Needs, type NodeNeeds, protocol5Needs } from '../../release/service-spec.ts';
+import { fieldsAbove } from '../../release/field-traits.ts';
+import { format2Needs, needsOf } from '../../release/service-spec.ts';
 import { matchesPlacement } from '../../services/spec.ts';
 import { type DeployInput, isUsersDeploy } from '../1-gather/input.ts';
 import { hasInstance } from '../hosts.ts';
@@ -17,9 +18,6 @@ import type { PlannedHost } from '../service-api.ts';
 
 export const packageAdvice = (nodes: string): string =>
   `run \`claudecluster setup\` to install the current package on ${nodes}`;
-
-const needsOf = (settings: ReleaseSettings): NodeNeeds =>
-  fieldsOfProtocol5(settings).length > 0 ? protocol5Needs : format2Needs;
 
 /** The redirects of a service outlast a rollback to a release without any. */
 const withRedirects = (release: KnownRelease, redirect: string[] | undefined): KnownRelease =>
@@ -60,13 +58,13 @@ export function formatNotes(definition: Definition, members: NodeInfo[]): string
   const release = found && withRedirects(found, definition.redirects);
   const hasFloor = definition.floor !== undefined;
   if (release === undefined || (release.settings.format !== 2 && !hasFloor)) return [];
+  const needs = needsOf(release.settings);
   const own = members.filter((node) => hasInstance(node, name) || matchesPlacement(hosts, node));
   return (['release', 'package', 'supervisor'] as const).flatMap((part) => {
-    const nodes = nameSome(
-      own.filter((node) => outdatedPart(node, needsOf(release.settings)) === part).map(({ nodeId }) => nodeId),
-    );
+    const nodes = nameSome(own.filter((node) => outdatedPart(node, needs) === part).map(({ nodeId }) => nodeId));
+    if (nodes === '') return [];
     const { seen, next } = describe(part, nodes, name, release, reasonOf(definition.domains !== undefined, hasFloor));
-    return nodes === '' ? [] : `${seen}; ${next}`;
+    return `${seen}; ${next}`;
   });
 }
 
@@ -90,7 +88,8 @@ function describe(
     ],
   }[part];
   const isTooOld = `${what} on ${nodes} is too old for ${service} ${version}`;
-  const [field] = fieldsOfProtocol5(settings);
+  // The node may read all but the newest fields.
+  const [field] = fieldsAbove(Math.max(format2Needs.protocol, needsOf(settings).protocol - 1), settings);
   if (field === undefined && reason !== null) return { seen: `${isTooOld}, which has ${reason}`, next: remedy };
   if (field !== undefined || settings.arch !== undefined || settings.packages !== undefined) {
     // The setup also updates the release, and these fields need both.

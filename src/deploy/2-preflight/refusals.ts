@@ -18,7 +18,6 @@ import { nameSome } from '../model/task-rules.ts';
 import { refuseQuorum } from '../quorum/preflight.ts';
 import { refuseOldSecrets } from '../secrets/recovered.ts';
 import type { PlannedHost } from '../service-api.ts';
-import { refuseSnapshotFields } from '../snapshots/manifest-rule.ts';
 import { refuseWithSnapshots } from '../snapshots/plan-migration.ts';
 import { hasOtherData, undoCommand } from '../snapshots/restore/state.ts';
 import { watchedUntil } from '../watch/state.ts';
@@ -27,6 +26,7 @@ import { missingVariables, refuseDatabase } from './database.ts';
 import { packageAdvice, refuseFormat } from './format.ts';
 import { refuseSystem } from './host-system.ts';
 import { refuseBelowFloor } from './one-way.ts';
+import { refuseOperatorFields } from './operator-fields.ts';
 import { refuseShare } from './overlap.ts';
 import { refuseProcessHosts, refuseRestart } from './plan-processes.ts';
 
@@ -85,7 +85,7 @@ export function refuseDeployment(input: DeployInput, order: PlannedHost[]): Refu
     ...refuseOldSecrets(input),
     ...refuseDomains(input),
     ...refuseDatabase(input),
-    ...refuseSnapshotFields(input),
+    ...refuseOperatorFields(input),
     ...refuseWithSnapshots(input),
     ...refuseShare(input, order),
   ];

@@ -11,9 +11,11 @@ import { keys } from '../../base/store-keys.ts';
 import { ClusterError } from '../../errors.ts';
 import type { ReleaseSettings } from '../../ports/deployment.ts';
 import type { ReleaseRef, VersionInfo } from '../../ports/release-info.ts';
-import type { Adoption, Placement } from '../../ports/services.ts';
+import type { Adoption, Placement, ServiceSpec } from '../../ports/services.ts';
 import { jobKinds } from '../../ports/services.ts';
 import type { Compare, Op, Store } from '../../ports/store.ts';
+import { fieldsWith, keysAbove, keysOf } from '../../release/field-traits.ts';
+import { format2Needs } from '../../release/service-spec.ts';
 import { summarise } from '../../rollout/journal/history.ts';
 import { emptyReleaseRef } from '../../services/base-directory.ts';
 import type { ServiceRelease } from '../../services/messages.ts';
@@ -232,8 +234,10 @@ export function asKnownRelease({ version, spec, sizeBytes }: ServiceRelease): Kn
   };
   const ofHosts = { arch: spec.built?.arch, packages: spec.packages?.length ? spec.packages : undefined };
   const traits = {
+    ...digestsOf(spec),
     format,
     hasData: (spec.data ?? []).length > 0,
+    data: spec.data,
     socket: spec.socket,
     checksProcessOnly,
     ...behindProxy,
@@ -251,6 +255,13 @@ export function asKnownRelease({ version, spec, sizeBytes }: ServiceRelease): Kn
   const optional = { atOncePercent, drainMs, settleMs, unit, ...traits, jobs: jobs.length > 0 ? jobs : undefined };
   const present = Object.fromEntries(Object.entries(optional).filter(([, value]) => value !== undefined));
   return { version, settings: { ...present, ...parts, port, readyMs, soakMs, atOnce, requires, sizeBytes } };
+}
+
+/** The refusals for older nodes and for other roles need these keys. A digest will do, and shows no command. */
+function digestsOf(spec: ServiceSpec): Record<string, string> {
+  const newer = keysAbove(format2Needs.protocol, spec).map(({ key }) => key);
+  const needed = [...newer, ...fieldsWith('changedBy', 'operator').flatMap(keysOf)];
+  return Object.fromEntries(needed.filter((key) => spec[key] !== undefined).map((key) => [key, digestOf(spec[key])]));
 }
 
 const digestOf = (value: unknown): string => createHash('sha256').update(JSON.stringify(value)).digest('hex');

@@ -10,6 +10,7 @@ import { recordedReplicas } from '../../guard/service/replicas.ts';
 import type { Clock } from '../../ports/clock.ts';
 import { slots } from '../../ports/services.ts';
 import { endFamily, membersOf, scanProcesses } from '../../services/process-tracking.ts';
+import { hostContract } from '../../systemd/host-package.ts';
 import { supervisorLock } from '../node/ownership.ts';
 import { networkVariables } from './builds.ts';
 import { familyFiles, recordedFamily, serviceNames, servicePaths, supervisorPaths } from './layout.ts';
@@ -30,16 +31,19 @@ export const childArgv = (base: string, program: readonly string[]): string[] =>
 export const hasNodeSupervisor = (base: string): boolean => lockHolder(supervisorLock(base)) !== null;
 export const hasServiceSupervisor = (base: string): boolean => lockHolder(supervisorPaths(base).lock) !== null;
 
-/** The text in its lock. Older supervisors wrote the other texts, and stand for a package of that contract. */
-export const supervisorActivity = 'supervise services with contract 5';
-const olderContracts = new Map([
+/** The text in its lock. A supervisor stands for a package of that contract. */
+export const supervisorActivity = `supervise services with contract ${hostContract}`;
+const unnamedContracts = new Map([
   ['supervise services', 2],
   ['supervise services of format 2', 3],
-  ['supervise services with contract 4', 4],
 ]);
-/** Returns the contract of a supervisor that has outlived an update, and undefined for a current one. */
-export const olderSupervisorContract = (base: string): number | undefined =>
-  olderContracts.get(lockHolder(supervisorPaths(base).lock)?.what ?? '');
+
+/** Returns the contract of a supervisor that has outlived an update, and undefined for a current or newer one. */
+export function olderSupervisorContract(base: string): number | undefined {
+  const activity = lockHolder(supervisorPaths(base).lock)?.what ?? '';
+  const contract = unnamedContracts.get(activity) ?? Number(/ with contract (\d+)$/.exec(activity)?.[1]);
+  return contract < hostContract ? contract : undefined;
+}
 
 /** Starts it in a new session, so that it outlives the daemon. If two start at once, one exits. Never throws. */
 export function startServiceSupervisor(base: string, program: readonly string[]): void {
