@@ -46,6 +46,10 @@ export interface Deployment {
   jobsDue?: JobKind[];
   /** The hosts that take a snapshot before the `releaseCommand`. Each gets restic's id when its snapshot is complete. */
   snapshots?: HostSnapshot[];
+  /** The same after all hosts have changed: before the `afterCommand`, or before a removal deletes their data. */
+  snapshotsAfter?: HostSnapshot[];
+  /** Of the jobs that this deployment repeats. */
+  firstAttempts?: FirstAttempt[];
   /** For 'remove': the repository in which the service's snapshots stay. */
   snapshotsKeptIn?: string;
   /** The nodes without a task that may run an older release, if an `afterCommand` is due. */
@@ -117,6 +121,21 @@ export interface HostSnapshot {
   nodeId: string;
   begun?: true;
   id?: string;
+  /** Why it has none. Only in `snapshotsAfter`. */
+  why?: string;
+}
+
+export const snapshotLists = ['snapshots', 'snapshotsAfter'] as const;
+export type SnapshotList = (typeof snapshotLists)[number];
+
+/** The first run of a job that failed, or whose release was not committed. `at` is ISO 8601. */
+export interface FirstAttempt {
+  job: JobKind;
+  version: string;
+  at: string;
+  repository: string;
+  /** From before it. Empty if the user skipped them. */
+  snapshots: { nodeId: string; id: string }[];
 }
 
 export type RotationTiming = Required<Pick<ServiceSpec, 'drainMs' | 'settleMs'>>;
@@ -254,8 +273,8 @@ export type HandOverStep = { nodeId: string; address: string } & (
   | { kind: 'handedOver'; leader: string | null }
 );
 
-/** Records these hosts in `Deployment.snapshots`, and starts the snapshot on those without an id. */
-export type SnapshotStep = { kind: 'snapshot'; hosts: HostSnapshot[] };
+/** Records these hosts in `list`, by default 'snapshots', and starts the snapshot on those that have `begun`. */
+export type SnapshotStep = { kind: 'snapshot'; hosts: HostSnapshot[]; list?: SnapshotList };
 
 /** Sets `Deployment.beside`. */
 export type OverlapStep = { kind: 'overlap'; healthyAfterMs?: number };
