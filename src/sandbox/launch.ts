@@ -1,5 +1,6 @@
 /** Prepares a command of a release. It runs as the service's user, inside the service's sandbox. */
 
+import { withPassword } from '../services/database-access.ts';
 import { accessSync, closeSync, constants, openSync, readSync, statSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { nodePaths } from '../base/paths.ts';
@@ -13,7 +14,7 @@ import { readEnvFile } from '../services/env-file.ts';
 import { defaultPath, memberVariables, serviceEnvironment } from '../services/environment.ts';
 import { expandArgv } from '../services/expand.ts';
 import { specOfProcess, startDirectory } from '../services/spec.ts';
-import { readCredential } from '../systemd/credentials.ts';
+import { readCredential, readDatabaseCredential } from '../systemd/credentials.ts';
 import { readUnitStart } from '../systemd/events.ts';
 import type { HostPaths } from '../systemd/host-paths.ts';
 import { eventsOf, servicePaths } from '../systemd/service-paths.ts';
@@ -34,6 +35,7 @@ export interface Launch {
   cwd: string;
   spec: ServiceSpec;
   env: Record<string, string>;
+  /** The values to mask. */
   secrets: Record<string, string>;
 }
 
@@ -66,6 +68,7 @@ export function prepareLaunch(
   const envFile = join(credentials, 'env');
   // Of the package's programs, a service needs only Node.js, and only if the host has none.
   const fallback = join(host.package, 'bin');
+  const access = readDatabaseCredential(credentials);
   const env = serviceEnvironment({
     spec,
     release: release ?? readInstalled(base) ?? '',
@@ -76,6 +79,7 @@ export function prepareLaunch(
     // A staged release asks the process that runs.
     port: (named ? (port ?? spec.port) : (spec.port ?? port)) ?? null,
     secrets,
+    access,
     host: { ...unitEnv, ...node, ...memberVariables(base), PATH: `${defaultPath('/usr/bin')}:${fallback}` },
   });
   // The job of an adopted service has the directory and the variables of its unit.
@@ -84,7 +88,7 @@ export function prepareLaunch(
     return { cwd: code, spec, secrets, env: { ...env, ...unitEnv, ...readEnvFile(envFile).values, ...secrets } };
   createData(state, spec);
   const path = (env.PATH ?? '').split(':').filter((dir) => dir !== fallback);
-  return { cwd: join(dir, startDirectory(spec)), spec, secrets, env: { ...env, PATH: [...path, fallback].join(':') } };
+  return { cwd: join(dir, startDirectory(spec)), spec, secrets: withPassword(secrets, access), env: { ...env, PATH: [...path, fallback].join(':') } };
 }
 
 /** Expands a command of the release. Throws if its program or its database cannot be started. */

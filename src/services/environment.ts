@@ -1,5 +1,6 @@
 /** The environment of a release's programs: the service, its checks and its jobs. */
 
+import type { DatabaseAccess } from './database-access.ts';
 import { existsSync, readdirSync, rmSync } from 'node:fs';
 import { dirname, isAbsolute, join } from 'node:path';
 import { hostAndPort } from '../base/address.ts';
@@ -28,6 +29,8 @@ export interface EnvironmentInput {
   envFile: string;
   port: number | null;
   secrets: Variables;
+  /** Without it, the URL of the database names its Unix socket. */
+  access?: DatabaseAccess | undefined;
   /** What the host sets unless the service does: PATH, and the variables of `nodeVariables` and `memberVariables`. */
   host: Variables;
 }
@@ -42,13 +45,14 @@ export function serviceEnvironment({
   envFile,
   port,
   secrets,
+  access,
   host,
 }: EnvironmentInput): Variables {
   const given = { ...readEnvFile(envFile).values, ...secrets };
   const hasOtherDatabase = spec.database === undefined && urlVariable in { ...spec.env, ...spec.expand, ...given };
   const defaults = {
     ...host,
-    ...(!hasOtherDatabase && databaseVariables({ base, state }, spec)),
+    ...(!hasOtherDatabase && databaseVariables({ base, state }, spec, access)),
     ...releaseVariables(spec, release, dir),
     LANG: 'C.UTF-8',
     HOME: state,
@@ -63,7 +67,7 @@ export function serviceEnvironment({
   const overrides = {
     ...given,
     // A later edit of the environment file must not split the processes between two databases.
-    ...(spec.database && { [urlVariable]: databaseUrl(state) }),
+    ...(spec.database && { [urlVariable]: databaseUrl(state, access) }),
     STATE_DIRECTORY: state,
     ...(port === null ? {} : { PORT: String(port) }),
   };

@@ -1,5 +1,5 @@
 /** Assigns TCP ports that stay the same. A claim is a link that is named after the port and points to its owner. */
-import { readdirSync, readlinkSync, symlinkSync } from 'node:fs';
+import { readdirSync, readlinkSync, rmSync, symlinkSync } from 'node:fs';
 import { join } from 'node:path';
 import { errno, makeDir, orElse } from '../base/files.ts';
 import { ClusterError } from '../errors.ts';
@@ -25,11 +25,11 @@ export function claimedPort(dir: string, owner: string): number | null {
  * Returns the owner's port, and claims one at first use. `net` is a directory like /proc/net. Throws errno errors or
  * ClusterError 'unavailable'.
  */
-export function claimPort(dir: string, owner: string, clock: Pick<Clock, 'randomId'>, net?: string): number {
+export function claimPort(dir: string, owner: string, clock: Pick<Clock, 'randomId'>, net?: string, avoided: number[] = []): number {
   const claimed = claimedPort(dir, owner);
   if (claimed !== null) return claimed;
   makeDir(dir);
-  const used = new Set(listeningSockets(net).map((one) => one.port));
+  const used = new Set([...avoided, ...listeningSockets(net).map((one) => one.port)]);
   const offset = Number.parseInt(clock.randomId(4), 16);
   for (let step = 0; step < portCount; step += 1) {
     const port = firstPort + ((offset + step) % portCount);
@@ -43,3 +43,6 @@ export function claimPort(dir: string, owner: string, clock: Pick<Clock, 'random
   }
   throw new ClusterError('unavailable', `no port is free for ${owner}`, { next: `remove unused links from ${dir}` });
 }
+
+/** Throws errno errors. */
+export const releasePort = (dir: string, port: number): void => rmSync(join(dir, String(port)), { force: true });

@@ -2,6 +2,7 @@
  * The PostgreSQL of a service with `database: postgres` (design/snapshots.md): its paths, its URL, and the releases that
  * get it. The service controls its files, so root only checks that they exist.
  */
+import { type DatabaseAccess, databaseAddress } from './database-access.ts';
 import { createHash } from 'node:crypto';
 import { existsSync, lstatSync } from 'node:fs';
 import { join } from 'node:path';
@@ -15,6 +16,9 @@ export const applicationName = 'app';
 export const superuser = 'postgres';
 export const postgresPackage = 'postgresql';
 export const urlVariable = 'DATABASE_URL';
+const jdbcVariable = 'JDBC_DATABASE_URL';
+/** A database satisfies `requires` for these. */
+export const urlVariables = [urlVariable, jdbcVariable];
 
 export const postgresRoot = (state: string): string => join(state, postgresDirectory);
 
@@ -29,9 +33,16 @@ export function socketDirectory(state: string): string {
   return `/tmp/claudecluster-postgres-${createHash('sha256').update(root).digest('hex').slice(0, 16)}`;
 }
 
-/** Django and older versions of Rails ignore `?host=` beside a host name, so the directory is the host. */
-export const databaseUrl = (state: string, user: string = applicationName): string =>
-  `postgresql://${user}@${encodeURIComponent(socketDirectory(state))}/${applicationName}`;
+const locationOf = ({ port }: DatabaseAccess): string => `${databaseAddress}:${port}/${applicationName}`;
+
+/** It has no parameters, because drivers disagree about them. Without `access`, it is the URL of 0.6.0. */
+export const databaseUrl = (state: string, access?: DatabaseAccess): string =>
+  access === undefined
+    ? `postgresql://${applicationName}@${encodeURIComponent(socketDirectory(state))}/${applicationName}`
+    : `postgresql://${applicationName}:${access.password}@${locationOf(access)}`;
+
+const jdbcUrl = (access: DatabaseAccess): string =>
+  `jdbc:postgresql://${locationOf(access)}?user=${applicationName}&password=${access.password}`;
 
 /** With these, PostgreSQL's programs need no arguments. */
 export const clientVariables = (state: string, user: string = applicationName): Record<string, string> => ({
@@ -47,17 +58,22 @@ export function keepDatabase(base: string, disk: Disk): void {
   if (!existsSync(keptMark(base))) writeTextAtomic(keptMark(base), '', disk);
 }
 
+type DatabasePaths = { base?: string | undefined; state: string };
+
 /** Whether the programs of a release get the database. Never throws. */
 export const usesDatabase = (
-  { base, state }: { base?: string | undefined; state: string },
+  { base, state }: DatabasePaths,
   spec: Pick<ServiceSpec, 'database'>,
 ): boolean =>
   spec.database !== undefined ||
   (base !== undefined && existsSync(keptMark(base)) && orElse(() => hasDatabase(state), true));
 
 /** The variables of a release that gets the database, or none. */
-export const databaseVariables = (...[paths, spec]: Parameters<typeof usesDatabase>): Record<string, string> =>
-  usesDatabase(paths, spec) ? { [urlVariable]: databaseUrl(paths.state), ...clientVariables(paths.state) } : {};
+export function databaseVariables(paths: DatabasePaths, spec: Pick<ServiceSpec, 'database'>, access: DatabaseAccess | undefined): Record<string, string> {
+  if (!usesDatabase(paths, spec)) return {};
+  const urls = { [urlVariable]: databaseUrl(paths.state, access), ...(access && { [jdbcVariable]: jdbcUrl(access) }) };
+  return { ...urls, ...clientVariables(paths.state) };
+}
 
 /** The database in its service manager. Repeating a call has no effect. The promises reject with ClusterError. */
 export interface DatabaseRunner {
@@ -65,4 +81,6 @@ export interface DatabaseRunner {
   start(): Promise<void>;
   /** Returns when its processes have ended. The next process, job or run of the service starts it again. */
   stop(): Promise<void>;
+  /** Known after a start, unless the database has only its Unix socket. */
+  access(): DatabaseAccess | undefined;
 }

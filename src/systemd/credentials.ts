@@ -1,4 +1,5 @@
 /** Decrypted secrets. Root writes them below /run, and systemd passes each file to one unit as its credential. */
+import { type DatabaseAccess, readAccess } from '../services/database-access.ts';
 import { mkdirSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { createDisk, readTextOrNull, writeJsonAtomic } from '../base/files.ts';
@@ -34,6 +35,18 @@ export function writeCredential(guard: Writer, unit: string, credential: Credent
 
 /** The credential of this process's unit. A JSON error would quote it, so a damaged one reads as empty. */
 export const readCredential = (dir: string): Credential => fieldsOf(readTextOrNull(join(dir, 'secrets')) ?? '{}') ?? {};
+
+/** Names the database's credential, which all units of a service load, and also its guard and its port. */
+export const databasePart = 'database';
+
+/** Throws errno errors. */
+export function writeDatabaseCredential(guard: Writer, access: DatabaseAccess): void {
+  writeMasks(guard);
+  writePrivate(credentialFile(guard.paths, databasePart), access, 0o600);
+}
+
+/** `dir` has the credentials of a unit, or root's files for a service. Never throws. */
+export const readDatabaseCredential = (dir: string): DatabaseAccess | undefined => readAccess(join(dir, databasePart));
 
 /** Bounds the values that are kept after their revision is deleted. The journal may still have them. */
 const formerMasksMax = 200;

@@ -1,5 +1,6 @@
 /** Follows the health of one instance: closely while it starts or is on trial, and cheaply while it is idle. */
 
+import { summariseDatabase } from '../../guard/service/database-record.ts';
 import { orElse } from '../../base/files.ts';
 import { readOutage } from '../../guard/service/counts.ts';
 import { summariseDamage } from '../../guard/service/damage.ts';
@@ -164,6 +165,7 @@ export function createMonitor(deps: MonitorDeps, name: string): Monitor {
     summary = {
       ...summarise(all, rotation.lastResort),
       ...summariseDamage(deps.host.baseOf(name)),
+      ...summariseDatabase(filesOf(deps, name)),
       ...replicas.assigned(),
       ...(ofMember?.summary && { member: ofMember.summary }),
     };

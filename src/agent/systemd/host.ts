@@ -4,6 +4,7 @@
  * describes, and sends each change to src/root/programs/service-helper.ts.
  */
 
+import { summariseDatabase } from '../../guard/service/database-record.ts';
 import { chmodSync, existsSync, readdirSync, statSync } from 'node:fs';
 import { basename } from 'node:path';
 import { z } from 'zod';
@@ -170,10 +171,11 @@ export function createSystemdHost(deps: SystemdHostDeps): ServiceHost {
     async listener(name, port, replica) {
       const events = eventsOf(of(name), replica);
       const found = findListener('/proc/net', readUnitStart(events)?.uid ?? null, port, readHeldPort(events));
-      if (!isSlot(replica)) return found;
-      // Both slots run as the same user.
-      const other = readProcess({ ...of(name), bootId }, otherSlot(replica))?.port;
-      return { ...found, ownPorts: found.ownPorts.filter((one) => one !== other) };
+      // Both slots and the database run as the same user.
+      const files = { ...of(name), bootId };
+      const other = isSlot(replica) ? readProcess(files, otherSlot(replica))?.port : undefined;
+      const { databasePort } = summariseDatabase(files);
+      return { ...found, ownPorts: found.ownPorts.filter((one) => one !== other && one !== databasePort) };
     },
     async execCheck(name, timeoutMs, replica) {
       if (readUnitStart(eventsOf(of(name), replica))?.exit !== null) return 'the service is not running';

@@ -95,6 +95,8 @@ const summarySchema = z.object({
   site: siteSchema.optional().catch(undefined),
   member: memberSchema.optional().catch(undefined),
   floor: z.string().refine(isFloor).optional().catch(undefined),
+  databasePort: z.int().min(1).max(65_535).optional().catch(undefined),
+  urlAwaits: z.enum(['database', 'processes']).optional().catch(undefined),
 } satisfies Record<keyof InstanceSummary, z.ZodType>);
 
 /** It never fails: an invalid entry must hide neither the node nor its other instances (P11). */

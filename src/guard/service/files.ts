@@ -66,6 +66,7 @@ const optionalTexts = [
 
 type RunFile =
   | `${'process' | 'last-rollback' | 'last-job' | 'restarts' | 'beside' | 'last-beside' | 'share' | 'counts'}.json`
+  | 'database.json'
   | `replica-${string}.json`;
 
 /** Default: that of `web`. */

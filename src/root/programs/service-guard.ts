@@ -1,8 +1,13 @@
-/** `service-guard.js NAME[:REPLICA]` runs as root before each start of a service's `web`, or of a replica. */
+/** `service-guard.js NAME[:PART]` runs as root before each start of a service's `web`, a replica or its database. */
 
+import { databasePart } from '../../systemd/credentials.ts';
+import { hostPaths } from '../../systemd/host-paths.ts';
+import { portClaims } from '../../systemd/service-paths.ts';
 import { runBeforeStart } from '../service/before-start.ts';
+import { prepareDatabaseStart } from '../service/database-port.ts';
 import { prepareInstanceStart, prepareReplicaStart } from '../service/replicas.ts';
 
-runBeforeStart((guard, log, replica) =>
-  replica === undefined ? prepareInstanceStart(guard, log) : prepareReplicaStart(guard, replica, log),
-);
+runBeforeStart((guard, log, part) => {
+  if (part === databasePart) return prepareDatabaseStart(guard, portClaims(hostPaths()), log);
+  return part === undefined ? prepareInstanceStart(guard, log) : prepareReplicaStart(guard, part, log);
+});

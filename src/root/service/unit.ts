@@ -29,7 +29,7 @@ import { claimedPort, claimPort } from '../../services/port-claims.ts';
 import { databaseVariables } from '../../services/postgres.ts';
 import { childrenStopMs, hasPort } from '../../services/spec.ts';
 import { copyOf, ensureCopy } from '../../services/writable.ts';
-import { writeCredential } from '../../systemd/credentials.ts';
+import { readDatabaseCredential, writeCredential } from '../../systemd/credentials.ts';
 import { eventFile, formatPlan, readHeldPort, readUnitStart } from '../../systemd/events.ts';
 import type { HostPaths } from '../../systemd/host-paths.ts';
 import { createJournalReader } from '../../systemd/journal.ts';
@@ -149,8 +149,9 @@ function readFacts(paths: ServicePaths, spec: ServiceSpec, slot: Slot | undefine
   const { requires, env, expand } = spec;
   const { bavail, bsize, files, ffree } = statfsSync(base);
   const diskFull = bavail * bsize < fullBelowBytes || (files > 0 && ffree === 0);
+  const ofDatabase = databaseVariables(paths, spec, readDatabaseCredential(paths.secrets));
   const facts: UnitFacts = {
-    ...envFacts(envFile, requires, { ...databaseVariables(paths, spec), ...env, ...expand }),
+    ...envFacts(envFile, requires, { ...ofDatabase, ...env, ...expand }),
     diskFull,
   };
   quietly(() => {
@@ -165,8 +166,10 @@ function readFacts(paths: ServicePaths, spec: ServiceSpec, slot: Slot | undefine
 function holderOf(paths: ServicePaths, slot: Slot | undefined): Holder {
   const unit = slot === undefined ? serviceUnit(paths.name) : replicaUnit(paths.name, slot);
   const user = readUnitStart(eventsOf(paths, slot))?.uid;
+  // Where the database has no network namespace, as in many containers, its socket is among them.
+  const database = readDatabaseCredential(paths.secrets);
   return {
-    ownsSocket: ({ uid }) => uid === user,
+    ownsSocket: ({ uid, port }) => uid === user && port !== database?.port,
     ownsProcess: (pid) => (readOrEmpty(`/proc/${pid}/cgroup`) ?? '').includes(`/${unit}`),
   };
 }

@@ -1,15 +1,21 @@
 /** Creates and starts the PostgreSQL in a state directory, as the user who owns that directory. */
+import type { DatabaseAccess } from '../../services/database-access.ts';
+import { loginOptions, loginStatement, prepareLogin, randomLoopback } from './login.ts';
+import type { Endpoint } from './relay.ts';
+import { createMask } from '../../services/secrets/mask.ts';
 import { type ChildProcess, spawn } from 'node:child_process';
-import { appendFileSync, lstatSync, mkdirSync, rmSync } from 'node:fs';
+import { appendFileSync, lstatSync, mkdirSync, rmSync, symlinkSync } from 'node:fs';
 import { basename, join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { quietly, readOrEmpty, renameDurable } from '../../base/files.ts';
 import { ClusterError } from '../../errors.ts';
-import { applicationName, hasDatabase, postgresRoot, socketDirectory, superuser } from '../../services/postgres.ts';
+import { applicationName, clientVariables, hasDatabase, postgresRoot, socketDirectory, superuser } from '../../services/postgres.ts';
 import { readLines } from '../read-lines.ts';
 import { type Programs, programsFor } from './programs.ts';
 
 export interface ServerOptions {
+  /** Without it, the server has only its Unix socket. The caller relays that port to `endpoint`. */
+  access?: DatabaseAccess | undefined;
   /** Settings for this start only. */
   settings?: Record<string, string>;
   /** Added to the environment of its processes. */
@@ -21,6 +27,8 @@ export interface ServerOptions {
 
 export interface Server extends Programs {
   exited: Promise<unknown>;
+  /** Where it listens on TCP, while it runs. */
+  endpoint(): Endpoint | undefined;
   /** Ends all sessions, and returns when everything is on the disk. Throws ClusterError 'unavailable' after a crash. */
   stop(): Promise<void>;
 }
@@ -34,7 +42,9 @@ jit = off
 log_checkpoints = off
 timezone = 'UTC'
 `;
-const port = 5432;
+const lastOutputMs = 1_000;
+const defaultPort = 5432;
+const socketName = (port: number): string => `.s.PGSQL.${port}`;
 /** PostgreSQL refuses root. In a user namespace, root has another id and keeps its files. */
 const asAnotherUser = ['unshare', '--map-user=65534', '--map-group=65534', '--'];
 
@@ -44,7 +54,7 @@ interface Started {
   failure: Promise<ClusterError | null>;
 }
 
-function start(argv: string[], { env, onLines }: ServerOptions, input = ''): Started {
+function start(argv: string[], { access, env, onLines }: ServerOptions, input = ''): Started {
   const [file = '', ...args] = process.getuid?.() === 0 ? [...asAnotherUser, ...argv] : argv;
   const child = spawn(file, args, {
     cwd: '/',
@@ -53,7 +63,9 @@ function start(argv: string[], { env, onLines }: ServerOptions, input = ''): Sta
   });
   child.stdin.on('error', () => {}).end(input);
   let evidence: string[] = [];
-  const read = readLines(child.stderr, (lines) => {
+  const mask = createMask(access ? [access.password] : []);
+  const read = readLines(child.stderr, (raw) => {
+    const lines = raw.map(mask);
     evidence = [...evidence, ...lines].slice(-10);
     onLines?.(lines);
   });
@@ -104,40 +116,66 @@ function removeIfStale(lock: string): void {
   if (!/^\d+ \(postgres\) [^Z]/.test(status)) rmSync(lock, { force: true });
 }
 
-/** Creates the database if there is none, and returns the command of its server. Throws ClusterError or errno errors. */
-export async function prepareServer(
-  state: string,
-  options: ServerOptions = {},
-): Promise<Programs & { argv: string[] }> {
-  const [root, sockets, programs] = [postgresRoot(state), socketDirectory(state), programsFor(state)];
-  if (!hasDatabase(state)) await create(root, programs, options);
+/** Returns the settings that decide who reaches the server. Throws ClusterError or errno errors. */
+async function prepareReach(state: string, tcp: Endpoint | undefined, { onLines }: ServerOptions): Promise<object> {
+  const [root, sockets, port] = [postgresRoot(state), socketDirectory(state), tcp?.port ?? defaultPort];
   if (sockets !== root) {
     mkdirSync(sockets, { recursive: true, mode: 0o700 });
     const { uid, mode } = lstatSync(sockets);
     if (uid !== process.getuid?.() || (mode & 0o077) !== 0)
       throw new ClusterError('denied', `other users can reach ${sockets}`, { next: 'delete it' });
   }
-  for (const lock of [serverLock(state), join(sockets, `.s.PGSQL.${port}.lock`)]) removeIfStale(lock);
-  // As arguments, these take precedence over every file.
-  const reach = { listen_addresses: '', port, unix_socket_directories: sockets, unix_socket_permissions: '0700' };
-  const settings = Object.entries({ ...options.settings, ...reach }).map(([name, value]) => `--${name}=${value}`);
-  return { ...programs, argv: [join(programs.bin, 'postgres'), '-D', root, ...settings] };
+  const socket = join(sockets, socketName(port));
+  for (const lock of [serverLock(state), `${socket}.lock`]) removeIfStale(lock);
+  return {
+    ...(tcp && (await prepareLogin(root, (text) => onLines?.([text])))),
+    listen_addresses: tcp?.host ?? '',
+    port,
+    // A port with five digits may exceed the length of a socket's path. The server works in that directory.
+    unix_socket_directories: socket.length > 107 ? '.' : sockets,
+    unix_socket_permissions: '0700',
+  };
 }
 
-/** Starts the server as a child process, and returns when it accepts connections. Throws like `prepareServer`. */
+/** Gives the socket its usual name, and the application its password. Throws errno errors. */
+async function admit(state: string, { bin }: Programs, access: DatabaseAccess, options: ServerOptions): Promise<void> {
+  const usual = join(socketDirectory(state), socketName(defaultPort));
+  rmSync(usual, { force: true });
+  symlinkSync(socketName(access.port), usual);
+  const env = { ...options.env, ...clientVariables(state, superuser), PGOPTIONS: loginOptions };
+  const psql = [join(bin, 'psql'), '--no-psqlrc', '--no-password', '--set=ON_ERROR_STOP=1', 'template1'];
+  const failure = await start(psql, { env }, loginStatement(access.password)).failure;
+  // The user can repair a role only in a running database.
+  if (failure !== null) options.onLines?.([`the password of ${applicationName} was not set: ${failure.message}`]);
+}
+
+/**
+ * Creates the database if there is none, starts its server as a child process, and returns when that accepts
+ * connections. Throws ClusterError or errno errors.
+ */
 export async function startServer(state: string, options: ServerOptions = {}): Promise<Server> {
-  const { argv, ...programs } = await prepareServer(state, options);
+  const { access, signal } = options;
+  const [root, programs] = [postgresRoot(state), programsFor(state)];
+  if (!hasDatabase(state)) await create(root, programs, options);
+  const tcp = access && { host: randomLoopback(), port: access.port };
+  // As arguments, these take precedence over every file.
+  const settings = Object.entries({ ...options.settings, ...(await prepareReach(state, tcp, options)) });
+  const argv = [join(programs.bin, 'postgres'), '-D', root, ...settings.map(([name, value]) => `--${name}=${value}`)];
   const { child, failure } = start(argv, options);
+  // After a crash, a busy session may keep the output open for long.
+  child.once('exit', () => setTimeout(() => child.stderr?.destroy(), lastOutputMs).unref());
+  const endpoint = (): Endpoint | undefined => ((child.exitCode ?? child.signalCode) === null ? tcp : undefined);
   const stop = async (): Promise<void> => {
     child.kill('SIGINT');
     const error = await failure;
     if (error !== null) throw error;
-    if (socketDirectory(state) !== postgresRoot(state))
-      quietly(() => rmSync(socketDirectory(state), { recursive: true }));
+    if (socketDirectory(state) !== root) quietly(() => rmSync(socketDirectory(state), { recursive: true }));
   };
-  while (!options.signal?.aborted && (await Promise.race([failure, sleep(20)])) === undefined) {
+  while (!signal?.aborted && (await Promise.race([failure, sleep(20)])) === undefined) {
     const { 0: pid, 7: status } = linesOf(serverLock(state));
-    if (Number(pid) === child.pid && status === 'ready') return { ...programs, exited: failure, stop };
+    if (Number(pid) !== child.pid || status !== 'ready') continue;
+    if (access) await admit(state, programs, access, options).catch((thrown) => stop().then(() => Promise.reject(thrown)));
+    return { ...programs, exited: failure, endpoint, stop };
   }
   await stop();
   throw new ClusterError('unavailable', 'PostgreSQL was stopped during its start');

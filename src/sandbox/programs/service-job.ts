@@ -3,13 +3,14 @@
  * journal, and keeps the last lines in a file. Its exit code is the job's, as a shell reports it.
  * `service-job.js NAME run` keeps no file. If its credential has no arguments, the daemon brings a one-off command.
  */
+import { withPassword } from '../../services/database-access.ts';
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { createServer } from 'node:net';
 import { quietly, writeJsonAtomic } from '../../base/files.ts';
 import { realTimers, within } from '../../base/within.ts';
 import { createMask } from '../../services/secrets/mask.ts';
-import { readCredential } from '../../systemd/credentials.ts';
+import { readCredential, readDatabaseCredential } from '../../systemd/credentials.ts';
 import type { JobOutput } from '../../systemd/events.ts';
 import { hostPaths } from '../../systemd/host-paths.ts';
 import { servicePaths } from '../../systemd/service-paths.ts';
@@ -24,8 +25,9 @@ const saveEveryMs = 1_000;
 const lastOutputMs = 2_000;
 
 const [name = '', mode] = process.argv.slice(2);
-const { job, secrets = {} } = readCredential(process.env.CREDENTIALS_DIRECTORY ?? '/nonexistent');
-const mask = createMask(Object.values(secrets));
+const credentials = process.env.CREDENTIALS_DIRECTORY ?? '/nonexistent';
+const { job, secrets = {} } = readCredential(credentials);
+const mask = createMask(Object.values(withPassword(secrets, readDatabaseCredential(credentials))));
 const output: JobOutput = { lines: [], lineCount: 0 };
 let savedCount = 0;
 let interrupted = false;

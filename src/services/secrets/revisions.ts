@@ -1,4 +1,5 @@
 /** The revisions of a service's secrets on one host: `data/secrets/REVISION.json`, encrypted for this host alone. */
+import { storedPassword } from '../database-access.ts';
 import { createHash } from 'node:crypto';
 import { join } from 'node:path';
 import { type Disk, orElse } from '../../base/files.ts';
@@ -88,10 +89,11 @@ export function openKnown(
   });
 }
 
-/** The values of all stored revisions. Never throws. */
+/** The values of all stored revisions, and the password of the database. Never throws. */
 export function storedValues(files: SecretFiles): string[] {
-  return orElse(() => {
+  const values = orElse(() => {
     const distinct = new Map(storedSecrets(files.base).map((secret) => [secret.box, secret]));
     return openKnown(files, [...distinct.values()]).map(({ value }) => value);
   }, []);
+  return values.concat(storedPassword(files.base) ?? []);
 }

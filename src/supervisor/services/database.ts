@@ -1,4 +1,9 @@
 /** Keeps the database of a service running, as its unit does on an installed host. */
+import { type DatabaseAccess, openAccess } from '../../services/database-access.ts';
+import { errno } from '../../base/files.ts';
+import { startRelay } from '../../sandbox/postgres/relay.ts';
+import { claimPort, releasePort } from '../../services/port-claims.ts';
+import { claimOf } from './ports.ts';
 import { createQueue } from '../../base/queue.ts';
 import { asClusterError } from '../../errors.ts';
 import type { Clock } from '../../ports/clock.ts';
@@ -9,6 +14,8 @@ import { markVariable } from '../../services/process-tracking.ts';
 import type { ServicePaths } from './layout.ts';
 
 interface DatabaseDeps {
+  nodeBase: string;
+  service: string;
   paths: ServicePaths;
   clock: Clock;
   logger: Logger;
@@ -17,19 +24,42 @@ interface DatabaseDeps {
 
 const restartMs = 2_000;
 
-export function createSupervisedDatabase({ paths, clock, logger, env }: DatabaseDeps): DatabaseRunner {
+export function createSupervisedDatabase(deps: DatabaseDeps): DatabaseRunner {
+  const { nodeBase, service, paths, clock, logger, env } = deps;
   const changes = createQueue();
   let server: Server | null = null;
   let wanted = new AbortController();
+  let access: DatabaseAccess | undefined;
+  let freePort = (): void => {};
+
+  const [claims, owner] = claimOf(nodeBase, `${service}/database`);
+  const holder = {
+    claim: () => claimPort(claims, owner, clock),
+    release: (port: number) => releasePort(claims, port),
+    log: (text: string) => logger.warn({}, text),
+    async hold(port: number): Promise<boolean> {
+      try {
+        freePort();
+        freePort = await startRelay({ port }, () => changes.run(async () => server?.endpoint()));
+        return true;
+      } catch (thrown) {
+        if (errno(thrown) === 'EADDRINUSE') return false;
+        throw thrown;
+      }
+    },
+  };
+  const fail = (thrown: unknown): Promise<never> => Promise.reject(asClusterError(thrown, 'disk'));
 
   const start = (signal: AbortSignal): Promise<void> =>
     changes.run(async () => {
       if (server !== null || signal.aborted) return;
+      access ??= await openAccess(paths.base, holder).catch(fail);
       server = await startServer(paths.state, {
+        access,
         signal,
         env: { ...env, [markVariable]: `${paths.base}/postgres` },
         onLines: (lines) => logger.info({ lines }, 'PostgreSQL'),
-      }).catch((thrown: unknown) => Promise.reject(asClusterError(thrown, 'disk')));
+      }).catch(fail);
       void server?.exited.then(() => restart(signal));
     });
   const restart = async (signal: AbortSignal): Promise<void> => {
@@ -43,11 +73,16 @@ export function createSupervisedDatabase({ paths, clock, logger, env }: Database
 
   return {
     start: () => start(wanted.signal),
+    access: () => access,
     stop() {
       wanted.abort();
       wanted = new AbortController();
-      // A server that has crashed has ended too.
-      return changes.run(async () => server?.stop().catch(() => {}));
+      return changes.run(async () => {
+        // A server that has crashed has ended too.
+        await server?.stop().catch(() => {});
+        freePort();
+        access = undefined;
+      });
     },
   };
 }

@@ -20,7 +20,7 @@ import { recordedFamily, type ServicePaths } from './layout.ts';
 export const assignPort = (nodeBase: string, name: string, clock: Clock): number =>
   claimPort(...claimOf(nodeBase, name), clock);
 
-function claimOf(nodeBase: string, name: string): [dir: string, owner: string] {
+export function claimOf(nodeBase: string, name: string): [dir: string, owner: string] {
   const shared = existsSync(join(dirname(nodeBase), 'dev.json'));
   return [join(shared ? dirname(nodeBase) : nodeBase, 'service-ports'), `${basename(nodeBase)}:${name}`];
 }

@@ -1,5 +1,6 @@
 /** Keeps `web`, one of its slots, or one replica of a service running, as its systemd unit does on an installed host. */
 
+import { withPassword } from '../../services/database-access.ts';
 import { fstatSync, mkdirSync, rmSync, writeFileSync } from 'node:fs';
 import { totalmem } from 'node:os';
 import { dirname, join, relative } from 'node:path';
@@ -120,11 +121,6 @@ export class Runner {
   ): Promise<LaunchOptions> {
     const { paths, guard } = this.deps;
     const { clock } = guard;
-    const mask = createMask(Object.values(secrets));
-    const onLines = (lines: string[]): void => {
-      const at = clock.wallIso();
-      this.deps.writeLog(lines.map((line) => ({ at, release, version: spec.version, ...writer, text: mask(line) })));
-    };
     quietly(() => mkdirSync(paths.state, { recursive: true, mode: 0o700 }));
     // The link is relative, because the directory of a local cluster can be moved.
     if (spec.data !== undefined) linkData(paths.base, relative(paths.base, paths.state));
@@ -132,13 +128,19 @@ export class Runner {
     // A release without the line may not need it any more.
     if (usesDatabase(paths, spec))
       await this.deps.database.start().catch((thrown: unknown) => spec.database && Promise.reject(thrown));
+    const access = this.deps.database.access();
+    const mask = createMask(Object.values(withPassword(secrets, access)));
+    const onLines = (lines: string[]): void => {
+      const at = clock.wallIso();
+      this.deps.writeLog(lines.map((line) => ({ at, release, version: spec.version, ...writer, text: mask(line) })));
+    };
     // Without mounts, only a copy of the whole release can have writable directories.
     await ensureCopy(paths.base, release, 'release');
     const top = spec.writable === undefined ? dir : copyOf(paths.base, release);
     const cwd = join(top, startDirectory(spec));
     for (const used of [dir, copyOf(paths.base, release)]) pruneBytecode(paths.state, dirname(used));
     const host = { PATH: defaultPath(), ...nodeVariables(paths.nodeConfig), ...memberVariables(paths.base) };
-    const own = serviceEnvironment({ ...paths, spec, release, dir: top, port, secrets, host });
+    const own = serviceEnvironment({ ...paths, spec, release, dir: top, port, secrets, access, host });
     const env = { ...own, ...this.deps.env };
     return { argv: spec.run, format: spec.v, cwd, env, limits: spec.limits, mark: this.files.mark, clock, onLines };
   }

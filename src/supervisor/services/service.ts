@@ -96,7 +96,7 @@ export function createSupervisedService(deps: ServiceDeps, service: string): Sup
   };
   const prepareJob = (plan: Omit<Planned, 'port'> & { release: string }, writer = {}): Promise<LaunchOptions> =>
     runner.prepare(plan.release, { ...plan, port: ports.get(undefined) ?? null }, writer);
-  const database = createSupervisedDatabase({ paths, clock, logger, env });
+  const database = createSupervisedDatabase({ nodeBase: deps.base, service, paths, clock, logger, env });
   const jobs = createJobs({
     prepare: prepareJob,
     ended: (id, exit) => afterJob(guard, id, exit),
@@ -146,8 +146,9 @@ export function createSupervisedService(deps: ServiceDeps, service: string): Sup
       findLockedFiles(locks, { state: paths.state, copy: release && copyOf(base, release) }, clock),
     facts(spec, slot) {
       const port = hasPort(spec) ? ports.get(slot) : undefined;
+      const ofDatabase = databaseVariables(paths, spec, database.access());
       return {
-        ...envFacts(paths.envFile, spec.requires, { ...databaseVariables(paths, spec), ...spec.env, ...spec.expand }),
+        ...envFacts(paths.envFile, spec.requires, { ...ofDatabase, ...spec.env, ...spec.expand }),
         diskFull: isDiskFull(base),
         portTaken: port !== undefined && findListener(paths, port, slot).owner === 'other',
       };

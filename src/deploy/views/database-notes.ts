@@ -1,0 +1,27 @@
+/** Names the restarts that a service needs until all its processes have the current URL of its database. Pure. */
+import { outdatedPart } from '../../cluster/control/targets.ts';
+import type { NodeInfo } from '../../ports/membership.ts';
+import { protocol6Needs } from '../../release/service-spec.ts';
+import { urlVariable } from '../../services/postgres.ts';
+import { hasInstance, summaryOf } from '../hosts.ts';
+import { currentHasDatabase, type Definition } from '../model/definition.ts';
+
+export function databaseUrlNotes(definition: Definition, members: NodeInfo[]): string[] {
+  const { name, stopped, current } = definition;
+  const restart = `\`claudecluster restart ${name}\``;
+  const then = stopped || current === null ? '' : `, and then ${restart}`;
+  return members.flatMap((node) => {
+    const { nodeId } = node;
+    const hasDatabase = currentHasDatabase(definition) && hasInstance(node, name);
+    const awaited = (hasDatabase && outdatedPart(node, protocol6Needs)) || summaryOf(node, name)?.urlAwaits;
+    if (awaited === undefined || awaited === 'release') return [];
+    if (awaited === 'processes') return `processes on ${nodeId} still have an earlier ${urlVariable}; run ${restart}`;
+    const restarts = `\`systemctl restart claudecluster-postgres@${name}\` on ${nodeId}${then}`;
+    const next = {
+      database: `run ${restarts}`,
+      package: `run \`claudecluster setup\`, ${restarts}`,
+      supervisor: `end \`supervise --services-of\` on ${nodeId}, which restarts the services there`,
+    }[awaited];
+    return `the database has no TCP port yet, so ${urlVariable} names its Unix socket, which some drivers reject; ${next}`;
+  });
+}

@@ -1,0 +1,90 @@
+/**
+ * Runs before each start of a service's database: systemd holds its port, and the service's units get the credential
+ * `database`. They load it after the database has started, so a process gets only a URL that works.
+ */
+import { rmSync } from 'node:fs';
+import { dirname, join } from 'node:path';
+import { isDeepStrictEqual } from 'node:util';
+import { namesIn, readOrEmpty } from '../../base/files.ts';
+import { nodePaths } from '../../base/paths.ts';
+import { isServiceName } from '../../base/service-names.ts';
+import { recordDatabase } from '../../guard/service/database-record.ts';
+import { specOf } from '../../guard/service/files.ts';
+import { recordedReplicas } from '../../guard/service/replicas.ts';
+import { recordedSlots } from '../../guard/service/slots.ts';
+import { databaseAddress, openAccess } from '../../services/database-access.ts';
+import { claimedPort, claimPort, releasePort } from '../../services/port-claims.ts';
+import { credentialFile, databasePart, readDatabaseCredential, writeDatabaseCredential } from '../../systemd/credentials.ts';
+import { readUnitStart } from '../../systemd/events.ts';
+import { hostNet } from '../../systemd/listeners.ts';
+import type { RootLog } from '../../systemd/program-ports.ts';
+import { eventsOf } from '../../systemd/service-paths.ts';
+import { showUnit } from '../../systemd/systemctl.ts';
+import { writeDropIn } from '../unit-conf.ts';
+import { databaseUnit } from './database.ts';
+import { unitFile } from './derived-unit.ts';
+import type { SystemdGuard } from './unit.ts';
+
+/** `claims` is the directory of the host's assigned ports. After a failure, the database starts without a port. */
+export async function prepareDatabaseStart(guard: SystemdGuard, claims: string, log: RootLog): Promise<void> {
+  const { paths, service, clock } = guard;
+  const { MainPID: pid } = await showUnit(guard.systemctl, databaseUnit(paths), ['MainPID']);
+  // `systemctl start` and an upgrade of the package run this for a running database too. Only 0.6.0 makes PostgreSQL
+  // the main process.
+  if (Number(pid) > 0) return readOrEmpty(`/proc/${pid}/comm`)?.trim() === 'postgres' ? withdraw(guard) : undefined;
+  const owner = `${service}:${databasePart}`;
+  try {
+    const access = await openAccess(paths.base, {
+      claim: () => claimedPort(claims, owner) ?? claimPort(claims, owner, clock, hostNet, fixedPorts(dirname(paths.base))),
+      release: (port) => releasePort(claims, port),
+      hold: (port) => hold(guard, port),
+      log,
+    });
+    if (isDeepStrictEqual(access, readDatabaseCredential(paths.secrets))) return;
+    writeDatabaseCredential(guard, access);
+    recordDatabase(guard, { port: access.port, outdated: runningProcesses(guard) });
+  } catch (thrown) {
+    log(`the database starts without its TCP port: ${String(thrown)}`);
+    withdraw(guard);
+  }
+}
+
+function withdraw(guard: SystemdGuard): void {
+  rmSync(credentialFile(guard.paths, databasePart), { force: true });
+  recordDatabase(guard, { port: null, outdated: {} });
+}
+
+async function hold({ paths, disk, systemctl }: SystemdGuard, port: number): Promise<boolean> {
+  const name = `claudecluster-postgres-port@${paths.name}`;
+  const [socket, address] = [`${name}.socket`, `${databaseAddress}:${port}`];
+  const show = () => showUnit(systemctl, socket, ['ActiveState', 'Listen']);
+  const { ActiveState, Listen } = await show();
+  if (ActiveState === 'active' && Listen.startsWith(`${address} `)) return true;
+  // systemd refuses to open a socket whose placeholder is still active.
+  await systemctl(['stop', ...(ActiveState === 'active' ? [socket] : []), `${name}.service`]);
+  const reload = (): Promise<string> => systemctl(['daemon-reload']);
+  await writeDropIn({ dropIns: unitFile(paths, `${socket}.d`), disk, reload }, `[Socket]\nListenStream=${address}\n`);
+  try {
+    await systemctl(['start', socket]);
+    return true;
+  } catch (thrown) {
+    if ((await show()).ActiveState === 'failed') return false;
+    throw thrown;
+  }
+}
+
+/** The `port` of every release on this host. A stopped or staged one does not listen yet. */
+const fixedPorts = (services: string): number[] =>
+  namesIn(services)
+    .filter(isServiceName)
+    .map((name) => join(services, name))
+    .flatMap((base) => namesIn(nodePaths(base).releases).flatMap((release) => specOf(base, release)?.port ?? []));
+
+/** A process that waits for the database has the guard's record, but not yet that of its unit. */
+function runningProcesses(guard: SystemdGuard): Record<string, string> {
+  const running = ['', ...recordedSlots(guard), ...recordedReplicas(guard)].flatMap((name) => {
+    const start = readUnitStart(eventsOf(guard.paths, name));
+    return start?.exit === null ? [[name, start.incarnation]] : [];
+  });
+  return Object.fromEntries(running);
+}
