@@ -299,6 +299,10 @@ export interface InstanceSummary {
   member?: MemberSummary;
   /** The host starts no release below this version. */
   floor?: string;
+  /** The port that an installed host holds for the service's database. */
+  databasePort?: number;
+  /** What must restart before all processes have the URL with that port. */
+  urlAwaits?: 'database' | 'processes';
 }
 
 /** Why a process was killed for its memory: it reached its limit, the host had none left, or the host cannot tell. */

@@ -1,6 +1,5 @@
 /** Prepares a command of a release. It runs as the service's user, inside the service's sandbox. */
 
-import { withPassword } from '../services/database-access.ts';
 import { accessSync, closeSync, constants, openSync, readSync, statSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { nodePaths } from '../base/paths.ts';
@@ -10,6 +9,7 @@ import { readInstalled } from '../guard/trial/trial-view.ts';
 import type { ServiceSpec } from '../ports/services.ts';
 import { readSpec } from '../release/service-tree.ts';
 import { createData } from '../services/data.ts';
+import { withPassword } from '../services/database-access.ts';
 import { readEnvFile } from '../services/env-file.ts';
 import { defaultPath, memberVariables, serviceEnvironment } from '../services/environment.ts';
 import { expandArgv } from '../services/expand.ts';
@@ -88,7 +88,12 @@ export function prepareLaunch(
     return { cwd: code, spec, secrets, env: { ...env, ...unitEnv, ...readEnvFile(envFile).values, ...secrets } };
   createData(state, spec);
   const path = (env.PATH ?? '').split(':').filter((dir) => dir !== fallback);
-  return { cwd: join(dir, startDirectory(spec)), spec, secrets: withPassword(secrets, access), env: { ...env, PATH: [...path, fallback].join(':') } };
+  return {
+    cwd: join(dir, startDirectory(spec)),
+    spec,
+    secrets: withPassword(secrets, access),
+    env: { ...env, PATH: [...path, fallback].join(':') },
+  };
 }
 
 /** Expands a command of the release. Throws if its program or its database cannot be started. */

@@ -30,8 +30,10 @@ export function readAccess(file: string): DatabaseAccess | undefined {
 }
 
 /** The values to mask in the output of a service's programs. */
-export const withPassword = (secrets: Record<string, string>, access: DatabaseAccess | undefined): Record<string, string> =>
-  access === undefined ? secrets : { ...secrets, 'database password': access.password };
+export const withPassword = (
+  secrets: Record<string, string>,
+  access: DatabaseAccess | undefined,
+): Record<string, string> => (access === undefined ? secrets : { ...secrets, 'database password': access.password });
 
 interface PortHolder {
   /** Returns the same port until `release`. */

@@ -1,6 +1,5 @@
 /** The environment of a release's programs: the service, its checks and its jobs. */
 
-import type { DatabaseAccess } from './database-access.ts';
 import { existsSync, readdirSync, rmSync } from 'node:fs';
 import { dirname, isAbsolute, join } from 'node:path';
 import { hostAndPort } from '../base/address.ts';
@@ -10,6 +9,7 @@ import type { ServiceSpec } from '../ports/services.ts';
 import { readServiceVersion } from '../release/service-tree.ts';
 import { readMembers } from './assignment.ts';
 import { nodeDirectory } from './build-protocol.ts';
+import type { DatabaseAccess } from './database-access.ts';
 import { readEnvFile } from './env-file.ts';
 import { expandValues } from './expand.ts';
 import { databaseUrl, databaseVariables, urlVariable } from './postgres.ts';

@@ -25,7 +25,13 @@ export function claimedPort(dir: string, owner: string): number | null {
  * Returns the owner's port, and claims one at first use. `net` is a directory like /proc/net. Throws errno errors or
  * ClusterError 'unavailable'.
  */
-export function claimPort(dir: string, owner: string, clock: Pick<Clock, 'randomId'>, net?: string, avoided: number[] = []): number {
+export function claimPort(
+  dir: string,
+  owner: string,
+  clock: Pick<Clock, 'randomId'>,
+  net?: string,
+  avoided: number[] = [],
+): number {
   const claimed = claimedPort(dir, owner);
   if (claimed !== null) return claimed;
   makeDir(dir);

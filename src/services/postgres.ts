@@ -2,12 +2,13 @@
  * The PostgreSQL of a service with `database: postgres` (design/snapshots.md): its paths, its URL, and the releases that
  * get it. The service controls its files, so root only checks that they exist.
  */
-import { type DatabaseAccess, databaseAddress } from './database-access.ts';
+
 import { createHash } from 'node:crypto';
 import { existsSync, lstatSync } from 'node:fs';
 import { join } from 'node:path';
 import { type Disk, orElse, writeTextAtomic } from '../base/files.ts';
 import type { ServiceSpec } from '../ports/services.ts';
+import { type DatabaseAccess, databaseAddress } from './database-access.ts';
 
 /** In the state directory. */
 export const postgresDirectory = '.claudecluster-postgres';
@@ -61,15 +62,16 @@ export function keepDatabase(base: string, disk: Disk): void {
 type DatabasePaths = { base?: string | undefined; state: string };
 
 /** Whether the programs of a release get the database. Never throws. */
-export const usesDatabase = (
-  { base, state }: DatabasePaths,
-  spec: Pick<ServiceSpec, 'database'>,
-): boolean =>
+export const usesDatabase = ({ base, state }: DatabasePaths, spec: Pick<ServiceSpec, 'database'>): boolean =>
   spec.database !== undefined ||
   (base !== undefined && existsSync(keptMark(base)) && orElse(() => hasDatabase(state), true));
 
 /** The variables of a release that gets the database, or none. */
-export function databaseVariables(paths: DatabasePaths, spec: Pick<ServiceSpec, 'database'>, access: DatabaseAccess | undefined): Record<string, string> {
+export function databaseVariables(
+  paths: DatabasePaths,
+  spec: Pick<ServiceSpec, 'database'>,
+  access: DatabaseAccess | undefined,
+): Record<string, string> {
   if (!usesDatabase(paths, spec)) return {};
   const urls = { [urlVariable]: databaseUrl(paths.state, access), ...(access && { [jdbcVariable]: jdbcUrl(access) }) };
   return { ...urls, ...clientVariables(paths.state) };

@@ -1,10 +1,11 @@
 /** Decrypted secrets. Root writes them below /run, and systemd passes each file to one unit as its credential. */
-import { type DatabaseAccess, readAccess } from '../services/database-access.ts';
+
 import { mkdirSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { createDisk, readTextOrNull, writeJsonAtomic } from '../base/files.ts';
 import { fieldsOf } from '../base/strict-fields.ts';
 import type { ServiceGuardDeps } from '../guard/service/ports.ts';
+import { type DatabaseAccess, readAccess } from '../services/database-access.ts';
 import { nodeVariables } from '../services/environment.ts';
 import { storedValues } from '../services/secrets/revisions.ts';
 import type { ServicePaths } from './service-paths.ts';

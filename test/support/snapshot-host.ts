@@ -33,7 +33,7 @@ export async function createSnapshotHost(keys: RepositoryKeys, runStep: RunStep)
   const dir = dirname(host.base);
   const keyFile = deps.keyFile ?? '';
   const hostKey = ensureHostKey(keyFile);
-  const database = { start: vi.fn(async () => {}), stop: vi.fn(async () => {}) };
+  const database = { start: vi.fn(async () => {}), stop: vi.fn(async () => {}), access: () => undefined };
   const conductor: ConductorDeps = {
     ...deps,
     keyFile,

@@ -1,9 +1,9 @@
 /** Follows the health of one instance: closely while it starts or is on trial, and cheaply while it is idle. */
 
-import { summariseDatabase } from '../../guard/service/database-record.ts';
 import { orElse } from '../../base/files.ts';
 import { readOutage } from '../../guard/service/counts.ts';
 import { summariseDamage } from '../../guard/service/damage.ts';
+import { summariseDatabase } from '../../guard/service/database-record.ts';
 import { specOf } from '../../guard/service/files.ts';
 import { readServiceRollback } from '../../guard/service/instance.ts';
 import type { InstanceFiles } from '../../guard/service/ports.ts';

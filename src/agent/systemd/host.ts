@@ -4,7 +4,6 @@
  * describes, and sends each change to src/root/programs/service-helper.ts.
  */
 
-import { summariseDatabase } from '../../guard/service/database-record.ts';
 import { chmodSync, existsSync, readdirSync, statSync } from 'node:fs';
 import { basename } from 'node:path';
 import { z } from 'zod';
@@ -15,6 +14,7 @@ import { nodePaths } from '../../base/paths.ts';
 import { createKeyedQueue } from '../../base/queue.ts';
 import { isServiceName } from '../../base/service-names.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
+import { summariseDatabase } from '../../guard/service/database-record.ts';
 import { readProcess, specOf, writeNote } from '../../guard/service/files.ts';
 import type { QueueRequest, VariablesAnswer } from '../../guard/service/host-request.ts';
 import { isRecycling } from '../../guard/service/recycling.ts';

@@ -1,7 +1,7 @@
 /** The refusals and notes of `database: postgres`. Pure. */
 
 import { type Refusal, refusal } from '../../base/refusal.ts';
-import { postgresRoot, urlVariable } from '../../services/postgres.ts';
+import { postgresRoot, urlVariable, urlVariables } from '../../services/postgres.ts';
 import { matchesPlacement } from '../../services/spec.ts';
 import { withoutMark } from '../1-gather/data-hosts.ts';
 import { boundHostOf, databaseHostOf } from '../1-gather/database-host.ts';
@@ -12,8 +12,21 @@ import type { DeployPlan } from '../service-api.ts';
 import { hostsLine } from './data-notes.ts';
 
 export function refuseDatabase(input: DeployInput): Refusal[] {
-  if (input.target.settings.database === undefined || input.stragglers !== null) return [];
-  return [...refuseHosts(input), ...refuseOtherUrl(input)];
+  if (input.stragglers !== null) return [];
+  const own = input.target.settings.database === undefined ? [] : [...refuseHosts(input), ...refuseOtherUrl(input)];
+  return [...own, ...refuseHeldPort(input)];
+}
+
+function refuseHeldPort(input: DeployInput): Refusal[] {
+  const { port } = input.target.settings;
+  if (port === null || !isUsersDeploy(input)) return [];
+  const hosts = input.members.filter((node) => matchesPlacement(input.hosts, node));
+  return hosts.flatMap(({ nodeId, services = {} }) => {
+    const owner = Object.keys(services).find((name) => services[name]?.databasePort === port);
+    if (owner === undefined) return [];
+    const seen = `the database of ${owner} uses port ${port}`;
+    return refusal('port', nodeId, seen, 'a free port', 'change `port` in claudecluster.yaml');
+  });
 }
 
 function refuseHosts(input: DeployInput): Refusal[] {
@@ -70,7 +83,7 @@ function refuseOtherUrl(input: DeployInput): Refusal[] {
 export function missingVariables(input: DeployInput, nodeId: string): string[] {
   const { facts, target } = input;
   const hasUrl = target.settings.database || boundHostOf(input) === nodeId;
-  return facts.get(nodeId)?.missing.filter((name) => !hasUrl || name !== urlVariable) ?? [];
+  return facts.get(nodeId)?.missing.filter((name) => !hasUrl || !urlVariables.includes(name)) ?? [];
 }
 
 export function databaseNotes(input: DeployInput, { service, action, refusals }: DeployPlan): string[] {

@@ -53,7 +53,7 @@ async function main([service = '', id = '']: string[]): Promise<number> {
     },
     runStep: createStepRunner(units, id),
     database: {
-      start: database.start,
+      ...database,
       // An idle server of health checks would keep the replaced directory mounted. Its socket starts the next one.
       stop: () => systemctl(['stop', `claudecluster-check*@${service}.service`]).then(database.stop),
     },

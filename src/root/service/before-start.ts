@@ -1,7 +1,7 @@
 /** The frame of the programs that run before a start. They hash nothing, and load no library. */
 
-import { databasePart } from '../../systemd/credentials.ts';
 import { isReplicaName } from '../../guard/service/replicas.ts';
+import { databasePart } from '../../systemd/credentials.ts';
 import { hostPaths } from '../../systemd/host-paths.ts';
 import { createRootLog, type RootLog, rootClock } from '../../systemd/program-ports.ts';
 import { servicePaths } from '../../systemd/service-paths.ts';
@@ -13,7 +13,8 @@ export function runBeforeStart(prepare: (guard: SystemdGuard, log: RootLog, repl
   const log = createRootLog(host.nodeConfig, rootClock.wallIso);
   const main = async (argument = ''): Promise<void> => {
     const [name = '', replica] = argument.split(':');
-    if (replica !== undefined && replica !== databasePart && !isReplicaName(replica)) throw new Error('invalid name of a replica');
+    if (replica !== undefined && replica !== databasePart && !isReplicaName(replica))
+      throw new Error('invalid name of a replica');
     // Drop root's supplementary groups, so that they do not apply while acting as the daemon's user.
     process.setgroups?.([]);
     await prepare(createSystemdGuard(host, servicePaths(host, name), noReleaseWork), log, replica);

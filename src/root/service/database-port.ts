@@ -14,7 +14,12 @@ import { recordedReplicas } from '../../guard/service/replicas.ts';
 import { recordedSlots } from '../../guard/service/slots.ts';
 import { databaseAddress, openAccess } from '../../services/database-access.ts';
 import { claimedPort, claimPort, releasePort } from '../../services/port-claims.ts';
-import { credentialFile, databasePart, readDatabaseCredential, writeDatabaseCredential } from '../../systemd/credentials.ts';
+import {
+  credentialFile,
+  databasePart,
+  readDatabaseCredential,
+  writeDatabaseCredential,
+} from '../../systemd/credentials.ts';
 import { readUnitStart } from '../../systemd/events.ts';
 import { hostNet } from '../../systemd/listeners.ts';
 import type { RootLog } from '../../systemd/program-ports.ts';
@@ -35,7 +40,8 @@ export async function prepareDatabaseStart(guard: SystemdGuard, claims: string, 
   const owner = `${service}:${databasePart}`;
   try {
     const access = await openAccess(paths.base, {
-      claim: () => claimedPort(claims, owner) ?? claimPort(claims, owner, clock, hostNet, fixedPorts(dirname(paths.base))),
+      claim: () =>
+        claimedPort(claims, owner) ?? claimPort(claims, owner, clock, hostNet, fixedPorts(dirname(paths.base))),
       release: (port) => releasePort(claims, port),
       hold: (port) => hold(guard, port),
       log,

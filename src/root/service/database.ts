@@ -1,8 +1,9 @@
 /** Runs the database of a service in claudecluster-postgres@NAME.service. */
-import { readDatabaseCredential } from '../../systemd/credentials.ts';
+
 import { ClusterError } from '../../errors.ts';
 import type { ServiceSpec } from '../../ports/services.ts';
 import { type DatabaseRunner, usesDatabase } from '../../services/postgres.ts';
+import { readDatabaseCredential } from '../../systemd/credentials.ts';
 import type { ServicePaths } from '../../systemd/service-paths.ts';
 import { type Systemctl, showUnit } from '../../systemd/systemctl.ts';
 

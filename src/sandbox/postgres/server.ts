@@ -1,17 +1,25 @@
 /** Creates and starts the PostgreSQL in a state directory, as the user who owns that directory. */
-import type { DatabaseAccess } from '../../services/database-access.ts';
-import { loginOptions, loginStatement, prepareLogin, randomLoopback } from './login.ts';
-import type { Endpoint } from './relay.ts';
-import { createMask } from '../../services/secrets/mask.ts';
+
 import { type ChildProcess, spawn } from 'node:child_process';
 import { appendFileSync, lstatSync, mkdirSync, rmSync, symlinkSync } from 'node:fs';
 import { basename, join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { quietly, readOrEmpty, renameDurable } from '../../base/files.ts';
 import { ClusterError } from '../../errors.ts';
-import { applicationName, clientVariables, hasDatabase, postgresRoot, socketDirectory, superuser } from '../../services/postgres.ts';
+import type { DatabaseAccess } from '../../services/database-access.ts';
+import {
+  applicationName,
+  clientVariables,
+  hasDatabase,
+  postgresRoot,
+  socketDirectory,
+  superuser,
+} from '../../services/postgres.ts';
+import { createMask } from '../../services/secrets/mask.ts';
 import { readLines } from '../read-lines.ts';
+import { loginOptions, loginStatement, prepareLogin, randomLoopback } from './login.ts';
 import { type Programs, programsFor } from './programs.ts';
+import type { Endpoint } from './relay.ts';
 
 export interface ServerOptions {
   /** Without it, the server has only its Unix socket. The caller relays that port to `endpoint`. */
@@ -174,7 +182,8 @@ export async function startServer(state: string, options: ServerOptions = {}): P
   while (!signal?.aborted && (await Promise.race([failure, sleep(20)])) === undefined) {
     const { 0: pid, 7: status } = linesOf(serverLock(state));
     if (Number(pid) !== child.pid || status !== 'ready') continue;
-    if (access) await admit(state, programs, access, options).catch((thrown) => stop().then(() => Promise.reject(thrown)));
+    if (access)
+      await admit(state, programs, access, options).catch((thrown) => stop().then(() => Promise.reject(thrown)));
     return { ...programs, exited: failure, endpoint, stop };
   }
   await stop();

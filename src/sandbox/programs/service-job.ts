@@ -3,12 +3,13 @@
  * journal, and keeps the last lines in a file. Its exit code is the job's, as a shell reports it.
  * `service-job.js NAME run` keeps no file. If its credential has no arguments, the daemon brings a one-off command.
  */
-import { withPassword } from '../../services/database-access.ts';
+
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { createServer } from 'node:net';
 import { quietly, writeJsonAtomic } from '../../base/files.ts';
 import { realTimers, within } from '../../base/within.ts';
+import { withPassword } from '../../services/database-access.ts';
 import { createMask } from '../../services/secrets/mask.ts';
 import { readCredential, readDatabaseCredential } from '../../systemd/credentials.ts';
 import type { JobOutput } from '../../systemd/events.ts';

@@ -1,11 +1,12 @@
 /** The revisions of a service's secrets on one host: `data/secrets/REVISION.json`, encrypted for this host alone. */
-import { storedPassword } from '../database-access.ts';
+
 import { createHash } from 'node:crypto';
 import { join } from 'node:path';
 import { type Disk, orElse } from '../../base/files.ts';
 import { nodePaths } from '../../base/paths.ts';
 import { ClusterError } from '../../errors.ts';
 import type { SealedSecret, SealedSecrets } from '../../ports/services.ts';
+import { storedPassword } from '../database-access.ts';
 import { listNumbered, pruneNumbered, readNumbered, writeNumbered } from '../numbered-files.ts';
 import { isRevision, isSealedSecrets } from './format.ts';
 import { readHostKey } from './host-key.ts';

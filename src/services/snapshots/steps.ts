@@ -4,6 +4,7 @@
  * The program of a step reads one `StepInput` as JSON on standard input. It prints one `StepLine` of JSON for each line,
  * or ends with an `errorLine` on standard error and exit code 1.
  */
+
 import type { ServiceSpec } from '../../ports/services.ts';
 import type {
   Dumps,
@@ -14,6 +15,7 @@ import type {
   TaskProgress,
   TestResult,
 } from '../../ports/snapshots.ts';
+import type { DatabaseAccess } from '../database-access.ts';
 
 /** The directories of a step, by their names in `Steps`. */
 export type Dirs<Name extends string = string> = Record<Name, string>;
@@ -68,7 +70,14 @@ export interface Steps {
   };
   /** Starts `web` on an unpacked copy, if this process is not in `hostNetwork`, a link text of /proc/PID/ns/net. */
   start: {
-    order: { spec: ServiceSpec; env: Record<string, string>; hostNetwork: string; domains: string[] };
+    /** `database` is what `env` says about the database of the copy. */
+    order: {
+      spec: ServiceSpec;
+      env: Record<string, string>;
+      hostNetwork: string;
+      domains: string[];
+      database?: DatabaseAccess;
+    };
     dirs: 'copy';
     /** `output` has the last lines of a `web` that failed. */
     result: Pick<TestResult, 'started' | 'why'> & { output?: string[] };

@@ -1,17 +1,18 @@
 /** Keeps the database of a service running, as its unit does on an installed host. */
-import { type DatabaseAccess, openAccess } from '../../services/database-access.ts';
+
 import { errno } from '../../base/files.ts';
-import { startRelay } from '../../sandbox/postgres/relay.ts';
-import { claimPort, releasePort } from '../../services/port-claims.ts';
-import { claimOf } from './ports.ts';
 import { createQueue } from '../../base/queue.ts';
 import { asClusterError } from '../../errors.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Logger } from '../../ports/logger.ts';
+import { startRelay } from '../../sandbox/postgres/relay.ts';
 import { type Server, startServer } from '../../sandbox/postgres/server.ts';
+import { type DatabaseAccess, openAccess } from '../../services/database-access.ts';
+import { claimPort, releasePort } from '../../services/port-claims.ts';
 import { type DatabaseRunner, hasDatabase } from '../../services/postgres.ts';
 import { markVariable } from '../../services/process-tracking.ts';
 import type { ServicePaths } from './layout.ts';
+import { claimOf } from './ports.ts';
 
 interface DatabaseDeps {
   nodeBase: string;

@@ -1,6 +1,5 @@
 /** Keeps `web`, one of its slots, or one replica of a service running, as its systemd unit does on an installed host. */
 
-import { withPassword } from '../../services/database-access.ts';
 import { fstatSync, mkdirSync, rmSync, writeFileSync } from 'node:fs';
 import { totalmem } from 'node:os';
 import { dirname, join, relative } from 'node:path';
@@ -27,6 +26,7 @@ import { siteCommand } from '../../sandbox/files/command.ts';
 import { explain } from '../../sandbox/launch.ts';
 import { createQuorumRunner, noResult } from '../../sandbox/quorum-command.ts';
 import { createData, linkData } from '../../services/data.ts';
+import { withPassword } from '../../services/database-access.ts';
 import {
   defaultPath,
   memberVariables,

@@ -1,4 +1,5 @@
 /** The step 'start'. The copy has the service's real secrets, so with a network it could send mail or charge cards. */
+
 import { once } from 'node:events';
 import { chmodSync, readlinkSync, renameSync, symlinkSync } from 'node:fs';
 import { createServer } from 'node:net';
@@ -15,6 +16,7 @@ import { createData, dataRoot } from '../../../services/data.ts';
 import { hasDatabase } from '../../../services/postgres.ts';
 import type { Step } from '../../../services/snapshots/steps.ts';
 import { hasPort, hasWeb, startDirectory } from '../../../services/spec.ts';
+import { startRelay } from '../../postgres/relay.ts';
 import { startServer } from '../../postgres/server.ts';
 import { temporarySettings } from './postgres.ts';
 import { type Application, type Ending, runCommand, runTool } from './programs.ts';
@@ -84,16 +86,20 @@ async function awaitHealth(web: Application, domains: string[], ended: Promise<E
 }
 
 export const start: Step<'start'> = async ({ order, dirs: { copy } }, { signal }) => {
-  const { spec, env, hostNetwork, domains } = order;
+  const { spec, env, hostNetwork, domains, database: access } = order;
   if (!hasWeb(spec)) return { started: false, why: 'the service has no process `web`' };
   if (spec.static) return { started: false, why: 'a static site does not read its data' };
   if (!orElse(() => isIsolated(hostNetwork), false))
     return { started: false, why: 'this host cannot give the test a network namespace of its own' };
   const state = directoryIn(copy, 'state');
   const web = { spec, env, cwd: join(await layOut(copy, state, spec, signal), startDirectory(spec)) };
-  const database = hasDatabase(state) ? await startServer(state, { settings: temporarySettings, signal }) : null;
+  const database = hasDatabase(state)
+    ? await startServer(state, { access, settings: temporarySettings, signal })
+    : null;
   const over = new AbortController();
+  let freePort = (): void => {};
   try {
+    if (database && access) freePort = await startRelay({ port: access.port }, async () => database.endpoint());
     const ended = withSignals([signal, over.signal], (both) => runWeb(web, both));
     const failure = await awaitHealth(web, domains, ended).finally(() => over.abort());
     const { output } = await ended;
@@ -104,6 +110,7 @@ export const start: Step<'start'> = async ({ order, dirs: { copy } }, { signal }
     const why = error ? `web needs the network (${error}): it ${failure}` : `without a network, web ${failure}`;
     return { started: false, why, output };
   } finally {
+    freePort();
     await database?.stop();
   }
 };
