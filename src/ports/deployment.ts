@@ -164,6 +164,8 @@ export type ReleaseSettings = ReleaseTiming &
     sizeBytes: number;
     /** Whether it has `data`. Absent if a leader before 0.6.0 recorded it. */
     hasData?: boolean;
+    /** Absent without any, and if a leader before 0.7.0 recorded it. */
+    data?: string[];
     quorum?: { stepDown?: true };
     oneWay?: OneWay;
     errors?: NonNullable<ServiceSpec['errors']>;
