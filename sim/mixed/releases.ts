@@ -25,7 +25,15 @@ const formerNames: Release['formerNames'] = {
 
 /** The newest comes first: most seeds use it. */
 export const releases: Release[] = [
-  { name: '0.6.0-5dbb63d5', commit: '5dbb63d531e3ad7891e26a74378b60b11708da0d', formerNames: {} },
+  {
+    name: '0.6.0-5dbb63d5',
+    commit: '5dbb63d531e3ad7891e26a74378b60b11708da0d',
+    formerNames: {
+      activate: 'src/agent/node/in-cluster.ts#activate',
+      commit: 'src/agent/node/in-cluster.ts#commit',
+      rollback: 'src/guard/commands/rollback.ts#rollback',
+    },
+  },
   {
     name: '0.5.0-0c338abc',
     commit: '0c338abc201660e5f10e6675e821a7b70b544222',
