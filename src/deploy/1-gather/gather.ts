@@ -47,6 +47,7 @@ import type { createDueTimes } from '../snapshots/due.ts';
 import { refuseDuringRestore } from '../snapshots/restore/state.ts';
 import type { HostRecord } from '../snapshots/stored.ts';
 import { placementAfter } from './data-hosts.ts';
+import { findDataPaths } from './data-paths.ts';
 import { placementWithDatabase } from './database-host.ts';
 import { type DeployInput, isUsersDeploy, judgesRequests, startsRestored } from './input.ts';
 
@@ -128,7 +129,7 @@ export async function gather(
   Object.assign(input, namesAfter({ ...input, ...found }));
   const hosts = placementWithDatabase({ ...input, ...found }, placementAfter({ ...input, ...found }));
   const asked = await withFreshMembers(deps, await askHosts(deps, { ...input, ...found, hosts, blocked }));
-  return { ...asked, newerSecrets: await findNewerSecrets(deps, asked) };
+  return { ...asked, newerSecrets: await findNewerSecrets(deps, asked), dataPaths: await findDataPaths(deps, asked) };
 }
 
 /** A change of secrets gets a new revision. Every other deployment has the committed one. */

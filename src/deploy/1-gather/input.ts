@@ -38,6 +38,8 @@ export interface DeployInput {
   domains?: string[] | undefined;
   /** Those of them that redirect to the first one. */
   redirects?: string[] | undefined;
+  /** The `data` of the releases that the target replaces, and its own. Absent if it can leave none behind. */
+  dataPaths?: { before: string[]; after: string[] } | 'unknown' | undefined;
   /** Read only if the target has a singleton. */
   assignments?: Assignments | undefined;
   /** The secrets that the hosts get, or null if they keep what they have. */

@@ -12,6 +12,7 @@ import { replacedDataNotes } from '../snapshots/restore/state.ts';
 import { dataPlanNotes } from './data-notes.ts';
 import { databaseNotes } from './database.ts';
 import { systemPlanNotes } from './host-system.ts';
+import { lossNotes } from './loss-notes.ts';
 import { isBelowFloor, oneWayNotes } from './one-way.ts';
 import { overlapNotes } from './overlap.ts';
 import { plannedWeb, processPlanNotes, sparesWeb } from './plan-processes.ts';
@@ -56,6 +57,7 @@ export function notesOf(input: DeployInput, plan: DeployPlan): string[] {
     notes.push(`any \`data\` directories on ${nameSome(unlisted)} are deleted too, but cannot be listed now`);
   return [
     ...notes,
+    ...lossNotes(input),
     ...dataPlanNotes(input, plan),
     ...(plan.action === 'remove' ? replacedDataNotes(input.definition, true) : []),
     ...databaseNotes(input, plan),
