@@ -60,6 +60,7 @@ async function layOutPrograms(root, built) {
   await copyFile(join(files, 'defaults.yaml'), join(root, 'etc/claudecluster/defaults.yaml'));
   await mkdir(join(root, 'etc/needrestart/conf.d'), { recursive: true });
   await copyFile(join(files, 'needrestart.conf'), join(root, 'etc/needrestart/conf.d/claudecluster.conf'));
+  await cp(join(files, 'apt.conf'), join(root, 'etc/apt/apt.conf.d/02claudecluster'));
   for (const kind of ['sysusers', 'tmpfiles']) {
     await mkdir(join(root, `usr/lib/${kind}.d`), { recursive: true });
     await copyFile(join(files, `${kind}.conf`), join(root, `usr/lib/${kind}.d/claudecluster.conf`));
@@ -143,7 +144,11 @@ export async function layOutPackage(work, release) {
   await layOutDocuments(root, seconds);
   await layOutManual(root, dist);
   await cp(join(files, 'debian'), join(root, 'DEBIAN'), { recursive: true });
-  const conffiles = ['/etc/claudecluster/defaults.yaml', '/etc/needrestart/conf.d/claudecluster.conf'];
+  const conffiles = [
+    '/etc/apt/apt.conf.d/02claudecluster',
+    '/etc/claudecluster/defaults.yaml',
+    '/etc/needrestart/conf.d/claudecluster.conf',
+  ];
   await writeFile(join(root, 'DEBIAN/conffiles'), `${conffiles.join('\n')}\n`);
   const control = await readFile(join(files, 'debian/control'), 'utf8');
   await writeFile(join(root, 'DEBIAN/control'), control.replace('@VERSION@', version));

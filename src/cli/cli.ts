@@ -22,6 +22,7 @@ const groups: Record<string, Record<string, Loader>> = {
     jobs: () => import('./commands/jobs.ts'),
     secrets: () => import('./commands/secrets.ts'),
     snapshots: () => import('./commands/snapshots.ts'),
+    database: () => import('./commands/database.ts'),
     domains: () => import('./commands/domains.ts'),
     maintenance: () => import('./commands/maintenance.ts'),
     clusters: () => import('./commands/clusters.ts'),

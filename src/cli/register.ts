@@ -19,7 +19,7 @@ const connectingCommands = new RegExp(
   `^(${[
     'deploy|rollback|logs|run|deployments|jobs|secrets|domains|restart|stop|start|services (?!check|adopt|release-to-host)\\S+',
     'status|ui|update|updates|releases (list|quarantine|unquarantine)|nodes|token|exec',
-    'snapshots|maintenance|operator|certs|ca|audit tail|notify|mcp',
+    'snapshots|database|maintenance|operator|certs|ca|audit tail|notify|mcp',
   ].join('|')})( |$)`,
 );
 

@@ -18,6 +18,7 @@ import { followStep } from '../../src/services/snapshots/follow-step.ts';
 import type { StepInput, StepName, Steps } from '../../src/services/snapshots/steps.ts';
 import { writeServiceTree } from '../../src/services/testing/service-tree.ts';
 import { longer } from '../support/longer.ts';
+import { psql, unqualifiedNames } from '../support/postgres.ts';
 import { tempDir } from '../support/temp.ts';
 import { waitFor } from '../support/wait.ts';
 
@@ -68,8 +69,8 @@ function createService(fields: Partial<ServiceSpec> = {}, node = process.execPat
       fs.cpSync(state, restored, { recursive: true, verbatimSymlinks: true, filter });
       return result;
     },
-    unpack: ({ dumps }: Pick<Steps['dump']['result'], 'dumps'>) =>
-      step({ step: 'unpack', order: { service: 'shop', dumps }, dirs: { copy } }),
+    unpack: ({ dumps }: Pick<Steps['dump']['result'], 'dumps'>, skipFailed = false) =>
+      step({ step: 'unpack', order: { service: 'shop', dumps, skipFailed }, dirs: { copy } }),
     start: (wrapper = inNamespace(), network = hostNetwork) =>
       step(
         { step: 'start', order: { spec, env: envOf(restored), hostNetwork: network, domains: [] }, dirs: { copy } },
@@ -286,9 +287,6 @@ longer('unpacking follows no link, and refuses a missing dump', async () => {
 longer('PostgreSQL comes back with its writes, roles, extensions and databases, and web gets the copy', async () => {
   const health = { kind: 'exec' as const, argv: ['psql', '-c', 'CREATE TABLE tested()'] };
   const { state, dumps, restored, dump, unpack, start } = createService({ run: ['sleep', '600'], health });
-  const envOf = (at: string, user?: string) => ({ ...process.env, ...clientVariables(at, user) });
-  const psql = (at: string, input: string, user?: string): string =>
-    execFileSync('psql', ['-qAt', '-vON_ERROR_STOP=1'], { input, env: envOf(at, user), encoding: 'utf8' }).trim();
   onTestFinished((await startServer(state)).stop);
   psql(
     state,
@@ -303,7 +301,7 @@ longer('PostgreSQL comes back with its writes, roles, extensions and databases, 
   );
   const order =
     'WITH o AS (INSERT INTO orders DEFAULT VALUES RETURNING id) INSERT INTO items SELECT id FROM o RETURNING id';
-  const writer = spawn('psql', ['-qAt'], { env: envOf(state) });
+  const writer = spawn('psql', ['-qAt'], { env: { ...process.env, ...clientVariables(state) } });
   writer.stdin.end(`${order} \\watch 0.005\n`);
   const before = (await follow(writer))();
   const dumped = await dump();
@@ -315,7 +313,7 @@ longer('PostgreSQL comes back with its writes, roles, extensions and databases, 
   const file = join(dumps, 'postgres/app.dump');
   const whole = fs.readFileSync(file);
   write(file, whole.subarray(0, -100));
-  await expect(unpack(dumped)).rejects.toThrow('pg_restore failed');
+  await expect(unpack(dumped, true)).rejects.toThrow('pg_restore failed');
   write(file, whole);
   expect((await unpack(dumped)).notes).toEqual([expect.stringContaining('work_mem')]);
   expect(await start()).toEqual({ started: true, why: '' });
@@ -336,6 +334,76 @@ longer('PostgreSQL comes back with its writes, roles, extensions and databases, 
     ),
   ).toBe('large');
   expect([state, restored].map((at) => psql(at, "SELECT to_regclass('tested')"))).toEqual(['', 'tested']);
+});
+
+const owners = `SELECT extname, extowner::regrole FROM pg_extension ORDER BY 1;
+  SELECT pg_describe_object(classid, objid, 0), refobjid::regrole FROM pg_shdepend, pg_database d
+  WHERE dbid = d.oid AND datname = current_database() AND deptype = 'o' ORDER BY 1`;
+const contentsOf = (state: string, bin: string): string =>
+  execFileSync(join(bin, 'pg_dumpall'), ['--no-role-passwords'], {
+    env: clientVariables(state, 'postgres'),
+    encoding: 'utf8',
+  }).replace(/^\\(un)?restrict .*/gm, '') + psql(state, owners);
+
+it('databases whose functions name no schemas come back unchanged, with the owners of their extensions', async () => {
+  const { state, dumps, restored, dump, unpack } = createService();
+  const { bin, stop } = await startServer(state);
+  onTestFinished(stop);
+  psql(
+    state,
+    `ALTER ROLE app PASSWORD 'generated'; CREATE DATABASE second OWNER app; CREATE EXTENSION hstore;
+    CREATE EXTENSION tablefunc; ALTER FUNCTION normal_rand OWNER TO app`,
+    'postgres',
+  );
+  psql(state, unqualifiedNames('DATABASE app'));
+  psql(state, `\\c second\n${unqualifiedNames('ROLE app IN DATABASE second')}`);
+  const dumped = await dump();
+  expect(fs.readFileSync(join(dumps, 'postgres/roles.sql'), 'utf8')).not.toContain('PASSWORD');
+  expect(await unpack(dumped)).toEqual({ notes: [] });
+  onTestFinished((await startServer(restored)).stop);
+  expect(contentsOf(restored, bin)).toBe(contentsOf(state, bin));
+  for (const database of ['app', 'second'])
+    expect(psql(restored, `\\c ${database}\nSELECT slug FROM products WHERE id = 1; TABLE a_count`)).toBe('cafe\n2');
+  expect(() => psql(restored, 'INSERT INTO a_orders VALUES (9)')).toThrow('violates check constraint');
+});
+
+longer('without recorded owners, app gets the extensions that it may create', async () => {
+  const { state, dumps, restored, dump, unpack } = createService();
+  onTestFinished((await startServer(state)).stop);
+  psql(state, 'CREATE EXTENSION file_fdw; SET ROLE app; CREATE EXTENSION pg_trgm', 'postgres');
+  const dumped = await dump();
+  fs.rmSync(join(dumps, 'postgres/app.owners.json'));
+  await unpack(dumped);
+  onTestFinished((await startServer(restored)).stop);
+  expect(psql(restored, owners)).toBe(psql(state, owners));
+});
+
+longer('an object that fails is named without its rows, and skipFailed restores all the rest', async () => {
+  const { state, dumps, restored, dump, unpack } = createService();
+  onTestFinished((await startServer(state)).stop);
+  psql(
+    state,
+    `CREATE TABLE users AS SELECT 'ann@example.com' AS mail;
+    CREATE FUNCTION f(text) RETURNS text IMMUTABLE LANGUAGE sql AS 'SELECT $1';
+    CREATE INDEX by_mail ON users (f(mail)); CREATE INDEX intact ON users (mail);
+    CREATE MATERIALIZED VIEW numbers AS SELECT mail::int FROM users WHERE mail ~ '^b'; INSERT INTO users VALUES ('bob');
+    CREATE OR REPLACE FUNCTION f(text) RETURNS text IMMUTABLE LANGUAGE plpgsql AS $$BEGIN RAISE 'bad %', $1; END$$`,
+  );
+  psql(state, `CREATE DATABASE other TEMPLATE template0 LOCALE 'C.utf8'`, 'postgres');
+  const dumped = await dump();
+  const index = 'INDEX public by_mail (the error is not shown, because it may quote a row)';
+  await expect(unpack(dumped)).rejects.toMatchObject({
+    message: `PostgreSQL cannot restore ${index}`,
+    detail: { next: expect.stringContaining('--skip-failed') },
+  });
+  fs.appendFileSync(join(dumps, 'postgres/roles.sql'), 'ALTER ROLE app SET removed TO 1;');
+  const other = join(dumps, 'postgres/other.dump');
+  fs.writeFileSync(other, fs.readFileSync(other, 'latin1').replace('C.utf8', 'xx_XXX'), 'latin1');
+  const notes = (await unpack(dumped, true)).notes.join();
+  for (const part of [index, 'numbers (invalid input syntax for type integer)', '"removed"', 'DATABASE other'])
+    expect(notes).toContain(part);
+  onTestFinished((await startServer(restored)).stop);
+  expect(psql(restored, "SELECT count(*), 'intact'::regclass FROM users")).toBe('2|intact');
 });
 
 describe('the start of a copy', () => {

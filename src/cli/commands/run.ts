@@ -96,12 +96,12 @@ const outputsOf = (ctx: Context): Pick<OneOffIo, 'stdout' | 'stderr' | 'signal'>
 });
 
 /** Each host has its own data, so the same state of the service always gives the same choice. */
-async function chooseHost(
+export async function chooseHost(
   session: Session,
   service: string,
-  { node: wanted, stop }: RunOptions,
+  { node: wanted, stop }: Pick<RunOptions, 'node' | 'stop'>,
 ): Promise<NodeEndpoint> {
-  const [{ nodes: instances, release, restore }, nodes] = await locateService(session, service);
+  const [{ nodes: instances, release, releases, restore }, nodes] = await locateService(session, service);
   const next = `claudecluster services show ${service}`;
   if (restore?.isRunning && stop === undefined)
     throw new ClusterError('refused', `${service} is being restored`, { next: `wait until \`${next}\` shows the end` });
@@ -110,8 +110,10 @@ async function chooseHost(
   const [best] = instances
     .filter(({ state }) => state !== 'offline' && state !== 'absent')
     .sort((one, other) => rank(one) - rank(other) || one.nodeId.localeCompare(other.nodeId));
+  // A first deployment that has failed leaves no instance, but it may leave a database.
+  const tried = release === null ? releases.find(({ failure }) => failure?.nodeId)?.failure : null;
   // A host that no longer runs the service may still have a detached command.
-  const node = nodes.find(({ nodeId }) => nodeId === (wanted ?? best?.nodeId));
+  const node = nodes.find(({ nodeId }) => nodeId === (wanted ?? best?.nodeId ?? tried?.nodeId));
   if (node !== undefined) return node;
   if (wanted === undefined) throw new ClusterError('refused', `no host that is online has ${service}`, { next });
   const hosts = listText(instances.map(({ nodeId }) => nodeId));

@@ -18,6 +18,8 @@ interface SuperviseOptions extends GlobalOptions {
   hash?: string;
   build?: boolean;
   snapshotStep?: boolean;
+  databaseImport?: boolean;
+  skipFailed?: boolean;
   files?: string[];
 }
 
@@ -31,6 +33,8 @@ export const register: Register = (program) => {
     .addOption(new Option('--hash <service>', 'with --services-of: hash the releases of a service').hideHelp())
     .addOption(new Option('--build', 'with --services-of: run the build that the supervisor passes').hideHelp())
     .addOption(new Option('--snapshot-step', 'with --services-of: run one step of a snapshot').hideHelp())
+    .addOption(new Option('--database-import', 'with --services-of: import the dump on standard input').hideHelp())
+    .addOption(new Option('--skip-failed', 'with --database-import: leave out what fails').hideHelp())
     .addOption(new Option('--files <arguments...>', 'with --services-of: run the file server').hideHelp())
     .examples('claudecluster supervise --config /srv/node/config.yaml')
     .runs(supervise, '\nOn SIGTERM or SIGINT the supervisor stops the daemon and exits. Logs go to stderr.');
@@ -44,6 +48,10 @@ async function supervise(ctx: Context, options: SuperviseOptions): Promise<ExitC
   if (options.snapshotStep) {
     const { serveStep } = await import('../../sandbox/snapshots/serve.ts');
     return (await serveStep()) === 0 ? exit.done : exit.failed;
+  }
+  if (options.databaseImport) {
+    const { serveImport } = await import('../../sandbox/postgres/import/serve.ts');
+    return serveImport(options.skipFailed === true);
   }
   if (options.files) {
     const { serveFiles } = await import('../../sandbox/files/server.ts');

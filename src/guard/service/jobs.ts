@@ -34,7 +34,7 @@ const noOutput = { lines: [], lineCount: 0 };
 const dirOf = (base: string): string => join(nodePaths(base).data, 'jobs');
 
 /** The release that a job runs in, and the revision of its secrets. */
-type JobInput = { release: string; secrets: string };
+export type JobInput = { release: string; secrets: string };
 type PreparedCommand = Pick<JobPlan, 'release' | 'dir' | 'secrets'>;
 
 function runnerOf({ unit, service }: ServiceGuardDeps): JobRunner {
@@ -162,6 +162,10 @@ export function unfinishedJob(files: InstanceFiles): StartedJob | null {
     ? { id: mark.id, updateId, release, secrets }
     : null;
 }
+
+/** The fields of the newest mark with a release. Throws errno errors. */
+export const lastJobFields = (base: string): NumberedFile['fields'] =>
+  listNumbered(dirOf(base)).find(({ fields }) => isBuildHash(fields.release))?.fields ?? {};
 
 /** Throws ClusterError 'unavailable' while a job of the service runs on this host. */
 export async function requireNoJob(deps: ServiceGuardDeps): Promise<void> {

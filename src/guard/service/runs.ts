@@ -9,7 +9,7 @@ import { join } from 'node:path';
 import { isBuildHash } from '../../base/build-hash.ts';
 import { quietly } from '../../base/files.ts';
 import { nodePaths } from '../../base/paths.ts';
-import { isCount, isRevision, isText } from '../../base/strict-fields.ts';
+import { isCount, isRevision, isText, readFields } from '../../base/strict-fields.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
 import { emptyRelease } from '../../services/base-directory.ts';
 import { oneOffJob } from '../../services/log-sources.ts';
@@ -23,9 +23,10 @@ import {
 } from '../../services/numbered-files.ts';
 import { isOutOfMemory } from '../../services/out-of-memory.ts';
 import type { RunRequest } from '../../services/service-host.ts';
+import { endedTrialFile } from '../trial/trial-file.ts';
 import { openTrial, readInstalled } from '../trial/trial-view.ts';
 import { isStopped, readRevisions, specOf } from './files.ts';
-import { lostResult, outcomeOf, prepareCommand } from './jobs.ts';
+import { type JobInput, lastJobFields, lostResult, outcomeOf, prepareCommand } from './jobs.ts';
 import type { InstanceFiles, RunPlan, RunRunner, ServiceGuardDeps } from './ports.ts';
 import type { ServiceExit } from './start.ts';
 
@@ -145,9 +146,7 @@ export async function applyRunRequest(deps: ServiceGuardDeps, request: RunReques
   if (readMark(deps, id) !== null) return;
   // A mark without a result is never pruned, and nobody may ask about one of an earlier boot any more.
   for (const mark of unfinishedMarks(deps)) if (mark.fields.bootId !== deps.bootId) await runStatus(deps, mark.id);
-  // A rollback switches `dist` before it ends its trial, so the trial is read first.
-  const release = openTrial(deps.base)?.knownGood ?? readInstalled(deps.base) ?? emptyRelease;
-  const secrets = readRevisions(deps.base).committed;
+  const { release, secrets } = chooseRelease(deps.base, verb);
   let plan: RunPlan;
   try {
     plan = planRun(deps, request, release, secrets);
@@ -158,6 +157,17 @@ export async function applyRunRequest(deps: ServiceGuardDeps, request: RunReques
   const mark = { release, secrets, bootId: deps.bootId, startedAtMs: Math.round(deps.clock.nowMs()) };
   writeMark(deps, verb === 'start-run' ? 'scheduled' : 'oneOff', id, mark);
   await runner.start(plan);
+}
+
+/** The database of a failed first deployment may need a superuser's command before any release can be committed. */
+function chooseRelease(base: string, verb: RunRequest['verb']): JobInput {
+  // A rollback switches `dist` before it ends its trial, so the trial is read first.
+  const committed = openTrial(base)?.knownGood ?? readInstalled(base) ?? emptyRelease;
+  if (committed === emptyRelease && verb === 'start-one-off') {
+    for (const { release, secrets = '' } of [lastJobFields(base), readFields(join(base, endedTrialFile))])
+      if (isBuildHash(release) && isRevision(secrets) && specOf(base, release)?.database) return { release, secrets };
+  }
+  return { release: committed, secrets: readRevisions(base).committed };
 }
 
 function notDeployed({ service }: ServiceGuardDeps): ClusterError {

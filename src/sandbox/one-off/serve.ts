@@ -5,6 +5,7 @@ import { constants } from 'node:os';
 import type { Readable } from 'node:stream';
 import { realTimers, within } from '../../base/within.ts';
 import { runStopMs } from '../../guard/service/runs.ts';
+import { importCommand } from '../../services/database-import.ts';
 import { type Command, type FrameKind, readFrames, writeFrame, written } from '../../services/one-off-protocol.ts';
 import { programExists, whyNotRunnable } from '../launch.ts';
 import { preparePipes, type Streams, type Surroundings, signalGroup, startOnTerminal } from './streams.ts';
@@ -14,6 +15,8 @@ export interface OneOffHost extends Surroundings {
   version: string;
   /** A program and its arguments that start the command. Default: none. */
   wrapper?: string[];
+  /** Node.js and the arguments that replace `importCommand`. */
+  importProgram?: string[];
   /** Receives the id of the process that leads the command's session. */
   onSpawn?(pid: number): void;
 }
@@ -53,7 +56,8 @@ export async function serveOneOff(socket: Socket, host: OneOffHost): Promise<num
   void passInput(frames, () => streams);
   let result: number | string[];
   try {
-    const { argv, detach, terminal } = JSON.parse(first.data.toString()) as Command;
+    const { argv: given, detach, terminal } = JSON.parse(first.data.toString()) as Command;
+    const argv = withOwnProgram(given, host);
     const why = whyNotRunnable(argv[0] ?? '', host.cwd, host.env.PATH);
     if (why !== '') {
       await writeFrame(socket, 'stderr', `claudecluster: cannot run ${argv[0]}: ${why}\n`);
@@ -76,6 +80,12 @@ export async function serveOneOff(socket: Socket, host: OneOffHost): Promise<num
   await gone;
   return result;
 }
+
+/** The application's NODE_OPTIONS would load its code into our program. */
+const withOwnProgram = (argv: string[], { importProgram }: OneOffHost): string[] =>
+  argv[0] === importCommand && importProgram
+    ? ['/usr/bin/env', '-u', 'NODE_OPTIONS', ...importProgram, ...argv.slice(1)]
+    : argv;
 
 /** The daemon sends input only after the frame 'started'. */
 async function passInput(frames: ReturnType<typeof readFrames>, current: () => Streams | undefined): Promise<void> {

@@ -7,6 +7,7 @@
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { createServer } from 'node:net';
+import { join } from 'node:path';
 import { quietly, writeJsonAtomic } from '../../base/files.ts';
 import { realTimers, within } from '../../base/within.ts';
 import { withPassword } from '../../services/database-access.ts';
@@ -54,7 +55,8 @@ async function run(): Promise<number> {
   if (job.argv.length > 0) return runLogged(resolveCommand(job.argv, launch), launch);
   const socket = await acceptDaemon(createServer().listen({ fd: 3 }));
   if (socket === null) throw new Error('the daemon did not send the one-off command');
-  const result = await serveOneOff(socket, { ...launch, version: launch.spec.version });
+  const importProgram = [process.execPath, join(hostPaths().package, 'database-import.js')];
+  const result = await serveOneOff(socket, { ...launch, importProgram, version: launch.spec.version });
   if (typeof result === 'number') return result;
   const code = await runLogged(result, launch);
   print([detachedEnd(job.id, code)]);

@@ -29,6 +29,7 @@ export interface RunDeps {
   base: string;
   /** Returns the options that would start the release itself, with the run's name on its lines. */
   prepare(plan: RunPlan): Promise<LaunchOptions>;
+  importProgram(): string[];
   ended(id: string, exit: ServiceExit): void;
 }
 
@@ -47,7 +48,7 @@ const noStatus = { exitCode: null, signal: null };
 
 export const runSocket = (base: string, id: string): string => join(nodePaths(base).run, `${id}.sock`);
 
-export function createRuns({ base, prepare, ended }: RunDeps): RunRunner & { close(): Promise<void> } {
+export function createRuns({ base, prepare, importProgram, ended }: RunDeps): RunRunner & { close(): Promise<void> } {
   const running = new Map<string, { over: AbortController; recorded: Promise<void> }>();
   return {
     async start(plan) {
@@ -57,7 +58,7 @@ export function createRuns({ base, prepare, ended }: RunDeps): RunRunner & { clo
         const options = { ...(await prepare(plan)), mark };
         const run: Run = { plan, options, family: { mark, main: null, known: [] }, over: new AbortController() };
         const { daemon = null } = schedule === null ? await listenForDaemon(runSocket(base, id)) : {};
-        const work = daemon === null ? runLogged(run, schedule?.argv ?? []) : runOneOff(run, daemon);
+        const work = daemon === null ? runLogged(run, schedule?.argv ?? []) : runOneOff(run, daemon, importProgram());
         const recorded = follow(run, work).then((exit) => {
           ended(id, exit);
           running.delete(id);
@@ -93,7 +94,7 @@ async function runLogged(run: Run, argv: string[], format = run.options.format):
   return { ...(await run.launched.exited), how: 'itself' };
 }
 
-async function runOneOff(run: Run, daemon: Promise<Socket | null>): Promise<ServiceExit> {
+async function runOneOff(run: Run, daemon: Promise<Socket | null>, importProgram: string[]): Promise<ServiceExit> {
   const { cwd, env, mark, limits } = run.options;
   run.socket = await daemon;
   if (run.over.signal.aborted) run.socket?.destroy();
@@ -103,6 +104,7 @@ async function runOneOff(run: Run, daemon: Promise<Socket | null>): Promise<Serv
     env: { ...env, [markVariable]: mark },
     version: run.plan.spec.version,
     wrapper: limitWrapper(limits),
+    importProgram,
     onSpawn(pid) {
       run.family.main = { pid, startTime: readStat(pid)?.startTime ?? '', bootId: readBootId() };
     },

@@ -104,6 +104,7 @@ export function createSupervisedService(deps: ServiceDeps, service: string): Sup
   const runs = createRuns({
     base,
     prepare: (plan) => prepareJob(plan, { job: plan.name }),
+    importProgram: () => [...childArgv(deps.base, deps.program), '--database-import'],
     ended: (id, exit) => afterRun(guard, id, exit),
   });
   const builds = createSupervisedBuilds({

@@ -1,79 +1,118 @@
-/** A service's PostgreSQL as the files of `dumps/postgres/`: `roles.sql`, `settings.conf`, and `NAME.dump` for each database. */
+/**
+ * A service's PostgreSQL as the files of `dumps/postgres/`: `roles.sql`, `settings.conf`, and for each database
+ * `NAME.dump` and `NAME.owners.json`. Snapshots of 0.6.0 lack the last.
+ */
 import { mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { readOrEmpty } from '../../../base/files.ts';
 import { ClusterError } from '../../../errors.ts';
 import type { Dumps } from '../../../ports/snapshots.ts';
-import { applicationName, clientVariables, postgresRoot, superuser } from '../../../services/postgres.ts';
-import { programsFor } from '../../postgres/programs.ts';
+import { stagingPrefix } from '../../../services/database-import.ts';
+import { applicationName, postgresRoot, superuser } from '../../../services/postgres.ts';
+import { describeEntry, listEntries, restoreEntries } from '../../postgres/load/archive.ts';
+import { type Client, createClient } from '../../postgres/load/client.ts';
+import { applyOwners, assumeOwners, readOwners } from '../../postgres/load/extensions.ts';
+import { type Loader, loadArchive } from '../../postgres/load/load.ts';
+import { keepPaths } from '../../postgres/load/relax.ts';
+import { withoutPassword } from '../../postgres/login.ts';
 import { startServer } from '../../postgres/server.ts';
-import { runTool } from './programs.ts';
+import { leftOutNotes, unrestorable, withoutValues } from './postgres-failures.ts';
 
 type Dumped = NonNullable<Dumps['postgres']>;
-type Client = (argv: string[], options?: { database?: string; input?: string }) => Promise<string>;
 
-/** They override what the application has set for its database. */
-const sessionOptions = '-c statement_timeout=0 -c default_transaction_read_only=off -c role=none';
-const psql = ['psql', '--no-psqlrc', '-qAt', '--set=ON_ERROR_STOP=1'];
 /** A connection limit of -2 marks a database that is half dropped. */
 const listDatabases = `SELECT json_object_agg(datname, pg_database_size(oid)) FROM pg_database
-  WHERE datname NOT IN ('template0', 'template1') AND datconnlimit <> -2`;
+  WHERE datname NOT IN ('template0', 'template1') AND datconnlimit <> -2 AND datname !~ '^${stagingPrefix}'`;
 
 /** A copy needs no protection from a crash, and has little memory. */
 export const temporarySettings = { fsync: 'off', full_page_writes: 'off', autovacuum: 'off', shared_buffers: '16MB' };
 
-const clientOf =
-  (state: string, bin: string, signal: AbortSignal): Client =>
-  ([program = '', ...args], { database = 'template1', input = '' } = {}) => {
-    const env = { ...clientVariables(state, superuser), PGDATABASE: database, PGOPTIONS: sessionOptions };
-    return runTool([join(bin, program), '--no-password', ...args], { signal, env, input });
-  };
-
 /** Dumps the running server into the new directory `dir`. Throws ClusterError. */
 export async function dumpPostgres(state: string, dir: string, signal: AbortSignal): Promise<Dumped> {
-  const { major, bin } = programsFor(state);
-  const run = clientOf(state, bin, signal);
+  const server = createClient(state, signal);
   mkdirSync(dir);
-  const sizes: Record<string, number> = JSON.parse(await run(psql, { input: listDatabases }));
-  for (const database of Object.keys(sizes)) {
-    const file = join(dir, `${encodeURIComponent(database)}.dump`);
+  const sizes: Record<string, number> = JSON.parse(await server.sql(listDatabases));
+  for (const client of Object.keys(sizes).map(server.on)) {
+    const stem = `${dir}/${encodeURIComponent(client.database)}`;
     // restic compresses, and finds the unchanged parts only in an uncompressed dump.
-    await run(['pg_dump', '-Fc', '-Z0', '--no-sync', '--lock-wait-timeout=600000', '-f', file], { database });
+    await client.run(['pg_dump', '-Fc', '-Z0', '--no-sync', '--lock-wait-timeout=600000', '-f', `${stem}.dump`]);
+    writeFileSync(`${stem}.owners.json`, JSON.stringify(await readOwners(client)));
   }
-  await run(['pg_dumpall', '--roles-only', '--no-sync', '-f', join(dir, 'roles.sql')]);
+  const roles = await server.run(['pg_dumpall', '--roles-only']);
+  writeFileSync(join(dir, 'roles.sql'), withoutPassword(roles));
   writeFileSync(join(dir, 'settings.conf'), readOrEmpty(join(postgresRoot(state), 'postgresql.auto.conf')) ?? '');
-  return { major, bytes: Object.values(sizes).reduce((sum, bytes) => sum + bytes, 0) };
+  return { major: server.major, bytes: Object.values(sizes).reduce((sum, bytes) => sum + bytes, 0) };
+}
+
+/** `stem` is the path of its files without their endings. Returns notes. */
+async function loadDatabase(
+  client: Client,
+  stem: string,
+  from: Dumped,
+  onFailed: (objects: string[]) => void,
+): Promise<string[]> {
+  const archive = { client, file: `${stem}.dump` };
+  const where = client.database === applicationName ? '' : ` in the database ${client.database}`;
+  const onFailures: Loader['onFailures'] = (failures, readsRows) =>
+    onFailed(
+      failures.map(({ name, error }) =>
+        describeEntry({ name: name + where, error: readsRows ? withoutValues(error) : error }),
+      ),
+    );
+  // Only --create restores the settings and the rights of the database itself.
+  const own = (await listEntries(archive, '--create')).filter(({ name }) =>
+    /^((ACL|COMMENT|SECURITY LABEL) - )?DATABASE /.test(name),
+  );
+  const outside = { ...archive, client: client.on('template1') };
+  try {
+    onFailures(await restoreEntries(outside, own, ['--create', '--clean', '--if-exists']), false);
+  } catch (thrown) {
+    // pg_restore gives up if it cannot enter the database that it should have created.
+    if (where === '' || !/reconnection failed.*does not exist/.test((thrown as Error).message)) throw thrown;
+    onFailed([`DATABASE ${client.database} (it cannot be created; the host may lack its locale)`]);
+    return [];
+  }
+  await loadArchive(archive, { restore: (...chosen) => restoreEntries(archive, ...chosen), onFailures });
+  const owners = readOrEmpty(`${stem}.owners.json`);
+  await applyOwners(client, owners ? JSON.parse(owners) : await assumeOwners(client, 'creatable'));
+  return keepPaths(client, from.major);
 }
 
 /** Creates the database of `state`, which has none, and returns notes. The caller syncs it. Throws ClusterError. */
-export async function loadPostgres(state: string, dir: string, from: Dumped, signal: AbortSignal): Promise<string[]> {
-  const { major, bin } = programsFor(state);
+export async function loadPostgres(
+  state: string,
+  dir: string,
+  from: Dumped,
+  { signal, skipFailed }: { signal: AbortSignal; skipFailed: boolean },
+): Promise<string[]> {
+  const client = createClient(state, signal);
+  const { major } = client;
   if (major < from.major) {
     const message = `the snapshot is from PostgreSQL ${from.major}, and this host has only PostgreSQL ${major}`;
     const next = `install postgresql-${from.major} or newer on the host, or restore on a newer distribution`;
     throw new ClusterError('operator-needed', message, { next });
   }
-  const run = clientOf(state, bin, signal);
   // A new cluster has two of the roles. Since version 16, a grantor needs rights that older versions did not record.
-  const roles = readFileSync(join(dir, 'roles.sql'), 'utf8')
+  const roles = withoutPassword(readFileSync(join(dir, 'roles.sql'), 'utf8'))
     .replace(new RegExp(`^CREATE ROLE (${superuser}|${applicationName});$`, 'gm'), '')
     .replace(/^(GRANT .*) GRANTED BY .*;$/gm, from.major < 16 ? '$1;' : '$&');
+  const notes = major > from.major ? [`The database moved from PostgreSQL ${from.major} to ${major}.`] : [];
+  // With the settings of a larger host or another version, the server might not start.
+  const changed = readOrEmpty(join(dir, 'settings.conf'))?.match(/^[\w.]+(?= = )/gm);
+  if (changed) notes.push(`Settings of ALTER SYSTEM are not restored. Set these again: ${changed.join(', ')}.`);
+  const leftOut: string[] = [];
+  const onFailed = (objects: string[]): void => {
+    if (objects.length > 0 && !skipFailed) throw unrestorable(objects);
+    leftOut.push(...objects);
+  };
   const settings = { ...temporarySettings, max_wal_size: '64MB', max_parallel_maintenance_workers: '0' };
   const server = await startServer(state, { settings, signal });
   try {
-    await run(psql, { input: roles });
-    // Only --create restores the settings and the rights of the database itself.
-    const restore = ['pg_restore', '--create', '--clean', '--if-exists', '--exit-on-error', '--no-tablespaces'];
-    for (const name of readdirSync(dir).filter((one) => one.endsWith('.dump')))
-      await run([...restore, '--dbname=template1', join(dir, name)]);
-    await run(['vacuumdb', '--all', '--analyze-only', '--quiet']);
+    onFailed((await client.attempt(roles)).map((error) => `a setting or right of a role (${error})`));
+    for (const name of readdirSync(dir).flatMap((file) => /^(.*)\.dump$/.exec(file)?.[1] ?? []))
+      notes.push(...(await loadDatabase(client.on(decodeURIComponent(name)), `${dir}/${name}`, from, onFailed)));
   } finally {
     await server.stop();
   }
-  // With the settings of a larger host or another version, the server might not start.
-  const changed = readOrEmpty(join(dir, 'settings.conf'))?.match(/^[\w.]+(?= = )/gm);
-  return [
-    ...(major > from.major ? [`The database moved from PostgreSQL ${from.major} to ${major}.`] : []),
-    ...(changed ? [`Settings of ALTER SYSTEM are not restored. Set these again: ${changed.join(', ')}.`] : []),
-  ];
+  return [...leftOutNotes(leftOut), ...notes];
 }

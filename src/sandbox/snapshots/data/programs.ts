@@ -8,25 +8,17 @@ import { ClusterError } from '../../../errors.ts';
 import { createMask } from '../../../services/secrets/mask.ts';
 import { explain, type Launch, resolveCommand, throughPipe } from '../../launch.ts';
 
-interface ToolOptions {
-  signal: AbortSignal;
-  env?: Record<string, string>;
-  input?: string;
-}
-
-/** Returns the tool's output. Throws ClusterError with one line of its errors, because the others may quote data. */
-export function runTool([file = '', ...args]: string[], { signal, env, input }: ToolOptions): Promise<string> {
+/** Returns the tool's output. Throws ClusterError with one line of its errors. */
+export function runTool([file = '', ...args]: string[], { signal }: { signal: AbortSignal }): Promise<string> {
   return new Promise((resolve, reject) => {
-    const options = { signal, cwd: '/', env: { PATH: process.env.PATH, ...env }, maxBuffer: 16 * 1024 ** 2 };
-    const child = execFile(file, args, options, (error, stdout, stderr) => {
+    const options = { signal, cwd: '/', env: { PATH: process.env.PATH }, maxBuffer: 16 * 1024 ** 2 };
+    execFile(file, args, options, (error, stdout, stderr) => {
       if (error === null) return resolve(stdout);
-      const lines = stderr.split('\n');
-      const why = lines.find((line) => /error:/i.test(line)) || lines[0] || String(error.signal ?? error.code);
-      const message = `${basename(file)} failed: ${why.replace(/^\w+: (error: )?/, '').slice(0, 500)}`;
+      const why = stderr.split('\n')[0] || String(error.signal ?? error.code);
+      const message = `${basename(file)} failed: ${why.replace(/^\w+: /, '').slice(0, 500)}`;
       if (!/No space left|quota exceeded/.test(stderr)) return reject(new ClusterError('unavailable', message));
       reject(new ClusterError('disk', message, { next: 'free up disk space on the host, and try again' }));
     });
-    child.stdin?.on('error', () => {}).end(input);
   });
 }
 

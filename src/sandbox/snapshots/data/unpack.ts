@@ -50,7 +50,10 @@ function placeSqlite(copy: string, path: string): string {
   return to;
 }
 
-export const unpack: Step<'unpack'> = async ({ order: { dumps }, dirs: { copy } }, { signal, onProgress }) => {
+export const unpack: Step<'unpack'> = async (
+  { order: { dumps, skipFailed = false }, dirs: { copy } },
+  { signal, onProgress },
+) => {
   const state = directoryIn(copy, 'state');
   const [notes, damaged]: [string[], string[]] = [[], []];
   for (const path of dumps.sqlite) {
@@ -67,7 +70,7 @@ export const unpack: Step<'unpack'> = async ({ order: { dumps }, dirs: { copy } 
     const dir = directoryIn(copy, 'dumps/postgres');
     for (const name of ['roles.sql', `${applicationName}.dump`, ...readdirSync(dir)])
       fileIn(copy, `dumps/postgres/${name}`);
-    notes.unshift(...(await loadPostgres(state, dir, dumps.postgres, signal)));
+    notes.unshift(...(await loadPostgres(state, dir, dumps.postgres, { signal, skipFailed })));
   }
   await removeTree(join(copy, 'dumps'));
   onProgress({ step: 'writing to the disk' });

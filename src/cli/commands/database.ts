@@ -1,0 +1,121 @@
+/** `claudecluster database import NAME FILE`. The host's end is in sandbox/postgres/import/. */
+import { accessSync, constants, createReadStream, statSync } from 'node:fs';
+import { resolve } from 'node:path';
+import { orElse } from '../../base/files.ts';
+import { createTail, errorIn } from '../../base/process-output.ts';
+import { type Context, printRemark, printResult } from '../../client/context.ts';
+import { type ExitCode, exit } from '../../client/exit-codes.ts';
+import { line } from '../../client/render/text.ts';
+import type { NodeEndpoint } from '../../client/session.ts';
+import { asClusterError, ClusterError } from '../../errors.ts';
+import { type ImportResult, importCommand } from '../../services/database-import.ts';
+import type { OneOffInput } from '../../services/one-off-protocol.ts';
+import { type Register, withGlobals, withVia } from '../register.ts';
+import { onService, withNamedService } from '../services/service-argument.ts';
+import { commandOf, confirm, inScope, type Scope, type SnapshotOptions, showing } from '../snapshots/calls.ts';
+import { chooseHost } from './run.ts';
+
+interface ImportOptions extends SnapshotOptions {
+  skipFailed?: boolean;
+}
+
+export const register: Register = (program) => {
+  const example = 'claudecluster database import shop shop.dump';
+  const database = withGlobals(program.command('database'))
+    .description("import a dump into a service's PostgreSQL")
+    .examples(example);
+  withNamedService(withVia(withGlobals(database.command('import'))))
+    .description('replace the database of a stopped service with a dump, and keep the old one beside it')
+    .argument('<FILE>', 'the output of `pg_dump -Fc`, or - for standard input')
+    .option('--skip-failed', 'leave out the objects that fail, and name them (default: change nothing)')
+    .option('--yes', 'do not ask for confirmation (default: ask on a terminal, refuse without one)')
+    .examples(example, 'pg_dump -Fc "$OLD_URL" | claudecluster database import shop - --yes')
+    .runs(
+      onService((ctx: Context, service, file: string, options: ImportOptions) =>
+        inScope(ctx, service, options, (scope) => importDump(scope, file, options)),
+      ),
+      '\nExit codes: 0 done · 1 unexpected error or interrupted · 2 usage · 3 refused · 4 failed, the database is unchanged',
+    );
+};
+
+async function* inputOf(open: () => AsyncIterable<Uint8Array>): AsyncGenerator<OneOffInput> {
+  for await (const stdin of open()) yield { stdin };
+  yield { endOfInput: true };
+}
+
+function readDump(ctx: Context, file: string): AsyncIterable<OneOffInput> {
+  if (file === '-') return inputOf(ctx.stdin);
+  const path = resolve(ctx.cwd, file);
+  if (orElse(() => accessSync(path, constants.R_OK) === undefined && !statSync(path).isDirectory(), false))
+    return inputOf(() => createReadStream(path));
+  throw new ClusterError('usage', `${path} is not a readable file`, { next: 'name the output of `pg_dump -Fc`' });
+}
+
+async function importDump(scope: Scope, file: string, { skipFailed }: ImportOptions): Promise<ExitCode> {
+  const { ctx, session, service, options } = scope;
+  const input = readDump(ctx, file);
+  const { stopped, release } = await session.services.show(service);
+  if (!stopped && release !== null) {
+    const next = commandOf(scope, `stop ${service}`);
+    throw new ClusterError('refused', `${service} is running, and would write to the replaced database`, { next });
+  }
+  const node = await chooseHost(session, service, {});
+  const { nodeId } = node;
+  await printRemark(
+    ctx,
+    `The dump replaces the database of ${service} on ${nodeId}. The old one stays under another name.`,
+  );
+  if (!(await confirm(scope, 'Import it?'))) return exit.done;
+  const argv = [importCommand, ...(skipFailed ? ['--skip-failed'] : [])];
+  const result = await showing(scope, 'importing', runOnHost(scope, node, argv, input));
+  const { tables, replaced, leftOut, notes } = result;
+  return printResult(ctx, options, { service, nodeId, ...result }, [
+    ...leftOut.map((object) => line(`Not imported: ${object}`, 'warn')),
+    ...notes.map((note) => line(`Note: ${note}`)),
+    line(`Imported ${tables} ${tables === 1 ? 'table' : 'tables'} into the database of ${service}.`),
+    line(
+      `The old database is now ${replaced}. To delete it: ${commandOf(scope, `run ${service}`)} -- dropdb ${replaced}`,
+    ),
+    line(`Next: ${commandOf(scope, release === null ? 'deploy' : `start ${service}`)}`),
+  ]);
+}
+
+async function runOnHost(
+  scope: Scope,
+  node: NodeEndpoint,
+  argv: string[],
+  input: AsyncIterable<OneOffInput>,
+): Promise<ImportResult> {
+  const { ctx, session, service } = scope;
+  const { nodeId } = node;
+  const [stdout, stderr] = [createTail(64 << 20), createTail(64 << 10)];
+  const signal = ctx.interrupts();
+  let hasStarted = false;
+  const unknown = (seen: string): ClusterError =>
+    new ClusterError('unavailable', 'the import ended without a result', {
+      ...{ nodeId, seen },
+      next: `import again. The database is unchanged, unless \`${commandOf(scope, `run ${service}`)} -- psql -l\` lists a new app_before_…`,
+    });
+  const io = {
+    ...{ input, signal },
+    stdout: async (chunk: Uint8Array) => stdout.add(chunk),
+    stderr: async (chunk: Uint8Array) => stderr.add(chunk),
+    async started() {
+      hasStarted = true;
+    },
+  };
+  const exitCode = await session.run(node, { service, argv }, io).catch((thrown: unknown) => {
+    throw hasStarted ? unknown(signal.aborted ? 'interrupted' : asClusterError(thrown).message) : thrown;
+  });
+  if (exitCode === 0) return JSON.parse(stdout.text());
+  if (exitCode === 127) {
+    const next = 'run `claudecluster setup` to upgrade its package, or restart `dev up`';
+    throw new ClusterError('refused', `${nodeId} runs services with a version before 0.7.0, which cannot import`, {
+      next,
+    });
+  }
+  const error = errorIn(stderr.text());
+  if (error === null) throw unknown(stderr.text().trim().slice(-500) || `exit code ${exitCode}`);
+  const code = error.code === 'refused' || error.code === 'disk' ? error.code : 'verify-failed';
+  throw new ClusterError(code, `nothing was imported: ${error.message}`, { ...error.detail, nodeId });
+}

@@ -1,0 +1,17 @@
+/**
+ * `database import` is a one-off command that the host itself provides. It reads the dump on standard input, and prints
+ * an `ImportResult` as JSON, or ends with an `errorLine`. An older host does not find it, and answers with 127.
+ */
+export const importCommand = 'claudecluster-database-import';
+
+/** Begins the names of the database and the role of an import that has not finished. */
+export const stagingPrefix = 'claudecluster_import_';
+
+export interface ImportResult {
+  tables: number;
+  /** The new name of the database that was replaced. */
+  replaced: string;
+  /** The objects of the dump that the database lacks. */
+  leftOut: string[];
+  notes: string[];
+}
