@@ -305,7 +305,7 @@ export interface ServiceView {
   /** Its proxies answer clients with 503. `since` is ISO 8601. */
   maintenance?: { message: string; by: string; since: string };
   /** Its latest restore. `awaitsResume`: workers, schedules and pruning wait for `snapshots resume`. */
-  restore?: { phase: RestoreView['phase']; isRunning: boolean; awaitsResume: boolean };
+  restore?: { phase: RestoreView['phase']; isRunning: boolean; awaitsResume: boolean; pruningWaits?: true };
   /** A one-way upgrade has set it, and no version below it starts. */
   minimumVersion?: string;
   /** Until this time, ISO 8601, the leader rolls the committed release back if it fails. */

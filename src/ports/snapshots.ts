@@ -103,6 +103,8 @@ export type SnapshotOrder = {
   keys: SealedSecret;
   cluster: string;
   nodeId: string;
+  /** For a copy, from contract 5 on: the service whose repository 'list', 'describe' and 'fetch' read. */
+  of?: string;
 } /** Checks that the repository opens, and belongs to no other service. With `create`, it creates a missing one. */ & (
   | { does: 'open'; create: boolean }
   /** After a complete snapshot, `prune` applies `settings.keep` to those of this cluster and node, or to all. */
@@ -122,17 +124,19 @@ export type SnapshotOrder = {
   /**
    * Prepares a complete state directory aside, named by this task's id, while the service runs. `release` also imports
    * the release. `secrets` also writes a missing environment file, and seals secrets and certificates for this host.
+   * From contract 5 on, that file lacks the variables in `without`, and `skipFailed` is that of the step 'unpack'.
    */
-  | { does: 'fetch'; snapshot: string; release: boolean; secrets: boolean }
+  | { does: 'fetch'; snapshot: string; release: boolean; secrets: boolean; without?: string[]; skipFailed?: boolean }
 );
 
 /** These need no repository. `aside` is the id of a 'fetch'. */
 export type AsideOrder =
   /**
    * Ends jobs, runs and the database of the stopped service, and exchanges its state directory with the one aside in one
-   * step. It does nothing if the service has that data already.
+   * step. It does nothing if the service has that data already. With `asItIs`, from contract 5 on, its present data
+   * counts as the restored data, and the other as the replaced data.
    */
-  { does: 'swap'; aside: string; to: 'restored' | 'replaced' } | { does: 'discard'; aside: string };
+  { does: 'swap'; aside: string; to: 'restored' | 'replaced'; asItIs?: boolean } | { does: 'discard'; aside: string };
 
 export type SnapshotTask = SnapshotOrder | AsideOrder;
 

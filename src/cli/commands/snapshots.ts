@@ -9,6 +9,7 @@ import { defaultRetention } from '../../ports/snapshots.ts';
 import { type CliCommand, type Register, withGlobals, withVia } from '../register.ts';
 import { onService, withNamedService, withService } from '../services/service-argument.ts';
 import { call, commandOf, confirm, inScope, type Scope, type SnapshotOptions, showing } from '../snapshots/calls.ts';
+import { discard } from '../snapshots/replaced.ts';
 import { repositoryOf, restore, showStatus } from '../snapshots/restore.ts';
 import { setup } from '../snapshots/setup.ts';
 import { runTasks } from '../snapshots/tasks.ts';
@@ -57,7 +58,7 @@ export const register: Register = (program) => {
     .option('--host <node>', 'the host that reads the repository (default: any host of the service)')
     .examples(example('list'), `${example('list')} --from ~/shop.restore`)
     .runs(scoped(list), '');
-  add('status', 'show the last snapshot, test and restore, and follow a running restore', neverAsks)
+  add('status', 'show the last snapshot, test and restore, list replaced data, and follow a running restore', neverAsks)
     .examples(example('status'))
     .runs(scoped(showStatus), '');
   add(
@@ -66,7 +67,12 @@ export const register: Register = (program) => {
     asks,
     withNamedService,
   )
-    .argument('[ID]', 'the snapshot (default: the newest)')
+    .argument('[ID]', 'the snapshot, or with --undo the replaced data (default: the newest)')
+    .option(
+      '--copy-of <service>',
+      "take another service's data, saved first unless ID or --from is given (default: its own)",
+    )
+    .option('--skip-failed', 'leave out the objects that PostgreSQL cannot restore, and name them (default: fail)')
     .option('--from <file>', fromHelp)
     .option('--host <node>', 'the host that gets the data (default: the only one, or ask)')
     .option('--undo', 'swap back to the replaced data, or cancel a download (default: restore)')
@@ -75,6 +81,7 @@ export const register: Register = (program) => {
     .examples(
       'claudecluster snapshots restore shop 4f1c09ab                 return to an earlier state',
       'claudecluster snapshots restore shop --undo',
+      'claudecluster snapshots restore shop-staging --copy-of shop   fill staging from production',
       'claudecluster snapshots restore shop --from ~/shop.restore    on a new cluster',
     )
     .runs(onService(restore), restoreExitCodes);
@@ -82,8 +89,15 @@ export const register: Register = (program) => {
     .examples(example('resume'))
     .runs(scoped(resume), '');
   add('discard', 'delete the data that restores have replaced', asks, withNamedService)
+    .argument('[ID]', 'the replaced data, from `snapshots status` (default: all)')
+    .option('--dry-run', 'only print the plan (default: apply it)')
     .examples(example('discard'))
-    .runs(scoped(discard), '');
+    .runs(
+      onService((ctx, service, id: string | undefined, options: SnapshotOptions & { dryRun?: boolean }) =>
+        inScope(ctx, service, options, (scope) => discard(scope, id, options.dryRun)),
+      ),
+      '',
+    );
   add('off', 'take no more snapshots; the existing ones stay', asks, withNamedService)
     .examples(example('off'))
     .runs(scoped(off), '');
@@ -141,16 +155,6 @@ async function resume(scope: Scope): Promise<ExitCode> {
   const text =
     resumed.length === 0 ? `Nothing of ${service} was waiting.` : `Resumed for ${service}: ${listText(resumed)}.`;
   return printResult(ctx, options, { service, resumed }, [line(text)]);
-}
-
-async function discard(scope: Scope): Promise<ExitCode> {
-  const { ctx, service, options } = scope;
-  const question = `Delete the data that restores of ${service} have replaced? You cannot swap back afterwards.`;
-  if (!(await confirm(scope, question))) return exit.done;
-  const { paths } = await showing(scope, 'deleting', call(scope, 'discard', {}));
-  const rows =
-    paths.length === 0 ? [line(`${service} has no replaced data.`)] : paths.map((path) => line(`Deleted ${path}`));
-  return printResult(ctx, options, { service, paths }, rows);
 }
 
 async function off(scope: Scope): Promise<ExitCode> {

@@ -54,20 +54,27 @@ export function call<Action extends SnapshotAction>(
   });
 }
 
+export const tooOld = (feature: string): ClusterError =>
+  new ClusterError('refused', `claudecluster on the leader is too old for ${feature}`, {
+    wanted: '0.7.0 or newer',
+    next: 'run `claudecluster setup`',
+  });
+
 /** Shows `verb` while a slow request runs. */
 export const showing = <T>({ ctx }: Scope, verb: string, work: Promise<T>): Promise<T> =>
   createMeter(ctx.clock, displayOnStderr(ctx)).during({ verb }, () => work);
 
-/** Encrypts the keys for the service's hosts, so that no daemon sees them. */
+/** Encrypts the keys for the service's hosts, so that no daemon sees them. The repository is that of `owner`. */
 export async function sealKeys(
   { session, service, options: { host } }: Scope,
   keys: RepositoryKeys,
+  owner: string = service,
 ): Promise<RepositoryAccess> {
   const hosts = host === undefined ? undefined : { names: [host], roles: [] };
   const publicKeys = (await session.services.recipients(service, hosts)).map(({ publicKey }) => publicKey);
   return {
     repository: keys.repository,
-    keys: sealSecret(repositoryContext(service), 'keys', JSON.stringify(keys), publicKeys),
+    keys: sealSecret(repositoryContext(owner), 'keys', JSON.stringify(keys), publicKeys),
   };
 }
 

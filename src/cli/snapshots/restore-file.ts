@@ -78,7 +78,7 @@ export async function readRestoreFile(ctx: Context, given: string, service: stri
   const [, owner = service] = new RegExp(`${restoreMarker}file\\sof\\s([a-z0-9-]+)\\.`).exec(text) ?? [];
   if (owner !== service)
     throw new ClusterError('usage', `${source} is the restore file of ${owner}, not of ${service}`, {
-      next: 'use one repository and one restore file for each service and environment',
+      next: `use one repository and one restore file for each service and environment; \`snapshots restore\` with --copy-of ${owner} copies that data`,
     });
   const repository = parseRepository(named);
   return { repository, password, ...(isBucket(repository) && { s3: bucketKeysOf(variables, source) }) };

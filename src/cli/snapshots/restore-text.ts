@@ -15,7 +15,7 @@ export const isRunning = ({ phase }: RestoreView): boolean =>
 
 /** @param login where ssh installs the missing packages */
 export function restorePlanLines(plan: RestorePlan, now: string, login: string | undefined): Line[] {
-  const { service, snapshot, nodeId, isNew, release, refusals } = plan;
+  const { service, snapshot, nodeId, isNew, release, refusals, copyOf } = plan;
   if (refusals.length > 0)
     return [
       [span(`Refused to restore ${service}.`, 'bad'), span(' Its data is unchanged.')],
@@ -24,7 +24,7 @@ export function restorePlanLines(plan: RestorePlan, now: string, login: string |
   const facts = {
     snapshot: `${idText(snapshot)} of ${snapshot.nodeId}, ${minuteOf(snapshot.at)} (${ageText(snapshot.at, now)}, ${snapshot.reason})`,
     release: release === null ? 'none' : `${releaseText(release)}, from the ${release.from}; no migration runs`,
-    secrets: isNew && listText(plan.secrets),
+    secrets: isNew ? listText(plan.secrets) : plan.secrets.length > 0 && `adds ${plan.secrets.join(', ')}`,
     domains:
       isNew && listText(plan.domains.map((name) => (plan.redirects?.includes(name) ? `${name} (redirect)` : name))),
     keeps: !isNew && 'the current secrets, hosts and domains',
@@ -33,10 +33,13 @@ export function restorePlanLines(plan: RestorePlan, now: string, login: string |
   };
   const effects = [
     `After the download, ${service} stops with its jobs and \`run\` commands, and gets the snapshot's data.`,
-    'Writes since the snapshot are then only in the replaced data, which stays until you discard it.',
+    `${copyOf ? 'Its own writes' : 'Writes since the snapshot'} are then only in the replaced data, which stays until you discard it.`,
   ];
   return [
-    line(`Restore ${service} on ${nodeId}${isNew ? ', as a new service' : ''}`, 'bold'),
+    line(
+      `${copyOf ? `Copy the data of ${copyOf} to` : 'Restore'} ${service} on ${nodeId}${isNew ? ', as a new service' : ''}`,
+      'bold',
+    ),
     ...Object.entries(facts).flatMap(([name, text]) =>
       text ? [[span(`  ${name.padEnd(10)}`, 'dim'), span(text)]] : [],
     ),
@@ -63,17 +66,25 @@ export function nextSteps(scope: Scope, view: RestoreView, now: ServiceView | nu
       domains &&
       `point the DNS records of ${domains} to ${listText(addresses) || `the public address of ${view.nodeId}`}`,
     takesOver && `once the old server is off, start workers, schedules and pruning: ${command('resume')}`,
+    !takesOver && now?.restore?.pruningWaits && `once the old server is off, start pruning: ${command('resume')}`,
     hasReplaced && !view.isUndo && `to swap back: ${command('restore', ' --undo')}`,
+    hasReplaced &&
+      view.isUndo &&
+      view.replacedData &&
+      `to return to the data that this has replaced: ${command('restore', ` --undo ${view.id.slice(0, 8)}`)}`,
     hasReplaced && `to delete the replaced data: ${command('discard')}`,
   ].flatMap((step) => step || []);
 }
 
 export function outcomeLines(service: string, view: RestoreView, steps: string[]): Line[] {
-  const { nodeId, phase, why, replaced, isUndo } = view;
-  const data = isUndo ? 'its data from before the restore' : `the data of snapshot ${idText(view.snapshot)}`;
+  const { nodeId, phase, why, replaced, isUndo, copyOf } = view;
+  const saved = `the data of snapshot ${idText(view.snapshot)}${copyOf ? ` of ${copyOf}` : ''}`;
+  const data = isUndo ? 'its data from before the restore' : saved;
+  // A new copy has not started, and its next step says so.
+  const health = isUndo || (copyOf && view.next) ? '' : ', and passed its health check';
   const subject = `The ${isUndo ? 'undo' : 'restore'} of ${service} on ${nodeId}`;
   const headlines: Partial<Record<RestoreView['phase'], Line>> = {
-    restored: line(`${service} on ${nodeId} has ${data}${isUndo ? '' : ', and passed its health check'}.`, 'good'),
+    restored: line(`${service} on ${nodeId} has ${data}${health}.`, 'good'),
     'needs-rebuild': line(`${service} on ${nodeId} has ${data}, but needs a new release${why && `: ${why}`}`, 'warn'),
     unhealthy: line(`${subject} left it unhealthy: ${why}`, 'bad'),
     failed: line(`${subject} failed, and its data is unchanged: ${why}`, 'bad'),

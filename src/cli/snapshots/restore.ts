@@ -1,4 +1,5 @@
 /** `snapshots restore`: choose, plan, confirm, install missing packages, and follow. The leader does the rest. */
+import { checkServiceName } from '../../base/service-names.ts';
 import { shellWord } from '../../base/shell.ts';
 import { type Context, jsonLine, printLines, printRemark, printResult } from '../../client/context.ts';
 import { type ExitCode, exit } from '../../client/exit-codes.ts';
@@ -19,13 +20,18 @@ import {
   sealKeys,
   showing,
   start,
+  tooOld,
 } from './calls.ts';
 import { findLogin, installPackages } from './packages.ts';
+import { findReplaced, replacedLines, undoPlanLines } from './replaced.ts';
 import { readRestoreFile } from './restore-file.ts';
 import { isRunning, nextSteps, outcomeLines, restorePlanLines } from './restore-text.ts';
+import { awaitTasks, reportTasks } from './tasks.ts';
 
 interface RestoreOptions extends SnapshotOptions {
   undo?: boolean;
+  copyOf?: string;
+  skipFailed?: true;
   dryRun?: boolean;
   sudoPasswordFile?: string;
 }
@@ -46,26 +52,53 @@ function checkId(id: string): string {
 }
 
 export async function restore(ctx: Context, service: string, id: string | undefined, options: RestoreOptions) {
-  const { undo, from, host, dryRun, yes } = options;
-  if (undo && (id ?? from ?? host ?? dryRun) !== undefined)
-    throw new ClusterError('usage', '--undo takes no ID, --from, --host or --dry-run');
-  const named = id !== undefined && { snapshot: checkId(id) };
+  const { undo, from, host, dryRun, yes, copyOf, skipFailed } = options;
+  if (undo && (from ?? host ?? copyOf ?? skipFailed) !== undefined)
+    throw new ClusterError('usage', '--undo takes no --from, --host, --copy-of or --skip-failed');
+  if (copyOf !== undefined) checkServiceName(copyOf);
+  const named = id !== undefined && !undo && { snapshot: checkId(id) };
   if (!dryRun && !yes && !mayAsk({ ctx, options }))
     throw new ClusterError('usage', 'cannot ask for confirmation of the restore', {
-      next: `pass --yes to confirm${undo ? '' : ', or --dry-run to see the plan'}`,
+      next: 'pass --yes to confirm, or --dry-run to see the plan',
     });
   return inScope(ctx, service, options, async (scope) => {
-    if (undo) return swapBack(scope);
-    const choice = { ...(await repositoryOf(scope)), ...named };
+    if (undo) return swapBack(scope, id, dryRun);
+    const choice: RestoreChoice = {
+      ...(await repositoryOf(scope, copyOf)),
+      ...named,
+      ...(copyOf && { copyOf }),
+      ...(skipFailed && { skipFailed }),
+    };
+    if (copyOf && copyOf !== service && !named && from === undefined) {
+      const code = await saveFirst(scope, copyOf, choice, dryRun);
+      if (code !== exit.done) return code;
+    }
     return applyPlan(scope, options, choice, await chooseAndPlan(scope, choice));
   });
 }
 
-/** The repository of `--from`, and the host of `--host`. */
-export async function repositoryOf(scope: Scope): Promise<Omit<RestoreChoice, 'snapshot'>> {
+/** Saves the other service, and puts that snapshot into `choice`. If it has several hosts, the leader chooses. */
+async function saveFirst(scope: Scope, other: string, choice: RestoreChoice, isDryRun = false): Promise<ExitCode> {
+  if (isDryRun) {
+    await printRemark(scope.ctx, `This plan uses an existing snapshot. Without --dry-run, ${other} is saved first.`);
+    return exit.done;
+  }
+  const { host: _, ...options } = scope.options;
+  const saving = { ...scope, service: other, options };
+  const tasks = await awaitTasks(saving, 'save');
+  const [only] = tasks;
+  if (tasks.length === 1 && only?.state === 'succeeded') choice.snapshot = only.result.snapshot.id;
+  return reportTasks(saving, 'save', tasks);
+}
+
+/** The repository of `--from`, which belongs to `owner`, and the host of `--host`. */
+export async function repositoryOf(
+  scope: Scope,
+  owner: string = scope.service,
+): Promise<Pick<RestoreChoice, 'access' | 'nodeId'>> {
   const { from, host } = scope.options;
   return {
-    ...(from !== undefined && { access: await sealKeys(scope, await readRestoreFile(scope.ctx, from, scope.service)) }),
+    ...(from !== undefined && { access: await sealKeys(scope, await readRestoreFile(scope.ctx, from, owner), owner) }),
     ...(host !== undefined && { nodeId: host }),
   };
 }
@@ -74,9 +107,11 @@ function planOf(scope: Scope, choice: RestoreChoice): Promise<RestorePlan> {
   return showing(scope, 'reading the repository', call(scope, 'planRestore', choice)).catch((thrown: unknown) => {
     const { code, message, detail } = asClusterError(thrown);
     const { from } = scope.options;
+    if (code === 'usage' && /copyOf|skipFailed/.test(message + detail.seen))
+      throw tooOld('--copy-of and --skip-failed');
     if (from === undefined || detail.next === undefined) throw thrown;
     // The leader does not know the name of the file.
-    const list = commandOf(scope, `snapshots list ${scope.service} --from ${shellWord(from)}`);
+    const list = commandOf(scope, `snapshots list ${choice.copyOf ?? scope.service} --from ${shellWord(from)}`);
     const next = detail.next.replace(/claudecluster snapshots list[^`]*/, () => list);
     throw new ClusterError(code, message, { ...detail, next }, thrown);
   });
@@ -95,7 +130,8 @@ async function chooseAndPlan(scope: Scope, choice: RestoreChoice): Promise<Resto
     if (choice.nodeId === undefined && hosts.length > 1)
       return chooseAndPlan(scope, { ...choice, nodeId: await ask(`Which of ${listText(hosts)} gets the data? `) });
     if (choice.snapshot !== undefined || (choice.nodeId !== undefined && !hosts.includes(choice.nodeId))) throw thrown;
-    const { snapshots } = await call(scope, 'list', choice);
+    const { copyOf, skipFailed: _, ...repository } = choice;
+    const { snapshots } = await call({ ...scope, service: copyOf ?? service }, 'list', repository);
     const newest = snapshots.filter(
       (one) => one === snapshots.find(({ cluster, nodeId }) => cluster === one.cluster && nodeId === one.nodeId),
     );
@@ -134,17 +170,23 @@ async function applyPlan(scope: Scope, options: RestoreOptions, choice: RestoreC
   return conclude(scope, await start(scope, () => call(scope, 'restore', { ...pinned, id })));
 }
 
-async function swapBack(scope: Scope): Promise<ExitCode> {
+async function swapBack(scope: Scope, given: string | undefined, isDryRun = false): Promise<ExitCode> {
   const { ctx, service, options } = scope;
   const last = await call(scope, 'restoreStatus', {});
-  const question =
-    last?.phase === 'fetching'
-      ? `Cancel the restore of snapshot ${idText(last.snapshot)}?`
-      : `Stop ${service}, and swap back to the data and the release from before its last restore? The present data is kept.`;
   if (last === null) throw new ClusterError('refused', `${service} has no restore to undo`);
-  if (!(await confirm(scope, question))) return exit.done;
+  const cancels = last.phase === 'fetching' && given === undefined && !isDryRun;
+  const named = given === undefined ? {} : { data: findReplaced(scope, last, given).id };
+  const plan = cancels || last.replacedData === undefined ? null : await call(scope, 'planUndo', named);
+  if (isDryRun && plan === null) throw tooOld('--undo with --dry-run');
+  // With --json, an undo prints one document.
+  if (plan && (isDryRun || !options.json))
+    await printResult(ctx, options, plan, undoPlanLines(plan, ctx.clock.wallIso()));
+  const question = cancels
+    ? `Cancel the restore of snapshot ${idText(last.snapshot)}?`
+    : `Stop ${service}, and swap back to the replaced data? The present data is kept.`;
+  if (isDryRun || !(await confirm(scope, question))) return exit.done;
   const id = ctx.clock.randomId(8);
-  const view = await start(scope, () => call(scope, 'undo', { id }));
+  const view = await start(scope, () => call(scope, 'undo', { id, ...(plan && { data: plan.data.id }) }));
   if (view.id === id) return conclude(scope, view);
   return printResult(ctx, options, { service, ...view }, `The restore is cancelled. ${service} keeps its data.\n`);
 }
@@ -198,5 +240,6 @@ export async function showStatus(scope: Scope): Promise<ExitCode> {
     line(`Snapshots of ${service} are ${snapshots === null ? 'off' : 'on'}.`),
     ...snapshotsDetail(view, ctx.clock.wallIso()),
     ...(report === null ? [] : [[], line('Last restore:', 'bold'), ...report.rows]),
+    ...replacedLines(scope, report?.document.replacedData ?? []),
   ]);
 }

@@ -12,13 +12,21 @@ import { call, commandOf, follow, type Scope, start } from './calls.ts';
 type Does = 'save' | 'test';
 type Status = TaskStatus<Does>;
 
-export async function runTasks(scope: Scope, does: Does): Promise<ExitCode> {
-  const { ctx, service, options } = scope;
+export const runTasks = async (scope: Scope, does: Does): Promise<ExitCode> =>
+  reportTasks(scope, does, await awaitTasks(scope, does, scope.ctx.interrupts));
+
+/** Without `interrupts`, Ctrl-C ends the command at once. */
+export async function awaitTasks(
+  scope: Scope,
+  does: Does,
+  interrupts?: () => AbortSignal,
+): Promise<(TaskRef & Status)[]> {
+  const { ctx, options } = scope;
   // This fails at once if the cluster is unreachable, whereas `start` would keep trying.
   await scope.session.endpoints();
   const request = { id: ctx.clock.randomId(8), ...(options.host !== undefined && { nodeId: options.host }) };
   const started = await start(scope, () => call(scope, does, request));
-  const signal = ctx.interrupts();
+  const signal = interrupts?.() ?? new AbortController().signal;
   const tasks: (TaskRef & Status)[] = [];
   for (const task of started.tasks) {
     const status = await follow<Status>(scope, {
@@ -30,6 +38,11 @@ export async function runTasks(scope: Scope, does: Does): Promise<ExitCode> {
     });
     tasks.push({ ...task, ...status });
   }
+  return tasks;
+}
+
+export async function reportTasks(scope: Scope, does: Does, tasks: (TaskRef & Status)[]): Promise<ExitCode> {
+  const { ctx, service, options } = scope;
   const rows = tasks.flatMap((task) => taskLines(scope, does, task));
   await printResult(ctx, options, { service, tasks }, rows);
   const open = tasks.filter(({ state }) => state !== 'succeeded');

@@ -3,6 +3,7 @@
 import type { NodeInfo } from '../../ports/membership.ts';
 import type { Placement } from '../../ports/services.ts';
 import { matchesAll, matchesPlacement } from '../../services/spec.ts';
+import { restoredHostOf } from '../snapshots/restore/state.ts';
 import { pinnedTo } from './data-hosts.ts';
 import { type DeployInput, isUsersDeploy, startsRestored } from './input.ts';
 
@@ -14,7 +15,7 @@ export function databaseHostOf({ definition, tombstone, members }: DeployInput):
 
 /** Returns the host whose database the service uses. A removal frees the service, and a restore binds it before it runs. */
 export const boundHostOf = ({ definition }: DeployInput): string | undefined =>
-  definition?.current != null || definition?.restore?.takesOver ? definition.databaseOn : undefined;
+  definition?.current != null || restoredHostOf(definition) ? definition?.databaseOn : undefined;
 
 /**
  * Returns the placement of a deployment. If it does not pin a release with `database`, preflight refuses that release.

@@ -19,7 +19,7 @@ import { refuseQuorum } from '../quorum/preflight.ts';
 import { refuseOldSecrets } from '../secrets/recovered.ts';
 import type { PlannedHost } from '../service-api.ts';
 import { refuseWithSnapshots } from '../snapshots/plan-migration.ts';
-import { hasOtherData, undoCommand } from '../snapshots/restore/state.ts';
+import { hasOtherData, restoredHostOf, undoCommand } from '../snapshots/restore/state.ts';
 import { watchedUntil } from '../watch/state.ts';
 import { hostsLine } from './data-notes.ts';
 import { missingVariables, refuseDatabase } from './database.ts';
@@ -232,7 +232,7 @@ function refuseWorkersRelease(
 function refusePlacement(input: DeployInput, order: PlannedHost[]): Refusal[] {
   const { request, hosts, members, stragglers, definition } = input;
   if (stragglers !== null) return [];
-  const restoredOn = definition?.restore?.takesOver && definition.restore.latest.nodeId;
+  const restoredOn = restoredHostOf(definition);
   const next = restoredOn
     ? `${request.service} was restored on ${restoredOn}: set ${hostsLine([restoredOn])} in claudecluster.yaml`
     : hosts.labels === undefined

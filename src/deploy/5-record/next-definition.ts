@@ -19,6 +19,7 @@ import { withRollbacks } from '../model/local-rollbacks.ts';
 import { paceAfter } from '../model/pace.ts';
 import type { DeploymentRecord } from '../model/record.ts';
 import { isDone } from '../model/task-rules.ts';
+import { keptAtRemoval } from '../snapshots/restore/state.ts';
 import { watchAfter } from '../watch/state.ts';
 
 const withFloorOf = ({ deployment: { floor } }: DeploymentRecord, definition: Definition): Definition =>
@@ -59,7 +60,10 @@ export function definitionAtEnd(before: Definition, record: DeploymentRecord): D
     delete next.floor;
     delete next.snapshots;
   }
-  if (next.removedAt !== null) delete next.restore;
+  if (next.removedAt !== null) {
+    delete next.restore;
+    Object.assign(next, keptAtRemoval(before.restore));
+  }
   if (next.restore && next.current !== null && !next.stopped) next.restore = { ...next.restore, unstarted: undefined };
   const watch = watchAfter(before, record);
   return { ...next, ...(watch && { watch }), ...(maintenance && next.domains && { maintenance }) };

@@ -90,13 +90,14 @@ export function createReconciler(deps: GatherDeps, name: string): Reconciler {
   };
 
   const isExpired = (
-    { removedAt, missed, dataOn = [], databaseOn }: Definition,
+    { removedAt, missed, dataOn = [], databaseOn, restore }: Definition,
     { members, isSurplus }: Snapshot,
   ): boolean => {
     if (removedAt === null || members.some((node) => hasInstance(node, name))) return false;
     // A later deployment must find the data that the removal has kept.
+    const keptOn = [...dataOn, databaseOn, ...(restore?.asides.map(({ nodeId }) => nodeId) ?? [])];
     const isNeeded = members.some(
-      (node) => [...dataOn, databaseOn].includes(node.nodeId) || (!isOnline(node) && missed.includes(node.nodeId)),
+      (node) => keptOn.includes(node.nodeId) || (!isOnline(node) && missed.includes(node.nodeId)),
     );
     return isSurplus || (!isNeeded && Date.parse(clock.wallIso()) - Date.parse(removedAt) > tombstoneMs);
   };

@@ -63,12 +63,32 @@ export function namesAfter(input: DeployInput): Names {
 
 export const changesDomains = (input: DeployInput): boolean => !haveSameNames(input, input.definition ?? {});
 
-export function refuseTaken(domains: string[], others: Definition[], redirects: string[] = []): Refusal[] {
+/** A taken domain often means that the user has changed `name`, and the new service would start without any data. */
+function renameAdvice(owner: string, { request: { service }, others, definition }: DeployInput): string {
+  const remove = `\`claudecluster services remove ${owner}\``;
+  const { stopped, snapshots } = others.find(({ name }) => name === owner) ?? {};
+  const { copyOf, phase } = definition?.restore?.latest ?? {};
+  if (stopped && copyOf === owner && phase === 'restored')
+    return `. To finish a rename, run ${remove}, and deploy again`;
+  const needs = snapshots ? '' : ` once it has snapshots (\`claudecluster snapshots setup ${owner}\`)`;
+  return `. That moves no data. To rename ${owner} with its data${needs}, run \`claudecluster stop ${owner}\`, \`claudecluster snapshots restore ${service} --copy-of ${owner}\` and ${remove}, and deploy again (docs/guides/snapshots.md#rename-a-service)`;
+}
+
+export function refuseTaken(domains: string[], others: Definition[], input?: DeployInput): Refusal[] {
+  const { redirects = [] } = input ?? {};
+  const first = domains.find((domain) => ownerOf(domain, others));
   return domains.flatMap((domain) => {
     const owner = ownerOf(domain, others);
     if (owner === undefined) return [];
     const next = `change \`${redirects.includes(domain) ? 'redirect' : 'domain'}\` in claudecluster.yaml, or first deploy ${owner} without ${domain}`;
-    return refusal('domain', null, `${domain} belongs to ${owner}`, 'a domain that no other service has', next);
+    const rename = input && domain === first ? renameAdvice(owner, input) : '';
+    return refusal(
+      'domain',
+      null,
+      `${domain} belongs to ${owner}`,
+      'a domain that no other service has',
+      next + rename,
+    );
   });
 }
 
@@ -76,7 +96,7 @@ export function refuseDomains(input: DeployInput): Refusal[] {
   if (input.request.action === 'rollback') return refuseUnreachable(input);
   if (!isUsersDeploy(input) || !changesDomains(input)) return [];
   const { request, domains = [], redirects = [], definition, others } = input;
-  if (request.isOperator === true) return refuseTaken(domains, others, redirects);
+  if (request.isOperator === true) return refuseTaken(domains, others, input);
   const { domains: before = [], redirects: redirected = [] } = definition ?? {};
   const served = servedNames(definition ?? {});
   const changes = Object.entries({

@@ -194,6 +194,7 @@ export function newDefinition(name: string, createdBy: string, tombstone: Defini
     running: null,
     last: null,
     installedOn: tombstone?.installedOn ?? [],
+    ...(tombstone?.restore && { restore: tombstone.restore }),
     ...(tombstone?.dataOn && { dataOn: tombstone.dataOn }),
     ...(tombstone?.formerSnapshots && { formerSnapshots: tombstone.formerSnapshots }),
     ...(tombstone?.databaseOn && { databaseOn: tombstone.databaseOn }),

@@ -25,6 +25,10 @@ export interface RestoreChoice {
   snapshot?: string;
   /** The host that gets the data. Default: the only one that could. */
   nodeId?: string;
+  /** The service whose data it gets. `access` and `snapshot` are then those of that service. */
+  copyOf?: string;
+  /** Leaves out the objects that PostgreSQL cannot restore. */
+  skipFailed?: true;
 }
 
 export interface RestorePlan {
@@ -38,7 +42,11 @@ export interface RestorePlan {
   domains: string[];
   /** Those of them that redirect to the first one. */
   redirects?: string[];
+  /** The secrets that it gets from the snapshot. */
   secrets: string[];
+  /** The paths that the snapshot lacks. Absent from a leader of 0.6.0. */
+  excluded?: string[];
+  copyOf?: string;
   neededBytes: number;
   spareBytes: number;
   /** The client installs them, and plans again. They are also among the refusals. */
@@ -58,7 +66,28 @@ export interface RestoreView extends TaskRef {
   next: string;
   /** Where the replaced data lies on the host. */
   replaced: string | null;
+  /** Of all restores of the service, newest first. Absent from a leader of 0.6.0. */
+  replacedData?: ReplacedData[];
+  copyOf?: string;
   notes: string[];
+}
+
+/** A set of data that a restore or an undo has replaced. Its id is theirs. null is unknown. */
+export interface ReplacedData extends TaskRef {
+  path: string | null;
+  /** Until when the service had it, ISO 8601, and with which release. */
+  at: string | null;
+  version: string | null;
+  /** No snapshot has its files in these paths. */
+  excluded: string[] | null;
+}
+
+export interface UndoPlan {
+  service: string;
+  data: ReplacedData;
+  /** The release that will run. If there is none, `why` has the reason. */
+  release: { version: string; buildHash: string } | null;
+  why: string;
 }
 
 /** Every request also has `action`, `service` and `by`. */
@@ -79,11 +108,13 @@ export interface SnapshotCalls {
   planRestore: { request: RestoreChoice; result: RestorePlan };
   /** The leader continues without the client, and so does the next leader. */
   restore: { request: RestoreChoice & TaskRef & { snapshot: string }; result: RestoreView };
-  /** Swaps the data of the last restore back, with the release that ran on it. */
-  undo: { request: { id: string }; result: RestoreView };
+  /** `data` is the id of replaced data. Default: that of the latest restore which is not undone. */
+  planUndo: { request: { data?: string }; result: UndoPlan };
+  /** Swaps that data back, with the release that ran on it. */
+  undo: { request: { id: string; data?: string }; result: RestoreView };
   restoreStatus: { request: object; result: RestoreView | null };
-  /** Deletes the data that restores have replaced. */
-  discard: { request: object; result: { paths: string[] } };
+  /** Deletes the data that restores have replaced: all, or `only` that with these ids. */
+  discard: { request: { only?: string[] }; result: { paths: string[] } };
   /** After a restore on a new cluster: starts workers, the application's schedules and pruning. */
   resume: { request: object; result: { resumed: string[] } };
 }

@@ -21,6 +21,7 @@ const nodeId = z.string().min(1).max(200);
 const snapshot = z.string().regex(/^[0-9a-f]{1,64}$/, "the hex digits of a snapshot's id");
 const count = z.int().min(0).max(10_000).exactOptional();
 const keep = z.strictObject({ daily: count, weekly: count, monthly: count, days: count });
+const choice = { access, copyOf: serviceNameSchema.exactOptional(), skipFailed: z.literal(true).exactOptional() };
 
 /** An unknown field is refused, because the caller relies on its effect. */
 const request = <Action extends SnapshotAction, Shape extends z.ZodRawShape>(action: Action, shape: Shape) =>
@@ -33,15 +34,16 @@ export const snapshotRequestSchema: z.ZodType<SnapshotRequest> = z.discriminated
   request('save', { id, nodeId: nodeId.exactOptional() }),
   request('test', { id, nodeId: nodeId.exactOptional() }),
   request('task', { id, nodeId }),
-  request('planRestore', { access, snapshot: snapshot.exactOptional(), nodeId: nodeId.exactOptional() }),
-  request('restore', { access, snapshot, id, nodeId }),
-  request('undo', { id }),
+  request('planRestore', { ...choice, snapshot: snapshot.exactOptional(), nodeId: nodeId.exactOptional() }),
+  request('restore', { ...choice, snapshot, id, nodeId }),
+  request('planUndo', { data: id.exactOptional() }),
+  request('undo', { id, data: id.exactOptional() }),
   request('restoreStatus', {}),
-  request('discard', {}),
+  request('discard', { only: z.array(id).max(1_000).exactOptional() }),
   request('resume', {}),
 ]);
 
-const readOnly: readonly SnapshotAction[] = ['list', 'task', 'planRestore', 'restoreStatus'];
+const readOnly: readonly SnapshotAction[] = ['list', 'task', 'planRestore', 'planUndo', 'restoreStatus'];
 
 /** Returns null for a request that changes nothing. */
 export function describeSnapshotRequest({ json }: { json: string }): { what: string; stopsOrRollsBack?: true } | null {
@@ -52,6 +54,8 @@ export function describeSnapshotRequest({ json }: { json: string }): { what: str
   const words = [
     `service ${value.service}: snapshots ${value.action}`,
     'snapshot' in value && value.snapshot?.slice(0, 8),
+    'copyOf' in value && `as a copy of ${value.copyOf}`,
+    'skipFailed' in value && 'without failed objects',
     'nodeId' in value && `on ${value.nodeId}`,
     'access' in value && `with ${value.access?.repository}`,
     'at' in value && `at "${value.at}"`,

@@ -9,7 +9,7 @@ import type { Definition } from '../model/definition.ts';
 import { schedulesOf } from '../schedules/views.ts';
 import type { SnapshotSettings } from './api.ts';
 import type { TaskHost } from './keys.ts';
-import { awaitsResume } from './restore/state.ts';
+import { pruningScope } from './restore/state.ts';
 import { throwFirst, whyUnsupported } from './rules.ts';
 import { changeRecord, recordFor, withResult } from './stored.ts';
 import { orderFor, startTask } from './tasks.ts';
@@ -79,8 +79,7 @@ async function composeOrder(
   const order = await orderFor(deps, host, snapshotsOf(definition).keys);
   if (reason === 'test') return { ...order, does: 'test' };
   // Pruning locks the repository and takes long, so nobody waits for it. A pipeline must not cause it either.
-  const prunes = reason === 'schedule' && !awaitsResume(definition);
-  const prune = !prunes ? 'none' : definition.restore?.takesOver ? 'all' : 'own';
+  const prune = reason === 'schedule' ? pruningScope(definition) : 'none';
   const { platform = { arch: '' } } = host.node;
   return { ...order, does: 'save', reason, prune, platform, settings: await readSettings(deps, definition) };
 }

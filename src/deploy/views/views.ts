@@ -30,7 +30,7 @@ import type { DeploymentRecord } from '../model/record.ts';
 import { nameSome } from '../model/task-rules.ts';
 import { viewSchedules } from '../schedules/views.ts';
 import type { InstanceView, ServiceDetail, ServiceReleaseRow, ServiceView } from '../service-api.ts';
-import { awaitsResume, isRestoring, restoreNotes } from '../snapshots/restore/state.ts';
+import { awaitsResume, isRestoring, pruningWaits, restoreNotes } from '../snapshots/restore/state.ts';
 import { viewSnapshots } from '../snapshots/views.ts';
 import { watchedUntil } from '../watch/state.ts';
 import { whyNoRollback } from '../watch/watcher.ts';
@@ -148,6 +148,7 @@ export function viewOf(
         phase: definition.restore.latest.phase,
         isRunning: isRestoring(definition),
         awaitsResume: awaitsResume(definition),
+        ...(pruningWaits(definition) && { pruningWaits: true }),
       },
     }),
     ...(notes.length > 0 ? { notes } : {}),

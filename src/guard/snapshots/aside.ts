@@ -1,7 +1,7 @@
 /**
  * The state directories that lie aside, each in `<store>/<id>/state`: a restored one before its swap, and the replaced
  * one after it. The swap is one system call, so a power cut needs no repair. The file `restored` has the inode of the
- * restored directory, which shows on which side it is.
+ * restored directory, which shows on which side it is. After other swaps, the service's present data takes that role.
  */
 import { execFile } from 'node:child_process';
 import { existsSync, lstatSync, mkdirSync } from 'node:fs';
@@ -9,6 +9,7 @@ import { dirname, join } from 'node:path';
 import { promisify } from 'node:util';
 import { makeDir, namesIn, readTextOrNull, renameDurable, writeTextAtomic } from '../../base/files.ts';
 import { ClusterError } from '../../errors.ts';
+import type { AsideOrder } from '../../ports/snapshots.ts';
 import { hasDatabase, keepDatabase } from '../../services/postgres.ts';
 import type { ConductorDeps } from './ports.ts';
 
@@ -66,21 +67,20 @@ export async function putAside(
  */
 export async function swap(
   deps: ConductorDeps,
-  id: string,
-  to: 'restored' | 'replaced',
+  { aside: id, to, asItIs }: AsideOrder & { does: 'swap' },
   beforeExchange: () => Promise<void>,
 ): Promise<string | null> {
   const { service, state, store, disk } = deps;
   const aside = join(store, id, 'state');
-  const restored = readTextOrNull(join(store, id, 'restored'));
+  let restored = readTextOrNull(join(store, id, 'restored'));
   const next = `restore a snapshot: claudecluster snapshots list ${service}`;
   if (restored === null || !existsSync(aside))
     throw new ClusterError('not-found', `the ${to} data of ${service} is no longer in ${aside}`, { next });
   createState(deps);
-  if (![state, aside].map(inodeOf).includes(restored))
-    throw new ClusterError('refused', `${state} has been replaced since that restore, whose data is in ${aside}`, {
-      next,
-    });
+  if (asItIs || ![state, aside].map(inodeOf).includes(restored)) {
+    restored = inodeOf(state);
+    writeTextAtomic(join(store, id, 'restored'), restored, disk);
+  }
   if ((inodeOf(state) === restored) !== (to === 'restored')) {
     await beforeExchange();
     if (hasDatabase(aside)) keepDatabase(deps.base, disk);

@@ -7,7 +7,7 @@ import { ClusterError } from '../../errors.ts';
 import { certificateContext, type SealedCertificate } from '../../ports/proxy.ts';
 import type { SnapshotContents, TaskResults } from '../../ports/snapshots.ts';
 import { encodeList, type ReleaseList } from '../../release/list.ts';
-import { parseEnvFile } from '../../services/env-file.ts';
+import { formatEnvFile, parseEnvFile } from '../../services/env-file.ts';
 import type { Variables } from '../../services/environment.ts';
 import { isSecretName, maxSecrets, maxValueBytes } from '../../services/secrets/format.ts';
 import { readHostKey } from '../../services/secrets/host-key.ts';
@@ -57,11 +57,11 @@ export function writeMeta(
 }
 
 /** Throws ClusterError 'verify-failed' or 'refused'. */
-export function contentsOf(deps: ConductorDeps, files: MetaFiles): SnapshotContents {
+export function contentsOf(deps: ConductorDeps, files: MetaFiles, service: string): SnapshotContents {
   const contents = fieldsOf(files['instance.json']?.toString('utf8', 0, contentsBytesMax) ?? '');
   if (!isSnapshotContents(contents)) throw damaged(deps, 'meta/instance.json');
-  if (contents.service === deps.service) return contents;
-  const detail = { seen: JSON.stringify(contents.service), next: `use the restore file of ${deps.service}` };
+  if (contents.service === service) return contents;
+  const detail = { seen: JSON.stringify(contents.service), next: `use the restore file of ${service}` };
   throw new ClusterError('refused', 'the snapshot belongs to another service', detail);
 }
 
@@ -78,8 +78,11 @@ export function secretsOf(deps: ConductorDeps, files: MetaFiles): Variables {
 
 export const variablesOf = (files: MetaFiles): Variables => parseEnvFile(String(files.environment ?? '')).values;
 
-/** Seals secrets and certificates for this host, and writes a missing environment file. Throws like `secretsOf`, and errno errors. */
-export function restoreSecrets(deps: ConductorDeps, files: MetaFiles): TaskResults['fetch'] {
+/**
+ * Seals secrets and certificates for this host, and writes a missing environment file, except the variables in
+ * `without`. Throws like `secretsOf`, and errno errors.
+ */
+export function restoreSecrets(deps: ConductorDeps, files: MetaFiles, without: string[] = []): TaskResults['fetch'] {
   const { service, envFile } = deps;
   const hosts = [readHostKey(deps.keyFile).publicKey];
   const notes: string[] = [];
@@ -101,8 +104,11 @@ export function restoreSecrets(deps: ConductorDeps, files: MetaFiles): TaskResul
   });
   if (files.environment !== undefined && !existsSync(envFile)) {
     deps.disk.mkdir(dirname(envFile));
+    const all = Object.entries(variablesOf(files));
+    const kept = all.filter(([name]) => !without.includes(name));
     // The guard's own disk would make it readable for the daemon.
-    writeTextAtomic(envFile, files.environment);
+    writeTextAtomic(envFile, kept.length === all.length ? files.environment : formatEnvFile(Object.fromEntries(kept)));
+    if (kept.length > 0) notes.push(`${envFile} is restored, with ${kept.map(([name]) => name).join(', ')}.`);
   } else if (files.environment?.equals(readFileSync(envFile)) === false)
     notes.push(`${envFile} differs from the one in the snapshot, and stays as it is.`);
   return { secrets, certificates, notes };

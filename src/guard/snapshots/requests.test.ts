@@ -138,14 +138,19 @@ it('a swap that is cut at any change of the disk loses neither side, and its rep
   expect([...afterCuts]).toEqual(['new old', 'old new']);
 });
 
-it('swaps are undone in reverse order, and not after a discard', async () => {
+it('swaps are undone in any order, and not after a discard', async () => {
   const host = await withTasks();
   await host.fetched(first, 'one');
   await host.fetched(second, 'two');
   await host.stopService();
   for (const id of [first, second]) await host.swap(id, 'restored');
-  await expect(host.swap(first, 'replaced')).rejects.toThrow('has been replaced since');
-  for (const id of [second, first]) await host.swap(id, 'replaced');
+  for (const id of [first, first]) await host.swap(id, 'replaced');
+  expect([host.data(), host.data(first), host.data(second)]).toEqual(['old', 'two', 'one']);
+  for (const data of ['two', 'old']) {
+    await host.perform({ does: 'swap', aside: first, to: 'restored', asItIs: true });
+    await host.swap(first, 'replaced');
+    expect(host.data()).toBe(data);
+  }
   for (const aside of [first, first, second]) await host.perform({ does: 'discard', aside });
   await expect(host.swap(first, 'restored')).rejects.toThrow('is no longer in');
   expect([host.data(), readdirSync(host.conductor.store)]).toEqual(['old', []]);

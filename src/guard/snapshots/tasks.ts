@@ -106,9 +106,10 @@ const notesOf = ({ mask }: Conductor, { notes }: Fields): string[] =>
   isTexts(notes) ? notes.slice(0, 20).map(mask) : [];
 
 function repositoryOf(run: Conductor, order: SnapshotOrder): Repository {
-  const { keys } = openRepositoryKeys(run, order.keys);
+  const service = order.of ?? run.service;
+  const { keys } = openRepositoryKeys({ ...run, service }, order.keys);
   run.hide([keys.password, keys.s3?.secretAccessKey ?? '']);
-  return { keys, service: run.service };
+  return { keys, service };
 }
 
 function workDir({ work }: Conductor, name: string): string {
@@ -128,7 +129,7 @@ async function read(run: Conductor, repository: Repository, snapshot: string, mo
   return {
     snapshot: { ...checked('read', result.snapshot, isSnapshotInfo), id: snapshot },
     files,
-    contents: contentsOf(run, files),
+    contents: contentsOf(run, files, repository.service),
   };
 }
 
@@ -293,11 +294,14 @@ async function fetch(run: Conductor, task: Task<'fetch'>): Promise<TaskResults['
       damage.releaseDamage = message;
     });
   }
-  const notes = notesOf(run, await step(run, 'unpack', { service: run.service, dumps }, { copy }));
+  const order = { service: run.service, dumps, ...(task.skipFailed && { skipFailed: true }) };
+  const notes = notesOf(run, await step(run, 'unpack', order, { copy }));
   const state = partOf(run, copy, 'state');
   await run.handOver?.(state);
   run.signal.throwIfAborted();
-  const restored = task.secrets ? restoreSecrets(run, found.files) : { secrets: [], certificates: [], notes: [] };
+  const restored = task.secrets
+    ? restoreSecrets(run, found.files, task.without)
+    : { secrets: [], certificates: [], notes: [] };
   await putAside(run, run.id, state, run.work);
   return { ...restored, ...damage, notes: [...notes, ...restored.notes] };
 }
@@ -318,9 +322,9 @@ const tasks: { [One in Does]: (run: Conductor, task: Task<One>) => Promise<TaskR
     const found = await read(run, repositoryOf(run, task), task.snapshot, []);
     return { contents: found.contents, ...(await spaceFor(run, found)) };
   },
-  async swap(run, { aside, to }) {
+  async swap(run, task) {
     run.onProgress({ step: 'swapping' });
-    const path = await swap(run, aside, to, async () => {
+    const path = await swap(run, task, async () => {
       if (readMark(run, run.id)?.fields.isDown !== true)
         throw new ClusterError('refused', `${run.service} is not stopped on this host`);
       await run.database.stop();

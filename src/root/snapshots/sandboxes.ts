@@ -40,17 +40,20 @@ const forRestic: Prepare<'restic'> = async (host, input, root) => {
     throw new ClusterError('operator-needed', 'restic is not installed on this host', { next });
   }
   const { repository } = input.order.keys;
+  // A copy reads as the other service's restic. Another user would take the directory away from its running save.
+  const owner = input.order.service;
   const local = repository.startsWith('s3:') ? [] : [repository];
   for (const dir of local) admitRepository(dir, input.step === 'open' && input.order.create);
   // The service sees its base directory, and another unit may get restic's uid later, so the parent stays root's.
-  const cache = join(base, 'snapshot-cache', 'restic');
+  const cache = join(base, 'snapshot-cache', owner === name ? 'restic' : 'copies');
   mkdirSync(cache, { recursive: true, mode: 0o700 });
-  const { template, dropIns } = await readUnitFiles(host, `claudecluster-restic@${name}.service`);
+  const { template, dropIns } = await readUnitFiles(host, `claudecluster-restic@${owner}.service`);
   const parts = Object.entries(input.dirs as Dirs);
   const uploads = input.step === 'upload';
   return {
     unit: [
       template,
+      `User=ccr-${owner}`,
       `RootDirectory=${root}`,
       `BindPaths=${cache}:/cache ${local.join(' ')}`,
       'Environment=RESTIC_CACHE_DIR=/cache',

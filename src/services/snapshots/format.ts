@@ -1,5 +1,6 @@
 /** Validates the tasks of snapshots for root, which trusts neither the daemon nor a step. Builtins only. */
 import { isBuildHash } from '../../base/build-hash.ts';
+import { isServiceName } from '../../base/service-names.ts';
 import { isCount, isRecord, isText } from '../../base/strict-fields.ts';
 import {
   type Dumps,
@@ -28,7 +29,14 @@ const absentOr =
   (value) =>
     value === undefined || check(value);
 
-const ofRepository = { keys: isSealedSecret, cluster: matches(/^[\w.:-]{1,200}$/), nodeId: isNodeId };
+const ofRepository = {
+  keys: isSealedSecret,
+  cluster: matches(/^[\w.:-]{1,200}$/),
+  nodeId: isNodeId,
+  of: oneOf(undefined),
+};
+/** A task may read the repository of another service, but never change it. */
+const ofAnyRepository = { ...ofRepository, of: absentOr(isServiceName) };
 /** Root only copies the other settings and the platform into the snapshot. */
 const settings = shaped({
   ownCertificates: listOf(2 * domainsMax, isDomain),
@@ -40,11 +48,18 @@ const final = absentOr(shaped({ release: isBuildHash }));
 const fieldsOfTask: Record<SnapshotTask['does'], Record<string, Check>> = {
   open: { ...ofRepository, create: isFlag },
   save: { ...ofRepository, reason, settings, platform: isRecord, prune: oneOf('none', 'own', 'all'), final },
-  list: { ...ofRepository, prefix: absentOr(matches(/^[0-9a-f]{1,64}$/)), after: absentOr(isBuildHash) },
-  describe: { ...ofRepository, snapshot: isBuildHash },
+  list: { ...ofAnyRepository, prefix: absentOr(matches(/^[0-9a-f]{1,64}$/)), after: absentOr(isBuildHash) },
+  describe: { ...ofAnyRepository, snapshot: isBuildHash },
   test: ofRepository,
-  fetch: { ...ofRepository, snapshot: isBuildHash, release: isFlag, secrets: isFlag },
-  swap: { aside: isRunId, to: oneOf('restored', 'replaced') },
+  fetch: {
+    ...ofAnyRepository,
+    snapshot: isBuildHash,
+    release: isFlag,
+    secrets: isFlag,
+    without: absentOr(listOf(8, isLine)),
+    skipFailed: absentOr(isFlag),
+  },
+  swap: { aside: isRunId, to: oneOf('restored', 'replaced'), asItIs: absentOr(isFlag) },
   discard: { aside: isRunId },
 };
 

@@ -1,7 +1,7 @@
 /** How a restore goes from phase to phase: fetching, stopping, swapping, starting. Pure. */
 import { deployCommand } from '../../../base/service-names.ts';
 import type { Definition } from '../../model/definition.ts';
-import { type Aside, type Restore, type Restores, undoCommand } from './state.ts';
+import { type Aside, hasReplacedData, type Restore, type Restores, undoCommand } from './state.ts';
 
 export type Restoring = Definition & { restore: Restores };
 
@@ -39,9 +39,10 @@ export function advance(definition: Restoring, outcome: Outcome, task: string): 
   const mayHaveSwapped = latest.phase === 'swapping' && next.phase !== 'swapping' && !hasOldData(next);
   const asides = asidesAfter(definition.restore, next, mayHaveSwapped);
   if (!['fetching', 'stopping', 'swapping'].includes(next.phase)) next.source = undefined;
-  const unstarted = mayHaveSwapped && { unstarted: { release: latest.release } };
+  // Another service's data belongs to no release of this one, so a `deploy` migrates it if it does not start.
+  const unstarted = mayHaveSwapped && { unstarted: { release: latest.copyOf ? null : latest.release } };
   const after = { ...definition, restore: { ...definition.restore, latest: next, asides, ...unstarted } };
-  return mayHaveSwapped ? withTakeOver(after, latest) : after;
+  return mayHaveSwapped ? withSettings(after, latest) : after;
 }
 
 const hasOldData = ({ phase, isReverting }: Restore): boolean =>
@@ -57,6 +58,8 @@ function afterSuccess(definition: Restoring, outcome: Extract<Outcome, { kind: '
   if (isReverting) return restart(latest);
   const replaced = outcome.path ?? null;
   if (release !== null) return { phase: 'starting', replaced };
+  if (latest.copyOf && definition.current === null)
+    return { phase: 'restored', replaced, next: `start it with ${deployCommand(definition.name)}` };
   const next = `run ${deployCommand(definition.name, '--rebuild')} in the application's directory`;
   return { phase: 'needs-rebuild', replaced, next };
 }
@@ -86,28 +89,30 @@ function afterFailure(
     return { phase: 'failed', why: both, next: `\`claudecluster start ${name}\`` };
   }
   const fix = `check \`claudecluster logs ${name}\`, and run ${deployCommand(name, '--rebuild')} with a fix`;
+  if (latest.copyOf)
+    return {
+      phase: 'unhealthy',
+      why,
+      next: `migrate the copied data with ${deployCommand(name)}, or swap back with ${undoCommand(name)}`,
+    };
   const canUndo = asides.some(({ undo }) => undo);
   return { phase: 'unhealthy', why, next: canUndo ? `swap back with ${undoCommand(name)}, or ${fix}` : fix };
 }
 
-function asidesAfter({ latest, asides, unstarted }: Restores, next: Restore, mayHaveSwapped: boolean): Aside[] {
-  const { aside: id, nodeId, snapshot, releaseBefore: release, to } = latest;
-  const path = next.replaced;
-  if (to === 'replaced') {
-    const isUndone = mayHaveSwapped && next.phase !== 'unhealthy';
-    return asides.map((one) => (one.id === id && isUndone ? { id, nodeId, path } : one));
-  }
+function asidesAfter({ latest, asides }: Restores, next: Restore, mayHaveSwapped: boolean): Aside[] {
+  const { aside: id, nodeId, snapshot, releaseBefore: release, to, excluded } = latest;
   if (mayHaveSwapped) {
-    // Earlier restores can be undone in turn only if the service has not run since.
-    const earlier = unstarted ? asides : asides.map((one) => ({ ...one, undo: undefined }));
-    const hadNothing = (path ?? release) === null && next.phase !== 'unhealthy';
-    return [
-      ...earlier.filter((one) => one.id !== id),
-      { id, nodeId, path, ...(!hadNothing && { undo: { snapshot, release } }) },
-    ];
+    const [path, isConfirmed] = [next.replaced, next.phase !== 'unhealthy'];
+    const [before, others] = [asides.find((one) => one.id === id), asides.filter((one) => one.id !== id)];
+    // The next `--undo` completes this one.
+    if (before && to === 'replaced' && !isConfirmed)
+      return [...others, { ...before, undo: before.undo ?? { snapshot, release: latest.release } }];
+    const canUndo = to === 'restored' && ((path ?? release) !== null || !isConfirmed);
+    const held = { id: latest.id, at: latest.startedAt, release, excluded };
+    return [...others, { id, nodeId, path, held, ...(canUndo && { undo: { snapshot, release } }) }];
   }
   if (!isAbandoned(latest, next)) return asides;
-  const forgotten = asides.filter((one) => one.path === null && !one.undo).slice(0, 1 - maxLeftovers);
+  const forgotten = asides.filter((one) => !hasReplacedData(one)).slice(0, 1 - maxLeftovers);
   return [...asides.filter((one) => !forgotten.includes(one)), { id, nodeId, path: null }];
 }
 
@@ -115,16 +120,22 @@ function asidesAfter({ latest, asides, unstarted }: Restores, next: Restore, may
 export const isAbandoned = (before: Restore, after: Restore): boolean =>
   before.to === 'restored' && (after.phase === 'failed' || after.aside !== before.aside);
 
-/** A new service gets its snapshots only with its data, so none of them is empty. */
-function withTakeOver(definition: Restoring, { source, nodeId, startedAt }: Restore): Restoring {
-  if (source?.settings === undefined) return definition;
-  const { at, keep } = source.settings;
-  const { resumedAt: _, ...restore } = definition.restore;
+/** A service gets its snapshots only with its data, so none of them is empty. */
+function withSettings(before: Restoring, { source, nodeId, startedAt, copyOf, snapshot }: Restore): Restoring {
+  if (source === undefined) return before;
+  const { settings, access, hasDatabase } = source;
+  const definition = { ...before, ...(settings && { dataOn: [nodeId], ...(hasDatabase && { databaseOn: nodeId }) }) };
+  if (copyOf !== undefined) return definition;
+  const isOlder = snapshot.at < (before.restore.dataFrom ?? '');
+  const restore: Restores = { ...before.restore, ...(!isOlder && { dataFrom: snapshot.at }) };
+  const policy = settings ?? source.setsUp;
+  if (policy === undefined) return { ...definition, restore };
+  if (settings) delete restore.resumedAt;
+  const { snapshotsOff, formerSnapshots, ...rest } = definition;
+  const { at, keep } = [snapshotsOff, formerSnapshots].find((one) => one?.repository === access.repository) ?? policy;
   return {
-    ...definition,
-    dataOn: [nodeId],
-    ...(source.hasDatabase && { databaseOn: nodeId }),
-    snapshots: definition.snapshots ?? { ...source.access, at, keep, since: startedAt },
-    restore: { ...restore, takesOver: true },
+    ...rest,
+    snapshots: definition.snapshots ?? { ...access, at, keep, since: startedAt },
+    restore: { ...restore, ...(settings ? { takesOver: true } : { pruning: 'waits' }) },
   };
 }

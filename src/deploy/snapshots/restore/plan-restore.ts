@@ -1,87 +1,23 @@
-/** Chooses the host, the snapshot and the release of a restore, and finds every reason not to begin. Pure. */
+/** Chooses the release of a restore, and finds every reason not to begin. Pure. */
 import { type Refusal, refusal } from '../../../base/refusal.ts';
 import { deployCommand } from '../../../base/service-names.ts';
-import { ClusterError } from '../../../errors.ts';
 import type { NodeInfo } from '../../../ports/membership.ts';
 import { webProcess } from '../../../ports/services.ts';
-import type { SnapshotContents, SnapshotInfo, TaskResults } from '../../../ports/snapshots.ts';
+import type { SnapshotContents } from '../../../ports/snapshots.ts';
 import type { HostFacts } from '../../../services/messages.ts';
 import { postgresPackage } from '../../../services/postgres.ts';
-import { matchesPlacement } from '../../../services/spec.ts';
-import { hostsLine } from '../../2-preflight/data-notes.ts';
 import { isBelowFloor } from '../../2-preflight/one-way.ts';
 import { namesOf, ownerOf } from '../../domains/rules.ts';
 import { asKnownRelease, type Definition, findRelease, type KnownRelease } from '../../model/definition.ts';
 import { hasWeb, selects } from '../../model/processes.ts';
-import { nameSome } from '../../model/task-rules.ts';
 import type { RestorePlan } from '../api.ts';
-import { refuseDuringRestore, resumeCommand } from './state.ts';
-
-export interface Cluster {
-  service: string;
-  /** null if the service does not exist. */
-  definition: Definition | null;
-  members: NodeInfo[];
-}
-
-export type RestoreInput = Cluster &
-  TaskResults['describe'] & {
-    node: NodeInfo;
-    snapshot: SnapshotInfo;
-    others: Definition[];
-    /** The buildHashes that this cluster has blocked. */
-    blocked: string[];
-  };
+import { candidatesOf, snapshotText } from './choose.ts';
+import { additionsOf, excludedOf, type RestoreInput } from './input.ts';
+import { restorePlanNotes } from './notes.ts';
+import { refuseDuringRestore } from './state.ts';
 
 /** Bounds the size of the definition. */
 const maxAsides = 20;
-
-const idsOf = (all: { nodeId: string }[]): string[] => [...new Set(all.map(({ nodeId }) => nodeId))];
-
-/** The nodes that could get the data. */
-const candidatesOf = ({ definition, members }: Cluster): NodeInfo[] =>
-  members.filter((node) => definition?.current == null || matchesPlacement(definition.hosts, node));
-
-/** Throws ClusterError 'refused' or 'usage'. */
-export function chooseHost(cluster: Cluster, nodeId: string | undefined): NodeInfo {
-  const { service } = cluster;
-  const all = candidatesOf(cluster);
-  const [only, second] = all.filter((node) => node.nodeId === (nodeId ?? node.nodeId));
-  if (only !== undefined && second === undefined) return only;
-  if (all.length === 0)
-    throw new ClusterError('refused', `no host of ${service} is left in the cluster`, {
-      next: `run \`claudecluster services remove ${service} --keep-data\`, which keeps its snapshots, and restore it with --from FILE`,
-    });
-  const problem = only ? `several hosts could get the data of ${service}` : `${nodeId} is not a host for ${service}`;
-  throw new ClusterError('usage', problem, { next: `add --host with one of ${nameSome(idsOf(all))}` });
-}
-
-/** `all` has the newest first. Throws ClusterError 'not-found', or 'usage' if the user has to pick. */
-export function chooseSnapshot(
-  all: SnapshotInfo[],
-  {
-    service,
-    prefix,
-    cluster,
-    nodeId,
-  }: { service: string; prefix?: string | undefined; cluster: string; nodeId: string },
-): SnapshotInfo {
-  const next = `name an id that \`claudecluster snapshots list ${service}\` shows`;
-  const own = all.filter((one) => one.cluster === cluster && one.nodeId === nodeId);
-  const [newest, ...older] = prefix ? all.filter(({ id }) => id.startsWith(prefix)) : own.length > 0 ? own : all;
-  if (newest === undefined)
-    throw new ClusterError('not-found', `${service} has no complete snapshot${prefix ? ` ${prefix}` : ''}`, {
-      next: all.length > 0 ? next : `\`claudecluster snapshots save ${service}\` takes one`,
-    });
-  if (prefix && older.length > 0) throw new ClusterError('usage', `several snapshots begin with ${prefix}`, { next });
-  // A cluster whose snapshots ended before those of the newest one began is its predecessor.
-  const rivals = older
-    .slice(0, older.findLastIndex((one) => one.cluster === newest.cluster) + 1)
-    .filter((one) => one.cluster !== newest.cluster || one.nodeId !== newest.nodeId);
-  if (rivals.length === 0) return newest;
-  const seen = `snapshots of ${nameSome(idsOf([newest, ...rivals]))}`;
-  throw new ClusterError('usage', `several hosts have snapshots of ${service}, each of its own data`, { seen, next });
-}
 
 /** Returns why a release must not start in this cluster, or ''. */
 export function whyBarred({ version }: KnownRelease, blocked: string[], floor: string | undefined): string {
@@ -142,13 +78,15 @@ export function chooseRelease(input: RestoreInput): ReleaseChoice {
     if (node.host === undefined) all.delete(postgresPackage);
     return { release, from, why, packages: [...all] };
   };
+  const current = findRelease(definition, definition?.current);
+  const barred = current ? whyBarred(current, blocked, definition?.floor) : '';
+  const own = barred === '' ? (current ?? null) : null;
+  if (input.copyOf) return choice(own, 'cluster', barred && `the release of ${input.service} ${barred}`);
   const saved = contents.release && asKnownRelease({ ...contents.release, sizeBytes: 0, inodes: 0 });
   const unfit = saved && whyUnfit(input, saved);
   if (unfit === '') return choice(saved, 'snapshot', '');
   const why = saved ? `the snapshot's release ${saved.version.version} ${unfit}` : 'the snapshot has no release';
-  const current = findRelease(definition, definition?.current);
-  const mayRun = current !== undefined && whyBarred(current, blocked, definition?.floor) === '';
-  return choice(mayRun ? current : null, 'cluster', why);
+  return choice(own, 'cluster', why);
 }
 
 export function refuseBusy(definition: Definition | null): Refusal[] {
@@ -161,7 +99,7 @@ export function refuseBusy(definition: Definition | null): Refusal[] {
 
 /** `facts` answer for the chosen release. */
 export function planRestore(input: RestoreInput, choice: ReleaseChoice, facts: HostFacts): RestorePlan {
-  const { service, definition, contents, node, snapshot, neededBytes, spareBytes } = input;
+  const { service, definition, contents, node, snapshot, neededBytes, spareBytes, copyOf } = input;
   const isNew = definition?.current == null;
   const { version, buildHash = '' } = choice.release?.version ?? {};
   const plan: RestorePlan = {
@@ -171,22 +109,31 @@ export function planRestore(input: RestoreInput, choice: ReleaseChoice, facts: H
     isNew,
     release: version === undefined ? null : { version, buildHash, from: choice.from },
     domains: [],
-    ...namesOf(isNew ? contents.settings : definition),
-    secrets: isNew ? contents.secrets : [],
+    ...namesOf(isNew ? (copyOf ? {} : contents.settings) : definition),
+    ...(copyOf && { copyOf }),
+    secrets: additionsOf(input).secrets,
+    excluded: excludedOf(contents),
     neededBytes,
     spareBytes,
     missingPackages: choice.packages.filter((name) => facts.missingPackages?.includes(name)),
-    notes: [...releaseNotes(input, choice), ...(isNew ? takeOverNotes(input) : replaceNotes(input))],
+    notes: [...releaseNotes(input, choice), ...restorePlanNotes(input)],
     refusals: [],
   };
   return { ...plan, refusals: [...refuseBusy(definition), ...refusalsOf(input, plan, facts)] };
 }
 
-function refusalsOf({ definition, contents, others }: RestoreInput, plan: RestorePlan, facts: HostFacts): Refusal[] {
+function refusalsOf(input: RestoreInput, plan: RestorePlan, facts: HostFacts): Refusal[] {
+  const { definition, contents, others, passedOver, snapshot } = input;
   const { service, nodeId, neededBytes, spareBytes, missingPackages } = plan;
   const found: Refusal[] = [];
   const refuse = (code: Refusal['code'], seen: string, wanted: string, next: string): void =>
     void found.push(refusal(code, nodeId, seen, wanted, next));
+  if (passedOver?.isRival && !input.isNamed) {
+    const [theirs, ours] = [passedOver.snapshot, snapshot].map(({ id }) => id.slice(0, 8));
+    const seen = `snapshot ${snapshotText(passedOver.snapshot)} may have newer data than this host's ${snapshotText(snapshot)}`;
+    const next = `repeat the command with the ID ${theirs} for the other server's data, or ${ours} for this host's`;
+    refuse('snapshots', seen, 'the ID of a snapshot', next);
+  }
   const asides = definition?.restore?.asides.filter(({ path }) => path !== null).length ?? 0;
   const discard = `delete replaced data with \`claudecluster snapshots discard ${service}\``;
   if (asides >= maxAsides) refuse('limits', `${asides} restores have left data`, `fewer than ${maxAsides}`, discard);
@@ -217,10 +164,11 @@ function refusalsOf({ definition, contents, others }: RestoreInput, plan: Restor
   return found;
 }
 
-function releaseNotes({ service, contents, node }: RestoreInput, { release, why }: ReleaseChoice): string[] {
+function releaseNotes({ service, contents, node }: RestoreInput, { release, why, from }: ReleaseChoice): string[] {
+  if (release === null && why === '') return [`nothing runs until the first deployment of ${service}`];
   if (release === null) return [`${why}, so nothing starts until you run ${deployCommand(service, '--rebuild')}`];
   const { version } = release.version;
-  const change = why === '' ? systemChange(contents, node) : '';
+  const change = from === 'snapshot' ? systemChange(contents, node) : '';
   return [
     why && `${why}, so ${version} runs on the restored data, without a migration`,
     change && `${version} ran on ${change}. It fails if it contains compiled programs`,
@@ -228,21 +176,4 @@ function releaseNotes({ service, contents, node }: RestoreInput, { release, why 
       !contents.dumps.postgres &&
       `the snapshot has no database, so ${version} gets an empty one`,
   ].flatMap((note) => note || []);
-}
-
-function takeOverNotes({ service, contents, node, members }: RestoreInput): string[] {
-  const { hosts = contents.settings.hosts } = contents.release?.spec ?? {};
-  const isOutdated = !matchesPlacement(hosts, node) || hosts.names.some((name) => !idsOf(members).includes(name));
-  return [
-    `workers, schedules and pruning wait for ${resumeCommand(service)}, because the old server may be alive`,
-    ...(isOutdated ? [`before your next deployment, set ${hostsLine([node.nodeId])} in claudecluster.yaml`] : []),
-  ];
-}
-
-function replaceNotes(input: RestoreInput): string[] {
-  const others = idsOf(candidatesOf(input)).filter((nodeId) => nodeId !== input.node.nodeId);
-  return [
-    ...(others.length > 0 ? [`${input.service} also stops on ${nameSome(others)}, where it keeps its data`] : []),
-    ...(input.definition?.stopped ? [`${input.service} is stopped now, and the restore starts it`] : []),
-  ];
 }

@@ -3,7 +3,8 @@ import type { Refusal } from '../../../base/refusal.ts';
 import { generationOfEpoch } from '../../../cluster/complete-recovery.ts';
 import { asClusterError, ClusterError, isTransient } from '../../../errors.ts';
 import type { NodeInfo } from '../../../ports/membership.ts';
-import type { TaskProgress } from '../../../ports/snapshots.ts';
+import type { SealedSecret } from '../../../ports/services.ts';
+import type { SnapshotOrder, TaskProgress } from '../../../ports/snapshots.ts';
 import { bestEffort } from '../../../rollout/attempt.ts';
 import { releaseFailureKinds } from '../../../rollout/record.ts';
 import { type GatherDeps, gather, inspectTimeoutMs } from '../../1-gather/gather.ts';
@@ -14,10 +15,11 @@ import { isOnline, readNodes } from '../../hosts.ts';
 import { asKnownRelease, findRelease, readDefinition, releasesWith } from '../../model/definition.ts';
 import { staysStopped } from '../../model/task-rules.ts';
 import type { DeployRequest } from '../../service-api.ts';
+import type { TaskHost } from '../keys.ts';
 import { orderFor, pollTask, runTask, startTask, stopTask } from '../tasks.ts';
 import { advance, directionOf, isAbandoned, type Outcome, type Restoring } from './phases.ts';
 import { isRestoring, type Restore } from './state.ts';
-import { takeOver } from './take-over.ts';
+import { addSecrets, takeOver } from './take-over.ts';
 
 export interface RestoreDeps extends GatherDeps {
   certificates: LeaderCertificates;
@@ -90,10 +92,23 @@ export async function onlineNode(deps: GatherDeps, nodeId: string): Promise<Node
   throw new ClusterError('unavailable', `${nodeId} is offline`, { next: `start the daemon of ${nodeId}` });
 }
 
+/** Like `orderFor`, for the service's own repository or that of `copyOf`. */
+export async function readOrderFor(
+  deps: GatherDeps,
+  host: TaskHost,
+  keys: SealedSecret,
+  copyOf: string | undefined,
+): Promise<Pick<SnapshotOrder, 'keys' | 'cluster' | 'nodeId'> & { of?: string }> {
+  return {
+    ...(await orderFor(deps, { ...host, service: copyOf ?? host.service }, keys)),
+    ...(copyOf && { of: copyOf }),
+  };
+}
+
 /** Returns null if it has begun a deployment. */
 async function attemptPhase(deps: RestoreDeps, definition: Restoring, watch: Watch, signal: AbortSignal) {
   const { name: service, restore } = definition;
-  const { phase, nodeId, generation, task: id, aside, source, snapshot, release } = restore.latest;
+  const { phase, nodeId, generation, task: id, aside, source, snapshot, release, copyOf } = restore.latest;
   const { epoch } = watch;
   // The restore may have ended long ago, and the service may have newer data.
   if (generation !== generationOfEpoch(epoch)) return { kind: 'recovered' } satisfies Outcome;
@@ -104,21 +119,43 @@ async function attemptPhase(deps: RestoreDeps, definition: Restoring, watch: Wat
   const onProgress = (progress: TaskProgress): void =>
     void Object.assign(watch, { progress, stalledSinceMs: undefined });
   try {
-    const swap = (to: Restore['to']) =>
-      runTask(deps, place, id, { does: 'swap', aside, to }, { onProgress, signal, timeoutMs: patienceMs });
+    const swap = (to: Restore['to'], asItIs = false) =>
+      runTask(
+        deps,
+        place,
+        id,
+        { does: 'swap', aside, to, ...(asItIs && { asItIs }) },
+        { onProgress, signal, timeoutMs: patienceMs },
+      );
     if (phase === 'swapping') return { kind: 'done', ...(await swap(directionOf(restore.latest))) } satisfies Outcome;
     const notes: string[] = [];
     // An undo has nothing to fetch. A swap to the data that the service has shows that the other still exists.
-    if (source === undefined) await swap('restored');
+    if (source === undefined) await swap('restored', !restore.asides.find((one) => one.id === aside)?.undo);
     else {
-      const { access, withRelease, settings } = source;
-      const order = { ...(await orderFor(deps, place, access.keys)), snapshot: snapshot.id, release: withRelease };
-      const fetch = { ...order, does: 'fetch', secrets: settings !== undefined } as const;
+      const { access, withRelease, settings, adds, skipFailed } = source;
+      const fetch: SnapshotOrder & { does: 'fetch' } = {
+        ...(await readOrderFor(deps, place, access.keys, copyOf)),
+        does: 'fetch',
+        snapshot: snapshot.id,
+        release: withRelease,
+        secrets: (settings ?? adds) !== undefined,
+        ...(adds && { without: adds.without }),
+        ...(skipFailed && { skipFailed }),
+      };
       const fetched = await runTask(deps, place, id, fetch, { onProgress, signal });
       notes.push(...fetched.notes);
       if (settings) notes.push(...(await takeOver(deps, definition, epoch, { ...fetched, settings })));
       const { releaseDamage } = fetched;
       if (settings && releaseDamage) return { kind: 'done', notes, releaseDamage } satisfies Outcome;
+      const next = `deploy ${snapshot.version} again and repeat the restore, or choose another snapshot`;
+      if (releaseDamage) return failureOf({ seen: releaseDamage, next });
+      if (adds)
+        await addSecrets(
+          deps,
+          definition,
+          epoch,
+          fetched.secrets.filter(({ name }) => adds.secrets.includes(name)),
+        );
     }
     const refused = release === null ? undefined : await prepareStart(deps, definition, node, epoch, release);
     return refused ? failureOf(refused) : ({ kind: 'done', notes } satisfies Outcome);

@@ -12,8 +12,10 @@ import {
 } from '../../../ports/snapshots.ts';
 import type { ServiceRelease } from '../../../services/messages.ts';
 import { readDefinition } from '../../model/definition.ts';
+import { readSecrets } from '../../secrets/sets.ts';
 import type { RestoreView } from '../api.ts';
-import { chooseSnapshot } from './plan-restore.ts';
+import { chooseSnapshot } from './choose.ts';
+import { pruningScope } from './state.ts';
 
 const info = (digit: string, cluster = 'old', nodeId = 'gone'): SnapshotInfo => ({
   id: digit.repeat(64),
@@ -64,7 +66,7 @@ async function setUp({
       at: '0 3 * * *',
       keep: defaultRetention,
     },
-    secrets: ['KEY'],
+    secrets: runs ? [] : ['KEY'],
     variables: [],
     dumps: { sqlite: [] },
   };
@@ -73,17 +75,19 @@ async function setUp({
     asides: new Map<string, { data: string | null; has: string }>(),
     spareBytes: 100,
   };
+  const snapshots = [info('a')];
   /** Each release that has started, with its data. */
   const starts: string[] = [];
   /** The answers that replace those of the next tasks, after their effect. An error refuses the start. */
   const faults: Partial<Record<SnapshotTask['does'], object[]>> = {};
   const perform = (id: string, task: SnapshotTask): object => {
-    if (task.does === 'list') return { snapshots: [info('a')] };
+    if (task.does === 'list') return { snapshots };
+    if (task.does === 'save') return { snapshot: info('f'), notes: [] };
     if (task.does === 'describe') return { contents, neededBytes: 10, spareBytes: disk.spareBytes };
     if (task.does === 'fetch') {
       disk.asides.set(id, { data: 'saved', has: 'replaced' });
       if (task.release) h2.instance('shop').staged.add(release);
-      return { secrets: task.secrets ? [sealed('KEY')] : [], certificates: [], notes: [] };
+      return { secrets: task.secrets ? contents.secrets.map(sealed) : [], certificates: [], notes: [] };
     }
     if (task.does === 'discard') disk.asides.delete(task.aside);
     if (task.does !== 'swap') return {};
@@ -136,6 +140,8 @@ async function setUp({
     world,
     h2,
     contents,
+    snapshots,
+    sealed,
     release,
     disk,
     starts,
@@ -163,13 +169,13 @@ describe('a restore of an existing service', () => {
     expect(await begin(id)).toMatchObject({ phase: 'fetching' });
   });
 
-  it("starts the snapshot's release without jobs, and keeps hosts, secrets and the replaced data", async () => {
-    const { world, h2, restore, undo, starts, disk, definition } = await setUp({
+  it("starts the snapshot's release without jobs, and keeps hosts and the replaced data", async () => {
+    const { world, h2, restore, undo, starts, disk } = await setUp({
       runs: '2',
       spec: { releaseCommand: ['migrate'], afterCommand: ['clean'] },
     });
     const { phase, replaced } = await restore();
-    expect([phase, h2.jobs.size, (await definition())?.secrets]).toEqual(['restored', 0, undefined]);
+    expect([phase, h2.jobs.size]).toEqual(['restored', 0]);
     expect(await world.control.show('shop')).toMatchObject({
       ...on('h2'),
       release: { version: '1' },
@@ -322,6 +328,105 @@ describe('a restore of an existing service', () => {
   });
 });
 
+describe('a restore file, for a service that was deployed first', () => {
+  const deployed = async (spec: Partial<ServiceSpec> = {}) => {
+    const rig = await setUp({ runs: '2', hosts: { ...on('h2'), ...spec }, spec: { requires: ['KEY'], ...spec } });
+    rig.contents.secrets = ['DATABASE_URL', 'KEY', 'OWN'];
+    rig.h2.unset.add('KEY');
+    await rig.world.run({ action: 'secrets', secrets: { set: [rig.sealed('OWN')], remove: [] } });
+    const secrets = async () => {
+      const set = await readSecrets(rig.world.memory.store, 'shop', rig.h2.instance('shop').secrets.committed);
+      return set.secrets.map(({ name, setBy }) => `${name} by ${setBy}`);
+    };
+    return { ...rig, secrets };
+  };
+
+  it('adds and names the missing secrets, but no DATABASE_URL beside `database`', async () => {
+    const { plan, restore, secrets, h2, world } = await deployed();
+    expect((await plan()).secrets).toEqual(['DATABASE_URL', 'KEY']);
+    h2.unset.add('DATABASE_URL');
+    await world.deploy('3', { ...on('h2'), v: 2, database: 'postgres' });
+    expect((await plan()).notes.join()).toContain("does not get the snapshot's DATABASE_URL");
+    expect(await restore()).toMatchObject({ phase: 'restored', notes: ['added the missing secrets KEY'] });
+    expect(await secrets()).toEqual(['KEY by ann, from a snapshot', 'OWN by ann']);
+  });
+
+  it('adds no secret while a recovered store may have older ones than the host', async () => {
+    const { plan, h2, world } = await deployed();
+    world.elect('h1', 2 ** 40);
+    h2.instance('shop').secrets.committed = 'f'.repeat(32);
+    expect((await plan()).secrets).toEqual([]);
+  });
+
+  it('turns snapshots on, and only pruning waits for the user', async () => {
+    const { restore, world, h2, definition } = await deployed({ v: 2, processes: { mail: processSpec() } });
+    await restore();
+    expect(h2.node('h2').services?.shop?.processes).toHaveLength(2);
+    expect([(await definition())?.snapshots?.at, pruningScope(await definition())]).toEqual(['0 3 * * *', 'none']);
+    expect(await world.control.snapshots({ ...shop, action: 'resume' })).toEqual({ resumed: ['pruning'] });
+    expect(pruningScope(await definition())).toBe('all');
+  });
+
+  it('leaves snapshots off that the user has turned off', async () => {
+    const { restore, plan, world, definition } = await deployed();
+    await restore();
+    await world.control.snapshots({ ...shop, action: 'off' });
+    expect((await plan()).notes.join()).toContain('stay off');
+    expect([(await restore()).phase, (await definition())?.snapshots]).toEqual(['restored', undefined]);
+  });
+
+  it('takes the retention of the newest snapshot, also when it restores an older one', async () => {
+    const { restore, snapshots, contents, faults, definition } = await deployed();
+    snapshots.unshift(info('b'));
+    const described = (monthly: number) => {
+      const settings = { ...contents.settings, keep: { ...defaultRetention, monthly } };
+      return { state: 'succeeded', result: { contents: { ...contents, settings }, neededBytes: 1, spareBytes: 1 } };
+    };
+    faults.describe = [described(6), described(36)];
+    await restore();
+    expect((await definition())?.snapshots?.keep.monthly).toBe(36);
+  });
+});
+
+describe("a copy of another service's data", () => {
+  const spec: Partial<ServiceSpec> = { v: 2, domain: ['shop.localhost'], database: 'postgres' };
+  const copy = async ({ world, choice, until }: Awaited<ReturnType<typeof setUp>>) => {
+    await world.control.snapshots({ ...choice, action: 'restore', snapshot: 'a', id: newId(), copyOf: 'live' });
+    return until();
+  };
+
+  it('gives an existing service nothing but the data', async () => {
+    const rig = await setUp({ runs: '2', spec });
+    rig.contents.secrets = ['KEY'];
+    expect([(await copy(rig)).phase, rig.starts]).toEqual(['restored', ['2 on saved']]);
+    const { secrets, domains, snapshots } = (await rig.definition()) ?? {};
+    expect([secrets, domains, snapshots]).toEqual([undefined, undefined, undefined]);
+  });
+
+  it('binds a new service to the host of its database, and holds no worker back', async () => {
+    const rig = await setUp({ spec });
+    const { world, h2 } = rig;
+    rig.contents.dumps.postgres = { major: 15, bytes: 1 };
+    h2.unset.add('DATABASE_URL');
+    expect([(await copy(rig)).phase, rig.starts]).toEqual(['restored', []]);
+    const { secrets, domains, snapshots } = (await rig.definition()) ?? {};
+    expect([secrets, domains, snapshots]).toEqual([expect.anything(), undefined, undefined]);
+    const { refusals } = await world.plan(world.upload('2', { ...spec, ...on('h3') }));
+    expect(refusals[0]?.seen).toContain('away from its database on h2');
+    await world.deploy('2', { ...spec, processes: { mail: processSpec() } });
+    expect([world.runs(), h2.node('h2').services?.shop?.processes?.length]).toEqual(['absent 2 absent', 2]);
+  });
+
+  it.each([
+    ['h2', { lastContract: 4 }],
+    ['h3', { protocol: { min: 1, max: 5 } }],
+  ])('is refused while %s has 0.6.0', async (nodeId, older) => {
+    const rig = await setUp();
+    rig.world.host(nodeId).info = older;
+    await expect(copy(rig)).rejects.toThrow(`on ${nodeId} is too old for --copy-of`);
+  });
+});
+
 describe('a restore on a new cluster', () => {
   const job = { at: '* * * * *', run: ['job'], timeoutMs: 1_000 };
   const spec: Partial<ServiceSpec> = {
@@ -427,6 +532,27 @@ describe('the plan of a restore', () => {
     });
     await expect(begin()).rejects.toMatchObject({ code: 'refused' });
     expect(await definition()).toBeNull();
+  });
+
+  const at = (day: number, one: SnapshotInfo): SnapshotInfo => ({ ...one, at: `2026-01-0${day}T00:00:00.000Z` });
+  it.each([
+    ['another cluster', info('c', 'other', 'h2'), 1],
+    ['a former host', info('c', '', 'h1'), 1],
+    ['another host of the service', info('c', '', 'h3'), 0],
+  ])('judges a newer snapshot of %s', async (_, newer, refused) => {
+    const { world, plan, choice, snapshots } = await setUp({ runs: '2', hosts: on('h2', 'h3') });
+    snapshots.unshift(at(3, newer), at(2, info('b', '', 'h2')));
+    expect((await plan()).refusals).toHaveLength(refused);
+    expect((await world.control.snapshots({ ...choice, action: 'planRestore', snapshot: 'b' })).refusals).toEqual([]);
+  });
+
+  it("refuses a trial run's snapshot that was taken after the old server's last one", async () => {
+    const { plan, restore, snapshots } = await setUp();
+    await restore();
+    snapshots.unshift(at(3, info('c', '', 'h2')));
+    expect(await plan()).toMatchObject({ refusals: [], notes: [] });
+    snapshots.splice(1, 0, at(2, info('b')));
+    expect((await plan()).refusals[0]?.next).toMatch(/bbbbbbbb.*cccccccc/);
   });
 
   it("takes the host's newest snapshot, and lets the user pick among other hosts", () => {

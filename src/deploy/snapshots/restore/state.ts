@@ -9,7 +9,7 @@ import type { ServiceSettings, SnapshotInfo } from '../../../ports/snapshots.ts'
 import type { RepositoryAccess, RestoreView } from '../api.ts';
 
 /** One restore, or the undoing of one. */
-export interface Restore extends Omit<RestoreView, 'progress' | 'isUndo'> {
+export interface Restore extends Omit<RestoreView, 'progress' | 'isUndo' | 'replacedData'> {
   by: string;
   startedAt: string;
   /** In a later generation of the cluster, this record comes from a backup. */
@@ -30,10 +30,22 @@ export interface Restore extends Omit<RestoreView, 'progress' | 'isUndo'> {
   deployment: string | null;
   /** It has failed, and returns the service to its former state. */
   isReverting?: true;
-  /** Absent at the end and in an undo. Only a new service takes `settings`. */
-  source?:
-    | { access: RepositoryAccess; withRelease: boolean; hasDatabase: boolean; settings?: ServiceSettings }
-    | undefined;
+  /** The paths that the snapshot lacks. */
+  excluded?: string[] | undefined;
+  /** Absent at the end and in an undo. */
+  source?: Source | undefined;
+}
+
+export interface Source {
+  access: RepositoryAccess;
+  withRelease: boolean;
+  hasDatabase: boolean;
+  skipFailed?: true;
+  /** Only for a new service. */
+  settings?: ServiceSettings;
+  /** For an existing one: the secrets that it gets, the variables that it must not get, and the settings of snapshots. */
+  adds?: { secrets: string[]; without: string[] };
+  setsUp?: Pick<ServiceSettings, 'at' | 'keep'>;
 }
 
 /** A state directory that a restore has left on a host. `path` is null if it has no replaced data. */
@@ -41,9 +53,16 @@ export interface Aside {
   id: string;
   nodeId: string;
   path: string | null;
-  /** Present while it can be swapped back. */
+  /** Present until its restore is undone. The host then knows on which side the replaced data is. */
   undo?: { snapshot: SnapshotInfo; release: string | null } | undefined;
+  /** The data that it has now. `id` and `at` are those of the restore or undo that put it there. Not from 0.6.0. */
+  held?: { id: string; at: string; release: string | null; excluded?: string[] | undefined };
+  /** Its deletion has begun. */
+  isDiscarded?: true;
 }
+
+/** Otherwise it is an abandoned download, or the empty directory of a new service. */
+export const hasReplacedData = ({ path, undo }: Aside): boolean => path !== null || undo !== undefined;
 
 export interface Restores {
   latest: Restore;
@@ -54,6 +73,10 @@ export interface Restores {
   /** The service came from a snapshot. Until `resumedAt`, ISO 8601, its old server may be alive. */
   takesOver?: true;
   resumedAt?: string;
+  /** A restore gave an existing service its repository. Until the user resumes, its old server may write there too. */
+  pruning?: 'waits' | 'all';
+  /** The time of the newest snapshot of this service whose data it has got, ISO 8601, or ''. Not from 0.6.0. */
+  dataFrom?: string;
 }
 
 /** Restores that this build cannot read must not make the service unreadable. */
@@ -74,6 +97,26 @@ export const isRestoring = (definition: Restored): boolean =>
 /** Whether workers, the application's schedules and pruning wait for the user. */
 export const awaitsResume = (definition: Restored): boolean =>
   definition?.restore?.takesOver === true && definition.restore.resumedAt === undefined;
+
+export const pruningWaits = (definition: Restored): boolean =>
+  awaitsResume(definition) || definition?.restore?.pruning === 'waits';
+
+/** Whose snapshots the service may prune: none, those of each host by that host, or also those of former servers. */
+export const pruningScope = (definition: Restored): 'none' | 'own' | 'all' =>
+  pruningWaits(definition) ? 'none' : definition?.restore?.takesOver || definition?.restore?.pruning ? 'all' : 'own';
+
+/** Returns the host that has the data of a service which came from a snapshot. */
+export const restoredHostOf = (
+  definition: (NonNullable<Restored> & { current: string | null }) | null,
+): string | undefined =>
+  definition?.restore?.takesOver || (definition?.restore?.unstarted && definition.current === null)
+    ? definition.restore.latest.nodeId
+    : undefined;
+
+/** The replaced data outlives a removal, so a later service of that name can return to it or discard it. */
+export function keptAtRemoval(restore: Restores | undefined): { restore?: Restores } {
+  return restore?.asides.some(hasReplacedData) ? { restore: { latest: restore.latest, asides: restore.asides } } : {};
+}
 
 export const undoCommand = (service: string): string => `\`claudecluster snapshots restore ${service} --undo\``;
 export const resumeCommand = (service: string): string => `\`claudecluster snapshots resume ${service}\``;
@@ -118,13 +161,17 @@ export function restoreNotes(definition: NonNullable<Restored>): string[] {
   if (why !== '' && restore.unstarted) notes.push(`the last restore did not finish: ${why}. Next: ${next}`);
   if (awaitsResume(definition))
     notes.push(`workers, schedules and pruning wait. Once the old server is off, run ${resumeCommand(name)}`);
+  else if (pruningWaits(definition))
+    notes.push(`pruning waits. Once the old server is off, run ${resumeCommand(name)}`);
   return [...notes, ...replacedDataNotes(definition)];
 }
 
-/** A removal forgets these directories, and leaves them on their hosts. */
+/** A removal leaves these directories on their hosts. */
 export function replacedDataNotes(definition: Restored, isRemoval = false): string[] {
   const kept = definition?.restore?.asides.flatMap(({ nodeId, path }) => (path === null ? [] : `${nodeId}:${path}`));
   if (!kept?.length) return [];
   const discard = `\`claudecluster snapshots discard ${definition?.name}\` deletes it`;
-  return [`replaced data is kept in ${kept.join(', ')}; ${discard}${isRemoval ? ' only before the removal' : ''}`];
+  return [
+    `replaced data is kept in ${kept.join(', ')}; ${discard}${isRemoval ? ' only while the service exists' : ''}`,
+  ];
 }

@@ -1,5 +1,6 @@
-/** Gives a new service what its snapshot has beside data and release. Repeating it has no further effect. */
+/** Gives a service what its snapshot has beside data and release. Repeating it has no further effect. */
 import { asClusterError, isTransient } from '../../../errors.ts';
+import type { SealedSecret } from '../../../ports/services.ts';
 import type { ServiceSettings, TaskResults } from '../../../ports/snapshots.ts';
 import { higherFloor } from '../../../release/floor.ts';
 import type { GatherDeps } from '../../1-gather/gather.ts';
@@ -12,7 +13,32 @@ import type { Restoring } from './phases.ts';
 
 const fromSnapshot = ', from a snapshot';
 
-/** Returns notes. Throws ClusterError. */
+/** For an existing service, whose own secrets stay. Throws ClusterError. */
+export async function addSecrets(
+  deps: GatherDeps,
+  { name: service, secrets: committed, restore: { latest } }: Restoring,
+  epoch: number,
+  secrets: SealedSecret[],
+): Promise<void> {
+  const before = await readSecrets(deps.store, service, committed?.revision ?? '');
+  const set = secrets.filter(({ name }) => !before.secrets.some((one) => one.name === name));
+  if (set.length === 0) return;
+  const [revision, at, by] = [deps.clock.randomId(16), deps.clock.wallIso(), latest.by + fromSnapshot];
+  const ops = [secretsOp(service, changeSecrets(before, { set, remove: [] }, { service, revision, by, at }))];
+  // They stay if the restore fails later, so its record names them at once.
+  const notes = [...latest.notes, `added the missing secrets ${set.map(({ name }) => name).join(', ')}`];
+  await amendDefinition(deps, service, epoch, ({ restore, ...stored }) => {
+    if (restore?.latest.task !== latest.task) return null;
+    const { generation } = committed ?? latest;
+    const changes = {
+      secrets: { revision, generation },
+      restore: { ...restore, latest: { ...restore.latest, notes } },
+    };
+    return { definition: { ...stored, ...changes }, ops };
+  });
+}
+
+/** For a new service. Returns notes. Throws ClusterError. */
 export async function takeOver(
   deps: GatherDeps & { certificates: LeaderCertificates },
   { name: service, secrets: committed, restore: { latest } }: Restoring,

@@ -1,0 +1,151 @@
+/** Asks the store, the host and the repository for everything that the plan of a restore depends on. */
+import { generationOfEpoch } from '../../../cluster/complete-recovery.ts';
+import { ClusterError } from '../../../errors.ts';
+import type { NodeInfo } from '../../../ports/membership.ts';
+import type { SnapshotInfo, TaskResults } from '../../../ports/snapshots.ts';
+import { protocol6Needs } from '../../../release/service-spec.ts';
+import { urlVariable } from '../../../services/postgres.ts';
+import { readMembers } from '../../hosts.ts';
+import { type Definition, readDefinition, unlessRemoved } from '../../model/definition.ts';
+import { readSecrets } from '../../secrets/sets.ts';
+import type { RepositoryAccess, RestoreChoice, RestorePlan } from '../api.ts';
+import { refuseOutdated, snapshotHostsOf, throwFirst, whyUnsupported } from '../rules.ts';
+import { snapshotsOf } from '../take.ts';
+import { listOnHost, runTask } from '../tasks.ts';
+import { type Cluster, chooseHost, chooseSnapshot, findPassedOver } from './choose.ts';
+import { additionsOf, type RestoreInput } from './input.ts';
+import { chooseRelease, planRestore, type ReleaseChoice } from './plan-restore.ts';
+import { onlineNode, type RestoreDeps, readOrderFor } from './restorer.ts';
+
+type Request = RestoreChoice & { service: string };
+
+export type Described = TaskResults['describe'] &
+  Pick<RestoreInput, 'service' | 'copyOf' | 'node' | 'snapshot' | 'passedOver'>;
+
+export interface Gathered {
+  plan: RestorePlan;
+  input: RestoreInput;
+  choice: ReleaseChoice;
+  access: RepositoryAccess;
+  /** The releases on the host's disk. */
+  staged: string[];
+}
+
+/** A client waits for these tasks in one call. */
+const awaited = { timeoutMs: 120_000 };
+
+/** Throws ClusterError 'not-found'. */
+export async function existing({ store }: RestoreDeps, service: string): Promise<Definition> {
+  const definition = unlessRemoved((await readDefinition(store, service)).definition);
+  if (definition !== null) return definition;
+  const next = '`claudecluster services` lists the services';
+  throw new ClusterError('not-found', `there is no service ${service}`, { next });
+}
+
+export const readBlocked = async ({ journalOf }: RestoreDeps, service: string): Promise<string[]> =>
+  (await journalOf(service).quarantined()).map(({ buildHash }) => buildHash);
+
+/** Any voter may have to continue a restore as the leader. */
+export const participants = (members: NodeInfo[], nodeId: string): NodeInfo[] =>
+  members.filter((one) => one.nodeId === nodeId || one.role === 'voter');
+
+/** Throws ClusterError. */
+export async function gatherPlan(
+  deps: RestoreDeps,
+  request: Request,
+  epoch: number,
+  known?: Described,
+): Promise<Gathered> {
+  const { service, copyOf } = request;
+  const [stored, members] = await Promise.all([readDefinition(deps.store, service), readMembers(deps)]);
+  const definition = unlessRemoved(stored.definition);
+  throwFirst([whyUnsupported(definition)]);
+  const cluster = { service, definition, members };
+  const { node, access } = await findSource(deps, cluster, request);
+  await onlineNode(deps, node.nodeId);
+  const involved = participants(members, node.nodeId);
+  const flag = copyOf ? '--copy-of' : request.skipFailed && '--skip-failed';
+  throwFirst(flag ? refuseOutdated(involved, protocol6Needs, flag) : refuseOutdated(involved));
+
+  const isKnown =
+    known?.service === service &&
+    known.copyOf === copyOf &&
+    known.node.nodeId === node.nodeId &&
+    known.snapshot.id === request.snapshot;
+  const described = isKnown ? known : await describe(deps, { ...cluster, node, epoch }, access, request);
+  const { revision = '', generation = 0 } = definition?.secrets ?? {};
+  const { staged, secrets: onHost } = await deps.agents(node).call(service, 'report', {});
+  const input: RestoreInput = {
+    ...described,
+    ...cluster,
+    node,
+    isNamed: request.snapshot !== undefined,
+    isFromFile: request.access !== undefined,
+    tombstone: definition === null ? stored.definition : null,
+    others: (await deps.definitions()).filter(({ name }) => name !== service),
+    blocked: await readBlocked(deps, service),
+    secrets: (await readSecrets(deps.store, service, revision)).secrets.map(({ name }) => name),
+    hasUnconfirmedSecrets: generation !== generationOfEpoch(epoch) && (onHost?.committed || revision) !== revision,
+  };
+  const choice = chooseRelease(input);
+
+  const { contents } = described;
+  const { secrets, variables, withheld } = additionsOf(input);
+  if (withheld.some((name) => contents.variables.includes(name)))
+    throwFirst(refuseOutdated(involved, protocol6Needs, `restoring an environment file without its ${urlVariable}`));
+  const given = new Set([...input.secrets, ...secrets, ...variables]);
+  if (contents.dumps.postgres || choice.release?.settings.database) given.add(urlVariable);
+  const facts = await deps.agents(node).call(service, 'facts', {
+    requires: choice.release?.settings.requires.filter((name) => !given.has(name)) ?? [],
+    withData: false,
+    withProxy: copyOf === undefined && contents.settings.domains.length > 0,
+    ...(choice.packages.length > 0 && { packages: choice.packages }),
+  });
+  return { plan: planRestore(input, choice, facts), input, choice, staged, access };
+}
+
+/** Returns the repository, and the host that reads it. */
+async function findSource(
+  deps: RestoreDeps,
+  cluster: Cluster,
+  { service, copyOf, nodeId, access: given }: Request,
+): Promise<{ node: NodeInfo; access: RepositoryAccess }> {
+  if (copyOf === service)
+    throw new ClusterError('usage', `${service} cannot be a copy of itself`, { next: 'leave out --copy-of' });
+  const other = copyOf === undefined || given ? undefined : await existing(deps, copyOf);
+  const access = given ?? (other ? snapshotsOf(other) : cluster.definition?.snapshots);
+  if (access === undefined) {
+    const next = `name its restore file: \`claudecluster snapshots restore ${service} --from FILE\``;
+    throw new ClusterError('refused', `this cluster has no repository for ${service}`, { next });
+  }
+  // A new copy goes to the host of its original.
+  const homes = other && cluster.definition?.current == null ? snapshotHostsOf(other, cluster.members) : [];
+  const node = chooseHost(cluster, nodeId ?? (homes.length === 1 ? homes[0]?.nodeId : undefined));
+  return { node, access: { repository: access.repository, keys: access.keys } };
+}
+
+async function describe(
+  deps: RestoreDeps,
+  host: Cluster & { node: NodeInfo; epoch: number },
+  { keys }: RepositoryAccess,
+  { service, copyOf, snapshot: prefix }: Request,
+): Promise<Described> {
+  const order = await readOrderFor(deps, host, keys, copyOf);
+  const snapshots = await listOnHost(deps, host, order, awaited);
+  // The list is bounded, and a named snapshot may be older than all of it.
+  if (prefix && !snapshots.some(({ id }) => id.startsWith(prefix)))
+    snapshots.push(...(await listOnHost(deps, host, { ...order, prefix }, awaited)));
+  const snapshot = chooseSnapshot(snapshots, { ...order, service: copyOf ?? service, prefix });
+  const writer = copyOf ? unlessRemoved((await readDefinition(deps.store, copyOf)).definition) : host.definition;
+  const passedOver = findPassedOver(snapshots, snapshot, { ...host, ...order, definition: writer });
+  const read = ({ id }: SnapshotInfo): Promise<TaskResults['describe']> =>
+    runTask(deps, host, deps.clock.randomId(8), { ...order, does: 'describe', snapshot: id }, awaited);
+  const found = await read(snapshot);
+  const [newest = snapshot] = snapshots;
+  // The retention of an old snapshot could delete snapshots that the user has since decided to keep.
+  if (newest !== snapshot && copyOf === undefined && host.definition?.snapshots === undefined) {
+    const { at, keep } = (await read(newest).catch(() => found)).contents.settings;
+    found.contents = { ...found.contents, settings: { ...found.contents.settings, at, keep } };
+  }
+  return { ...found, service, copyOf, node: host.node, snapshot, passedOver };
+}

@@ -1,0 +1,55 @@
+/** The input of a restore's plan, and what the service gets beside data and release. Pure. */
+import type { NodeInfo } from '../../../ports/membership.ts';
+import type { SnapshotContents, SnapshotInfo, TaskResults } from '../../../ports/snapshots.ts';
+import { urlVariable } from '../../../services/postgres.ts';
+import { currentHasDatabase, type Definition } from '../../model/definition.ts';
+import type { Cluster, PassedOver } from './choose.ts';
+
+export type RestoreInput = Cluster &
+  TaskResults['describe'] & {
+    node: NodeInfo;
+    snapshot: SnapshotInfo;
+    /** The user has named the snapshot. */
+    isNamed: boolean;
+    passedOver: PassedOver | undefined;
+    /** The service that wrote the snapshot, if it is another one. */
+    copyOf: string | undefined;
+    /** The keys come from a restore file. */
+    isFromFile: boolean;
+    /** The definition of a removed service knows where its data was kept. */
+    tombstone: Definition | null;
+    others: Definition[];
+    /** The buildHashes that this cluster has blocked. */
+    blocked: string[];
+    /** The names of the service's secrets. */
+    secrets: string[];
+    /** After a recovery, the host has other secrets than the store. A new revision would replace them. */
+    hasUnconfirmedSecrets: boolean;
+  };
+
+export const excludedOf = ({ release }: SnapshotContents): string[] => release?.spec.snapshots?.exclude ?? [];
+
+interface Additions {
+  /** Names from the snapshot's secrets, and from its environment file. */
+  secrets: string[];
+  variables: string[];
+  /** These would lead the service away from its own database. */
+  withheld: string[];
+  /** The service takes the repository, and its settings from the snapshot. */
+  setsUp: boolean;
+}
+
+export function additionsOf(input: RestoreInput): Additions {
+  const { definition, contents, copyOf, isFromFile } = input;
+  const { secrets, variables } = contents;
+  if (definition?.current == null) return { secrets, variables, withheld: [], setsUp: copyOf === undefined };
+  if (copyOf !== undefined || !isFromFile) return { secrets: [], variables: [], withheld: [], setsUp: false };
+  const urls = currentHasDatabase(definition) ? [urlVariable, `JDBC_${urlVariable}`] : [];
+  const isMissing = (name: string): boolean => !input.secrets.includes(name) && !urls.includes(name);
+  return {
+    secrets: input.hasUnconfirmedSecrets ? [] : secrets.filter(isMissing),
+    variables: variables.filter(isMissing),
+    withheld: urls.filter((name) => secrets.includes(name) || variables.includes(name)),
+    setsUp: (definition.snapshots ?? definition.snapshotsOff) === undefined,
+  };
+}

@@ -1,0 +1,86 @@
+/** What the plan of a restore says about data, secrets and settings. Pure. */
+import { urlVariable } from '../../../services/postgres.ts';
+import { matchesPlacement } from '../../../services/spec.ts';
+import { hostsLine } from '../../2-preflight/data-notes.ts';
+import { findRelease } from '../../model/definition.ts';
+import { nameSome } from '../../model/task-rules.ts';
+import { isEntitled } from '../rules.ts';
+import { candidatesOf, idsOf, snapshotText } from './choose.ts';
+import { additionsOf, excludedOf, type RestoreInput } from './input.ts';
+import { resumeCommand, undoCommand } from './state.ts';
+
+type Notes = (string | false | undefined)[];
+
+export function restorePlanNotes(input: RestoreInput): string[] {
+  const isNew = input.definition?.current == null;
+  return [
+    ...dataNotes(input),
+    ...(isNew ? [] : stopNotes(input)),
+    ...(input.copyOf ? copyNotes(input) : isNew ? takeOverNotes(input) : additionNotes(input)),
+  ].flatMap((note) => note || []);
+}
+
+function dataNotes({ service, definition, tombstone, contents, node, members, passedOver }: RestoreInput): Notes {
+  const isNew = definition?.current == null;
+  const { dataOn = [], databaseOn } = (isNew && (definition ?? tombstone)) || {};
+  const keptOn = idsOf(members).filter((nodeId) => nodeId === databaseOn || dataOn.includes(nodeId));
+  const elsewhere = keptOn.filter((nodeId) => nodeId !== node.nodeId);
+  const isKeptHere = keptOn.includes(node.nodeId);
+  const excluded = excludedOf(contents);
+  const onlyCopy = !isNew || isKeptHere ? ', so only the replaced data will have those files' : '';
+  return [
+    passedOver && `this passes over snapshot ${snapshotText(passedOver.snapshot)}, which may have other writes`,
+    isKeptHere &&
+      `this replaces the data that ${service} still has on ${node.nodeId}; ${undoCommand(service)} swaps it back`,
+    elsewhere.length > 0 &&
+      `${service} still has data on ${nameSome(elsewhere)}, which may be newer than the snapshot and is not copied`,
+    excluded.length > 0 && `the snapshot lacks ${excluded.join(', ')} (\`snapshots.exclude\`)${onlyCopy}`,
+  ];
+}
+
+function takeOverNotes({ service, contents, node, members }: RestoreInput): string[] {
+  const { hosts = contents.settings.hosts } = contents.release?.spec ?? {};
+  const isOutdated = !matchesPlacement(hosts, node) || hosts.names.some((name) => !idsOf(members).includes(name));
+  return [
+    `workers, schedules and pruning wait for ${resumeCommand(service)}, because the old server may be alive`,
+    ...(isOutdated ? [`before your next deployment, set ${hostsLine([node.nodeId])} in claudecluster.yaml`] : []),
+  ];
+}
+
+function stopNotes(input: RestoreInput): string[] {
+  const others = idsOf(candidatesOf(input)).filter((nodeId) => nodeId !== input.node.nodeId);
+  return [
+    ...(others.length > 0 ? [`${input.service} also stops on ${nameSome(others)}, where it keeps its data`] : []),
+    ...(input.definition?.stopped ? [`${input.service} is stopped now, and the restore starts it`] : []),
+  ];
+}
+
+function additionNotes(input: RestoreInput): Notes {
+  const { service, definition, isFromFile, hasUnconfirmedSecrets } = input;
+  const { withheld, setsUp } = additionsOf(input);
+  return [
+    withheld.length > 0 && `${service} has \`database\`, so it does not get the snapshot's ${withheld.join(' and ')}`,
+    isFromFile &&
+      hasUnconfirmedSecrets &&
+      `no secret is added, because the recovered store may have older secrets than the host`,
+    setsUp && `snapshots of ${service} are turned on with this repository. Pruning waits for ${resumeCommand(service)}`,
+    isFromFile &&
+      !setsUp &&
+      definition?.snapshots === undefined &&
+      `snapshots of ${service} stay off until \`claudecluster snapshots setup ${service} --restore-file FILE\``,
+  ];
+}
+
+function copyNotes({ service, copyOf, definition, others, contents, node, isFromFile }: RestoreInput): Notes {
+  const other = isFromFile ? undefined : others.find(({ name }) => name === copyOf);
+  const current = findRelease(definition, definition?.current);
+  const hasUrl = [...contents.secrets, ...contents.variables].includes(urlVariable);
+  return [
+    other?.stopped === false && `${copyOf} keeps running, and its writes after this snapshot are not copied`,
+    other && !isEntitled(other, node) && `${node.nodeId} reads the repository of ${copyOf}, and so learns its keys`,
+    current?.settings.jobs?.includes('releaseCommand') &&
+      `if ${service} needs a newer schema than ${copyOf}, run its migration afterwards: \`claudecluster run ${service} -- COMMAND\``,
+    hasUrl &&
+      `the database at the ${urlVariable} of ${copyOf} is not copied${current ? '' : `. ${service} uses that same database until you change the secret`}`,
+  ];
+}
