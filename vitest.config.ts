@@ -7,6 +7,7 @@ const externalEtcd = ['test/cluster/signed-releases.test.ts'];
 /** Files that CI leaves out. */
 const longerFiles = [
   'certificates',
+  'copy',
   'damaged-release',
   'deploy-failures',
   'no-quorum',
