@@ -208,7 +208,7 @@ describe.skipIf(isShortRun)('the snapshots of a service on an installed host', (
     expect([note(), await sh(`cat ${restore.replaced}/note`)]).toEqual(['saved', 'newest\n']);
   });
 
-  it('can be in a directory, and explain its full or missing disk', async () => {
+  it('can be in a directory, and explain its full disk', async () => {
     const into = (dir: string): string[] => ['--repository', dir, '--restore-file', `/root/${dir.length}.restore`];
     expect(await fails('setup', ...into('/opt/shop'))).toContain('/var/backups');
     await sh('mkdir /mnt/disk; mount -t tmpfs -o size=60M,mode=755 disk /mnt/disk');
@@ -218,6 +218,20 @@ describe.skipIf(isShortRun)('the snapshots of a service on an installed host', (
     await asService('head -c 80M /dev/urandom > large');
     expect(await fails('save')).toContain('disk is full');
     expect(await succeeds('test')).toContain('data verified');
+  });
+
+  it("are copied to a new service by the repository's own user", async () => {
+    await asService('rm large; umask 077; echo copied > uploads-note');
+    const owner = await sh('stat -c %u /mnt/disk/shop/config');
+    await sh('claudecluster snapshots restore store --copy-of shop --yes');
+    expect(await sh('stat -c %u /mnt/disk/shop/config')).toBe(owner);
+    await sh(`mkdir /root/store; cd /root/store; printf 'name: store\\nrun: sleep infinity\\nsoak: 1s\\n' > claudecluster.yaml
+      echo store > README; claudecluster deploy --yes`);
+    expect(await sh("claudecluster run store -- sh -ec 'cd; touch uploads-note; cat uploads-note'")).toBe('copied\n');
+    await sh('claudecluster services remove store --yes');
+  });
+
+  it('explain that the disk of their directory is missing', async () => {
     await sh('umount /mnt/disk');
     expect(await fails('save')).toContain('mount its disk');
     expect(await sh('ls /mnt/disk')).toBe('');
