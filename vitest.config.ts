@@ -9,6 +9,7 @@ const longerFiles = [
   'certificates',
   'copy',
   'damaged-release',
+  'database-import',
   'deploy-failures',
   'no-quorum',
   'notifications',
