@@ -97,6 +97,26 @@ const deploymentMutants: Mutant[] = [
     'if (awaited[0] === undefined)',
     'if (awaited.every(({ begun }) => begun))',
   ]),
+  mutant('the afterCommand has no snapshot', 'job order', [
+    'deploy/4-plan/plan-job.ts',
+    "planSnapshots(observation, record, 'snapshotsAfter') ??",
+    '',
+  ]),
+  mutant('the afterCommand reuses the snapshot of the migration', 'job order', [
+    'deploy/snapshots/migration.ts',
+    "list === 'snapshots' ? id :",
+    'true ? id :',
+  ]),
+  mutant('a removal deletes after a failed snapshot', 'last copy', [
+    'deploy/snapshots/removal.ts',
+    '(id === undefined ? [] : nodeId)',
+    'nodeId',
+  ]),
+  mutant('a host that returns after a removal deletes without a snapshot', 'last copy', [
+    'deploy/5-record/next-definition.ts',
+    'Object.assign(next, keptDataOf(record.deployment));',
+    '',
+  ]),
   mutant('a change of labels retires the last host', 'last host', [
     'deploy/7-reconcile/drift.ts',
     'othersServe && has(node)',

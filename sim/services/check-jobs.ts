@@ -28,11 +28,11 @@ export class SimJobChecker implements JobChecker {
     if (this.find(updateId, kind) !== undefined) violate('a second time');
     if (request?.action !== 'deploy') violate("outside a user's deploy");
     if (secrets.PASSWORD !== world.secrets.committed(service)) world.violate('secrets', `${what} with other secrets`);
+    world.snapshots.migrates(instance, updateId);
     if (kind === 'releaseCommand') {
       if (this.inDoubt.has(service)) violate('while the result of an earlier one is unknown');
       if (request?.options?.answer === 'done') violate('after the answer "done"');
       this.inDoubt.add(service);
-      world.snapshots.migrates(instance, updateId);
     } else {
       world.overlap.afterCommandStarts(instance, release);
       const old = world.instancesOf(service).find((one) => ![release, emptyRelease].includes(one.checker.committed));

@@ -177,6 +177,7 @@ export class SimDaemon implements Daemon {
           const call = { refuse, hang };
           const serve = async (): Promise<void> => {
             const isLate = 'updateId' in request && !world.checker.isRunning(service, String(request.updateId));
+            if (world.features.snapshots) world.snapshots.receives(to.instance(service), command, request);
             try {
               const result =
                 world.features.snapshots && /snapshot/i.test(command)

@@ -1,4 +1,4 @@
-/** A model of the hosts' snapshot tasks, for the leader's real code. It checks that one precedes each migration. */
+/** A model of the hosts' snapshot tasks, for the leader's real code. It checks that one precedes each job and deletion. */
 import type { SealedSecret } from '../../src/ports/services.ts';
 import type { SnapshotTask, TaskStatus } from '../../src/ports/snapshots.ts';
 import { emptyRelease } from '../../src/services/base-directory.ts';
@@ -11,8 +11,8 @@ interface Task {
   bootId: string;
   endsMs: number;
   fails: boolean;
-  /** The deployment that ran when it began. */
-  during: string | undefined;
+  /** The deployment that ran when it began, and the release that its host had committed. */
+  during: string;
 }
 
 export class SimSnapshots implements Snapshots {
@@ -22,6 +22,8 @@ export class SimSnapshots implements Snapshots {
   /** The instances and deployments with a complete snapshot, and the services whose user saw the setup succeed. */
   private readonly saved = new Set<string>();
   private readonly services = new Set<string>();
+  /** The instances that have had a release since the setup, and no snapshot after their last stop. */
+  private readonly unsaved = new Set<string>();
 
   constructor(world: World) {
     this.world = world;
@@ -36,7 +38,7 @@ export class SimSnapshots implements Snapshots {
     });
   }
 
-  serve({ name, host, service }: Instance, command: string, request: object): unknown {
+  serve({ name, host, service, checker }: Instance, command: string, request: object): unknown {
     const { random, sched } = this.world;
     const { id, task, keys } = request as { id: string; task: SnapshotTask; keys: SealedSecret };
     if (command === 'shareSnapshotKeys') return { key: Object.values(keys.keys)[0] };
@@ -44,19 +46,21 @@ export class SimSnapshots implements Snapshots {
     if (command === 'startSnapshotTask' && known === undefined) {
       const saves = task.does === 'save';
       const endsMs = sched.now() + (saves ? random.pick([100, 900, 4_000]) : 0);
-      const during = this.world.definition(service)?.running?.id;
+      const during = `${this.world.definition(service)?.running?.id} ${checker.committed}`;
       this.tasks.set(`${name} ${id}`, {
         task,
         bootId: host.bootId,
         endsMs,
-        fails: saves && !this.world.hasNoFaults && random.chance(0.06),
+        fails: saves && !this.world.hasNoFaults && random.chance(task.final ? 0.2 : 0.06),
         during,
       });
     }
     if (command !== 'snapshotTask') return null;
     if (known === undefined) return { state: 'none' };
     const status = this.statusOf(known, host);
-    if (status.state === 'succeeded') this.saved.add(`${name} ${known.during}`);
+    if (status.state !== 'succeeded') return status;
+    this.saved.add(`${name} ${known.during}`);
+    if ('final' in known.task && known.during.endsWith(emptyRelease)) this.unsaved.delete(name);
     return status;
   }
 
@@ -65,13 +69,31 @@ export class SimSnapshots implements Snapshots {
     if (!this.services.has(service) || !world.definition(service)?.snapshots || checker.committed === emptyRelease)
       return;
     world.count('migration after a snapshot');
-    if (!this.saved.has(`${name} ${updateId}`)) world.violate('job order', `${name} migrates without a snapshot`);
+    if (!this.saved.has(`${name} ${updateId} ${checker.committed}`))
+      world.violate('job order', `${name} migrates without a snapshot`);
+  }
+
+  receives({ name, service, checker }: Instance, command: string, request: object): void {
+    const { world } = this;
+    const definition = world.definition(service);
+    // A new service of the same name has no snapshots, and its removal deletes everything.
+    if (definition?.removedAt === null && !definition.snapshots) {
+      for (const one of world.instancesOf(service)) this.unsaved.delete(one.name);
+      this.services.delete(service);
+    }
+    if (!this.services.has(service)) return;
+    if (checker.committed !== emptyRelease) this.unsaved.add(name);
+    if (command !== 'remove' || checker.committed !== emptyRelease) return;
+    const keeps = 'keepData' in request && request.keepData;
+    world.count(keeps ? 'removal keeps unsaved data' : 'removal after a snapshot');
+    if (!keeps && this.unsaved.has(name)) world.violate('last copy', `${name} deletes data that it has not saved`);
   }
 
   private statusOf({ task, bootId, endsMs, fails }: Task, host: Instance['host']): TaskStatus {
     if (bootId !== host.bootId) return { state: 'unknown', why: 'the host has rebooted', next: '' };
     if (this.world.sched.now() < endsMs) return { state: 'running' };
     if (fails) return { state: 'failed', why: 'the bucket is unreachable', next: '' };
+    if (task.does === 'list') return { state: 'succeeded', result: { snapshots: [] } };
     if (task.does !== 'save') return { state: 'succeeded', result: { created: true } };
     const { cluster, nodeId, reason } = task;
     const snapshot = { id: 'a'.repeat(64), at: '2026-01-01T00:00:00Z', cluster, nodeId, reason, version: '', bytes: 1 };

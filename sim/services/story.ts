@@ -265,6 +265,7 @@ function pickRequest(world: World, service: string, before: UserRequest | null):
     if (before?.action === 'secrets' && random.chance(0.2)) return { ...request, action: 'secrets' };
     return { ...request, action: 'secrets', password: newPassword(world.checker.requests.size, random.chance(0.25)) };
   }
+  if (definition?.snapshots && random.chance(0.25)) return { ...request, action: 'remove' };
   if (before?.action === 'stop' && random.chance(0.5)) return { ...request, action: 'start' };
   if (before?.action === 'deploy' && random.chance(0.35)) return { ...before, options: { again: random.chance(0.5) } };
   if (definition !== null && features.processes && random.chance(0.1))

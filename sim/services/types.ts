@@ -454,6 +454,8 @@ export interface Snapshots {
   /** Answers a command about snapshots in place of the host's daemon. */
   serve(instance: Instance, command: string, request: object): unknown;
   migrates(instance: Instance, updateId: string): void;
+  /** Sees every command before the host's daemon does. */
+  receives(instance: Instance, command: string, request: object): void;
 }
 
 export interface ProcessChecker {

@@ -9,7 +9,7 @@ import type { Refusal } from '../base/refusal.ts';
 import type { UpdateSummary } from '../cluster/control/control-api.ts';
 import type { UpdateRecord } from '../cluster/update/record.ts';
 import type { BuildAdmission } from '../ports/builds.ts';
-import type { Deployment, RotationTiming } from '../ports/deployment.ts';
+import type { Deployment, FirstAttempt, HostSnapshot, RotationTiming } from '../ports/deployment.ts';
 import type { MemberStatus, MemberView, OneWay, QuorumView } from '../ports/quorum.ts';
 import type { ReleaseRef } from '../ports/release-info.ts';
 import type {
@@ -53,7 +53,7 @@ const optionsSchema = z.strictObject({
   again: z.boolean().exactOptional(),
   /** Resolves a `releaseCommand` whose result is unknown. Without `release`, the stopped deployment is repeated. */
   answer: z.enum(['done', 'again']).exactOptional(),
-  /** The `releaseCommand` runs without a snapshot before it. Default false. */
+  /** No snapshot precedes a job or a removal. Default false. */
   skipSnapshot: z.boolean().exactOptional(),
   /** For 'remove': the `data` directories stay on the hosts. Default false. */
   keepData: z.boolean().exactOptional(),
@@ -178,6 +178,10 @@ export interface DeployPlan {
   jobs?: JobKind[];
   /** The hosts that take a snapshot before the `releaseCommand`. */
   snapshotHosts?: string[];
+  /** The same before the `afterCommand`, or after the stop of a removal. A host with `why` cannot, and keeps its data. */
+  snapshotsAfter?: HostSnapshot[];
+  /** Of the jobs that it repeats. */
+  firstAttempts?: FirstAttempt[];
   /** Present behind a load balancer. */
   rotation?: RotationTiming;
   /** Where the processes of the target run. Absent if it has only `web`, on all hosts. */

@@ -69,7 +69,7 @@ export const deployInput = z.strictObject({
   skipSnapshot: z
     .boolean()
     .optional()
-    .describe('true: no snapshot before the releaseCommand. Only if the user says so'),
+    .describe('true: no snapshot before releaseCommand and afterCommand. Only if the user says so'),
   membersChanged: z
     .boolean()
     .optional()
@@ -99,6 +99,8 @@ const compared = z.looseObject({
   before: requestCounts.describe('the previous release'),
 });
 
+const hostSnapshots = z.array(z.looseObject({ nodeId: z.string(), id: z.string().optional() }));
+
 export const deployOutput = updateOutput.omit({ raftLeaderChanges: true }).extend({
   service: z.string(),
   target: release.nullable(),
@@ -121,6 +123,12 @@ export const deployOutput = updateOutput.omit({ raftLeaderChanges: true }).exten
     .describe('with a domain: the requests on trial, and the hour before'),
   canaryRequests: compared.optional().describe('the requests of both releases during `canaryShare`'),
   migratedBy: z.string().optional().describe('the version whose releaseCommand has run; no rollback undoes it'),
+  snapshots: hostSnapshots.optional().describe('taken before the releaseCommand'),
+  snapshotsAfter: hostSnapshots.optional().describe('taken before the afterCommand'),
+  firstAttempts: z
+    .array(z.looseObject({ job: z.string(), snapshots: hostSnapshots }))
+    .optional()
+    .describe('for a repeated job: the snapshots from before its first attempt. Later ones may have its damage'),
   plan: z
     .looseObject({
       planHash: z.string().describe('pass it as `plan` to run exactly this plan'),

@@ -72,7 +72,7 @@ function createHost(program: string, { areSiblings = true, repository = tempDir(
         encoding: 'utf8',
       }),
     open: (create = false) => steps.open({ step: 'open', order: { ...order, create }, dirs }, watch),
-    list: async () => (await steps.list({ order }, watch)).snapshots,
+    list: async (filter = {}) => (await steps.list({ order: { ...order, ...filter } }, watch)).snapshots,
     read: (snapshot: string) =>
       steps.read({ step: 'read', order: { ...order, snapshot, files: ['instance.json', 'environment'] }, dirs }, watch),
     prune: (only: Steps['prune']['order']['only'] = null) =>
@@ -147,6 +147,15 @@ describe.each([
     expect(JSON.parse(host.restic('cat', 'snapshot', second.id)).parent).toBe(first.id);
     expect(host.calls().length).toBeLessThanOrEqual(areSiblings ? 6 : 8);
     expect(await host.list()).toEqual([second, first]);
+  });
+
+  longer('never forgets the snapshot of a removal, and lists by page or prefix', async () => {
+    const host = createHost(program);
+    const final = await host.save({ at: daysAgo(900), final: true });
+    const newest = await host.save();
+    await host.prune();
+    expect(await host.list({ after: newest.id })).toEqual([final]);
+    expect(await host.list({ prefix: final.id.slice(0, 8) })).toEqual([final]);
   });
 
   longer('creates a repository only on request, and refuses a wrong password or another service', async () => {

@@ -61,6 +61,7 @@ export const register: Register = (program) => {
   )
     .description('stop a service and delete its releases, secrets and data directories')
     .option('--keep-data', 'leave the data directories on the hosts (default: list and delete them)')
+    .option('--skip-snapshot', 'take no last snapshot (default: save after the stop, if snapshots are on)')
     .runs(onService((ctx, name, options: ChangeOptions) => changeNamedService(ctx, 'remove', name, options)));
   registerAdoption(services);
 };

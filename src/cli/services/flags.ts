@@ -108,7 +108,8 @@ export function deployOptionsOf(given: ChangeOptions): DeployOptions {
   };
 }
 
-export const skipSnapshotHelp = 'run the releaseCommand without a snapshot (default: take one first, if they are on)';
+export const skipSnapshotHelp =
+  'run releaseCommand and afterCommand without a snapshot (default: take one first, if they are on)';
 export const answerHelp = '`done` if the command completed, or `again` to run it once more';
 export const manifestHelp = 'use this manifest, for example for a build directory (default: claudecluster.yaml in DIR)';
 

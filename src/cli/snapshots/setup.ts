@@ -5,7 +5,8 @@ import { parseCount } from '../../client/duration.ts';
 import { type ExitCode, exit } from '../../client/exit-codes.ts';
 import { line } from '../../client/render/text.ts';
 import { noteLine } from '../../client/services/plan-text.ts';
-import { policyText } from '../../client/services/snapshot-text.ts';
+import { idText, policyText } from '../../client/services/snapshot-text.ts';
+import { nameSome } from '../../deploy/model/task-rules.ts';
 import type { RepositoryAccess, SnapshotCalls } from '../../deploy/snapshots/api.ts';
 import { asClusterError, ClusterError, isTransient } from '../../errors.ts';
 import type { RepositoryKeys } from '../../ports/snapshots.ts';
@@ -59,6 +60,7 @@ export async function setup(ctx: Context, service: string, given: SetupOptions):
     const current = (await scope.session.services.show(service)).snapshots?.repository;
     if (restoreFile === undefined) {
       if (current === undefined) throw incomplete(service);
+      if (!(await acceptsExpiry(scope, policy))) return exit.done;
       return report(scope, await call(scope, 'setup', policy), null);
     }
     const file = pathOf(ctx, restoreFile);
@@ -68,11 +70,27 @@ export async function setup(ctx: Context, service: string, given: SetupOptions):
     if (current !== undefined && current !== keys.repository && !(await confirm(scope, question))) return exit.done;
     const access = await sealKeys(scope, keys);
     if (isNew) createRestoreFile(file, service, keys);
+    else if (!(await acceptsExpiry(scope, { ...policy, access }))) return exit.done;
     const opening = call(scope, 'setup', { ...policy, access }).catch(async (thrown: unknown) => {
       throw isNew ? await afterFailure(scope, asClusterError(thrown), file, access) : thrown;
     });
     return report(scope, await showing(scope, 'opening the repository', opening), file);
   });
+}
+
+function expiryText({ expiring = [] }: Setup['result']): string | false {
+  const names = expiring.toReversed().map((one) => `${idText(one)} of ${one.at.slice(0, 10)}`);
+  const count = names.length === 1 ? '1 snapshot' : `${names.length} snapshots`;
+  return names.length > 0 && `this lower retention deletes ${count} at the next scheduled one: ${nameSome(names, 5)}`;
+}
+
+/** Without a terminal, only the report names them, so that scripts keep working. */
+async function acceptsExpiry(scope: Scope, request: Setup['request']): Promise<boolean> {
+  if (scope.options.yes || !mayAsk(scope) || Object.keys(request.keep ?? {}).length === 0) return true;
+  // An older leader has no dry run. The setup itself reports any other error.
+  const planning = call(scope, 'setup', { ...request, dryRun: true }).then(expiryText, () => false);
+  const text = await showing(scope, 'reading the repository', planning);
+  return text === false || confirm(scope, `Note: ${text}. Continue?`);
 }
 
 function policyOf({ at, keepDaily, keepWeekly, keepMonthly, keepDays }: SetupOptions): Setup['request'] {
@@ -144,7 +162,10 @@ function report(scope: Scope, view: Setup['result'], restoreFile: string | null)
   const { ctx, service, options } = scope;
   const isInProject =
     restoreFile !== null && findManifest(ctx.cwd) !== null && pathBelow(ctx.cwd, restoreFile) !== null;
+  const expiry = expiryText(view);
   const notes = [
+    expiry && `${expiry}. To keep them, raise it again before then`,
+    ...view.hosts.slice(0, 5).flatMap(({ pruneProblem }) => pruneProblem ?? []),
     !isBucket(view.repository) && 'this directory is lost with the server, unless it is on storage elsewhere',
     isInProject && 'move the restore file out of the project: `deploy` refuses to upload it, and git could publish it',
   ].filter((note) => note !== false);

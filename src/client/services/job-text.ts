@@ -3,7 +3,9 @@
 import { stripVTControlCharacters } from 'node:util';
 import type { UpdateRecord } from '../../cluster/update/record.ts';
 import { isUnfinished } from '../../deploy/model/jobs.ts';
-import type { RecordedJob } from '../../ports/deployment.ts';
+import { attemptText, savedBefore } from '../../deploy/snapshots/first-attempt.ts';
+import type { FirstAttempt, RecordedJob } from '../../ports/deployment.ts';
+import { type JobKind, jobKinds } from '../../ports/services.ts';
 import { type Line, line, span } from '../render/text.ts';
 
 export function jobStateLine({ kind, state, why }: Pick<RecordedJob, 'kind' | 'state' | 'why'>): Line {
@@ -32,27 +34,39 @@ export function schemaNote({ deployment, outcome }: UpdateRecord): string | null
 
 const maxNamedSnapshots = 5;
 
-/** The snapshots before a migration that has begun, with short ids. That of the migration's host comes first. */
-export function snapshotsBefore({ deployment }: UpdateRecord): { nodeId: string; id: string }[] {
-  const host = deployment?.jobs?.releaseCommand?.nodeId;
-  return (host === undefined ? [] : (deployment?.snapshots ?? []))
-    .flatMap(({ nodeId, id }) => (id === undefined ? [] : { nodeId, id: id.slice(0, 8) }))
-    .sort((one, two) => Number(two.nodeId === host) - Number(one.nodeId === host));
+type Saved = FirstAttempt['snapshots'];
+
+/** The snapshots before a job that has begun. That of the job's host comes first. */
+export function snapshotsBefore({ deployment }: UpdateRecord, job: JobKind): Saved {
+  const host = deployment?.jobs?.[job]?.nodeId;
+  if (deployment === undefined || host === undefined) return [];
+  return savedBefore(deployment, job).sort((one, two) => Number(two.nodeId === host) - Number(one.nodeId === host));
 }
 
-/** Says how to undo the migration of a deployment that failed. */
-export function restoreLines(record: UpdateRecord): Line[] {
-  const { service, outcome, tasks } = record;
-  const all = outcome === 'committed' ? [] : snapshotsBefore(record);
-  if (all.length === 0) return [];
+function commandLines({ service, tasks }: UpdateRecord, all: Saved): Line[] {
   const hasOneHost = all.length === 1 && tasks.every(({ nodeId }) => nodeId === all[0]?.nodeId);
   return [
-    line('Nothing was restored. To return to the snapshot from before the releaseCommand, without later writes:'),
     ...all
       .slice(0, maxNamedSnapshots)
       .map(({ nodeId, id }) =>
-        line(`  claudecluster snapshots restore ${service} ${id}${hasOneHost ? '' : ` --host ${nodeId}`}`),
+        line(`  claudecluster snapshots restore ${service} ${id.slice(0, 8)}${hasOneHost ? '' : ` --host ${nodeId}`}`),
       ),
     ...(all.length > maxNamedSnapshots ? [line(`  For the other hosts: claudecluster snapshots list ${service}`)] : []),
   ];
+}
+
+/** Says how to undo a job that failed, or whose release did. A repeated job leads back to its first attempt. */
+export function restoreLines(record: UpdateRecord): Line[] {
+  const { outcome, deployment } = record;
+  return jobKinds.flatMap((job) => {
+    const first = deployment?.firstAttempts?.find((one) => one.job === job);
+    const rows = first ? [[span('Note: ', 'warn'), span(`${attemptText(first)}.`)]] : [];
+    const state = deployment?.jobs?.[job]?.state;
+    const [saved, what] = first?.snapshots.length
+      ? [first.snapshots, 'the first attempt']
+      : [snapshotsBefore(record, job), first ? 'this attempt' : `the ${job}`];
+    if (state === undefined || saved.length === 0 || (outcome === 'committed' && state === 'succeeded')) return rows;
+    const advice = `Nothing was restored. To return to the snapshot from before ${what}, without later writes:`;
+    return [...rows, line(advice), ...commandLines(record, saved)];
+  });
 }

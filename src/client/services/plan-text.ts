@@ -109,6 +109,9 @@ function stepLines(plan: DeployPlan, { canary, canaryMs, canaryShare }: DeployOp
   }
   if (canary && first && second) texts.push(`${first.nodeId} is the canary. The others follow ${until}.`);
   if (lastJob) texts.push(`${lastJob} runs once, after all hosts are committed.`);
+  const saving = nameSome(plan.snapshotsAfter?.flatMap(({ nodeId, why }) => (why ? [] : nodeId)) ?? []);
+  const when = lastJob ? 'before it' : 'after the stop, and never expires. A host that cannot save keeps its data';
+  if (saving) texts.push(`A snapshot is taken on ${saving} ${when}.`);
   return texts.map((text) => line(text));
 }
 

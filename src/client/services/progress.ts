@@ -145,8 +145,8 @@ async function showHosts(
       rows.unshift(labelled(nodeId, width, jobStateLine({ ...job, state: 'running' })));
       // The result of the last host belongs above it.
       if (runsAt('after-hosts', job.kind)) await readRecord().then(printResults);
-      else if (record.deployment?.snapshots)
-        await readRecord().then(() => rows.unshift(...snapshotLines(record, width)));
+      else if (record.deployment?.snapshots) await readRecord();
+      rows.unshift(...snapshotLines(record, job.kind, width));
     }
     if (!isUnfinished(job)) {
       printed.add(job.kind);

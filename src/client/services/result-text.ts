@@ -4,9 +4,11 @@ import { shellWord } from '../../base/shell.ts';
 import type { NodeTask, UpdateRecord } from '../../cluster/update/record.ts';
 import { isUnfinished, type JobMoment, recordedJobs, runsAt } from '../../deploy/model/jobs.ts';
 import type { HostFailure } from '../../deploy/model/record.ts';
+import { nameSome } from '../../deploy/model/task-rules.ts';
 import type { ServiceView } from '../../deploy/service-api.ts';
+import { unsavedTexts } from '../../deploy/snapshots/removal.ts';
 import type { RecordedJob } from '../../ports/deployment.ts';
-import { checkResponseMark } from '../../ports/services.ts';
+import { checkResponseMark, type JobKind } from '../../ports/services.ts';
 import { emptyRelease } from '../../services/base-directory.ts';
 import { assignedPorts } from '../../services/port-claims.ts';
 import { minuteOf } from '../render/report.ts';
@@ -37,9 +39,10 @@ export function deployResultLines(record: UpdateRecord, options: ResultOptions =
   const { now = null, tasks = record.tasks, jobs = recordedJobs(record), commandMs = durationMs(record) } = options;
   const width = labelWidth(record);
   const jobLinesAt = (moment: JobMoment): Line[] =>
-    jobs.flatMap((job) => (runsAt(moment, job.kind) ? jobLines(job, width) : []));
+    jobs.flatMap((job) =>
+      runsAt(moment, job.kind) ? [...snapshotLines(record, job.kind, width), ...jobLines(job, width)] : [],
+    );
   return [
-    ...(jobs.some(({ kind }) => runsAt('before-hosts', kind)) ? snapshotLines(record, width) : []),
     ...jobLinesAt('before-hosts'),
     ...(options.withStart === false ? [] : startLines(record, width)),
     ...taskLines(record, tasks, width),
@@ -51,9 +54,9 @@ export function deployResultLines(record: UpdateRecord, options: ResultOptions =
   ];
 }
 
-export const snapshotLines = (record: UpdateRecord, width: number): Line[] =>
-  snapshotsBefore(record).map(({ nodeId, id }) =>
-    labelled(nodeId, width, [span('✓ ', 'good'), span(`snapshot ${id} saved`)]),
+export const snapshotLines = (record: UpdateRecord, job: JobKind, width: number): Line[] =>
+  snapshotsBefore(record, job).map(({ nodeId, id }) =>
+    labelled(nodeId, width, [span('✓ ', 'good'), span(`snapshot ${id.slice(0, 8)} saved`)]),
   );
 
 function jobLines(job: RecordedJob, width: number): Line[] {
@@ -275,10 +278,21 @@ function summaryLines(record: UpdateRecord, now: ServiceView | null, commandMs: 
   const schema = schemaNote(record);
   if (schema !== null) rows.push(noteLine(schema));
   rows.push(...restoreLines(record));
-  const keptIn = record.deployment?.snapshotsKeptIn;
-  if (keptIn && outcome === 'committed')
-    rows.push(line(`Its snapshots stay in ${keptIn}, and its restore file opens them.`));
+  if (outcome === 'committed') rows.push(...removalLines(record));
   return operatorMust === null ? rows : [...rows, [span('Action required: ', 'bad'), span(operatorMust)]];
+}
+
+function removalLines({ service, deployment }: UpdateRecord): Line[] {
+  const { snapshotsKeptIn: keptIn, snapshotsAfter = [] } = deployment ?? {};
+  if (keptIn === undefined) return [];
+  const saved = snapshotsAfter.flatMap(({ nodeId, id }) => (id ? `${id.slice(0, 8)} of ${nodeId}` : []));
+  const unsaved = unsavedTexts(snapshotsAfter).map(noteLine);
+  const advice = `To save or delete that data, deploy ${service} there again.`;
+  return [
+    ...(saved.length > 0 ? [line(`Saved after the stop, and never expires: snapshot ${nameSome(saved)}.`)] : []),
+    ...(unsaved.length > 0 ? [...unsaved, line(advice)] : []),
+    line(`Its snapshots stay in ${keptIn}, and its restore file opens them.`),
+  ];
 }
 
 function jobFailureLines(record: UpdateRecord, { seen, next }: HostFailure): Line[] {

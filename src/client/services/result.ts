@@ -20,7 +20,7 @@ export interface BuildReport {
 export interface DeployReport
   extends UpdateReport,
     Pick<Deployment, 'jobs' | 'migratedBy' | 'urls' | 'ignoreErrors' | 'canaryShare' | 'canaryRequests'>,
-    Pick<Deployment, 'snapshots' | 'snapshotsKeptIn'>,
+    Pick<Deployment, 'snapshots' | 'snapshotsAfter' | 'firstAttempts' | 'snapshotsKeptIn'>,
     Pick<ShownPlan, 'unchanged'> {
   /** Null if the manifest could not be read. */
   service: string | null;
@@ -55,6 +55,8 @@ export function deployReportOf(record: UpdateRecord, pushedBytes: number, elapse
     ...(deployment?.urls ? { urls: deployment.urls } : {}),
     ...(deployment?.migratedBy ? { migratedBy: deployment.migratedBy } : {}),
     ...(deployment?.snapshots && { snapshots: deployment.snapshots }),
+    ...(deployment?.snapshotsAfter && { snapshotsAfter: deployment.snapshotsAfter }),
+    ...(deployment?.firstAttempts && { firstAttempts: deployment.firstAttempts }),
     ...(deployment?.snapshotsKeptIn && { snapshotsKeptIn: deployment.snapshotsKeptIn }),
     ...(requests && {
       requests: { ...requests, tooFew: hadTooFew(record), ...(findLostPages(record) && { more4xx: true }) },

@@ -15,7 +15,7 @@ export const testText = ({ started, why }: TestResult): string =>
   started ? 'data verified, application started' : `data verified, not started${why && ` (${why})`}`;
 
 export const policyText = ({ at, keep }: SnapshotsView): string =>
-  `Schedule: ${at} (UTC), and before each releaseCommand. Keeps ${keep.daily} daily, ${keep.weekly} weekly, ${keep.monthly} monthly, and unscheduled ones for ${keep.days} days.`;
+  `Schedule: ${at} (UTC), and before each migration. Keeps all for 48 hours, then ${keep.daily} daily, ${keep.weekly} weekly, ${keep.monthly} monthly, and unscheduled ones for ${keep.days} days.`;
 
 /** "5 min ago", "26 h ago", "3 days ago". Both times are ISO 8601. */
 export function ageText(at: string, now: string): string {
@@ -71,9 +71,10 @@ export function snapshotsDetail(service: ServiceView, now: string): Line[] {
     line(`  Snapshots go to ${snapshots.repository}`),
     line(`  ${policyText(snapshots)}`, 'dim'),
     ...table(['HOST', 'LAST SNAPSHOT', 'LAST TEST'], rows, '  '),
-    ...snapshots.hosts.flatMap(({ nodeId, problem, testProblem }) => [
+    ...snapshots.hosts.flatMap(({ nodeId, problem, testProblem, pruneProblem }) => [
       ...(problem ? [line(`  The latest snapshot on ${nodeId} failed: ${problem}`, 'bad')] : []),
       ...(testProblem ? [line(`  The latest test on ${nodeId} failed: ${testProblem}`, 'bad')] : []),
+      ...(pruneProblem ? [line(`  Note: ${pruneProblem}`, 'warn')] : []),
     ]),
   ];
 }
@@ -86,7 +87,7 @@ export function snapshotsTable(snapshots: SnapshotInfo[], now: string): Line[] {
     line(minuteOf(one.at)),
     line(ageText(one.at, now)),
     line(hasClusters ? `${one.nodeId} of ${one.cluster}` : one.nodeId),
-    line(one.reason),
+    line(one.final ? 'removal' : one.reason),
     line(one.version || '-'),
     line(formatBytes(one.bytes)),
   ]);

@@ -44,6 +44,7 @@ import { findNewerSecrets } from '../secrets/recovered.ts';
 import { changeSecrets, readSecrets, type SecretSet } from '../secrets/sets.ts';
 import type { DeployRequest } from '../service-api.ts';
 import type { createDueTimes } from '../snapshots/due.ts';
+import { openAttempts } from '../snapshots/first-attempt.ts';
 import { refuseDuringRestore } from '../snapshots/restore/state.ts';
 import type { HostRecord } from '../snapshots/stored.ts';
 import { placementAfter } from './data-hosts.ts';
@@ -100,6 +101,7 @@ export async function gather(
     hosts: definition?.hosts ?? { names: [], roles: [] },
     secrets: null,
     unansweredJob: null,
+    firstAttempts: openAttempts(definition, deps.clock.wallIso()),
     blocked: null,
     unblocks: [],
     reports: new Map(),

@@ -1,6 +1,7 @@
 /** The input of preflight, and the conclusions from it that the plan, its notes and its refusals share. Pure. */
 
 import type { Refusal } from '../../base/refusal.ts';
+import type { FirstAttempt } from '../../ports/deployment.ts';
 import type { NodeInfo } from '../../ports/membership.ts';
 import { type JobKind, jobKinds, type Placement } from '../../ports/services.ts';
 import type { QuarantineEntry } from '../../rollout/journal/quarantine.ts';
@@ -48,6 +49,7 @@ export interface DeployInput {
   newerSecrets?: Map<string, string>;
   /** What its host now reports about the unanswered `releaseCommand`, if it responds. */
   unansweredJob: JobStatus | null;
+  firstAttempts?: FirstAttempt[];
   blocked: QuarantineEntry | null;
   /** For a change of secrets: the versions whose block it lifts. */
   unblocks: string[];

@@ -113,6 +113,8 @@ function optionalPartsOf(input: DeployInput, plan: DeployPlan): Partial<Deployme
   if (passing.length > 0) parts.passingSince = passing.slice(-maxServing);
   if (jobs !== undefined) parts.jobsDue = jobs;
   if (plan.snapshotHosts) parts.snapshots = plan.snapshotHosts.map((nodeId) => ({ nodeId }));
+  if (plan.snapshotsAfter) parts.snapshotsAfter = plan.snapshotsAfter;
+  if (plan.firstAttempts) parts.firstAttempts = plan.firstAttempts;
   if (action === 'remove' && input.definition?.snapshots) parts.snapshotsKeptIn = input.definition.snapshots.repository;
   if (breaksOlderReleases(jobs)) parts.behind = [...offlineHosts(input, order), ...abandonedHosts(input, order)];
   // A restart has no trial, so it keeps the secrets of the host.

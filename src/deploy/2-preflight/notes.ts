@@ -52,7 +52,8 @@ export function notesOf(input: DeployInput, plan: DeployPlan): string[] {
     .map(({ nodeId }) => nodeId);
   if (action !== 'secrets' && action !== 'restart' && replaced.length > 0)
     notes.push(`the stored secrets replace those on ${nameSome(replaced)}`);
-  const unlisted = order.map(({ nodeId }) => nodeId).filter((nodeId) => !input.facts.has(nodeId));
+  const deleting = plan.snapshotsAfter?.filter(({ why }) => why === undefined) ?? order;
+  const unlisted = deleting.map(({ nodeId }) => nodeId).filter((nodeId) => !input.facts.has(nodeId));
   if (action === 'remove' && input.request.options?.keepData !== true && unlisted.length > 0)
     notes.push(`any \`data\` directories on ${nameSome(unlisted)} are deleted too, but cannot be listed now`);
   return [

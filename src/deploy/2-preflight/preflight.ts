@@ -55,7 +55,10 @@ export function preflight(input: DeployInput): DeployPlan {
   const webAtOnce = webAtOnceOf(input, rotation) ?? atOnce;
   const restarted = sparesWeb(input) ? [] : changed.filter(({ nodeId }) => withWeb.has(nodeId));
   const jobs = jobsOf(input, order);
-  const deletes = deletesOf(input);
+  const snapshots = plannedSnapshots(input, order, jobs);
+  const firstAttempts = input.firstAttempts?.filter(({ job }) => jobs.includes(job)) ?? [];
+  const unsaved = new Set(snapshots.snapshotsAfter?.flatMap(({ nodeId, why }) => (why ? nodeId : [])));
+  const deletes = deletesOf(input).filter(({ nodeId }) => !unsaved.has(nodeId));
   const ends = action === 'stop' || action === 'remove';
   const healthy = (hosts: PlannedHost[]): number => hosts.filter((host) => plannedWeb(host) === 'healthy').length;
   const staying = restarted.length + healthy(order.filter(({ does }) => does === 'nothing' || sparesWeb(input)));
@@ -79,6 +82,7 @@ export function preflight(input: DeployInput): DeployPlan {
     ...(input.redirects ?? []),
     ...(options.canaryShare || options.ignoreErrors ? [options.canaryShare ?? 0, options.ignoreErrors ?? false] : []),
     ...(['acceptDowntime', 'membersChanged', 'skipSnapshot'] as const).filter((option) => options[option]),
+    ...(snapshots.snapshotsAfter ? ['snapshotsAfter'] : []),
   ];
   const servingAtOnce = rotation === undefined ? webAtOnce : Math.max(1, Math.min(webAtOnce, healthy(order) - 1));
   const plan: DeployPlan = {
@@ -100,7 +104,8 @@ export function preflight(input: DeployInput): DeployPlan {
     ...(deletes.length > 0 ? { deletes } : {}),
     ...(jobs.length > 0 ? { jobs } : {}),
     ...(rotation === undefined ? {} : { rotation }),
-    ...plannedSnapshots(input, order, jobs),
+    ...snapshots,
+    ...(firstAttempts.length > 0 && { firstAttempts }),
     ...plannedQuorum(input, order),
     ...(processes && { processes }),
     ...(process && { process }),

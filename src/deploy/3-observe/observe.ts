@@ -86,7 +86,8 @@ export function createInstanceObserver(
     });
     runTimers(timers, record, nodes, { busy, nowMs: clock.nowMs() });
     const job = record.deployment.jobs === undefined ? undefined : await observeJob(record, nodes, timers);
-    const snapshots = record.deployment.snapshots && (await observeSnapshots(deps, record, timers));
+    const saves = record.deployment.snapshots ?? record.deployment.snapshotsAfter;
+    const snapshots = saves && (await observeSnapshots(deps, record, members, timers));
     const bystanders = await observeBystanders(record, nodes);
     const epoch = leadership.leader === selfNodeId && raft.isLeader() ? leadership.epoch : 0;
     return {

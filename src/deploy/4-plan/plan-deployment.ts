@@ -32,7 +32,7 @@ import {
 import { nextMember, passGate } from '../quorum/gate.ts';
 import { joinGroup, startsNext } from '../quorum/together.ts';
 import { planEnd, planMember } from '../quorum/verdict.ts';
-import { planSnapshots } from '../snapshots/plan-migration.ts';
+import { planFinalSnapshots, planSnapshots } from '../snapshots/plan-migration.ts';
 import { planUnreachable, stopAt } from './plan-host.ts';
 import {
   asksToStop,
@@ -218,7 +218,7 @@ function planOpen(observation: ServiceObservation, record: DeploymentRecord, ope
   const [jobHost] = jobCandidates(record, 'before-hosts');
   if (jobHost !== undefined) {
     const start = (): DeploymentStep =>
-      planSnapshots(observation, record) ??
+      planSnapshots(observation, record, 'snapshots') ??
       planJobStart(observation, record, 'before-hosts') ??
       planUnreachable(observation, record, jobHost);
     return record.deployment.oneWay?.at === 'release-command' ? planOneWay(observation, record, open, start) : start();
@@ -233,11 +233,12 @@ function planOpen(observation: ServiceObservation, record: DeploymentRecord, ope
 
 /**
  * A removal deletes the files before it ends, because a new service of the same name may follow at once. Nothing can
- * stop it by then, and the next leader repeats the step.
+ * stop it after its snapshots, and the next leader repeats the step.
  */
-function planClean(observation: ServiceObservation, { kind, deployment }: DeploymentRecord): DeploymentStep | null {
-  const isDue = kind === 'update' && deployment.action === 'remove' && waited(observation, 'last:clean:') === 0;
-  return isDue ? { kind: 'clean' } : null;
+function planClean(observation: ServiceObservation, record: DeploymentRecord): DeploymentStep | null {
+  if (record.kind !== 'update' || record.deployment.action !== 'remove') return null;
+  const isDue = waited(observation, 'last:clean:') === 0;
+  return planFinalSnapshots(observation, record) ?? (isDue ? { kind: 'clean' } : null);
 }
 
 function planNextHost(observation: ServiceObservation, record: DeploymentRecord, next: HostTask): DeploymentStep {

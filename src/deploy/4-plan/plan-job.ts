@@ -13,6 +13,7 @@ import { hasProgress, notStarted } from '../5-record/change-job.ts';
 import { isUnfinished, type JobMoment, jobAt, jobRules, recordedJobs, runsAt } from '../model/jobs.ts';
 import type { DeploymentRecord, DeploymentStep, HostTask, ServiceObservation } from '../model/record.ts';
 import { isDone, isDue, nameSome, retires, timingOf } from '../model/task-rules.ts';
+import { planSnapshots } from '../snapshots/plan-migration.ts';
 import { waitReason } from './waits.ts';
 
 /** After an abort, a silent host gets only this long, ms. */
@@ -135,6 +136,7 @@ export function planLastJob(
   const { gateTimeoutMs } = record.options;
   const reason = waitReason('reachable', first.nodeId);
   return (
+    planSnapshots(observation, record, 'snapshotsAfter') ??
     planJobStart(observation, record, 'after-hosts') ??
     (waited(observation, 'job-host') < gateTimeoutMs
       ? waitFor(observation, 'job-host', first.nodeId, reason, 'no host responds', gateTimeoutMs)

@@ -31,7 +31,7 @@ function describeDeploymentStep(step: DeploymentStep): string {
     case 'floor':
       return `record the minimum version ${step.below} on all hosts`;
     case 'snapshot':
-      return 'take the snapshot before the releaseCommand';
+      return 'take a snapshot';
     case 'clean':
       return 'delete the files of the service on its hosts';
     case 'startBeside':

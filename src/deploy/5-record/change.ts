@@ -21,7 +21,7 @@ import {
 import { isBackOnOldRelease, isRevertible, retires } from '../model/task-rules.ts';
 import { handOverOf } from '../quorum/gate.ts';
 import { noteHandOver } from '../quorum/hand-over.ts';
-import { recordSnapshots } from '../snapshots/plan-migration.ts';
+import { recordRefusal, recordSnapshots } from '../snapshots/plan-migration.ts';
 import { notStarted, recordJob } from './change-job.ts';
 
 export const deploymentChangeRules: ChangeRules<DeploymentRecord, ServiceObservation, DeploymentStep> = {
@@ -38,8 +38,7 @@ export const deploymentChangeRules: ChangeRules<DeploymentRecord, ServiceObserva
     return recordJob(record, step, step.does === 'record' ? step.status : notStarted);
   },
   afterStep(record, step, outcome, durations) {
-    if (step.kind === 'snapshot' && outcome.kind === 'refused')
-      return record.state === 'running' ? stopFor(record, outcome.failure) : withoutEvents(record);
+    if (step.kind === 'snapshot' && outcome.kind === 'refused') return recordRefusal(record, step, outcome.failure);
     if (step.kind === 'floor') return afterFloor(record, step);
     if (step.kind === 'job' && outcome.kind === 'refused')
       return recordJob(record, step, { ...notStarted, state: 'failed', why: `not started: ${outcome.failure.seen}` });

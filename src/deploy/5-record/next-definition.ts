@@ -19,6 +19,9 @@ import { withRollbacks } from '../model/local-rollbacks.ts';
 import { paceAfter } from '../model/pace.ts';
 import type { DeploymentRecord } from '../model/record.ts';
 import { isDone } from '../model/task-rules.ts';
+import { withAttemptsOf } from '../snapshots/first-attempt.ts';
+import { knownSettings } from '../snapshots/pruning.ts';
+import { keepsDataOn, keptDataOf } from '../snapshots/removal.ts';
 import { keptAtRemoval } from '../snapshots/restore/state.ts';
 import { watchAfter } from '../watch/state.ts';
 
@@ -58,7 +61,10 @@ export function definitionAtEnd(before: Definition, record: DeploymentRecord): D
   } = withDataHosts(before, afterOutcome(withFloorOf(record, before), record), record);
   if (next.removedAt !== null) {
     delete next.floor;
+    const known = knownSettings(next);
+    if (known) next.formerSnapshots = { repository: known.repository, at: known.at, keep: known.keep };
     delete next.snapshots;
+    delete next.snapshotsOff;
   }
   if (next.removedAt !== null) {
     delete next.restore;
@@ -74,7 +80,7 @@ function afterOutcome(before: Definition, record: DeploymentRecord): Definition 
   next.installedOn = installedAfter(before, record);
   const pace = paceAfter(before.pace, record);
   if (pace !== undefined) next.pace = pace;
-  const { action, hosts, later = [], keepData, secrets, isOriginal, localRollbacks } = record.deployment;
+  const { action, hosts, later = [], secrets, isOriginal, localRollbacks } = record.deployment;
   if (action === 'restart') return next;
   // A rollback skips a host without starting or stopping it.
   const reached = record.tasks.filter((task) => (action === 'rollback' ? task.phase === 'committed' : isDone(task)));
@@ -96,8 +102,9 @@ function afterOutcome(before: Definition, record: DeploymentRecord): Definition 
   if ((action === 'deploy' || action === 'rollback') && (before.localRollbacks ?? localRollbacks) !== undefined)
     next.localRollbacks = withRollbacks(before.localRollbacks, localRollbacks).map((one) => ({ ...one, ended: true }));
   if (record.deployment.settings?.database && hosts.names[0] !== undefined) next.databaseOn = hosts.names[0];
-  if (keepData === true) next.keepData = true;
-  else delete next.keepData;
+  delete next.keepData;
+  delete next.savedOn;
+  Object.assign(next, keptDataOf(record.deployment));
   if (record.deployment.inPlace) next.inPlace = true;
   else delete next.inPlace;
 
@@ -121,11 +128,14 @@ function afterOutcome(before: Definition, record: DeploymentRecord): Definition 
 
 /** Only the leader's own deployments add a node to `dataOn` (P9). */
 function withDataHosts(before: Definition, after: Definition, record: DeploymentRecord): Definition {
-  const { action, settings, later = [], keepData } = record.deployment;
+  const { action, settings, later = [] } = record.deployment;
   const { dataOn = [], ...next } = after;
   const isUsers = record.kind === 'update';
   if (isUsers && record.outcome !== 'committed') return after;
-  if (action === 'remove') return isUsers && !keepData ? next : after;
+  if (action === 'remove') {
+    const kept = dataOn.filter((nodeId) => !isUsers || keepsDataOn(after, nodeId));
+    return kept.length === 0 ? next : { ...next, dataOn: kept };
+  }
   // Only these actions retire the nodes that `hosts` does not match.
   if (!['deploy', 'rollback', 'start'].includes(action) || after.stopped) return after;
   // A rollback must still find the data of the previous release.
@@ -160,7 +170,7 @@ function installedAfter({ installedOn = [] }: Definition, record: DeploymentReco
 function afterJobs(before: Definition, record: DeploymentRecord): Definition {
   const { action, hosts, jobs = {}, jobsDue, migratedBy } = record.deployment;
   const release = record.target.buildHash;
-  const next = { ...before };
+  const next = withAttemptsOf(record, before);
   const { nodeId = '', state = 'failed' } = jobs[migration] ?? {};
   if (state !== 'succeeded' && state !== 'failed') next.unanswered = { updateId: record.id, nodeId, release, hosts };
   if (action === 'deploy' && migratedBy !== undefined)

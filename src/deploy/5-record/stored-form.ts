@@ -9,7 +9,13 @@ import type { DeploymentRecord } from '../model/record.ts';
 import { defaultTiming, limitsOf } from '../model/task-rules.ts';
 
 /** Released versions show a task of any role, but their leaders refuse to act on one that they do not know (P11). */
-const newRoles = { overlap: 'overlap', quorum: 'member', oneWay: 'one-way', snapshots: 'snapshot' };
+const newRoles = {
+  overlap: 'overlap',
+  quorum: 'member',
+  oneWay: 'one-way',
+  snapshots: 'snapshot',
+  snapshotsAfter: 'snapshot-after',
+};
 
 /** Returns the record with the role that `refuseNewerRecord` knows. */
 export function withKnownRoles(record: DeploymentRecord): DeploymentRecord {
@@ -23,9 +29,10 @@ export function withKnownRoles(record: DeploymentRecord): DeploymentRecord {
 export function storedForm(record: DeploymentRecord): DeploymentRecord & UpdateRecord {
   const { settings = defaultTiming, timingBefore = defaultTiming } = record.deployment;
   const limits = limitsOf({ ...settings, stopMs: Math.max(settings.stopMs, timingBefore.stopMs) });
-  const { overlap, quorum, oneWay, floor, snapshots } = record.deployment;
+  const { overlap, quorum, oneWay, floor, snapshots, snapshotsAfter } = record.deployment;
   const inPlace = oneWay || floor ? newRoles.oneWay : 'worker';
   const role = quorum ? newRoles.quorum : overlap ? newRoles.overlap : inPlace;
+  const saving = snapshotsAfter ? newRoles.snapshotsAfter : snapshots && newRoles.snapshots;
   return {
     partial: false,
     reservation: null,
@@ -34,6 +41,6 @@ export function storedForm(record: DeploymentRecord): DeploymentRecord & UpdateR
     rehearsed: false,
     ...record,
     options: { ...defaultOptions, ...limits, skipOffline: true, ...record.options },
-    tasks: record.tasks.map((task) => ({ role: (snapshots ? newRoles.snapshots : role) as 'worker', ...task })),
+    tasks: record.tasks.map((task) => ({ role: (saving ?? role) as 'worker', ...task })),
   };
 }

@@ -6,11 +6,12 @@ import { attempt } from '../../rollout/attempt.ts';
 import { inspectTimeoutMs } from '../1-gather/gather.ts';
 import { concurrency, type DeploymentsDeps, isOnline, readNodes, summaryOf } from '../hosts.ts';
 import type { DeploymentRecord } from '../model/record.ts';
+import { type KeptData, keepsDataOn, keptDataOf } from '../snapshots/removal.ts';
 
 interface CleanOrder {
   service: string;
   epoch: number;
-  keepData: boolean;
+  kept: KeptData;
   /** How long a busy or unreachable host is asked again, ms. Default 0. */
   patienceMs?: number;
 }
@@ -21,9 +22,10 @@ const removalPatienceMs = 10_000;
 /** Returns the nodes that have confirmed the deletion. Throws ClusterError 'stale-epoch'. */
 export async function cleanHosts(deps: DeploymentsDeps, nodes: NodeInfo[], order: CleanOrder): Promise<NodeInfo[]> {
   const { clock, logger } = deps;
-  const { service, patienceMs = 0, ...request } = order;
+  const { service, epoch, kept, patienceMs = 0 } = order;
   const untilMs = clock.nowMs() + patienceMs;
   const clean = async (node: NodeInfo): Promise<NodeInfo[]> => {
+    const request = { epoch, keepData: keepsDataOn(kept, node.nodeId) };
     const outcome = await attempt(deps, async () => {
       await deps.agents(node).call(service, 'remove', request, { timeoutMs: inspectTimeoutMs });
     });
@@ -46,6 +48,6 @@ export async function cleanForRemoval(deps: DeploymentsDeps, record: DeploymentR
     // An upload hides an absent instance from the heartbeats of the leader.
     return summary?.state === 'absent' || phases.get(node.nodeId) === 'committed' || node.nodeId === deps.selfNodeId;
   };
-  const order = { service, epoch, keepData: deployment.keepData === true, patienceMs: removalPatienceMs };
+  const order = { service, epoch, kept: keptDataOf(deployment), patienceMs: removalPatienceMs };
   return cleanHosts(deps, (await readNodes(deps)).filter(hasRemains), order);
 }

@@ -181,8 +181,8 @@ export function createReconciler(deps: GatherDeps, name: string): Reconciler {
       for (const { nodeId } of correction.nodes) triedMs.set(nodeId, clock.nowMs());
       if (correction.kind === 'catch-up') return prepare(correction);
       // A tombstone from a backup may be older than the data.
-      const keepData = definition.keepData === true || definition.generation !== generationOfEpoch(epoch);
-      await cleanHosts(deps, correction.nodes, { service: name, epoch, keepData });
+      const kept = definition.generation === generationOfEpoch(epoch) ? definition : { keepData: true as const };
+      await cleanHosts(deps, correction.nodes, { service: name, epoch, kept });
       return null;
     },
   };

@@ -9,7 +9,7 @@ import { parseAs } from '../../base/parse-as.ts';
 import { createPrefixReader } from '../../base/prefix-reader.ts';
 import { keys } from '../../base/store-keys.ts';
 import { ClusterError } from '../../errors.ts';
-import type { ReleaseSettings } from '../../ports/deployment.ts';
+import type { FirstAttempt, ReleaseSettings } from '../../ports/deployment.ts';
 import type { ReleaseRef, VersionInfo } from '../../ports/release-info.ts';
 import type { Adoption, Placement, ServiceSpec } from '../../ports/services.ts';
 import { jobKinds } from '../../ports/services.ts';
@@ -91,6 +91,9 @@ export interface Definition {
   afterCommandDue?: string;
   /** In a tombstone: the `data` directories stay on the hosts. */
   keepData?: true;
+  /** The exceptions: the removal has saved the data of these hosts. A leader before 0.7.0 keeps theirs too. */
+  savedOn?: string[];
+  firstAttempts?: FirstAttempt[];
   /** The hosts that run the service under a unit of their own. It is never empty. */
   adopted?: AdoptedHost[];
   /** At most one for each node. */

@@ -4,7 +4,7 @@
  */
 
 import { deployCommand } from '../../base/service-names.ts';
-import type { Deployment, RecordedJob } from '../../ports/deployment.ts';
+import type { Deployment, RecordedJob, SnapshotList } from '../../ports/deployment.ts';
 import { type JobKind, jobKinds } from '../../ports/services.ts';
 import type { Outcome, TaskPhase } from '../../rollout/record.ts';
 
@@ -25,6 +25,8 @@ interface JobOccasion {
 
 interface JobRules {
   moment: JobMoment;
+  /** Where the record has the snapshots that precede it. */
+  snapshots: SnapshotList;
   /** Whether a deployment runs it, if the release has it. */
   isDue(occasion: JobOccasion): boolean;
   /** A host can run it while its task is in one of these phases. */
@@ -40,6 +42,7 @@ interface JobRules {
 export const jobRules: Record<JobKind, JobRules> = {
   releaseCommand: {
     moment: 'before-hosts',
+    snapshots: 'snapshots',
     isDue: ({ isCurrent, isMigrated, changesHosts }) => !isCurrent && !isMigrated && changesHosts,
     hostPhases: ['staged'],
     breaksOlderReleases: false,
@@ -49,6 +52,7 @@ export const jobRules: Record<JobKind, JobRules> = {
   },
   afterCommand: {
     moment: 'after-hosts',
+    snapshots: 'snapshotsAfter',
     isDue: ({ isCurrent, isIncomplete }) => !isCurrent || isIncomplete,
     hostPhases: ['committed', 'skipped'],
     breaksOlderReleases: true,

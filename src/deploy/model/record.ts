@@ -52,7 +52,7 @@ export interface ServiceObservation extends RolloutObservation {
   nodes: InstanceObservation[];
   /** The status of the unfinished job. Absent if there is none, or if its host did not respond. */
   job?: JobStatus;
-  /** The snapshots before a migration that have begun, for the hosts that responded. */
+  /** The snapshots that have begun, by "LIST NODE", for the hosts that responded. */
   snapshots?: Map<string, TaskStatus<'save'>>;
   /** After a rollback for errors: the requests of the hosts that kept the previous release, then and before. */
   bystanders?: Comparison;

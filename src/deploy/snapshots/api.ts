@@ -94,9 +94,9 @@ export interface UndoPlan {
 export interface SnapshotCalls {
   /** Stores the settings after a host has opened the repository. Without `access`, it keeps the repository. */
   setup: {
-    request: { access?: RepositoryAccess; at?: string; keep?: Partial<Retention> };
+    request: { access?: RepositoryAccess; at?: string; keep?: Partial<Retention>; dryRun?: true };
     /** `expiring` has the snapshots that the next scheduled one deletes because of this request, newest first. */
-    result: SnapshotsView & { created: boolean; expiring?: SnapshotInfo[]; notes?: string[] };
+    result: SnapshotsView & { created: boolean; expiring?: SnapshotInfo[] };
   };
   /** The repository stays as it is, and the next setup has the same settings. */
   off: { request: object; result: { repository: string } };

@@ -2,10 +2,12 @@
  * The leader's side of snapshots (design/snapshots.md). This file serves the requests of api.ts, except those of restore/.
  * - take.ts begins a snapshot or a test, with keys.ts and tasks.ts, and records it in stored.ts
  * - round.ts does that for the scheduler, at the times of due.ts
- * - plan-migration.ts and migration.ts do it as a step of a deployment
+ * - plan-migration.ts and migration.ts do it as a step of a deployment, with removal.ts and first-attempt.ts
+ * - pruning.ts keeps a setup or an older host from deleting snapshots unannounced
  * - views.ts describes the results
  */
 
+import { isDeepStrictEqual } from 'node:util';
 import pMap from 'p-map';
 import { keys } from '../../base/store-keys.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
@@ -20,14 +22,16 @@ import { ownEpoch } from '../builds/builds.ts';
 import { concurrency, isOnline, readMembers } from '../hosts.ts';
 import { type Definition, readDefinition, unlessRemoved } from '../model/definition.ts';
 import { nameSome } from '../model/task-rules.ts';
+import { nextDueMs } from '../schedules/plan-schedule.ts';
 import { ownersOf } from '../secrets/pins.ts';
-import type { RepositoryAccess, SnapshotCalls, SnapshotRequest, SnapshotsView } from './api.ts';
-import { defaultTimeOf } from './due.ts';
+import type { RepositoryAccess, SnapshotCalls, SnapshotRequest, SnapshotSettings, SnapshotsView } from './api.ts';
+import type { TaskHost } from './keys.ts';
+import { expiringOf, knownSettings, longerOf, type Policy, policyBefore } from './pruning.ts';
 import { refuseDuringRestore } from './restore/state.ts';
 import { refuseOutdated, snapshotHostsOf, throwFirst, whyUnsupported } from './rules.ts';
 import type { TaskKind } from './stored.ts';
 import { beginTask, recordStatus, snapshotsOf } from './take.ts';
-import { gatheredSnapshotsMax, listOnHost, orderFor, pollTask, runTask } from './tasks.ts';
+import { gatheredSnapshotsMax, listOnHost, orderFor, pollTask, readClusterId, runTask } from './tasks.ts';
 import { viewSnapshots } from './views.ts';
 
 type Action = 'setup' | 'off' | 'list' | 'save' | 'test' | 'task';
@@ -78,27 +82,21 @@ async function setUp(
   const { service } = request;
   const [definition, members] = await Promise.all([existing(service), readMembers(deps)]);
   const access = request.access ?? snapshotsOf(definition);
-  const settingsFor = (now: Definition) => {
+  const settingsFor = (now: Definition, saved?: Policy): SnapshotSettings => {
     throwFirst([whyUnsupported(now), ...refuseDuringRestore(now)]);
-    const before = now.snapshots;
     const { repository, keys } = request.access ?? snapshotsOf(now);
-    const at = request.at ?? before?.at ?? defaultTimeOf(service);
-    const keep = { ...defaultRetention, ...before?.keep, ...request.keep };
-    return {
-      repository,
-      keys,
-      at,
-      keep,
-      since: before?.repository === repository ? before.since : deps.clock.wallIso(),
-    };
+    const before = policyBefore(now, saved);
+    const since = now.snapshots?.repository === repository ? now.snapshots.since : deps.clock.wallIso();
+    const [at, keep] = [request.at ?? before.at, { ...before.keep, ...request.keep }];
+    const wanted = cronProblem(at);
+    if (wanted !== null) throw new ClusterError('usage', 'invalid time for snapshots', { seen: at, wanted });
+    if (keep.daily + keep.weekly + keep.monthly === 0)
+      throw new ClusterError('usage', 'this would keep no scheduled snapshot', {
+        wanted: 'at least one daily, weekly or monthly snapshot',
+      });
+    return { repository, keys, at, keep, since };
   };
-  const { at, keep } = settingsFor(definition);
-  const wanted = cronProblem(at);
-  if (wanted !== null) throw new ClusterError('usage', 'invalid time for snapshots', { seen: at, wanted });
-  if (keep.daily + keep.weekly + keep.monthly === 0)
-    throw new ClusterError('usage', 'this would keep no scheduled snapshot', {
-      wanted: 'at least one daily, weekly or monthly snapshot',
-    });
+  settingsFor(definition);
   // An older voter could become the leader, and would take no snapshots.
   throwFirst(
     refuseOutdated(members.filter(({ role, protocol }) => role === 'voter' && protocol.max < protocol5Needs.protocol)),
@@ -107,7 +105,7 @@ async function setUp(
   throwFirst((await checkOwnUpdate(deps.store, protocol5Needs.protocol)).refusals);
 
   // A host that has joined since lacks its directory. But a bucket that has lost its repository must be noticed.
-  const create = request.access !== undefined || isDirectory(access);
+  const create = !request.dryRun && (request.access !== undefined || isDirectory(access));
   const open = async (node: NodeInfo): Promise<boolean> => {
     const host = { service, node, epoch };
     const task = { ...(await orderFor(deps, host, access.keys)), does: 'open', create } as const;
@@ -119,9 +117,47 @@ async function setUp(
     ...(await pMap(readers.slice(0, 1), open)),
     ...(await pMap(readers.slice(1), open, { concurrency })),
   ];
-  await amendDefinition(deps, service, epoch, (now) => ({ definition: { ...now, snapshots: settingsFor(now) } }));
-  const [view] = await viewSnapshots(deps, [await existing(service)], members);
-  return { ...(view?.snapshots as SnapshotsView), created: created.includes(true) };
+  const reader = readers[created.indexOf(false)];
+  const isKnown = knownSettings(definition)?.repository === access.repository;
+  const saved =
+    reader && !isKnown ? await readPolicy(deps, { service, node: reader, epoch }, access, request) : undefined;
+  const settings = settingsFor(definition, saved);
+  const { keep: before } = policyBefore(definition, saved);
+  const isLower = !isDeepStrictEqual(longerOf(before, settings.keep), settings.keep);
+  const listed = reader && isLower ? await listSnapshots(deps, epoch, { service, access }) : [];
+  const own = await readClusterId(deps);
+  const all = listed.filter(({ cluster }) => cluster === own || definition.restore?.takesOver);
+  const nextMs = nextDueMs(settings, Date.parse(deps.clock.wallIso()));
+  const expiring = expiringOf(all, before, settings.keep, nextMs);
+  if (!request.dryRun)
+    await amendDefinition(deps, service, epoch, (now) => {
+      const { snapshotsOff: _off, formerSnapshots: _former, ...rest } = now;
+      return { definition: { ...rest, snapshots: settingsFor(now, saved) } };
+    });
+  const shown = request.dryRun ? { ...definition, snapshots: settings } : await existing(service);
+  const [view] = await viewSnapshots(deps, [shown], members);
+  return { ...(view?.snapshots as SnapshotsView), created: created.includes(true), expiring };
+}
+
+/** Returns the settings in the repository's newest snapshot, if it has one. Throws ClusterError. */
+async function readPolicy(
+  deps: GatherDeps,
+  host: TaskHost,
+  access: RepositoryAccess,
+  { keep = {} }: SnapshotRequest<'setup'>,
+): Promise<Policy | undefined> {
+  const order = await orderFor(deps, host, access.keys);
+  const [newest] = (await runTask(deps, host, deps.clock.randomId(8), { ...order, does: 'list' }, awaited)).snapshots;
+  if (newest === undefined) return undefined;
+  try {
+    const task = { ...order, does: 'describe', snapshot: newest.id } as const;
+    return (await runTask(deps, host, deps.clock.randomId(8), task, awaited)).contents.settings;
+  } catch (thrown) {
+    if (Object.keys(defaultRetention).every((name) => name in keep)) return undefined;
+    const { code, message: seen } = asClusterError(thrown);
+    const next = 'try again, or pass --keep-daily, --keep-weekly, --keep-monthly and --keep-days';
+    throw new ClusterError(code, 'cannot read the retention of the existing snapshots', { seen, next }, thrown);
+  }
 }
 
 const isDirectory = ({ repository }: RepositoryAccess): boolean => repository.startsWith('/');

@@ -1,42 +1,50 @@
-/** What snapshots add to the plan and the steps of a deployment: above all, one before each `releaseCommand`. Pure. */
+/** What snapshots add to the plan and the steps of a deployment: one before each job, and one in a removal. Pure. */
 
 import type { Refusal } from '../../base/refusal.ts';
 import { deployCommand } from '../../base/service-names.ts';
-import type { HostSnapshot, SnapshotStep } from '../../ports/deployment.ts';
+import type { HostSnapshot, SnapshotList, SnapshotStep } from '../../ports/deployment.ts';
 import type { JobKind } from '../../ports/services.ts';
 import type { TaskProgress } from '../../ports/snapshots.ts';
+import { stopFor, withoutEvents } from '../../rollout/change.ts';
 import { waited } from '../../rollout/observation.ts';
-import { failureOf } from '../../rollout/plan.ts';
-import { currentTask } from '../../rollout/record.ts';
 import type { Change } from '../../rollout/strategy.ts';
 import { waitFor } from '../../rollout/waits.ts';
 import { matchesPlacement } from '../../services/spec.ts';
 import type { DeployInput } from '../1-gather/input.ts';
 import { waitReason } from '../4-plan/waits.ts';
-import { migration } from '../model/jobs.ts';
+import { jobAt, migration } from '../model/jobs.ts';
 import type { DeploymentRecord, DeploymentStep, HostFailure, ServiceObservation } from '../model/record.ts';
-import { isDue, nameSome } from '../model/task-rules.ts';
+import { commandOf, isDue, nameSome } from '../model/task-rules.ts';
 import type { DeployPlan, PlannedHost } from '../service-api.ts';
+import { attemptText } from './first-attempt.ts';
+import { finalSnapshots, removalNotes } from './removal.ts';
 import { isEntitled, whyUnsupported } from './rules.ts';
 
 /** The hosts that take their snapshot at the same time. */
 const atOnce = 32;
+/** The record may have a reason for each of 1,000 hosts, in characters. */
+const maxWhyLength = 300;
 
-/** A migration cannot change the data of an offline host, and a new host has none. */
+/** A job cannot change the data of an offline host, and a new host has none before the migration. */
 export function plannedSnapshots(
-  { definition, request, members, hosts }: DeployInput,
+  input: DeployInput,
   order: PlannedHost[],
   jobs: JobKind[],
-): Pick<DeployPlan, 'snapshotHosts'> {
-  if (!definition?.snapshots || !jobs.includes(migration) || request.options?.skipSnapshot) return {};
+): Pick<DeployPlan, 'snapshotHosts' | 'snapshotsAfter'> {
+  const { definition, request, members, hosts, stragglers } = input;
+  if (!definition?.snapshots || stragglers !== null || request.options?.skipSnapshot) return {};
+  if (request.action === 'remove') return { snapshotsAfter: finalSnapshots(input, definition, order) };
   const entitled = new Set(
     members.filter((node) => isEntitled(definition, node) || matchesPlacement(hosts, node)).map(({ nodeId }) => nodeId),
   );
   const withData = new Set([...(definition.dataOn ?? []), definition.restore?.latest.nodeId]);
-  const snapshotHosts = order
-    .filter(({ nodeId, state, from }) => state !== 'offline' && entitled.has(nodeId) && (from || withData.has(nodeId)))
-    .map(({ nodeId }) => nodeId);
-  return snapshotHosts.length === 0 ? {} : { snapshotHosts };
+  const able = order.filter(({ nodeId, state }) => state !== 'offline' && entitled.has(nodeId));
+  const before = jobs.includes(migration) ? able.filter(({ nodeId, from }) => from || withData.has(nodeId)) : [];
+  const after = jobAt('after-hosts', jobs) ? able.filter(({ does }) => does !== 'retire') : [];
+  return {
+    ...(before.length > 0 && { snapshotHosts: before.map(({ nodeId }) => nodeId) }),
+    ...(after.length > 0 && { snapshotsAfter: after.map(({ nodeId }) => ({ nodeId })) }),
+  };
 }
 
 /** A release must not end the snapshots unnoticed. A rollback is never refused; its snapshots then fail and notify. */
@@ -48,50 +56,96 @@ export function refuseWithSnapshots({ definition, request, target, stragglers }:
     : [{ ...refused, next: `run \`claudecluster snapshots off ${definition.name}\`, and ${refused.next}` }];
 }
 
-export function snapshotNotes({ definition, request }: DeployInput, { action, jobs }: DeployPlan): string[] {
-  if (!definition?.snapshots) return [];
-  if (action === 'remove')
-    return [`its snapshots stay in ${definition.snapshots.repository}; keep the restore file, which opens them`];
-  return request.options?.skipSnapshot && jobs?.includes(migration)
-    ? ['no snapshot is taken before the releaseCommand']
-    : [];
+export function snapshotNotes(input: DeployInput, plan: DeployPlan): string[] {
+  const { action, jobs = [], firstAttempts = [] } = plan;
+  if (action === 'remove') return input.obstacles.length > 0 ? [] : removalNotes(input, plan);
+  const skipped = input.definition?.snapshots && input.request.options?.skipSnapshot ? jobs : [];
+  return [...skipped.map((job) => `no snapshot is taken before the ${job}`), ...firstAttempts.map(attemptText)];
 }
+
+const failedHosts = ({ tasks }: DeploymentRecord): Set<string> =>
+  new Set(tasks.flatMap(({ nodeId, phase }) => (phase === 'failed' || phase === 'rolled-back' ? nodeId : [])));
 
 /** The hosts whose snapshot the deployment waits for now. One that has dropped out does not run the migration. */
-export function awaitedSnapshots({ deployment: { snapshots = [] }, tasks }: DeploymentRecord): HostSnapshot[] {
-  const failed = new Set(tasks.flatMap(({ nodeId, phase }) => (phase === 'failed' ? nodeId : [])));
-  return snapshots.filter(({ nodeId, id }) => id === undefined && !failed.has(nodeId)).slice(0, atOnce);
+export function awaitedSnapshots(record: DeploymentRecord, list: SnapshotList): HostSnapshot[] {
+  const dropped = list === 'snapshots' ? failedHosts(record) : null;
+  return (record.deployment[list] ?? [])
+    .filter(({ nodeId, id, why }) => (id ?? why) === undefined && !dropped?.has(nodeId))
+    .slice(0, atOnce);
 }
 
-export function snapshotFailure(record: DeploymentRecord, nodeId: string, why: string, remedy = ''): HostFailure {
-  const seen = `the snapshot before the releaseCommand failed on ${nodeId}: ${why}`;
+export function failureOn(
+  record: DeploymentRecord,
+  nodeId: string,
+  what: Pick<HostFailure, 'kind' | 'seen' | 'next'>,
+): HostFailure {
+  const { phase = 'skipped' } = record.tasks.find((task) => task.nodeId === nodeId) ?? {};
+  return { nodeId, phase, ...what, wanted: 'a complete snapshot', evidence: [] };
+}
+
+function snapshotFailure(
+  record: DeploymentRecord,
+  list: SnapshotList,
+  { nodeId, why, next: remedy }: { nodeId: string; why: string; next?: string | undefined },
+): HostFailure {
+  const what =
+    list === 'snapshots'
+      ? 'the snapshot before the releaseCommand'
+      : 'afterCommand did not run: the snapshot before it';
   const next = `${remedy || 'fix the cause'}. Then deploy again, or go on without a snapshot: ${deployCommand(record.service, '--skip-snapshot')}`;
-  return failureOf(currentTask(record, nodeId), 'job', seen, 'a complete snapshot', next);
+  return failureOn(record, nodeId, { kind: 'job', seen: `${what} failed on ${nodeId}: ${why}`, next });
 }
 
-/** Returns null when the migration may begin. */
-export function planSnapshots(observation: ServiceObservation, record: DeploymentRecord): DeploymentStep | null {
-  const awaited = awaitedSnapshots(record);
+/** Returns null when a removal may delete. Until then, an abort leaves the service with its data and its secrets. */
+export function planFinalSnapshots(observation: ServiceObservation, record: DeploymentRecord): DeploymentStep | null {
+  const [first] = awaitedSnapshots(record, 'snapshotsAfter');
+  if (first === undefined) return null;
+  if (record.requested === 'pause')
+    return waitFor(observation, 'pause', null, waitReason('operator'), 'paused before the deletion', 0);
+  if (record.requested !== 'abort') return planSnapshots(observation, record, 'snapshotsAfter');
+  const next = `nothing was deleted: run \`claudecluster start ${record.service}\`, or ${commandOf(record)} again`;
+  const failure = failureOn(record, first.nodeId, { kind: 'operator', seen: 'aborted by an operator', next });
+  return { kind: 'finish', outcome: 'failed', operatorMust: null, failure };
+}
+
+/** Returns null when the job may begin. A removal only records a failure, and that host keeps its data. */
+export function planSnapshots(
+  observation: ServiceObservation,
+  record: DeploymentRecord,
+  list: SnapshotList,
+): DeploymentStep | null {
+  const isRemoval = record.deployment.action === 'remove';
+  const fail = (nodeId: string, why: string, next?: string): DeploymentStep => ({
+    kind: 'finish',
+    outcome: list === 'snapshots' ? 'failed' : 'committed',
+    operatorMust: null,
+    failure: snapshotFailure(record, list, { nodeId, why, next }),
+  });
+  const refused = record.deployment[list]?.find(({ why }) => why !== undefined);
+  if (refused && !isRemoval) return fail(refused.nodeId, refused.why ?? '');
+  const awaited = awaitedSnapshots(record, list);
   if (awaited[0] === undefined) return null;
+  const statusOf = (nodeId: string) => observation.snapshots?.get(`${list} ${nodeId}`);
+  const failed = failedHosts(record);
+  const problemOf = (nodeId: string): { why: string; next?: string } | null => {
+    const status = statusOf(nodeId);
+    if (failed.has(nodeId)) return { why: 'the host has not confirmed the stop' };
+    if (status && 'why' in status) return status;
+    if (waited(observation, `snapshot-silent:${nodeId}`) < record.options.gateTimeoutMs) return null;
+    return { why: status ? 'the host did not start it' : 'the host does not respond' };
+  };
   const hosts: HostSnapshot[] = [];
   for (const { nodeId, begun } of awaited) {
-    const status = observation.snapshots?.get(nodeId);
-    const fail = (why: string, next?: string): DeploymentStep => ({
-      kind: 'finish',
-      outcome: 'failed',
-      operatorMust: null,
-      failure: snapshotFailure(record, nodeId, why, next),
-    });
-    if (status && 'why' in status) return fail(status.why, status.next);
-    if (waited(observation, `snapshot-silent:${nodeId}`) >= record.options.gateTimeoutMs)
-      return fail(status ? 'the host did not start it' : 'the host does not respond');
-    if (status?.state === 'succeeded') hosts.push({ nodeId, id: status.result.snapshot.id });
+    const [status, problem] = [statusOf(nodeId), problemOf(nodeId)];
+    if (problem && !isRemoval) return fail(nodeId, problem.why, problem.next);
+    if (problem) hosts.push({ nodeId, why: problem.why });
+    else if (status?.state === 'succeeded') hosts.push({ nodeId, id: status.result.snapshot.id });
     else if (!begun || (status?.state === 'none' && isDue(waited(observation, 'last:snapshot:'))))
       hosts.push({ nodeId, begun: true });
   }
-  if (hosts.length > 0) return { kind: 'snapshot', hosts };
+  if (hosts.length > 0) return { kind: 'snapshot', list, hosts };
   const { nodeId } = awaited[0];
-  const status = observation.snapshots?.get(nodeId);
+  const status = statusOf(nodeId);
   const seen = status?.state === 'running' ? describeProgress(status.progress) : 'not confirmed yet';
   return waitFor(observation, 'snapshot', nodeId, waitReason('snapshot', nodeId), seen, 0);
 }
@@ -101,18 +155,37 @@ function describeProgress({ step, bytes = 0, totalBytes }: TaskProgress = { step
   return totalBytes ? `${step}, ${10 * Math.floor(10 * Math.min(1, bytes / totalBytes))} %` : step;
 }
 
-export function recordSnapshots(record: DeploymentRecord, { hosts }: SnapshotStep): Change<DeploymentRecord> {
+export function recordSnapshots(
+  record: DeploymentRecord,
+  { hosts, list = 'snapshots' }: SnapshotStep,
+): Change<DeploymentRecord> {
   const { deployment } = record;
   const begun: string[] = [];
   const texts: string[] = [];
-  const snapshots = (deployment.snapshots ?? []).map((before) => {
+  const snapshots = (deployment[list] ?? []).map((before) => {
     const after = hosts.find(({ nodeId }) => nodeId === before.nodeId);
-    if (after === undefined || before.id !== undefined) return before;
+    if (after === undefined || (before.id ?? before.why) !== undefined) return before;
+    if (after.why !== undefined) {
+      const why = after.why.slice(0, maxWhyLength);
+      texts.push(`the snapshot of ${after.nodeId} failed: ${why}`);
+      return { ...after, why };
+    }
     if (after.id !== undefined) texts.push(`snapshot ${after.id.slice(0, 8)} of ${after.nodeId} is complete`);
     else if (!before.begun) begun.push(after.nodeId);
     return after;
   });
   if (begun.length > 0) texts.push(`take a snapshot on ${nameSome(begun)}`);
   const events = texts.map((text) => ({ kind: 'step' as const, nodeId: null, text }));
-  return { record: { ...record, deployment: { ...deployment, snapshots } }, events, quarantine: null };
+  return { record: { ...record, deployment: { ...deployment, [list]: snapshots } }, events, quarantine: null };
+}
+
+/** Records that a host has refused to start its snapshot. After the hosts have changed, that must cause no revert. */
+export function recordRefusal(
+  record: DeploymentRecord,
+  step: SnapshotStep,
+  { nodeId, seen: why, next }: HostFailure,
+): Change<DeploymentRecord> {
+  if (step.list === 'snapshotsAfter') return recordSnapshots(record, { ...step, hosts: [{ nodeId, why }] });
+  if (record.state !== 'running') return withoutEvents(record);
+  return stopFor(record, snapshotFailure(record, 'snapshots', { nodeId, why, next }));
 }

@@ -28,7 +28,12 @@ const request = <Action extends SnapshotAction, Shape extends z.ZodRawShape>(act
   z.strictObject({ action: z.literal(action), service: serviceNameSchema, by: z.string(), ...shape });
 
 export const snapshotRequestSchema: z.ZodType<SnapshotRequest> = z.discriminatedUnion('action', [
-  request('setup', { access, at: z.string().max(200).exactOptional(), keep: keep.exactOptional() }),
+  request('setup', {
+    access,
+    at: z.string().max(200).exactOptional(),
+    keep: keep.exactOptional(),
+    dryRun: z.literal(true).exactOptional(),
+  }),
   request('off', {}),
   request('list', { access, nodeId: nodeId.exactOptional() }),
   request('save', { id, nodeId: nodeId.exactOptional() }),
@@ -50,7 +55,7 @@ export function describeSnapshotRequest({ json }: { json: string }): { what: str
   const parsed = parseAs(json, snapshotRequestSchema);
   if ('problem' in parsed) return { what: 'invalid snapshot request' };
   const { value } = parsed;
-  if (readOnly.includes(value.action)) return null;
+  if (readOnly.includes(value.action) || 'dryRun' in value) return null;
   const words = [
     `service ${value.service}: snapshots ${value.action}`,
     'snapshot' in value && value.snapshot?.slice(0, 8),

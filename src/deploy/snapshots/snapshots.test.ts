@@ -8,9 +8,10 @@ import { refuseServiceFormats } from '../../cluster/journal/service-formats.ts';
 import type { UpdateRecord } from '../../cluster/update/record.ts';
 import { ClusterError } from '../../errors.ts';
 import type { ServiceSpec } from '../../ports/services.ts';
-import type { SnapshotTask, TaskStatus } from '../../ports/snapshots.ts';
+import type { SnapshotContents, SnapshotInfo, SnapshotTask, TaskStatus } from '../../ports/snapshots.ts';
 import { noRelease, readDefinition } from '../model/definition.ts';
 import { readSnapshots } from '../notifications/snapshots.ts';
+import type { DeployRequest } from '../service-api.ts';
 import type { SnapshotCalls } from './api.ts';
 import { defaultTimeOf, hourMs } from './due.ts';
 import { describeSnapshotRequest } from './requests.ts';
@@ -153,7 +154,7 @@ describe('the setup of snapshots', () => {
     const text =
       how === 'off'
         ? (await world.control.snapshots({ action: 'off', ...shop })).repository
-        : textOf(await world.run({ action: 'remove' }));
+        : textOf(await world.run({ action: 'remove', options: { skipSnapshot: true } }));
     expect(text).toContain(repository);
     expect((await world.memory.store.get(keys.definition('shop')))?.value ?? '').not.toContain('kkkk');
     await later(world, 30);
@@ -311,10 +312,24 @@ it('a snapshot by hand starts once on each host, and an offline host fails alone
   await expect(world.control.snapshots({ action: 'test', ...shop, id, nodeId: 'h9' })).rejects.toThrow('not a host');
 });
 
-describe('the snapshot before a migration', () => {
-  const migrates = { releaseCommand: ['migrate'] };
-  const jobsOf = (world: World) => [...world.hosts.values()].flatMap(({ jobs }) => [...jobs.values()]);
+const migrates = { releaseCommand: ['migrate'] };
+const jobsOf = (world: World) => [...world.hosts.values()].flatMap(({ jobs }) => [...jobs.values()]);
+const rejects = (code: 'disk' | 'unavailable') => () => Promise.reject(new ClusterError(code, 'no space'));
+const failures: [string, (world: World) => unknown][] = [
+  ['the bucket is full', (world) => Object.assign(world.host('h1'), { answer: () => failed })],
+  ['no space', (world) => intercept(world, 'h1', 'startSnapshotTask', rejects('disk'))],
+  ['the host does not respond', (world) => intercept(world, 'h1', 'snapshotTask', rejects('unavailable'))],
+];
 
+/** Ends each job of the deployment with `state`. */
+async function runJobs(world: World, request: DeployRequest, state: 'failed' | 'succeeded'): Promise<UpdateRecord> {
+  return world.until(await world.control.start(request), ({ outcome }) => {
+    for (const job of jobsOf(world)) if (job.state === 'running') job.state = state;
+    return outcome !== null;
+  });
+}
+
+describe('the snapshot before a migration', () => {
   it('is complete on the hosts with data first, across leaders, and the report of a failure names it', async () => {
     const world = await withSnapshots(on('h1', 'h2'));
     world.host('h2').answer = () => running;
@@ -333,12 +348,7 @@ describe('the snapshot before a migration', () => {
     expect(textOf(await world.until(started))).toContain('claudecluster snapshots restore shop a1a1a1a1 --host h1');
   });
 
-  const rejects = (code: 'disk' | 'unavailable') => () => Promise.reject(new ClusterError(code, 'no space'));
-  it.each<[string, (world: World) => unknown]>([
-    ['the bucket is full', (world) => Object.assign(world.host('h1'), { answer: () => failed })],
-    ['no space', (world) => intercept(world, 'h1', 'startSnapshotTask', rejects('disk'))],
-    ['the host does not respond', (world) => intercept(world, 'h1', 'snapshotTask', rejects('unavailable'))],
-  ])('stops the deployment and names the flag: %s', async (why, cause) => {
+  it.each(failures)('stops the deployment and names the flag: %s', async (why, cause) => {
     const world = await withSnapshots();
     cause(world);
     const text = textOf(await world.deploy('2', migrates));
@@ -357,5 +367,205 @@ describe('the snapshot before a migration', () => {
     expect((await world.until(started)).failure?.kind).toBe('operator');
     expect((await world.deploy('3')).outcome).toBe('committed');
     expect(tasksOf(world)).toBe('h1 migration');
+  });
+});
+
+describe('the snapshot before an afterCommand', () => {
+  const cleans = { afterCommand: ['clean'] };
+
+  it('follows the commit of all hosts, and the report of a failure names it', async () => {
+    const world = await withSnapshots();
+    const seen: string[] = [];
+    intercept(world, 'h2', 'startSnapshotTask', () => seen.push(`${world.runs()}, ${jobsOf(world).length} jobs`));
+    await runJobs(world, world.upload('2', { ...migrates, ...cleans }), 'succeeded');
+    expect([seen, world.host('h2').tasks.size]).toEqual([['1 1 1, 0 jobs', '2 2 2, 1 jobs'], 2]);
+    const text = textOf(await runJobs(world, world.upload('3', cleans), 'failed'));
+    expect(text).toMatch(/before the afterCommand, .*\n.*snapshots restore shop a2a2a2a2/);
+  });
+
+  it.each(failures)('leaves the release committed and the command due: %s', async (why, cause) => {
+    const world = await withSnapshots();
+    cause(world);
+    expect(textOf(await world.deploy('2', cleans))).toMatch(new RegExp(`did not run: .*${why}.*--skip-snapshot`, 's'));
+    expect([world.runs(), jobsOf(world)]).toEqual(['2 2 2', []]);
+    await runJobs(world, { ...world.upload('2', cleans), options: { skipSnapshot: true } }, 'succeeded');
+    expect(jobsOf(world)).toHaveLength(1);
+  });
+});
+
+const infoOf = (number: number, at = '2026-01-01T00:00:00Z'): SnapshotInfo => ({
+  ...{ id: String(number).padStart(8, '0').repeat(8), at, cluster: '', nodeId: 'h1' },
+  ...{ reason: 'schedule', version: '1', bytes: 1 },
+});
+
+describe.each(['releaseCommand', 'afterCommand'])('a repeated %s', (job) => {
+  async function attempts() {
+    const world = await withSnapshots(on('h1'));
+    let count = 0;
+    world.host('h1').answer = (task) =>
+      'reason' in task && task.reason === 'migration'
+        ? { state: 'succeeded', result: { snapshot: infoOf(++count), notes: [] } }
+        : succeed(task);
+    const deploy = async (version: string, state: 'failed' | 'succeeded', options = {}) =>
+      textOf(await runJobs(world, { ...world.upload(version, { ...on('h1'), [job]: ['x'] }), options }, state));
+    return { world, deploy };
+  }
+
+  it('names the snapshot before its first attempt, across releases and leaders, until one succeeds', async () => {
+    const { world, deploy } = await attempts();
+    await deploy('2', 'failed');
+    world.elect('h2', 2);
+    for (const version of ['2', '3']) expect(await deploy(version, 'failed')).toContain('restore shop 00000001');
+    expect(await deploy('4', 'succeeded')).toContain('before it is 00000001 of h1');
+    expect(await deploy('5', 'failed')).toContain('restore shop 00000005');
+  });
+
+  it('says that the first attempt had none, and forgets one whose snapshot has expired', async () => {
+    const { world, deploy } = await attempts();
+    await deploy('2', 'failed', { skipSnapshot: true });
+    expect(await deploy('2', 'failed')).toMatch(/No snapshot was taken before it.\n.*before this attempt/);
+    await later(world, 15 * 24);
+    expect(await deploy('2', 'failed')).not.toContain('first attempt');
+  });
+});
+
+describe('a removal with snapshots', () => {
+  const remove = { ...shop, action: 'remove', isOperator: true } as const;
+  const withData = (world: World) => [...world.hosts].flatMap(([nodeId, { facts }]) => (facts.data ? nodeId : []));
+  async function filled(): Promise<World> {
+    const world = await withSnapshots({ data: ['uploads'] });
+    for (const { facts } of world.hosts.values()) facts.data = ['/uploads'];
+    return world;
+  }
+  async function whileSaving(world: World): Promise<UpdateRecord> {
+    world.host('h2').answer = () => running;
+    const started = await world.control.start(remove);
+    return world.until(started, ({ waiting }) => waiting?.what === 'the snapshot of h2');
+  }
+
+  it.each(['start', 'stop'] as const)('saves the retired release first, across leaders, after a %s', async (action) => {
+    const world = await filled();
+    if (action === 'stop') await world.run({ action });
+    const release = world.host('h2').instance('shop').installed;
+    const started = await whileSaving(world);
+    // A leader before 0.7.0 refuses this role.
+    expect(started.tasks[0]?.role).toBe('snapshot-after');
+    world.elect('h3', 2);
+    await world.clock.pass(5_000);
+    expect([world.runs(), withData(world).length]).toEqual(['absent absent absent', 3]);
+    expect([...world.host('h2').tasks.values()]).toMatchObject([{ task: { reason: 'manual', final: { release } } }]);
+    for (const one of world.host('h2').tasks.values()) one.status = succeed(one.task);
+    expect(textOf(await world.until(started))).toContain('never expires: snapshot a1a1a1a1 of h1, a2a2a2a2 of h2');
+    expect(withData(world)).toEqual([]);
+  });
+
+  it.each<(typeof failures)[number]>([
+    ...failures,
+    ['it is offline', (world) => Object.assign(world.host('h1'), { online: false })],
+    ['that needs claudecluster 0.7.0', (world) => Object.assign(world.host('h1'), { info: { lastContract: 4 } })],
+    [
+      'the host has not confirmed the stop',
+      (world) => intercept(world, 'h1', 'hold', () => Object.assign(world.host('h1'), { online: false })),
+    ],
+  ])('succeeds, and a host that cannot save keeps its data for good: %s', async (why, cause) => {
+    const world = await filled();
+    const { commands } = world.host('h1');
+    world.elect('h2', 2);
+    cause(world);
+    const text = textOf(await world.run(remove));
+    expect(text).toMatch(new RegExp(`shop is removed.*the data stays on h1, which cannot save it: ${why}`, 's'));
+    Object.assign(world.host('h1'), { online: true, commands });
+    await later(world, 2);
+    await later(world, 2);
+    expect(world.calls).toContain('remove h1');
+    expect(withData(world)).toEqual(['h1']);
+    expect((await readDefinition(world.memory.store, 'shop')).definition?.dataOn).toEqual(['h1']);
+  });
+
+  it.each(['start', 'remove'] as const)('deletes nothing after an abort, and a %s may follow', async (action) => {
+    const world = await filled();
+    const started = await whileSaving(world);
+    await world.updates.controlUpdate(started.id, 'abort', 'ann', '');
+    expect(textOf(await world.until(started))).toContain('nothing was deleted');
+    expect(withData(world)).toHaveLength(3);
+    world.host('h2').answer = succeed;
+    expect((await world.run({ action })).outcome).toBe('committed');
+    if (action === 'start') expect(world.runs()).toBe('1 1 1');
+    else expect([withData(world), world.host('h2').tasks.size]).toEqual([[], 2]);
+  });
+
+  it('also saves with --keep-data', async () => {
+    const world = await filled();
+    await world.run({ ...remove, options: { keepData: true } });
+    expect([tasksOf(world), withData(world).length]).toEqual(['h1 manual, h2 manual, h3 manual', 3]);
+  });
+
+  it('announces the loss after `off`, and refuses the plan from before it', async () => {
+    const world = await filled();
+    const { planHash } = await world.plan(remove);
+    await world.control.snapshots({ action: 'off', ...shop });
+    const { notes, refusals } = await world.plan({ ...remove, planHash });
+    expect([notes[0], refusals[0]?.code]).toEqual([expect.stringMatching(/are off.*are lost/), 'plan-changed']);
+  });
+});
+
+describe('the retention of a service', () => {
+  const policy = { at: '0 */6 * * *', keep: { daily: 3, weekly: 4, monthly: 36, days: 400 } };
+  const again = async (world: World, more = {}) =>
+    world.control.snapshots({ action: 'setup', ...shop, access: await accessFor(world), ...more });
+  /** Gives the repository a snapshot for each of these ages. */
+  function fill(world: World, hours: number[], described: TaskStatus = failed): SnapshotInfo[] {
+    const nowMs = Date.parse(world.clock.wallIso());
+    const all = hours.map((age, index) => infoOf(index, new Date(nowMs - age * hourMs).toISOString()));
+    world.host('h1').answer = (task) => {
+      if (task.does === 'open') return { state: 'succeeded', result: { created: false } };
+      if (task.does !== 'list') return task.does === 'describe' ? described : succeed(task);
+      const from = all.findIndex((one) => one.id === task.after) + 1;
+      return { state: 'succeeded', result: { snapshots: all.slice(from, from + 1_000) } };
+    };
+    return all;
+  }
+
+  it.each(['off', 'remove', 'off remove'])('outlasts %s', async (steps) => {
+    const world = await shopOn(on('h1'));
+    await setUp(world, policy);
+    if (steps.includes('off')) await world.control.snapshots({ action: 'off', ...shop });
+    if (steps.includes('remove')) await world.run({ action: 'remove' }).then(() => world.deploy('2', on('h1')));
+    expect(await again(world)).toMatchObject(policy);
+  });
+
+  it('comes from an existing repository, and must be named if that is unreadable', async () => {
+    const world = await shopOn(on('h1'));
+    fill(world, [1]);
+    await expect(again(world)).rejects.toThrow('cannot read the retention');
+    expect(await again(world, { ...policy, dryRun: true })).toMatchObject(policy);
+    const lists = { domains: [], ownCertificates: [], blocked: [], pausedSchedules: [] };
+    const contents: SnapshotContents = {
+      ...{ v: 1, service: 'shop', release: null, platform: { arch: '' }, secrets: [], variables: [] },
+      settings: { ...policy, ...lists, hosts: { names: [], roles: [] } },
+      dumps: { sqlite: [] },
+    };
+    fill(world, [1], { state: 'succeeded', result: { contents, neededBytes: 0, spareBytes: 0 } });
+    expect(await again(world, { keep: { daily: 9 } })).toMatchObject({ ...policy, keep: { ...policy.keep, daily: 9 } });
+  });
+
+  it('names what a lower one deletes, also beyond the first page of the list', async () => {
+    const world = await withSnapshots(on('h1'));
+    const all = fill(world, [...Array.from({ length: 2_000 }, (_, minute) => minute / 60), 24 * 70]);
+    const keep = { daily: 1, weekly: 0, monthly: 0 };
+    expect((await again(world, { keep, dryRun: true })).expiring).toEqual(all.slice(-1));
+    expect(await again(world)).toMatchObject({ keep: { daily: 7 }, expiring: [] });
+  });
+
+  it.each([
+    [[23, 47, 71, 72], 'own'],
+    [[22, 23], 'none'],
+  ])('on an older package, with snapshots of %j hours, prunes %s', async (hours, prune) => {
+    const world = await withSnapshots(on('h1'));
+    world.host('h1').info = { lastContract: 4 };
+    fill(world, hours);
+    await later(world, 1);
+    expect([...world.host('h1').tasks.values()].at(-1)?.task).toMatchObject({ prune });
+    expect((await hostsOf(world))?.[0]?.pruneProblem).toContain('claudecluster setup');
   });
 });

@@ -26,6 +26,9 @@ const pollTimeoutMs = 10_000;
 /** Bounds a list in the leader's memory and in its response. A prefix also finds older snapshots. */
 export const gatheredSnapshotsMax = 10 * listedSnapshotsMax;
 
+export const readClusterId = async ({ store }: GatherDeps): Promise<string> =>
+  parseOrNull((await store.get(storeKeys.cluster))?.value, storedClusterSchema)?.clusterId ?? '';
+
 /** Returns what every order for this host has. Throws ClusterError 'refused' or 'unavailable'. */
 export async function orderFor(
   deps: GatherDeps,
@@ -33,8 +36,7 @@ export async function orderFor(
   keys: SealedSecret,
 ): Promise<Pick<SnapshotOrder, 'keys' | 'cluster' | 'nodeId'>> {
   throwFirst(refuseOutdated([host.node]));
-  const [key, stored] = await Promise.all([obtainKey(deps, host, keys), deps.store.get(storeKeys.cluster)]);
-  const cluster = parseOrNull(stored?.value, storedClusterSchema)?.clusterId ?? '';
+  const [key, cluster] = await Promise.all([obtainKey(deps, host, keys), readClusterId(deps)]);
   return { keys: sealedFor(keys, key), cluster, nodeId: host.node.nodeId };
 }
 

@@ -4,6 +4,7 @@ import type { GatherDeps } from '../1-gather/gather.ts';
 import { type Definition, findRelease } from '../model/definition.ts';
 import type { ServiceView } from '../service-api.ts';
 import { isLate } from './due.ts';
+import { pruneProblemOf } from './pruning.ts';
 import { snapshotHostsOf, whyUnsupported } from './rules.ts';
 import { type HostRecord, recordFor } from './stored.ts';
 
@@ -22,7 +23,8 @@ export async function viewSnapshots(
       return (hasData || database) && whyUnsupported(definition) === null ? { lacksSnapshots: true } : {};
     }
     const { repository, at, keep, since } = settings;
-    const hosts = snapshotHostsOf(definition, members).map(({ nodeId }) => {
+    const hosts = snapshotHostsOf(definition, members).map((node) => {
+      const [{ nodeId }, pruneProblem] = [node, pruneProblemOf(node)];
       const record = recordFor(settings, records?.get(`${name}/${nodeId}`), nowMs);
       const times = deps.snapshotTimes(at, record);
       return {
@@ -33,6 +35,7 @@ export async function viewSnapshots(
         testProblem: problemOf(record.test),
         isLate: isLate(times, 'save', nowMs),
         isTestLate: isLate(times, 'test', nowMs),
+        ...(pruneProblem && { pruneProblem }),
       };
     });
     return { snapshots: { repository, at, keep, since, hosts } };

@@ -156,6 +156,14 @@ it('swaps are undone in any order, and not after a discard', async () => {
   expect([host.data(), readdirSync(host.conductor.store)]).toEqual(['old', []]);
 });
 
+it('the save of a removal starts neither before the stop nor after the deletion', async () => {
+  const host = await withTasks();
+  const final = { ...host.save, final: { release: host.v1 } };
+  await expect(host.perform(final)).rejects.toThrow('is not stopped');
+  await host.deps.releases.removeAll(false);
+  await expect(host.perform(final)).rejects.toThrow('does not have the release');
+});
+
 it('the removal of a service waits for a restore, and ends a save', async () => {
   const host = await withTasks();
   await host.deps.releases.removeAll(true);

@@ -1,6 +1,8 @@
 /** Starts and stops the tasks of snapshots. All functions run in the service's request queue. */
+import { existsSync } from 'node:fs';
 import { ClusterError } from '../../errors.ts';
 import type { TaskStatus } from '../../ports/snapshots.ts';
+import { releasePath } from '../../release/store.ts';
 import { createServiceBase, emptyRelease } from '../../services/base-directory.ts';
 import type { HostRequest, SnapshotTaskRequest } from '../../services/service-host.ts';
 import { isStopped, readProcess } from '../service/files.ts';
@@ -8,6 +10,7 @@ import { lostResult, unfinishedJob } from '../service/jobs.ts';
 import type { ServiceGuardDeps, SnapshotRunner } from '../service/ports.ts';
 import { readReplicas } from '../service/replicas.ts';
 import { endAllRuns } from '../service/runs.ts';
+import { endBeforeRemoval } from '../service/slot-requests.ts';
 import { readSlots } from '../service/slots.ts';
 import { openTrial, readInstalled } from '../trial/trial-view.ts';
 import { afterTask, failureOf, readMark, readTaskStatus, unfinishedTasks, writeMark, writeProgress } from './marks.ts';
@@ -46,9 +49,13 @@ export async function applySnapshotRequest(deps: ServiceGuardDeps, request: Snap
   const { task } = request;
   // Otherwise a swap can only confirm that the service has the data already.
   const isDown = (isStopped(deps.base) || readInstalled(deps.base) === emptyRelease) && openTrial(deps.base) === null;
-  const isFinal = task.does === 'save' && task.final !== undefined;
-  if (isFinal && !isDown) return writeMark(deps, id, { status: failureOf(`${deps.service} is not stopped`) });
-  if (isFinal || (task.does === 'swap' && isDown)) await endUsersOfData(deps);
+  const final = task.does === 'save' ? task.final : undefined;
+  if (final && !isDown) return writeMark(deps, id, { status: failureOf(`${deps.service} is not stopped`) });
+  // A request that arrives after the deletion would make empty data the newest snapshot.
+  if (final && (final.release === emptyRelease || !existsSync(releasePath(deps.base, final.release))))
+    return writeMark(deps, id, { status: failureOf('the host does not have the release') });
+  if (final) await endBeforeRemoval(deps);
+  if (final || (task.does === 'swap' && isDown)) await endUsersOfData(deps);
   writeMark(deps, id, { does: task.does, bootId: deps.bootId, isDown });
   writeProgress(deps, id, { step: 'starting' });
   await runner.start({ id, task }).catch(async (thrown: unknown) => {
