@@ -120,13 +120,13 @@ longer("a provider's dump imports, app can migrate it, and the old database stay
 });
 
 longer('--skip-failed imports the rest, and doubles no row', async () => {
-  const refusesOne = `CREATE DOMAIN d AS int CHECK (VALUE = 1 OR current_user <> 'app');
-    CREATE TABLE few (n d); INSERT INTO few VALUES (1), (2);`;
+  const refusesOne = `CREATE FUNCTION f(int) RETURNS int IMMUTABLE RETURN 1 / ($1 = 1 OR current_user <> 'app')::int;
+    CREATE TABLE few (n int, m int GENERATED ALWAYS AS (f(n)) STORED); INSERT INTO few VALUES (1), (2);`;
   const output = await importDump(
     dumpOf(refusesOne + needsExtension.replace('5000', '5'), '--inserts'),
     0,
     '--skip-failed',
   );
   expect(output).toContain('Not imported: TABLE public paths');
-  expect(sql('SELECT count(*) FROM orders; TABLE few')).toBe('5\n1');
+  expect(sql('SELECT count(*) FROM orders; TABLE few')).toBe('5\n1|1');
 });

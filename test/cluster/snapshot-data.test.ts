@@ -386,7 +386,7 @@ longer('an object that fails is named without its rows, and skipFailed restores 
     `CREATE TABLE users AS SELECT 'ann@example.com' AS mail;
     CREATE FUNCTION f(text) RETURNS text IMMUTABLE LANGUAGE sql AS 'SELECT $1';
     CREATE INDEX by_mail ON users (f(mail)); CREATE INDEX intact ON users (mail);
-    CREATE MATERIALIZED VIEW numbers AS SELECT mail::int FROM users WHERE mail ~ '^b'; INSERT INTO users VALUES ('bob');
+    CREATE MATERIALIZED VIEW numbers AS SELECT mail::int FROM users WHERE mail ~ '^b'; INSERT INTO users VALUES ('bob is out of memory');
     CREATE OR REPLACE FUNCTION f(text) RETURNS text IMMUTABLE LANGUAGE plpgsql AS $$BEGIN RAISE 'bad %', $1; END$$`,
   );
   psql(state, `CREATE DATABASE other TEMPLATE template0 LOCALE 'C.utf8'`, 'postgres');

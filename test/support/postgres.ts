@@ -26,7 +26,8 @@ export const unqualifiedNames = (holder: string): string => `
   CREATE OR REPLACE FUNCTION counted() RETURNS bigint LANGUAGE plpgsql AS 'BEGIN RETURN (SELECT count(*) FROM slugs); END';
   INSERT INTO products (name) VALUES ('Café'), ($$SELECT pg_catalog.set_config('search_path', '', false);$$), ('gone');
   CREATE FUNCTION is_sold(int) RETURNS bool LANGUAGE sql AS 'SELECT $1 IN (SELECT id FROM products)';
-  CREATE TABLE a_orders (product int CHECK (is_sold(product))); INSERT INTO a_orders VALUES (1), (3);
+  CREATE DOMAIN sold AS int CHECK (is_sold(VALUE));
+  CREATE TABLE a_orders (product sold CHECK (is_sold(product))); INSERT INTO a_orders VALUES (1), (3);
   DELETE FROM products WHERE id = 3;
   ALTER TABLE products ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY;
   CREATE POLICY mine ON products TO current_user USING (true);`;

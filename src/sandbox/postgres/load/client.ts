@@ -55,7 +55,8 @@ export function createClient(state: string, signal: AbortSignal): Client {
         for (last of lines) {
           onLine?.(last);
           if (!/^(\w+: error|ERROR|FATAL): /.test(last)) continue;
-          if (fullDisk.test(last) || hostFailure.test(last)) fatal ||= last;
+          const unquoted = last.replace(/"[^"]*"/g, '');
+          if (fullDisk.test(unquoted) || hostFailure.test(unquoted)) fatal ||= last;
           if (error === '' || program === 'pg_restore') error = last;
         }
       });

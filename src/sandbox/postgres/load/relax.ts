@@ -43,11 +43,18 @@ export const asImmutable = ['s', 'v']
   )
   .join('\n');
 
-/** A row passed its table's checks when it was written. One that reads the time or other rows may refuse it now. */
-export const withoutChecks = undoable(
-  'UPDATE pg_class SET relchecks = 0 WHERE relchecks > 0',
-  `UPDATE pg_class c SET relchecks = (SELECT count(*) FROM pg_constraint WHERE conrelid = c.oid AND contype = 'c')`,
-);
+/** A row passed its checks when it was written. One that reads the time or other rows may refuse it now. */
+export const withoutChecks = [
+  undoable(
+    'UPDATE pg_class SET relchecks = 0 WHERE relchecks > 0',
+    `UPDATE pg_class c SET relchecks = (SELECT count(*) FROM pg_constraint WHERE conrelid = c.oid AND contype = 'c')`,
+  ),
+  // A domain ignores constraints of other types.
+  undoable(
+    `UPDATE pg_constraint SET contype = 't' WHERE contype = 'c' AND contypid >= ${firstUserOid}`,
+    `UPDATE pg_constraint SET contype = 'c'`,
+  ),
+].join('\n');
 
 /** If this throws, the changes stay, and the caller must discard the database. */
 export async function whileRelaxed<T>(client: Client, changes: string[], work: () => Promise<T>): Promise<T> {
