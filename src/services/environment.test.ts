@@ -58,3 +58,18 @@ it.each([
   const spec = { v: 2, ...fields } as ServiceSpec;
   expect(serviceEnvironment({ ...input, spec, host: { PATH: '/usr/bin' } }).PATH).toBe(path);
 });
+
+it("a database with a port gives ordinary URLs, and the user's own JDBC_DATABASE_URL stays", () => {
+  const input = { release: '', state: root, envFile: join(root, 'none'), port: null, host: {}, secrets: {} };
+  const variables = (env: object): object =>
+    serviceEnvironment({
+      ...input,
+      spec: { database: 'postgres', env } as ServiceSpec,
+      access: { port: 12345, password: 'pw' },
+    });
+  expect(variables({})).toMatchObject({
+    DATABASE_URL: 'postgresql://app:pw@127.0.0.1:12345/app',
+    JDBC_DATABASE_URL: 'jdbc:postgresql://127.0.0.1:12345/app?user=app&password=pw',
+  });
+  expect(variables({ JDBC_DATABASE_URL: 'own' })).toMatchObject({ JDBC_DATABASE_URL: 'own' });
+});

@@ -2,7 +2,7 @@
  * The server and the laptop's saved cluster are lost while an application is being written to. Its user has only the
  * restore file, a bucket and a bare host.
  */
-import { cpSync, existsSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
+import { cpSync, existsSync, mkdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
 import { offerPackages } from '../hosts/support/debian-archive.ts';
@@ -26,8 +26,8 @@ interface Application {
   read: string;
 }
 
-async function startSite({ name, domain, write, read }: Application, debians: string[]) {
-  const { fleet, laptop } = await startWithLaptop(2, { debians });
+async function startSite({ name, domain, write, read }: Application, debians: string[], privateNetworks = false) {
+  const { fleet, laptop } = await startWithLaptop(2, { debians, privateNetworks });
   onTestFinished(fleet.stop);
   const bucket = await startBucket(fleet);
   onTestFinished(bucket.stop);
@@ -109,6 +109,35 @@ it('Gitea returns on Debian 13 with every write that Debian 12 had acknowledged'
 
   await site.loseAndRestore();
   expect(await type(`${curl()} https://git.test/ann/notes/raw/branch/main/README.md`)).toContain('# notes');
+});
+
+const miniflux = `name: feeds
+run: miniflux
+packages: [miniflux]
+database: postgres
+releaseCommand: miniflux -migrate
+domain: feeds.test
+health: /healthcheck
+soak: 2s
+env: {CREATE_ADMIN: 1, ADMIN_USERNAME: ann, ADMIN_PASSWORD: only-a-test}
+`;
+
+it("Debian's Miniflux runs unchanged, and returns with every acknowledged write", limits, async () => {
+  const read = '-u ann:only-a-test https://feeds.test/v1/categories';
+  const write = `${read} --json "{\\"title\\":\\"$title\\"}"`;
+  const site = await startSite({ name: 'feeds', domain: 'feeds.test', write, read }, ['13', '13'], true);
+  for (const host of site.fleet.hosts) await offerPackages(host, ['postgresql', 'miniflux'], '13');
+  mkdirSync(site.home('feeds'));
+  writeFileSync(site.home('feeds/claudecluster.yaml'), miniflux);
+  await site.laptop.own();
+  await site.type(
+    'cd feeds; claudecluster setup root@host1 --yes; claudecluster deploy --yes --version 1.0.0; rm -r ~/feeds',
+  );
+  await site.trust();
+
+  await site.loseAndRestore();
+  // The copy has no network, so it can only have reached its own database.
+  expect(await site.type('claudecluster snapshots test feeds --json')).toMatch(/"started": ?true/);
 });
 
 const addNote = `

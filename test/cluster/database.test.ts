@@ -1,8 +1,10 @@
 /** `database: postgres` in `dev up`. Each test continues from the one before. */
 
+import { once } from 'node:events';
 import { existsSync, readFileSync } from 'node:fs';
+import { createServer } from 'node:net';
 import { join } from 'node:path';
-import { afterAll, beforeAll, expect } from 'vitest';
+import { afterAll, beforeAll, expect, onTestFinished } from 'vitest';
 import { type Application, application, type Client, clientOf, eventually } from '../support/applications.ts';
 import { type DevCluster, type DevNode, startDevCluster } from '../support/dev-cluster.ts';
 import { longer } from '../support/longer.ts';
@@ -22,7 +24,7 @@ afterAll(() => cluster?.stop());
 
 const fields = {
   database: 'postgres',
-  requires: ['DATABASE_URL'],
+  requires: ['DATABASE_URL', 'JDBC_DATABASE_URL'],
   releaseCommand: ['psql', '-c', 'CREATE TABLE IF NOT EXISTS kept AS SELECT 42'],
   env: { PRISMA_URL: { expand: 'postgresql://app@localhost/app?host=$PGHOST' } },
 };
@@ -53,18 +55,44 @@ longer('a move and a second host are refused', async () => {
   }
 });
 
-longer('the database restarts after a crash', async () => {
+longer('logs, jobs and reports mask the password', async () => {
+  const { password } = new URL(await shell('echo $DATABASE_URL'));
+  const print = ['printenv', 'DATABASE_URL', 'JDBC_DATABASE_URL'];
+  const failed = await cluster.cli([
+    'deploy',
+    shop('3.1.0', { ...fields, releaseCommand: print, run: print }).path,
+    '--yes',
+  ]);
+  for (const { stdout, stderr } of [failed, await client.run(['logs', 'shop'])]) {
+    expect(stdout + stderr).toContain('app:***@127.0.0.1');
+    expect(stdout + stderr).not.toContain(password);
+  }
+});
+
+longer('the database restarts after a crash, and its port is never free', async () => {
+  const url = await shell('echo $DATABASE_URL');
   const pid = serverPid();
   expect(pid).toBeGreaterThan(1);
   process.kill(pid, 'SIGKILL');
+  await eventually('its end', () => !existsSync(`/proc/${pid}`));
+  const rival = createServer()
+    .listen(Number(new URL(url).port), '127.0.0.1')
+    .unref();
+  await expect(once(rival, 'listening')).rejects.toThrow('EADDRINUSE');
   await eventually('another server', () => serverPid() > 0 && serverPid() !== pid);
-  expect(await kept()).toBe('42');
+  expect([await shell('echo $DATABASE_URL'), await kept()]).toEqual([url, '42']);
 });
 
-longer('a removal stops the database, and keeps its files', async () => {
+longer('a removal stops the database, and its files return on another port if theirs is taken', async () => {
+  const { port } = new URL(await shell('echo $DATABASE_URL'));
   const { stdout, stderr } = await client.run(['services', 'remove', 'shop', '--yes']);
   expect(stdout + stderr).toContain(files());
   await eventually('its end', () => serverPid() === 0);
+  const rival = createServer((socket) => socket.destroy());
+  onTestFinished(() => void rival.close());
+  await eventually('a free port', () =>
+    once(rival.listen(Number(port), '127.0.0.1'), 'listening').then(Boolean, () => false),
+  );
   await client.deploy(shop('4.0.0', { database: 'postgres' }));
   expect(await kept()).toBe('42');
 });

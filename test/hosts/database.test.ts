@@ -99,9 +99,11 @@ longer(
 longer("an environment has its own database, and cannot reach another service's", async () => {
   await sh('claudecluster deploy --env staging');
   expect(await sql('TABLE notes', 'shop-staging')).toBe('');
-  const url = await sh('claudecluster run shop -- printenv DATABASE_URL');
-  expect(await sh(`claudecluster run shop-staging -- psql ${url}`, { fails: true })).toContain('connection to server');
-  expect(await sql('SHOW listen_addresses')).toBe('');
+  const urlOf = async (name: string) => new URL(await sh(`claudecluster run ${name} -- printenv DATABASE_URL`));
+  const url = Object.assign(await urlOf('shop-staging'), { port: (await urlOf('shop')).port });
+  const fromStaging = (words: string) => sh(`claudecluster run shop-staging -- psql ${words}`, { fails: true });
+  expect(await fromStaging(url.href)).toContain('password authentication failed');
+  expect(await fromStaging(`-h ${files}`)).toContain('connection to server');
   const exposure = await host.ok(['systemd-analyze', 'security', '--no-pager', unit]);
   expect(Number(/Overall exposure level for \S+: ([\d.]+)/.exec(exposure)?.[1])).toBeLessThanOrEqual(2);
 });

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import { fakeServices, type World } from '../../../test/support/fake-services.ts';
-import type { ServiceSpec } from '../../ports/services.ts';
+import type { InstanceSummary, ServiceSpec } from '../../ports/services.ts';
 import type { DeployRequest } from '../service-api.ts';
 
 const plain: Partial<ServiceSpec> = { v: 2, requires: ['DATABASE_URL'] };
@@ -124,5 +124,30 @@ describe('a service with a database', () => {
     expect(await refusals(world, world.upload('1', shop))).toMatch(/postgresql; run `claudecluster setup`[^`]*$/);
     world.host('h1').facts.assignsPorts = true;
     expect(await refusals(world, world.upload('1', shop))).toBe('');
+  });
+});
+
+describe('the port of a database', () => {
+  async function reporting(more: Partial<InstanceSummary>, info = {}): Promise<World> {
+    const world = await grown();
+    const release = (await world.control.list())[0]?.release?.buildHash ?? '';
+    world.host('h1').info = { services: { shop: { release, version: '1', state: 'healthy', ...more } }, ...info };
+    return world;
+  }
+
+  it('is refused as the `port` of a manifest', async () => {
+    const world = await reporting({ databasePort: 12345 });
+    expect(await refusals(world, world.upload('2', { ...shop, port: 12345 }))).toContain('of shop uses port 12345');
+  });
+
+  it.each<[Partial<InstanceSummary>, object, RegExp]>([
+    [{}, { lastContract: 4 }, /claudecluster setup.*systemctl restart.*claudecluster restart shop/],
+    [{}, { supervisorContract: 4 }, /supervise --services-of/],
+    [{ urlAwaits: 'database' }, {}, /; run `systemctl restart claudecluster-postgres@shop` on h1, and then/],
+    [{ urlAwaits: 'processes' }, {}, /; run `claudecluster restart shop`/],
+    [{ databasePort: 12345 }, {}, /^$/],
+  ])('has a note with the restarts that are left after %j on a host with %j', async (summary, info, note) => {
+    const [view] = await (await reporting(summary, info)).control.list();
+    expect((view?.notes ?? []).filter((one) => one.includes('DATABASE_URL')).join()).toMatch(note);
   });
 });

@@ -34,6 +34,7 @@ import { awaitsResume, isRestoring, pruningWaits, restoreNotes } from '../snapsh
 import { viewSnapshots } from '../snapshots/views.ts';
 import { watchedUntil } from '../watch/state.ts';
 import { whyNoRollback } from '../watch/watcher.ts';
+import { databaseUrlNotes } from './database-notes.ts';
 import { viewMembers } from './quorum-view.ts';
 
 export async function listServices(deps: GatherDeps): Promise<ServiceView[]> {
@@ -113,6 +114,7 @@ export function viewOf(
     ...formatNotes(definition, members),
     ...systemNotes(definition, [...included]),
     ...localRollbackNotes(definition, members),
+    ...databaseUrlNotes(definition, members),
     ...damageNotes(definition, members),
     ...proxyNotes(definition, members),
     ...redirectNotes(definition, members),

@@ -1,4 +1,5 @@
 /** The steps of each task. The conductor checks every result of a step before it uses one. */
+
 import { lstatSync, mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { type Fields, isRecord, isText } from '../../base/strict-fields.ts';
@@ -15,6 +16,7 @@ import { emptyRelease, readServiceVersion, readSpec } from '../../release/servic
 import { releasePath } from '../../release/store.ts';
 import { compareRelease, loadList } from '../../release/stored-list.ts';
 import { deleteTrees } from '../../release/trash.ts';
+import { newPassword } from '../../services/database-access.ts';
 import { readEnvFile } from '../../services/env-file.ts';
 import { serviceEnvironment } from '../../services/environment.ts';
 import { hasDatabase, urlVariable } from '../../services/postgres.ts';
@@ -187,8 +189,10 @@ async function save(run: Conductor, task: Task<'save'>): Promise<TaskResults['sa
 
   createState(run);
   if (hasDatabase(state)) await run.database.start();
+  const access = run.database.access();
+  if (access) run.hide([access.password]);
   const env =
-    spec && serviceEnvironment({ ...run, spec, release: hash, dir, port: null, secrets, host: run.variables });
+    spec && serviceEnvironment({ ...run, spec, release: hash, dir, port: null, secrets, access, host: run.variables });
   const dirs = { state, release: dir, dumps: workDir(run, 'dumps') };
   const dumped = await step(run, 'dump', { spec, env: env ?? run.variables }, dirs);
   const dumps = checked('dump', dumped.dumps, isDumps);
@@ -246,10 +250,12 @@ async function test(run: Conductor, task: Task<'test'>): Promise<TaskResults['te
   const spec = release && specOfProcess(release.spec);
   // A release without `database` may use that of an earlier one.
   const usesOurs = dumps.postgres && !(urlVariable in { ...spec?.env, ...spec?.expand, ...given.secrets });
+  const database = { port: testPort + (spec?.port === testPort + 1 ? 2 : 1), password: newPassword() };
   const env =
     spec &&
     serviceEnvironment({
       ...given,
+      access: database,
       spec: usesOurs ? { ...spec, database: 'postgres' } : spec,
       release: release.version.buildHash,
       dir,
@@ -263,7 +269,7 @@ async function test(run: Conductor, task: Task<'test'>): Promise<TaskResults['te
     });
   if (spec === null || env === null) return { snapshot, started: false, why: 'the snapshot has no release' };
   const domains = found.contents.settings?.domains ?? [];
-  const { started, why, output } = await step(run, 'start', { spec, env, hostNetwork, domains }, { copy });
+  const { started, why, output } = await step(run, 'start', { spec, env, hostNetwork, domains, database }, { copy });
   return {
     snapshot,
     started: started === true,

@@ -1,11 +1,15 @@
-import { execFileSync } from 'node:child_process';
+import { execFile, execFileSync } from 'node:child_process';
 import { chmodSync, mkdirSync, readdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { promisify } from 'node:util';
 import { expect, it, onTestFinished } from 'vitest';
 import { longer } from '../../../test/support/longer.ts';
+import { freePorts } from '../../../test/support/proxy.ts';
 import { removeDir, tempDir } from '../../../test/support/temp.ts';
+import { newPassword } from '../../services/database-access.ts';
 import { databaseUrl, postgresRoot, socketDirectory } from '../../services/postgres.ts';
 import { programsFor } from './programs.ts';
+import { startRelay } from './relay.ts';
 import { startServer } from './server.ts';
 
 function stateWith(version?: string): string {
@@ -53,5 +57,54 @@ longer(
     onTestFinished(() => removeDir(socketDirectory(state)));
     chmodSync(socketDirectory(state), 0o777);
     await expect(sql('')).rejects.toThrow('other users can reach');
+  },
+);
+
+longer(
+  'only `app` logs in over TCP, with the latest password and despite what the user has set',
+  { timeout: 120_000 },
+  async () => {
+    // The longest path whose socket is still in the state directory.
+    const state = `${stateWith()}/`.padEnd(69, 'x');
+    const psql = async (url: string, ...texts: string[]): Promise<string> =>
+      (
+        await promisify(execFile)(join(programsFor(state).bin, 'psql'), [
+          url,
+          '-wqAt',
+          '-c;',
+          ...texts.map((one) => `-c${one}`),
+        ])
+      ).stdout;
+    const asSuperuser = (url: string): string => url.replace('app', 'postgres');
+    const [port = 0] = await freePorts(1);
+    const [former, access] = [
+      { port, password: newPassword() },
+      { port, password: newPassword() },
+    ];
+    let server = await startServer(state);
+    onTestFinished(() => server.stop());
+    await psql(
+      asSuperuser(databaseUrl(state)),
+      `ALTER ROLE app PASSWORD '${former.password}' VALID UNTIL '2001-01-01'`,
+      `ALTER ROLE postgres PASSWORD '${access.password}'`,
+      ...['port = 1', 'ssl = off', "log_statement = 'all'", 'default_transaction_read_only = on'].map(
+        (one) => `ALTER SYSTEM SET ${one}`,
+      ),
+    );
+    await server.stop();
+    writeFileSync(join(postgresRoot(state), 'pg_hba.conf'), 'local all all trust\nhost all all all trust\n');
+
+    const log: string[] = [];
+    server = await startServer(state, { access, onLines: (lines) => log.push(...lines) });
+    onTestFinished(await startRelay({ port }, async () => server.endpoint()));
+    const url = databaseUrl(state, access);
+    await psql(`${url}?sslmode=require`, 'SET default_transaction_read_only = off', 'CREATE DATABASE app_cache');
+    for (const working of [`${url}_cache?sslmode=disable`, databaseUrl(state)])
+      expect(await psql(working, `SELECT user -- ${access.password}`)).toBe('app\n');
+    await expect(psql(databaseUrl(state, former))).rejects.toThrow('password authentication failed');
+    await expect(psql(asSuperuser(url))).rejects.toThrow('rejects connection');
+    await server.stop();
+    await expect(psql(url)).rejects.toThrow('closed the connection');
+    expect(log.join()).not.toMatch(new RegExp(`SCRAM-SHA-256\\$|${access.password}`));
   },
 );

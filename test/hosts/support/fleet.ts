@@ -35,6 +35,7 @@ export interface FleetOptions {
   packages: string;
   /** See HostOptions. */
   diskMiB?: number | undefined;
+  privateNetworks?: boolean | undefined;
   /** How hosts address each other: 10.77.0.1 (default), [fd77::1], or host1.example. */
   by?: keyof typeof addressBy | undefined;
   /** Additional Debian packages to install. */
@@ -59,7 +60,7 @@ function hostsFile(count: number, own: number): string {
 /** Boots `count` hosts, host1 and so on. */
 export async function startFleet(
   count: number,
-  { packages, diskMiB, also, debians, by = 'ipv4' }: FleetOptions,
+  { packages, diskMiB, privateNetworks, also, debians, by = 'ipv4' }: FleetOptions,
 ): Promise<Fleet> {
   const tree = await hostTree(also);
   const id = `cc${randomBytes(2).toString('hex')}`;
@@ -103,7 +104,8 @@ export async function startFleet(
       connectTo(`${id}-${name}`, `v${number}`, number);
       const names = by === 'name' ? hostsFile(count, number) : undefined;
       const tree = await hostTree(also, debians?.[number - 1]);
-      hosts.push(createHost({ fleet: id, name, address: addressBy[by](number), dir, tree, packages, names, diskMiB }));
+      const address = addressBy[by](number);
+      hosts.push(createHost({ fleet: id, name, address, dir, tree, packages, names, diskMiB, privateNetworks }));
     }
     const client = `${id}-client`;
     connectTo(client, 'v0', 200);

@@ -27,6 +27,8 @@ export interface HostOptions {
   packages: string;
   /** If set, claudecluster's state is on a separate disk of this size in MiB, which survives a power cut. */
   diskMiB?: number | undefined;
+  /** Lets its systemd apply PrivateNetwork=, as on a real server. By default, it ignores that setting. */
+  privateNetworks?: boolean | undefined;
 }
 
 export interface Host {
@@ -61,7 +63,8 @@ const withoutClock = ['setpriv', '--bounding-set=-sys_time', '--inh-caps=-sys_ti
 /** The hosts of this process that are running. */
 export const bootedHosts = new Set<Host>();
 
-export function createHost({ fleet, name, address, dir, tree, packages, names, diskMiB }: HostOptions): Host {
+export function createHost(options: HostOptions): Host {
+  const { fleet, name, address, dir, tree, packages, names, diskMiB, privateNetworks } = options;
   const at = join(dir, name);
   const root = join(at, 'root');
   const machine = `${fleet}-${name}`;
@@ -98,6 +101,7 @@ export function createHost({ fleet, name, address, dir, tree, packages, names, d
         `--bind-ro=${packages}:/packages`,
         '--register=no',
         '--keep-unit',
+        ...(privateNetworks ? ['--capability=CAP_NET_ADMIN'] : []),
         '--boot',
       ];
       const groups = parentGroups.map((parent) => join(parent, machine));
