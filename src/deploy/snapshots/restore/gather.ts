@@ -4,7 +4,7 @@ import { ClusterError } from '../../../errors.ts';
 import type { NodeInfo } from '../../../ports/membership.ts';
 import type { SnapshotInfo, TaskResults } from '../../../ports/snapshots.ts';
 import { protocol6Needs } from '../../../release/service-spec.ts';
-import { urlVariable } from '../../../services/postgres.ts';
+import { urlVariable, urlVariables } from '../../../services/postgres.ts';
 import { readMembers } from '../../hosts.ts';
 import { type Definition, readDefinition, unlessRemoved } from '../../model/definition.ts';
 import { readSecrets } from '../../secrets/sets.ts';
@@ -94,7 +94,7 @@ export async function gatherPlan(
   if (withheld.some((name) => contents.variables.includes(name)))
     throwFirst(refuseOutdated(involved, protocol6Needs, `restoring an environment file without its ${urlVariable}`));
   const given = new Set([...input.secrets, ...secrets, ...variables]);
-  if (contents.dumps.postgres || choice.release?.settings.database) given.add(urlVariable);
+  if (contents.dumps.postgres || choice.release?.settings.database) for (const name of urlVariables) given.add(name);
   const facts = await deps.agents(node).call(service, 'facts', {
     requires: choice.release?.settings.requires.filter((name) => !given.has(name)) ?? [],
     withData: false,

@@ -1,7 +1,7 @@
 /** The input of a restore's plan, and what the service gets beside data and release. Pure. */
 import type { NodeInfo } from '../../../ports/membership.ts';
 import type { SnapshotContents, SnapshotInfo, TaskResults } from '../../../ports/snapshots.ts';
-import { urlVariable } from '../../../services/postgres.ts';
+import { urlVariables } from '../../../services/postgres.ts';
 import { currentHasDatabase, type Definition } from '../../model/definition.ts';
 import type { Cluster, PassedOver } from './choose.ts';
 
@@ -44,7 +44,7 @@ export function additionsOf(input: RestoreInput): Additions {
   const { secrets, variables } = contents;
   if (definition?.current == null) return { secrets, variables, withheld: [], setsUp: copyOf === undefined };
   if (copyOf !== undefined || !isFromFile) return { secrets: [], variables: [], withheld: [], setsUp: false };
-  const urls = currentHasDatabase(definition) ? [urlVariable, `JDBC_${urlVariable}`] : [];
+  const urls = currentHasDatabase(definition) ? urlVariables : [];
   const isMissing = (name: string): boolean => !input.secrets.includes(name) && !urls.includes(name);
   return {
     secrets: input.hasUnconfirmedSecrets ? [] : secrets.filter(isMissing),
