@@ -357,6 +357,13 @@ it('databases whose functions name no schemas come back unchanged, with the owne
   );
   psql(state, unqualifiedNames('DATABASE app'));
   psql(state, `\\c second\n${unqualifiedNames('ROLE app IN DATABASE second')}`);
+  psql(
+    state,
+    `CREATE TABLE audit (tag text);
+    CREATE FUNCTION audit() RETURNS event_trigger LANGUAGE plpgsql AS 'BEGIN INSERT INTO audit VALUES (tg_tag); END';
+    CREATE EVENT TRIGGER audit ON ddl_command_end EXECUTE FUNCTION audit()`,
+    'postgres',
+  );
   const dumped = await dump();
   expect(fs.readFileSync(join(dumps, 'postgres/roles.sql'), 'utf8')).not.toContain('PASSWORD');
   expect(await unpack(dumped)).toEqual({ notes: [] });

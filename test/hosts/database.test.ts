@@ -90,7 +90,9 @@ longer(
     expect(await sh('claudecluster deploy', { fails: true })).toMatch(/postgresql.*claudecluster setup/s);
     expect(await sh(guide('A PostgreSQL database'))).toContain('gets its own PostgreSQL on host1');
     expect(await host.ok(['pg_lsclusters', '--no-header'])).toBe('');
-    await sh(guide('Connect'));
+    await sh(guide('Connect') + guide('Extensions'));
+    await host.ok(['systemctl', 'restart', unit]);
+    expect(await sql('SELECT count(*) >= 0 FROM pg_stat_statements')).toBe('t');
     await sql("INSERT INTO notes VALUES ('first')");
     expect(await page()).toBe('first');
   },
@@ -161,6 +163,24 @@ longer('a removal stops the database and keeps its files for the next deployment
   expect(existsSync(join(host.root, files))).toBe(false);
 });
 
+longer("a superuser's extension is created after the first migration has failed without it", async () => {
+  const releaseCommand = ['psql', '-c', 'CREATE EXTENSION IF NOT EXISTS file_fdw; CREATE TABLE notes ()'];
+  await writeShop('3', { releaseCommand, requires: ['TOKEN'] });
+  await sh('echo hidden-token |\nclaudecluster secrets set shop TOKEN');
+  expect(await sh('claudecluster deploy', { fails: true })).toContain('permission denied to create extension');
+  await sh("claudecluster run shop -- psql -U postgres -c 'CREATE EXTENSION file_fdw'\nclaudecluster deploy");
+  await sh('claudecluster services remove shop');
+  await host.ok(['sh', '-ec', guide('Remove it')]);
+  await writeShop('3');
+});
+
+longer('`apt autoremove` keeps a server that the metapackage no longer needs', async () => {
+  const removed = (): Promise<string> => host.ok(['apt-get', '--simulate', 'autoremove', 'postgresql']);
+  expect(await removed()).not.toMatch(/^Remv postgresql-(client-)?17 /m);
+  await host.ok(['rm', '/etc/apt/apt.conf.d/02claudecluster']);
+  expect(await removed()).toMatch(/^Remv postgresql-17 /m);
+});
+
 /** Adds what an upgrade from Debian 12 leaves installed. */
 async function addPostgres15(): Promise<void> {
   const root = join(host.root, 'srv/debian12');
@@ -183,6 +203,9 @@ longer(
     await hide(17);
     await sh('claudecluster deploy');
     await sql("INSERT INTO notes VALUES ('old')");
+    await sql(`CREATE EXTENSION unaccent;
+      CREATE FUNCTION plain(t text) RETURNS text IMMUTABLE LANGUAGE sql AS 'SELECT unaccent(t)';
+      CREATE INDEX ON notes (plain(note))`);
     await show(17);
     await hide(15);
     expect((await host.run(['systemctl', 'restart', unit])).code).not.toBe(0);
@@ -193,5 +216,6 @@ longer(
     await sh('claudecluster snapshots setup shop --repository /srv/snapshots --restore-file ~/shop.restore');
     expect(await sh(guide('The next major version'))).toMatch(/ 17\.\d+ \(Debian/);
     await serves('old');
+    await sql('REINDEX TABLE notes; DROP EXTENSION unaccent');
   },
 );

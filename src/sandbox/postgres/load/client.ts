@@ -32,11 +32,13 @@ export const identifier = (name: string): string => `"${name.replaceAll('"', '""
 export const literal = (value: string): string => `E'${value.replace(/['\\]/g, '$&$&')}'`;
 
 /** They override what the application has set for its database. */
-const sessionOptions =
-  '-c statement_timeout=0 -c lock_timeout=0 -c default_transaction_read_only=off -c role=none -c search_path= -c lc_messages=C';
+const sessionOptions = [
+  '-c statement_timeout=0 -c lock_timeout=0 -c default_transaction_read_only=off -c role=none -c search_path=',
+  // We read the errors, and the database's event triggers must not fire for our statements.
+  '-c lc_messages=C -c session_replication_role=replica',
+].join(' ');
 const psql = ['psql', '--no-psqlrc', '-qAt'];
-/** The database's event triggers do not fire for our own statements. */
-const preamble = 'SET client_encoding = UTF8; SET session_replication_role = replica;\n';
+const preamble = 'SET client_encoding = UTF8;\n';
 const fullDisk = /No space left|quota exceeded/;
 /** No object is to blame for these, so none may be left out for them. */
 const hostFailure =

@@ -60,9 +60,8 @@ async function loadDatabase(
       ),
     );
   // Only --create restores the settings and the rights of the database itself.
-  const own = (await listEntries(archive, '--create')).filter(({ name }) =>
-    /^((ACL|COMMENT|SECURITY LABEL) - )?DATABASE /.test(name),
-  );
+  const entries = await listEntries(archive, '--create');
+  const own = entries.filter(({ name }) => /^((ACL|COMMENT|SECURITY LABEL) - )?DATABASE /.test(name));
   const outside = { ...archive, client: client.on('template1') };
   try {
     onFailures(await restoreEntries(outside, own, ['--create', '--clean', '--if-exists']), false);
@@ -72,6 +71,7 @@ async function loadDatabase(
     onFailed([`DATABASE ${client.database} (it cannot be created; the host may lack its locale)`]);
     return [];
   }
+  if (own.length === entries.length) return [];
   await loadArchive(archive, { restore: (...chosen) => restoreEntries(archive, ...chosen), onFailures });
   const owners = readOrEmpty(`${stem}.owners.json`);
   await applyOwners(client, owners ? JSON.parse(owners) : await assumeOwners(client, 'creatable'));
