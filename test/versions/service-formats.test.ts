@@ -92,44 +92,48 @@ longer('`install` runs under a leader and a supervisor of 0.5.0', { timeout: 600
   expect((await client.deploy(application('node', '2.0.0', { manifest }))).build?.state).toBe('built');
 });
 
-it('a service that 0.5.0 built keeps its domain, schedule, secret and data through an update and the return', {
-  timeout: 600_000,
-}, async () => {
-  const { old, cluster, oldClient, client } = await olderCluster(1, '0.5.0-0c338abc');
-  const schedule = { tidy: { at: '@yearly', run: 'test -s built' } };
-  const site = { port: undefined, domain: 'shop.localhost', build: 'date +%N > built', runtime: 'none', schedule };
-  const [first, second] = [shop('1.0.0', site), shop('2.0.0', site)];
-  const withSmoke = shop('3.0.0', { ...site, smoke: ['/'] });
-  const installed = () => readlinkSync(join(cluster.dir, 'n1/services/shop/dist'));
-  await cluster.cli(['secrets', 'set', 'shop', 'TOKEN', '--yes'], { stdin: 'hunter2' });
-  await oldClient.deploy(first);
-  const builtByOld = installed();
-  await oldClient.run(['jobs', 'run', 'shop', 'tidy']);
-  const [{ url = '', agent } = {}] = await hostsOfDomain(cluster, site.domain);
-  expect((await client.run(deployArgs(withSmoke), 3)).stderr).toMatch(/`smoke`.*older than 0\.6\.0/s);
+longer(
+  'a service that 0.5.0 built keeps its domain, schedule, secret and data through an update and the return',
+  {
+    timeout: 600_000,
+  },
+  async () => {
+    const { old, cluster, oldClient, client } = await olderCluster(1, '0.5.0-0c338abc');
+    const schedule = { tidy: { at: '@yearly', run: 'test -s built' } };
+    const site = { port: undefined, domain: 'shop.localhost', build: 'date +%N > built', runtime: 'none', schedule };
+    const [first, second] = [shop('1.0.0', site), shop('2.0.0', site)];
+    const withSmoke = shop('3.0.0', { ...site, smoke: ['/'] });
+    const installed = () => readlinkSync(join(cluster.dir, 'n1/services/shop/dist'));
+    await cluster.cli(['secrets', 'set', 'shop', 'TOKEN', '--yes'], { stdin: 'hunter2' });
+    await oldClient.deploy(first);
+    const builtByOld = installed();
+    await oldClient.run(['jobs', 'run', 'shop', 'tidy']);
+    const [{ url = '', agent } = {}] = await hostsOfDomain(cluster, site.domain);
+    expect((await client.run(deployArgs(withSmoke), 3)).stderr).toMatch(/`smoke`.*older than 0\.6\.0/s);
 
-  await oldClient.run(updateTo(dist));
-  expect((await client.run(['jobs', 'shop'])).stdout).toMatch(/tidy.*succeeded/s);
-  // The service supervisor has outlived the update.
-  await oldClient.deploy(second);
-  expect(await ask(url, agent)).toBe('shop 2.0.0');
-  expect((await client.run(deployArgs(withSmoke), 3)).stderr).toMatch(/`smoke`.*supervisor is older.* on n1/s);
-  process.kill(lockHolder(supervisorPaths(join(cluster.dir, 'n1')).lock)?.pid ?? Number.NaN);
-  await eventually('`smoke` to be accepted', () => client.run([...deployArgs(withSmoke), '--dry-run']));
-  await client.runsOn(second, ['n1']);
-  await client.deploy(withSmoke);
-  expect((await client.run(updateTo(old.dir), 3)).stdout).toContain('the service shop runs 3.0.0 with `smoke`');
+    await oldClient.run(updateTo(dist));
+    expect((await client.run(['jobs', 'shop'])).stdout).toMatch(/tidy.*succeeded/s);
+    // The service supervisor has outlived the update.
+    await oldClient.deploy(second);
+    expect(await ask(url, agent)).toBe('shop 2.0.0');
+    expect((await client.run(deployArgs(withSmoke), 3)).stderr).toMatch(/`smoke`.*supervisor is older.* on n1/s);
+    process.kill(lockHolder(supervisorPaths(join(cluster.dir, 'n1')).lock)?.pid ?? Number.NaN);
+    await eventually('`smoke` to be accepted', () => client.run([...deployArgs(withSmoke), '--dry-run']));
+    await client.runsOn(second, ['n1']);
+    await client.deploy(withSmoke);
+    expect((await client.run(updateTo(old.dir), 3)).stdout).toContain('the service shop runs 3.0.0 with `smoke`');
 
-  await client.deploy(first);
-  expect(installed()).toBe(builtByOld);
-  await client.run(updateTo(old.dir));
-  await oldClient.runsOn(first, ['n1']);
-  await oldClient.deploy(second);
-  await oldClient.run(['jobs', 'run', 'shop', 'tidy']);
-  expect(await ask(url, agent)).toBe('shop 2.0.0');
-  const log = readFileSync(join(cluster.dir, 'n1/service-state/shop/.claudecluster-data/uploads/log'), 'utf8');
-  expect(log).toMatch(/^migrate 1.0.0 hunter2\n(.* hunter2\n)+start 2.0.0 hunter2\n$/);
-});
+    await client.deploy(first);
+    expect(installed()).toBe(builtByOld);
+    await client.run(updateTo(old.dir));
+    await oldClient.runsOn(first, ['n1']);
+    await oldClient.deploy(second);
+    await oldClient.run(['jobs', 'run', 'shop', 'tidy']);
+    expect(await ask(url, agent)).toBe('shop 2.0.0');
+    const log = readFileSync(join(cluster.dir, 'n1/service-state/shop/.claudecluster-data/uploads/log'), 'utf8');
+    expect(log).toMatch(/^migrate 1.0.0 hunter2\n(.* hunter2\n)+start 2.0.0 hunter2\n$/);
+  },
+);
 
 longer(
   'a service of format 2 keeps serving when its node rolls back to 5aa8a9fa on probation, and the next deployment has format 1',
