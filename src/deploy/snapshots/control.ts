@@ -27,7 +27,7 @@ import { ownersOf } from '../secrets/pins.ts';
 import type { RepositoryAccess, SnapshotCalls, SnapshotRequest, SnapshotSettings, SnapshotsView } from './api.ts';
 import type { TaskHost } from './keys.ts';
 import { expiringOf, knownSettings, longerOf, type Policy, policyBefore } from './pruning.ts';
-import { refuseDuringRestore } from './restore/state.ts';
+import { pruningScope, refuseDuringRestore } from './restore/state.ts';
 import { refuseOutdated, snapshotHostsOf, throwFirst, whyUnsupported } from './rules.ts';
 import type { TaskKind } from './stored.ts';
 import { beginTask, recordStatus, snapshotsOf } from './take.ts';
@@ -126,7 +126,7 @@ async function setUp(
   const isLower = !isDeepStrictEqual(longerOf(before, settings.keep), settings.keep);
   const listed = reader && isLower ? await listSnapshots(deps, epoch, { service, access }) : [];
   const own = await readClusterId(deps);
-  const all = listed.filter(({ cluster }) => cluster === own || definition.restore?.takesOver);
+  const all = listed.filter(({ cluster }) => cluster === own || pruningScope(definition) !== 'own');
   const nextMs = nextDueMs(settings, Date.parse(deps.clock.wallIso()));
   const expiring = expiringOf(all, before, settings.keep, nextMs);
   if (!request.dryRun)
