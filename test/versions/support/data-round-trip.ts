@@ -8,7 +8,7 @@ export interface RoundTripNode {
   /** Runs a command of either client, expects success, and returns its output. */
   cli(whose: Whose, words: string[]): Promise<string>;
   /** Writes the next version of the service `shop`, and returns the words that deploy it. */
-  project(manifest: object): string[];
+  project(manifest: Record<string, unknown>): string[];
   update(to: Whose): Promise<unknown>;
   /** Replaces the package or the service supervisor, and restarts the database and the service under it. */
   replaceHost(by: Whose): Promise<unknown>;
@@ -50,6 +50,8 @@ export async function expectDataRoundTrip({ dir, cli, project, update, replaceHo
   await replaceHost('new');
   await restore('--undo');
   await expectRows('a', 'b');
+  expect(await shell('echo "$DATABASE_URL" | cut -d @ -f 2')).toMatch(/^127\.0\.0\.1:\d+\/app/);
+  await shell('createdb queue; psql queue -c "CREATE TABLE jobs AS SELECT 42"');
   await write('c');
   await confirm('snapshots', 'save', 'shop');
   const [savedByNew = ''] = await listed();
@@ -68,4 +70,5 @@ export async function expectDataRoundTrip({ dir, cli, project, update, replaceHo
   await expectRows('a', 'b', 'c', 'd');
   await restore(savedByNew);
   await expectRows('a', 'b', 'c');
+  expect(await shell('psql queue -Atc "TABLE jobs"')).toBe('42');
 }
