@@ -95,6 +95,7 @@ longer('only systemd listens on the host, and no log, property or argument has t
 longer('the port of a stopped database stays taken, and a connection neither hangs nor starts it', async () => {
   const other = await deploy(host, writeApp(host, { manifest: { name: 'other', port: Number(url.port) } }));
   expect([other.code, other.text]).toEqual([3, expect.stringContaining('the database of shop uses port')]);
+  expect(await host.ok(['journalctl', '--quiet', '--priority=err', '--unit=claudecluster*'])).not.toContain('postgres');
   await host.ok(['systemctl', 'stop', unit]);
   const listen = `net.createServer().listen(${url.port}, '127.0.0.1').unref()`;
   expect((await host.run(['/usr/lib/claudecluster/node', '-e', listen])).stderr).toContain('EADDRINUSE');
@@ -103,10 +104,12 @@ longer('the port of a stopped database stays taken, and a connection neither han
   expect([await givenUrl(), await kept(url.href), await notes()]).toEqual([url.href, '42', '']);
 });
 
-longer('the URL outlasts a crash and a power cut', async () => {
+longer('the URL outlasts crashes and a power cut', async () => {
   const answers = async (): Promise<boolean> => (await host.run(['psql', url.href, '-c', 'TABLE kept'])).code === 0;
   await host.ok(['kill', '-KILL', await run('sh', '-c', 'head -1 $PGHOST/postmaster.pid')]);
   await waitFor('the next server', answers, { timeoutMs: 60_000 });
+  await host.ok(['kill', '-KILL', await property(host, unit, 'MainPID')]);
+  await waitFor('the next relay', answers, { timeoutMs: 60_000 });
   await host.cutPower();
   await host.boot();
   await waitFor('the server after the boot', answers, { timeoutMs: 90_000 });

@@ -2,6 +2,7 @@
  * Runs before each start of a service's database: systemd holds its port, and the service's units get the credential
  * `database`. They load it after the database has started, so a process gets only a URL that works.
  */
+
 import { rmSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
@@ -14,6 +15,7 @@ import { recordedReplicas } from '../../guard/service/replicas.ts';
 import { recordedSlots } from '../../guard/service/slots.ts';
 import { databaseAddress, openAccess } from '../../services/database-access.ts';
 import { claimedPort, claimPort, releasePort } from '../../services/port-claims.ts';
+import { listeningSockets } from '../../services/sockets.ts';
 import {
   credentialFile,
   databasePart,
@@ -62,19 +64,23 @@ function withdraw(guard: SystemdGuard): void {
 
 async function hold({ paths, disk, systemctl }: SystemdGuard, port: number): Promise<boolean> {
   const name = `claudecluster-postgres-port@${paths.name}`;
-  const [socket, address] = [`${name}.socket`, `${databaseAddress}:${port}`];
-  const show = () => showUnit(systemctl, socket, ['ActiveState', 'Listen']);
-  const { ActiveState, Listen } = await show();
-  if (ActiveState === 'active' && Listen.startsWith(`${address} `)) return true;
+  const socket = `${name}.socket`;
+  const write = (unit: string, text: string, reload: () => Promise<unknown>): Promise<void> =>
+    writeDropIn({ dropIns: unitFile(paths, `${unit}.d`), disk, reload }, text);
+  // One reload serves both. In the template, this line would log an error for each service without a database.
+  await write(databaseUnit(paths), `[Service]\nSockets=${socket}\n`, async () => {});
+  await write(socket, `[Socket]\nListenStream=${databaseAddress}:${port}\n`, () => systemctl(['daemon-reload']));
+  const stateOf = async (): Promise<string> => (await showUnit(systemctl, socket, ['ActiveState'])).ActiveState;
+  // The unit stays active without its port if its address has changed, or if the package of 0.6.0 has removed its file.
+  const isListening = listeningSockets(hostNet).some((one) => one.port === port && one.uid === 0);
+  if (isListening && (await stateOf()) === 'active') return true;
   // systemd refuses to open a socket whose placeholder is still active.
-  await systemctl(['stop', ...(ActiveState === 'active' ? [socket] : []), `${name}.service`]);
-  const reload = (): Promise<string> => systemctl(['daemon-reload']);
-  await writeDropIn({ dropIns: unitFile(paths, `${socket}.d`), disk, reload }, `[Socket]\nListenStream=${address}\n`);
+  await systemctl(['stop', socket, `${name}.service`]);
   try {
     await systemctl(['start', socket]);
     return true;
   } catch (thrown) {
-    if ((await show()).ActiveState === 'failed') return false;
+    if ((await stateOf()) === 'failed') return false;
     throw thrown;
   }
 }
