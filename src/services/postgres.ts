@@ -77,6 +77,10 @@ export function databaseVariables(
   return { ...urls, ...clientVariables(paths.state) };
 }
 
+/** Those variables with placeholders, for `requires`. The host checks it before the database has a port. */
+export const promisedVariables = (paths: DatabasePaths, spec: Pick<ServiceSpec, 'database'>): Record<string, string> =>
+  databaseVariables(paths, spec, { port: 0, password: '' });
+
 /** The database in its service manager. Repeating a call has no effect. The promises reject with ClusterError. */
 export interface DatabaseRunner {
   /** Creates the database if there is none, and returns when it accepts connections. It restarts after a crash. */

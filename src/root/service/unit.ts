@@ -26,7 +26,7 @@ import { type ServiceSpec, type Slot, webProcess } from '../../ports/services.ts
 import { linkData } from '../../services/data.ts';
 import { envFacts } from '../../services/env-file.ts';
 import { claimedPort, claimPort } from '../../services/port-claims.ts';
-import { databaseVariables } from '../../services/postgres.ts';
+import { promisedVariables } from '../../services/postgres.ts';
 import { childrenStopMs, hasPort } from '../../services/spec.ts';
 import { copyOf, ensureCopy } from '../../services/writable.ts';
 import { readDatabaseCredential, writeCredential } from '../../systemd/credentials.ts';
@@ -149,9 +149,8 @@ function readFacts(paths: ServicePaths, spec: ServiceSpec, slot: Slot | undefine
   const { requires, env, expand } = spec;
   const { bavail, bsize, files, ffree } = statfsSync(base);
   const diskFull = bavail * bsize < fullBelowBytes || (files > 0 && ffree === 0);
-  const ofDatabase = databaseVariables(paths, spec, readDatabaseCredential(paths.secrets));
   const facts: UnitFacts = {
-    ...envFacts(envFile, requires, { ...ofDatabase, ...env, ...expand }),
+    ...envFacts(envFile, requires, { ...promisedVariables(paths, spec), ...env, ...expand }),
     diskFull,
   };
   quietly(() => {

@@ -30,7 +30,7 @@ import { removeData } from '../../services/data.ts';
 import { envFacts } from '../../services/env-file.ts';
 import { deploymentJob } from '../../services/job.ts';
 import type { SiteCommands } from '../../services/messages.ts';
-import { databaseVariables } from '../../services/postgres.ts';
+import { promisedVariables } from '../../services/postgres.ts';
 import { hasPort } from '../../services/spec.ts';
 import { copyOf, ensureCopy, pruneCopies } from '../../services/writable.ts';
 import type { AssetsServer } from './assets-server.ts';
@@ -147,9 +147,8 @@ export function createSupervisedService(deps: ServiceDeps, service: string): Sup
       findLockedFiles(locks, { state: paths.state, copy: release && copyOf(base, release) }, clock),
     facts(spec, slot) {
       const port = hasPort(spec) ? ports.get(slot) : undefined;
-      const ofDatabase = databaseVariables(paths, spec, database.access());
       return {
-        ...envFacts(paths.envFile, spec.requires, { ...ofDatabase, ...spec.env, ...spec.expand }),
+        ...envFacts(paths.envFile, spec.requires, { ...promisedVariables(paths, spec), ...spec.env, ...spec.expand }),
         diskFull: isDiskFull(base),
         portTaken: port !== undefined && findListener(paths, port, slot).owner === 'other',
       };
