@@ -32,6 +32,12 @@ export async function startRelay(
 
 /** The other side still gets the last bytes, which often say why the session has ended. */
 function forward(from: Socket, to: Socket): void {
-  from.pipe(to);
-  from.once('close', () => to.unpipe().resume().destroySoon());
+  from.on('data', (chunk: Buffer) => to.writable && !to.write(chunk, () => free(chunk)) && from.pause());
+  to.on('drain', () => from.resume());
+  from.once('close', () => to.resume().destroySoon()).resume();
+}
+
+/** The garbage collector would let 40 MB of these pile up, and the process would keep that size. Node.js 20 lacks the call. */
+function free({ buffer, length }: Buffer): void {
+  if (buffer.byteLength === length) (buffer as { transfer?(bytes: number): unknown }).transfer?.(0);
 }
