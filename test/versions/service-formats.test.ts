@@ -1,7 +1,7 @@
 /** Services across an update from each release with an older format of services, and back (P11). */
 import { readFileSync, readlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { expect, it, onTestFinished } from 'vitest';
+import { expect, onTestFinished } from 'vitest';
 import { ask } from '../../scripts/lib/web-client.ts';
 import { lockHolder } from '../../src/base/lock.ts';
 import { supervisorPaths } from '../../src/supervisor/services/layout.ts';
@@ -40,47 +40,58 @@ function shop(version: string, manifest: object = {}, after = ''): Application {
   return app;
 }
 
-it('a service that 5aa8a9fa deployed keeps its secret, data, migrations and block through an update and the return', {
-  timeout: 600_000,
-}, async () => {
-  const { old, cluster, oldClient, client } = await olderCluster(1);
-  const [first, second, third] = [shop('1.0.0'), shop('2.0.0'), shop('3.0.0')];
-  const broken = shop('1.1.0', {}, 'process.exit(1);');
-  const needsFormat2 = shop('4.0.0', { stopSignal: 'SIGINT' });
-  const envFile = join(cluster.dir, 'shop.env');
-  writeFileSync(envFile, 'TOKEN=hunter2\n');
-  await oldClient.run(['secrets', 'set', 'shop', '--from', envFile, '--yes']);
-  await oldClient.deploy(first);
-  await oldClient.deploy(broken, 4);
-  expect((await client.run(deployArgs(needsFormat2), 3)).stderr).toMatch(/stopSignal.*claudecluster is older.* on n1/s);
-  await client.deploy(second);
+longer(
+  'a service that 5aa8a9fa deployed keeps its secret, data, migrations and block through an update and the return',
+  {
+    timeout: 600_000,
+  },
+  async () => {
+    const { old, cluster, oldClient, client } = await olderCluster(1);
+    const [first, second, third] = [shop('1.0.0'), shop('2.0.0'), shop('3.0.0')];
+    const broken = shop('1.1.0', {}, 'process.exit(1);');
+    const needsFormat2 = shop('4.0.0', { stopSignal: 'SIGINT' });
+    const envFile = join(cluster.dir, 'shop.env');
+    writeFileSync(envFile, 'TOKEN=hunter2\n');
+    await oldClient.run(['secrets', 'set', 'shop', '--from', envFile, '--yes']);
+    await oldClient.deploy(first);
+    await oldClient.deploy(broken, 4);
+    expect((await client.run(deployArgs(needsFormat2), 3)).stderr).toMatch(
+      /stopSignal.*claudecluster is older.* on n1/s,
+    );
+    await client.deploy(second);
 
-  await oldClient.run(updateTo(dist));
-  expect((await client.run(['rollback', 'shop', broken.version, '--yes'], 3)).stdout).toContain('1.1.0 is blocked');
-  // The service supervisor has outlived the update.
-  expect((await client.run(deployArgs(needsFormat2), 3)).stderr).toMatch(/supervisor is older.* on n1/s);
-  process.kill(lockHolder(supervisorPaths(join(cluster.dir, 'n1')).lock)?.pid ?? Number.NaN);
-  await eventually('format 2 to be accepted', () =>
-    client.run([...deployArgs(third), '--dry-run']).then(({ stdout }) => !stdout.includes('older format')),
-  );
-  await client.runsOn(second, ['n1']);
-  await client.deploy(third);
-  expect(formatOn(cluster, 'n1')).toBe(2);
-  expect((await client.run(updateTo(old.dir), 3)).stdout).toMatch(/the service shop runs 3\.0\.0 in format 2/);
+    await oldClient.run(updateTo(dist));
+    expect((await client.run(['rollback', 'shop', broken.version, '--yes'], 3)).stdout).toContain('1.1.0 is blocked');
+    // The service supervisor has outlived the update.
+    expect((await client.run(deployArgs(needsFormat2), 3)).stderr).toMatch(/supervisor is older.* on n1/s);
+    process.kill(lockHolder(supervisorPaths(join(cluster.dir, 'n1')).lock)?.pid ?? Number.NaN);
+    await eventually('format 2 to be accepted', () =>
+      client.run([...deployArgs(third), '--dry-run']).then(({ stdout }) => !stdout.includes('older format')),
+    );
+    await client.runsOn(second, ['n1']);
+    await client.deploy(third);
+    expect(formatOn(cluster, 'n1')).toBe(2);
+    expect((await client.run(updateTo(old.dir), 3)).stdout).toMatch(/the service shop runs 3\.0\.0 in format 2/);
 
-  await client.run(['rollback', 'shop', first.version, '--yes']);
-  await client.run(updateTo(old.dir));
-  const [url = ''] = await oldClient.runsOn(first, ['n1']);
-  expect(await get(url)).toBe('shop 1.0.0');
-  expect((await oldClient.run(deployArgs(broken), 3)).stdout).toContain('1.1.0 is blocked');
-  await oldClient.run(['rollback', 'shop', second.version, '--yes']);
+    await client.run(['rollback', 'shop', first.version, '--yes']);
+    await client.run(updateTo(old.dir));
+    const [url = ''] = await oldClient.runsOn(first, ['n1']);
+    expect(await get(url)).toBe('shop 1.0.0');
+    expect((await oldClient.run(deployArgs(broken), 3)).stdout).toContain('1.1.0 is blocked');
+    await oldClient.run(['rollback', 'shop', second.version, '--yes']);
 
-  const log = readFileSync(join(cluster.dir, 'n1/service-state/shop/.claudecluster-data/uploads/log'), 'utf8');
-  const lines = log.trim().split('\n');
-  expect(lines.filter((line) => !line.endsWith(' hunter2'))).toEqual([]);
-  expect(lines.flatMap((line) => /^migrate (\S+)/.exec(line)?.[1] ?? [])).toEqual(['1.0.0', '1.1.0', '2.0.0', '3.0.0']);
-  expect(lines.slice(-2)).toEqual(['start 1.0.0 hunter2', 'start 2.0.0 hunter2']);
-});
+    const log = readFileSync(join(cluster.dir, 'n1/service-state/shop/.claudecluster-data/uploads/log'), 'utf8');
+    const lines = log.trim().split('\n');
+    expect(lines.filter((line) => !line.endsWith(' hunter2'))).toEqual([]);
+    expect(lines.flatMap((line) => /^migrate (\S+)/.exec(line)?.[1] ?? [])).toEqual([
+      '1.0.0',
+      '1.1.0',
+      '2.0.0',
+      '3.0.0',
+    ]);
+    expect(lines.slice(-2)).toEqual(['start 1.0.0 hunter2', 'start 2.0.0 hunter2']);
+  },
+);
 
 longer('`install` runs under a leader and a supervisor of 0.5.0', { timeout: 600_000 }, async () => {
   const { oldClient, client } = await olderCluster(1, '0.5.0-0c338abc');
