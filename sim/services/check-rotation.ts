@@ -25,6 +25,8 @@ interface Backend {
   lostAtMs: number;
   /** When the leader last had no way to know its state. */
   hiddenAtMs: number;
+  /** The boot of its host when the balancer last asked. Nobody asks a host that is off. */
+  bootId?: string;
 }
 
 export class SimRotationChecker implements RotationChecker {
@@ -49,7 +51,9 @@ export class SimRotationChecker implements RotationChecker {
       backend.inAtMs = nowMs;
       backend.inApp = instance.app;
     }
-    if (!isVisible(instance)) backend.hiddenAtMs = nowMs;
+    const { bootId } = instance.host;
+    if (!isVisible(instance) || (backend.bootId ?? bootId) !== bootId) backend.hiddenAtMs = nowMs;
+    backend.bootId = bootId;
     if (this.serves(instance)) {
       backend.servesSinceMs = Math.min(backend.servesSinceMs, nowMs);
       backend.takenOutAtMs = -Infinity;

@@ -82,7 +82,8 @@ export class SimSnapshots implements Snapshots {
       this.services.delete(service);
     }
     if (!this.services.has(service)) return;
-    if (checker.committed !== emptyRelease) this.unsaved.add(name);
+    for (const one of world.instancesOf(service))
+      if (one.checker.committed !== emptyRelease) this.unsaved.add(one.name);
     if (command !== 'remove' || checker.committed !== emptyRelease) return;
     const keeps = 'keepData' in request && request.keepData;
     world.count(keeps ? 'removal keeps unsaved data' : 'removal after a snapshot');

@@ -225,6 +225,12 @@ async function actAsUser(world: World, service: string, asksTwice: boolean): Pro
   }
   if (world.features.snapshots) await world.snapshots.setUp(service);
   const first = pickRequest(world, service, null);
+  const missesHost = world.features.snapshots && first.action === 'remove' && random.chance(0.3);
+  if (missesHost) {
+    world.hasNoFaults = false;
+    world.hadFault = true;
+    void random.pick(world.hosts).reboot('power cut', 30_000);
+  }
   const sent = send(world, first);
   const isRace = asksTwice && random.chance(0.15);
   if (isRace) await pause(world, random.pick([0, 10, 500]));
@@ -240,6 +246,8 @@ async function actAsUser(world: World, service: string, asksTwice: boolean): Pro
     await steer(world, second);
   }
   if (world.features.jobs) await answerQuestion(world, service);
+  // The leader cleans that host some time after its return.
+  if (missesHost) await pause(world, 45_000);
   world.unfinished -= 1;
 }
 
