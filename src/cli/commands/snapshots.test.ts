@@ -185,6 +185,30 @@ describe('snapshots restore', () => {
     expect([sent('restore'), sent('undo'), sent('discard'), sent('off')].flat()).toEqual([]);
   });
 
+  it('discards only the data that its plan has shown, and never all of it for a wrong ID or an older leader', async () => {
+    const data = { id: 'ab'.repeat(8), nodeId: 'n1', path: '/old', at: null, version: '1', excluded: ['videos'] };
+    const restoreStatus = [at('restored'), { ...at('restored'), replacedData: [data] }];
+    const { cli, sent } = cluster({ restoreStatus, discard: [{ paths: ['/old'] }] });
+    expect((await cli('snapshots discard shop abab --yes')).code).toBe(3);
+    expect((await cli('snapshots discard shop beef --yes')).code).toBe(2);
+    expect((await cli('snapshots discard shop --dry-run --yes')).out()).toContain('its files in videos');
+    await cli('snapshots discard shop --yes');
+    expect(sent('discard')).toMatchObject([{ only: [data.id] }]);
+  });
+
+  it('copies the snapshot that it has just taken, and nothing if that fails', async () => {
+    const saved = { state: 'succeeded', result: { snapshot: fakeSnapshot, notes: [] } };
+    const { cli, sent } = cluster({
+      save: [{ tasks: [{ id: 'ab'.repeat(8), nodeId: 'n1' }] }],
+      task: [{ state: 'failed', why: 'no bucket', next: '' }, saved],
+      planRestore: [plan],
+      restore: [at('restored')],
+    });
+    for (const code of [4, 0]) expect((await cli('snapshots restore shop --copy-of live --yes')).code).toBe(code);
+    expect(sent('save')[0]?.service).toBe('live');
+    expect(sent('planRestore')).toMatchObject([{ service: 'shop', copyOf: 'live', snapshot: fakeSnapshot.id }]);
+  });
+
   it('adds the restore file to the advice to list snapshots, because a new cluster has no repository', async () => {
     const next = 'name an id that `claudecluster snapshots list shop` shows';
     const { cli, file } = cluster({ planRestore: [new ClusterError('usage', 'several hosts', { next })] });

@@ -4,12 +4,15 @@ import { expect, it, onTestFinished, vi } from 'vitest';
 import { createSnapshotHost, writeFiles } from '../../../test/support/snapshot-host.ts';
 import { createDisk } from '../../base/files.ts';
 import { whenAborted } from '../../base/signals.ts';
+import { readEnvFile } from '../../services/env-file.ts';
+import { isSnapshotTask } from '../../services/snapshots/format.ts';
 import type { RunStep } from '../../services/snapshots/steps.ts';
 import { parseQueueRequest } from '../service/host-request.ts';
 import { applyRequest } from '../service/requests.ts';
 import { afterRun } from '../service/runs.ts';
 import { putAside } from './aside.ts';
 import { readTaskStatus, writeMark } from './marks.ts';
+import { restoreSecrets } from './meta.ts';
 
 const [first, second] = ['a'.repeat(16), 'b'.repeat(16)];
 
@@ -35,6 +38,20 @@ async function withTasks() {
     seen: (id: string, laterMs = 0) => readTaskStatus(host.deps, id, host.deps.clock.nowMs() + laterMs),
   };
 }
+
+it("a task may read another service's repository, but not change it", async () => {
+  const { order, save } = await withTasks();
+  const list = { ...order, does: 'list' };
+  const tasks = [save, { ...list, of: 'live' }, { ...list, of: 'live\nUser=root' }, { ...save, of: 'live' }];
+  expect(tasks.map(isSnapshotTask)).toEqual([true, true, false, false]);
+});
+
+it('a restored environment file lacks the variables that the leader withholds', async () => {
+  const { conductor } = await withTasks();
+  const files = { 'secrets.json': Buffer.from('{}'), environment: Buffer.from('DATABASE_URL=old\nMAIL="a b"\n') };
+  restoreSecrets(conductor, files, ['DATABASE_URL']);
+  expect(readEnvFile(conductor.envFile).values).toEqual({ MAIL: 'a b' });
+});
 
 it('a task starts once, and neither after its stop nor after a power cut', async () => {
   const host = await withTasks();

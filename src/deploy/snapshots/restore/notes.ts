@@ -80,6 +80,10 @@ function copyNotes({ service, copyOf, definition, others, contents, node, isFrom
     other && !isEntitled(other, node) && `${node.nodeId} reads the repository of ${copyOf}, and so learns its keys`,
     current?.settings.jobs?.includes('releaseCommand') &&
       `if ${service} needs a newer schema than ${copyOf}, run its migration afterwards: \`claudecluster run ${service} -- COMMAND\``,
+    current &&
+      contents.dumps.postgres &&
+      !current.settings.database &&
+      `${service} has no \`database\`. If it sets its own ${urlVariable}, it does not use the copied database`,
     hasUrl &&
       `the database at the ${urlVariable} of ${copyOf} is not copied${current ? '' : `. ${service} uses that same database until you change the secret`}`,
   ];

@@ -4,6 +4,7 @@ import { deployCommand } from '../../../base/service-names.ts';
 import type { NodeInfo } from '../../../ports/membership.ts';
 import { webProcess } from '../../../ports/services.ts';
 import type { SnapshotContents } from '../../../ports/snapshots.ts';
+import { findNestedPath } from '../../../release/service-spec.ts';
 import type { HostFacts } from '../../../services/messages.ts';
 import { postgresPackage } from '../../../services/postgres.ts';
 import { isBelowFloor } from '../../2-preflight/one-way.ts';
@@ -169,7 +170,11 @@ function releaseNotes({ service, contents, node }: RestoreInput, { release, why,
   if (release === null) return [`${why}, so nothing starts until you run ${deployCommand(service, '--rebuild')}`];
   const { version } = release.version;
   const change = from === 'snapshot' ? systemChange(contents, node) : '';
+  const saved = contents.release?.spec.data ?? [];
+  const empty = (release.settings.data ?? []).filter((path) => findNestedPath([path, ...saved]) === undefined);
   return [
+    empty.length > 0 &&
+      `the snapshot's release has no ${empty.join(', ')} in \`data\`, so ${version} may find no files there`,
     why && `${why}, so ${version} runs on the restored data, without a migration`,
     change && `${version} ran on ${change}. It fails if it contains compiled programs`,
     release.settings.database &&

@@ -292,6 +292,14 @@ describe('a restore of an existing service', () => {
     expect([(await undo()).phase, world.runs()]).toEqual(['failed', 'absent 1 absent']);
   });
 
+  it('does not return to data whose deletion has begun', async () => {
+    const { world, restore, faults } = await setUp({ runs: '2' });
+    const { id: data } = await restore();
+    faults.discard = [unknown];
+    await expect(world.control.snapshots({ ...shop, action: 'discard' })).rejects.toThrow(unknown.why);
+    await expect(world.control.snapshots({ ...shop, action: 'planUndo', data })).rejects.toThrow('no replaced data');
+  });
+
   it('can be cancelled during the download', async () => {
     const { world, begin, undo, disk, h2 } = await setUp({ runs: '2' });
     await begin();
@@ -401,6 +409,14 @@ describe("a copy of another service's data", () => {
     expect([(await copy(rig)).phase, rig.starts]).toEqual(['restored', ['2 on saved']]);
     const { secrets, domains, snapshots } = (await rig.definition()) ?? {};
     expect([secrets, domains, snapshots]).toEqual([undefined, undefined, undefined]);
+  });
+
+  it('says which parts of the data the service would not find', async () => {
+    const own = { ...on('h2'), data: ['files', 'db/main'] };
+    const { world, choice, contents } = await setUp({ runs: '2', hosts: own, spec: { data: ['uploads', 'db'] } });
+    contents.dumps.postgres = { major: 15, bytes: 1 };
+    const { notes } = await world.control.snapshots({ ...choice, action: 'planRestore', copyOf: 'live' });
+    expect(notes.join()).toMatch(/has no files in `data`.*does not use the copied database/);
   });
 
   it('binds a new service to the host of its database, and holds no worker back', async () => {
