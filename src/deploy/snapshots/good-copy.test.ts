@@ -21,14 +21,17 @@ class Story {
   here = pick(this.clusters, 0);
   /** The writes that the current command may destroy. */
   announced: number[] = [];
-  /** The data of the snapshots that removals took. */
+  /** For each expired snapshot: whether it was old enough, and not from a removal. */
+  readonly expiries: boolean[] = [];
+  /** The ids of the snapshots that removals took. */
   readonly finals = new Set<string>();
   count = 0;
 
   constructor() {
     for (const { world, disks } of this.clusters) for (const nodeId of disks.keys()) world.upload('1', specOn(nodeId));
     this.repository.onExpiry = ({ id, at, data }) => {
-      if (this.repository.nowMs - Date.parse(at) >= 48 * hourMs && !this.finals.has(id)) this.announced.push(...data);
+      this.expiries.push(this.repository.nowMs - Date.parse(at) >= 48 * hourMs && !this.finals.has(id));
+      this.announced.push(...data);
     };
   }
 
@@ -198,7 +201,9 @@ it('no sequence of commands loses the only copy of recent data without saying so
       const lost = [...before].filter((write) => !after.has(write) && !story.announced.includes(write));
       expect(lost, `the writes that "${command}" has destroyed`).toEqual([]);
     }
+    expect(story.expiries).not.toContain(false);
+    if (story.expiries.length > 0) done.add('retention');
   });
-  await fc.assert(holds, { seed: 77, numRuns: Number(process.env.STORIES ?? 25), unbiased: true });
-  expect(done).toEqual(new Set(commands));
+  await fc.assert(holds, { seed: 77, numRuns: Number(process.env.STORIES ?? 40), unbiased: true });
+  expect(done).toEqual(new Set([...commands, 'retention']));
 }, 600_000);
