@@ -106,7 +106,8 @@ beforeAll(async () => {
   await project.sh('GO111MODULE=off GOPATH=/usr/share/gocode GOCACHE=/root/go CGO_ENABLED=0 go build pq.go');
   // Prisma's native engines are not in its packages, and this client needs none.
   await project.sh(`mv schema.prisma /opt/drivers; cd /opt/drivers
-    CHECKPOINT_DISABLE=1 PRISMA_SCHEMA_ENGINE_BINARY=/bin/true PATH=$PATH:/usr/lib/claudecluster/bin node_modules/.bin/prisma generate`);
+    export CHECKPOINT_DISABLE=1 PRISMA_SCHEMA_ENGINE_BINARY=/bin/true PRISMA_QUERY_ENGINE_LIBRARY=/bin/true
+    DATABASE_URL=postgresql:///app PATH=$PATH:/usr/lib/claudecluster/bin node_modules/.bin/prisma generate`);
   await project.sh('claudecluster deploy --yes --version 1.0.0');
 });
 
