@@ -212,7 +212,7 @@ const scheduleMutants: Mutant[] = [
     'const isOverdue =',
     'const isOverdue = answer === null ||',
   ]),
-  mutant('a run starts in the release on trial', 'run release', [runs, 'openTrial(deps.base)?.knownGood ??', '']),
+  mutant('a run starts in the release on trial', 'run release', [runs, 'openTrial(base)?.knownGood ??', '']),
   mutant('a deployment may delete the release of a run', 'run release', [
     'guard/service/requests.ts',
     '...unfinishedRuns(deps)',

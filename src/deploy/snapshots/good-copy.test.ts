@@ -182,6 +182,11 @@ const commands = [
 ] as const;
 const steps = fc.array(fc.tuple(fc.constantFrom(...commands), fc.nat(59)), { maxLength: 24, size: 'max' });
 
+/** The random user also tries commands that make no sense at that point. */
+function rethrowUnlessRefused(thrown: unknown): void {
+  if (!(thrown instanceof ClusterError) || thrown.code === 'internal') throw thrown;
+}
+
 it('no sequence of commands loses the only copy of recent data without saying so', async () => {
   const done = new Set<string>();
   const holds = fc.asyncProperty(steps, async (all) => {
@@ -191,16 +196,14 @@ it('no sequence of commands loses the only copy of recent data without saying so
       await story.write();
       const before = await story.reachable();
       story.announced = [];
-      await story[command](choice).then(
-        () => done.add(command),
-        (thrown) => {
-          if (!(thrown instanceof ClusterError) || thrown.code === 'internal') throw thrown;
-        },
-      );
+      await story[command](choice).then(() => done.add(command), rethrowUnlessRefused);
       const after = await story.reachable();
       const lost = [...before].filter((write) => !after.has(write) && !story.announced.includes(write));
       expect(lost, `the writes that "${command}" has destroyed`).toEqual([]);
     }
+    // The snapshot of a removal could expire only after the service has returned for long.
+    if (story.finals.size > 0)
+      for (const command of ['deploy', 'wait', 'wait'] as const) await story[command](3).catch(rethrowUnlessRefused);
     expect(story.expiries).not.toContain(false);
     if (story.expiries.length > 0) done.add('retention');
   });
