@@ -516,3 +516,14 @@ it('a service without a domain never calls the proxy', async () => {
   await host.runRestarts();
   expect([host.events, host.proxy.route.upstreams]).toEqual([['stop web', 'start web a'], {}]);
 });
+
+it('a manual restart of a unit without `web` does not look like a crash of the release on trial', async () => {
+  const host = await createSlotHost({ overlap: false });
+  const onlyWorker = { ...withWorker, run: [], port: null, health: worker.health, domain: undefined };
+  await host.activate(host.add('c', onlyWorker as never), 'd-c');
+  await host.runRestarts();
+  const { incarnation } = readProcess(host.deps) ?? {};
+  await host.step('web');
+  await host.runRestarts();
+  expect([host.running(), readProcess(host.deps)?.incarnation]).toEqual([['worker.1 c'], incarnation]);
+});

@@ -87,6 +87,9 @@ export function beforeStart(deps: ServiceGuardDeps): StartPlan {
     if (active === null || !hasWeb) record.idle = active === null ? 'instance' : 'web';
     record.series = (continuesSeries(previous, record) && previous?.series) || record.incarnation;
   }
+  // A restart of a unit that runs nothing ends no process, and the leader would take a new incarnation for a crash.
+  if (trialId !== '' && previous?.trialId === trialId && previous.idle === 'web' && record.idle === 'web')
+    record.incarnation = previous.incarnation;
   if (previous?.recycled && readFields(runFile(deps, 'restarts.json')).ends !== asOneProcess(previous).incarnation)
     Object.assign(record, successionOf(previous, record));
   writeRunFile(deps, 'process.json', record);
