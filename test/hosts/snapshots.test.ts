@@ -7,6 +7,7 @@ import { isShortRun } from '../support/longer.ts';
 import { type Bucket, startBucket } from '../support/s3.ts';
 import { waitFor } from '../support/wait.ts';
 import { initCluster, useHosts, waitUntilHealthy } from './support/cluster.ts';
+import { offerPackages } from './support/debian-archive.ts';
 import { withSsh } from './support/laptop.ts';
 import { type App, change, dataOf, deployGood, expectCommitted, waitForAnswer } from './support/services.ts';
 
@@ -186,12 +187,17 @@ describe.skipIf(isShortRun)('the snapshots of a service on an installed host', (
     expect([await ids(), locks().length]).toEqual([before, 1]);
     await succeeds('save');
     // Only pruning needs the lock, and only a scheduled snapshot prunes.
-    await succeeds('setup', '--keep-days', '0', '--at', '* * * * *');
-    const isPruned = (): boolean => before.every((id) => !existsSync(join(bucket.dir, 'shop/snapshots', id)));
+    const [{ cluster, nodeId }] = JSON.parse(await succeeds('list', '--json')).snapshots;
+    const tags = `service=shop,cluster=${cluster},reason=manual,run=old,at=$(date -uIs -d '3 days ago')`;
+    for (const kind of ['claudecluster', 'claudecluster-receipt'])
+      await restic(`backup --host ${nodeId} --tag ${kind},${tags} /etc/passwd`);
+    const old = (await ids()).at(-1) ?? '';
+    expect(await succeeds('setup', '--keep-days', '0', '--at', '* * * * *')).toContain(old.slice(0, 8));
+    const isPruned = (): boolean => !existsSync(join(bucket.dir, 'shop/snapshots', old));
     await waitFor('the pruning', isPruned, { timeoutMs: 150_000, everyMs: 300 });
     await succeeds('setup', '--at', '0 0 1 1 *');
     await expectNoLeftovers();
-    expect(locks()).toEqual([]);
+    expect([locks(), await ids()]).toEqual([[], expect.arrayContaining(before)]);
     await restic('check --read-data');
   });
 
@@ -229,6 +235,24 @@ describe.skipIf(isShortRun)('the snapshots of a service on an installed host', (
       echo store > README; claudecluster deploy --yes`);
     expect(await sh("claudecluster run store -- sh -ec 'cd; touch uploads-note; cat uploads-note'")).toBe('copied\n');
     await sh('claudecluster services remove store --yes');
+  });
+
+  it('end with one after the stop when a service is removed', async () => {
+    await offerPackages(at(0), ['postgresql']);
+    await sh(
+      'apt-get update -qq; apt-get install -qq -y --no-install-recommends postgresql; systemctl stop postgresql',
+    );
+    await sh(`mkdir /root/blog; cd /root/blog; echo blog > README
+      printf '%s\\n' 'name: blog' 'run: sleep infinity' 'soak: 1s' 'data: [posts]' 'database: postgres' \\
+        'snapshots: {dump: touch posts/dumped}' > claudecluster.yaml
+      claudecluster deploy --yes
+      claudecluster snapshots setup blog --repository /srv/blog --restore-file /root/blog.restore
+      claudecluster run blog -- psql -c 'create table posts as select 7'`);
+    expect(await sh('claudecluster services remove blog --yes')).toContain('Saved after the stop');
+    expect(await sh(`pgrep -x postgres || find ${states}/blog -name dumped`)).toBe('');
+    await sh('claudecluster snapshots restore blog --from /root/blog.restore --yes');
+    expect(await sh(`claudecluster run blog -- sh -ec 'ls posts/; psql -Atc "table posts"'`)).toBe('dumped\n7\n');
+    await sh('claudecluster services remove blog --skip-snapshot --yes');
   });
 
   it('explain that the disk of their directory is missing', async () => {
