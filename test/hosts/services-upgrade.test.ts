@@ -6,6 +6,7 @@ import { longer } from '../support/longer.ts';
 import { patience } from '../support/patience.ts';
 import { waitFor } from '../support/wait.ts';
 import { packageOf } from '../versions/support/build.ts';
+import { expectDataRoundTrip } from '../versions/support/data-round-trip.ts';
 import { releaseNamed } from '../versions/support/select-releases.ts';
 import { initCluster, installedOn, journal, property, update, waitUntilHealthy } from './support/cluster.ts';
 import { behindProxy, localSite, waitForSite } from './support/domains.ts';
@@ -127,6 +128,28 @@ longer(
     await updateTo(host, '/root/older');
     await deploySite();
     await deploySite({ overlap: false });
+  },
+);
+
+longer(
+  'a database, its snapshots and its restores survive an upgrade from the package of 0.6.0 and the return',
+  { timeout: 900_000 * patience },
+  async () => {
+    const host = await hostOfOlderPackage('0.6.0-5dbb63d5', ['postgresql', 'restic']);
+    const releases = { old: '/root/older', new: '/packages/scratch/release' };
+    await expectDataRoundTrip({
+      dir: '/var/backups',
+      cli: (whose, words) =>
+        host.ok(['/usr/lib/claudecluster/node', `${releases[whose]}/index.js`, ...words], { timeoutMs: 200_000 }),
+      project: (manifest) => deployWords(writeApp(host, { manifest })),
+      update: (to) => updateTo(host, releases[to]),
+      async replaceHost(by) {
+        await host.ok(['dpkg', '--install', '--force-confold', by === 'old' ? '/opt/older.deb' : '/packages/this.deb']);
+        await host.reboot();
+        await waitUntilHealthy(host, 1);
+        await waitForState(host, 'shop', 'healthy');
+      },
+    });
   },
 );
 
