@@ -11,6 +11,7 @@ import { repoRoot } from '../support/cli.ts';
 import { readDocument } from '../support/manual.ts';
 import { patience } from '../support/patience.ts';
 import { openTerminal } from '../support/terminal.ts';
+import { offerPackages } from './support/debian-archive.ts';
 import { expectNoFailure, versionsIn } from './support/domains.ts';
 import type { Fleet } from './support/fleet.ts';
 import type { Host } from './support/host.ts';
@@ -171,6 +172,18 @@ describe('the journey of a shop', { timeout: 600_000 * patience }, () => {
     }
   });
 
+  step('a service gets a database, and a snapshot brings its deleted rows back', async () => {
+    const sql = (input: string): Promise<string> => claudecluster('run notes -- psql', { input });
+    await Promise.all([writeNotes(), offerPackages(host1, ['postgresql'])]);
+    for (const words of ['setup', 'deploy']) await claudecluster(`${words} --yes`, { cwd: 'notes' });
+    await claudecluster('snapshots setup notes --repository /var/backups/notes --restore-file ../notes.restore --yes');
+    await claudecluster('snapshots save notes');
+    await sql("UPDATE notes SET note = 'lost'");
+    await eventually(() => visit(host1, '/', 'notes.test'), 250).toBe('lost|127.0.0.1');
+    await claudecluster('snapshots restore notes --yes');
+    await eventually(() => visit(host1, '/', 'notes.test'), 250).toBe('buy milk|127.0.0.1');
+  });
+
   step('the schedule has fired again since the power cut', () => waitForReport(powerCutMs));
 });
 
@@ -215,6 +228,27 @@ async function writeSite(version: number): Promise<void> {
   await laptop.own();
 }
 
+/** Its page has the notes, and the address from which it has reached the database. */
+async function writeNotes(): Promise<void> {
+  const dir = join(laptop.home, 'notes');
+  const manifest = [
+    'name: notes',
+    'run: node server.js',
+    'domain: notes.test',
+    'hosts: [host1]',
+    'database: postgres',
+    `releaseCommand: [psql, -c, "CREATE TABLE notes AS SELECT 'buy milk' AS note"]`,
+    'soak: 0s',
+  ];
+  const server = `const args = [process.env.DATABASE_URL, '-Atc', 'SELECT note, inet_client_addr() FROM notes'];
+    const page = () => require('child_process').execFileSync('psql', args);
+    require('http').createServer((_, response) => response.end(page())).listen(process.env.PORT);`;
+  mkdirSync(dir);
+  writeFileSync(join(dir, 'claudecluster.yaml'), manifest.join('\n'));
+  writeFileSync(join(dir, 'server.js'), server);
+  await laptop.own();
+}
+
 /** Runs a command in the project's directory, answers its questions in order, and returns what the terminal showed. */
 async function typeOnTerminal(argv: string[], answers: Record<string, string>): Promise<string> {
   const terminal = openTerminal(laptop.command(argv, { cwd: 'shop', env: mirror.env }));
@@ -229,8 +263,8 @@ async function typeOnTerminal(argv: string[], answers: Record<string, string>): 
 }
 
 /** Runs the client in the project's directory, and returns its standard output. Changes go to the test's output. */
-async function claudecluster(words: string, { input = '', exitCode = 0 } = {}): Promise<string> {
-  const options = { cwd: 'shop', env: mirror.env, input, timeoutMs: commandMs };
+async function claudecluster(words: string, { input = '', exitCode = 0, cwd = 'shop' } = {}): Promise<string> {
+  const options = { cwd, env: mirror.env, input, timeoutMs: commandMs };
   const { code, stdout, stderr } = await laptop.run(['claudecluster', ...words.split(' ')], options);
   const transcript = `$ claudecluster ${words}\n${stderr}${stdout}`;
   expect(code, transcript).toBe(exitCode);
