@@ -233,7 +233,10 @@ function runBesideTimers(
   const waits = isOpen(task) ? !paused : phase === 'draining' || phase === 'activating';
   const exists = report !== undefined && !report.beside?.ending && isTargetBeside(record, task, report);
   const isStarting = waits && exists && report.beside?.state !== 'healthy';
-  runTimer(timers, `beside:${nodeId}`, isStarting, nowMs);
+  // The process of a replaced deployment may be slow to leave the slot, and that is not the new release's fault.
+  const awaitsSlot = report?.beside?.incarnation === '';
+  runTimer(timers, `beside:${nodeId}`, isStarting && !awaitsSlot, nowMs);
+  runTimer(timers, `beside-slot:${nodeId}`, isStarting && awaitsSlot, nowMs);
   runTimer(timers, `beside-hash:${nodeId}`, waits && report?.lastBeside?.verifying === true, nowMs);
   if (exists || !waits) for (const timer of ['first', 'last']) timers.delete(`${timer}:startBeside:${nodeId}`);
   if (!exists || report.beside?.share) timers.delete(`first:share:${nodeId}`);

@@ -52,6 +52,21 @@ describe('a deployment that overlaps', () => {
     expect([calls(world, 'stopBeside').length, besides(world)]).toEqual([3, []]);
   });
 
+  it.each([
+    [10_000, 'committed'],
+    [Infinity, 'rolled-back'],
+  ])('does not count against `ready` that an earlier process keeps the slot for %d ms', async (forMs, outcome) => {
+    const world = await shop();
+    const [host, freeMs] = [world.host('h2'), world.clock.nowMs() + forMs];
+    const report = host.report.bind(host);
+    host.report = (service) => {
+      const now = report(service);
+      if (now.beside && world.clock.nowMs() < freeMs) Object.assign(now.beside, { incarnation: '', state: 'starting' });
+      return now;
+    };
+    expect((await world.deploy('2', site)).outcome).toBe(outcome);
+  });
+
   it('polls a host twice a second while its new process starts', async () => {
     const world = await shop();
     world.host('h2').hangs.add('2');

@@ -120,7 +120,8 @@ function planBeside(host: Host): DeploymentStep | null {
   const isFailing = timer('first:failBeside') > 0;
   if (beside !== undefined && isTargetBeside(record, task, report) && (isFailing || !beside.ending)) {
     const hasCrashed = beside.crashes >= record.options.bootsMax;
-    const mayPass = smokeOf(host)?.state !== 'failed' && timer('beside') < readyMs + smokeLimitMs(host);
+    const isInTime = timer('beside') < readyMs + smokeLimitMs(host) && timer('beside-slot') < limitMs + readyMs;
+    const mayPass = smokeOf(host)?.state !== 'failed' && isInTime;
     if (!hasCrashed && !isFailing && mayPass) return wait(`${nodeId}: ${beside.reason}`);
     if (timer('first:failBeside') >= limitMs) return fail(`failed to start, and did not stop (${beside.reason})`);
     if (!isDue(timer('last:failBeside'))) return wait(`it failed on ${nodeId}, and stops`);
