@@ -1,5 +1,8 @@
 /** One service on one host: the real guard, between models of the service manager and of the application. */
+
 import { createDisk, switchLink } from '../../src/base/files.ts';
+import { digestOfDomains } from '../../src/deploy/domains/plan-sites.ts';
+import { newDefinition } from '../../src/deploy/model/definition.ts';
 import { afterJob } from '../../src/guard/service/jobs.ts';
 import type { ServiceGuardDeps, UnitFacts } from '../../src/guard/service/ports.ts';
 import { applyRequest } from '../../src/guard/service/requests.ts';
@@ -94,7 +97,12 @@ export class SimInstance implements Instance {
     this.checker.committed = current.hash;
     switchLink(`${this.base}/dist`, `releases/${current.hash}`, disk);
     const domains = current.spec.domain;
-    const rest = { digest: 'f'.repeat(16), forwardTo: [], acceptFrom: [], certificates: [], challenges: [] };
+    // The site is out of date, but after a recovery the leader must see that it has the right domains.
+    const digest = digestOfDomains({ ...newDefinition(current.spec.name, '', null), domains: domains ?? [] }).padEnd(
+      16,
+      'f',
+    );
+    const rest = { digest, forwardTo: [], acceptFrom: [], certificates: [], challenges: [] };
     if (domains !== undefined) this.proxy.site = { domains, ...rest };
   }
 
