@@ -85,7 +85,8 @@ class Story {
   /** The schedule saves, and applies the retention. */
   async wait(choice: number) {
     this.repository.nowMs += pick([1, 1, 30, 24 * 40], choice) * hourMs;
-    await this.here.world.clock.pass(6_000);
+    // The scheduler rests after a jump of the clock, and a new host first needs its record.
+    await this.here.world.clock.pass(20_000);
   }
 
   /** It may take the service to another host, or create it again. */
