@@ -68,7 +68,7 @@ async function hold({ paths, disk, systemctl }: SystemdGuard, port: number): Pro
   const write = (unit: string, text: string, reload: () => Promise<unknown>): Promise<void> =>
     writeDropIn({ dropIns: unitFile(paths, `${unit}.d`), disk, reload }, text);
   // One reload serves both. In the template, this line would log an error for each service without a database.
-  await write(databaseUnit(paths), `[Service]\nSockets=${socket}\n`, async () => {});
+  await write(databaseUnit(paths), `[Service]\nSockets=${socket}\n${networkSetting()}`, async () => {});
   await write(socket, `[Socket]\nListenStream=${databaseAddress}:${port}\n`, () => systemctl(['daemon-reload']));
   const stateOf = async (): Promise<string> => (await showUnit(systemctl, socket, ['ActiveState'])).ActiveState;
   // The unit stays active without its port if its address has changed, or if the package of 0.6.0 has removed its file.
@@ -83,6 +83,17 @@ async function hold({ paths, disk, systemctl }: SystemdGuard, port: number): Pro
     if ((await stateOf()) === 'failed') return false;
     throw thrown;
   }
+}
+
+const capNetAdmin = 1n << 12n;
+
+/**
+ * In a container without CAP_NET_ADMIN, systemd 257 ignores PrivateNetwork. systemd 252 creates a namespace whose
+ * loopback stays down, where the relay cannot reach PostgreSQL.
+ */
+function networkSetting(): string {
+  const [, effective] = /^CapEff:\s*([0-9a-f]+)$/m.exec(readOrEmpty('/proc/1/status') ?? '') ?? [];
+  return effective !== undefined && (BigInt(`0x${effective}`) & capNetAdmin) === 0n ? 'PrivateNetwork=no\n' : '';
 }
 
 /** The `port` of every release on this host. A stopped or staged one does not listen yet. */
