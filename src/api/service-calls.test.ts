@@ -349,10 +349,14 @@ it("the leader's commands and their results lose no field, and the audit log get
         judge: true,
         usual,
         smoke: 'all',
+        worked: [{ page: '/', status: 200, end: 'whole' }],
       },
       null,
     ],
-    startBeside: [{ ...fence, release: hash, bootsMax: 3, secrets: revision, fresh: true, smoke: 'listed' }, null],
+    startBeside: [
+      { ...fence, release: hash, bootsMax: 3, secrets: revision, fresh: true, smoke: 'listed', worked: [] },
+      null,
+    ],
     stopBeside: [{ ...fence, cause: 'boots' }, null],
     share: [{ ...fence, incarnation: 'i', percent: 10, judge: true, usual }, null],
     site: [
@@ -399,6 +403,10 @@ it("the leader's commands and their results lose no field, and the audit log get
       { state: 'failed', why: 'not started', durationMs: 0, notStarted: true, outOfMemory: { cause: 'host' } },
     ],
     prepareBuild: [{ epoch: 3, order, secrets: revision }, null],
+    pages: [
+      { id: 'a', pages: [{ page: '/', patient: true }], withinMs: 1 },
+      { release: hash, results: [{ status: 500, end: 'whole' }], done: true },
+    ],
     buildResult: [{ id: order.id }, { release: hash, notes: ['A note.'] }],
     member: [
       { release: hash, withOutput: true },

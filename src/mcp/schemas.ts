@@ -136,7 +136,16 @@ export const waitInput = getUpdateInput.extend({
     .describe(`seconds to wait for the update to end, 1 to ${maxWaitSeconds}. Default ${defaultWaitSeconds}`),
 });
 
+export const pagesOutput = {
+  failingPages: z
+    .array(z.looseObject({ nodeId: z.string(), page: z.string(), got: z.string() }))
+    .optional()
+    .describe('pages that fail after a migration, whatever the outcome is. Tell the user'),
+  brokenByMigration: z.boolean().optional().describe('true: both releases fail, so a rollback does not help'),
+};
+
 export const waitOutput = z.looseObject({
+  ...pagesOutput,
   updateId: z.string(),
   state: z.string(),
   ended: z.boolean().describe('false: the update is still running; call wait_update again'),

@@ -2,7 +2,7 @@
 import { z } from 'zod';
 import { isBuildHash } from '../base/build-hash.ts';
 import { isPartName, isServiceName, partNameRule, serviceNameRule } from '../base/service-names.ts';
-import { refusal, release, updateInput, updateOutput } from './schemas.ts';
+import { pagesOutput, refusal, release, updateInput, updateOutput } from './schemas.ts';
 
 const service = z.string().refine(isServiceName, serviceNameRule).describe('the name of a service');
 const partName = z.string().refine(isPartName, partNameRule);
@@ -122,6 +122,7 @@ export const deployOutput = updateOutput.omit({ raftLeaderChanges: true }).exten
     .optional()
     .describe('with a domain: the requests on trial, and the hour before'),
   canaryRequests: compared.optional().describe('the requests of both releases during `canaryShare`'),
+  ...pagesOutput,
   migratedBy: z.string().optional().describe('the version whose releaseCommand has run; no rollback undoes it'),
   snapshots: hostSnapshots.optional().describe('taken before the releaseCommand'),
   snapshotsAfter: hostSnapshots.optional().describe('taken before the afterCommand'),

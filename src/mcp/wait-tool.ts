@@ -7,6 +7,7 @@ import type { Context } from '../client/context.ts';
 import { startView, type View, waitingLeftMs, waitingText } from '../client/live-view.ts';
 import { recordHead } from '../client/render/report.ts';
 import { type Line, line } from '../client/render/text.ts';
+import { pagesReportOf } from '../client/services/result.ts';
 import type { Session } from '../client/session.ts';
 import { waitCode } from '../client/waits.ts';
 import type { UpdateRecord } from '../cluster/update/record.ts';
@@ -74,7 +75,10 @@ function outputOf(record: UpdateRecord, view: Pick<View, 'waiting'> | null, nowM
   const next = awaitsApproval(record)
     ? `ask the user, and only with their consent call approve_upgrade ${JSON.stringify({ service: record.service, updateId: id })}`
     : `call wait_update {"updateId":"${id}"} again`;
+  const pages = pagesReportOf(record);
+  const needsUser = operatorMust !== null || pages.failingPages !== undefined;
   return {
+    ...pages,
     updateId: id,
     state,
     ended,
@@ -86,6 +90,6 @@ function outputOf(record: UpdateRecord, view: Pick<View, 'waiting'> | null, nowM
     nodes: tasks.map(({ nodeId, phase }) => ({ nodeId, phase })),
     failure,
     operatorMust,
-    next: ended ? 'no action required: the update has ended' : next,
+    next: ended ? `${needsUser ? 'show the report to the user' : 'no action required'}: the update has ended` : next,
   };
 }

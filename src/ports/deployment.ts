@@ -10,7 +10,7 @@ import type {
   ScheduleSpec,
   ServiceSpec,
 } from './services.ts';
-import type { SmokeFailure } from './smoke.ts';
+import type { PageChecks, SmokeFailure } from './smoke.ts';
 import type { Comparison } from './traffic.ts';
 
 export interface Deployment {
@@ -42,6 +42,8 @@ export interface Deployment {
   jobs?: Partial<Record<JobKind, JobRecord>>;
   /** The version whose `releaseCommand` has run. Returning to an older release does not undo it. */
   migratedBy?: string;
+  /** Present if it runs a job, or returns across one, and has pages to request. */
+  pages?: PageChecks;
   /** The jobs that this deployment has to run. */
   jobsDue?: JobKind[];
   /** The hosts that take a snapshot before the `releaseCommand`. Each gets restic's id when its snapshot is complete. */
@@ -244,6 +246,8 @@ export interface FailureNotes {
   errors?: 'release' | 'dependency';
   /** The page that failed the smoke test. */
   smoke?: SmokeFailure;
+  /** A page that worked before the migration, and that the new release fails. With `excused`, the previous one does too. */
+  lostPage?: string;
   /** Why the release crashed last, if it was for memory. */
   outOfMemory?: OutOfMemory;
 }

@@ -18,3 +18,40 @@ export interface SmokeFailure {
   /** The same for the old process, or '' if there was none. */
   gotBefore: string;
 }
+
+export const responseEnds = ['whole', 'stalled', 'cut'] as const;
+
+/** It quotes nothing of the application, so every role may read it. */
+export interface PageResult {
+  /** null without a response. */
+  status: number | null;
+  /** 'whole' includes a body that still flows. 'stalled': the time ran out. 'cut': the connection failed or ended early. */
+  end: (typeof responseEnds)[number];
+}
+
+/** What the serving process of one host answered, in the order of `PageChecks.paths`. The last ones may be missing. */
+export interface HostPages {
+  nodeId: string;
+  /** The buildHash of that process. */
+  release: string;
+  results: PageResult[];
+}
+
+/** The pages that a deployment requests around a migration, on a few hosts. */
+export interface PageChecks {
+  paths: string[];
+  /** Just before the `releaseCommand`. */
+  before?: HostPages[];
+  /** Just before the deployment ends. */
+  after?: HostPages[];
+}
+
+/** A page that fails when its deployment ends. */
+export interface FailingPage {
+  nodeId: string;
+  page: string;
+  /** Such as "status 500". */
+  got: string;
+  /** The same before the `releaseCommand`, or '' if it was not requested then. */
+  gotBefore: string;
+}

@@ -15,7 +15,7 @@ import { jobKinds, type SealedSecrets } from '../ports/services.ts';
 import { smokeScopes } from '../ports/smoke.ts';
 import type { SnapshotTask } from '../ports/snapshots.ts';
 import { isFloor } from '../release/floor.ts';
-import { domainsMax, isDomain, specPatterns } from '../release/service-spec.ts';
+import { domainsMax, isDomain, smokePagesMax, specPatterns } from '../release/service-spec.ts';
 import { isMemberList } from './assignment.ts';
 import { buildIdSchema, buildOrderSchema } from './messages/builds.ts';
 import {
@@ -23,6 +23,7 @@ import {
   count,
   durationMs,
   hash,
+  hashOrNone,
   packageNames,
   partNameSchema,
   revision,
@@ -34,6 +35,8 @@ import {
   jobStatus,
   maxCompared,
   memberReport,
+  pagePath,
+  pageResult,
   report,
   runStatus,
   serviceRelease,
@@ -67,6 +70,13 @@ const noArguments: z.ZodType<object> = z.object({});
 const kind = z.enum(jobKinds);
 /** The process that the command starts is not healthy until it has passed this smoke test. */
 const smoke = z.enum(smokeScopes).exactOptional();
+/** The listed pages and `/`. */
+const pagesMax = smokePagesMax + 1;
+/** With `smoke`: the pages that worked before the migration. They are tested whatever the old process answers now. */
+const worked = z
+  .array(pageResult.extend({ page: pagePath }))
+  .max(pagesMax)
+  .exactOptional();
 const publicKey = z.custom<string>(isPublicKey, "a host's public key");
 const sealed = z.custom<SealedSecrets>(isSealedSecrets, 'encrypted secrets');
 
@@ -91,6 +101,20 @@ export const instanceCommands = {
   requests: {
     request: z.object({ release: hash, forMs: durationMs }),
     result: z.object({ seen: tally, lastMinute: tally, before: tally.exactOptional() }),
+    timeoutMs: 10_000,
+    readOnly: true,
+  },
+  /**
+   * Requests pages from the process that serves, once for each `id`. Repeat it until `done`. Only a `patient` page gets
+   * the attempts of a smoke test. `results` is empty if the service is stopped, or may not speak HTTP.
+   */
+  pages: {
+    request: z.object({
+      id: z.string().max(200),
+      pages: z.array(z.object({ page: pagePath, patient: z.boolean() })).max(pagesMax),
+      withinMs: durationMs,
+    }),
+    result: z.object({ release: hashOrNone, results: z.array(pageResult).max(pagesMax), done: z.boolean() }),
     timeoutMs: 10_000,
     readOnly: true,
   },
@@ -226,6 +250,7 @@ export const instanceCommands = {
       secrets: revision.exactOptional(),
       fresh: z.boolean().exactOptional(),
       smoke,
+      worked,
     }),
     result: z.null(),
     timeoutMs: 120_000,
@@ -269,6 +294,7 @@ export const instanceCommands = {
       secrets: revision.exactOptional(),
       beside: z.string().max(200).exactOptional(),
       smoke,
+      worked,
       /** Failed requests may fail the trial, by the limits of the release. */
       judge: z.literal(true).exactOptional(),
       /** The last hour that they are compared with. Default: that of the release that serves on this host. */

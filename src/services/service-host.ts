@@ -23,7 +23,7 @@ import type {
 /** A request with the fields of the leader's command. The daemon runs the smoke test itself. */
 type Forwarded<Verb, Command extends keyof InstanceCommands> = { verb: Verb } & Omit<
   InstanceCommands[Command]['request'],
-  'smoke'
+  'smoke' | 'worked'
 >;
 
 /** With `judge`: the 5xx of `usual`, for a guard that knows no other outcomes. Default: there were no requests. */

@@ -107,6 +107,9 @@ class FakeHost {
   });
   /** What the proxy counts for each version. It fails nothing until a test calls `failRequests`. */
   readonly counts = new Map<string, Comparison>();
+  /** What the serving process answers to every page, and whether those requests have ended. */
+  pageStatus = 200;
+  hasPages = true;
   excuse: ExternalCause | null = null;
   heldBy: InstanceReport['heldBy'] = null;
   info: Partial<NodeInfo> = {};
@@ -117,7 +120,8 @@ class FakeHost {
   uninstalled = new Set<string>();
   readiness = { listens: false, asked: false };
   adopted: Adoption | undefined;
-  findings: Pick<InstanceReport, 'passingSince' | 'outageIn' | 'loopbackOnly' | 'exposed' | 'requestsAfter'> = {};
+  findings: Pick<InstanceReport, 'passingSince' | 'outageIn' | 'loopbackOnly' | 'exposed' | 'requestsAfter' | 'smoke'> =
+    {};
   /** The result of the hash after a rollback. */
   verdict: Pick<ServiceRollback, 'verifying' | 'damage'> = {};
   /** The rotation just before each stop, and when that was. */
@@ -238,6 +242,11 @@ class FakeHost {
         return this.report(service);
       },
       requests: (asked) => this.requests(asked),
+      pages: ({ pages }) => ({
+        release: one.installed,
+        results: pages.map(() => ({ status: this.pageStatus, end: 'whole' })),
+        done: this.hasPages,
+      }),
       facts: ({ requires, packages = [] }) => ({
         ...this.facts,
         missingPackages: packages.filter((name) => this.uninstalled.has(name)),

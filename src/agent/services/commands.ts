@@ -206,8 +206,8 @@ export function createChangeCommands(
       });
       return null;
     },
-    async startBeside(service, { smoke: scope, ...asked }) {
-      const beginSmoke = await deps.smoke?.prepare(service, { ...asked, scope, inPlace: false });
+    async startBeside(service, { smoke: scope, worked, ...asked }) {
+      const beginSmoke = await deps.smoke?.prepare(service, { ...asked, scope, worked, inPlace: false });
       await fence(asked);
       beginSmoke?.();
       await announced(service, host.request(service, { verb: 'start-beside', ...asked }));
@@ -227,9 +227,9 @@ export function createChangeCommands(
       await announced(service, host.request(service, { verb: 'share', ...asked, ...lastHour(service, asked) }));
       return null;
     },
-    async activate(service, { smoke: scope, ...trial }) {
+    async activate(service, { smoke: scope, worked, ...trial }) {
       if (trial.beside !== undefined) await requireHealthyBeside(service, trial.updateId, trial.beside);
-      const beginSmoke = await deps.smoke?.prepare(service, { ...trial, scope, inPlace: true });
+      const beginSmoke = await deps.smoke?.prepare(service, { ...trial, scope, worked, inPlace: true });
       await fence(trial);
       beginSmoke?.();
       return disrupt(service, { verb: 'activate', ...trial, ...lastHour(service, trial) });

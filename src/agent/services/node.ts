@@ -6,6 +6,7 @@
  * - monitor.ts, disk-facts.ts, instance-status.ts, checks.ts, probe.ts, watch-files.ts: the health of each instance
  * - beside-monitor.ts: that of the process beside `web`
  * - smoke.ts, smoke-page.ts, page-request.ts: the pages that a new process must answer first
+ * - serving-pages.ts: the same pages around a migration
  * - member-monitor.ts: its role in the service's quorum
  * - notes.ts: what the guard hears about it
  * - replica-monitor.ts, replica-status.ts, worker-checks.ts: that of its processes other than `web`
@@ -55,6 +56,7 @@ import { type InstanceStatus, intervals } from './instance-status.ts';
 import { createMonitor, filesOf, type Monitor, type MonitorDeps } from './monitor.ts';
 import type { RequestPage } from './page-request.ts';
 import { describeRotation } from './rotation.ts';
+import { createPagesCommand, noPages } from './serving-pages.ts';
 import { createSmokeTests } from './smoke.ts';
 import { createTrafficRecorder, type RecorderDeps, type TrafficRecorder } from './traffic.ts';
 import { createUnheldCommands, type SnapshotSupport } from './unheld-commands.ts';
@@ -193,6 +195,7 @@ export function createServiceNode(given: ServiceNodeDeps): ServiceNode {
       lastMinute: traffic.recent(service, release, Math.min(forMs, minuteMs)),
       before: traffic.lastHour(service, release, forMs),
     }),
+    pages: requestPage ? createPagesCommand({ ...given, requestPage }) : async () => noPages,
     inspect: releases.inspect,
     async stage(service, asked, signal) {
       if (asked.release === emptyRelease) return { bytesTransferred: 0 };

@@ -2,8 +2,8 @@ import { once } from 'node:events';
 import { createServer, type RequestListener } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
+import { describeResponse } from '../../services/page-results.ts';
 import { requestLoopbackPage } from './page-request.ts';
-import { describeResponse } from './smoke-page.ts';
 
 async function ask(listener: RequestListener, timeoutMs = 60_000) {
   const server = createServer(listener).listen(0, '127.0.0.1');

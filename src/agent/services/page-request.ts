@@ -1,18 +1,17 @@
 /** Requests one page from a process on loopback, as the proxy would for a visitor. It follows no redirect. */
 import { request } from 'node:http';
+import type { PageResult } from '../../ports/smoke.ts';
 
 export interface PageRequest {
+  /** A loopback address. Default: 127.0.0.1. */
+  address?: string;
   port: number;
   page: string;
   domain: string;
   timeoutMs: number;
 }
 
-export interface PageResponse {
-  /** null without a response. */
-  status: number | null;
-  /** 'whole' includes a body that still flows. 'stalled': the time ran out. 'cut': the connection failed or ended early. */
-  end: 'whole' | 'stalled' | 'cut';
+export interface PageResponse extends PageResult {
   /** The start of an error page, as in a health check. It may contain secrets. */
   excerpt?: string[];
 }
@@ -20,12 +19,12 @@ export interface PageResponse {
 /** Never rejects. */
 export type RequestPage = (request: PageRequest) => Promise<PageResponse>;
 
-/** A body that still flows after this share of the time, or after this many bytes, is a stream or a download. */
-const flowing = { share: 0.3, bytes: 16 << 20 };
+/** A body that still flows after this share of the time, or after either limit, is a stream or a download. */
+const flowing = { share: 0.3, ms: 3_600, bytes: 16 << 20 };
 const streamTypes = /^(?:text\/event-stream|multipart\/x-mixed-replace)/i;
 const excerptBytes = 800;
 
-export const requestLoopbackPage: RequestPage = ({ port, page, domain, timeoutMs }) =>
+export const requestLoopbackPage: RequestPage = ({ address = '127.0.0.1', port, page, domain, timeoutMs }) =>
   new Promise((resolve) => {
     const headers = {
       host: domain,
@@ -40,7 +39,7 @@ export const requestLoopbackPage: RequestPage = ({ port, page, domain, timeoutMs
     };
     // The parser must accept whatever the proxy does.
     const lenient = { insecureHTTPParser: true, maxHeaderSize: 1 << 17 };
-    const asked = request({ host: '127.0.0.1', port, path: page, headers, agent: false, ...lenient });
+    const asked = request({ host: address, port, path: page, headers, agent: false, ...lenient });
     let status: number | null = null;
     let start = Buffer.alloc(0);
     let bytes = 0;
@@ -54,7 +53,7 @@ export const requestLoopbackPage: RequestPage = ({ port, page, domain, timeoutMs
     const timer = setTimeout(finish, timeoutMs, 'stalled');
     asked.on('error', () => finish('cut'));
     asked.on('response', (response) => {
-      const flowsAtMs = performance.now() + flowing.share * timeoutMs;
+      const flowsAtMs = performance.now() + Math.min(flowing.share * timeoutMs, flowing.ms);
       status = response.statusCode ?? null;
       response.on('error', () => finish('cut'));
       response.on('end', () => finish('whole', true));

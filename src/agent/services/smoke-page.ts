@@ -1,7 +1,9 @@
 /** Decides whether one page of a smoke test fails a new process. */
 import type { Clock } from '../../ports/clock.ts';
 import type { ServiceSpec } from '../../ports/services.ts';
+import { isAnswered, isBroken } from '../../services/page-results.ts';
 import type { PageResponse } from './page-request.ts';
+import { loopbackAddresses } from './probe.ts';
 
 /** The time for one response. After its first attempt, a page that took nearly as long before gets more, ms. */
 export const pageTimeoutMs = 10_000;
@@ -16,6 +18,8 @@ export type Ask = (timeoutMs: number) => Promise<PageResponse | null>;
 export interface PageTest {
   clock: Clock;
   spec: Pick<ServiceSpec, 'readyMs' | 'quorum'>;
+  /** When the process started, by `clock`. Default: now. */
+  startedAtMs?: number;
   listed: boolean;
   ask: Ask;
   /** Returns the response of the old process, or null without one. It is called once, after a failed attempt. */
@@ -28,16 +32,18 @@ export interface FailedPage {
   before: PageResponse | null;
 }
 
-export const isBroken = ({ status, end }: PageResponse): boolean => end !== 'whole' || (status ?? 500) >= 500;
-
-/** A stream may be silent after its headers. */
-export const isAnswered = (got: PageResponse | null): boolean => (got?.status ?? 500) < 400 && got?.end !== 'cut';
-
-/** Fits after "got". */
-export function describeResponse({ status, end }: PageResponse): string {
-  if (status === null) return end === 'cut' ? 'a closed connection' : 'no response';
-  const flaw = { whole: '', cut: ' with a cut body', stalled: ' with an unfinished body' }[end];
-  return `status ${status}${flaw}`;
+/**
+ * Returns the Host of a page and the addresses to try, or null if the release's port may not speak HTTP.
+ * @param domains those of the host's site
+ */
+export function pageTargetOf(
+  { domain, health, port }: ServiceSpec,
+  domains: string[] = [],
+): { domain: string; addresses: string[] } | null {
+  if (domain?.[0]) return { domain: domains[0] ?? domain[0], addresses: ['127.0.0.1'] };
+  if (health.kind !== 'http' || (health.port ?? port) !== port) return null;
+  const [, named] = Object.entries(health.headers ?? {}).find(([name]) => name.toLowerCase() === 'host') ?? [];
+  return { domain: named || health.host, addresses: loopbackAddresses(health.host) };
 }
 
 /** 503 and 429 ask for a later attempt, and a member may fail in any way until it has caught up. */
@@ -50,8 +56,11 @@ export async function testPage(test: PageTest): Promise<FailedPage | 'passed' | 
   const { clock, spec, listed, ask, askOld } = test;
   const sinceMs = clock.nowMs();
   let before: PageResponse | null = null;
+  const readyAtMs = (test.startedAtMs ?? sinceMs) + spec.readyMs;
   for (let attempts = 1; ; attempts++) {
-    const got = await ask(attempts === 1 ? pageTimeoutMs : retryTimeoutMs);
+    // A first page may compile or fill a cache, so an attempt that can be the last gets the rest of `ready`.
+    const restMs = attempts < least.attempts ? 0 : readyAtMs - clock.nowMs();
+    const got = await ask(attempts === 1 ? pageTimeoutMs : Math.max(retryTimeoutMs, restMs));
     if (got === null) return 'gone';
     if (!isBroken(got) && (!listed || isAnswered(got))) return 'passed';
     if (attempts === 1) before = await askOld();

@@ -10,17 +10,26 @@ import { createServiceBase } from '../../services/base-directory.ts';
 import type { ServiceHost } from '../../services/service-host.ts';
 import { addServiceRelease } from '../../services/testing/service-tree.ts';
 import type { PageResponse } from './page-request.ts';
-import { createSmokeTests, type SmokeDeps } from './smoke.ts';
+import { createSmokeTests, type SmokeDeps, type SmokeOrder } from './smoke.ts';
 
 const root = tempDir('smoke');
 const none: PageResponse = { status: null, end: 'stalled' };
 const cut: PageResponse = { status: 200, end: 'cut' };
 const silent: PageResponse = { status: 200, end: 'stalled' };
+/** Every request takes 45 s until one has completed. */
+const slow: PageResponse = { status: 200, end: 'whole' };
+const worked = [{ page: '/', status: 200, end: 'whole' } as const];
 /** The last one repeats. */
 type Answers = (number | PageResponse)[];
 
 /** A new process runs beside an old one. */
-async function setUp(ofOld: Answers, ofNew: Answers, more: Partial<ServiceSpec> = {}, scope: SmokeScope = 'all') {
+async function setUp(
+  ofOld: Answers,
+  ofNew: Answers,
+  more: Partial<ServiceSpec> = {},
+  scope: SmokeScope = 'all',
+  ordered: Partial<SmokeOrder> = {},
+) {
   const own = mkdtempSync(join(root, 'n'));
   const base = join(own, 'shop');
   mkdirSync(join(own, 'data'));
@@ -42,18 +51,19 @@ async function setUp(ofOld: Answers, ofNew: Answers, more: Partial<ServiceSpec> 
     asked.push(`${who} ${page}`);
     const answer = (answers.length > 1 ? answers.shift() : answers[0]) ?? none;
     if (typeof answer === 'number') return { status: answer, end: 'whole', excerpt: ['body: s3cret'] };
+    if (answer === slow) return clock.sleep(Math.min(timeoutMs, 45_000)).then(() => (timeoutMs < 45_000 ? none : slow));
     if (answer.end === 'stalled') await clock.sleep(timeoutMs);
     return answer;
   };
   const newDaemon = () => createSmokeTests({ own, bootId: 'b', clock, host, requestPage });
   const tests = newDaemon();
   const order = async () =>
-    (await tests.prepare('shop', { updateId: 'd1', release, secrets: '', scope, inPlace: false }))();
+    (await tests.prepare('shop', { updateId: 'd1', release, secrets: '', scope, inPlace: false, ...ordered }))();
   await order();
-  /** Returns what a passed health check says a minute after the first one. */
-  const check = async (daemon = tests): Promise<string> => {
-    const once = () => daemon.afterCheck('shop', beside, specOf(base, release) as ServiceSpec, true);
-    await Promise.all([once(), clock.pass(60_000)]);
+  /** Returns what a passed health check says 70 s after the first one. */
+  const check = async (daemon = tests, passed = true): Promise<string> => {
+    const once = () => daemon.afterCheck('shop', beside, specOf(base, release) as ServiceSpec, passed);
+    await Promise.all([once(), clock.pass(70_000)]);
     return (await once())?.seen ?? '';
   };
   return { own, tests, order, check, asked, beside, listener, newDaemon };
@@ -104,6 +114,29 @@ describe('a smoke test', () => {
     const { check, tests } = await setUp([200, 500], [500]);
     await check();
     expect(tests.report('shop')).toMatchObject({ state: 'failed', previous: 'fails' });
+  });
+
+  it.each([
+    [300_000, ''],
+    [30_000, 'GET / got no response'],
+  ])('with a `ready` of %i ms says %j about a first page that takes 45 s', async (readyMs, seen) => {
+    expect(await (await setUp([200], [slow], { readyMs })).check()).toBe(seen);
+  });
+
+  it.each<[Answers, Answers, object]>([
+    [[500], [500], { state: 'failed', previous: 'fails', lostPage: '/' }],
+    [[200], [500], { state: 'failed', lostPage: '/' }],
+    [[500], [500, 200], { state: 'passed' }],
+  ])('of a page that worked before the migration, and now gets %j and %j, reports %j', async (ofOld, ofNew, found) => {
+    const { check, tests } = await setUp(ofOld, ofNew, {}, 'listed', { worked });
+    await check();
+    expect({ ...tests.report('shop'), failure: undefined }).toEqual({ updateId: 'd1', ...found });
+  });
+
+  it('finds such a page in a process that never becomes healthy', async () => {
+    const { check, tests } = await setUp([500], [500], {}, 'all', { worked });
+    await check(tests, false).then(() => check(tests, false));
+    expect(tests.report('shop')).toMatchObject({ state: 'due', lostPage: '/' });
   });
 
   it('outlasts its daemon, and stores no part of a response', async () => {

@@ -12,12 +12,13 @@ import { within } from '../../base/within.ts';
 import { specOf } from '../../guard/service/files.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { ServiceSpec } from '../../ports/services.ts';
-import type { SmokeScope } from '../../ports/smoke.ts';
-import { type SmokeReport, smokeReport } from '../../services/messages/reports.ts';
+import type { PageResult, SmokeScope } from '../../ports/smoke.ts';
+import { pageResult, type SmokeReport, smokeReport } from '../../services/messages/reports.ts';
+import { describeResponse, isAnswered, isBroken, isFailure } from '../../services/page-results.ts';
 import type { CheckNote, ServiceHost, ServiceProcess } from '../../services/service-host.ts';
 import { openTrialOf } from './hold.ts';
-import type { RequestPage } from './page-request.ts';
-import { type Ask, describeResponse, isAnswered, isBroken, pageTimeoutMs, testPage } from './smoke-page.ts';
+import type { PageResponse, RequestPage } from './page-request.ts';
+import { type Ask, pageTargetOf, pageTimeoutMs, testPage } from './smoke-page.ts';
 
 export interface SmokeDeps {
   /** The daemon's own directory. */
@@ -34,6 +35,8 @@ export interface SmokeOrder {
   /** Default: the committed ones. */
   secrets?: string;
   scope: SmokeScope | undefined;
+  /** The pages that worked before the deployment's migration. The old process cannot excuse a failure of these. */
+  worked?: (PageResult & { page: string })[] | undefined;
   inPlace: boolean;
 }
 
@@ -52,15 +55,17 @@ export interface SmokeTests {
   forget(name: string): void;
 }
 
-const response = z.object({ status: z.int().nullable(), end: z.enum(['whole', 'stalled', 'cut']) });
 const stored = z.object({
   report: smokeReport,
   release: z.string(),
   secrets: z.string().optional(),
+  /** A daemon of release 0.6.0 needs it to continue the test. */
   domain: z.string(),
   inPlace: z.boolean(),
   /** Those that have not passed yet. In place, `before` is what the old process answered. */
-  pages: z.array(z.object({ page: z.string(), listed: z.boolean(), before: response.nullable() })),
+  pages: z.array(
+    z.object({ page: z.string(), listed: z.boolean(), before: pageResult.nullable(), worked: pageResult.optional() }),
+  ),
 });
 
 type Test = z.infer<typeof stored> & {
@@ -68,6 +73,8 @@ type Test = z.infer<typeof stored> & {
   excerpt?: string[] | undefined;
   /** In place: until when the previous release is expected back, to show whether it fails the page too. */
   recheckUntilMs?: number;
+  /** When an unhealthy process gets its next request. */
+  sampleAtMs?: number;
 };
 
 /** A check waits this long for the pages, so that quick ones cost no further check, ms. */
@@ -127,6 +134,7 @@ export function createSmokeTests(deps: SmokeDeps): SmokeTests {
         return null;
       }
       if (startedBy !== report.updateId) return null;
+      if (!passed && report.state === 'due') void sampleUnhealthy(deps, name, test, process, spec);
       if (passed && report.state !== 'failed' && test.running === undefined) {
         const requests = start(name, test, () => run(deps, name, test, process, spec));
         await within(clock, checkWaitMs, requests);
@@ -157,38 +165,73 @@ async function newTest(deps: SmokeDeps, name: string, order: SmokeOrder): Promis
   const { host } = deps;
   const { updateId, release, secrets, scope, inPlace } = order;
   const spec = specOf(host.baseOf(name), release);
-  const domain = spec?.domain && (host.proxy?.site(name)?.domains[0] ?? spec.domain[0]);
+  const domain = spec && pageTargetOf(spec, host.proxy?.site(name)?.domains)?.domain;
   if (!domain || spec.smoke === false) return null;
   const listed = spec.smoke ?? [];
   const old = host.process(name);
-  const all = new Set([...listed, ...(scope === 'all' && old?.state === 'running' ? ['/'] : [])]);
+  const worked = new Map(order.worked?.map(({ page, ...result }) => [page, result]));
+  const all = new Set([...listed, ...worked.keys(), ...(scope === 'all' && old?.state === 'running' ? ['/'] : [])]);
   const pages: Test['pages'] = [];
   // All pages together get the time of one, because the host hold expires.
   const untilMs = deps.clock.nowMs() + pageTimeoutMs;
   for (const page of [...all].toSorted((one, two) => Number(two === '/') - Number(one === '/'))) {
     const leftMs = untilMs - deps.clock.nowMs();
-    const before = inPlace && leftMs > 0 ? await askerOf(deps, name, old, { domain, page })(leftMs) : null;
-    if (listed.includes(page) || !inPlace || isAnswered(before))
-      pages.push({ page, listed: listed.includes(page), before });
+    const before = inPlace && leftMs > 0 ? await askerOf(deps, name, old, page, spec)(leftMs) : null;
+    if (listed.includes(page) || worked.has(page) || !inPlace || isAnswered(before))
+      pages.push({ page, listed: listed.includes(page), before, worked: worked.get(page) });
   }
   return pages.length === 0 ? null : { report: { updateId, state: 'due' }, release, secrets, domain, inPlace, pages };
 }
 
 /** The owner is confirmed for each request, so that a release cannot make the daemon ask another program. */
-function askerOf(
+export function askerOf(
   { host, requestPage }: SmokeDeps,
   name: string,
   process: ServiceProcess | null,
-  target: { domain: string; page: string },
+  page: string,
+  spec: ServiceSpec,
 ): Ask {
   const isSame = (now?: ServiceProcess | null): boolean =>
     now?.state === 'running' && now.incarnation === process?.incarnation;
   const ask: Ask = async (timeoutMs) => {
     if (!process?.port || !(isSame(host.process(name)) || isSame(host.beside?.(name)))) return null;
     const { owner } = await host.listener(name, process.port, process.slot);
-    return owner === 'service' ? requestPage({ ...target, port: process.port, timeoutMs }) : null;
+    const target = pageTargetOf(spec, host.proxy?.site(name)?.domains);
+    if (owner !== 'service' || target === null) return null;
+    let got: PageResponse | null = null;
+    for (const address of target.addresses) {
+      got = await requestPage({ address, domain: target.domain, page, port: process.port, timeoutMs });
+      if (got.status !== null || got.end !== 'cut') break;
+    }
+    return got;
   };
   return (timeoutMs) => ask(timeoutMs).catch(() => null);
+}
+
+/** A migration may break the health check too. Late in `ready`, this finds out whether a page fails with it. */
+async function sampleUnhealthy(
+  deps: SmokeDeps,
+  name: string,
+  test: Test,
+  process: ServiceProcess,
+  spec: ServiceSpec,
+): Promise<void> {
+  const { clock } = deps;
+  if (clock.nowMs() < (test.sampleAtMs ?? process.startedAtMs + spec.readyMs / 2)) return;
+  test.sampleAtMs = Number.POSITIVE_INFINITY;
+  for (const { page } of test.pages.filter(({ worked }) => worked)) {
+    const got = await askerOf(deps, name, process, page, spec)(pageTimeoutMs);
+    // The rollback cuts a request, so only a status counts.
+    if (test.report.state !== 'due' || !got?.status) break;
+    noteLoss(test, page, isFailure(got));
+    if (isFailure(got)) break;
+  }
+  test.sampleAtMs = clock.nowMs() + spec.readyMs / 8;
+}
+
+function noteLoss({ report }: Test, page: string, isLost: boolean): void {
+  if (isLost) report.lostPage = page;
+  else if (report.lostPage === page) delete report.lostPage;
 }
 
 /** If the process ends meanwhile, its successor gets the remaining pages. */
@@ -200,23 +243,27 @@ async function run(
   spec: ServiceSpec,
 ): Promise<void> {
   const { clock, host } = deps;
-  const { report, domain, inPlace } = test;
+  const { report, inPlace } = test;
+  const { startedAtMs } = process;
   report.state = 'running';
-  for (const { page, listed, before } of [...test.pages]) {
-    const askOld = async () =>
-      inPlace ? before : askerOf(deps, name, host.process(name), { domain, page })(pageTimeoutMs);
+  for (const { page, listed, before, worked } of [...test.pages]) {
+    const askOld = async () => (inPlace ? before : askerOf(deps, name, host.process(name), page, spec)(pageTimeoutMs));
     const ask: Ask = async (timeoutMs) => {
-      const got = await askerOf(deps, name, process, { domain, page })(timeoutMs);
+      const got = await askerOf(deps, name, process, page, spec)(timeoutMs);
       test.excerpt = got?.excerpt;
+      // The page may crash the process before its last attempt.
+      if (worked && isFailure(got)) noteLoss(test, page, true);
       return got;
     };
-    const result = await testPage({ clock, spec, listed, ask, askOld });
+    const result = await testPage({ clock, spec, startedAtMs, listed, ask, askOld: async () => worked ?? askOld() });
     if (result === 'gone') return;
+    if (result !== 'passed') delete report.lostPage;
+    if (worked) noteLoss(test, page, result !== 'passed');
     if (result !== 'passed') {
       const { attempts, got } = result;
       // A dependency may have failed since the old process answered.
       const latest = isBroken(got) && isAnswered(result.before) ? await askOld() : result.before;
-      if (isBroken(got) && latest !== null && isBroken(latest) && !isAnswered(latest)) report.previous = 'fails';
+      if (isBroken(got) && isFailure(latest)) report.previous = 'fails';
       else if (inPlace && isBroken(got) && isAnswered(latest)) test.recheckUntilMs = clock.nowMs() + recheckWithinMs;
       const gotBefore = result.before === null ? '' : describeResponse(result.before);
       report.failure = { page, listed, attempts, got: describeResponse(got), gotBefore };
@@ -237,8 +284,16 @@ async function recheck(
   spec: ServiceSpec,
 ): Promise<void> {
   const { page = '/', before = null } = test.pages[0] ?? {};
-  const ask = askerOf(deps, name, process, { domain: test.domain, page });
-  const result = await testPage({ clock: deps.clock, spec, listed: false, ask, askOld: async () => before });
+  const ask = askerOf(deps, name, process, page, specOf(deps.host.baseOf(name), test.release) ?? spec);
+  const { startedAtMs } = process;
+  const result = await testPage({
+    clock: deps.clock,
+    spec,
+    startedAtMs,
+    listed: false,
+    ask,
+    askOld: async () => before,
+  });
   if (result === 'gone') return;
   if (result !== 'passed') test.report.previous = 'fails';
   test.recheckUntilMs = 0;

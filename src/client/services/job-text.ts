@@ -2,7 +2,7 @@
 
 import { stripVTControlCharacters } from 'node:util';
 import type { UpdateRecord } from '../../cluster/update/record.ts';
-import { isUnfinished } from '../../deploy/model/jobs.ts';
+import { isUnfinished, recordedJobs } from '../../deploy/model/jobs.ts';
 import { attemptText, savedBefore } from '../../deploy/snapshots/first-attempt.ts';
 import type { FirstAttempt, RecordedJob } from '../../ports/deployment.ts';
 import { type JobKind, jobKinds } from '../../ports/services.ts';
@@ -55,8 +55,8 @@ function commandLines({ service, tasks }: UpdateRecord, all: Saved): Line[] {
   ];
 }
 
-/** Says how to undo a job that failed, or whose release did. A repeated job leads back to its first attempt. */
-export function restoreLines(record: UpdateRecord): Line[] {
+/** Says how to undo a job that failed, or whose release or pages did. A repeated job leads back to its first attempt. */
+export function restoreLines(record: UpdateRecord, pagesFail: boolean): Line[] {
   const { outcome, deployment } = record;
   return jobKinds.flatMap((job) => {
     const first = deployment?.firstAttempts?.find((one) => one.job === job);
@@ -65,7 +65,9 @@ export function restoreLines(record: UpdateRecord): Line[] {
     const [saved, what] = first?.snapshots.length
       ? [first.snapshots, 'the first attempt']
       : [snapshotsBefore(record, job), first ? 'this attempt' : `the ${job}`];
-    if (state === undefined || saved.length === 0 || (outcome === 'committed' && state === 'succeeded')) return rows;
+    const isSuspect = pagesFail && job === recordedJobs(record).at(-1)?.kind;
+    const wentWell = outcome === 'committed' && state === 'succeeded' && !isSuspect;
+    if (state === undefined || saved.length === 0 || wentWell) return rows;
     const advice = `Nothing was restored. To return to the snapshot from before ${what}, without later writes:`;
     return [...rows, line(advice), ...commandLines(record, saved)];
   });

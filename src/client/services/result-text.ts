@@ -3,6 +3,7 @@
 import { shellWord } from '../../base/shell.ts';
 import type { NodeTask, UpdateRecord } from '../../cluster/update/record.ts';
 import { isUnfinished, type JobMoment, recordedJobs, runsAt } from '../../deploy/model/jobs.ts';
+import { describeFailingPages } from '../../deploy/model/pages.ts';
 import type { HostFailure } from '../../deploy/model/record.ts';
 import { nameSome } from '../../deploy/model/task-rules.ts';
 import type { ServiceView } from '../../deploy/service-api.ts';
@@ -18,7 +19,7 @@ import { errorLine, isErrorLine, plainOutput } from './error-line.ts';
 import { jobStateLine, outputLines, restoreLines, schemaNote, snapshotsBefore } from './job-text.ts';
 import { noteLine } from './plan-text.ts';
 import { shareLines, trialLines } from './requests-text.ts';
-import { deployReportOf, droppedHosts } from './result.ts';
+import { deployReportOf, droppedHosts, pagesReportOf } from './result.ts';
 import { actionText, hostsText, listText, realRelease, secondsText, versionText } from './words.ts';
 
 export interface ResultOptions {
@@ -230,7 +231,8 @@ export function failureLine({ kind, seen, evidence, excused, errors, smoke, outO
 }
 
 function untouchedLines(record: UpdateRecord, width: number): Line[] {
-  const served = new Set(record.deployment?.served);
+  // A health check may pass while pages fail.
+  const served = new Set(pagesReportOf(record).failingPages ? [] : record.deployment?.served);
   const hosts = untouchedHosts(record);
   const group = (names: string[], text: string): Line[] =>
     names.length === 0 ? [] : [labelled(groupLabel(names), width, line(text))];
@@ -277,7 +279,10 @@ function summaryLines(record: UpdateRecord, now: ServiceView | null, commandMs: 
     );
   const schema = schemaNote(record);
   if (schema !== null) rows.push(noteLine(schema));
-  rows.push(...restoreLines(record));
+  const failing = describeFailingPages(record);
+  const remedy = `Check \`claudecluster logs ${service}\`, then deploy a release that works with the new schema.`;
+  if (failing !== null) rows.push([span('Warning: ', 'bad'), span(`${failing}. ${remedy}`)]);
+  rows.push(...restoreLines(record, failing !== null));
   if (outcome === 'committed') rows.push(...removalLines(record));
   return operatorMust === null ? rows : [...rows, [span('Action required: ', 'bad'), span(operatorMust)]];
 }
@@ -341,7 +346,7 @@ function successText({ service, target, tasks, deployment }: UpdateRecord, now: 
 
 function setbackLines(record: UpdateRecord): Line[] {
   const { service, failure, target, tasks } = record;
-  const { action, blocked, nodes } = deployReportOf(record, 0, 0);
+  const { action, blocked, nodes, brokenByMigration } = deployReportOf(record, 0, 0);
   const namesake = tasks.find(({ from }) => from?.version === target.version && from.buildHash !== target.buildHash);
   const version = versionText(target, namesake?.from);
   const switches = action === 'deploy' || action === 'rollback';
@@ -364,7 +369,7 @@ function setbackLines(record: UpdateRecord): Line[] {
   if (failure?.errors === 'release') {
     rows.push(line(`If clients provoke these errors and the change must stay, repeat it with ${flags}.`, 'dim'));
   }
-  if (failure?.smoke && !failure.excused) {
+  if (failure?.smoke && !failure.excused && !brokenByMigration) {
     const remedy = failure.smoke.listed
       ? 'remove it from `smoke`'
       : `set \`smoke: off\`, or repeat the change with ${flags}`;

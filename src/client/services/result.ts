@@ -1,7 +1,9 @@
 /** The final report of a deployment: the last line of `deploy --json`. */
 
 import type { UpdateRecord } from '../../cluster/update/record.ts';
+import { failingPages, findBreakage } from '../../deploy/model/pages.ts';
 import type { Deployment } from '../../ports/deployment.ts';
+import type { FailingPage } from '../../ports/smoke.ts';
 import type { Comparison } from '../../ports/traffic.ts';
 import { refusedReport, reportOf, type UpdateReport } from '../report.ts';
 import type { ShownPlan } from './plan-text.ts';
@@ -27,6 +29,10 @@ export interface DeployReport
   action: Deployment['action'];
   /** This deployment blocked its target. */
   blocked: boolean;
+  /** After a migration: the pages that failed at the end. */
+  failingPages?: FailingPage[];
+  /** A page worked before the migration, and fails with both releases. */
+  brokenByMigration?: true;
   /** The time of the whole command that began it, without the waits for the user's answers. */
   commandMs?: number;
   /** Only from a command that deploys a manifest with `build`. Its time is part of `commandMs`. */
@@ -51,6 +57,7 @@ export function deployReportOf(record: UpdateRecord, pushedBytes: number, elapse
     action: deployment?.action ?? 'deploy',
     ...report,
     blocked: deployment?.blocked === true,
+    ...pagesReportOf(record),
     ...(deployment?.jobs ? { jobs: deployment.jobs } : {}),
     ...(deployment?.urls ? { urls: deployment.urls } : {}),
     ...(deployment?.migratedBy ? { migratedBy: deployment.migratedBy } : {}),
@@ -64,6 +71,14 @@ export function deployReportOf(record: UpdateRecord, pushedBytes: number, elapse
     ...(ignoreErrors && { ignoreErrors }),
     ...(canaryShare && { canaryShare }),
     ...(canaryRequests && { canaryRequests }),
+  };
+}
+
+export function pagesReportOf(record: UpdateRecord): Pick<DeployReport, 'failingPages' | 'brokenByMigration'> {
+  const failing = failingPages(record);
+  return {
+    ...(failing.length > 0 && { failingPages: failing }),
+    ...(findBreakage(record) && { brokenByMigration: true }),
   };
 }
 

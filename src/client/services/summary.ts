@@ -5,6 +5,7 @@
 
 import type { UpdateRecord } from '../../cluster/update/record.ts';
 import { recordedJobs } from '../../deploy/model/jobs.ts';
+import { failingPages } from '../../deploy/model/pages.ts';
 import type { ClusterError } from '../../errors.ts';
 import type { Deployment } from '../../ports/deployment.ts';
 import { errorLines } from '../render/error.ts';
@@ -59,6 +60,7 @@ function headline({ action, plan, record, error, build }: SummaryInput): string 
   if (record.outcome !== 'committed')
     return `❌ ${noun} ${record.failure === null || record.failure.kind === 'operator' ? 'stopped' : 'failed'}`;
   if (record.failure?.kind === 'job') return `⚠️ ${done}, but afterCommand has not succeeded`;
+  if (failingPages(record).length > 0) return `⚠️ ${done}, but pages are failing`;
   return record.tasks.some(({ failure }) => failure !== null) ? `⚠️ ${done}, but not on all hosts` : `✅ ${done}`;
 }
 

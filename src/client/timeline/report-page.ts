@@ -2,6 +2,7 @@
 
 import type { UpdateEvent, UpdateRecord } from '../../cluster/update/record.ts';
 import { recordedJobs } from '../../deploy/model/jobs.ts';
+import { describeFailingPages } from '../../deploy/model/pages.ts';
 import type { Failure } from '../../rollout/record.ts';
 import { formatBytes, formatDuration } from '../duration.ts';
 import { eventText } from '../live-view.ts';
@@ -62,7 +63,8 @@ export function jobsSection(record: UpdateRecord): Tree {
     return html`<p><strong>${job.nodeId}</strong> ${paint(jobStateLine(job), false)}</p>${output}`;
   });
   const schema = schemaNote(record);
-  return schema === null ? jobs : [...jobs, html`<p>${schema}</p>`];
+  const failing = describeFailingPages(record);
+  return [...jobs, schema && html`<p>${schema}</p>`, failing && html`<p><strong>Warning:</strong> ${failing}.</p>`];
 }
 
 function failureOf({ nodeId, kind, phase, seen, wanted, next, evidence }: Failure): Tree {

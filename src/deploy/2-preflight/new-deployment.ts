@@ -28,6 +28,7 @@ import { revisionBefore } from '../secrets/recovered.ts';
 import type { DeployPlan, PlannedHost } from '../service-api.ts';
 import { hostsWithoutRollback, oneWayPartsOf } from './one-way.ts';
 import { besideNotesOf, inheritsInPlace } from './overlap.ts';
+import { plannedPages } from './pages.ts';
 import { rotationOf, webAtOnceOf, webHostsOf } from './preflight.ts';
 
 /** Bounds `Deployment.serving` and `passingSince`. */
@@ -85,7 +86,7 @@ function optionalPartsOf(input: DeployInput, plan: DeployPlan): Partial<Deployme
   // The plan may not show it, but a revert to a release that does not overlap drains its hosts.
   const rotation = rotationOf(input);
   const parts: Partial<Deployment> = { ...plannedRollbacks(input.reports), ...oneWayPartsOf(input, plan) };
-  Object.assign(parts, namesOf(input), plannedAssets(input, plan));
+  Object.assign(parts, namesOf(input), plannedAssets(input, plan), plannedPages(input, plan));
   if (plan.urls !== undefined) parts.urls = plan.urls;
   if (input.request.restore !== undefined) parts.restore = input.request.restore;
   if (plan.overlap) parts.overlap = true;

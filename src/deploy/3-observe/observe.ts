@@ -33,6 +33,7 @@ import {
   timingOf,
 } from '../model/task-rules.ts';
 import { observeSnapshots } from '../snapshots/migration.ts';
+import { observePages } from './observe-pages.ts';
 import { createBystanderObserver } from './observe-requests.ts';
 import { createReportCache } from './report-cache.ts';
 import { createPoller } from './silent-hosts.ts';
@@ -88,6 +89,7 @@ export function createInstanceObserver(
     const job = record.deployment.jobs === undefined ? undefined : await observeJob(record, nodes, timers);
     const saves = record.deployment.snapshots ?? record.deployment.snapshotsAfter;
     const snapshots = saves && (await observeSnapshots(deps, record, members, timers));
+    const pages = record.pagesRound && (await observePages(deps, record, nodes));
     const bystanders = await observeBystanders(record, nodes);
     const epoch = leadership.leader === selfNodeId && raft.isLeader() ? leadership.epoch : 0;
     return {
@@ -97,6 +99,7 @@ export function createInstanceObserver(
       waits: waitsOfReports(timers, askedAtMs, clock.nowMs()),
       ...(job === undefined ? {} : { job }),
       ...(snapshots && { snapshots }),
+      ...(pages && { pages }),
       ...(bystanders && { bystanders }),
       ...(record.deployment.assets && epoch === record.epoch && { lackAssets: spreadAssets(record, members) }),
     };

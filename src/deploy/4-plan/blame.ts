@@ -6,6 +6,7 @@ import { type FailureKind, isOpen, releaseFailureKinds } from '../../rollout/rec
 import { failsTooOften } from '../../services/errors.ts';
 import type { ServiceRollback } from '../../services/messages.ts';
 import { describeOutOfMemory } from '../../services/out-of-memory.ts';
+import { workedOn } from '../model/pages.ts';
 import { type DeploymentRecord, type Host, type HostFailure, isDown } from '../model/record.ts';
 import { checkLogAdvice, commandOf, retires, shouldServe, startsBeside, timingOf } from '../model/task-rules.ts';
 import { describeRequests, errorLimitsFor, findDependencyFailure, sumOfShares } from './plan-errors.ts';
@@ -69,11 +70,13 @@ function judgeRollback(host: Host, last: ServiceRollback): HostFailure {
   if (last.verifying && last === report.lastBeside) return causedByDamage(record, failure, undefined);
   if (last.excuse !== null)
     return { ...failure, kind: 'unknown', seen: last.excuse.seen, next: last.excuse.next, excused: true };
-  const { failure: smoke, previous, state } = smokeOf(host) ?? {};
+  const { failure: smoke, previous, state, lostPage } = smokeOf(host) ?? {};
+  const lost = workedOn(record.deployment, task.nodeId).find(({ page }) => page === lostPage);
+  if (lost) failure.lostPage = lost.page;
   if (state === 'running' && last.cause === 'boots') failure.seen += ', while its smoke test requested a page';
   if (smoke !== undefined) {
     const ofPage = { ...failure, seen: describeSmoke(host, smoke), smoke };
-    const sign = 'the previous release now fails this page too, so a dependency is probably down';
+    const sign = `the previous release now fails this page too${lost ? '' : ', so a dependency is probably down'}`;
     return previous === 'fails' ? causedByOutage(record, ofPage, sign) : withOldProcess(record, ofPage, last);
   }
   if (last.held !== undefined) return withOldProcess(record, failure, last);

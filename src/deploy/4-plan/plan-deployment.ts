@@ -45,21 +45,20 @@ import {
 } from './plan-job.ts';
 import { isAtMoment, planFloorAtEnd, planOneWay, withFloorAdvice } from './plan-one-way.ts';
 import { isBesideStep, planFirstSwitch, planNextSwitch, planOverlappingHost, planStopBeside } from './plan-overlap.ts';
+import { planPagesAtEnd, planPagesBefore, withBreakageAdvice } from './plan-pages.ts';
 import { drainStep, isLastInRotation, waitForOthers } from './plan-rotation.ts';
 import { planShare } from './plan-share.ts';
 import { waitReason } from './waits.ts';
 import { deploymentStepWaitReason } from './words.ts';
 
 export const deploymentRules: DeploymentStrategy['rules'] = {
-  planBetweenHosts: (observation, record) =>
-    stopBesideFirst(
-      observation,
-      record,
-      withFloorAdvice(
-        record,
-        planEnd(observation, record, assetsFirst(observation, planBetweenHosts(observation, record))),
-      ),
-    ),
+  planBetweenHosts(observation, record) {
+    const step = planPagesAtEnd(observation, record, () => {
+      const planned = planEnd(observation, record, assetsFirst(observation, planBetweenHosts(observation, record)));
+      return stopBesideFirst(observation, record, planned);
+    });
+    return withBreakageAdvice(record, withFloorAdvice(record, step));
+  },
   planActive: (observation, record, task) =>
     planMember(observation, record, task, (now) => planOverlappingHost(observation, now, task)),
   planAnother: (observation, record, task) => assetsFirst(observation, planAnother(observation, record, task)),
@@ -217,9 +216,11 @@ function planOpen(observation: ServiceObservation, record: DeploymentRecord, ope
     return waitFor(observation, 'pause', null, waitReason('operator'), `paused, ${open.length} hosts to go`, 0);
   const [jobHost] = jobCandidates(record, 'before-hosts');
   if (jobHost !== undefined) {
+    const job = planJobStart(observation, record, 'before-hosts');
     const start = (): DeploymentStep =>
       planSnapshots(observation, record, 'snapshots') ??
-      planJobStart(observation, record, 'before-hosts') ??
+      (job?.kind === 'job' ? planPagesBefore(observation, record, job.nodeId) : null) ??
+      job ??
       planUnreachable(observation, record, jobHost);
     return record.deployment.oneWay?.at === 'release-command' ? planOneWay(observation, record, open, start) : start();
   }

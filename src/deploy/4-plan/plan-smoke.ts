@@ -3,19 +3,25 @@
  * passed.
  */
 
-import type { SmokeFailure, SmokeScope } from '../../ports/smoke.ts';
+import type { SmokeFailure } from '../../ports/smoke.ts';
 import type { SmokeReport } from '../../services/messages/reports.ts';
+import type { InstanceCommands } from '../../services/messages.ts';
+import { workedOn } from '../model/pages.ts';
 import type { DeploymentRecord, Host, HostTask } from '../model/record.ts';
 import { retires, timingOf } from '../model/task-rules.ts';
 
 /** Enough for a page that never responds, and for two requests to the old process, ms. */
 const pagesMs = 60_000;
 
-/** Returns the field for the command that starts the task's process. Nothing may hold up a return to a known release. */
-export function smokeOrderOf({ kind, deployment }: DeploymentRecord, task: HostTask): { smoke?: SmokeScope } {
+type Order = Pick<InstanceCommands['activate']['request'], 'smoke' | 'worked'>;
+
+/** Returns the fields for the command that starts the task's process. Nothing may hold up a return to a known release. */
+export function smokeOrderOf({ kind, deployment }: DeploymentRecord, task: HostTask): Order {
   const { action, judged, settings } = deployment;
   const isUsersChange = kind !== 'straggler' && (action === 'deploy' || action === 'secrets');
   if (!isUsersChange || task.direction !== 'forward' || retires(task) || settings?.smoke === false) return {};
+  const worked = workedOn(deployment, task.nodeId);
+  if (worked.length > 0) return { smoke: judged ? 'all' : 'listed', worked };
   if (judged) return { smoke: 'all' };
   return settings?.smoke ? { smoke: 'listed' } : {};
 }
@@ -32,5 +38,6 @@ export function smokeLimitMs(host: Host): number {
 /** Such as "GET / got status 500 in 6 attempts (1.8.0: status 200)". */
 export function describeSmoke({ record, task }: Host, { page, got, attempts, gotBefore }: SmokeFailure): string {
   const old = task.from?.version && task.from.version !== record.target.version ? task.from.version : 'before';
-  return `GET ${page} got ${got} in ${attempts} attempts${gotBefore && ` (${old}: ${gotBefore})`}`;
+  const when = workedOn(record.deployment, task.nodeId).some((one) => one.page === page) ? 'before the migration' : old;
+  return `GET ${page} got ${got} in ${attempts} attempts${gotBefore && ` (${when}: ${gotBefore})`}`;
 }

@@ -15,6 +15,7 @@ export const deploymentWaitTexts = {
   'member-catch-up': { what: '$1 to be caught up' },
   'member-holds': { what: 'the host holds of all members of $1 that are down' },
   snapshot: { what: 'the snapshot of $1' },
+  pages: { what: 'the pages of $1' },
   job: { what: '$1 to end on $2' },
 };
 

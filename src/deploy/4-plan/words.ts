@@ -32,6 +32,8 @@ function describeDeploymentStep(step: DeploymentStep): string {
       return `record the minimum version ${step.below} on all hosts`;
     case 'snapshot':
       return 'take a snapshot';
+    case 'pages':
+      return 'request the pages of the service';
     case 'clean':
       return 'delete the files of the service on its hosts';
     case 'startBeside':
@@ -56,6 +58,7 @@ export function deploymentStepWaitReason(step: DeploymentStep): WaitReason {
   switch (step.kind) {
     case 'job':
     case 'snapshot':
+    case 'pages':
     case 'floor':
     case 'clean':
     case 'stepDown':

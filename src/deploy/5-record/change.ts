@@ -10,6 +10,7 @@ import { plainTally } from '../../services/errors.ts';
 import { errorLimitsFor, errorsReported, sumOfShares } from '../4-plan/plan-errors.ts';
 import { afterFloor, beforeFloor } from '../4-plan/plan-one-way.ts';
 import { deploymentStepWaitReason, deploymentWords } from '../4-plan/words.ts';
+import { mayBeMigrationsFault, resultsOn } from '../model/pages.ts';
 import {
   type DeploymentRecord,
   type DeploymentStep,
@@ -29,6 +30,12 @@ export const deploymentChangeRules: ChangeRules<DeploymentRecord, ServiceObserva
   stepWaitReason: deploymentStepWaitReason,
   beforeStep(record, step, observation) {
     if (step.kind === 'snapshot') return recordSnapshots(record, step);
+    if (step.kind === 'pages')
+      return withoutEvents({
+        ...record,
+        pagesRound: step.round,
+        deployment: { ...record.deployment, pages: step.pages },
+      });
     if (step.kind === 'floor') return withoutEvents(beforeFloor(record, step));
     if (step.kind === 'overlap' && step.failure !== undefined)
       return record.state === 'running' ? stopFor(record, step.failure) : withoutEvents(record);
@@ -65,6 +72,7 @@ export const deploymentChangeRules: ChangeRules<DeploymentRecord, ServiceObserva
         ? record.tasks.find(({ phase }) => phase === 'committed')
         : undefined;
     if (proof !== undefined) record = { ...record, deployment: { ...record.deployment, provenBy: proof.nodeId } };
+    if (record.pagesRound && record.outcome !== null) record = { ...record, pagesRound: undefined };
     const quarantine = reasonToBlock(record);
     if (quarantine !== null) record = { ...record, deployment: { ...record.deployment, blocked: true } };
     return { record, events: change.events, quarantine };
@@ -72,7 +80,12 @@ export const deploymentChangeRules: ChangeRules<DeploymentRecord, ServiceObserva
 };
 
 /** An instance that did not serve before must not block the release that fixes the others. */
-function tolerates(record: DeploymentRecord, { nodeId, kind, postponed, kept, errors }: HostFailure): boolean {
+function tolerates(
+  record: DeploymentRecord,
+  { nodeId, kind, postponed, kept, errors, lostPage }: HostFailure,
+): boolean {
+  // It served until the migration.
+  if (lostPage !== undefined && resultsOn(record.deployment.pages?.before, nodeId)) return false;
   // The next host could not roll back either.
   if (kept) return false;
   // Its visitors were served by other hosts, and each of those may get too few of them for a verdict.
@@ -188,6 +201,7 @@ function reasonToBlock(record: DeploymentRecord): HostFailure | null {
   // The restored data may be the cause.
   if (record.deployment.restore !== undefined) return null;
   if (blocked === true || isCurrent === true || isOriginal === true || record.failure === null) return null;
+  if (mayBeMigrationsFault(record)) return null;
   for (const task of record.tasks) {
     const { nodeId, phase, direction, failure, stateBefore } = task;
     // Until the task has failed, the hash of a kept release may still show damage.

@@ -14,6 +14,7 @@ import type {
 } from '../../ports/deployment.ts';
 import type { ReleaseRef } from '../../ports/release-info.ts';
 import type { InstanceState } from '../../ports/services.ts';
+import type { HostPages, PageChecks } from '../../ports/smoke.ts';
 import type { TaskStatus } from '../../ports/snapshots.ts';
 import type { Comparison } from '../../ports/traffic.ts';
 import type { HostObservation, RolloutObservation } from '../../rollout/observation.ts';
@@ -26,6 +27,15 @@ export interface DeploymentRecord extends Rollout {
   tasks: HostTask[];
   failure: HostFailure | null;
   deployment: Deployment;
+  /** Absent once the deployment has ended. */
+  pagesRound?: PagesRound | undefined;
+}
+
+/** The latest request for `Deployment.pages`. It applies only while the record has this epoch and this state. */
+export interface PagesRound extends Pick<Rollout, 'epoch' | 'state'> {
+  hosts: string[];
+  /** The step that follows it. Absent before the `releaseCommand`. */
+  ending?: Extract<Step<HostFailure>, { kind: 'finish' }>;
 }
 
 export interface HostTask extends Task, InstanceNotes {
@@ -42,6 +52,7 @@ export type DeploymentStep =
   | SnapshotStep
   | FloorStep
   | { kind: 'clean' }
+  | { kind: 'pages'; pages: PageChecks; round: PagesRound }
   | (OverlapStep & { failure?: HostFailure })
   | BesideStep;
 
@@ -54,6 +65,8 @@ export interface ServiceObservation extends RolloutObservation {
   job?: JobStatus;
   /** The snapshots that have begun, by "LIST NODE", for the hosts that responded. */
   snapshots?: Map<string, TaskStatus<'save'>>;
+  /** The results so far of the hosts in `pagesRound` that responded. */
+  pages?: (HostPages & { done: boolean })[];
   /** After a rollback for errors: the requests of the hosts that kept the previous release, then and before. */
   bystanders?: Comparison;
   /** With `quorum`: all members by their fresh answers. Present only when the planner has asked for them. */

@@ -8,6 +8,7 @@ import { crashCounting } from '../../ports/services.ts';
 import { emptyRelease } from '../../services/base-directory.ts';
 import { awaitsApproval, crossesFloor } from '../4-plan/plan-one-way.ts';
 import { waitCode } from '../4-plan/waits.ts';
+import { describeBreakage, describeFailingPages } from '../model/pages.ts';
 import type { DeploymentRecord } from '../model/record.ts';
 import { nameSome } from '../model/task-rules.ts';
 import type { InstanceView, ServiceView } from '../service-api.ts';
@@ -61,20 +62,25 @@ export function deploymentPaused(record: DeploymentRecord): NotificationDraft | 
 export function deploymentEnded(record: DeploymentRecord): NotificationDraft[] {
   const { id: subject, service, target, outcome, failure, deployment } = record;
   const { title, data: about } = describe(record);
-  const data = { ...about, outcome };
-  const drafts: NotificationDraft[] = [{ type: 'deployment.ended', subject, text: `${title}: ${outcome}`, data }];
+  const breakage = describeBreakage(record);
+  const failing = breakage ?? describeFailingPages(record);
+  const warning = failing === null ? '' : `. ${failing}`;
+  const data = { ...about, outcome, ...(failing !== null && { pages: breakage ? 'broken-by-migration' : 'failing' }) };
+  const drafts: NotificationDraft[] = [
+    { type: 'deployment.ended', subject, text: `${title}: ${outcome}${warning}`, data },
+  ];
   const hostFailed = failure !== null && failure.kind !== 'operator';
   // A user's deployment ends that of a straggler without a failure.
   const wasReplaced = record.kind === 'straggler' && failure === null;
   if ((outcome === 'failed' && !wasReplaced) || (outcome !== 'committed' && hostFailed) || failure?.kind === 'job') {
     const where = hostFailed ? ` on ${failure.nodeId} (${failure.kind})` : '';
     const what = outcome === 'committed' ? `the afterCommand of the ${title}` : title;
-    const text = `${what} failed${where}. Details: claudecluster updates show ${subject}`;
+    const text = `${what} failed${where}${warning}. Details: claudecluster updates show ${subject}`;
     const cause = { nodeId: failure?.nodeId ?? null, kind: failure?.kind ?? null };
     drafts.push({ type: 'deployment.failed', subject, text, data: { ...data, ...cause } });
   }
   if (record.operatorMust) {
-    const advice = deployment?.floor && crossesFloor(record) ? `: ${record.operatorMust}` : '';
+    const advice = breakage || (deployment?.floor && crossesFloor(record)) ? `: ${record.operatorMust}` : '';
     const text = `${title} needs an operator${advice}. Details: claudecluster updates show ${subject}`;
     drafts.push({
       type: 'deployment.action-required',

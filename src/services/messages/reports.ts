@@ -3,7 +3,8 @@
 import { z } from 'zod';
 import type { TrialView } from '../../ports/agent.ts';
 import { type Adoption, instanceStates } from '../../ports/services.ts';
-import { smokeStates } from '../../ports/smoke.ts';
+import { responseEnds, smokeStates } from '../../ports/smoke.ts';
+import { specPatterns } from '../../release/service-spec.ts';
 import { maxSecrets } from '../secrets/format.ts';
 
 import {
@@ -166,6 +167,9 @@ export const memberReport = z.object({
 });
 export type MemberReport = z.infer<typeof memberReport>;
 
+export const pagePath = z.string().regex(specPatterns.path);
+export const pageResult = z.object({ status: z.int().nullable(), end: z.enum(responseEnds) });
+
 /** The latest smoke test on a host, also after its end. */
 export const smokeReport = z.object({
   updateId: word,
@@ -176,6 +180,8 @@ export const smokeReport = z.object({
     .exactOptional(),
   /** The previous release fails that page too, or will be asked when it runs again. */
   previous: z.enum(['fails', 'awaited']).exactOptional(),
+  /** A page that worked before the migration, and whose latest request to the new release failed. */
+  lostPage: pagePath.exactOptional(),
 });
 export type SmokeReport = z.infer<typeof smokeReport>;
 

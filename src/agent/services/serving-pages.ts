@@ -1,0 +1,75 @@
+/** Requests pages from the process that serves, around a migration. The leader polls, and records the results. */
+import { within } from '../../base/within.ts';
+import { isStopped, specOf } from '../../guard/service/files.ts';
+import type { ServiceSpec } from '../../ports/services.ts';
+import type { PageResult } from '../../ports/smoke.ts';
+import type { InstanceCommands } from '../../services/messages.ts';
+import { isFailure } from '../../services/page-results.ts';
+import type { Handlers } from './commands.ts';
+import { askerOf, type SmokeDeps } from './smoke.ts';
+import { type Ask, pageTargetOf, pageTimeoutMs, testPage } from './smoke-page.ts';
+
+type Command = InstanceCommands['pages'];
+
+/** A call waits this long, so that quick pages need no second one, ms. */
+const callWaitMs = 500;
+const pauseMs = 1_000;
+/** What a visitor gets from a process that has crashed. */
+const closed: PageResult = { status: null, end: 'cut' };
+
+export const noPages: Command['result'] = { release: '', results: [], done: true };
+
+export function createPagesCommand(deps: SmokeDeps): Handlers['pages'] {
+  const { host, clock } = deps;
+  const latest = new Map<string, { id: string; found: Command['result']; work: Promise<void> }>();
+  return async (name, request) => {
+    let check = latest.get(name);
+    if (check?.id !== request.id) {
+      const process = host.process(name);
+      const spec = process?.port && process.idle !== 'web' ? specOf(host.baseOf(name), process.release) : null;
+      if (!process || !spec || !pageTargetOf(spec) || isStopped(host.baseOf(name))) return noPages;
+      const found = { release: process.release, results: [], done: false };
+      check = { id: request.id, found, work: requestAll(deps, name, spec, request, found) };
+      latest.set(name, check);
+    }
+    await within(clock, callWaitMs, check.work);
+    return { ...check.found, results: [...check.found.results] };
+  };
+}
+
+/** Never rejects. */
+async function requestAll(
+  deps: SmokeDeps,
+  name: string,
+  spec: ServiceSpec,
+  { pages, withinMs }: Command['request'],
+  found: Command['result'],
+): Promise<void> {
+  const { clock, host } = deps;
+  const untilMs = clock.nowMs() + withinMs;
+  try {
+    for (const { page, patient } of pages) {
+      if (clock.nowMs() >= untilMs) break;
+      let last = closed;
+      const ask: Ask = async (timeoutMs) => {
+        const { status, end } = (await askerOf(deps, name, host.process(name), page, spec)(timeoutMs)) ?? closed;
+        last = { status, end };
+        return last;
+      };
+      // One failed page shows that the process is not just warming up.
+      if (patient && !found.results.some(isFailure)) {
+        const startedAtMs = host.process(name)?.startedAtMs ?? 0;
+        // Without an old process to compare with, a silent stream passes.
+        const askOld = async () => ({ status: 200, end: 'stalled' }) as const;
+        await testPage({ clock, spec, listed: false, ask, askOld, startedAtMs });
+      } else if (isFailure(await ask(pageTimeoutMs)) && last.end !== 'stalled') {
+        await clock.sleep(pauseMs);
+        await ask(pageTimeoutMs);
+      }
+      found.results.push(last);
+    }
+  } catch {
+    // The files of the service are unreadable, which says nothing about its pages.
+  }
+  found.done = true;
+}

@@ -1,0 +1,39 @@
+/** Polls the hosts that request pages around a migration (plan-pages.ts). */
+
+import { asClusterError, isTransient } from '../../errors.ts';
+import { findNode } from '../../rollout/observation.ts';
+import { isFailure } from '../../services/page-results.ts';
+import { currentRound, keyOfRound, momentOfRound, roundLimitMs } from '../4-plan/plan-pages.ts';
+import type { DeploymentsDeps } from '../hosts.ts';
+import { resultsOn } from '../model/pages.ts';
+import type { DeploymentRecord, InstanceObservation, ServiceObservation } from '../model/record.ts';
+
+type Answers = NonNullable<ServiceObservation['pages']>;
+
+const limits = { timeoutMs: 4_000 };
+
+/** Leaves out the hosts that do not respond. Never rejects. */
+export async function observePages(
+  { agents }: DeploymentsDeps,
+  record: DeploymentRecord,
+  nodes: InstanceObservation[],
+): Promise<Answers> {
+  const [round, checks] = [currentRound(record), record.deployment.pages];
+  if (round === undefined || checks === undefined || checks[momentOfRound(round)] !== undefined) return [];
+  const order = { id: `${record.id} ${round.epoch} ${keyOfRound(round)}`, withinMs: roundLimitMs(record, round) };
+  const ask = async (nodeId: string): Promise<Answers> => {
+    const node = findNode({ nodes }, nodeId);
+    const before = resultsOn(checks.before, nodeId);
+    // A site that is failing already must not delay its fix.
+    const pages = checks.paths.map((page, at) => ({ page, patient: !!round.ending && !isFailure(before?.[at]) }));
+    try {
+      return node
+        ? [{ nodeId, ...(await agents(node).call(record.service, 'pages', { ...order, pages }, limits)) }]
+        : [];
+    } catch (thrown) {
+      // A daemon before 0.7.0 refuses the command.
+      return isTransient(asClusterError(thrown).code) ? [] : [{ nodeId, release: '', results: [], done: true }];
+    }
+  };
+  return (await Promise.all(round.hosts.map(ask))).flat();
+}
