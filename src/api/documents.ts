@@ -15,6 +15,7 @@ import type { UpdateEvent, UpdateRecord } from '../cluster/update/record.ts';
 import type { UpdatePlan } from '../cluster/update/request.ts';
 import type { DomainsView } from '../deploy/domains/certificates/api.ts';
 import { type MaintenanceResult, maintenanceResultSchema } from '../deploy/domains/maintenance-api.ts';
+import { type RehearsalProgress, rehearsalProgressSchema } from '../deploy/rehearsal/api.ts';
 import {
   type DeployPlan,
   type MemberAnswer,
@@ -265,6 +266,10 @@ export const readDomains: Reader<DomainsView> = reader(
   'a list of domains',
 );
 export const readStaging: Reader<StagingView | null> = reader(stagingViewSchema.nullable(), 'the progress of staging');
+export const readRehearsalProgress: Reader<RehearsalProgress> = reader(
+  rehearsalProgressSchema,
+  'the state of a rehearsal',
+);
 export const readSecretsView: Reader<SecretsView> = reader(secretsViewSchema, 'a list of secrets');
 export const readRecipients: Reader<Recipient[]> = reader(z.array(recipientSchema), 'a list of host keys');
 export const readLabels: Reader<Labels> = reader(labels, "a node's labels");

@@ -77,7 +77,7 @@ describe('a page session', () => {
     expect(refusedTo(session)).toEqual([
       ...['Transfer', 'TransferService', 'ReadServiceLog', 'RunBuild', 'StartUpdate', 'SetQuarantine', 'OpenSession'],
       ...['CheckCertificate', 'Tunnel', 'AdmitBuild', 'FinishBuild'],
-      ...['PlanDeployment', 'StartDeployment', 'GetStaging', 'ListSecrets'],
+      ...['PlanDeployment', 'StartRehearsal', 'FollowRehearsal', 'StartDeployment', 'GetStaging', 'ListSecrets'],
       ...['ListLabels', 'ListSchedules', 'ChangeSchedule', 'ChangeMaintenance', 'AskMembers'],
       ...['ListTargets', 'SurveyHosts'],
       // These methods are for monitoring tools, not for the page.
@@ -232,6 +232,8 @@ describe('authorise', () => {
         'AdmitBuild',
         'FinishBuild',
         'PlanDeployment',
+        'StartRehearsal',
+        'FollowRehearsal',
         'StartDeployment',
         'GetStaging',
         'ListSecrets',

@@ -393,6 +393,10 @@ it("the leader's commands and their results lose no field, and the audit log get
     startSnapshotTask: [{ epoch: 3, id: 'a'.repeat(16), task: { does: 'discard', aside: 'b'.repeat(16) } }, null],
     stopSnapshotTask: [{ epoch: 3, id: 'a'.repeat(16) }, null],
     snapshotTask: [{ id: 'a'.repeat(16) }, { state: 'succeeded', result: { path: '/replaced' } }],
+    digestPaths: [
+      { release: hash, paths: ['db'] },
+      { digest: hash, missing: [] },
+    ],
     shareSnapshotKeys: [
       { epoch: 3, keys: { name: 'keys', box: 'b'.repeat(64), keys: {} }, publicKey: 'p'.repeat(43) },
       { key: 'k'.repeat(107) },

@@ -2,6 +2,7 @@ import { checkServiceName } from '../base/service-names.ts';
 import { finishedBuildSchema } from '../deploy/builds/api.ts';
 import { domainsChangeSchema } from '../deploy/domains/certificates/api.ts';
 import { maintenanceRequestSchema } from '../deploy/domains/maintenance-api.ts';
+import { rehearsalRefSchema } from '../deploy/rehearsal/api.ts';
 import { scheduleRequestSchema } from '../deploy/schedules/api.ts';
 import { approvalSchema, type ServiceControl } from '../deploy/service-api.ts';
 import { describeSnapshotRequest, snapshotRequestSchema } from '../deploy/snapshots/requests.ts';
@@ -117,6 +118,31 @@ export const serviceMethods = {
     send: asJson,
     serve: ({ json }, { services, caller }) => services.plan(requests.parseDeployment(json, caller)),
     reply: documents.readDeployPlan,
+  },
+  StartRehearsal: {
+    port: 'services.startRehearsal',
+    roles: serviceDeployers,
+    audit: (message) => ({ what: `${describe.deployment(message).what}: rehearsal` }),
+    timeoutMs: buildCallMs,
+    since: '0.7.0',
+    send: asJson,
+    serve: ({ json }, { services, caller }) => services.startRehearsal(requests.parseDeployment(json, caller)),
+    reply: ignore,
+  },
+  // The result has output of the application, so it needs the rights for logs.
+  FollowRehearsal: {
+    port: 'services.followRehearsal',
+    roles: serviceDeployers,
+    audit: 'read-only',
+    timeoutMs: queryMs,
+    since: '0.7.0',
+    send: asJson,
+    serve({ json }, { services, caller }) {
+      const ref = parseRequest(json, rehearsalRefSchema, 'rehearsal');
+      needService(caller, ref.service);
+      return services.followRehearsal(ref);
+    },
+    reply: documents.readRehearsalProgress,
   },
   StartDeployment: {
     port: 'services.start',

@@ -79,7 +79,9 @@ const table: Row[] = [
   ['ControlUpdate', { updateId: own, action: 'abort' }, 'ci'],
   ...[other, ofSecrets, 'u-1', ''].map((updateId): Row => ['ControlUpdate', { updateId, action: 'abort' }, '']),
   ...['pause', 'resume', 'revert'].map((action): Row => ['ControlUpdate', { updateId: own, action }, '']),
-  ...['PlanDeployment', 'StartDeployment'].flatMap((method): Row[] => [
+  ['FollowRehearsal', json({ service: 'shop', id: buildId, nodeId: 'n2' }), 'ci'],
+  ['FollowRehearsal', json({ service: 'blog', id: buildId, nodeId: 'n2' }), ''],
+  ...['PlanDeployment', 'StartRehearsal', 'StartDeployment'].flatMap((method): Row[] => [
     [method, change('deploy'), 'ci'],
     [method, change('rollback'), 'ci'],
     [method, change('deploy', { service: 'blog' }), ''],

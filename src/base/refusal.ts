@@ -64,6 +64,7 @@ export type RefusalCode =
   | 'old-secrets'
   | 'job-running'
   | 'snapshots'
+  | 'rehearsal'
   | 'adopted'
   | 'not-adopted';
 

@@ -13,6 +13,7 @@ import { type Meter, noMeter } from './meter.ts';
 import type { Line } from './render/text.ts';
 import { planLines } from './render/update-plan.ts';
 import { deployPlanLines, type ShownPlan } from './services/plan-text.ts';
+import { type RehearsalView, rehearse } from './services/rehearsal.ts';
 import type { Session } from './session.ts';
 
 export type RolloutPlan = Pick<ShownPlan, 'planHash' | 'refusals' | 'unchanged'>;
@@ -62,7 +63,7 @@ export async function planUpdate({ control }: Session, request: StartRequest): P
   };
 }
 
-interface DeploymentExtras {
+interface DeploymentExtras extends RehearsalView {
   /** Warnings from packing. They join the plan's own notes. */
   notes: readonly string[];
   /** The user has seen these warnings already, so the plan's lines omit them. Default false. */
@@ -71,14 +72,23 @@ interface DeploymentExtras {
   meter?: Meter;
 }
 
-/** Throws ClusterError. A refusal is part of the plan. */
+/** Runs the rehearsal, if the plan needs one. Throws ClusterError. A refusal is part of the plan. */
 export async function planDeployment(
-  { services }: Session,
-  request: DeployRequest,
-  { notes, areNotesShown = false, meter = noMeter }: DeploymentExtras,
+  session: Session,
+  given: DeployRequest,
+  { notes, areNotesShown = false, meter = noMeter, ...view }: DeploymentExtras,
 ): Promise<Planned<ShownPlan>> {
-  const ask = () => services.plan(request).catch((thrown: unknown) => explainOlderLeader(request, thrown));
-  const fromLeader = markUnchanged(await meter.during({ verb: 'planning' }, ask));
+  const { services } = session;
+  const ask = (request: DeployRequest): Promise<DeployPlan> =>
+    meter.during({ verb: 'planning' }, () =>
+      services.plan(request).catch((thrown) => explainOlderLeader(request, thrown)),
+    );
+  const first = await ask(given);
+  const request =
+    first.rehearsal?.state === 'due'
+      ? await rehearse(session, given, first.rehearsal.nodeId, { ...view, meter })
+      : given;
+  const fromLeader = markUnchanged(request === given ? first : await ask(request));
   const plan = { ...fromLeader, notes: [...notes, ...fromLeader.notes] };
   return {
     plan,
@@ -91,6 +101,11 @@ export async function planDeployment(
 function explainOlderLeader({ service, options }: DeployRequest, thrown: unknown): never {
   const { code, detail } = asClusterError(thrown);
   if (code !== 'usage' || !detail.seen?.startsWith('options: ')) throw thrown;
+  if (options?.skipRehearsal || options?.acceptBreaking) {
+    const flag = options.skipRehearsal ? '--skip-rehearsal' : '--accept-breaking';
+    const message = `the leader's release does not rehearse, so it has no ${flag}; nothing was changed`;
+    throw new ClusterError('refused', message, { wanted: '0.7.0 or newer', next: `leave out ${flag}` }, thrown);
+  }
   if (options?.skipSnapshot) {
     const message = "the leader's release takes no snapshots, so it has no --skip-snapshot; nothing was changed";
     throw new ClusterError('refused', message, { wanted: '0.6.0 or newer', next: 'leave out --skip-snapshot' }, thrown);

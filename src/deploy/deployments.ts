@@ -17,9 +17,9 @@
  *
  * model/ defines the data that the steps share. Clients get views/ through service-api.ts.
  *
- * The other folders are features. builds/ runs before step 1, quorum/ extends steps 2 to 4, and watch/ may roll back
- * after the end. assignments/, domains/, notifications/, schedules/, secrets/ and snapshots/ also work between
- * deployments.
+ * The other folders are features. builds/ runs before step 1, rehearsal/ between two plans, quorum/ extends steps 2 to 4,
+ * and watch/ may roll back after the end. assignments/, domains/, notifications/, schedules/, secrets/ and snapshots/
+ * also work between deployments.
  */
 
 import { createPrefixReader } from '../base/prefix-reader.ts';
@@ -62,6 +62,7 @@ import {
   readDefinition,
   unlessRemoved,
 } from './model/definition.ts';
+import { followRehearsal, startRehearsal } from './rehearsal/rehearsal.ts';
 import { scheduleRecordSchema } from './schedules/record.ts';
 import { createScheduler, type Scheduler } from './schedules/scheduler.ts';
 import { viewHistories } from './schedules/views.ts';
@@ -301,6 +302,8 @@ function createServiceControl(
     finishBuild: (build) => asLeader(() => finishBuild(deps, build)),
     plan: (request) =>
       withAdoptions(request.service, () => inOneEpoch(deps, () => planDeployment(deps, certificates, request))),
+    startRehearsal: (request) => asLeader(() => startRehearsal(deps, request)),
+    followRehearsal: (ref) => asLeader(() => followRehearsal(deps, ref)),
     start: (request) =>
       startDespiteStall(deps, request.service, (beforeWrite) =>
         withAdoptions(request.service, () => deployerOf(request.service).start(request, beforeWrite)),

@@ -29,6 +29,12 @@ import type { AdmitRequest, FinishedBuild } from './builds/api.ts';
 import type { CertificateView, DomainsChange, DomainsView } from './domains/certificates/api.ts';
 import type { MaintenanceRequest, MaintenanceResult } from './domains/maintenance-api.ts';
 import type { HostFailure } from './model/record.ts';
+import {
+  type PlannedRehearsal,
+  type RehearsalProgress,
+  type RehearsalRef,
+  rehearsalTicketSchema,
+} from './rehearsal/api.ts';
 import type { ScheduleRequest } from './schedules/api.ts';
 import type { CallSnapshots, RestoreView, SnapshotsView } from './snapshots/api.ts';
 
@@ -55,6 +61,10 @@ const optionsSchema = z.strictObject({
   answer: z.enum(['done', 'again']).exactOptional(),
   /** No snapshot precedes a job or a removal. Default false. */
   skipSnapshot: z.boolean().exactOptional(),
+  /** `rehearse` does not apply. Default false. */
+  skipRehearsal: z.boolean().exactOptional(),
+  /** The running release may fail in the rehearsal. Default false. */
+  acceptBreaking: z.boolean().exactOptional(),
   /** For 'remove': the `data` directories stay on the hosts. Default false. */
   keepData: z.boolean().exactOptional(),
   /** For 'restart': only this process restarts. */
@@ -90,6 +100,7 @@ export const deployRequestSchema = z
     release: z.string().min(1).max(200).exactOptional(),
     secrets: secretsChangeSchema.exactOptional(),
     options: optionsSchema.exactOptional(),
+    rehearsal: rehearsalTicketSchema.exactOptional(),
     /** Start only if the plan's hash begins with this. */
     planHash: z.string().refine(isHashPrefix, '8 to 64 lower-case hex digits').exactOptional(),
     /** The caller, for the record. */
@@ -176,6 +187,8 @@ export interface DeployPlan {
   deletes?: { nodeId: string; paths: string[] }[];
   /** The commands of the release that it runs. */
   jobs?: JobKind[];
+  /** With `rehearse`, unless the deployment is the first or is refused for another reason. */
+  rehearsal?: PlannedRehearsal;
   /** The hosts that take a snapshot before the `releaseCommand`. */
   snapshotHosts?: string[];
   /** The same before the `afterCommand`, or after the stop of a removal. A host with `why` cannot, and keeps its data. */
@@ -382,6 +395,9 @@ export interface ServiceControl {
   /** Returns the release to deploy, which the leader then has. It may be that of an equal build that finished first. */
   finishBuild(build: FinishedBuild): Promise<{ release: string }>;
   plan(request: DeployRequest): Promise<DeployPlan>;
+  /** Starts the rehearsal of the request's ticket, if its plan says that one is due. Only the leader serves both. */
+  startRehearsal(request: DeployRequest): Promise<void>;
+  followRehearsal(ref: RehearsalRef): Promise<RehearsalProgress>;
   /** Throws 'refused' or 'update-running'. */
   start(request: DeployRequest): Promise<UpdateRecord>;
   /** Lets a one-way upgrade pass its moment. Throws 'not-found' unless it runs, and 'refused' unless it waits for that. */

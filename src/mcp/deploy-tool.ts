@@ -35,11 +35,12 @@ export function runDeployment(call: ToolCall, action: Action, input: Input): Pro
     const request: DeployRequest = { service, action, options: optionsOf(input), by: `mcp:${call.ctx.user}` };
     if (release !== undefined) request.release = release;
     if (input.plan !== undefined) request.planHash = input.plan;
-    const planned = await planDeployment(call.session, request, { notes });
+    const view = { clock: call.ctx.clock, meter: progress.meter ?? noMeter, signal: call.request.mcpReq.signal };
+    const planned = await planDeployment(call.session, request, { notes, ...view });
     const { target, planHash } = planned.plan;
     const { canary, canarySeconds, canaryShare, ignoreErrors, onFailure, again, answer, process } = input;
     const options = { canary, canarySeconds, canaryShare, ignoreErrors, onFailure, again, answer, process };
-    const { acceptDowntime, membersChanged, skipSnapshot } = input;
+    const { acceptDowntime, membersChanged, skipSnapshot, skipRehearsal, acceptBreaking } = input;
     // Name the release by its hash, so that the second call deploys the reviewed files and uploads nothing.
     const confirmed = {
       service,
@@ -48,6 +49,8 @@ export function runDeployment(call: ToolCall, action: Action, input: Input): Pro
       acceptDowntime,
       membersChanged,
       skipSnapshot,
+      skipRehearsal,
+      acceptBreaking,
       plan: planHash,
     };
     return {
@@ -71,6 +74,8 @@ function optionsOf(input: Input): DeployOptions {
     ...(input.acceptDowntime ? { acceptDowntime: true } : {}),
     ...(input.membersChanged ? { membersChanged: true } : {}),
     ...(input.skipSnapshot ? { skipSnapshot: true } : {}),
+    ...(input.skipRehearsal ? { skipRehearsal: true } : {}),
+    ...(input.acceptBreaking ? { acceptBreaking: true } : {}),
     ...(onFailure ? { onFailure } : {}),
     ...(again ? { again } : {}),
     ...(answer ? { answer } : {}),

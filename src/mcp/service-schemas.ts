@@ -70,6 +70,11 @@ export const deployInput = z.strictObject({
     .boolean()
     .optional()
     .describe('true: no snapshot before releaseCommand and afterCommand. Only if the user says so'),
+  skipRehearsal: z.boolean().optional().describe('true: ignore `rehearse` of the manifest. Only if the user says so'),
+  acceptBreaking: z
+    .boolean()
+    .optional()
+    .describe('true: deploy although the rehearsal breaks the running release. Only if the user accepts the errors'),
   membersChanged: z
     .boolean()
     .optional()
@@ -149,6 +154,10 @@ export const deployOutput = updateOutput.omit({ raftLeaderChanges: true }).exten
         .looseObject({ below: z.string(), at: z.string() })
         .optional()
         .describe('the deployment pauses until approve_upgrade. After that, no version below `below` starts again'),
+      rehearsal: z
+        .looseObject({ state: z.string().describe('passed, failed, skipped, impossible or due') })
+        .optional()
+        .describe('releaseCommand on a copy of the data. Tell the user of droppedTables, droppedColumns and lostRows'),
       keepServing: z.number().describe('how many healthy instances keep serving at any time'),
       sendBytes: z.number().optional().describe('the contents that the hosts lack, added up'),
       expectedMs: z.number(),

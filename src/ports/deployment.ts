@@ -172,6 +172,7 @@ export type ReleaseSettings = ReleaseTiming &
     oneWay?: OneWay;
     errors?: NonNullable<ServiceSpec['errors']>;
     smoke?: NonNullable<ServiceSpec['smoke']>;
+    rehearse?: NonNullable<ServiceSpec['rehearse']>;
     workspace?: string;
     database?: 'postgres';
     /** The SHA-256 of its `snapshots`. */

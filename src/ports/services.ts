@@ -119,6 +119,8 @@ export interface ServiceSpec {
   data?: string[];
   releaseCommand?: string[];
   afterCommand?: string[];
+  /** Protocol 6. Whether `releaseCommand` first runs on a copy of the data; with paths, only if those have changed. */
+  rehearse?: boolean | string[];
   /** The adopted systemd unit that runs the release. `run` is then empty. */
   unit?: string;
   /** Format 2. Variables whose values the host expands like an argument of `run`. No name is in `env` too. */

@@ -4,6 +4,7 @@
  */
 import type { Platform } from './membership.ts';
 import type { SealedCertificate } from './proxy.ts';
+import type { RehearsalOrder, RehearsalResult } from './rehearsal.ts';
 import type { VersionInfo } from './release-info.ts';
 import type { Placement, SealedSecret, ServiceSpec } from './services.ts';
 
@@ -138,7 +139,7 @@ export type AsideOrder =
    */
   { does: 'swap'; aside: string; to: 'restored' | 'replaced'; asItIs?: boolean } | { does: 'discard'; aside: string };
 
-export type SnapshotTask = SnapshotOrder | AsideOrder;
+export type SnapshotTask = SnapshotOrder | AsideOrder | RehearsalOrder;
 
 export interface TestResult {
   snapshot: SnapshotInfo;
@@ -160,6 +161,7 @@ export interface TaskResults {
   /** Where the other data lies now. null if the service had none. */
   swap: { path: string | null };
   discard: object;
+  rehearse: RehearsalResult;
 }
 
 export interface TaskProgress {

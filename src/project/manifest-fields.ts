@@ -59,6 +59,16 @@ const watch: Field<number> = {
     typeof value === 'string' && /^(off|no|false|0s?)$/i.test(value) ? undefined : watchTime.read(value, at),
 };
 
+const rehearse: Field<boolean | string[]> = {
+  schema: { anyOf: [yesOrNo.schema, data.schema] },
+  read(value, at) {
+    if (typeof value === 'string' && /^(true|yes|on|false|no|off)$/i.test(value)) return /^(t|y|on)/i.test(value);
+    const paths = data.read(value, { path: [], problems: [] });
+    const expected = 'true, false, or paths such as [db/migrations], without patterns and none inside another';
+    return paths?.length ? paths : refuse(value, at, expected);
+  },
+};
+
 const commandSynonyms = { command: 'run', cmd: 'run' };
 
 const processSettings = mapping(
@@ -230,6 +240,10 @@ const settings = {
     ),
   ),
   releaseCommand: described('Runs once in the cluster before the first node changes, such as a migration.', command),
+  rehearse: described(
+    'First runs `releaseCommand` and both releases on a copy of the data: true, or the paths that must have changed.',
+    orEmpty(rehearse),
+  ),
   afterCommand: described('Runs once in the cluster after all nodes are committed.', command),
   limits: described('Resource limits of each process.', orEmpty(limits)),
   processes: described(
@@ -328,6 +342,7 @@ export const manifestFields = mapping(
       linked_dirs: 'data',
       release: 'releaseCommand',
       migrate: 'releaseCommand',
+      rehearsal: 'rehearse',
       postdeploy: 'afterCommand',
       serial: 'atOnce',
       web: 'processes.web',
@@ -382,6 +397,7 @@ export const fieldsNotWithUnit: Record<FieldWith<{ withUnit: false }>, string> =
   processes: 'give each process a unit of its own',
   schedule: 'use a systemd timer',
   database: 'keep the database that the unit has',
+  rehearse: 'a unit may keep its data anywhere on the host, so no copy can be made',
   // A unit has its own path and its own Node.js, so the paths that a build writes would not hold.
   install: 'install first, and deploy the result',
   build: 'build it first, and deploy the result',

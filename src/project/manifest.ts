@@ -236,6 +236,8 @@ function toManifest(fields: ManifestFields, value: Record<string, unknown>, at: 
   const nested = findNestedPath([...data, ...writable]);
   if (nested !== undefined)
     refuse(nested, inside(at, 'writable'), 'no directory of `writable` and `data` inside another one');
+  if (fields.rehearse && !value.releaseCommand)
+    refuse(value.rehearse, inside(at, 'rehearse'), '`releaseCommand` as well, which is what it rehearses');
   if (name === undefined) return null;
   // The order of the keys is part of the release's hash.
   const { run, health, stopMs, limits, stopSignal, ...others } = processes;
@@ -272,6 +274,7 @@ function toManifest(fields: ManifestFields, value: Record<string, unknown>, at: 
     ...resolveQuorum(fields, value, at),
     ...resolveOneWay(fields, value, at),
     ...resolveSite(fields, value, at),
+    ...(fields.rehearse !== undefined && { rehearse: fields.rehearse }),
   };
 }
 

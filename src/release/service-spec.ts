@@ -297,6 +297,7 @@ const specFields: Record<keyof ServiceSpec, Check> = {
   data: optional(isData),
   releaseCommand: optional(isArgv),
   afterCommand: optional(isArgv),
+  rehearse: optional(either(oneOf(true, false), isData)),
   unit: optional(matches(specPatterns.unit)),
   expand: optional(isVariables),
   stopSignal: optional(oneOf(...stopSignals)),

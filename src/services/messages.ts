@@ -15,7 +15,14 @@ import { jobKinds, type SealedSecrets } from '../ports/services.ts';
 import { smokeScopes } from '../ports/smoke.ts';
 import type { SnapshotTask } from '../ports/snapshots.ts';
 import { isFloor } from '../release/floor.ts';
-import { domainsMax, isDomain, smokePagesMax, specPatterns } from '../release/service-spec.ts';
+import {
+  dataPathsMax,
+  domainsMax,
+  isDataPath,
+  isDomain,
+  smokePagesMax,
+  specPatterns,
+} from '../release/service-spec.ts';
 import { isMemberList } from './assignment.ts';
 import { buildIdSchema, buildOrderSchema } from './messages/builds.ts';
 import {
@@ -68,6 +75,7 @@ export {
 
 const noArguments: z.ZodType<object> = z.object({});
 const kind = z.enum(jobKinds);
+const dataPaths = z.array(z.string().refine(isDataPath)).max(dataPathsMax);
 /** The process that the command starts is not healthy until it has passed this smoke test. */
 const smoke = z.enum(smokeScopes).exactOptional();
 /** The listed pages and `/`. */
@@ -358,6 +366,13 @@ export const instanceCommands = {
     request: z.object({ epoch: count, id: runIdSchema, task: z.custom<SnapshotTask>(isSnapshotTask, 'a task') }),
     result: z.null(),
     timeoutMs: 120_000,
+  },
+  /** From protocol 6. Identifies the files of a release below these paths. `missing` has the paths without any. */
+  digestPaths: {
+    request: z.object({ release: hash, paths: dataPaths }),
+    result: z.object({ digest: hash, missing: dataPaths }),
+    timeoutMs: 30_000,
+    readOnly: true,
   },
   /** Tells a task to end. One that has not started never will. */
   stopSnapshotTask: { request: z.object({ epoch: count, id: runIdSchema }), result: z.null(), timeoutMs: 120_000 },

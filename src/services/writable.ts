@@ -23,16 +23,22 @@ const run = (cwd: string, program: string, ...args: string[]): Promise<unknown> 
 /**
  * Creates the copy of a verified release that has `writable`, unless it exists. It has only those directories, or with
  * 'release' all files. Throws ClusterError 'release-invalid' or 'disk'.
+ * @param into the base directory of the copy
  */
-export async function ensureCopy(base: string, release: string, scope: 'writable' | 'release'): Promise<void> {
-  const [from, copy] = [join(nodePaths(base).releases, release), copyOf(base, release)];
+export async function ensureCopy(
+  base: string,
+  release: string,
+  scope: 'writable' | 'release',
+  into = base,
+): Promise<void> {
+  const [from, copy] = [join(nodePaths(base).releases, release), copyOf(into, release)];
   const paths = readSpec(from)?.writable ?? [];
   if (paths.length === 0 || existsSync(copy)) return;
   for (const path of paths) requireDirectory(from, path);
   let partial = '';
   try {
     // Neither the daemon nor the service may reach the copies by their own path.
-    mkdirSync(copiesOf(base), { recursive: true, mode: 0o700 });
+    mkdirSync(copiesOf(into), { recursive: true, mode: 0o700 });
     partial = mkdtempSync(`${copy}.`);
     for (const path of scope === 'release' ? ['.'] : paths) {
       mkdirSync(dirname(join(partial, path)), { recursive: true });
@@ -42,7 +48,7 @@ export async function ensureCopy(base: string, release: string, scope: 'writable
     chmodSync(partial, 0o555);
     await run(partial, 'sync', '--file-system', '.');
     renameSync(partial, copy);
-    await syncDirectory(copiesOf(base));
+    await syncDirectory(copiesOf(into));
   } catch (cause) {
     if (partial !== '') await discard(base, partial).catch(() => {});
     // Another process has created it.

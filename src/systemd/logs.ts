@@ -8,6 +8,7 @@ import { readdirSync } from 'node:fs';
 import { isBuildHash } from '../base/build-hash.ts';
 import { orElse, readTextOrNull } from '../base/files.ts';
 import { ClusterError } from '../errors.ts';
+import { rehearsalJob } from '../ports/rehearsal.ts';
 import { isSelected, processOf } from '../services/log-sources.ts';
 import type { LogLine, LogPage, LogQuery } from '../services/messages.ts';
 import { isSlot } from '../services/spec.ts';
@@ -208,5 +209,6 @@ function isOwn(service: string, { fields }: JournalEntry, webUnits: string[], { 
   if (fields.CLAUDECLUSTER_MARK !== undefined) return false;
   const unit = textOf(fields._SYSTEMD_UNIT);
   const serviceOfRun = /^claudecluster-run-[0-9a-f]{16}@(.+)\.service$/.exec(unit)?.[1];
+  if (source === rehearsalJob && unit.startsWith(`claudecluster-snapshot@${service}:`)) return true;
   return webUnits.includes(unit) || unitsOf(service, source).includes(unit) || serviceOfRun === service;
 }

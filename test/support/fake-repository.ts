@@ -60,6 +60,8 @@ export class FakeRepository {
         return { created: false };
       case 'list':
         return { snapshots: this.snapshots };
+      case 'rehearse':
+        throw new Error('a rehearsal needs no repository');
       case 'test':
         return { snapshot: this.snapshots[0], started: true, why: '' };
       case 'describe':

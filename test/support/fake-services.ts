@@ -290,6 +290,10 @@ class FakeHost {
         if (found?.status.state === 'running') found.status = { state: 'failed', why: 'stopped', next: '' };
       },
       snapshotTask: ({ id }) => this.tasks.get(id)?.status ?? { state: 'none' },
+      digestPaths: ({ release, paths }) => {
+        const { FILES: digest } = this.releases.get(release)?.spec.env ?? {};
+        return { digest, missing: digest === undefined ? paths : [] };
+      },
       shareSnapshotKeys: ({ keys }) => ({ key: keys.keys[this.publicKey] }),
       prepareBuild: ({ order, secrets }) => this.builds.set(order.id, { order, secrets }),
       buildResult: ({ id }) => {

@@ -218,6 +218,8 @@ export async function createFixture(): Promise<Fixture> {
           approve: no,
           admitBuild: no,
           finishBuild: no,
+          startRehearsal: no,
+          followRehearsal: no,
           ...options.services,
         },
         addressOf: options.addressOf ?? (async () => null),

@@ -16,7 +16,7 @@ const pauseMs = 1_000;
 export type Ask = (timeoutMs: number) => Promise<PageResponse | null>;
 
 export interface PageTest {
-  clock: Clock;
+  clock: Pick<Clock, 'nowMs' | 'sleep'>;
   spec: Pick<ServiceSpec, 'readyMs' | 'quorum'>;
   /** When the process started, by `clock`. Default: now. */
   startedAtMs?: number;

@@ -4,6 +4,7 @@ import { ClusterError } from '../../errors.ts';
 import { refuseStaleEpoch } from '../../guard/epoch.ts';
 import type { SecretCommands, SiteCommands } from '../../services/messages.ts';
 import { type BuildOrders, type CommandDeps, type CommandParts, createFences, type Handlers } from './commands.ts';
+import { createRehearsalWatch, digestPaths } from './rehearsals.ts';
 
 export interface SnapshotSupport {
   /** Throws ClusterError 'refused' if the host's package is too old for snapshots. Default: it is not. */
@@ -24,6 +25,7 @@ export function createUnheldCommands(
   | 'startSnapshotTask'
   | 'stopSnapshotTask'
   | 'snapshotTask'
+  | 'digestPaths'
   | 'prepareBuild'
   | 'buildResult'
   | 'member'
@@ -34,6 +36,7 @@ export function createUnheldCommands(
 > {
   const { nodeId, own, host } = deps;
   const { admit, fence } = createFences(deps);
+  const rehearsals = createRehearsalWatch(deps);
   const askProxy = async <C extends keyof SiteCommands>(
     service: string,
     command: C,
@@ -80,6 +83,7 @@ export function createUnheldCommands(
       await admit(epoch);
       if (['open', 'list', 'describe', 'fetch', 'swap'].includes(task.does)) deps.releases.awaitRestore?.(service);
       await host.request(service, { verb: 'start-snapshot-task', id, task });
+      if (task.does === 'rehearse') rehearsals.begin(service, id);
       return null;
     },
     async stopSnapshotTask(service, { epoch, id }) {
@@ -88,7 +92,11 @@ export function createUnheldCommands(
       await host.request(service, { verb: 'stop-snapshot-task', id });
       return null;
     },
-    snapshotTask: async (service, { id }) => (await host.snapshotTask?.(service, id)) ?? { state: 'none' },
+    async snapshotTask(service, { id }) {
+      rehearsals.noteQuestion(id);
+      return (await host.snapshotTask?.(service, id)) ?? { state: 'none' };
+    },
+    digestPaths: (service, { release, paths }) => digestPaths(host.baseOf(service), release, paths),
     async shareSnapshotKeys(service, { epoch, keys, publicKey }) {
       deps.requireSnapshots?.();
       await admit(epoch);

@@ -21,9 +21,11 @@ import { isConfirmed } from '../consent.ts';
 import type { Register } from '../register.ts';
 import { changeService, type DeployAttempt, type DeployTarget } from '../services/change.ts';
 import {
+  acceptBreakingHelp,
   answerHelp,
   type ChangeOptions,
   manifestHelp,
+  skipRehearsalHelp,
   skipSnapshotHelp,
   versionHelp,
   withChangeFlags,
@@ -62,12 +64,14 @@ export const register: Register = (program) => {
     .addOption(new Option('--rebuild', rebuildHelp).conflicts('plan'))
     .option('--domain <names>', 'the domain for a proposed manifest (default: ask on a terminal, or none)')
     .option('--skip-snapshot', skipSnapshotHelp)
+    .option('--skip-rehearsal', skipRehearsalHelp)
+    .option('--accept-breaking', acceptBreakingHelp)
     .option('--members-changed', membersChangedHelp)
     .option('--answer <done|again>', `after a releaseCommand with an unknown result: ${answerHelp} (default: refuse)`);
   withChangeFlags(
     withTrafficFlags(withRolloutFlags(command)),
     'claudecluster deploy                    show the plan, ask, and deploy; proposes a missing manifest',
-    'claudecluster deploy --dry-run          upload or build, then show the order of the hosts and any refusals',
+    'claudecluster deploy --dry-run          upload or build, rehearse, then show the hosts and any refusals',
     'claudecluster deploy --rebuild          build again, for example with a newer Node.js',
     'claudecluster deploy --env staging      deploy shop-staging, with its own secrets and data',
     'claudecluster deploy --canary-for 10m   wait after the first host',

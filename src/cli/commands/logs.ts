@@ -41,7 +41,10 @@ export const register: Register = (program) => {
       '--process <name>',
       'only lines of this process, such as web or worker, or of one replica, such as worker.2 (default: all)',
     )
-    .option('--job <name>', 'only lines of this schedule; `run` selects detached commands (default: all)')
+    .option(
+      '--job <name>',
+      'only lines of this schedule, of `rehearsal`, or of detached commands with `run` (default: all)',
+    )
     .option('--release <version|hash>', 'only lines of this release (default: all releases)')
     .option('--since <duration>', 'only lines of this age or less, such as 30m or 48h (default: any age)')
     .option('-n, --lines <count>', `how many of the latest lines (default ${defaultLines}; ${maxLines} with --since)`)

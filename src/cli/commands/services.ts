@@ -13,8 +13,10 @@ import { asClusterError } from '../../errors.ts';
 import { type Register, refuseUnknownSubcommand, withGlobals, withVia } from '../register.ts';
 import { changeNamedService, changeService } from '../services/change.ts';
 import {
+  acceptBreakingHelp,
   answerHelp,
   type ChangeOptions,
+  skipRehearsalHelp,
   skipSnapshotHelp,
   withChangeFlags,
   withRolloutFlags,
@@ -52,6 +54,8 @@ export const register: Register = (program) => {
     .description('continue after a releaseCommand whose result is unknown')
     .argument('<done|again>', answerHelp)
     .option('--skip-snapshot', skipSnapshotHelp)
+    .option('--skip-rehearsal', skipRehearsalHelp)
+    .option('--accept-breaking', acceptBreakingHelp)
     .runs(onService(answer));
   registerApproval(services);
   withChangeFlags(

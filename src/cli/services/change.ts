@@ -4,7 +4,7 @@ import { awaitCertificates } from '../../client/await-certificates.ts';
 import { type Context, printLines } from '../../client/context.ts';
 import { type ExitCode, exit, exitOfError } from '../../client/exit-codes.ts';
 import { createMeter, displayOnStderr, type Meter } from '../../client/meter.ts';
-import { paintAll } from '../../client/render/text.ts';
+import { line, paintAll } from '../../client/render/text.ts';
 import { planDeployment } from '../../client/rollout-flow.ts';
 import type { ShownPlan } from '../../client/services/plan-text.ts';
 import { unstartedDeployReport } from '../../client/services/result.ts';
@@ -83,7 +83,17 @@ export async function changeService(ctx: Context, change: ServiceChange, options
       },
       async plan(session, flags) {
         const target = await change.prepare(session, attempt);
-        const extras = { notes: attempt.notes, areNotesShown: true, meter };
+        // A program that reads JSON may publish all that it gets.
+        const output = (lines: string[]) =>
+          ctx.stderr.write(
+            options.json
+              ? ''
+              : paintAll(
+                  lines.map((text) => line(`  ${text}`)),
+                  false,
+                ),
+          );
+        const extras = { notes: attempt.notes, areNotesShown: true, meter, clock: ctx.clock, output };
         return target && planDeployment(session, { ...target, action, by: ctx.user, ...flags }, extras);
       },
       async afterCommit({ services }) {

@@ -16,6 +16,8 @@ export interface ChangeOptions extends RolloutOptions {
   acceptDowntime?: boolean;
   membersChanged?: boolean;
   skipSnapshot?: boolean;
+  skipRehearsal?: boolean;
+  acceptBreaking?: boolean;
   answer?: string;
   keepData?: boolean;
   acceptOld?: boolean;
@@ -100,6 +102,8 @@ export function deployOptionsOf(given: ChangeOptions): DeployOptions {
     ...(given.acceptDowntime ? { acceptDowntime: true } : {}),
     ...(given.membersChanged ? { membersChanged: true } : {}),
     ...(given.skipSnapshot ? { skipSnapshot: true } : {}),
+    ...(given.skipRehearsal ? { skipRehearsal: true } : {}),
+    ...(given.acceptBreaking ? { acceptBreaking: true } : {}),
     ...(again ? { again } : {}),
     ...(answer ? { answer } : {}),
     ...(keepData ? { keepData } : {}),
@@ -110,6 +114,9 @@ export function deployOptionsOf(given: ChangeOptions): DeployOptions {
 
 export const skipSnapshotHelp =
   'run releaseCommand and afterCommand without a snapshot (default: take one first, if they are on)';
+export const skipRehearsalHelp = 'with `rehearse`: do not try releaseCommand on a copy first (default: rehearse)';
+export const acceptBreakingHelp =
+  'with `rehearse`: deploy even if releaseCommand breaks the running release (default: refuse)';
 export const answerHelp = '`done` if the command completed, or `again` to run it once more';
 export const manifestHelp = 'use this manifest, for example for a build directory (default: claudecluster.yaml in DIR)';
 

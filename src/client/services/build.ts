@@ -2,7 +2,6 @@
  * Has a host build a packed source, unless the leader has its release already (design/hosts.md). For the CLI and MCP.
  */
 import { isUnknownCall } from '../../api/errors.ts';
-import type { FinishedBuild } from '../../deploy/builds/api.ts';
 import { asClusterError, ClusterError, isTransient } from '../../errors.ts';
 import type { BuildRecipe, BuildTicket } from '../../ports/builds.ts';
 import type { Progress } from '../../ports/transfer.ts';
@@ -63,7 +62,10 @@ export async function buildApplication(
   const { id, node } = admission.ticket;
   await view.say(clean(`Building ${spec.name} ${spec.version} on ${node.nodeId}.`));
   const { bytesTransferred, notes, durationMs } = await runBuild(ctx, session, packed, admission.ticket, view);
-  const finish = () => finishBuild(ctx, session, { service: spec.name, id, nodeId: node.nodeId }, view.signal);
+  const finish = () =>
+    despiteElection({ ...view, clock: ctx.clock }, () =>
+      session.services.finishBuild({ service: spec.name, id, nodeId: node.nodeId }),
+    );
   const { release } = await view.meter.during({ verb: 'fetching', subject: `the release from ${node.nodeId}` }, finish);
   await view.say(clean(`Built release ${short(release)} in ${secondsText(durationMs)}.`));
   return { release, bytesTransferred, notes: notes.filter((note) => !packed.notes.includes(note)) };
@@ -119,17 +121,15 @@ async function runBuild(
   }
 }
 
-/** Any leader can finish a build, so an election must not cost the user a long one. */
-async function finishBuild(
-  { clock }: Pick<Context, 'clock'>,
-  { services }: Session,
-  build: FinishedBuild,
-  signal: AbortSignal | undefined,
-): Promise<{ release: string }> {
+/** Any leader can finish a build or a rehearsal, so an election must not cost the user a long one. */
+export async function despiteElection<T>(
+  { clock, signal }: Pick<Context, 'clock'> & Pick<BuildView, 'signal'>,
+  call: () => Promise<T>,
+): Promise<T> {
   let deadlineMs: number | undefined;
   for (;;) {
     try {
-      return await services.finishBuild(build);
+      return await call();
     } catch (thrown) {
       const { code } = asClusterError(thrown);
       deadlineMs ??= clock.nowMs() + finishPatienceMs;

@@ -4,6 +4,7 @@ import { checkServiceName, isPartName } from '../../base/service-names.ts';
 import type { ServiceDetail } from '../../deploy/service-api.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
 import type { Clock } from '../../ports/clock.ts';
+import { rehearsalJob } from '../../ports/rehearsal.ts';
 import type { ReleaseRef } from '../../ports/release-info.ts';
 import { webProcess } from '../../ports/services.ts';
 import { isProcessOrReplica, isSelected, type LogWriter, oneOffJob, processOf } from '../../services/log-sources.ts';
@@ -192,7 +193,7 @@ function unknownWriter(detail: MaybePartial<ServiceDetail>, { process, job }: Lo
   const processes = [...running.flatMap((all) => all ?? { name: webProcess }), ...singletons].map((one) => one.name);
   const known = {
     process: running.length === 0 ? [webProcess, ...processes] : [...new Set(processes)],
-    job: [...schedules.map((one) => one.name), oneOffJob],
+    job: [...schedules.map((one) => one.name), oneOffJob, ...(job === rehearsalJob ? [job] : [])],
   };
   const [kind, other] = job === undefined ? (['process', 'job'] as const) : (['job', 'process'] as const);
   const given = job ?? (process && processOf(process));

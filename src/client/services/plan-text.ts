@@ -8,6 +8,7 @@ import { formatBytes } from '../duration.ts';
 import { type Line, line, releaseText, span, table } from '../render/text.ts';
 import { refusalLines } from '../render/update-plan.ts';
 import { quorumPlanLines } from './quorum-text.ts';
+import { rehearsalLines } from './rehearsal.ts';
 import { actionText, hostsText, listText, realRelease, secondsText, versionText } from './words.ts';
 
 /** The plan of a deployment as the command line and MCP present it. */
@@ -32,7 +33,7 @@ export function deployPlanLines(
         ...stepLines(plan, options),
         ...dataLines(plan, options),
       ];
-  rows.push(...plan.notes.map(noteLine));
+  rows.push(...rehearsalLines(plan), ...plan.notes.map(noteLine));
   if (detailed && plan.order.length > 0) rows.push([], ...detailLines(plan));
   if (!isRefused) return rows;
   const refused = [

@@ -13,6 +13,7 @@ import { fit, type Line, line, paint } from '../render/text.ts';
 import { outputLines } from './job-text.ts';
 import type { ShownPlan } from './plan-text.ts';
 import { deployPlanLines, noteLine } from './plan-text.ts';
+import { rehearsalLines } from './rehearsal.ts';
 import type { BuildReport } from './result.ts';
 import { deployResultLines, failureLine } from './result-text.ts';
 import { realRelease, versionText } from './words.ts';
@@ -29,7 +30,7 @@ export interface SummaryInput {
   build?: BuildReport | undefined;
 }
 
-/** GitHub takes comments of 65,536 characters, and a summary has at most five blocks. */
+/** GitHub takes comments of 65,536 characters, and a summary has at most six blocks. */
 const maxBlockLength = 10_000;
 const maxLineLength = 600;
 const maxListedHosts = 20;
@@ -40,6 +41,7 @@ export function summaryMarkdown(input: SummaryInput): string {
   const subject = service === null ? '' : `: ${code(`${service} ${target ? versionText(target) : ''}`)}`;
   const parts = [`### ${headline(input)}${subject}`];
   if (error !== null) parts.push(block(errorLines(error)));
+  if (plan !== null && (record ?? error) !== null) parts.push(...details('Rehearsal', rehearsalLines(plan), true));
   if (record !== null) parts.push(...recordParts(record, plan?.notes ?? [], input));
   else if (plan !== null && error === null)
     parts.push(block(deployPlanLines(plan, { detailed: plan.refusals.length === 0 })));

@@ -39,6 +39,7 @@ import {
 import { migration } from '../model/jobs.ts';
 import { singletonsOf } from '../model/processes.ts';
 import { withFreshMembers } from '../quorum/ask.ts';
+import { gatherRehearsal } from '../rehearsal/gather.ts';
 import type { ScheduleRecord } from '../schedules/record.ts';
 import { findNewerSecrets } from '../secrets/recovered.ts';
 import { changeSecrets, readSecrets, type SecretSet } from '../secrets/sets.ts';
@@ -131,6 +132,8 @@ export async function gather(
   Object.assign(input, namesAfter({ ...input, ...found }));
   const hosts = placementWithDatabase({ ...input, ...found }, placementAfter({ ...input, ...found }));
   const asked = await withFreshMembers(deps, await askHosts(deps, { ...input, ...found, hosts, blocked }));
+  if (isUsersDeploy(asked) && asked.target.settings.rehearse && !unbuilt)
+    asked.rehearsal = await gatherRehearsal(deps, asked);
   return { ...asked, newerSecrets: await findNewerSecrets(deps, asked), dataPaths: await findDataPaths(deps, asked) };
 }
 

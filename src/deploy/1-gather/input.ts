@@ -3,7 +3,9 @@
 import type { Refusal } from '../../base/refusal.ts';
 import type { FirstAttempt } from '../../ports/deployment.ts';
 import type { NodeInfo } from '../../ports/membership.ts';
+import type { ReleaseRef } from '../../ports/release-info.ts';
 import { type JobKind, jobKinds, type Placement } from '../../ports/services.ts';
+import type { TaskStatus } from '../../ports/snapshots.ts';
 import type { QuarantineEntry } from '../../rollout/journal/quarantine.ts';
 import { errorLimitsOf } from '../../services/errors.ts';
 import type { HostFacts, InstanceReport, JobStatus, ReleaseChange, ServiceRelease } from '../../services/messages.ts';
@@ -17,6 +19,15 @@ import type { DeploymentRecord } from '../model/record.ts';
 import type { SecretSet } from '../secrets/sets.ts';
 import type { DeployRequest, PlannedHost } from '../service-api.ts';
 import { hasOtherData } from '../snapshots/restore/state.ts';
+
+export interface RehearsalInput {
+  /** null if no responding host of the deployment has run the service. */
+  host: { nodeId: string; from: ReleaseRef } | null;
+  /** With paths in `rehearse`: whether both releases have the same files there, and those that the target lacks. */
+  paths?: { areSame: boolean; missing: string[] };
+  /** Of the request's ticket. */
+  status?: TaskStatus<'rehearse'>;
+}
 
 /** Everything that the plan of a deployment depends on. gather.ts collects it. */
 export interface DeployInput {
@@ -50,6 +61,8 @@ export interface DeployInput {
   /** What its host now reports about the unanswered `releaseCommand`, if it responds. */
   unansweredJob: JobStatus | null;
   firstAttempts?: FirstAttempt[];
+  /** For a user's deployment of an existing release with `rehearse`. */
+  rehearsal?: RehearsalInput;
   blocked: QuarantineEntry | null;
   /** For a change of secrets: the versions whose block it lifts. */
   unblocks: string[];

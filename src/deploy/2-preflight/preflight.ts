@@ -19,6 +19,7 @@ import { hasWeb, reportedWeb, selects } from '../model/processes.ts';
 import { isDown } from '../model/record.ts';
 import { staysStopped } from '../model/task-rules.ts';
 import { orderMembers, plannedQuorum, quorumOfInput } from '../quorum/preflight.ts';
+import { withRehearsal } from '../rehearsal/plan-rehearsal.ts';
 import type { DeployPlan, PlannedHost } from '../service-api.ts';
 import { plannedSnapshots, snapshotNotes } from '../snapshots/plan-migration.ts';
 import { bytesToSend, expectedMsOf } from './estimate.ts';
@@ -81,7 +82,9 @@ export function preflight(input: DeployInput): DeployPlan {
     ...(domains === undefined && !overlap ? [] : [domains, overlap]),
     ...(input.redirects ?? []),
     ...(options.canaryShare || options.ignoreErrors ? [options.canaryShare ?? 0, options.ignoreErrors ?? false] : []),
-    ...(['acceptDowntime', 'membersChanged', 'skipSnapshot'] as const).filter((option) => options[option]),
+    ...(['acceptDowntime', 'membersChanged', 'skipSnapshot', 'skipRehearsal', 'acceptBreaking'] as const).filter(
+      (option) => options[option],
+    ),
     ...(snapshots.snapshotsAfter ? ['snapshotsAfter'] : []),
   ];
   const servingAtOnce = rotation === undefined ? webAtOnce : Math.max(1, Math.min(webAtOnce, healthy(order) - 1));
@@ -145,7 +148,7 @@ export function preflight(input: DeployInput): DeployPlan {
       ),
     );
   }
-  return plan;
+  return withRehearsal(input, plan);
 }
 
 /** Connections wait during the restart only if both releases have the same held port. */

@@ -249,6 +249,7 @@ export function asKnownRelease({ version, spec, sizeBytes }: ServiceRelease): Kn
     static: spec.static && true,
     errors: spec.errors,
     smoke: spec.smoke,
+    rehearse: spec.rehearse,
     workspace: spec.workspace,
     database: spec.database,
     snapshots: spec.snapshots && digestOf([spec.snapshots.dump, spec.snapshots.exclude?.toSorted()]),

@@ -26,7 +26,13 @@ import {
 import { rollback } from '../commands/rollback.ts';
 import { refuseStaleEpoch } from '../epoch.ts';
 import { releasesOfTasks } from '../snapshots/marks.ts';
-import { applySnapshotRequest, endTasksBeforeRemoval, mayMeetSwap, requireNoRestore } from '../snapshots/requests.ts';
+import {
+  applySnapshotRequest,
+  endRehearsals,
+  endTasksBeforeRemoval,
+  mayMeetSwap,
+  requireNoRestore,
+} from '../snapshots/requests.ts';
 import { unmarkDamaged } from '../trial/release-integrity.ts';
 import { openTrial, readInstalled } from '../trial/trial-view.ts';
 import { applyBuildCommand } from './builds.ts';
@@ -113,6 +119,7 @@ export async function applyRequest(deps: ServiceGuardDeps, request: HostRequest)
     if (request.verb === 'start-snapshot-task' || request.verb === 'stop-snapshot-task')
       return await applySnapshotRequest(deps, request);
     if (mayMeetSwap(deps, request)) await requireNoRestore(deps);
+    if (request.verb === 'start-job' && deps.unit.snapshots) await endRehearsals(deps);
     if ('id' in request) return await applyRunRequest(deps, request);
     requireUpdateId(request.updateId);
     if (request.verb === 'start-job' || request.verb === 'stop-job') {

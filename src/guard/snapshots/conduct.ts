@@ -11,7 +11,8 @@ import { createMask } from '../../services/secrets/mask.ts';
 import type { SnapshotPlan } from '../service/ports.ts';
 import { afterTask, failureOf, readMark, runDirOf, writeProgress } from './marks.ts';
 import type { ConductorDeps } from './ports.ts';
-import { type Conductor, lackOfSpace, runTask } from './tasks.ts';
+import type { Conductor } from './step.ts';
+import { lackOfSpace, runTask } from './tasks.ts';
 
 const watchMs = 500;
 const turnMs = 100;
@@ -27,6 +28,7 @@ const rules: Record<SnapshotTask['does'], { minutes: number; isShared?: true; wr
   save: { minutes: 720, writes: true },
   test: { minutes: 720, writes: true },
   fetch: { minutes: 720, writes: true },
+  rehearse: { minutes: 240, writes: true },
 };
 
 /** `stop` ends the task as failed. A task that has a result does not run again. Never rejects. */
@@ -55,7 +57,7 @@ export async function conductTask(deps: ConductorDeps, { id, task }: SnapshotPla
   const report = (): void => {
     writeProgress(deps, id, progress);
     if (deps.clock.nowMs() < untilMs) return;
-    const next = "check the host's connection to the repository, and try again";
+    const next = 'keys' in task ? "check the host's connection to the repository, and try again" : 'try again';
     over.abort(new ClusterError('unavailable', `timed out after ${minutes} minutes while ${progress.step}`, { next }));
   };
   let status: TaskStatus;

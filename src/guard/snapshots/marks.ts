@@ -25,7 +25,7 @@ type Writer = InstanceFiles & { disk: Disk; clock: Clock };
 const kept = { durable: 100, spare: 30 };
 type Kind = keyof typeof kept;
 /** A second run of these does no harm, so they also work on a full disk. Their large results displace no other mark. */
-const repeatable: unknown[] = ['open', 'list', 'describe', 'discard'];
+const repeatable: unknown[] = ['open', 'list', 'describe', 'discard', 'rehearse'];
 /** The conductor reports twice a second. After this silence, only its runner knows whether it still runs. */
 const silenceMs = 10_000;
 

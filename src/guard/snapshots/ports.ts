@@ -2,7 +2,7 @@
  * The tasks of snapshots on a host. Root and the service supervisor share this folder, and provide what this file lists.
  * - requests.ts, marks.ts: the request queue starts a task at most once, and the daemon reads its state
  * - conduct.ts: the conductor runs one task outside the queue, with its lock, limits and result
- * - tasks.ts: the steps of each task
+ * - tasks.ts, copy.ts, step.ts: the steps of each task, those of a rehearsal, and how one step runs
  * - meta.ts, import-release.ts: the parts of a snapshot that the conductor itself writes and reads
  * - aside.ts: restored and replaced state directories
  */
@@ -47,4 +47,6 @@ export interface ConductorDeps extends InstanceFiles {
   database: DatabaseRunner;
   /** Keeps the output of a step that failed, which viewers must not see. Returns where to read it. */
   keepOutput?(lines: string[]): string;
+  /** Adds output of a rehearsal to the service's log. Never throws. */
+  logRehearsal?(writer: { release: string; version: string }, lines: string[]): void;
 }

@@ -90,6 +90,15 @@ it('the plan of a restore first frees the space of a download that a power cut h
   expect(readdirSync(host.conductor.store)).toEqual([]);
 });
 
+it('a rehearsal gives way to the snapshot before a migration, and leaves no copy', async () => {
+  const host = await withTasks();
+  const id = await host.begin({ does: 'rehearse', release: host.v2, secrets: '', domains: [] });
+  await expect.poll(host.steps).toEqual(['dump']);
+  await host.begin({ ...host.save, reason: 'migration' });
+  await expect.poll(() => host.seen(id)).toMatchObject({ state: 'failed', why: 'stopped before it finished' });
+  expect(existsSync(join(host.conductor.store, 'work', id))).toBe(false);
+});
+
 it('a task ends at its time limit', async () => {
   const host = await withTasks();
   let nowMs = 0;

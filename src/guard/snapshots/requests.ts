@@ -17,7 +17,7 @@ import { afterTask, failureOf, readMark, readTaskStatus, unfinishedTasks, writeM
 
 const endMs = 30_000;
 /** These give way to a swap and to the removal of the service. */
-const routine = ['save', 'test'];
+const routine = ['save', 'test', 'rehearse'];
 
 function runnerOf({ unit, service }: ServiceGuardDeps): SnapshotRunner {
   if (unit.snapshots !== undefined) return unit.snapshots;
@@ -55,6 +55,7 @@ export async function applySnapshotRequest(deps: ServiceGuardDeps, request: Snap
   if (final && (final.release === emptyRelease || !existsSync(releasePath(deps.base, final.release))))
     return writeMark(deps, id, { status: failureOf('the host does not have the release') });
   if (final) await endBeforeRemoval(deps);
+  if (task.does === 'save' && task.reason === 'migration') await endRehearsals(deps);
   if (final || (task.does === 'swap' && isDown)) await endUsersOfData(deps);
   writeMark(deps, id, { does: task.does, bootId: deps.bootId, isDown });
   writeProgress(deps, id, { step: 'starting' });
@@ -78,6 +79,11 @@ async function awaitEnd({ clock, service }: ServiceGuardDeps, what: string, runs
       throw new ClusterError('unavailable', `${what} of ${service} has not ended yet`, { next: 'try again' });
     await clock.sleep(100);
   }
+}
+
+/** A real migration outdates them, and would wait for the locks of their dumps. */
+export async function endRehearsals(deps: ServiceGuardDeps): Promise<void> {
+  for (const id of await runningTasks(deps, ['rehearse'])) await runnerOf(deps).stop(id);
 }
 
 async function endRoutineTasks(deps: ServiceGuardDeps): Promise<void> {

@@ -1,8 +1,4 @@
-/** The steps of each task. The conductor checks every result of a step before it uses one. */
-
-import { lstatSync, mkdirSync } from 'node:fs';
-import { join } from 'node:path';
-import { type Fields, isRecord, isText } from '../../base/strict-fields.ts';
+import { type Fields, isRecord } from '../../base/strict-fields.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
 import type {
   SnapshotContents,
@@ -11,44 +7,27 @@ import type {
   SnapshotTask,
   TaskResults,
 } from '../../ports/snapshots.ts';
-import { readDiskSpace } from '../../release/disk-space.ts';
 import { emptyRelease, readServiceVersion, readSpec } from '../../release/service-tree.ts';
 import { releasePath } from '../../release/store.ts';
 import { compareRelease, loadList } from '../../release/stored-list.ts';
 import { deleteTrees } from '../../release/trash.ts';
-import { newPassword } from '../../services/database-access.ts';
 import { readEnvFile } from '../../services/env-file.ts';
 import { serviceEnvironment } from '../../services/environment.ts';
-import { hasDatabase, urlVariable } from '../../services/postgres.ts';
+import { hasDatabase } from '../../services/postgres.ts';
 import { openRevision } from '../../services/secrets/revisions.ts';
 import { isDumps, isSnapshotInfo, listedSnapshotsMax } from '../../services/snapshots/format.ts';
 import { openRepositoryKeys } from '../../services/snapshots/open-keys.ts';
-import {
-  type MetaFile,
-  roleOfStep,
-  type StepInput,
-  type StepName,
-  type Steps,
-  type StepWatch,
-} from '../../services/snapshots/steps.ts';
-import { hasPort, specOfProcess } from '../../services/spec.ts';
+import type { MetaFile, Steps } from '../../services/snapshots/steps.ts';
+import { specOfProcess } from '../../services/spec.ts';
 import { readRevisions } from '../service/files.ts';
 import { openTrial, readInstalled } from '../trial/trial-view.ts';
 import { createState, discardAside, putAside, rehearseSwap, swap } from './aside.ts';
+import { accessToCopy, environmentOnCopy, rehearse } from './copy.ts';
 import { checkRelease, importRelease, listOf } from './import-release.ts';
 import { readMark, writeMark } from './marks.ts';
-import { contentsOf, damaged, type MetaFiles, restoreSecrets, secretsOf, variablesOf, writeMeta } from './meta.ts';
+import { contentsOf, type MetaFiles, restoreSecrets, secretsOf, variablesOf, writeMeta } from './meta.ts';
 import type { ConductorDeps } from './ports.ts';
-
-/** One task while it runs. */
-export interface Conductor extends ConductorDeps, StepWatch {
-  id: string;
-  /** It does not exist at first. */
-  work: string;
-  /** Keeps these values out of the task's texts. */
-  hide(values: string[]): void;
-  mask(text: string): string;
-}
+import { type Conductor, checked, isTexts, partOf, spareBytesOf, step, withOutput, workDir } from './step.ts';
 
 type Does = SnapshotTask['does'];
 type Task<One extends Does> = SnapshotTask & { does: One };
@@ -60,50 +39,6 @@ interface Found {
   files: MetaFiles;
 }
 
-/** For a release whose port the host assigns. All ports are free in the network namespace of a test. */
-const testPort = 20_000;
-
-const activities: Record<StepName, string> = {
-  open: 'opening the repository',
-  list: 'listing snapshots',
-  read: 'reading the snapshot',
-  upload: 'uploading',
-  prune: 'removing old snapshots',
-  download: 'downloading',
-  dump: 'copying databases',
-  unpack: 'checking databases',
-  start: 'starting the copy',
-};
-
-async function step<Name extends StepName>(
-  run: Conductor,
-  name: Name,
-  order: Steps[Name]['order'],
-  dirs: StepInput<Name>['dirs'],
-): Promise<Fields> {
-  const { signal, onProgress } = run;
-  signal.throwIfAborted();
-  onProgress({ step: activities[name] });
-  const result = await run.runStep({ step: name, order, dirs }, { signal, onProgress }).catch((thrown: unknown) => {
-    if (thrown instanceof ClusterError && roleOfStep[name] !== 'restic')
-      thrown.detail.next = withOutput(run, thrown.detail.next ?? 'try again', thrown.detail.evidence);
-    throw thrown;
-  });
-  return checked(name, result, isRecord);
-}
-
-/** Adds to `text` where the application's output is. */
-function withOutput({ keepOutput, mask }: Conductor, text: string, lines: unknown): string {
-  if (keepOutput === undefined || !isTexts(lines) || lines.length === 0) return text;
-  return `${text}; for its output, see ${keepOutput(lines.slice(-30).map(mask))}`;
-}
-
-function checked<T>(name: StepName, value: unknown, check: (value: unknown) => value is T): T {
-  if (check(value)) return value;
-  throw new ClusterError('internal', `the step "${name}" returned an invalid result`);
-}
-
-const isTexts = (value: unknown): value is string[] => Array.isArray(value) && value.every((one) => isText(one, 8192));
 const notesOf = ({ mask }: Conductor, { notes }: Fields): string[] =>
   isTexts(notes) ? notes.slice(0, 20).map(mask) : [];
 
@@ -112,11 +47,6 @@ function repositoryOf(run: Conductor, order: SnapshotOrder): Repository {
   const { keys } = openRepositoryKeys({ ...run, service }, order.keys);
   run.hide([keys.password, keys.s3?.secretAccessKey ?? '']);
   return { keys, service };
-}
-
-function workDir({ work }: Conductor, name: string): string {
-  mkdirSync(join(work, name), { recursive: true, mode: 0o700 });
-  return join(work, name);
 }
 
 async function list(run: Conductor, repository: Repository): Promise<SnapshotInfo[]> {
@@ -140,17 +70,7 @@ async function spaceFor(
   run: Conductor,
   { snapshot, contents }: Found,
 ): Promise<{ neededBytes: number; spareBytes: number }> {
-  const { freeBytes, reserveBytes } = await readDiskSpace(run.store, run.reserveBytes);
-  return {
-    neededBytes: snapshot.bytes + (contents.dumps.postgres?.bytes ?? 0),
-    spareBytes: Math.max(0, freeBytes - reserveBytes),
-  };
-}
-
-/** Returns a part of the copy. A step may have put a link in its place. */
-function partOf(run: Conductor, copy: string, part: 'state' | 'release'): string {
-  if (lstatSync(join(copy, part), { throwIfNoEntry: false })?.isDirectory()) return join(copy, part);
-  throw damaged(run, `${part}/`);
+  return { neededBytes: snapshot.bytes + (contents.dumps.postgres?.bytes ?? 0), spareBytes: await spareBytesOf(run) };
 }
 
 async function download(run: Conductor, repository: Repository, found: Found, moreBytes = 0): Promise<string> {
@@ -246,22 +166,10 @@ async function test(run: Conductor, task: Task<'test'>): Promise<TaskResults['te
   const copy = await download(run, repository, found);
   const [state, dir] = [partOf(run, copy, 'state'), partOf(run, copy, 'release')];
   if (release !== null) await checkRelease(run, dir, listOf(run, files, release.version.buildHash));
-  const given = { envFile: '', secrets: { ...variablesOf(files), ...secrets }, host: run.variables };
   const spec = release && specOfProcess(release.spec);
-  // A release without `database` may use that of an earlier one.
-  const usesOurs = dumps.postgres && !(urlVariable in { ...spec?.env, ...spec?.expand, ...given.secrets });
-  const database = { port: testPort + (spec?.port === testPort + 1 ? 2 : 1), password: newPassword() };
-  const env =
-    spec &&
-    serviceEnvironment({
-      ...given,
-      access: database,
-      spec: usesOurs ? { ...spec, database: 'postgres' } : spec,
-      release: release.version.buildHash,
-      dir,
-      state,
-      port: hasPort(spec) ? (spec.port ?? testPort) : null,
-    });
+  const database = accessToCopy(spec ? [spec] : []);
+  const given = { secrets: { ...variablesOf(files), ...secrets }, access: database, hasPostgres: 'postgres' in dumps };
+  const env = spec && environmentOnCopy(run, { ...given, spec, release: release.version.buildHash, dir, state });
   const { damage } = await step(run, 'unpack', { service, dumps }, { copy });
   if (damage !== undefined)
     throw new ClusterError('verify-failed', `in snapshot ${snapshot.id.slice(0, 8)}, ${damage}`, {
@@ -316,6 +224,7 @@ const tasks: { [One in Does]: (run: Conductor, task: Task<One>) => Promise<TaskR
   save,
   test,
   fetch,
+  rehearse,
   async open(run, task) {
     const { created } = await step(run, 'open', { ...repositoryOf(run, task), create: task.create }, {});
     return { created: created === true };

@@ -1,13 +1,16 @@
 /** `service-snapshot.js NAME:ID` runs as root, and conducts one task of a service's snapshots. SIGTERM aborts it. */
+import { spawnSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { readBootId } from '../../base/boot.ts';
 import { keepHeapSmall } from '../../base/small-heap.ts';
 import { conductTask } from '../../guard/snapshots/conduct.ts';
 import type { ConductorDeps } from '../../guard/snapshots/ports.ts';
+import { rehearsalJob } from '../../ports/rehearsal.ts';
 import { defaultPushBytesMax } from '../../release/disk-space.ts';
 import { defaultPath, nodeVariables } from '../../services/environment.ts';
 import { hostPaths } from '../../systemd/host-paths.ts';
+import { logIdentifier } from '../../systemd/journal.ts';
 import { createHostDisk, createRootLog, exitWith, rootClock } from '../../systemd/program-ports.ts';
 import { installedProxy } from '../../systemd/proxy.ts';
 import { hostKeyFile, servicePaths } from '../../systemd/service-paths.ts';
@@ -50,6 +53,11 @@ async function main([service = '', id = '']: string[]): Promise<number> {
     keepOutput(lines) {
       for (const line of lines) log(line);
       return `journalctl -u ${taskUnit(paths, id)} on that host`;
+    },
+    logRehearsal({ release, version }, lines) {
+      const options = { timeout: 10_000, input: `${lines.join('\n')}\n` };
+      spawnSync(join(host.package, 'service-event'), ['mark', service, rehearsalJob, release, version, '0'], options);
+      spawnSync('logger', ['--tag', logIdentifier(service, rehearsalJob)], options);
     },
     runStep: createStepRunner(units, id),
     database: {

@@ -59,7 +59,7 @@ Environment=TMPDIR=/var/tmp
 SuccessExitStatus=
 SuccessExitStatus=1 SIGTERM
 KillMode=mixed
-TimeoutStopSec=${step === 'start' ? 2 : 8}s
+TimeoutStopSec=${step === 'start' || step === 'rehearse' ? 2 : 8}s
 `;
 
 const firstConnection = (server: Server): Promise<Socket> =>

@@ -3,9 +3,16 @@ import { existsSync, lstatSync, mkdirSync, symlinkSync } from 'node:fs';
 import { freemem } from 'node:os';
 import { basename, dirname, join } from 'node:path';
 import { ClusterError } from '../../errors.ts';
+import { sharedLink } from '../../release/tree-hash.js';
 import { buildPath } from '../../services/build-protocol.ts';
-import { linkData } from '../../services/data.ts';
-import { type Dirs, roleOfStep, type StepInput, type StepName } from '../../services/snapshots/steps.ts';
+import { dataRoot, linkData } from '../../services/data.ts';
+import {
+  type Dirs,
+  roleOfStep,
+  type StepInput,
+  type StepName,
+  writableMounts,
+} from '../../services/snapshots/steps.ts';
 import { linkLocalResolvers, memoryBytesMin, memoryShare } from '../service/builds.ts';
 import { readUnitFiles, readUnitTemplate, settings, type UnitHost } from '../service/derived-unit.ts';
 import { prepareMounts } from '../service/mounts.ts';
@@ -77,9 +84,17 @@ const forService: Prepare<'service'> = async (host, { order: { spec }, dirs }) =
   return { unit: [(await readUnitTemplate(host))(own)], dirs: { ...dirs, dumps }, owned: [dirs.dumps] };
 };
 
+/** A rehearsal uses the host's releases, and like the service it may listen on a low port. */
+const withReleases = ({ order, dirs }: StepInput<'rehearse'>): string[] => [
+  `BindReadOnlyPaths=${order.running.dir} ${order.next.dir}`,
+  ...writableMounts(dirs.copy, order).map(({ from, to }) => `BindPaths=${from}:${to}`),
+  'CapabilityBoundingSet=CAP_NET_BIND_SERVICE',
+  'AmbientCapabilities=CAP_NET_BIND_SERVICE',
+];
+
 /** A build's sandbox without its variables, its name servers, and an operator's additions. */
 const forCopy: Prepare<'copy'> = async (host, input, root) => {
-  const { name, state, jobOutput } = host.paths;
+  const { name, base, state, jobOutput } = host.paths;
   const { copy } = input.dirs;
   const { template } = await readUnitFiles(host, `claudecluster-build@${name}.service`);
   const link = (path: string, part: string): void => {
@@ -88,8 +103,8 @@ const forCopy: Prepare<'copy'> = async (host, input, root) => {
   };
   // Builds and applications store absolute paths.
   for (const path of [state, dirname(jobOutput)]) link(path, 'state');
-  const built = input.step === 'start' && input.order.spec.built;
-  if (built) link(join(buildPath, built.output ?? ''), 'release');
+  link(dirname(buildPath), 'built');
+  if (input.step === 'rehearse') link(join(base, sharedLink), dataRoot('state'));
   return {
     unit: [
       template.replace(settings('LoadCredential|SetCredential'), '').replace(/^Bind.*resolv.*\n/m, ''),
@@ -99,7 +114,8 @@ const forCopy: Prepare<'copy'> = async (host, input, root) => {
       'PrivateNetwork=yes',
       // Unlike a build, a restore is never refused for lack of memory, and it may use swap.
       `MemoryMax=${Math.max(memoryBytesMin, Math.floor(freemem() * memoryShare.default))}`,
-      ...(input.step === 'start' ? ['MemorySwapMax=0'] : []),
+      ...(input.step === 'unpack' ? [] : ['MemorySwapMax=0']),
+      ...(input.step === 'rehearse' ? withReleases(input) : []),
     ],
     dirs: { copy },
     owned: [copy],

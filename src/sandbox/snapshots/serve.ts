@@ -6,11 +6,12 @@ import { asClusterError, ClusterError } from '../../errors.ts';
 import { diskError } from '../../release/disk-space.ts';
 import type { Step, StepInput, StepLine, StepName } from '../../services/snapshots/steps.ts';
 import { dump } from './data/dump.ts';
+import { rehearse } from './data/rehearse.ts';
 import { start } from './data/start.ts';
 import { unpack } from './data/unpack.ts';
 import { createResticSteps } from './restic/steps.ts';
 
-const steps: { [Name in StepName]: Step<Name> } = { ...createResticSteps(process.env), dump, unpack, start };
+const steps: { [Name in StepName]: Step<Name> } = { ...createResticSteps(process.env), dump, unpack, start, rehearse };
 
 /** Returns the exit code once all output is written. SIGTERM aborts the step, and so does the loss of its reader. */
 export async function serveStep(): Promise<number> {

@@ -1,6 +1,7 @@
 /** The schemas of a host's answers in ports/snapshots.ts. They repeat what a repository says, so nothing is trusted. */
 import { z } from 'zod';
 import type { SealedCertificate } from '../../ports/proxy.ts';
+import { lossesMax } from '../../ports/rehearsal.ts';
 import type { SealedSecret } from '../../ports/services.ts';
 import { snapshotReasons, type TaskResults, type TaskStatus } from '../../ports/snapshots.ts';
 import { isFloor } from '../../release/floor.ts';
@@ -62,6 +63,13 @@ const contents = z.object({
   }),
 });
 
+const rehearsedCheck = z.object({
+  release: z.enum(['new', 'running']),
+  check: word,
+  state: z.enum(['passed', 'failed', 'not-judged']),
+  seen: sentence,
+});
+
 const results: { [Does in keyof TaskResults]: z.ZodType<TaskResults[Does]> } = {
   open: z.object({ created: z.boolean() }),
   test: z.object({ snapshot, started: z.boolean(), why: sentence }),
@@ -76,6 +84,17 @@ const results: { [Does in keyof TaskResults]: z.ZodType<TaskResults[Does]> } = {
   }),
   swap: z.object({ path: sentence.nullable() }),
   discard: z.strictObject({}),
+  rehearse: z.object({
+    release: hash,
+    from: hash,
+    bytes: count,
+    migration: z.object({ failure: sentence, durationMs: count, networkError: word.exactOptional() }),
+    droppedTables: z.array(word).max(lossesMax),
+    droppedColumns: z.array(word).max(lossesMax),
+    lostRows: z.array(z.object({ table: word, before: count, after: count })).max(lossesMax),
+    checks: z.array(rehearsedCheck).max(100),
+    output: z.array(clipped(500)).max(120),
+  }),
 };
 
 const invalidResult = {

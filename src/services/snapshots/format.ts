@@ -1,7 +1,7 @@
 /** Validates the tasks of snapshots for root, which trusts neither the daemon nor a step. Builtins only. */
 import { isBuildHash } from '../../base/build-hash.ts';
 import { isServiceName } from '../../base/service-names.ts';
-import { isCount, isRecord, isText } from '../../base/strict-fields.ts';
+import { isCount, isRecord, isRevision, isText } from '../../base/strict-fields.ts';
 import {
   type Dumps,
   type RepositoryKeys,
@@ -61,6 +61,7 @@ const fieldsOfTask: Record<SnapshotTask['does'], Record<string, Check>> = {
   },
   swap: { aside: isRunId, to: oneOf('restored', 'replaced'), asItIs: absentOr(isFlag) },
   discard: { aside: isRunId },
+  rehearse: { release: isBuildHash, secrets: isRevision, domains: listOf(2 * domainsMax, isDomain) },
 };
 
 export const isSnapshotTask = (value: unknown): value is SnapshotTask =>

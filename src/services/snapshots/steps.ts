@@ -5,6 +5,9 @@
  * or ends with an `errorLine` on standard error and exit code 1.
  */
 
+import { basename, join } from 'node:path';
+import { ClusterError } from '../../errors.ts';
+import type { Findings, RehearsedCheck } from '../../ports/rehearsal.ts';
 import type { ServiceSpec } from '../../ports/services.ts';
 import type {
   Dumps,
@@ -16,6 +19,7 @@ import type {
   TestResult,
 } from '../../ports/snapshots.ts';
 import type { DatabaseAccess } from '../database-access.ts';
+import { copyOf } from '../writable.ts';
 
 /** The directories of a step, by their names in `Steps`. */
 export type Dirs<Name extends string = string> = Record<Name, string>;
@@ -29,6 +33,13 @@ export type MetaFile = 'instance.json' | 'secrets.json' | 'environment' | 'certi
 interface Repository {
   keys: RepositoryKeys;
   service: string;
+}
+
+/** `dir` is its own place on the host, where a rehearsal can only read. */
+export interface RehearsedRelease {
+  dir: string;
+  spec: ServiceSpec;
+  env: Record<string, string>;
 }
 
 /** Every step has TMPDIR on the disk. Those of restic also have RESTIC_CACHE_DIR, and a local repository at its own path. */
@@ -56,9 +67,10 @@ export interface Steps {
   download: { order: Repository & { snapshot: string }; dirs: 'copy'; result: object };
   /** Runs the manifest's command, and copies the databases into the empty `dumps`. It can only read `release`. */
   dump: {
-    order: { spec: ServiceSpec | null; env: Record<string, string> };
+    /** With `copyUpToBytes`, it also copies the other files to `dumps/state`, if all fits once it is loaded. */
+    order: { spec: ServiceSpec | null; env: Record<string, string>; copyUpToBytes?: number };
     dirs: 'state' | 'dumps' | 'release';
-    result: { dumps: Dumps; leaveOut: string[]; notes: string[] };
+    result: { dumps: Dumps; leaveOut: string[]; notes: string[]; bytes?: number };
   };
   /** Checks the dumps and puts them into `state/` of the copy, which then is a complete state directory on the disk. */
   unpack: {
@@ -82,7 +94,29 @@ export interface Steps {
     /** `output` has the last lines of a `web` that failed. */
     result: Pick<TestResult, 'started' | 'why'> & { output?: string[] };
   };
+  /** Loads the dumps, and migrates between three starts. Its sandbox shows `state/` of the copy at `liveState`. */
+  rehearse: {
+    order: Record<'running' | 'next' | 'migration', RehearsedRelease> &
+      Required<Omit<Steps['start']['order'], 'spec' | 'env'>> & { dumps: Dumps; liveState: string };
+    dirs: 'copy';
+    result: { findings: Findings; logs: { release: RehearsedCheck['release']; failed: boolean; lines: string[] }[] };
+  };
 }
+
+/** The sandbox of a rehearsal lays these fresh copies over the `writable` directories of both releases. */
+export const writableMounts = (
+  copy: string,
+  { running, next }: Steps['rehearse']['order'],
+): { from: string; to: string }[] =>
+  [running, next].flatMap(({ dir, spec: { writable = [] } }) =>
+    writable.map((path) => ({ from: join(copyOf(copy, basename(dir)), path), to: join(dir, path) })),
+  );
+
+export const notIsolated = (seen: string): ClusterError =>
+  new ClusterError('refused', 'this host cannot isolate the copy', {
+    seen,
+    next: 'allow namespaces there: a container needs CAP_NET_ADMIN, and `dev up` needs `unshare --user`',
+  });
 
 export type StepName = keyof Steps;
 
@@ -100,6 +134,7 @@ export const roleOfStep = {
   dump: 'service',
   unpack: 'copy',
   start: 'copy',
+  rehearse: 'copy',
 } as const satisfies Record<StepName, string>;
 
 export interface StepInput<Name extends StepName = StepName> {

@@ -21,6 +21,7 @@ import { watchTrial } from '../../guard/service/watch.ts';
 import { snapshotTaskStatus } from '../../guard/snapshots/requests.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Logger } from '../../ports/logger.ts';
+import { rehearsalJob } from '../../ports/rehearsal.ts';
 import type { Slot } from '../../ports/services.ts';
 import { prune } from '../../release/prune.ts';
 import { discard, emptyTrash } from '../../release/trash.ts';
@@ -118,6 +119,8 @@ export function createSupervisedService(deps: ServiceDeps, service: string): Sup
     nodeBase: deps.base,
     argv: () => [...childArgv(deps.base, deps.program), '--snapshot-step'],
     reserveBytes: () => reserveBytes,
+    logRehearsal: (writer, lines): void =>
+      shared.writeLog(lines.map((text) => ({ at: clock.wallIso(), ...writer, job: rehearsalJob, text }))),
     keepOutput(lines): string {
       shared.writeLog(lines.map((text) => ({ at: clock.wallIso(), release: '', version: '', job: 'snapshot', text })));
       return `claudecluster logs ${service}`;

@@ -1,4 +1,4 @@
-/** Conducts the snapshot tasks of one service. Each step is a child process, without a sandbox. */
+/** Conducts the snapshot tasks of one service. Each step is a child process, and only a rehearsal has a sandbox. */
 import { spawn } from 'node:child_process';
 import { mkdirSync, mkdtempSync, readlinkSync } from 'node:fs';
 import { totalmem } from 'node:os';
@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { readBootId, readStat } from '../../base/boot.ts';
 import { within } from '../../base/within.ts';
 import { ClusterError } from '../../errors.ts';
-import type { ServiceGuardDeps, SnapshotRunner } from '../../guard/service/ports.ts';
+import type { SnapshotRunner } from '../../guard/service/ports.ts';
 import { conductTask } from '../../guard/snapshots/conduct.ts';
 import type { ConductorDeps } from '../../guard/snapshots/ports.ts';
 import { defaultPushBytesMax } from '../../release/disk-space.ts';
@@ -23,9 +23,10 @@ import {
 } from '../../services/process-tracking.ts';
 import { followStep } from '../../services/snapshots/follow-step.ts';
 import type { StepInput, StepWatch } from '../../services/snapshots/steps.ts';
+import { isolate } from './isolation.ts';
 import { proxyPaths, servicePaths, supervisorPaths } from './layout.ts';
 
-export interface SnapshotDeps extends Pick<ServiceGuardDeps, 'service' | 'clock' | 'disk'> {
+export interface SnapshotDeps extends Pick<ConductorDeps, 'service' | 'clock' | 'disk' | 'logRehearsal'> {
   nodeBase: string;
   database: DatabaseRunner;
   keepOutput: NonNullable<ConductorDeps['keepOutput']>;
@@ -88,13 +89,15 @@ export function createSupervisedSnapshots(deps: SnapshotDeps): SnapshotRunner & 
 
 /** Enforces a build's limit of memory, and ends all processes of the step. */
 async function runStep(
-  { argv, clock }: SnapshotDeps,
+  { argv, clock, nodeBase, service }: SnapshotDeps,
   mark: string,
   env: Record<string, string>,
   input: StepInput,
   watch: StepWatch,
 ): Promise<unknown> {
-  const [file = '', ...args] = argv();
+  const where = { nodeBase, base: servicePaths(nodeBase, service).base, env };
+  const [file = '', ...args] =
+    input.step === 'rehearse' ? await isolate(argv(), input as StepInput<'rehearse'>, where) : argv();
   const child = spawn(file, args, { cwd: '/', env, detached: true });
   const { pid } = child;
   const main = pid === undefined ? null : { pid, startTime: readStat(pid)?.startTime ?? '', bootId: readBootId() };

@@ -1,5 +1,5 @@
 /** The step 'dump'. It runs as the service, beside the application. */
-import { chmodSync, lstatSync, mkdirSync, type Stats, utimesSync } from 'node:fs';
+import { chmodSync, lstatSync, mkdirSync, realpathSync, type Stats, utimesSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { orElse } from '../../../base/files.ts';
 import { withSignals } from '../../../base/signals.ts';
@@ -10,26 +10,32 @@ import { hasDatabase, postgresDirectory } from '../../../services/postgres.ts';
 import { sqliteFilesMax } from '../../../services/snapshots/format.ts';
 import type { Step, StepInput } from '../../../services/snapshots/steps.ts';
 import { startDirectory } from '../../../services/spec.ts';
-import { dumpPostgres } from './postgres.ts';
+import { createClient } from '../../postgres/load/client.ts';
+import { copyFiles, measureFiles } from './files.ts';
+import { databaseSizes, dumpPostgres } from './postgres.ts';
 import { type Application, runCommand } from './programs.ts';
 import { checkPages } from './sqlite-check.ts';
 import { copyDatabase, regularFile } from './sqlite-copy.ts';
 import { companions, findDatabases } from './sqlite-files.ts';
 
 const hourMs = 3_600_000;
-const ownFiles = [
-  postgresDirectory,
-  `${postgresDirectory}.partial`,
-  '.claudecluster-bytecode',
-  '.claudecluster-job.json',
-];
+const bytecode = '.claudecluster-bytecode';
+const ownFiles = [postgresDirectory, `${postgresDirectory}.partial`, bytecode, '.claudecluster-job.json'];
 const ownCopyAdvice = 'write a copy with `snapshots.dump`, and list the original under `snapshots.exclude`';
 
 const isDirectory = (path: string): boolean => orElse(() => lstatSync(path).isDirectory(), false);
+/** A link on the way could lead back to the live data. */
+const createEmpty = (top: string, path: string): unknown =>
+  orElse(
+    () =>
+      realpathSync(join(top, dirname(path))) === join(realpathSync(top), dirname(path)) && mkdirSync(join(top, path)),
+    null,
+  );
 const withCompanions = (path: string): string[] => [path, ...companions.map((ending) => path + ending)];
 
 /** A path of the state directory as the manifest would name it. */
-export const shownPath = (path: string): string => JSON.stringify(path.replace(`${dataRoot('')}/`, ''));
+export const manifestPath = (path: string): string => path.replace(`${dataRoot('')}/`, '');
+export const shownPath = (path: string): string => JSON.stringify(manifestPath(path));
 
 function excludedBy({ data = [], snapshots }: ServiceSpec): string[] {
   const isData = (path: string): boolean => data.some((dir) => `${path}/`.startsWith(`${dir}/`));
@@ -77,8 +83,24 @@ async function dumpSqlite({ dirs }: StepInput<'dump'>, path: string, signal: Abo
   throw new ClusterError('verify-failed', `the ${damage}`, { next });
 }
 
+/** Returns the size of the data. A database is loaded beside its dump. Throws ClusterError 'disk'. */
+async function requireRoom(state: string, leftOut: string[], spareBytes: number, signal: AbortSignal): Promise<number> {
+  const sizes = hasDatabase(state) ? Object.values(await databaseSizes(createClient(state, signal))) : [];
+  const databaseBytes = sizes.reduce((sum, one) => sum + one, 0);
+  const bytes = measureFiles(state, leftOut) + databaseBytes;
+  if (bytes + databaseBytes <= spareBytes) return bytes;
+  const [needed, spare] = [Math.ceil((bytes + databaseBytes) / 1e6), Math.floor(spareBytes / 1e6)];
+  throw new ClusterError(
+    'disk',
+    `the copy needs ${needed} MB of disk space, and ${spare} MB are free above the reserve`,
+    {
+      next: 'free up disk space on the host',
+    },
+  );
+}
+
 export const dump: Step<'dump'> = async (input, { signal, onProgress }) => {
-  const { spec, env } = input.order;
+  const { spec, env, copyUpToBytes } = input.order;
   const { state, dumps, release } = input.dirs;
   if (spec?.snapshots?.dump) {
     onProgress({ step: 'running the dump command' });
@@ -86,11 +108,12 @@ export const dump: Step<'dump'> = async (input, { signal, onProgress }) => {
     await runDumpCommand(spec.snapshots.dump, { spec, env, cwd: join(release, startDirectory(spec)) }, signal);
     onProgress({ step: 'copying databases' });
   }
-  const postgres = hasDatabase(state) && (await dumpPostgres(state, join(dumps, 'postgres'), signal));
   const excluded = (spec ? excludedBy(spec) : []).flatMap((path) =>
     regularFile(join(state, path)) ? withCompanions(path) : path,
   );
   const leftOut = new Set([...ownFiles, ...excluded]);
+  const bytes = copyUpToBytes === undefined ? null : await requireRoom(state, [...leftOut], copyUpToBytes, signal);
+  const postgres = hasDatabase(state) && (await dumpPostgres(state, join(dumps, 'postgres'), signal));
   const [sqlite, notes]: [string[], string[]] = [[], []];
   for await (const { path, isOpaque } of findDatabases(state, leftOut)) {
     signal.throwIfAborted();
@@ -110,5 +133,13 @@ export const dump: Step<'dump'> = async (input, { signal, onProgress }) => {
     notes.push(...more);
     for (const one of withCompanions(path)) if (!isDirectory(join(state, one))) leftOut.add(one);
   }
-  return { dumps: { sqlite, ...(postgres && { postgres }) }, leaveOut: [...leftOut], notes };
+  const result = { dumps: { sqlite, ...(postgres && { postgres }) }, leaveOut: [...leftOut], notes };
+  if (bytes === null) return result;
+  onProgress({ step: 'copying files' });
+  // Otherwise Python would compile all its modules again.
+  leftOut.delete(bytecode);
+  copyFiles(state, [...leftOut], join(dumps, 'state'));
+  // An application expects the directory of its cache or its logs.
+  for (const path of excluded) if (isDirectory(join(state, path))) createEmpty(join(dumps, 'state'), path);
+  return { ...result, bytes };
 };

@@ -27,11 +27,15 @@ const listDatabases = `SELECT json_object_agg(datname, pg_database_size(oid)) FR
 /** A copy needs no protection from a crash, and has little memory. */
 export const temporarySettings = { fsync: 'off', full_page_writes: 'off', autovacuum: 'off', shared_buffers: '16MB' };
 
+/** In bytes, by name. Throws ClusterError. */
+export const databaseSizes = async (server: Client): Promise<Record<string, number>> =>
+  JSON.parse(await server.sql(listDatabases));
+
 /** Dumps the running server into the new directory `dir`. Throws ClusterError. */
 export async function dumpPostgres(state: string, dir: string, signal: AbortSignal): Promise<Dumped> {
   const server = createClient(state, signal);
   mkdirSync(dir);
-  const sizes: Record<string, number> = JSON.parse(await server.sql(listDatabases));
+  const sizes = await databaseSizes(server);
   for (const client of Object.keys(sizes).map(server.on)) {
     const stem = `${dir}/${encodeURIComponent(client.database)}`;
     // restic compresses, and finds the unchanged parts only in an uncompressed dump.

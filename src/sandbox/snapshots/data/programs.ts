@@ -41,14 +41,14 @@ function maskOf({ spec, env }: Application): (text: string) => string {
 const announceSocket = ['/bin/sh', '-c', 'export LISTEN_FDS=1 LISTEN_PID=$$; exec "$@"', 'claudecluster'];
 
 /**
- * Starts a command at once, and resolves when its process group has ended. An abort kills it. Never rejects.
- * @param socket a descriptor that it gets as its third
+ * Starts a command at once, and resolves when its process group has ended. An abort kills it, after SIGTERM and
+ * `graceMs`. It gets the descriptor `socket` as its third. Never rejects.
  */
 export async function runCommand(
   command: string[],
   application: Application,
   signal: AbortSignal,
-  socket?: number,
+  { socket, graceMs = 0 }: { socket?: number; graceMs?: number } = {},
 ): Promise<Ending> {
   const [tail, mask] = [createTail(128 * 1024), maskOf(application)];
   try {
@@ -62,13 +62,16 @@ export async function runCommand(
       stdio: ['ignore', 'pipe', 'ignore', socket ?? 'ignore'],
     });
     if (child.pid === undefined) throw await new Promise((resolve) => child.once('error', resolve));
-    const { kill } = createGroupStopper(child.pid, 0);
-    signal.addEventListener('abort', kill);
+    const { stop, kill } = createGroupStopper(child.pid, graceMs);
+    const end = graceMs > 0 ? stop : kill;
+    signal.addEventListener('abort', end);
     const closed = new Promise((resolve) => child.stdout?.on('data', tail.add).once('close', resolve));
     await new Promise((resolve) => child.once('exit', resolve));
     await within(realTimers, 500, closed);
-    signal.removeEventListener('abort', kill);
+    signal.removeEventListener('abort', end);
     kill();
+    // The next command may need the port of a child.
+    await within(realTimers, graceMs, closed);
     const lines = mask(tail.text()).split('\n').filter(Boolean).slice(-30);
     const failure = child.signalCode === null ? `exit code ${child.exitCode}` : `killed by ${child.signalCode}`;
     const output = lines.map((line) => line.slice(0, 300).replace(/\p{C}/gu, ' '));

@@ -1,10 +1,13 @@
-/** The step 'start'. The copy has the service's real secrets, so with a network it could send mail or charge cards. */
+/**
+ * Starts `web` on a copy, for the steps 'start' and 'rehearse'. The copy has the service's real secrets, so with a network
+ * it could send mail or charge cards.
+ */
 
 import { once } from 'node:events';
-import { chmodSync, readlinkSync, renameSync, symlinkSync } from 'node:fs';
+import { chmodSync, mkdirSync, readlinkSync, renameSync, rmSync, symlinkSync } from 'node:fs';
 import { createServer } from 'node:net';
 import { networkInterfaces } from 'node:os';
-import { join } from 'node:path';
+import { basename, dirname, join } from 'node:path';
 import { checkHealth, healthOf } from '../../../agent/services/checks.ts';
 import { probeLoopback } from '../../../agent/services/probe.ts';
 import { orElse } from '../../../base/files.ts';
@@ -12,28 +15,44 @@ import { withSignals } from '../../../base/signals.ts';
 import { realTimers, within } from '../../../base/within.ts';
 import type { ServiceSpec } from '../../../ports/services.ts';
 import { sharedLink } from '../../../release/tree-hash.js';
+import { buildPath } from '../../../services/build-protocol.ts';
 import { createData, dataRoot } from '../../../services/data.ts';
 import { hasDatabase } from '../../../services/postgres.ts';
-import type { Step } from '../../../services/snapshots/steps.ts';
+import type { RehearsedRelease, Step } from '../../../services/snapshots/steps.ts';
 import { hasPort, hasWeb, startDirectory } from '../../../services/spec.ts';
 import { startRelay } from '../../postgres/relay.ts';
-import { startServer } from '../../postgres/server.ts';
+import { type ServerOptions, startServer } from '../../postgres/server.ts';
 import { temporarySettings } from './postgres.ts';
 import { type Application, type Ending, runCommand, runTool } from './programs.ts';
 import { directoryIn } from './unpack.ts';
 
-const pollMs = 250;
+const pollMs = 50;
 /** Without a health check, `web` must stay up for this long. */
 const stayUpMs = 5_000;
 /** The copy has a low priority and no caches, so it gets this multiple of the manifest's time. */
 const patience = 2;
+/** In this time `web` can remove the locks that would stop the next start. */
+const graceMs = 3_000;
 const networkErrors =
   /ENETUNREACH|EAI_AGAIN|ENOTFOUND|ECONNREFUSED|EADDRNOTAVAIL|network is unreachable|name resolution|connection refused|no such host|cannot assign requested address/i;
 
+/** Viewers see the result, so it quotes nothing else of the output. */
+export const networkErrorIn = (output: string[]): string | undefined => networkErrors.exec(output.join('\n'))?.[0];
+
 /** systemd ignores PrivateNetwork= where it cannot create a namespace, as in many containers. */
-function isIsolated(hostNetwork: string): boolean {
-  if (!/^net:\[\d+\]$/.test(hostNetwork) || readlinkSync('/proc/self/ns/net') === hostNetwork) return false;
-  return Object.keys(networkInterfaces()).join() === 'lo';
+export function isIsolated(hostNetwork: string): boolean {
+  const isOther = (): boolean => /^net:\[\d+\]$/.test(hostNetwork) && readlinkSync('/proc/self/ns/net') !== hostNetwork;
+  return orElse(() => isOther() && Object.keys(networkInterfaces()).join() === 'lo', false);
+}
+
+/** Gives a release its data directories, and the paths of its build, which the sandbox leads to `built/` of the copy. */
+export function enterRelease(copy: string, { dir, spec, env }: RehearsedRelease): Application {
+  const link = join(copy, 'built', basename(buildPath), spec.built?.output ?? '');
+  rmSync(join(copy, 'built'), { recursive: true, force: true });
+  mkdirSync(dirname(link), { recursive: true });
+  symlinkSync(dir, link);
+  createData(join(copy, 'state'), spec);
+  return { spec, env, cwd: join(dir, startDirectory(spec)) };
 }
 
 /** Turns the copy into a base directory, in which the release's links to `data` work. Returns the release's new place. */
@@ -43,16 +62,16 @@ async function layOut(copy: string, state: string, spec: ServiceSpec, signal: Ab
   renameSync(from, release);
   symlinkSync(release, from);
   symlinkSync(dataRoot(state), join(copy, sharedLink));
-  createData(state, spec);
   for (const path of spec.writable ?? []) await runTool(['chmod', '-R', 'u+w', directoryIn(release, path)], { signal });
   return release;
 }
 
 async function runWeb(web: Application, signal: AbortSignal): Promise<Ending> {
-  if (!web.spec.socket) return runCommand(web.spec.run, web, signal);
+  if (!web.spec.socket) return runCommand(web.spec.run, web, signal, { graceMs });
   const server = createServer().listen(Number(web.env.PORT));
   await once(server, 'listening');
-  const ended = runCommand(web.spec.run, web, signal, (server as unknown as { _handle: { fd: number } })._handle.fd);
+  const socket = (server as unknown as { _handle: { fd: number } })._handle.fd;
+  const ended = runCommand(web.spec.run, web, signal, { socket, graceMs });
   server.close();
   return ended;
 }
@@ -72,16 +91,54 @@ async function check(web: Application, domains: string[]): Promise<string> {
   return (await checkHealth({ host, probe: probeLoopback }, request)).seen;
 }
 
-/** Returns '', or why `web` is not healthy. */
-async function awaitHealth(web: Application, domains: string[], ended: Promise<Ending>): Promise<string> {
-  const limitMs = patience * web.spec.readyMs;
-  const untilMs = performance.now() + limitMs;
-  for (let waitMs = web.spec.health.kind === 'process' ? stayUpMs : pollMs; ; waitMs = pollMs) {
+export interface WebTrial {
+  domains: string[];
+  signal: AbortSignal;
+  /** Gets each failed health check, and may end the wait early. */
+  givesUp?: ((seen: string, waitedMs: number) => boolean) | undefined;
+}
+
+/** Returns '' or why `web` is not healthy, and whether it still runs. */
+async function awaitHealth(web: Application, trial: WebTrial, ended: Promise<Ending>): Promise<[string, boolean]> {
+  const [sinceMs, limitMs] = [performance.now(), patience * web.spec.readyMs];
+  for (let waitMs = web.spec.health.kind === 'process' ? stayUpMs : pollMs; ; ) {
     const ending = await within(realTimers, waitMs, ended);
-    if (ending !== null) return `ended (${ending.failure || 'exit code 0'})`;
-    const seen = await check(web, domains);
-    if (seen === '') return '';
-    if (performance.now() > untilMs) return `did not become healthy within ${limitMs / 1000}s (last: ${seen})`;
+    if (ending !== null) return [`ended (${ending.failure || 'exit code 0'})`, false];
+    const seen = await check(web, trial.domains);
+    if (seen === '') return ['', true];
+    const waitedMs = Math.min(limitMs, performance.now() - sinceMs);
+    if (trial.givesUp?.(seen, waitedMs) || waitedMs === limitMs)
+      return [`did not become healthy within ${Math.round(waitedMs / 1000)}s (last: ${seen})`, true];
+    waitMs = Math.min(1_000, pollMs + waitedMs / 20);
+  }
+}
+
+/** Calls `work` once `web` is healthy or has failed. Returns its last lines after it has stopped. */
+export async function withWeb(
+  web: Application,
+  trial: WebTrial,
+  work: (failure: string, isRunning: boolean) => unknown,
+): Promise<string[]> {
+  const over = new AbortController();
+  const ended = withSignals([trial.signal, over.signal], (both) => runWeb(web, both));
+  await awaitHealth(web, trial, ended)
+    .then((health) => work(...health))
+    .finally(() => over.abort());
+  const { output } = await ended;
+  trial.signal.throwIfAborted();
+  return output;
+}
+
+/** Runs the PostgreSQL of a copy during `work`. */
+export async function withDatabase<T>(state: string, options: ServerOptions, work: () => Promise<T>): Promise<T> {
+  const database = await startServer(state, { ...options, settings: temporarySettings });
+  let freePort = (): void => {};
+  try {
+    if (options.access) freePort = await startRelay({ port: options.access.port }, async () => database.endpoint());
+    return await work();
+  } finally {
+    freePort();
+    await database.stop();
   }
 }
 
@@ -89,28 +146,15 @@ export const start: Step<'start'> = async ({ order, dirs: { copy } }, { signal }
   const { spec, env, hostNetwork, domains, database: access } = order;
   if (!hasWeb(spec)) return { started: false, why: 'the service has no process `web`' };
   if (spec.static) return { started: false, why: 'a static site does not read its data' };
-  if (!orElse(() => isIsolated(hostNetwork), false))
+  if (!isIsolated(hostNetwork))
     return { started: false, why: 'this host cannot give the test a network namespace of its own' };
   const state = directoryIn(copy, 'state');
-  const web = { spec, env, cwd: join(await layOut(copy, state, spec, signal), startDirectory(spec)) };
-  const database = hasDatabase(state)
-    ? await startServer(state, { access, settings: temporarySettings, signal })
-    : null;
-  const over = new AbortController();
-  let freePort = (): void => {};
-  try {
-    if (database && access) freePort = await startRelay({ port: access.port }, async () => database.endpoint());
-    const ended = withSignals([signal, over.signal], (both) => runWeb(web, both));
-    const failure = await awaitHealth(web, domains, ended).finally(() => over.abort());
-    const { output } = await ended;
-    signal.throwIfAborted();
-    if (failure === '') return { started: true, why: '' };
-    // Viewers see the reason, so it quotes nothing else of the output.
-    const error = networkErrors.exec(output.join('\n'))?.[0];
-    const why = error ? `web needs the network (${error}): it ${failure}` : `without a network, web ${failure}`;
-    return { started: false, why, output };
-  } finally {
-    freePort();
-    await database?.stop();
-  }
+  const web = enterRelease(copy, { dir: await layOut(copy, state, spec, signal), spec, env });
+  let failure = '';
+  const run = () => withWeb(web, { domains, signal }, (why) => (failure = why));
+  const output = await (hasDatabase(state) ? withDatabase(state, { access, signal }, run) : run());
+  if (failure === '') return { started: true, why: '' };
+  const error = networkErrorIn(output);
+  const why = error ? `web needs the network (${error}): it ${failure}` : `without a network, web ${failure}`;
+  return { started: false, why, output };
 };

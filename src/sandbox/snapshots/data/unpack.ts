@@ -37,7 +37,7 @@ function fileIn(copy: string, path: string): string {
 }
 
 /** Returns the database's new place. */
-function placeSqlite(copy: string, path: string): string {
+export function placeSqlite(copy: string, path: string): string {
   const [from, to] = [fileIn(copy, `dumps/sqlite/${path}`), join(copy, 'state', path)];
   const dir = directoryIn(copy, dirname(`state/${path}`));
   const { mode } = lstatSync(dir);

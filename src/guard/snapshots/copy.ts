@@ -1,0 +1,116 @@
+/** Runs releases on a copy of the data: the environment that tests and rehearsals share, and the task 'rehearse'. */
+import { renameSync } from 'node:fs';
+import { join } from 'node:path';
+import { isCount, isRecord } from '../../base/strict-fields.ts';
+import { ClusterError } from '../../errors.ts';
+import type { Findings, RehearsalOrder, RehearsalResult } from '../../ports/rehearsal.ts';
+import type { ServiceSpec } from '../../ports/services.ts';
+import { emptyRelease, readSpec } from '../../release/service-tree.ts';
+import { releasePath } from '../../release/store.ts';
+import { linkData } from '../../services/data.ts';
+import { type DatabaseAccess, newPassword } from '../../services/database-access.ts';
+import { readEnvFile } from '../../services/env-file.ts';
+import {
+  type EnvironmentInput,
+  memberVariables,
+  serviceEnvironment,
+  type Variables,
+} from '../../services/environment.ts';
+import { hasDatabase, urlVariable } from '../../services/postgres.ts';
+import { openRevision } from '../../services/secrets/revisions.ts';
+import { isDumps } from '../../services/snapshots/format.ts';
+import type { RehearsedRelease } from '../../services/snapshots/steps.ts';
+import { hasPort, specOfProcess } from '../../services/spec.ts';
+import { ensureCopy } from '../../services/writable.ts';
+import { readRevisions } from '../service/files.ts';
+import { openTrial, readInstalled } from '../trial/trial-view.ts';
+import { createState } from './aside.ts';
+import { writeMark } from './marks.ts';
+import { type Conductor, checked, isTexts, partOf, spareBytesOf, step, workDir } from './step.ts';
+
+/** For a release whose port the host assigns. All ports are free in the network namespace of a copy. */
+const copyPort = 20_000;
+const findingsBytesMax = 256 * 1024;
+
+export function accessToCopy(specs: ServiceSpec[]): DatabaseAccess {
+  let port = copyPort + 1;
+  while (specs.some((spec) => spec.port === port)) port += 1;
+  return { port, password: newPassword() };
+}
+
+/** `secrets` includes the environment file. Without `port`, it is the environment of `web`. */
+export function environmentOnCopy(
+  { base, variables }: Conductor,
+  input: Omit<EnvironmentInput, 'envFile' | 'host' | 'port'> & { hasPostgres: boolean; port?: number | null },
+): Variables {
+  const { spec, secrets, hasPostgres, port = hasPort(spec) ? (spec.port ?? copyPort) : null } = input;
+  // A release without `database` may use that of an earlier one.
+  const usesOurs = hasPostgres && !(urlVariable in { ...spec.env, ...spec.expand, ...secrets });
+  const given = { envFile: '', host: { ...variables, ...memberVariables(base) }, port };
+  return serviceEnvironment({ ...input, ...given, spec: usesOurs ? { ...spec, database: 'postgres' } : spec });
+}
+
+function specOf({ base, service }: Conductor, release: string): ServiceSpec {
+  const spec = readSpec(releasePath(base, release));
+  if (spec?.name === service && spec.unit === undefined) return spec;
+  throw new ClusterError('not-found', `this host does not have release ${release.slice(0, 12)} of ${service}`);
+}
+
+function refuseExternal({ env: { [urlVariable]: url = '' } }: RehearsedRelease, { password }: DatabaseAccess): void {
+  const scheme = /^([\w+:-]+):\/\//.exec(url)?.[1];
+  if (scheme === undefined || /sqlite|spatialite|duckdb|file/i.test(scheme) || url.includes(password)) return;
+  throw new ClusterError('refused', `${urlVariable} names an external database, which cannot be rehearsed`, {
+    next: 'remove `rehearse`, or move the data to `database: postgres` with `claudecluster database import`',
+  });
+}
+
+/** The leader checks the fields. */
+const isFindings = (value: unknown): value is Findings =>
+  isRecord(value) && JSON.stringify(value).length <= findingsBytesMax;
+
+export async function rehearse(run: Conductor, task: RehearsalOrder): Promise<RehearsalResult> {
+  const { base, state, hostNetwork } = run;
+  const { release, domains } = task;
+  writeMark(run, run.id, { release });
+  const from = openTrial(base)?.knownGood ?? readInstalled(base) ?? emptyRelease;
+  const [oldSpec, spec] = [specOf(run, from), specOf(run, release)];
+  // With this name, the package can delete the copy of a conductor that was killed.
+  const copy = workDir(run, run.id);
+  const access = accessToCopy([oldSpec, spec]);
+  createState(run);
+  const prepare = (hash: string, own: ServiceSpec, revision: string, ofJob = {}): RehearsedRelease => {
+    const secrets = openRevision(run, revision);
+    run.hide(Object.values(secrets));
+    const where = { dir: releasePath(base, hash), state: join(copy, 'state'), hasPostgres: hasDatabase(state) };
+    const given = { access, secrets: { ...readEnvFile(run.envFile).values, ...secrets }, ...ofJob };
+    return { dir: where.dir, spec: own, env: environmentOnCopy(run, { spec: own, release: hash, ...where, ...given }) };
+  };
+  const running = prepare(from, specOfProcess(oldSpec), readRevisions(base).committed);
+  const next = prepare(release, specOfProcess(spec), task.secrets);
+  const migration = prepare(release, spec, task.secrets, { port: spec.port });
+  refuseExternal(migration, access);
+
+  if (spec.data !== undefined) linkData(base, state);
+  for (const hash of [from, release]) await ensureCopy(base, hash, 'writable', copy);
+  if (hasDatabase(state)) await run.database.start();
+  // The manifest's command for dumps would write to the live data.
+  const exclude = spec.snapshots?.exclude ?? [];
+  const dumping = { ...oldSpec, data: [...(oldSpec.data ?? []), ...(spec.data ?? [])], snapshots: { exclude } };
+  const dirs = { state, release: running.dir, dumps: workDir(run, `${run.id}/dumps`) };
+  const dumped = await step(run, 'dump', { spec: dumping, env: {}, copyUpToBytes: await spareBytesOf(run) }, dirs);
+  renameSync(partOf(run, dirs.dumps, 'state'), join(copy, 'state'));
+  const dumps = checked('dump', dumped.dumps, isDumps);
+
+  const order = { running, next, migration, dumps, domains, hostNetwork, database: access, liveState: state };
+  const { findings, logs } = await step(run, 'rehearse', order, { copy });
+  const output = checked('rehearse', logs, Array.isArray)
+    .slice(0, 4)
+    .flatMap((log) => {
+      const lines = checked('rehearse', log?.lines, isTexts).slice(-30).map(run.mask);
+      const [hash, { version }] = log.release === 'new' ? [release, spec] : [from, oldSpec];
+      if (lines.length > 0) run.logRehearsal?.({ release: hash, version }, lines);
+      return log.failed === true ? lines.map((line) => `${version} | ${line}`) : [];
+    });
+  const bytes = checked('dump', dumped.bytes, isCount);
+  return { ...checked('rehearse', findings, isFindings), release, from, bytes, output };
+}
