@@ -286,6 +286,16 @@ const errorMutants: Mutant[] = [
     'if (next === undefined || (!passed && test.running === undefined)) return null;',
     'if (next === undefined || test.running !== undefined) return null;',
   ]),
+  mutant('an old process that the migration broke excuses the new one', 'smoke', [
+    'agent/services/smoke.ts',
+    'worked ?? askOld()',
+    'askOld()',
+  ]),
+  mutant('a site that the migration broke calls for no operator', 'smoke', [
+    'deploy/4-plan/plan-deployment.ts',
+    'withBreakageAdvice(record, withFloorAdvice(record, step))',
+    'withFloorAdvice(record, step)',
+  ]),
   mutant('visitors do not wait for a smoke test in place', 'smoke', [
     'guard/service/traffic.ts',
     'if (awaitsSmoke(deps) && isOnTrial(deps, target)) return true;',

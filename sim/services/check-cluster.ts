@@ -14,7 +14,8 @@ const prefix = `${keys.root}/services/`;
 /** These commands only read or undo. The leader also stops a process beside between deployments. */
 const allowedLate: InstanceCommand[] = ['hold', 'rollback', 'job', 'stopJob', 'stopBeside'];
 
-const listenersOf = ({ jobs, secrets, overlap, errors, members, oneWay }: World) => [
+const listenersOf = ({ jobs, secrets, overlap, errors, members, oneWay, smoke }: World) => [
+  smoke,
   jobs,
   secrets,
   overlap,
@@ -203,6 +204,7 @@ export class SimClusterChecker implements ClusterChecker {
     );
     if (
       this.mustBlock.has(id) &&
+      !world.smoke.brokeBoth(id) &&
       (outcome === 'committed' || !(wasUnchecked || looksLikeOutage || this.blocked.has(target.buildHash)))
     ) {
       world.violate('P10', `${id} failed on a healthy host, but its release is not blocked`);

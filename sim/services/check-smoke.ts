@@ -1,16 +1,29 @@
-/** Answers the requests of smoke tests, and checks that a release whose `/` fails gets no visitor. */
+/**
+ * Answers the requests for pages. It checks that a release whose `/` fails gets no visitor, and that a deployment
+ * reports a migration that breaks both releases.
+ */
+
 import type { PageResponse } from '../../src/agent/services/page-request.ts';
+import type { UpdateRecord } from '../../src/cluster/update/record.ts';
 import type { Upstream } from '../../src/services/service-host.ts';
-import type { App, Instance, SmokeChecker } from './types.ts';
+import type { App, Instance, SmokeChecker, World } from './types.ts';
 
 /** Some of the releases that fail all requests. The others are left to the verdict on errors. */
 const failsPage = ({ host }: Instance, { release: { failing, onlyOn, spec } }: App): boolean =>
   failing?.how === 'at once' && failing.share === 1 && (onlyOn ?? host.id) === host.id && spec.soakMs !== 4_000;
 
+/** A quarter of the good releases have a migration that breaks `/` for every release, until their deployment ends. */
+function isHarmful(world: World, hash: string): boolean {
+  const { flaw, failing } = world.release(hash);
+  return !flaw && !failing && hash < '4';
+}
+
 export class SimSmokeChecker implements SmokeChecker {
   /** The deployment in which the committed release last answered on each host. */
   private readonly answeredIn = new Map<Instance, string | undefined>();
   private readonly failed = new Set<string>();
+  /** By deployment: a host that answered before the migration, and on which the new release has failed because of it. */
+  private readonly broken = new Map<string, Instance>();
 
   answer(instance: Instance, unit: Upstream): PageResponse {
     const { world, web, service, name, checker } = instance;
@@ -23,6 +36,12 @@ export class SimSmokeChecker implements SmokeChecker {
     if (world.hasNoFaults && id !== undefined && !isDue && isNew && !isFailing)
       world.violate('smoke', `${name} requests a page in ${id}, which is exempt`);
     if (app === undefined) return { status: null, end: 'cut' };
+    const migration = world.jobs.runs.find(({ updateId, kind }) => updateId === id && kind === 'releaseCommand');
+    if (migration?.result === 'succeeded' && isHarmful(world, migration.release)) {
+      this.failed.add(migration.release);
+      if (isNew && this.answeredIn.get(instance) === id) this.broken.set(migration.updateId, instance);
+      return { status: 500, end: 'whole' };
+    }
     if (isFailing) this.failed.add(app.release.hash);
     if (isFailing || instance.illness(unit) !== '') {
       world.count('page failed');
@@ -32,6 +51,18 @@ export class SimSmokeChecker implements SmokeChecker {
     }
     if (!isNew) this.answeredIn.set(instance, id);
     return { status: 200, end: 'whole' };
+  }
+
+  ends({ id, outcome, operatorMust, deployment }: UpdateRecord): void {
+    const { world } = this.broken.get(id) ?? {};
+    world?.count('broken by migration');
+    const isTold = operatorMust?.includes('failing since the migration');
+    if (world?.hasNoFaults && (outcome === 'committed' || deployment?.blocked || !isTold))
+      world.violate('smoke', `${id} ends ${outcome}, and does not blame the migration that broke both releases`);
+  }
+
+  brokeBoth(id: string): boolean {
+    return this.broken.has(id);
   }
 
   mayFail(hash: string): boolean {

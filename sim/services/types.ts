@@ -511,7 +511,9 @@ export interface AssetChecker {
   served(instance: Instance, command: string, request: object): void;
 }
 
-export interface SmokeChecker {
+export interface SmokeChecker extends DeploymentListener {
+  /** The migration of this deployment has broken a page for both releases. */
+  brokeBoth(id: string): boolean;
   answer(instance: Instance, unit: Upstream): PageResponse;
   /** The process gets a visitor's request. */
   serves(instance: Instance, app: App): void;

@@ -76,8 +76,10 @@ function judgeRollback(host: Host, last: ServiceRollback): HostFailure {
   if (state === 'running' && last.cause === 'boots') failure.seen += ', while its smoke test requested a page';
   if (smoke !== undefined) {
     const ofPage = { ...failure, seen: describeSmoke(host, smoke), smoke };
-    const sign = `the previous release now fails this page too${lost ? '' : ', so a dependency is probably down'}`;
-    return previous === 'fails' ? causedByOutage(record, ofPage, sign) : withOldProcess(record, ofPage, last);
+    if (previous !== 'fails') return withOldProcess(record, ofPage, last);
+    const sign = 'the previous release now fails this page too';
+    if (!lost) return causedByOutage(record, ofPage, `${sign}, so a dependency is probably down`);
+    return { ...causedByOutage(record, ofPage, sign), next: 'deploy a release that works with the new schema' };
   }
   if (last.held !== undefined) return withOldProcess(record, failure, last);
   if (last.cause === 'errors') {
