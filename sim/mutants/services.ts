@@ -311,6 +311,27 @@ const errorMutants: Mutant[] = [
     'before.incarnation === incarnation ? addTallies',
     'true ? addTallies',
   ]),
+  mutant('verdict: cancelled requests fail a trial', 'blame', [
+    'guard/service/counting.ts',
+    'unconfirmed: change.abandoned ?? 0',
+    'unconfirmed: 0',
+  ]),
+  mutant('verdict: cancelled requests fail a watched release', 'blame', [
+    'agent/services/traffic-hangs.ts',
+    'if (!this.canList) return counted;',
+    'return counted;',
+  ]),
+  mutant('verdict: the streams confirm no hang', 'watch', ['services/hangs.ts', '!open.has(id)', 'false']),
+  mutant('verdict: a restart of the old web turns it off', 'errors', [
+    'deploy/4-plan/plan-errors.ts',
+    'webWasHealthy || ',
+    '',
+  ]),
+  mutant('verdict: an unhealthy worker excuses a failure', 'P10', [
+    'deploy/4-plan/plan-errors.ts',
+    "webBefore !== 'healthy' && ",
+    '',
+  ]),
   mutant('--ignore-errors is ignored', 'no false verdict', [
     'deploy/1-gather/input.ts',
     ' && options?.ignoreErrors !== true',

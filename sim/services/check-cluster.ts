@@ -91,10 +91,7 @@ export class SimClusterChecker implements ClusterChecker {
     if ((this.blocked.get(release) ?? updateId) !== updateId && !this.forgiven.has(release) && !isOwn) {
       world.violate('P10', `${name} puts the blocked ${world.label(release)} on trial`);
     }
-    const hasFlawedReplica = app?.release.flawIn !== 'web' && Boolean(app?.release.flaw);
-    // The leader saw an instance as down if a replica had not passed its first check.
-    const isStarting = [...instance.replicas.running.values()].some((one) => world.sched.now() - one.startedAtMs < 500);
-    if (app?.flaw === null && !hasFlawedReplica && !isStarting && instance.illness() === '') this.interruptions.add(id);
+    if (app?.flaw === null && instance.illness() === '') this.interruptions.add(id);
     if (app && world.sched.now() - app.listensAtMs < 500) this.justListening.add(`${updateId} ${instance.host.id}`);
     const open = world.hosts.filter((host) => host.instance(service).checker.trial?.updateId === updateId).length;
     const target = world.releases.get(record?.target.buildHash ?? '');
@@ -199,8 +196,8 @@ export class SimClusterChecker implements ClusterChecker {
       ({ from, failure: own }) => own?.errors === 'dependency' && world.errors.mayFail(from?.buildHash ?? ''),
     );
     const wasUnchecked = tasks.some(
-      ({ nodeId, phase, stateBefore }) =>
-        phase === 'rolled-back' && stateBefore === 'starting' && this.justListening.has(`${id} ${nodeId}`),
+      ({ nodeId, phase, stateBefore, webBefore = stateBefore }) =>
+        phase === 'rolled-back' && webBefore === 'starting' && this.justListening.has(`${id} ${nodeId}`),
     );
     if (
       this.mustBlock.has(id) &&

@@ -31,6 +31,7 @@ interface Exposure {
 
 export class SimErrorChecker implements ErrorChecker {
   readonly perSecond: number;
+  readonly visitors: ErrorChecker['visitors'];
   private readonly world: World;
   /** The share of requests that every release fails. */
   private readonly usualShare: number;
@@ -54,6 +55,7 @@ export class SimErrorChecker implements ErrorChecker {
     this.world = world;
     this.perSecond = random.pick([0.1, 100, 100, 100, 1_000, 1_000]);
     this.usualShare = random.pick([0, 0.01, 0.1]);
+    this.visitors = random.pick(['wait', 'cancel', 'give up'] as const);
   }
 
   serve(instance: Instance, app: App, requests: number): number {
@@ -95,11 +97,6 @@ export class SimErrorChecker implements ErrorChecker {
   }
 
   requested(instance: Instance, { verb }: HostRequest): void {
-    if (verb === 'activate' && instance.checker.trial === null) {
-      // A rollback helps only if the previous release serves, and a process that has started again may not be healthy.
-      const previous = this.previous.get(instance);
-      if (![...instance.web.apps.values()].some((app) => app === previous)) this.previous.delete(instance);
-    }
     if (verb !== 'commit') return;
     instance.load.advance();
     const exposure = this.exposures.get(instance);

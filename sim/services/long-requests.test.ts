@@ -1,9 +1,10 @@
 /** Seeded runs of the guard's verdict on requests that take time. Each one arrives, waits and ends by chance. */
 import { describe, expect, it } from 'vitest';
-import { followStall, overdueMs } from '../../src/guard/service/counting.ts';
+import { followUnanswered, needsStreams } from '../../src/guard/service/counting.ts';
 import { type CountingOrder, type Counts, hasFailed } from '../../src/guard/service/counts.ts';
 import { defaultErrorLimits, type Outcomes } from '../../src/ports/traffic.ts';
-import { noRequests, stallMs } from '../../src/services/errors.ts';
+import { noRequests } from '../../src/services/errors.ts';
+import { silenceMs } from '../../src/services/hangs.ts';
 import { createRandom, type Random } from '../world/random.ts';
 
 /** A request waits between a half and one and a half times `waitMs`. Without `end`, it is answered then. */
@@ -11,6 +12,8 @@ interface Clients {
   perSecond: number;
   waitMs: number;
   end?: 'cut' | 'abandoned';
+  /** Its body flows throughout that time. */
+  uploads?: true;
 }
 
 const soakMs = 10_000;
@@ -18,19 +21,19 @@ const longestMs = 30_000;
 const runs = 250;
 
 function drawRequests(random: Random, load: Clients[], forMs: number) {
-  return load.flatMap(({ perSecond, waitMs, end }) => {
+  return load.flatMap(({ perSecond, waitMs, end, uploads }) => {
     const gapMs = (): number => (-1_000 * Math.log(1 - random.next())) / perSecond;
     const requests = [];
     for (let fromMs = gapMs(); fromMs < forMs; fromMs += gapMs())
-      requests.push({ fromMs, toMs: fromMs + waitMs * (0.5 + random.next()), end });
+      requests.push({ fromMs, toMs: fromMs + waitMs * (0.5 + random.next()), end, uploads });
     return requests;
   });
 }
 
-function countAt(requests: ReturnType<typeof drawRequests>, nowMs: number, waitedMs = 0) {
+function countAt(requests: ReturnType<typeof drawRequests>, nowMs: number) {
   const sum = { requests: 0, failures: 0, cut: 0, abandoned: 0, waiting: 0 };
   for (const { fromMs, toMs, end } of requests) {
-    if (toMs > nowMs) sum.waiting += Number(fromMs + waitedMs <= nowMs);
+    if (toMs > nowMs) sum.waiting += Number(fromMs <= nowMs);
     else if (end === 'abandoned') sum.abandoned += 1;
     else {
       sum.requests += 1;
@@ -46,11 +49,17 @@ function failsTrial(random: Random, usual: Outcomes, load: Clients[]): boolean {
   const requests = drawRequests(random, load, longestMs);
   for (let nowMs = 0; nowMs < longestMs; nowMs += 250) {
     const { waiting, ...seen } = countAt(requests, nowMs);
-    const isDue = nowMs - (counts.stall?.sinceMs ?? nowMs) >= stallMs;
-    const overdue = isDue ? countAt(requests, nowMs, overdueMs).waiting : undefined;
-    followStall(order, Object.assign(counts, { seen, waiting }), 'seen', nowMs, overdue);
+    const silentFor = (ms: number): string[] =>
+      requests
+        .filter((one) => !one.uploads && one.fromMs + ms <= nowMs && one.toMs > nowMs)
+        .map((one) => `${one.fromMs}`);
+    const streams = needsStreams({ order, counts }, nowMs)
+      ? { waiting, silent: silentFor(silenceMs.abandoned), overdue: silentFor(silenceMs.overdue).length }
+      : undefined;
+    const unconfirmed = (counts.seen.unconfirmed ?? 0) + seen.abandoned - (counts.seen.abandoned ?? 0);
+    followUnanswered(order, Object.assign(counts, { seen: { ...seen, unconfirmed }, waiting }), 'seen', nowMs, streams);
     if (hasFailed({ order, counts })) return true;
-    if (nowMs >= soakMs && (counts.stall === undefined || isDue)) break;
+    if (nowMs >= soakMs && (counts.stall === undefined || counts.stall.checkedMs !== undefined)) break;
   }
   return false;
 }
@@ -79,6 +88,15 @@ describe('no good release is rolled back', () => {
       for (const ageMs of [10_000, 300_000]) expect(failedRuns(load, load, ageMs)).toBe(0);
   });
 
+  it.each<[string, Clients]>([
+    ['types into a search', { perSecond: 6, waitMs: 180, end: 'abandoned' }],
+    ['zooms a map', { perSecond: 20, waitMs: 1_000, end: 'abandoned' }],
+    ['uploads photos', { perSecond: 3, waitMs: 40_000, uploads: true }],
+    ['cancels uploads', { perSecond: 3, waitMs: 5_000, uploads: true, end: 'abandoned' }],
+  ])('if a visitor %s only during its trial', (_, visitor) => {
+    for (const load of [[], [pages, polls]]) expect(failedRuns(load, [...load, visitor], 60_000)).toBe(0);
+  });
+
   it('if it takes seconds for each page', () => {
     expect(failedRuns([pages], [{ ...pages, waitMs: 4_000 }], 300_000)).toBe(0);
   });
@@ -88,6 +106,7 @@ it.each<[string, Clients[], Clients]>([
   ['hangs', [], hanging],
   ['hangs on a third of its pages', [pages], { ...hanging, perSecond: 5 }],
   ['hangs until its visitors give up', [pages], { ...impatient, perSecond: 5, waitMs: 5_000 }],
+  ['hangs until its visitors give up after about 3 s', [pages], { ...impatient, perSecond: 5, waitMs: 3_000 }],
   ['hangs among long polls and impatient clients', [polls, impatient], { ...hanging, perSecond: 20 }],
   ['cuts a third of its pages', [pages, polls], { ...pages, perSecond: 5, end: 'cut' }],
 ])('a release that %s is always rolled back', (_, working, broken) => {

@@ -39,6 +39,7 @@ export class SimProxy implements InstanceProxy {
         return sched.later(proc, random.pick([1, 15]), () => this.follow(recorded ?? route));
       },
       counters: async () => this.instance.load.counters(),
+      streams: async (upstream) => this.instance.load.streams(upstream),
       hasSite: () => this.site !== null,
       openRequests: (upstream) => sched.later(proc, 1, () => this.openRequests(this.instance.web.apps.get(upstream))),
     };

@@ -51,6 +51,7 @@ function proxyOf(host: Host, proc: Proc): HostProxy {
     },
     facts: async () => ({}),
     counters: async () => Object.fromEntries(host.instances.map(({ service, load }) => [service, load.counters()])),
+    streams: async (name, upstream) => host.instance(name).load.streams(upstream),
     followRequests: (onEntry, signal) => followRequests(host, proc, onEntry, signal),
   };
 }

@@ -20,6 +20,7 @@ import type { Trial } from '../../src/guard/trial/trial-file.ts';
 import type { NodeRole } from '../../src/ports/membership.ts';
 import type { Site } from '../../src/ports/proxy.ts';
 import type { InstanceSummary, JobKind, Labels, SiteSummary } from '../../src/ports/services.ts';
+import type { WaitingStreams } from '../../src/ports/traffic.ts';
 import type { InstanceCommand, Rotation, SiteCommands } from '../../src/services/messages.ts';
 import type {
   CheckNote,
@@ -217,6 +218,7 @@ export interface Load {
   /** Counts the requests since the last call. */
   advance(): void;
   counters(): Counters;
+  streams(upstream: Upstream): WaitingStreams;
   /** Starts a worker of the proxy. The old ones end after `lingersMs`, and their counts with them. */
   reload(lingersMs: number): void;
 }
@@ -524,6 +526,8 @@ export interface SmokeChecker extends DeploymentListener {
 export interface ErrorChecker extends DeploymentListener {
   /** The requests to each host. */
   readonly perSecond: number;
+  /** 'cancel': they cancel many further requests to some releases. 'give up': a committed release fails by hanging. */
+  readonly visitors: 'wait' | 'cancel' | 'give up';
   /** Returns how many of the requests fail. */
   serve(instance: Instance, app: App, requests: number): number;
   /** A worker of the proxy may end before the guard has read its last counts. */

@@ -324,7 +324,7 @@ it("the leader's commands and their results lose no field, and the audit log get
     ],
     hold: [{ ...fence, held: true, drainMs: 5000 }, null],
     requests: [
-      { release: hash, forMs: 5 },
+      { release: hash, forMs: 5, watch: { percent: 5, factor: 3, before: usual } },
       { seen: { requests: 2, failures: 1 }, lastMinute: { requests: 1, failures: 0 }, before: usual },
     ],
     lastResort: [{ epoch: 3, on: true }, null],

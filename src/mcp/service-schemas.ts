@@ -126,6 +126,7 @@ export const deployOutput = updateOutput.omit({ raftLeaderChanges: true }).exten
     .extend({ tooFew: z.boolean().describe('true: so few requests prove nothing about the release') })
     .optional()
     .describe('with a domain: the requests on trial, and the hour before'),
+  requestsNotJudged: z.boolean().optional().describe('the previous release was not healthy on any host'),
   canaryRequests: compared.optional().describe('the requests of both releases during `canaryShare`'),
   ...pagesOutput,
   migratedBy: z.string().optional().describe('the version whose releaseCommand has run; no rollback undoes it'),

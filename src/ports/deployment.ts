@@ -96,6 +96,8 @@ export interface Deployment {
   ignoreErrors?: true;
   /** Failed requests count against it on the hosts where the previous release is healthy. */
   judged?: true;
+  /** The previous `web` was healthy during this deployment, although no task's notes say so any more. */
+  webWasHealthy?: true;
   /** The percentage of clients that the release gets on every host, before any host switches. */
   canaryShare?: number;
   /** The requests of both releases on all hosts during that share. Present once it has ended. */

@@ -14,11 +14,22 @@ export interface Outcomes extends Tally {
   clientErrors?: number;
   /** Not in `requests`: the client left before the response began. */
   abandoned?: number;
+  /** Part of `abandoned`: the proxy's streams did not show that they hung. They fail no release. */
+  unconfirmed?: number;
   /**
    * Not in `requests`: the response has not begun. A release that is judged has only the overdue ones. The release that
    * it is compared with has the most at one time, even 0; without that, only its 5xx are known.
    */
   waiting?: number;
+}
+
+/** The requests of one process whose response has not begun, from the proxy's list of streams. */
+export interface WaitingStreams {
+  waiting: number;
+  /** The ids of up to 1,000 that the process has kept waiting for `silenceMs.abandoned`. */
+  silent: string[];
+  /** The number that it has kept waiting for `silenceMs.overdue`. */
+  overdue: number;
 }
 
 /** A release fails when its requests pass all four limits. */

@@ -13,7 +13,7 @@ const waitingFactor = 1.5;
 export const stallMs = 15_000;
 
 /** The counts of `Outcomes` that grow with time, unlike `waiting`. */
-export const outcomeCounts = ['requests', 'failures', 'cut', 'clientErrors', 'abandoned'] as const;
+export const outcomeCounts = ['requests', 'failures', 'cut', 'clientErrors', 'abandoned', 'unconfirmed'] as const;
 
 /** Computes each count, and leaves out the optional ones that are 0. */
 export function outcomesFrom(countOf: (name: (typeof outcomeCounts)[number]) => number, waiting?: number): Outcomes {
@@ -56,7 +56,8 @@ export function isTally(value: unknown): value is Tally {
 /** A counter of the proxy may dip for a moment, and so may a sum of its changes. This makes a valid tally of that. */
 export function tallyOf(sum: Outcomes = noRequests): Outcomes {
   const whole = (count = 0): number => Math.max(0, Math.round(count));
-  const most = (name: string): number => (name === 'abandoned' ? Number.POSITIVE_INFINITY : whole(sum.requests));
+  const most = (name: string): number =>
+    whole(name === 'abandoned' || name === 'unconfirmed' ? sum.abandoned : sum.requests);
   return outcomesFrom((name) => Math.min(whole(sum[name]), most(name)), sum.waiting);
 }
 
@@ -94,6 +95,7 @@ function isFarAbove(limits: ErrorLimits, seen: Tally, before: Tally): boolean {
 export function hasFault(fault: Fault, limits: ErrorLimits, { seen, before }: Comparison): boolean {
   if (fault === 'failures') return isFarAbove(limits, seen, before);
   const own = tallyFor(fault, seen);
+  if (fault === 'unanswered') own.failures -= seen.unconfirmed ?? 0;
   if (before.waiting === undefined || !isFarAbove(limits, own, tallyFor(fault, before))) return false;
   if (fault === 'cut') return true;
   // After a switch, all long requests are still open, while the previous release has an hour of finished ones. Their

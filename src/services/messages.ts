@@ -107,7 +107,12 @@ export const instanceCommands = {
   report: { request: noArguments, result: report, timeoutMs: 10_000, readOnly: true },
   /** The requests of a release on this host in the last `forMs`, in its last minute, and in the rest of the hour. */
   requests: {
-    request: z.object({ release: hash, forMs: durationMs }),
+    request: z.object({
+      release: hash,
+      forMs: durationMs,
+      /** The leader watches the release with these limits and this baseline, so the host confirms hanging requests. */
+      watch: z.object({ percent: z.number(), factor: z.number(), before: tally }).exactOptional(),
+    }),
     result: z.object({ seen: tally, lastMinute: tally, before: tally.exactOptional() }),
     timeoutMs: 10_000,
     readOnly: true,

@@ -8,7 +8,7 @@ import type { MemberStatus } from '../ports/quorum.ts';
 import type { Adoption, JobKind, SiteSummary, Slot } from '../ports/services.ts';
 import type { SmokeState } from '../ports/smoke.ts';
 import type { SnapshotTask, TaskStatus } from '../ports/snapshots.ts';
-import type { Outcomes, Tally } from '../ports/traffic.ts';
+import type { Outcomes, Tally, WaitingStreams } from '../ports/traffic.ts';
 import type {
   HostFacts,
   InstanceCommands,
@@ -220,6 +220,8 @@ export interface HostProxy {
    * Throws ClusterError 'unavailable'.
    */
   counters(): Promise<Record<string, Counters>>;
+  /** It may start a root program. Returns null, the default, if the host's package is too old. Throws ClusterError. */
+  streams?(name: string, upstream: Upstream): Promise<WaitingStreams | null>;
   /**
    * Reports requests until `signal` aborts, also across restarts of the proxy. The first ones may be from before the
    * call. The proxy drops entries rather than wait for a slow reader. Never throws.

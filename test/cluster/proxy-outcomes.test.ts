@@ -1,4 +1,5 @@
 /** How the real HAProxy counts the requests that take long or end early. */
+import { connect } from 'node:http2';
 import * as https from 'node:https';
 import { describe, expect, it, onTestFinished } from 'vitest';
 import { askWorker } from '../../src/guard/proxy/control.ts';
@@ -19,7 +20,7 @@ async function setUp(method = 'GET') {
   const expectCounts = async (counts: Partial<Outcomes>): Promise<void> => {
     const read = async () => [
       Object.values(await service.counters()).at(-1)?.['web.1'],
-      await service.waitingRequests?.('web.1', 0),
+      (await service.streams?.('web.1'))?.waiting,
     ];
     await eventually(read).toEqual([{ ...noRequests, ...counts }, counts.waiting ?? 0]);
   };
@@ -34,8 +35,7 @@ describe.each(['GET', 'POST'])("in the proxy's counters of %s requests", (method
     const impatient = open('/silent').end();
     await eventually(() => first.held).toHaveLength(2);
     await expectCounts({ waiting: 2 });
-    await eventually(() => service.waitingRequests?.('web.1', 1_000)).toBe(2);
-    expect(await service.waitingRequests?.('web.1', 600_000)).toBe(0);
+    await eventually(async () => new Set((await service.streams?.('web.1'))?.silent).size).toBe(2);
     first.held[0]?.writeHead(404).end();
     impatient.destroy();
     await expectCounts({ requests: 1, clientErrors: 1, abandoned: 1 });
@@ -62,6 +62,35 @@ longer('a slow upload waits until it is complete', async () => {
   upload.end();
   await expectCounts({ requests: 1 });
 });
+
+for (const version of ['HTTP/1.1', 'HTTP/2'])
+  longer(`with ${version}, only the streams that wait for the application are silent`, async () => {
+    const { proxy, first, service, open } = await setUp('POST');
+    const [usual] = first.server.listeners('request');
+    const large = Buffer.alloc(30_000_000);
+    first.server.removeAllListeners('request').on('request', (request, response) => {
+      if (request.url === '/download') response.end(large);
+      else if (request.url !== '/unread') usual?.(request, response);
+    });
+    const post = (path: string) => {
+      if (version === 'HTTP/1.1') return open(path).on('response', (response) => response.pause());
+      const { port, ca } = proxy.options(shop, {});
+      const session = connect(`https://127.0.0.1:${port}`, { ca, servername: shop }).on('error', () => {});
+      onTestFinished(() => session.destroy());
+      return session.request({ ':method': 'POST', ':path': path, ':authority': shop }).on('error', () => {});
+    };
+    const { socket } = await openWebSocket(proxy, shop);
+    const [flowing, paused] = [post('/'), post('/')];
+    const line = setInterval(() => flowing.write('a'), 200);
+    onTestFinished(() => clearInterval(line));
+    paused.write('a');
+    for (const path of ['/hold', '/download', '/silent']) post(path).end();
+    post('/unread').end(large);
+    const list = () => service.streams?.('web.1');
+    await eventually(list).toEqual({ waiting: 4, silent: [expect.any(String), expect.any(String)], overdue: 2 });
+    expect((await list())?.silent.sort()).toEqual((await list())?.silent.sort());
+    socket.destroy();
+  });
 
 longer('a WebSocket neither waits nor is abandoned, also after an interim response to another request', async () => {
   const { proxy, expectCounts } = await setUp();

@@ -1,4 +1,5 @@
 /** Releases whose health check and `/` work, judged by their visitors' other requests. */
+import { connect, constants } from 'node:http2';
 import * as https from 'node:https';
 import { expect, onTestFinished } from 'vitest';
 import { application, clientOf, deployArgs, eventually } from '../support/applications.ts';
@@ -62,6 +63,67 @@ longer(
       ['4.0.0', 'response.writeHead(404).end()', 0, 'got 404 or another 4xx'],
     ] as const)
       expect((await deploy(code, version, page)).stdout).toContain(text);
+  },
+  300_000,
+);
+
+/** Version 1.0.0 runs, and one browser has an HTTP/2 connection. */
+async function browsed() {
+  const cluster = await startDevCluster({ nodes: 1 });
+  onTestFinished(() => cluster.stop());
+  const client = clientOf(cluster);
+  await client.deploy(shop('1.0.0', undefined, { soak: '1s' }));
+  const [{ url = '', agent = undefined } = {}] = await hostsOfDomain(cluster, 'shop.localhost');
+  const tls = { ca: (agent as https.Agent).options.ca, servername: 'shop.localhost' };
+  const session = connect(`https://127.0.0.1:${new URL(url).port}`, tls).on('error', () => {});
+  onTestFinished(() => session.destroy());
+  const open = (path: string, method = 'GET') =>
+    session
+      .request({ ':method': method, ':path': path, ':authority': 'shop.localhost' })
+      .on('error', () => {})
+      .resume();
+  const repeat = (work: () => void): (() => void) => {
+    const timer = setInterval(work, 200);
+    onTestFinished(() => clearInterval(timer));
+    return () => clearInterval(timer);
+  };
+  const giveUp = (path: string, afterMs: number): void => {
+    const request = open(path);
+    request.setTimeout(afterMs, () => request.close(constants.NGHTTP2_CANCEL));
+  };
+  return { client, open, repeat, giveUp };
+}
+
+longer(
+  'a release that hangs until its visitors give up fails its trial',
+  async () => {
+    const { client, repeat, giveUp } = await browsed();
+    repeat(() => giveUp('/page', 3_000));
+    expect((await client.run(deployArgs(shop('2.0.0', '')), 4)).stdout).toContain('got no response');
+  },
+  300_000,
+);
+
+longer(
+  '`watch` keeps a release whose visitor cancels and uploads, and rolls it back when a page hangs',
+  async () => {
+    const { client, open, repeat, giveUp } = await browsed();
+    await client.deploy(shop('2.0.0', '', { soak: '1s', watch: '5m' }));
+    const isRolledBack = async () =>
+      (await client.run(['deployments', '--json'], 0)).stdout.includes('got no response');
+    const photos = Array.from({ length: 30 }, () => open('/', 'POST'));
+    let keys = 0;
+    const stop = repeat(() => {
+      keys += 1;
+      giveUp('/poll', 180);
+      for (const photo of photos) photo.write('a');
+    });
+    await eventually('the visitor', async () => keys >= 110);
+    stop();
+    for (const photo of photos) photo.end();
+    expect(await isRolledBack()).toBe(false);
+    repeat(() => giveUp('/page', 3_000));
+    await eventually('the rollback', isRolledBack);
   },
   300_000,
 );

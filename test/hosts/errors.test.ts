@@ -216,6 +216,19 @@ longer('`watch` rolls back a release that begins to fail after its commit', asyn
   expect((await deploy(at(0), app)).text).toMatch(/blocked/);
 });
 
+longer('`watch` tells visitors who cancel from a page that hangs', async () => {
+  const last = `const [usual] = server.listeners('request');
+    server.off('request', usual).on('request', (request, response) => request.url === '/hang' || usual(request, response));`;
+  const visit = (seconds: string) =>
+    Promise.allSettled(Array.from({ length: 20 }, () => fetchFrom(at(0), site, '/hang', '--max-time', seconds)));
+  const old = await deployGood(at(0), breakableShop());
+  const app = await deployGood(at(0), behindProxy('shop.test', { manifest: { watch: '5m' }, last }));
+  for (let round = 0; round < 5; round += 1) await visit('1');
+  expect(await fetchFrom(at(0), site)).toBe(greetingOf(app));
+  await until('the rollback', () => visit('4').then(async () => (await fetchFrom(at(0), site)) === greetingOf(old)));
+  expect(await waitForResult(at(0), 'shop')).toMatchObject({ action: 'rollback', outcome: 'committed' });
+});
+
 longer('during maintenance every host answers with the message, and a deployment is committed', async () => {
   const message = '<b>"Back" at 14:00</b>\n100% sûr';
   await at(0).ok(['claudecluster', 'maintenance', 'on', 'shop', '--message', message]);

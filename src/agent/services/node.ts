@@ -190,9 +190,9 @@ export function createServiceNode(given: ServiceNodeDeps): ServiceNode {
       const lists = { ...(secrets.length > 0 && { secrets }), ...(missingPackages.length > 0 && { missingPackages }) };
       return { ...facts, ...ofProxy, ...lists };
     },
-    requests: async (service, { release, forMs }) => ({
-      seen: traffic.recent(service, release, forMs),
-      lastMinute: traffic.recent(service, release, Math.min(forMs, minuteMs)),
+    requests: async (service, { release, forMs, watch }) => ({
+      seen: traffic.recent(service, release, forMs, watch),
+      lastMinute: traffic.recent(service, release, Math.min(forMs, minuteMs), watch),
       before: traffic.lastHour(service, release, forMs),
     }),
     pages: requestPage ? createPagesCommand({ ...given, requestPage }) : async () => noPages,

@@ -42,6 +42,8 @@ function keepsServing({ web, beside, instance, isHeld }: Sample, upstream: Upstr
 
 export class ServiceRecord {
   hour: Period[];
+  /** The requests that wait for `web` at the last sample, and all that clients have abandoned there. */
+  readonly unanswered = { waiting: 0, abandoned: 0 };
   private hasBaseline = false;
   private readonly describe: (buildHash: string) => ReleaseRef;
   /** The highest values by worker and upstream, because a counter can dip for a moment. */
@@ -162,7 +164,9 @@ export class ServiceRecord {
   }
 
   private noteWaiting({ web, toMs }: Sample): void {
-    const requests = this.pending.get(web?.slot ?? 'web')?.waiting ?? 0;
+    const { waiting: requests = 0, abandoned = 0 } = this.pending.get(web?.slot ?? 'web') ?? {};
+    this.unanswered.waiting = requests;
+    this.unanswered.abandoned += abandoned;
     this.waited.push({ atMs: toMs, release: web?.release, requests });
     while (toMs - (this.waited[1]?.atMs ?? toMs) >= stallMs) this.waited.shift();
   }

@@ -5,6 +5,7 @@ import { steppedClock } from '../../../test/support/stepped-clock.ts';
 import { removeDir, tempDir } from '../../../test/support/temp.ts';
 import type { Logger } from '../../ports/logger.ts';
 import type { Slot } from '../../ports/services.ts';
+import type { WaitingStreams } from '../../ports/traffic.ts';
 import { quantileMs } from '../../services/counts.ts';
 import { plainTally } from '../../services/errors.ts';
 import { nodeTrafficSchema } from '../../services/messages/traffic.ts';
@@ -21,7 +22,8 @@ async function setUp({ hasSite = true, trafficFile = '', clock = steppedClock(),
   const instance = { release: old, ...(hasSite && { site: {} }) } as ReturnType<RecorderDeps['summaries']>[string];
   const state = { web: processOf(old), beside: null as BesideProcess | null, worker: 'w1', counters, isHeld: false };
   const followRequests = vi.fn<(onEntry: (entry: RequestEntry) => void, signal: AbortSignal) => void>();
-  const proxy = { counters: vi.fn(async () => ({ shop: structuredClone(state.counters) })), followRequests };
+  const streams = vi.fn(async (): Promise<WaitingStreams | null> => ({ waiting: 0, silent: [], overdue: 0 }));
+  const proxy = { counters: vi.fn(async () => ({ shop: structuredClone(state.counters) })), streams, followRequests };
   const memory = vi.fn(async () => new Map([['shop', 5e7]]));
   const [warn, onRequest] = [vi.fn(), vi.fn()];
   const sleep = vi.fn(clock.sleep);
@@ -237,6 +239,41 @@ describe('the hour across a restart of the daemon', () => {
     await clock.pass(400_000);
     expect(both()[0]).toEqual(tally(5));
     expect(warn).toHaveBeenCalledWith(expect.anything(), expect.stringContaining('cannot save'));
+  });
+});
+
+describe('under `watch`, requests without a response', () => {
+  const baseline = { percent: 5, factor: 3, before: { ...tally(1_000), waiting: 0 } };
+
+  it.each<[string, () => WaitingStreams | null, number, number?]>([
+    ['count if their streams were silent', () => ({ waiting: 2, silent: ['a', 'b'], overdue: 2 }), 2],
+    ['do not count if their uploads flowed', () => ({ waiting: 2, silent: [], overdue: 0 }), 0, 2],
+    ['do not count if the proxy lists nothing', () => expect.unreachable(), 0, 2],
+    ['count if the package cannot list streams', () => null, 2],
+  ])('%s', async (_, list, waiting, unconfirmed = undefined) => {
+    const { state, recorder, clock, proxy } = await setUp();
+    const seen = () => recorder.recent('shop', old, 60_000, baseline);
+    seen();
+    proxy.streams.mockImplementation(async () => list());
+    state.counters.w1 = { web: { ...tally(0), waiting: 2 } };
+    await clock.pass(17_000);
+    expect(seen().waiting).toBe(waiting);
+    proxy.streams.mockImplementation(async () => list() && { waiting: 0, silent: [], overdue: 0 });
+    state.counters.w1 = { web: { ...tally(0), abandoned: 2 } };
+    await clock.pass(1_000);
+    expect(seen()).toEqual({ ...tally(0), abandoned: 2, unconfirmed });
+  });
+
+  it('cause no list of streams while they are few, or after the leader has stopped asking', async () => {
+    const { state, recorder, clock, proxy } = await setUp();
+    recorder.recent('shop', old, 60_000, baseline);
+    for (let second = 1; second < 65; second += 1) {
+      state.counters.w1 = { web: { ...tally(100 * second), abandoned: second, waiting: 2 } };
+      await clock.pass(1_000);
+    }
+    state.counters.w1 = { web: { ...tally(0), waiting: 5_000 } };
+    await clock.pass(30_000);
+    expect(proxy.streams).not.toHaveBeenCalled();
   });
 });
 

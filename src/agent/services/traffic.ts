@@ -4,6 +4,7 @@
  * this.
  * - traffic-service.ts: credits the counts to releases
  * - traffic-hour.ts: keeps them, also across a restart of the daemon
+ * - traffic-hangs.ts: confirms the hanging requests of a watched release
  */
 import { cachedFor } from '../../base/cached.ts';
 import { orElse } from '../../base/files.ts';
@@ -17,14 +18,16 @@ import type { InstanceSummary } from '../../ports/services.ts';
 import type { Outcomes, ServiceTotals } from '../../ports/traffic.ts';
 import { noCounts } from '../../services/counts.ts';
 import { noRequests } from '../../services/errors.ts';
+import type { HangBaseline } from '../../services/hangs.ts';
 import type { ServiceTraffic, TrafficQuery } from '../../services/messages/traffic.ts';
 import type { RequestEntry, ServiceHost } from '../../services/service-host.ts';
+import { HangWatch } from './traffic-hangs.ts';
 import { hourMs, loadHours, outcomesOf, type Period, saveHours } from './traffic-hour.ts';
 import { ServiceRecord } from './traffic-service.ts';
 
 export interface RecorderDeps {
   host: Pick<ServiceHost, 'process' | 'beside' | 'memory'> & {
-    proxy?: Pick<NonNullable<ServiceHost['proxy']>, 'counters' | 'followRequests'>;
+    proxy?: Pick<NonNullable<ServiceHost['proxy']>, 'counters' | 'streams' | 'followRequests'>;
   };
   clock: Clock;
   logger: Logger;
@@ -47,8 +50,11 @@ export interface TrafficRecorder {
   wake(): void;
   /** Brings the counts up to date, unless the proxy is slow. */
   refresh(): Promise<void>;
-  /** The requests that a release has had in the last `forMs`, without those that the proxy answered itself. */
-  recent(service: string, release: string, forMs: number): Outcomes;
+  /**
+   * The requests that a release has had in the last `forMs`, without those that the proxy answered itself.
+   * @param watch confirms those without a response from the proxy's streams, for as long as such calls continue
+   */
+  recent(service: string, release: string, forMs: number, watch?: HangBaseline): Outcomes;
   /** What another release is compared with. It leaves out the last `withoutMs`, by default 0. */
   lastHour(service: string, release: string, withoutMs?: number): Outcomes;
   report(query: TrafficQuery): Promise<ServiceTraffic[]>;
@@ -56,7 +62,7 @@ export interface TrafficRecorder {
 }
 
 /** The time between samples. A request in the log ends the idle pause. */
-const everyMs = { least: 200, deploying: 1_000, busy: 5_000, idle: 30_000 };
+const everyMs = { least: 200, suspecting: 500, deploying: 1_000, busy: 5_000, idle: 30_000 };
 /** After a longer gap, nobody knows which releases have had the requests. */
 const gapMs = 3 * everyMs.idle;
 const waitMs = 500;
@@ -68,6 +74,7 @@ const backlogMs = 10_000;
 export function createTrafficRecorder(deps: RecorderDeps): TrafficRecorder {
   const { host, clock, logger, trafficFile } = deps;
   const records = new Map<string, ServiceRecord>();
+  const watches = new Map<string, HangWatch>();
   let loaded: Map<string, Period[]> | undefined;
   let wake = new AbortController();
   let following: AbortController | null = null;
@@ -104,6 +111,11 @@ export function createTrafficRecorder(deps: RecorderDeps): TrafficRecorder {
       const [web, beside] = [orElse(() => host.process(name), null), orElse(() => host.beside?.(name) ?? null, null)];
       const [counters, isHeld] = [all.get(name) ?? {}, deps.isHeld?.(name) ?? false];
       if (recordOf(name).record({ fromMs, toMs, counters, instance, web, beside, isHeld })) isIdle = false;
+      const watch = watches.get(name);
+      if (watch === undefined || web?.release !== watch.release) continue;
+      void watch
+        .follow(recordOf(name), toMs, async () => (await host.proxy?.streams?.(name, web.slot ?? 'web')) ?? null)
+        .catch((thrown: unknown) => warn(thrown, "cannot list the proxy's streams; `watch` misses hanging requests"));
     }
     if (!isIdle) unsavedSinceMs ??= toMs;
   };
@@ -149,6 +161,7 @@ export function createTrafficRecorder(deps: RecorderDeps): TrafficRecorder {
   const round = async (): Promise<number | null> => {
     const sites = new Map(withSites());
     for (const name of records.keys()) if (!sites.has(name)) records.delete(name);
+    for (const [name, { untilMs }] of watches) if (!sites.has(name) || clock.nowMs() > untilMs) watches.delete(name);
     if (sites.size === 0) {
       following?.abort();
       following = null;
@@ -158,7 +171,9 @@ export function createTrafficRecorder(deps: RecorderDeps): TrafficRecorder {
     following ??= follow();
     await refresh();
     if (unsavedSinceMs !== null && clock.nowMs() - unsavedSinceMs >= saveMs) save();
-    if ([...sites.values()].some(({ onTrial, beside }) => onTrial || beside)) return everyMs.deploying;
+    if ([...watches.values()].some(({ isSuspecting }) => isSuspecting)) return everyMs.suspecting;
+    if (watches.size > 0 || [...sites.values()].some(({ onTrial, beside }) => onTrial || beside))
+      return everyMs.deploying;
     return isIdle ? everyMs.idle : everyMs.busy;
   };
 
@@ -174,8 +189,18 @@ export function createTrafficRecorder(deps: RecorderDeps): TrafficRecorder {
       return { service: name, memoryBytes, ...(lag !== undefined && { lag }), ...figures(records.get(name)) };
     });
   };
-  const recent: TrafficRecorder['recent'] = (service, release, forMs) =>
-    records.get(service)?.tally(release, clock.nowMs(), forMs) ?? noRequests;
+  const recent: TrafficRecorder['recent'] = (service, release, forMs, baseline) => {
+    const seen = records.get(service)?.tally(release, clock.nowMs(), forMs);
+    if (seen === undefined || baseline === undefined) return seen ?? noRequests;
+    let watch = watches.get(service);
+    if (watch?.release !== release) {
+      watch = new HangWatch(release);
+      watches.set(service, watch);
+      wake.abort();
+    }
+    watch.renew(baseline, clock.nowMs());
+    return watch.confirm(seen, clock.nowMs() - forMs);
+  };
 
   return {
     async run(signal) {

@@ -6,8 +6,10 @@ import { createCountersReader } from '../../guard/proxy/counters-socket.ts';
 import { readSite } from '../../guard/proxy/files.ts';
 import type { QueueRequest } from '../../guard/service/host-request.ts';
 import type { ProxySettings } from '../../ports/proxy.ts';
+import type { WaitingStreams } from '../../ports/traffic.ts';
 import type { HostFacts, SiteCommands } from '../../services/messages.ts';
 import type { HostProxy } from '../../services/service-host.ts';
+import { readHostPackage } from '../../systemd/host-package.ts';
 import type { HostPaths } from '../../systemd/host-paths.ts';
 import { installedProxy, type ProxyState, readProxyState } from '../../systemd/proxy.ts';
 import { addressesOf, checkHaproxy, checkPorts, type ProxyProblem } from '../../systemd/proxy-needs.ts';
@@ -21,6 +23,8 @@ export interface HostProxyDeps {
   /** The unit in which `web` of the service runs. */
   unitOf(name: string): string;
 }
+
+const streamsContract = 5;
 
 export function createHostProxy({ host, settings, send, unitOf }: HostProxyDeps): HostProxy {
   const proxy = installedProxy(host);
@@ -36,6 +40,10 @@ export function createHostProxy({ host, settings, send, unitOf }: HostProxyDeps)
     settings: () => settings,
     // A connection would have systemd start the proxy.
     counters: async () => (proxy.isRunning() ? readCounters() : {}),
+    async streams(name, upstream) {
+      const isKnown = (readHostPackage(host.package)?.contract ?? 0) >= streamsContract;
+      return isKnown ? send<WaitingStreams>(name, { verb: 'streams', upstream }) : null;
+    },
     followRequests: createLogFollower(proxy.accessLog, proxy.clock),
     async call(name, verb, request) {
       // Root refuses other fields, such as the caller's epoch.

@@ -1,7 +1,7 @@
 /** Renders the requests that a release had while it was deployed. */
 
 import type { UpdateRecord } from '../../cluster/update/record.ts';
-import { addComparisons } from '../../deploy/4-plan/plan-errors.ts';
+import { addComparisons, servedBefore, wasDown } from '../../deploy/4-plan/plan-errors.ts';
 import { isSharing } from '../../deploy/model/task-rules.ts';
 import type { ReleaseRef } from '../../ports/release-info.ts';
 import type { Comparison, Figures, Tally, TrafficView } from '../../ports/traffic.ts';
@@ -41,9 +41,18 @@ export function previousOf({ tasks, target }: UpdateRecord): ReleaseRef | undefi
   return tasks.flatMap(({ from }) => realRelease(from) ?? []).find(({ buildHash }) => buildHash !== target.buildHash);
 }
 
+/** Whether no request was judged because the previous release served on no host. */
+export function lackedPrevious(record: UpdateRecord): boolean {
+  const { deployment, outcome, tasks } = record;
+  if (!deployment?.judged || outcome !== 'committed' || judgedRequests(record) !== undefined) return false;
+  return !tasks.some(servedBefore) && tasks.some(wasDown);
+}
+
 /** "Requests on trial: 636, of which 1 got 5xx (0.2 %; 1.8.0: 0.1 %)." */
 export function trialLines(record: UpdateRecord): Line[] {
   const { seen, before = noRequests } = judgedRequests(record) ?? {};
+  if (lackedPrevious(record))
+    return [line('Requests were not judged, because the previous release was not healthy on any host.', 'warn')];
   if (seen === undefined) return [];
   const previous = previousOf(record);
   const name = previous ? versionText(previous, record.target) : 'before';
@@ -54,6 +63,8 @@ export function trialLines(record: UpdateRecord): Line[] {
   for (const fault of ['cut', 'unanswered'] as const)
     if (tallyFor(fault, seen).failures > 0)
       lines.push(line(`${describeOutcome(fault, { seen, before }, name)}.`, 'dim'));
+  if (seen.unconfirmed)
+    lines.push(line(`Clients cancelled ${seen.unconfirmed} of them with no sign of a hang.`, 'dim'));
   const lost = findLostPages(record);
   if (lost === undefined) return lines;
   return [

@@ -7,7 +7,7 @@ import type { FailingPage } from '../../ports/smoke.ts';
 import type { Comparison } from '../../ports/traffic.ts';
 import { refusedReport, reportOf, type UpdateReport } from '../report.ts';
 import type { ShownPlan } from './plan-text.ts';
-import { findLostPages, hadTooFew, judgedRequests } from './requests-text.ts';
+import { findLostPages, hadTooFew, judgedRequests, lackedPrevious } from './requests-text.ts';
 import { realRelease } from './words.ts';
 
 export interface BuildReport {
@@ -42,6 +42,8 @@ export interface DeployReport
    * judged them. `tooFew`: they could not have failed it. `more4xx`: far more of them got a 4xx than before.
    */
   requests?: Comparison & { tooFew: boolean; more4xx?: true };
+  /** The previous release was not healthy on any host. */
+  requestsNotJudged?: true;
 }
 
 export function deployReportOf(record: UpdateRecord, pushedBytes: number, elapsedMs: number): DeployReport {
@@ -68,6 +70,7 @@ export function deployReportOf(record: UpdateRecord, pushedBytes: number, elapse
     ...(requests && {
       requests: { ...requests, tooFew: hadTooFew(record), ...(findLostPages(record) && { more4xx: true }) },
     }),
+    ...(lackedPrevious(record) && { requestsNotJudged: true }),
     ...(ignoreErrors && { ignoreErrors }),
     ...(canaryShare && { canaryShare }),
     ...(canaryRequests && { canaryRequests }),

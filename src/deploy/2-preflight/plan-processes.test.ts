@@ -106,13 +106,12 @@ describe('only `web` serves', () => {
     expect(world.calls.filter((call) => call.startsWith('lastResort'))).toEqual(['lastResort h2']);
   });
 
-  it('after a failure on a host whose worker was down, the next host waits until that one serves again', async () => {
+  it('after a failure on a host whose worker was down, the deployment ends once that one serves again', async () => {
     const world = await runningShop(worker);
     world.host('h1').broken.add('1 worker').add('2');
     const record = await world.deploy('2', worker);
-    expect([record.outcome, currentTask(record, 'h1').phase]).toEqual(['committed', 'rolled-back']);
-    const [rolledBackMs = 0, nextMs = 0] = ['h1', 'h2'].map((nodeId) => world.host(nodeId).stops.at(-1)?.atMs);
-    expect(nextMs - rolledBackMs).toBeGreaterThanOrEqual(200);
+    expect([record.outcome, currentTask(record, 'h1').phase]).toEqual(['rolled-back', 'rolled-back']);
+    expect(world.host('h1').report('shop').web).toBe('healthy');
   });
 
   it('a percentage in `atOnce` counts the hosts with `web` for themselves', async () => {

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { fakeServices, intercept, runningShop, type World } from '../../../test/support/fake-services.ts';
+import { fakeServices, intercept, processSpec, runningShop, type World } from '../../../test/support/fake-services.ts';
 import { paint } from '../../client/render/text.ts';
 import { deployPlanLines } from '../../client/services/plan-text.ts';
 import { liveShareLines } from '../../client/services/requests-text.ts';
@@ -137,12 +137,40 @@ describe.each([
   it('is not judged if the service is down everywhere', async () => {
     const world = await runningShop(spec);
     for (const host of world.hosts.values()) host.broken.add('1');
-    expect((await world.deploy('2', spec)).outcome).toBe('committed');
+    const record = await world.deploy('2', spec);
+    expect(deployReportOf(record, 0, 0)).toMatchObject({ outcome: 'committed', requestsNotJudged: true });
+    expect(textOf(record).join('\n')).toContain('Requests were not judged');
     expect([...world.hosts.values()].filter((host) => host.instance('shop').counted)).toEqual([]);
+  });
+
+  it('is judged if the only host was healthy when the deployment began', async () => {
+    const single = { ...spec, hosts: { names: ['h1'], roles: [] } };
+    const world = await runningShop(single);
+    intercept(world, 'h1', 'stage', () => world.host('h1').broken.add('1'));
+    countAll(world, '2', counts(200, 0));
+    const record = await world.deploy('2', single);
+    expect(record.tasks).toMatchObject([{ stateBefore: 'unhealthy', requests: counts(200, 0) }]);
+  });
+
+  it('stops at the first host where it fails, if only a worker was unhealthy there', async () => {
+    const withWorker = { ...spec, processes: { worker: processSpec() } };
+    const world = await runningShop(withWorker);
+    world.host('h1').broken.add('1 worker').add('2');
+    const { outcome, deployment, tasks } = await world.deploy('2', withWorker);
+    expect([outcome, deployment?.blocked]).toEqual(['rolled-back', true]);
+    expect(tasks.filter(({ phase }) => phase === 'committed')).toEqual([]);
   });
 });
 
 describe('a dependency that is down', () => {
+  it('is not assumed for 5xx because a visitor cancels requests on another host', async () => {
+    const world = await runningShop(site);
+    const record = await failOnFirstHost(world);
+    const seen = { requests: 5, failures: 0, abandoned: 50 };
+    world.host('h2').requests = () => ({ seen, lastMinute: seen, before: { requests: 900, failures: 0, waiting: 1 } });
+    expect((await world.until(record)).deployment?.blocked).toBe(true);
+  });
+
   it('is named, and blocks nothing, if the previous release fails seconds after the rollback', async () => {
     const world = await runningShop(site);
     const { id } = await failOnFirstHost(world);

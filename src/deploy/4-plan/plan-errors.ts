@@ -10,13 +10,13 @@ import {
   addTallies,
   describeErrors,
   errorLimitsOf,
-  failsTooOften,
   faults,
+  hasFault,
   noRequests,
   tallyFor,
 } from '../../services/errors.ts';
 import type { InstanceReport, ServiceRollback } from '../../services/messages.ts';
-import type { DeploymentRecord, HostTask, ServiceObservation } from '../model/record.ts';
+import { type DeploymentRecord, type HostTask, isDown, type ServiceObservation } from '../model/record.ts';
 import { retires } from '../model/task-rules.ts';
 
 /** The previous release gets twice the time in which the new one failed to show the same, within these bounds, ms. */
@@ -27,14 +27,18 @@ const conclusiveFailures = 10;
 export const servedBefore = ({ direction, webBefore, stateBefore }: HostTask): boolean =>
   direction === 'forward' && (webBefore ?? stateBefore) === 'healthy';
 
+/** Whether changing the host interrupted nothing. A host whose `web` is healthy serves, whatever its workers do. */
+export const wasDown = ({ webBefore, stateBefore }: HostTask): boolean =>
+  webBefore !== 'healthy' && isDown(stateBefore);
+
 /**
  * Returns null if failed requests cannot fail this task. A rollback helps only if the previous release serves: on this
- * host, or on another one that the proxy forwards to.
+ * host, or on another one that the proxy forwards to. A `web` that has served during the deployment may only restart.
  */
 export function errorLimitsFor({ deployment, tasks }: DeploymentRecord, task: HostTask): ErrorLimits | null {
-  const { judged, settings } = deployment;
+  const { judged, settings, webWasHealthy } = deployment;
   if (!judged || settings === undefined || task.direction !== 'forward' || retires(task)) return null;
-  return servedBefore(task) || tasks.some(servedBefore) ? errorLimitsOf(settings) : null;
+  return webWasHealthy || servedBefore(task) || tasks.some(servedBefore) ? errorLimitsOf(settings) : null;
 }
 
 /** Returns the host's evidence that the release of this deployment failed too many requests. */
@@ -80,7 +84,13 @@ export function findDependencyFailure(
   const isKnown = record.tasks.some(({ failure }) => failure?.errors === 'dependency');
   if (isKnown || nodes.some(({ instance }) => hasShown(instance))) return 'the previous release fails in the same way';
   const limits = errorLimitsFor(record, task);
-  const isElsewhere = limits !== null && bystanders !== undefined && failsTooOften(limits, bystanders);
+  if (limits === null || bystanders === undefined) return null;
+  // The other hosts have listed no streams, so their cancelled requests explain nothing but a hang.
+  const own = errorsReported(record, findNode({ nodes }, task.nodeId)?.instance)?.requests;
+  const hasHung = own !== undefined && hasFault('unanswered', limits, own);
+  const isElsewhere = faults.some(
+    (fault) => (hasHung || fault !== 'unanswered') && hasFault(fault, limits, bystanders),
+  );
   return isElsewhere ? 'the previous release failed in the same way on other hosts' : null;
 }
 

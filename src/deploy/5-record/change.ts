@@ -7,7 +7,7 @@ import { findNode } from '../../rollout/observation.ts';
 import { currentTask, isOpen, releaseFailureKinds } from '../../rollout/record.ts';
 import type { ChangeRules } from '../../rollout/strategy.ts';
 import { plainTally } from '../../services/errors.ts';
-import { errorLimitsFor, errorsReported, sumOfShares } from '../4-plan/plan-errors.ts';
+import { errorLimitsFor, errorsReported, servedBefore, sumOfShares, wasDown } from '../4-plan/plan-errors.ts';
 import { afterFloor, beforeFloor } from '../4-plan/plan-one-way.ts';
 import { deploymentStepWaitReason, deploymentWords } from '../4-plan/words.ts';
 import { mayBeMigrationsFault, resultsOn } from '../model/pages.ts';
@@ -16,7 +16,7 @@ import {
   type DeploymentStep,
   type HostFailure,
   type HostTask,
-  isDown,
+  observedWeb,
   type ServiceObservation,
 } from '../model/record.ts';
 import { isBackOnOldRelease, isRevertible, retires } from '../model/task-rules.ts';
@@ -73,6 +73,8 @@ export const deploymentChangeRules: ChangeRules<DeploymentRecord, ServiceObserva
         : undefined;
     if (proof !== undefined) record = { ...record, deployment: { ...record.deployment, provenBy: proof.nodeId } };
     if (record.pagesRound && record.outcome !== null) record = { ...record, pagesRound: undefined };
+    if (record.deployment.judged && !record.tasks.some(servedBefore) && before.tasks.some(servedBefore))
+      record = { ...record, deployment: { ...record.deployment, webWasHealthy: true } };
     const quarantine = reasonToBlock(record);
     if (quarantine !== null) record = { ...record, deployment: { ...record.deployment, blocked: true } };
     return { record, events: change.events, quarantine };
@@ -90,9 +92,7 @@ function tolerates(
   if (kept) return false;
   // Its visitors were served by other hosts, and each of those may get too few of them for a verdict.
   if (errors !== undefined) return false;
-  return (
-    kind !== 'operator' && kind !== 'quorum' && (postponed === true || isDown(currentTask(record, nodeId).stateBefore))
-  );
+  return kind !== 'operator' && kind !== 'quorum' && (postponed === true || wasDown(currentTask(record, nodeId)));
 }
 
 /** A host whose old process still runs needs no staging, which would hash the release first. */
@@ -110,8 +110,11 @@ function noteOverlap(
   const { deployment } = record;
   if (healthyAfterMs !== undefined) return { ...record, deployment: { ...deployment, beside: { healthyAfterMs } } };
   const tasks = record.tasks.map((task) => {
-    const { instanceState: stateBefore = task.stateBefore } = findNode(observation, task.nodeId) ?? {};
-    return isOpen(task) && stateBefore && stateBefore !== task.stateBefore ? { ...task, stateBefore } : task;
+    const node = findNode(observation, task.nodeId);
+    const stateBefore = node?.instanceState;
+    const webBefore = task.webBefore && observedWeb(node);
+    const isSame = stateBefore === task.stateBefore && webBefore === task.webBefore;
+    return isOpen(task) && stateBefore && !isSame ? { ...task, stateBefore, ...(webBefore && { webBefore }) } : task;
   });
   return { ...record, tasks, deployment: { ...deployment, beside: {} } };
 }
@@ -203,11 +206,11 @@ function reasonToBlock(record: DeploymentRecord): HostFailure | null {
   if (blocked === true || isCurrent === true || isOriginal === true || record.failure === null) return null;
   if (mayBeMigrationsFault(record)) return null;
   for (const task of record.tasks) {
-    const { nodeId, phase, direction, failure, stateBefore } = task;
+    const { nodeId, phase, direction, failure } = task;
     // Until the task has failed, the hash of a kept release may still show damage.
     const isKept = phase === 'failed' && failure?.kept;
     if (!(isBackOnOldRelease(task) || isKept) || direction !== 'forward' || failure === null || retires(task)) continue;
-    const counts = !isDown(stateBefore) || nodeId === record.failure.nodeId;
+    const counts = !wasDown(task) || nodeId === record.failure.nodeId;
     if (counts && releaseFailureKinds.includes(failure.kind)) return failure;
   }
   return null;

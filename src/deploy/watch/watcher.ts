@@ -107,10 +107,15 @@ export function createWatcher(
       hours = { updateId, byHost: new Map(tasks.map(({ nodeId, requests }) => [nodeId, requests?.before])) };
     }
     const request = { release: rollback ? watch.previous : watch.release, forMs: Math.min(Math.max(forMs, 0), hourMs) };
+    const { percent, factor } = limits;
+    const requestFor = (nodeId: string) => ({
+      ...request,
+      watch: { percent, factor, before: hours.byHost.get(nodeId) ?? before },
+    });
     const ask = ({ nodeId, address }: NodeInfo): Promise<HostRequests[]> =>
       deps
         .agents({ nodeId, address })
-        .call(service, 'requests', request, { timeoutMs: reportTimeoutMs })
+        .call(service, 'requests', requestFor(nodeId), { timeoutMs: reportTimeoutMs })
         .then(
           ({ seen, lastMinute }) => [{ nodeId, since: seen, lastMinute, before: hours.byHost.get(nodeId) }],
           // The other hosts decide without a silent one.

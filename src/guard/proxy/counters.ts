@@ -1,4 +1,5 @@
 /** Reads the requests of each upstream from HAProxy's statistics. */
+import type { Outcomes } from '../../ports/traffic.ts';
 import { outcomesFrom } from '../../services/errors.ts';
 import type { Counters } from '../../services/service-host.ts';
 import { askAllWorkers, notResponding } from './control.ts';
@@ -18,7 +19,7 @@ const statusColumns = ['1xx', '2xx', '3xx', '4xx', '5xx', 'other'].map((kind) =>
  * also the requests that left through `again` and count where they arrive. With the package of 0.5.0, a GET that has
  * used up its retries may have no status at all, because HAProxy closes a reused client connection silently.
  *
- * @param mayOverstate the caller confirms `waiting` with `countWaiting`
+ * @param mayOverstate the caller confirms `waiting` with `readStreams`
  */
 export function talliesOf(csv: string, mayOverstate = false): Record<string, Counters[string]> {
   const lines = csv.split('\n').map((line) => line.split(','));
@@ -39,7 +40,7 @@ export function talliesOf(csv: string, mayOverstate = false): Record<string, Cou
     const answered = read('app', 'hrsp_2xx') + read('app', 'hrsp_3xx') + read('app', 'hrsp_4xx');
     const requests = answered + read('BACKEND', 'hrsp_1xx') + failures;
     const { abandoned, waiting } = unansweredOf(read, mayOverstate);
-    const counts = {
+    const counts: Outcomes = {
       requests,
       failures,
       abandoned,
@@ -48,7 +49,7 @@ export function talliesOf(csv: string, mayOverstate = false): Record<string, Cou
     };
     services[service] = {
       ...services[service],
-      [upstream]: outcomesFrom((name) => counts[name], waiting || undefined),
+      [upstream]: outcomesFrom((name) => counts[name] ?? 0, waiting || undefined),
     };
   }
   return services;
@@ -70,22 +71,6 @@ function unansweredOf(
     abandoned: Math.max(0, Math.min(left, read('app', 'cli_abrt'))),
     waiting: Math.max(0, Math.min(open - upgraded, read('app', 'scur'))),
   };
-}
-
-/** HAProxy's AN_RES_WAIT_HTTP: the stream waits for the headers of a final response. */
-const waitsForHeaders = 0x400000;
-const unitMs: Record<string, number> = { d: 86_400_000, h: 3_600_000, m: 60_000, s: 1_000 };
-
-/** `ServiceProxy.waitingRequests`. In HAProxy 2.6, an age includes the time for which the connection was idle before. */
-export async function countWaiting(host: ProxyHost, backend: string, forMs: number): Promise<number> {
-  if (!(await host.isRunning())) return 0;
-  const text = (await askAllWorkers(host, 'show sess')).join('\n');
-  const streams = [...text.matchAll(/ be=(\S+) srv=app .*? age=(\w+) .*? rp\[[^\]]*an=(\w+)h/g)];
-  return streams.filter(([, name, age = '', analysers = '']) => {
-    if (name !== backend || (Number.parseInt(analysers, 16) & waitsForHeaders) === 0) return false;
-    const parts = [...age.matchAll(/(\d+)(\D)/g)];
-    return parts.reduce((ms, [, count, unit = '']) => ms + Number(count) * (unitMs[unit] ?? 0), 0) >= forMs;
-  }).length;
 }
 
 /** `ServiceProxy.counters`. It includes old workers. Throws ClusterError 'unavailable' rather than leave one out. */

@@ -8,7 +8,7 @@ import { gzipBackend } from './compression.ts';
 import type { RouteRecord } from './files.ts';
 import { countersFrontend, peersFrontend, publicFrontend, routerFrontend } from './frontends.ts';
 import { checked, type ProxyMap, routeEntries, siteMaps } from './maps.ts';
-import { bind, type ProxyInput, page, section } from './sections.ts';
+import { bind, type ProxyInput, page, section, serverTimeout } from './sections.ts';
 import { waitScript } from './wait-script.ts';
 
 export interface Rendered {
@@ -99,7 +99,7 @@ const defaults = section('defaults', [
   'timeout http-request 10s',
   'timeout http-keep-alive 2m',
   'timeout client 5m',
-  'timeout server 5m',
+  `timeout server ${serverTimeout}`,
   'timeout tunnel 1h',
   'timeout client-fin 30s',
   `http-error ${page(502, 'The application closed the connection without a valid response.')}`,

@@ -4,10 +4,11 @@ import type { ClusterError } from '../../errors.ts';
 import type { Upstream } from '../../services/service-host.ts';
 import type { Route, ServiceProxy } from '../service/ports.ts';
 import { askAllWorkers, askWorker } from './control.ts';
-import { countWaiting, readCounters } from './counters.ts';
+import { readCounters } from './counters.ts';
 import { createDirectories, type ProxyHost, readRecord, siteStamp, writeRecord } from './files.ts';
 import { backendOf } from './maps.ts';
 import { checkRoute } from './render.ts';
+import { readStreams } from './streams.ts';
 import { asProxyError, noteFailure, syncProxy, withProxyLock } from './sync.ts';
 
 /** A start of the service waits for this too. */
@@ -20,7 +21,7 @@ export function createServiceProxy(host: ProxyHost, name: string): ServiceProxy 
     route: (route) => changeRoute(host, name, route),
     openRequests: (upstream) => openRequests(host, name, upstream),
     counters: () => readCounters(host, name),
-    waitingRequests: (upstream, forMs) => countWaiting(host, backendOf(name, upstream), forMs),
+    streams: (upstream) => readStreams(host, name, upstream),
     hasSite: () => siteStamp(host, name) !== '',
   };
 }

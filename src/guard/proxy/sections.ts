@@ -15,6 +15,9 @@ export const page = (status: number, text: string): string =>
 
 export const bind = (address: string): string => checked(address, /^[\w@/.:[\]-]+$/);
 
+/** streams.ts subtracts the remaining time from it, also for workers that an older release has configured. */
+export const serverTimeout = '5m';
+
 export const peerTls = 'ssl crt peer.pem ca-file peer-ca.pem verify required';
 
 /** The PROXY protocol tells `router` on which port the request arrived. */

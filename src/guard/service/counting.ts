@@ -3,9 +3,10 @@ import { existsSync } from 'node:fs';
 import { removeDurable, writeJsonAtomic } from '../../base/files.ts';
 import { nodePaths } from '../../base/paths.ts';
 import { within } from '../../base/within.ts';
-import type { Outcomes, Tally } from '../../ports/traffic.ts';
+import type { Outcomes, Tally, WaitingStreams } from '../../ports/traffic.ts';
 import { emptyRelease } from '../../services/base-directory.ts';
 import { addTallies, errorLimitsOf, noRequests, outcomesFrom, stallMs, withPeak } from '../../services/errors.ts';
+import { followListing, hasCandidates } from '../../services/hangs.ts';
 import type { Counters, ServiceProcess, Upstream } from '../../services/service-host.ts';
 import { openTrial, readHealthyMarker, readInstalled } from '../trial/trial-view.ts';
 import {
@@ -16,6 +17,7 @@ import {
   hasFailed,
   isAbout,
   isOutage,
+  mayHang,
   readCounted,
 } from './counts.ts';
 import { type ProcessRecord, readProcess, specOf, writeRunFile } from './files.ts';
@@ -30,8 +32,8 @@ const watcherWaitMs = 3_000;
 const everyMs = 250;
 /** By then the proxy's own check has noticed a restart, and sends no request to a process that is not ready, ms. */
 const noticedMs = 3_000;
-/** At the end of a stall, the requests that have waited this long count as unanswered, ms. */
-export const overdueMs = 10_000;
+/** The least time between two lists of the proxy's streams, ms. */
+const listEveryMs = 400;
 /** After a failure, the previous release is counted for this long, or until it has had this many requests. */
 const afterLimits = { ms: 120_000, requests: 1_000 };
 
@@ -69,7 +71,7 @@ export async function beginCounting(
   if (deps.unit.proxy === undefined || (limits === null && !isShare)) return endCounting(deps);
   const previous = readInstalled(base) ?? emptyRelease;
   // The daemon does not see the long requests on a worker of the proxy that a reload has replaced.
-  const waiting = usual && (await readWaiting(deps, readProcess(deps)?.slot ?? 'web', 0, requestWaitMs));
+  const waiting = usual && (await readStreams(deps, readProcess(deps)?.slot ?? 'web', requestWaitMs))?.waiting;
   const hour = { lastHour: before, ...(usual && { usual: withPeak(usual, waiting) }) };
   const order = { id: clock.randomId(8), updateId, release, previous, ...hour, limits, isShare };
   writeJsonAtomic(countingFile(base), order satisfies CountingOrder, disk);
@@ -89,14 +91,20 @@ export async function countRequests(deps: ServiceGuardDeps, waitMs = requestWait
   const wanted = findSubject(deps, known);
   const reading = wanted === null ? null : await readCounters(deps, waitMs);
   if (wanted === null || reading === null) return;
-  const { sinceMs = Number.POSITIVE_INFINITY, checkedMs = sinceMs } = known?.counts?.stall ?? {};
-  const isDue = deps.clock.nowMs() - checkedMs >= stallMs;
-  const overdue = isDue ? await readWaiting(deps, wanted.upstream, overdueMs, waitMs) : undefined;
+  const isDue = known !== null && needsStreams(known, deps.clock.nowMs());
+  const streams = isDue ? await readStreams(deps, wanted.upstream, waitMs) : undefined;
   // The process may have ended meanwhile, and another program may have counted.
   const counted = readCounted(deps);
   const subject = findSubject(deps, counted);
   if (counted !== null && subject !== null && subject.incarnation === wanted.incarnation)
-    record(deps, counted, subject, reading, overdue);
+    record(deps, counted, subject, reading, streams);
+}
+
+/** Whether the next reading includes the proxy's streams. */
+export function needsStreams(counted: Counted, nowMs: number): boolean {
+  const { listing, waiting = 0 } = counted.counts ?? {};
+  if (listing !== undefined && nowMs - listing.atMs < listEveryMs) return false;
+  return (waiting > 0 || hasCandidates(listing)) && mayHang(counted);
 }
 
 /** For each poll of the watcher. The function counts in the background, and returns true while it has more to count. */
@@ -124,13 +132,12 @@ async function readCounters({ unit, clock }: ServiceGuardDeps, waitMs: number): 
 }
 
 /** Returns undefined if the proxy does not tell within `waitMs`. */
-async function readWaiting(
+async function readStreams(
   { unit, clock }: ServiceGuardDeps,
   upstream: Upstream,
-  forMs: number,
   waitMs: number,
-): Promise<number | undefined> {
-  const asked = unit.proxy?.waitingRequests?.(upstream, forMs);
+): Promise<WaitingStreams | undefined> {
+  const asked = unit.proxy?.streams?.(upstream);
   return (asked && (await within(clock, waitMs, asked).catch(() => null))) ?? undefined;
 }
 
@@ -180,7 +187,7 @@ function record(
   { order, counts }: Counted,
   subject: Subject,
   reading: Counters,
-  overdue?: number,
+  streams?: WaitingStreams,
 ): void {
   const { tally, upstream, incarnation } = subject;
   const nowMs = deps.clock.nowMs();
@@ -190,14 +197,18 @@ function record(
     before.incarnation === incarnation ? addTallies(sum, changeOf(of, before.last, reading)) : sum;
   // A worker that is missing from one reading may answer again.
   const next: Counts = { ...before, incarnation, last: { ...before.last, ...reading } };
-  next[tally] = plusChange(before[tally] ?? noRequests, upstream);
+  const change = plusChange(noRequests, upstream);
+  next[tally] = addTallies(before[tally] ?? noRequests, { ...change, unconfirmed: change.abandoned ?? 0 });
   if (tally === 'seen' && order.isShare) {
     const serving = readProcess(deps)?.slot ?? 'web';
     next.during = { ...plusChange(before.during, serving), waiting: waitingIn(reading, serving) };
   }
   next.waiting = waitingIn(reading, upstream);
-  if (before.incarnation !== incarnation) delete next.stall;
-  followStall(order, next, tally, nowMs, overdue);
+  if (before.incarnation !== incarnation) {
+    delete next.stall;
+    delete next.listing;
+  }
+  followUnanswered(order, next, tally, nowMs, streams);
   if (JSON.stringify(next) === JSON.stringify(counts)) return;
   writeRunFile(deps, 'counts.json', tally === 'seen' ? { ...next, lastMs: nowMs } : next);
 }
@@ -206,24 +217,35 @@ const waitingIn = (reading: Counters, upstream: Upstream): number =>
   Object.values(reading).reduce((sum, tallies) => sum + (tallies[upstream]?.waiting ?? 0), 0);
 
 /**
- * Changes `counts`. A stall lasts while the process would fail if it answered none of the requests that wait. A slow
- * process looks the same in the counters, so only the `overdue` ones, which are read after `stallMs`, can fail it.
+ * Changes `counts`. The streams confirm abandoned requests at any time. A stall lasts while the process would fail if it
+ * answered none of the requests that wait. It may only be slow, so only those that are overdue after `stallMs` count.
  */
-export function followStall(
+export function followUnanswered(
   order: CountingOrder,
   counts: Counts,
   tally: Subject['tally'],
   nowMs: number,
-  overdue?: number,
+  streams?: WaitingStreams,
 ): void {
-  const sumWith = (waiting: number): Outcomes => ({ ...(counts[tally] ?? noRequests), waiting });
-  const failsWith = (waiting = 0): boolean =>
-    waiting > 0 &&
-    (tally === 'seen' ? hasFailed : isOutage)({ order, counts: { ...counts, [tally]: sumWith(waiting) } });
-  if (!failsWith(counts.waiting)) delete counts.stall;
-  else if (counts.stall === undefined) counts.stall = { sinceMs: nowMs };
-  else if (overdue !== undefined) {
-    counts.stall = { ...counts.stall, checkedMs: nowMs };
+  const sumWith = (more: Partial<Outcomes>): Outcomes => ({ ...(counts[tally] ?? noRequests), ...more });
+  const failsWith = (more: Partial<Outcomes>): boolean =>
+    (tally === 'seen' ? hasFailed : isOutage)({ order, counts: { ...counts, [tally]: sumWith(more) } });
+  if (streams !== undefined) {
+    const { abandoned = 0, unconfirmed = 0 } = counts[tally] ?? {};
+    const { listing, hung } = followListing(counts.listing, streams, abandoned);
+    counts.listing = { ...listing, atMs: nowMs };
+    if (hung > 0) counts[tally] = sumWith({ unconfirmed: unconfirmed - hung });
+  } else if (!mayHang({ order, counts })) delete counts.listing;
+
+  const { waiting = 0, stall } = counts;
+  // Once a stream has hung, the requests that the lists have missed delay the commit too.
+  const { abandoned = 0, unconfirmed = 0 } = counts[tally] ?? {};
+  const hasHung = abandoned > unconfirmed || hasCandidates(counts.listing);
+  if (waiting === 0 || !failsWith({ waiting, ...(hasHung && { unconfirmed: 0 }) })) delete counts.stall;
+  else if (stall === undefined) counts.stall = { sinceMs: nowMs };
+  else if (streams !== undefined && nowMs - (stall.checkedMs ?? stall.sinceMs) >= stallMs) {
+    counts.stall = { ...stall, checkedMs: nowMs };
+    const overdue = { waiting: streams.overdue };
     if (failsWith(overdue)) counts[tally] = sumWith(overdue);
   }
 }

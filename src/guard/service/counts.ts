@@ -31,6 +31,7 @@ import {
   tallyOf,
   withPeak,
 } from '../../services/errors.ts';
+import { type Listing, suspectsHang } from '../../services/hangs.ts';
 import type { InstanceReport, ServiceRollback } from '../../services/messages.ts';
 import type { Counters } from '../../services/service-host.ts';
 import { runFile, specOf } from './files.ts';
@@ -64,6 +65,8 @@ export interface Counts {
   waiting?: number;
   /** Since when they have been too many, and when the guard last found that too few of them were overdue. */
   stall?: { sinceMs: number; checkedMs?: number };
+  /** The latest list of the proxy's streams, while the counters suggest a hang. */
+  listing?: Listing & { atMs: number };
   /** The latest reading of each worker, and the process that it was taken for. */
   last: Counters;
   incarnation: string;
@@ -105,6 +108,7 @@ export function readCounted(files: InstanceFiles): Counted | null {
     counts.bootId === files.bootId &&
     [counts.seen, counts.during, counts.after ?? noRequests].every(isSum) &&
     [counts.firstMs, counts.lastMs].every(isCount) &&
+    (counts.listing === undefined || (isObject(counts.listing) && Array.isArray(counts.listing.silent))) &&
     isMapOf(counts.last, (worker) => isMapOf(worker, isSum));
   return { order: order as unknown as CountingOrder, counts: isOwn ? (counts as unknown as Counts) : null };
 }
@@ -138,6 +142,15 @@ export const hasFailed = (counted: Counted): boolean => faultOf(counted) !== und
 /** Whether the previous release has failed in the same way since the rollback. */
 export const isOutage = ({ order, counts }: Counted): boolean =>
   order.limits !== null && failsTooOften(order.limits, { seen: tallyOf(counts?.after), before: usualOf(order) });
+
+/** Whether the counters suggest that the counted process hangs. */
+export function mayHang(counted: Counted): boolean {
+  const { order, counts } = counted;
+  if (order.limits === null || counts === null) return false;
+  const before = counts.after ? usualOf(order) : compare(counted, 'unanswered').before;
+  const seen = { ...tallyOf(counts.after ?? counts.seen), waiting: counts.waiting ?? 0 };
+  return suspectsHang({ ...order.limits, before }, seen);
+}
 
 /** The requests of the new release whose responses decide the verdict, or 0. */
 const undecidedOf = ({ stall, after, waiting = 0 }: Counts): number =>

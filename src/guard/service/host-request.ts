@@ -16,10 +16,11 @@ import {
   isSecretName,
   maxSealedBytes,
 } from '../../services/secrets/format.ts';
-import type { HostRequest } from '../../services/service-host.ts';
+import type { HostRequest, Upstream } from '../../services/service-host.ts';
 import { isPeerCertificate, isSite } from '../../services/site.ts';
 import { isSnapshotTask } from '../../services/snapshots/format.ts';
 import { parseFields, requestBytesMax, requestFields } from '../commands/helper-request.ts';
+import { upstreamNames } from '../proxy/maps.ts';
 
 type Commands = SecretCommands & SiteCommands;
 type CommandRequest = { [C in keyof Commands]: { verb: C } & Commands[C]['request'] }[keyof Commands];
@@ -32,6 +33,7 @@ export type QueueRequest =
   | HostRequest
   | CommandRequest
   | { verb: 'proxy' }
+  | { verb: 'streams'; upstream: Upstream }
   | { verb: 'variables' }
   | { verb: 'data' }
   | { verb: 'prepare-checks'; release: string }
@@ -86,6 +88,7 @@ export const fieldsOfVerb: Record<Verb, readonly string[]> = {
   run: ['id'],
   'snapshot-task': ['id'],
   proxy: [],
+  streams: ['upstream'],
   site: ['site'],
   shareCertificates: ['publicKey'],
   peerCertificate: ['peer'],
@@ -124,6 +127,7 @@ const fields = {
   keys: isSealedSecret,
   task: isSnapshotTask,
   site: isSite,
+  upstream: (value: unknown) => upstreamNames.some((name) => name === value),
   peer: isPeerCertificate,
   beside: requestFields.incarnation,
   fresh: (value: unknown) => typeof value === 'boolean',

@@ -1,6 +1,6 @@
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it, vi } from 'vitest';
 import { createSlotHost } from '../../../test/support/slot-host.ts';
-import type { Outcomes } from '../../ports/traffic.ts';
+import type { Outcomes, WaitingStreams } from '../../ports/traffic.ts';
 import { addTallies, noRequests, plainTally } from '../../services/errors.ts';
 import type { Upstream } from '../../services/service-host.ts';
 import { readOutage } from './counts.ts';
@@ -10,8 +10,9 @@ const hour = { requests: 10_000, failures: 0, waiting: 1 };
 /** Version b has just got the traffic, or a share of it, in web.2. Then the daemon has stopped. */
 async function serving(usual: Outcomes = hour, { isShare = false, waitingBefore = 0 } = {}) {
   const host = await createSlotHost();
-  const listed = { waiting: waitingBefore };
-  Object.assign(host.deps.unit.proxy ?? {}, { waitingRequests: async () => listed.waiting });
+  const listed: WaitingStreams = { waiting: waitingBefore, silent: [], overdue: 0 };
+  const streams = vi.fn(async () => ({ ...listed }));
+  Object.assign(host.deps.unit.proxy ?? {}, { streams });
   host.world.healthy = true;
   await host.startBeside(host.b, 'd-b');
   await host.runRestarts();
@@ -28,10 +29,20 @@ async function serving(usual: Outcomes = hour, { isShare = false, waitingBefore 
   const pass = async (ms: number, overdue = 0): Promise<void> => {
     await host.watch(2);
     await host.deps.clock.sleep(ms);
-    listed.waiting = overdue;
+    listed.overdue = overdue;
     await host.watch(8);
   };
-  return { ...host, add, pass };
+  /** Like `add`, but the abandoned requests hang first. */
+  const addHung = async ({ abandoned = 0, ...rest }: Partial<Outcomes>): Promise<void> => {
+    add(rest);
+    if (abandoned === 0) return;
+    add({ waiting: abandoned });
+    listed.silent = Array.from({ length: abandoned }, (_, id) => `${id}`);
+    await pass(2_000);
+    listed.silent = [];
+    add({ abandoned, waiting: -abandoned });
+  };
+  return { ...host, add, addHung, pass, listed, streams };
 }
 
 describe('without the daemon, the guard rolls back a release', () => {
@@ -44,7 +55,7 @@ describe('without the daemon, the guard rolls back a release', () => {
     ['that hangs on one page', { requests: 80, waiting: 20 }, '20 of 100 requests got no response (20 %'],
   ])('%s', async (_, seen, why) => {
     const host = await serving();
-    host.add(seen);
+    await host.addHung(seen);
     await host.pass('waiting' in seen ? 15_000 : 0, 20);
     expect(host.view().lastRollback).toMatchObject({ cause: 'errors', why: expect.stringContaining(why) });
     expect(host.answer()).toBe('a');
@@ -84,15 +95,36 @@ it.each<[string, Outcomes, Partial<Outcomes>, number?]>([
   ['a previous release of which only 5xx are known', plainTally(hour), { requests: 50, cut: 50, abandoned: 50 }],
 ])('a release is committed with %s', async (_, usual, seen, waitingBefore = 0) => {
   const host = await serving(usual, { waitingBefore });
-  host.add(seen);
+  await host.addHung(seen);
   await host.pass(15_000, seen.waiting);
   await host.commit('d-b');
   expect(host.answer()).toBe('b');
 });
 
+it('a visitor who cancels requests beside an open long poll fails no release, and is still counted', async () => {
+  const host = await serving();
+  host.add({ waiting: 1 });
+  host.listed.silent = ['poll'];
+  for (let word = 0; word < 20; word += 1) {
+    host.add({ abandoned: 5 });
+    await host.pass(1_000, 1);
+  }
+  expect(host.view().requests?.seen).toMatchObject({ abandoned: 100, unconfirmed: 100 });
+  await host.commit('d-b');
+  expect(host.answer()).toBe('b');
+});
+
+it('the guard lists no streams while the counters look as usual', async () => {
+  const host = await serving();
+  host.streams.mockClear();
+  host.add({ requests: 500, abandoned: 3, waiting: 5 });
+  await host.pass(5_000);
+  expect(host.streams).not.toHaveBeenCalled();
+});
+
 it('a previous release that hangs too after the rollback shows an outage', async () => {
   const host = await serving();
-  host.add({ abandoned: 20 });
+  await host.addHung({ abandoned: 20 });
   await host.pass(0);
   host.add({ requests: 1_000, waiting: 500 }, 'web.1');
   await host.pass(15_000, 500);

@@ -24,6 +24,7 @@ import type { Disk } from '../../base/files.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { HealthCheckSpec, ServiceSpec, Slot } from '../../ports/services.ts';
 import type { SnapshotTask } from '../../ports/snapshots.ts';
+import type { WaitingStreams } from '../../ports/traffic.ts';
 import type { HostFacts, JobStatus } from '../../services/messages.ts';
 import type { Counters, Upstream } from '../../services/service-host.ts';
 
@@ -148,8 +149,8 @@ export interface ServiceProxy {
   openRequests(upstream: Upstream): Promise<number>;
   /** Empty if the proxy does not run. Cheap enough for four calls a second. */
   counters(): Promise<Counters>;
-  /** The requests whose response has not begun after `forMs`. It lists every connection, so call it rarely. */
-  waitingRequests?(upstream: Upstream, forMs: number): Promise<number>;
+  /** It lists every connection of the proxy, so it costs far more than `counters`. */
+  streams?(upstream: Upstream): Promise<WaitingStreams>;
   /** With a site, a release without `domain` gets a route too. Never throws. Default false. */
   hasSite?(): boolean;
 }

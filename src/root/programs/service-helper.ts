@@ -10,6 +10,7 @@ import { join } from 'node:path';
 import { keepHeapSmall } from '../../base/small-heap.ts';
 import { ClusterError } from '../../errors.ts';
 import { applyWithAssets } from '../../guard/assets/keep.ts';
+import { readStreams } from '../../guard/proxy/streams.ts';
 import {
   parseQueueRequest,
   type QueueRequest,
@@ -35,7 +36,7 @@ import { deploymentJob } from '../../services/job.ts';
 import { ensureCopy, pruneCopies } from '../../services/writable.ts';
 import { daemonUser, hostPaths } from '../../systemd/host-paths.ts';
 import { createHostDisk, createRootLog, exitWith, rootClock } from '../../systemd/program-ports.ts';
-import { runProxySetup } from '../../systemd/proxy.ts';
+import { installedProxy, runProxySetup } from '../../systemd/proxy.ts';
 import { type ServicePaths, servicePaths, servicesOf, sweepUnit } from '../../systemd/service-paths.ts';
 import { runUnitProgram, systemctl } from '../../systemd/systemctl.ts';
 import { admitRequest, prepareAdoptedChecks, withAdoption } from '../adopted/guard.ts';
@@ -135,6 +136,8 @@ async function work(guard: SystemdGuard, request: QueueRequest): Promise<object>
     case 'shareCertificates':
     case 'peerCertificate':
       return (await applySiteRequest(host, guard, request.verb, request)) ?? {};
+    case 'streams':
+      return readStreams(installedProxy(host), guard.service, request.upstream);
     case 'proxy':
       return runProxySetup(host, guard.systemctl);
     default:
@@ -147,7 +150,7 @@ const isSideBySide = (request: QueueRequest): boolean =>
 
 /** The queue stays through a short build and until its import. A longer build needs the memory, ms. */
 const afterBuildMs = 2_000;
-/** The tasks of a restore follow each other closely. */
+/** The tasks of a restore follow each other closely, and so do the lists of streams. */
 const afterTaskMs = 3_000;
 
 async function main([command, name]: string[]): Promise<number> {
@@ -182,7 +185,7 @@ async function main([command, name]: string[]): Promise<number> {
       const answer = await work(createGuard(isSideBySide(request)), request);
       if (request.verb === 'start-build' || request.verb === 'stop-build')
         staysUntilMs = rootClock.nowMs() + afterBuildMs;
-      if (request.verb === 'start-snapshot-task')
+      if (request.verb === 'start-snapshot-task' || request.verb === 'streams')
         staysUntilMs = Math.max(staysUntilMs, rootClock.nowMs() + afterTaskMs);
       if (request.verb === 'import' || request.verb === 'start-beside') awaited = 'activate';
       if (request.verb === 'activate') awaited = 'commit';

@@ -42,6 +42,7 @@ export const tally = z.object({
   cut: count.exactOptional(),
   clientErrors: count.exactOptional(),
   abandoned: count.exactOptional(),
+  unconfirmed: count.exactOptional(),
   waiting: count.exactOptional(),
 });
 const comparison = z.object({ seen: tally, before: tally });

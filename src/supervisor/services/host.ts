@@ -11,6 +11,7 @@ import { asClusterError, ClusterError } from '../../errors.ts';
 import { createLogFollower } from '../../guard/proxy/access-log.ts';
 import { createCountersReader } from '../../guard/proxy/counters-socket.ts';
 import { readSite } from '../../guard/proxy/files.ts';
+import { readStreams } from '../../guard/proxy/streams.ts';
 import { readProcess, writeNote } from '../../guard/service/files.ts';
 import { readReplicas } from '../../guard/service/replicas.ts';
 import { readBeside } from '../../guard/service/slots.ts';
@@ -95,6 +96,7 @@ export function createSupervisedHost(deps: SupervisedHostDeps): ServiceHost {
       call: async (service, cmd, request) => JSON.parse(await ask({ cmd, service, request }, requestTimeoutMs)),
       site: (name) => readSite(proxyPaths(base), name),
       counters: createCountersReader(proxyPaths(base).counters),
+      streams: (name, upstream) => readStreams({ ...proxyPaths(base), clock, isRunning: () => true }, name, upstream),
       followRequests: createLogFollower(proxyPaths(base).accessLog, clock),
       async facts(name) {
         const proxyProblem = findProxyProblem(base);
