@@ -20,6 +20,22 @@ function problemsOf(text: string): string {
   }
 }
 
+it.each([
+  ['On', true],
+  ['off', false],
+  ['./db/migrations/, schema.sql', ['db/migrations', 'schema.sql']],
+])('`rehearse: %s` is read', (typed, value) =>
+  expect(parseManifest(`${least}releaseCommand: a\nrehearse: ${typed}`).rehearse).toEqual(value),
+);
+
+it.each([
+  ['true', '`releaseCommand` as well'],
+  ['[]', 'true, false, or paths'],
+  ['db/*.sql', 'without patterns'],
+])('`rehearse: %s` alone is refused', (typed, problem) =>
+  expect(problemsOf(`${least}rehearse: ${typed}`)).toContain(problem),
+);
+
 it('`database` adds its package', () =>
   expect(parseManifest(`${least}database: postgres\npackages: [qpdf]`).packages).toEqual(['postgresql', 'qpdf']));
 
