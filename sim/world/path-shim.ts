@@ -30,4 +30,4 @@ export function dirname(of: string): string {
   return at <= 0 || at === of.length - 1 ? path.dirname(of) : of.slice(0, at);
 }
 
-export const { basename, resolve, relative, isAbsolute, sep, extname, normalize } = path;
+export const { basename, resolve, relative, isAbsolute, sep, extname, normalize, posix } = path;
