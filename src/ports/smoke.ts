@@ -55,3 +55,6 @@ export interface FailingPage {
   /** The same before the `releaseCommand`, or '' if it was not requested then. */
   gotBefore: string;
 }
+
+/** Stands for `smoke: off` in a release without a domain. Released nodes refuse that key there, but accept a variable. */
+export const smokeVariable = 'CLAUDECLUSTER_SMOKE';

@@ -8,6 +8,7 @@ import { isRecord } from '../base/strict-fields.ts';
 import { decodeText, findPasteArtifact } from '../base/user-text.ts';
 import { ClusterError } from '../errors.ts';
 import type { ProcessSpec, ServiceSpec } from '../ports/services.ts';
+import { smokeVariable } from '../ports/smoke.ts';
 import { findNestedPath, specBytesMax } from '../release/service-spec.ts';
 import { postgresPackage, urlVariable } from '../services/postgres.ts';
 import { hasPort } from '../services/spec.ts';
@@ -239,6 +240,8 @@ function toManifest(fields: ManifestFields, value: Record<string, unknown>, at: 
   if (fields.rehearse && !value.releaseCommand)
     refuse(value.rehearse, inside(at, 'rehearse'), '`releaseCommand` as well, which is what it rehearses');
   if (name === undefined) return null;
+  const skipsPages =
+    !fields.domain && (releaseCommand ?? afterCommand) && [fields.smoke, fields.errors].includes(false);
   // The order of the keys is part of the release's hash.
   const { run, health, stopMs, limits, stopSignal, ...others } = processes;
   return {
@@ -247,7 +250,7 @@ function toManifest(fields: ManifestFields, value: Record<string, unknown>, at: 
     port,
     health,
     hosts: fields.hosts ?? { names: [], roles: [] },
-    env,
+    env: skipsPages ? { ...env, [smokeVariable]: 'off' } : env,
     requires: (fields.requires ?? []).filter((variable) => variable !== 'PORT' || !hasPort({ port, ...fields })),
     readyMs: fields.ready ?? 60_000,
     soakMs: fields.soak ?? 10_000,

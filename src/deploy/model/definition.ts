@@ -13,6 +13,7 @@ import type { FirstAttempt, ReleaseSettings } from '../../ports/deployment.ts';
 import type { ReleaseRef, VersionInfo } from '../../ports/release-info.ts';
 import type { Adoption, Placement, ServiceSpec } from '../../ports/services.ts';
 import { jobKinds } from '../../ports/services.ts';
+import { smokeVariable } from '../../ports/smoke.ts';
 import type { Compare, Op, Store } from '../../ports/store.ts';
 import { fieldsWith, keysAbove, keysOf } from '../../release/field-traits.ts';
 import { format2Needs } from '../../release/service-spec.ts';
@@ -247,7 +248,7 @@ export function asKnownRelease({ version, spec, sizeBytes }: ServiceRelease): Kn
     ...behindProxy,
     ...ofHosts,
     static: spec.static && true,
-    errors: spec.errors,
+    errors: !spec.domain && spec.env[smokeVariable] === 'off' ? false : spec.errors,
     smoke: spec.smoke,
     rehearse: spec.rehearse,
     workspace: spec.workspace,
