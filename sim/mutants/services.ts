@@ -145,6 +145,11 @@ const deploymentMutants: Mutant[] = [
 const replicas = 'guard/service/replicas.ts';
 
 const processMutants: Mutant[] = [
+  mutant('verdict: an unhealthy worker excuses a failure', 'P10', [
+    'deploy/4-plan/plan-errors.ts',
+    "webBefore !== 'healthy' && ",
+    '',
+  ]),
   mutant('a singleton moves before its stop is confirmed', 'one singleton', [
     'deploy/assignments/plan-assignments.ts',
     'if (rivals.some(mayHold)) continue;',
@@ -325,11 +330,6 @@ const errorMutants: Mutant[] = [
   mutant('verdict: a restart of the old web turns it off', 'errors', [
     'deploy/4-plan/plan-errors.ts',
     'webWasHealthy || ',
-    '',
-  ]),
-  mutant('verdict: an unhealthy worker excuses a failure', 'P10', [
-    'deploy/4-plan/plan-errors.ts',
-    "webBefore !== 'healthy' && ",
     '',
   ]),
   mutant('--ignore-errors is ignored', 'no false verdict', [

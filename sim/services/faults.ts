@@ -326,6 +326,9 @@ function pickFault(world: World): { name: string; aim: Moment[]; skips: number }
   const { random, hosts, features } = world;
   const special = featureAims(world);
   const name = random.pick(choices);
+  // No other host shows that the previous release serves.
+  if (features.errors && hosts.length === 1 && random.chance(0.4))
+    return { name: 'process killed', aim: ['hold'], skips: 0 };
   if (
     special.length === 0 ||
     random.chance(features.processes || features.schedules || features.errors || features.quorum > 0 ? 0.25 : 0.5)
