@@ -19,7 +19,7 @@ import { errorLine, isErrorLine, plainOutput } from './error-line.ts';
 import { jobStateLine, outputLines, restoreLines, schemaNote, snapshotsBefore } from './job-text.ts';
 import { noteLine } from './plan-text.ts';
 import { shareLines, trialLines } from './requests-text.ts';
-import { deployReportOf, droppedHosts, pagesReportOf } from './result.ts';
+import { deployReportOf, droppedHosts } from './result.ts';
 import { actionText, hostsText, listText, realRelease, secondsText, versionText } from './words.ts';
 
 export interface ResultOptions {
@@ -231,8 +231,7 @@ export function failureLine({ kind, seen, evidence, excused, errors, smoke, outO
 }
 
 function untouchedLines(record: UpdateRecord, width: number): Line[] {
-  // A health check may pass while pages fail.
-  const served = new Set(pagesReportOf(record).failingPages ? [] : record.deployment?.served);
+  const served = new Set(record.deployment?.served);
   const hosts = untouchedHosts(record);
   const group = (names: string[], text: string): Line[] =>
     names.length === 0 ? [] : [labelled(groupLabel(names), width, line(text))];

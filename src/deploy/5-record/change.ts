@@ -10,7 +10,7 @@ import { plainTally } from '../../services/errors.ts';
 import { errorLimitsFor, errorsReported, servedBefore, sumOfShares, wasDown } from '../4-plan/plan-errors.ts';
 import { afterFloor, beforeFloor } from '../4-plan/plan-one-way.ts';
 import { deploymentStepWaitReason, deploymentWords } from '../4-plan/words.ts';
-import { mayBeMigrationsFault, resultsOn } from '../model/pages.ts';
+import { failingPages, mayBeMigrationsFault, resultsOn } from '../model/pages.ts';
 import {
   type DeploymentRecord,
   type DeploymentStep,
@@ -171,6 +171,8 @@ function noteInstances(
     return { ...record, tasks: record.tasks.map((task) => (keepsOld(task) ? { ...task, keptOld: true } : task)) };
   }
   if (step.kind === 'finish' && step.outcome !== 'committed' && deployment.passingSince !== undefined) {
+    // A health check may pass while pages fail.
+    if (failingPages(record).length > 0) return record;
     const unbroken = deployment.passingSince.filter(([nodeId, since]) => reportOf(nodeId)?.passingSince === since);
     return { ...record, deployment: { ...deployment, served: unbroken.map(([nodeId]) => nodeId) } };
   }
