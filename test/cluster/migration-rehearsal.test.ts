@@ -2,6 +2,7 @@
 import { once } from 'node:events';
 import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { type AddressInfo, createServer } from 'node:net';
+import { homedir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, it, onTestFinished } from 'vitest';
 import { socketDirectory } from '../../src/services/postgres.ts';
@@ -70,7 +71,7 @@ it('gives the copy files and secrets, but no network, live database, live file o
     touch files/new tmp/new ${state}/.claudecluster-data/files/absolute; ls files/absolute
     psql -h ${socketDirectory(state)} -c 'DELETE FROM users' || true
     if node -e 'net.connect(${(listener.address() as AddressInfo).port}, "127.0.0.1")'; then exit 1; fi
-    if kill -0 ${process.pid} || touch server.js || [ -w ${import.meta.dirname} ] || [ -e ${cluster.config} ]; then exit 1; fi`;
+    if kill -0 ${process.pid} || touch server.js || [ -w ${homedir()} ] || [ -e ${cluster.config} ]; then exit 1; fi`;
   const { json } = await client.run([...deployArgs(release('2.0.1', migration)), '--dry-run', '--json']);
   expect(json).toMatchObject([{ rehearsal: { state: 'passed', nodeId: 'w1' } }]);
   expect(await contents()).toBe(original);
