@@ -8,7 +8,7 @@ import { formatBytes } from '../duration.ts';
 import { type Line, line, releaseText, span, table } from '../render/text.ts';
 import { refusalLines } from '../render/update-plan.ts';
 import { quorumPlanLines } from './quorum-text.ts';
-import { rehearsalLines } from './rehearsal.ts';
+import { rehearsalLines } from './rehearsal-text.ts';
 import { actionText, hostsText, listText, realRelease, secondsText, versionText } from './words.ts';
 
 /** The plan of a deployment as the command line and MCP present it. */

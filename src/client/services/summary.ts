@@ -13,7 +13,7 @@ import { fit, type Line, line, paint } from '../render/text.ts';
 import { outputLines } from './job-text.ts';
 import type { ShownPlan } from './plan-text.ts';
 import { deployPlanLines, noteLine } from './plan-text.ts';
-import { rehearsalLines } from './rehearsal.ts';
+import { rehearsalLines } from './rehearsal-text.ts';
 import type { BuildReport } from './result.ts';
 import { deployResultLines, failureLine } from './result-text.ts';
 import { realRelease, versionText } from './words.ts';
