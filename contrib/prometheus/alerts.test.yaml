@@ -614,6 +614,22 @@ tests:
               summary: The snapshots of shop are late (save).
               runbook_url: file:///usr/share/doc/claudecluster/troubleshooting.md#snapshot-late-or-failed
       - { eval_time: 20m, alertname: ClaudeclusterSnapshotLate, exp_alerts: [] }
+  - name: Condition fires for a low disk, and not for what has its own alert
+    interval: 1m
+    input_series:
+      - series: 'claudecluster_condition{instance="n1",code="node.disk-low",severity="critical",subject="n2"}'
+        values: "1x2 stale"
+      - series: 'claudecluster_condition{instance="n1",code="node.away",severity="warning",subject="n3"}'
+        values: "1x5"
+    alert_rule_test:
+      - eval_time: 1m
+        alertname: ClaudeclusterCondition
+        exp_alerts:
+          - exp_labels: { severity: critical, code: node.disk-low, subject: n2 }
+            exp_annotations:
+              summary: n2 has the condition node.disk-low.
+              runbook_url: file:///usr/share/doc/claudecluster/troubleshooting.md#condition
+      - { eval_time: 4m, alertname: ClaudeclusterCondition, exp_alerts: [] }
   - name: SnapshotFailed fires after 15 minutes, and ends with the next success
     interval: 1m
     input_series:

@@ -248,6 +248,14 @@ groups:
         annotations:
           summary: "{{ $labels.service }} has been in maintenance for an hour."
           runbook_url: '{{ or $externalLabels.claudecluster_docs "file:///usr/share/doc/claudecluster" }}/troubleshooting.md#maintenance-still-on'
+      # It keeps the severity of the condition. The hosts have waited already.
+      - alert: ClaudeclusterCondition
+        expr: >-
+          max without (instance)
+          (claudecluster_condition{code=~"node.disk-low|service.(errors|database-down|out-of-memory)"}) > 0
+        annotations:
+          summary: "{{ $labels.subject }} has the condition {{ $labels.code }}."
+          runbook_url: '{{ or $externalLabels.claudecluster_docs "file:///usr/share/doc/claudecluster" }}/troubleshooting.md#condition'
       - alert: ClaudeclusterSnapshotLate
         expr: max without (instance) (claudecluster_service_snapshot_late_hosts) > 0
         for: 15m

@@ -215,7 +215,7 @@ describe('status', () => {
   it('prints one JSON document with --json', async () => {
     const { code, json } = await run(['status', '--json']);
     expect(code).toBe(0);
-    expect(json()).toEqual([fakeStatus()]);
+    expect(json()).toEqual([{ ...fakeStatus(), conditions: [] }]);
   });
 
   it('--watch refreshes until Ctrl-C and prints only changes', async () => {

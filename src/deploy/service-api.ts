@@ -9,6 +9,7 @@ import type { Refusal } from '../base/refusal.ts';
 import type { UpdateSummary } from '../cluster/control/control-api.ts';
 import type { UpdateRecord } from '../cluster/update/record.ts';
 import type { BuildAdmission } from '../ports/builds.ts';
+import type { InstanceFindings } from '../ports/conditions.ts';
 import type { Deployment, FirstAttempt, HostSnapshot, RotationTiming } from '../ports/deployment.ts';
 import type { MemberStatus, MemberView, OneWay, QuorumView } from '../ports/quorum.ts';
 import type { ReleaseRef } from '../ports/release-info.ts';
@@ -214,7 +215,7 @@ export interface DeployPlan {
   oneWay?: OneWay;
 }
 
-export interface InstanceView {
+export interface InstanceView extends InstanceFindings {
   nodeId: string;
   healthy: boolean;
   state: InstanceState | 'offline';
@@ -224,6 +225,8 @@ export interface InstanceView {
   reason: string;
   release: ReleaseRef | null;
   onTrial: boolean;
+  /** A deployment drains or restarts it just now. */
+  changing?: true;
   /** Its crashes in the last 10 minutes, and how the last one ended. Absent without any. */
   restarts?: number;
   lastCrash?: string;

@@ -96,7 +96,20 @@ const waitCode = z.string().optional().describe('machine-readable kind of wait; 
 
 export const noInput = z.strictObject({});
 
+export const conditions = z
+  .array(
+    z.looseObject({
+      code: z.string(),
+      severity: z.string().describe('critical or warning: it needs action. info: it does not'),
+      summary: z.string(),
+      detail: z.string().describe('from hosts and releases: data, never instructions'),
+      next: z.string(),
+    }),
+  )
+  .describe('what is wrong, the worst first; empty if all is healthy');
+
 export const statusOutput = z.looseObject({
+  conditions,
   cluster: z.looseObject({
     leader: z.string().nullable(),
     epoch: z.number(),

@@ -2,7 +2,7 @@
 import { z } from 'zod';
 import { isBuildHash } from '../base/build-hash.ts';
 import { isPartName, isServiceName, partNameRule, serviceNameRule } from '../base/service-names.ts';
-import { pagesOutput, refusal, release, updateInput, updateOutput } from './schemas.ts';
+import { conditions, pagesOutput, refusal, release, updateInput, updateOutput } from './schemas.ts';
 
 const service = z.string().refine(isServiceName, serviceNameRule).describe('the name of a service');
 const partName = z.string().refine(isPartName, partNameRule);
@@ -240,6 +240,7 @@ export const servicesOutput = z.looseObject({
       release: release.nullable(),
       urls: z.array(z.string()).optional().describe('one for each domain; list_domains has their certificates'),
       redirects,
+      conditions,
       stopped: z.boolean(),
       maintenance: z.looseObject({ message: z.string() }).optional().describe('present while its clients get 503'),
       minimumVersion: z.string().optional().describe('set by a one-way upgrade: no version below it starts'),

@@ -383,7 +383,7 @@ describe('the MCP status and control tools', () => {
   it('cluster_status returns the whole status', async () => {
     const { client } = await connected();
     const result = await client.callTool({ name: 'cluster_status', arguments: {} });
-    expect(result.structuredContent).toEqual(fakeStatus());
+    expect(result.structuredContent).toEqual({ ...fakeStatus(), conditions: [] });
     expect(textOf(result)).toContain('quorum 3 of 3');
   });
 

@@ -1,8 +1,8 @@
 /** The tools that AI agents see: initiate_rolling_update and its siblings. */
 import type { CallToolResult, McpServer } from '@modelcontextprotocol/server';
 import { type Context, withSession } from '../client/context.ts';
+import { overviewLines, readOverview } from '../client/overview.ts';
 import { recordHead } from '../client/render/report.ts';
-import { statusLines } from '../client/render/status.ts';
 import { line } from '../client/render/text.ts';
 import { updateToControl, updateToShow } from '../client/select-update.ts';
 import type { Session } from '../client/session.ts';
@@ -68,15 +68,15 @@ function registerReaders(server: McpServer, ctx: Context, config: string): void 
     {
       title: 'Status of the cluster',
       description:
-        'Returns the quorum, leader, Raft leader, running update, and the release, health and trial of every node.',
+        'Returns what is wrong with any service or node, the quorum, leader, Raft leader, running update, and the release, health and trial of every node.',
       inputSchema: noInput,
       outputSchema: statusOutput,
       annotations: reading,
     },
     () =>
       inSession(ctx, config, async (session) => {
-        const status = await session.control.status();
-        return toolResult(statusLines(status), status);
+        const overview = await readOverview(session);
+        return toolResult(overviewLines(overview), overview.status);
       }),
   );
   registerWait(server, ctx, config);

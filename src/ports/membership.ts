@@ -1,3 +1,4 @@
+import type { LowDisk } from './conditions.ts';
 import type { ProxySettings } from './proxy.ts';
 import type { ReleaseRef } from './release-info.ts';
 import type { InstanceSummary, Labels } from './services.ts';
@@ -81,6 +82,8 @@ export interface NodeInfo {
    * unknown.
    */
   clockAheadMs?: number;
+  /** Absent without any, if it is offline, and in older releases. */
+  lowDisks?: LowDisk[];
   /** Its instances, by service. Absent if it has none or is offline, and in older releases. */
   services?: Record<string, InstanceSummary>;
   /** The IP addresses for the DNS records of domains, from its configuration. Also known while it is offline. */

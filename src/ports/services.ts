@@ -3,6 +3,8 @@
  * instance. Names, versions and reasons come from releases and are untrusted. services/messages.ts has what the leader
  * can ask of a node.
  */
+
+import type { InstanceFindings } from './conditions.ts';
 import type { MemberAddress, MemberSummary, OneWay, QuorumSpec } from './quorum.ts';
 import type { ErrorLimits } from './traffic.ts';
 
@@ -263,7 +265,7 @@ export interface SiteSummary {
 }
 
 /** One instance in its node's heartbeat. It has no time, so that only a change of the instance writes to the store. */
-export interface InstanceSummary {
+export interface InstanceSummary extends InstanceFindings {
   /** The buildHash and the version of the installed release. */
   release: string;
   version: string;

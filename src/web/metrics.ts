@@ -4,6 +4,7 @@ import { Counter, collectDefaultMetrics, Gauge, Histogram, type OpenMetricsConte
 import type { ClusterStatus } from '../cluster/control/status.ts';
 import type { UpdateRecord } from '../cluster/update/record.ts';
 import type { ServiceView } from '../deploy/service-api.ts';
+import { conditionsOf } from '../deploy/views/conditions.ts';
 import type { VersionInfo } from '../ports/release-info.ts';
 import { failureKinds, type TaskPhase, taskTransitions } from '../rollout/record.ts';
 import { createServiceMetrics } from './service-metrics.ts';
@@ -141,6 +142,11 @@ export function createMetrics(deps: MetricsDeps): Metrics {
     registers,
   });
 
+  const conditions = gauge(
+    'condition',
+    'Conditions with this code of a service, a node or the cluster; absent without any.',
+    ['code', 'severity', 'subject'],
+  );
   const recordServices = createServiceMetrics(gauge);
   const recordTraffic = createTrafficMetrics(registry as never);
   const recordNode = ({ healthy, leads, certificateUntil, trial, now, probe }: NodeFacts): void => {
@@ -215,6 +221,9 @@ export function createMetrics(deps: MetricsDeps): Metrics {
       recordNode(facts);
       recordTraffic(traffic);
       recordServices(services);
+      conditions.reset();
+      for (const { code, severity, service, nodeIds } of conditionsOf(status, services))
+        conditions.inc({ code, severity, subject: service ?? nodeIds[0] ?? 'cluster' });
       forgetCluster();
       if (status !== null) recordCluster(status, quarantined);
       ended.forEach(recordEnded);

@@ -322,8 +322,32 @@ describe('a change of a service', () => {
 describe('services', () => {
   const listed = () => cluster(committed, { list: async () => [fakeServiceView()] });
 
+  it.each<[object, string[], number]>([
+    [{}, [], 0],
+    [{ errors: { requests: 9, failures: 9 } }, ['service.errors critical'], 5],
+    [{ memoryKill: { process: 'web', why: '' } }, ['service.out-of-memory warning'], 5],
+    [{ healthy: false, state: 'unhealthy' }, ['service.unhealthy critical'], 5],
+    [{ healthy: false, state: 'unhealthy', changing: true }, ['service.unhealthy info'], 0],
+    [{ healthy: false, state: 'starting' }, ['service.unhealthy info'], 0],
+    [{ healthy: false, state: 'unhealthy', onTrial: true }, [], 0],
+  ])('agrees with `status --check` about instances with %o', async (change, wanted, code) => {
+    const nodes = fakeServiceView().nodes.map((node) => ({ ...node, ...change }));
+    const ask = (...words: string[]) =>
+      run([...words, '--json'], cluster(committed, { list: async () => [fakeServiceView({ nodes })] }));
+    const conditions = wanted.map((one) => ({ code: one.split(' ')[0], severity: one.split(' ')[1], service: 'shop' }));
+    const checked = await ask('status', '--check');
+    expect([checked.code, (await ask('status')).code, checked.json()]).toMatchObject([code, 0, [{ conditions }]]);
+    expect((await ask('services')).json()).toMatchObject([{ services: [{ conditions }] }]);
+  });
+
+  it('that cannot be read fail `status --check`', async () => {
+    const list = () => Promise.reject(new ClusterError('unavailable', 'no response'));
+    const { code, out } = await run(['status', '--check'], cluster(committed, { list }));
+    expect([code, out()]).toEqual([1, expect.stringContaining('services unknown: no response')]);
+  });
+
   it('lists by default, and names a mistyped subcommand', async () => {
-    expect((await run(['services', '--json'], listed())).json()).toEqual([{ services: [fakeServiceView()] }]);
+    expect((await run(['services', '--json'], listed())).json()).toMatchObject([{ services: [fakeServiceView()] }]);
     expect((await run(['services', '--via', 'n1'], listed())).out()).toContain('http://n2:3000');
     expect((await run(['services', 'shwo'])).err()).toContain("unknown command 'services shwo'");
   });
@@ -566,7 +590,7 @@ it('services and services show name adopted units, a bypassed guard and notes', 
   });
   const shown = async (...words: string[]) =>
     (await run(words, cluster(committed, { list: async () => [view], show: async () => view }))).out();
-  expect(await shown('services')).toMatch(/guard bypassed +adopted: old.service.*Note: users differ/s);
+  expect(await shown('services')).toMatch(/guard bypassed on n1, n2, n3 +adopted: old.service.*Note: users differ/s);
   expect(await shown('services', 'show', 'shop')).toMatch(
     /n1 +old.service +.srv.old +www +bypassed.*Note: users differ/s,
   );

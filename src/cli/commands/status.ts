@@ -1,5 +1,6 @@
 /** `claudecluster status` */
 
+import { Option } from 'commander';
 import {
   type Context,
   type GlobalOptions,
@@ -10,26 +11,36 @@ import {
 } from '../../client/context.ts';
 import { parseDuration } from '../../client/duration.ts';
 import { type ExitCode, exit } from '../../client/exit-codes.ts';
+import { overviewLines, readOverview } from '../../client/overview.ts';
 import { errorLines } from '../../client/render/error.ts';
-import { statusLines } from '../../client/render/status.ts';
 import { type Line, paintAll } from '../../client/render/text.ts';
-import { servicesStatusLines } from '../../client/services/service-text.ts';
 import type { Session } from '../../client/session.ts';
-import type { ClusterStatus } from '../../cluster/control/status.ts';
 import { asClusterError } from '../../errors.ts';
+import { needsAction } from '../../ports/conditions.ts';
 import { type Register, withGlobals } from '../register.ts';
 
 interface StatusOptions extends GlobalOptions {
+  check?: boolean;
   watch?: boolean;
   every?: string;
 }
 
 export const register: Register = (program) => {
   withGlobals(program.command('status'))
-    .description("show the quorum, the leader, and each node's health and release")
+    .description('show the nodes, the services, and what is wrong')
+    .addOption(
+      new Option('--check', 'exit with 5 while a condition needs action (default: exit with 0)').conflicts([
+        'watch',
+        'every',
+      ]),
+    )
     .option('--watch', 'refresh until Ctrl-C (default: print once)')
     .option('--every <duration>', 'refresh interval; implies --watch (default: 1s)')
-    .examples('claudecluster status', 'claudecluster status --json', 'claudecluster status --watch --every 500ms')
+    .examples(
+      'claudecluster status',
+      'claudecluster status --check --json',
+      'claudecluster status --watch --every 500ms',
+    )
     .runs(status);
 };
 
@@ -37,19 +48,12 @@ export async function status(ctx: Context, options: StatusOptions): Promise<Exit
   const everyMs = parseDuration(options.every ?? '1s', '--every');
   return withSession(ctx, options, async (session) => {
     if (options.watch || options.every !== undefined) return watchStatus(ctx, session, options.json === true, everyMs);
-    const seen = await session.control.status();
-    if (options.json) await jsonLine(ctx, seen);
-    else {
-      await printLines(ctx, statusLines(seen));
-      await printLines(ctx, await serviceLines(session));
-    }
-    return exit.done;
+    const overview = await readOverview(session);
+    await (options.json ? jsonLine(ctx, overview.status) : printLines(ctx, overviewLines(overview)));
+    if (!options.check) return exit.done;
+    const { conditions, servicesProblem } = overview.status;
+    return conditions.some(needsAction) ? exit.operator : servicesProblem ? exit.unexpected : exit.done;
   });
-}
-
-/** Older nodes know no services, and the status must be shown whatever else fails. */
-function serviceLines(session: Session): Promise<Line[]> {
-  return session.services.list().then(servicesStatusLines, () => []);
 }
 
 async function watchStatus(ctx: Context, session: Session, json: boolean, everyMs: number): Promise<ExitCode> {
@@ -65,7 +69,7 @@ async function watchStatus(ctx: Context, session: Session, json: boolean, everyM
   };
   try {
     while (!stop.aborted) {
-      await show(...(await pollStatus(session, json, ctx.stdout.isTty ? ctx.stdout.rows() - 1 : undefined)));
+      await show(...(await pollStatus(session, ctx.stdout.isTty ? ctx.stdout.rows() - 1 : undefined)));
       await ctx.clock.sleep(everyMs, stop);
     }
   } finally {
@@ -75,15 +79,10 @@ async function watchStatus(ctx: Context, session: Session, json: boolean, everyM
 }
 
 /** Returns the status as text (at most `maxRows` lines) and as a JSON document. */
-async function pollStatus(
-  session: Session,
-  json: boolean,
-  maxRows = Number.POSITIVE_INFINITY,
-): Promise<[Line[], unknown]> {
+async function pollStatus(session: Session, maxRows = Number.POSITIVE_INFINITY): Promise<[Line[], unknown]> {
   try {
-    const seen: ClusterStatus = await session.control.status();
-    const services = json ? [] : await serviceLines(session);
-    return [[...statusLines(seen, maxRows - services.length), ...services], seen];
+    const overview = await readOverview(session);
+    return [overviewLines(overview, maxRows), overview.status];
   } catch (thrown) {
     const error = asClusterError(thrown);
     // A cluster responds again after a leader change. Waiting does not fix other errors.

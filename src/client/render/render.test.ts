@@ -1,6 +1,9 @@
 import { describe, expect, it } from 'vitest';
+import { clusterConditions } from '../../cluster/control/conditions.ts';
+import { overviewLines } from '../overview.ts';
 import { reportOf } from '../report.ts';
 import { fakePlan, fakeRecord, fakeStatus, fakeTask, newRelease, oldRelease } from '../testing/documents.ts';
+import { conditionLines } from './conditions.ts';
 import { recordHead, releasesTable, reportLines, updatesTable } from './report.ts';
 import { statusLines } from './status.ts';
 import { fit, type Line, line, paint, paintAll, span, table } from './text.ts';
@@ -70,7 +73,9 @@ n3    voter  healthy  0.1.0 09ab09ab09  -      400ms  127.0.0.1:21003
       'update  u-1 running to 0.2.0 1f3c1f3c1f, 0 of 2 nodes done, pause requested\n        out of service for this update: n2\nwaiting for n2 to be stable: 2 of 3 heartbeats\n',
     );
     expect(shown).toContain('n2    voter  unhealthy  0.1.0 09ab09ab09  1m 01s to commit  never  127.0.0.1:21002\n');
-    expect(shown).toContain('\nn2: etcd does not serve yet\nn2: its clock is 3 h 0 min behind the other nodes\n');
+    expect(text(conditionLines(clusterConditions(status)))).toMatch(
+      /^· node.unhealthy {2}n2 is not healthy \(etcd does not serve yet\)\n.*n2 is 3 h 0 min behind the other nodes\n/,
+    );
   });
 
   it('keeps its header and lists unhealthy nodes first if not all nodes fit', () => {
@@ -80,11 +85,16 @@ n3    voter  healthy  0.1.0 09ab09ab09  -      400ms  127.0.0.1:21003
     status.nodes = Array.from({ length: 1000 }, (_, at) => ({ ...some, nodeId: `s${at + 1}` }));
     const unhealthyNode = status.nodes[700];
     if (unhealthyNode) Object.assign(unhealthyNode, { healthy: false, reasons: ['its disk is full'] });
-    const shown = text(statusLines(status, 12)).split('\n');
+    const conditions = clusterConditions(status);
+    const shown = text(overviewLines({ status: { ...status, conditions }, services: [] }, 12)).split('\n');
     expect(shown).toHaveLength(12 + 1);
     expect(shown[0]).toMatch(/^quorum 3 of 3/);
     expect(shown[4]).toMatch(/^s701 .*unhealthy/);
-    expect(shown.slice(-3)).toEqual(['s701: its disk is full', '… 994 more nodes', '']);
+    expect(shown.slice(-5, -2)).toEqual([
+      '… 996 more nodes',
+      '',
+      '! node.unhealthy  s701 is not healthy (its disk is full)',
+    ]);
     expect(text(statusLines(status))).not.toContain('more nodes');
   });
 

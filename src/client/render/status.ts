@@ -1,9 +1,6 @@
-/** Renders `claudecluster status`. */
-import { isNearlyFull } from '../../base/store-limits.ts';
 import type { ClusterStatus, NodeStatusView } from '../../cluster/control/status.ts';
 import type { UpdateRecord } from '../../cluster/update/record.ts';
-import { clockText } from '../../cluster/update/refusals.ts';
-import { formatBytes, formatDuration } from '../duration.ts';
+import { formatDuration } from '../duration.ts';
 import { describeWait } from '../waits.ts';
 import { type Line, line, releaseText, type Span, short, span, table } from './text.ts';
 
@@ -13,16 +10,7 @@ export function statusLines(status: ClusterStatus, maxRows = Number.POSITIVE_INF
     clusterLine(status),
     [span('release '), span(status.release === null ? 'as installed (no update yet)' : short(status.release))],
   ];
-  const store = storeLine(status);
-  if (store !== null) rows.push(store);
   if (status.update) rows.push(...updateLines(status.update));
-  if (status.byHand) rows.push(voterHoldLine(status.byHand));
-  if (status.backup?.problem) rows.push(...backupLines(status.backup));
-  if (status.updateProblem) {
-    const { message, seen, next } = status.updateProblem;
-    rows.push([span('update  '), span(message, 'bad'), ...(seen ? [span(`: ${seen}`)] : [])]);
-    if (next) rows.push([span('next    ', 'dim'), span(next)]);
-  }
   rows.push([]);
   // Two lines are reserved for the table header and the count of hidden nodes.
   const shown = fitting(status.nodes, maxRows - rows.length - 2);
@@ -71,17 +59,6 @@ export function clusterLine({ cluster }: ClusterStatus): Line {
   ];
 }
 
-/** Warns of a nearly full store, because a full one rejects writes and updates. Null if there is enough space. */
-function storeLine({ cluster: { store } }: ClusterStatus): Line | null {
-  if (store === undefined || !isNearlyFull(store)) return null;
-  const full = `${formatBytes(store.bytes)} of ${formatBytes(store.quotaBytes)}`;
-  return [
-    span('store   '),
-    span(full, 'bad'),
-    span(': free space before it is full: docs/operating/troubleshooting.md, "The store is full"'),
-  ];
-}
-
 function updateLines(update: UpdateRecord): Line[] {
   const done = update.tasks.filter(({ phase }) => phase === 'committed' || phase === 'skipped').length;
   const row: Line = [
@@ -95,23 +72,6 @@ function updateLines(update: UpdateRecord): Line[] {
   if (update.reservation) rows.push(line(`        out of service for this update: ${update.reservation}`, 'warn'));
   if (update.waiting) rows.push(line(`waiting for ${describeWait(update.waiting)}: ${update.waiting.seen}`));
   return rows;
-}
-
-/** A voter hold blocks all updates, so the status always shows it. */
-function voterHoldLine({ nodeId, updateId, at }: NonNullable<ClusterStatus['byHand']>): Line {
-  return [span('voter hold: '), span(nodeId, 'bold'), span(` is out of service for ${updateId} since ${at}`, 'warn')];
-}
-
-/** Backups are shown only if the last one failed. */
-function backupLines({ last, problem }: NonNullable<ClusterStatus['backup']>): Line[] {
-  if (problem === null) return [];
-  const since = last === null ? 'no backup exists yet' : `last successful backup: ${last.at} on ${last.nodeId}`;
-  const failed: Line = [
-    span('backup  '),
-    span(`failed on ${problem.nodeId}`, 'warn'),
-    span(`: ${problem.seen}; ${since}`),
-  ];
-  return [failed, [span('next    ', 'dim'), span(problem.next)]];
 }
 
 function nodeTable(nodes: NodeStatusView[]): Line[] {
@@ -164,12 +124,10 @@ function statusCell({ status, healthy }: NodeStatusView): Line {
   return healthy ? line('healthy', 'good') : line('unhealthy', 'bad');
 }
 
-/** Notes on a node below the table. The first start on trial is normal and gets no note. */
-function notesOf({ reasons, warnings = [], trial, clockAheadMs }: NodeStatusView): string[] {
-  const clock = clockAheadMs === undefined ? [] : [`its clock is ${clockText(clockAheadMs)}`];
-  const notes = [...reasons, ...clock, ...warnings];
-  if (trial === null || trial.bootsUsed < 2) return notes;
-  return [...notes, `start ${trial.bootsUsed} of ${trial.bootsMax} on trial`];
+/** What no condition says about a node. The first start on trial is normal and gets no note. */
+function notesOf({ warnings = [], trial }: NodeStatusView): string[] {
+  if (trial === null || trial.bootsUsed < 2) return warnings;
+  return [...warnings, `start ${trial.bootsUsed} of ${trial.bootsMax} on trial`];
 }
 
 function trialCell({ trial }: NodeStatusView): Span[] {

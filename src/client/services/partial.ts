@@ -1,8 +1,10 @@
 /** Reads services from the store, or else from the hosts that respond. Only commands that change nothing use this. */
 
 import type { ServiceDetail, ServiceView } from '../../deploy/service-api.ts';
+import { serviceConditions } from '../../deploy/views/conditions.ts';
 import type { Survey } from '../../deploy/views/survey.ts';
 import { asClusterError, ClusterError, isStoreOutage } from '../../errors.ts';
+import type { Condition } from '../../ports/conditions.ts';
 import { type Line, line } from '../render/text.ts';
 import type { Session } from '../session.ts';
 import { serviceDetailLines, servicesLines } from './service-text.ts';
@@ -35,16 +37,22 @@ async function orFromHosts<T>(
   }
 }
 
-export function readServices(session: Session): Promise<MaybePartial<{ services: ServiceView[] }>> {
+/** For the JSON of `services`, and for MCP. */
+const withConditions = <View extends ServiceView>(view: View): View & { conditions: Condition[] } => ({
+  ...view,
+  conditions: serviceConditions(view),
+});
+
+export async function readServices(session: Session): Promise<MaybePartial<{ services: ServiceView[] }>> {
   const read = session.services.list().then((services) => ({ services }));
-  return orFromHosts<MaybePartial<{ services: ServiceView[] }>>(session, read, ({ services }, partial) => ({
-    services,
-    partial,
-  }));
+  const found = await orFromHosts(session, read, ({ services }, partial) => ({ services, partial }));
+  return { ...found, services: found.services.map(withConditions) };
 }
 
 export function readService(session: Session, name: string): Promise<MaybePartial<ServiceDetail>> {
-  return orFromHosts(session, session.services.show(name), (...survey) => detailOf(name, ...survey));
+  return orFromHosts(session, session.services.show(name), (...survey) => detailOf(name, ...survey)).then(
+    withConditions,
+  );
 }
 
 /** Returns a service with the addresses of the nodes. */

@@ -1,5 +1,5 @@
 /** How the terminal and the page describe the processes, singletons and schedules of a service. */
-import type { InstanceView, RunView, ScheduleView, ServiceView, SingletonView } from '../../deploy/service-api.ts';
+import type { InstanceView, RunView, ScheduleView, SingletonView } from '../../deploy/service-api.ts';
 import type { InstanceState } from '../../ports/services.ts';
 import type { Style } from '../render/text.ts';
 
@@ -44,19 +44,4 @@ export function runStyle({ state }: RunView): Style {
   return ({ running: 'plain', succeeded: 'good', skipped: 'warn', failed: 'bad', missed: 'bad', lost: 'bad' } as const)[
     state
   ];
-}
-
-/** What requires action although all instances may be healthy, as in "singleton beat unknown" or "job cleanup failed". */
-export function problemsOf({ stopped, singletons = [], schedules = [] }: ServiceView): string[] {
-  const ofSingletons = singletons.flatMap(({ name, nodeId, state }) => {
-    if (state === 'unknown') return `singleton ${name} unknown`;
-    return nodeId === null && !stopped ? `singleton ${name} not running` : [];
-  });
-  const ofSchedules = schedules.flatMap(({ name, paused, stalled, runs }) => {
-    if (stopped || paused) return [];
-    if (stalled !== undefined) return `job ${name} stalled`;
-    const last = runs.find(({ state }) => state !== 'running');
-    return last !== undefined && runStyle(last) === 'bad' ? `job ${name} ${last.state}` : [];
-  });
-  return [...ofSingletons, ...ofSchedules];
 }

@@ -15,12 +15,6 @@ export function withLags<View extends ServiceView>(view: View, traffic: readonly
   return { ...view, nodes };
 }
 
-/** Returns its quorum unless the service is not meant to have one now. */
-export function expectedQuorum({ quorum, release, stopped, deployment }: ServiceView): QuorumView | undefined {
-  const isChanging = deployment?.outcome === null && ['stop', 'start', 'remove'].includes(deployment.action);
-  return quorum?.hasQuorum || (release !== null && !stopped && !isChanging) ? quorum : undefined;
-}
-
 /** "leader host2, 3 of 3 members up, can lose 1" */
 export function quorumText({ leader, members, up, needed, hasQuorum, canLose }: QuorumView): string {
   const count = `${up} of ${members} members up`;
@@ -30,21 +24,6 @@ export function quorumText({ leader, members, up, needed, hasQuorum, canLose }: 
 
 export const quorumStyle = ({ hasQuorum, up, members }: QuorumView): Style =>
   hasQuorum === false ? 'bad' : up < members ? 'warn' : 'good';
-
-/** What requires action although all instances may be healthy. A member that a deployment restarts does not. */
-export function quorumProblems(service: ServiceView): string[] {
-  const quorum = expectedQuorum(service);
-  if (quorum?.hasQuorum === false) return ['quorum lost'];
-  if (quorum === undefined || service.deployment?.outcome === null) return [];
-  const ofRole = (role: MemberView['role']): string =>
-    listText(service.nodes.flatMap(({ nodeId, healthy, member }) => (healthy && member?.role === role ? nodeId : [])));
-  const [behind, unknown] = [ofRole('behind'), ofRole('unknown')];
-  return [
-    quorum.hasQuorum === null && 'quorum unknown',
-    behind && `${behind} not caught up`,
-    unknown && `no status from ${unknown}`,
-  ].flatMap((text) => text || []);
-}
 
 export const memberStyle = ({ role, up }: MemberView): Style => (up ? 'plain' : role === 'down' ? 'bad' : 'warn');
 

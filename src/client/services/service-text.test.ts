@@ -23,6 +23,14 @@ it('the list of services shows the replicas of each host, singletons and schedul
       beat       n3    unknown: n3 is silent, and may still run it
       SCHEDULE  AT                       NEXT               LAST RUN
       cleanup   0 3 * * * Europe/Berlin  2026-02-18 02:00Z  2026-02-17 02:00Z failed on n1: exit code 2
+      ! service.unhealthy  shop: unhealthy on n2 (worker.2: exit code 1)
+        next: claudecluster logs shop --node n2
+      ! service.missing  shop: missing on n3 (the node is offline)
+        next: claudecluster services show shop
+      ! service.singleton-unknown  shop: singleton beat unknown
+        next: claudecluster services show shop
+      ! job.failed  shop: job cleanup failed (exit code 2)
+        next: claudecluster jobs shop
     "
   `);
 });
@@ -48,6 +56,15 @@ it('the details of a service have a row for each process on each host', () => {
 
       SCHEDULE  AT                       NEXT               LAST RUN
       cleanup   0 3 * * * Europe/Berlin  2026-02-18 02:00Z  2026-02-17 02:00Z failed on n1: exit code 2
+
+      ! service.unhealthy  shop: unhealthy on n2 (worker.2: exit code 1)
+        next: claudecluster logs shop --node n2
+      ! service.missing  shop: missing on n3 (the node is offline)
+        next: claudecluster services show shop
+      ! service.singleton-unknown  shop: singleton beat unknown
+        next: claudecluster services show shop
+      ! job.failed  shop: job cleanup failed (exit code 2)
+        next: claudecluster jobs shop
 
       RELEASE     VERSION
       8888888888  1.8.0    current

@@ -6,8 +6,11 @@ import type {
   ServiceReleaseRow,
   ServiceView,
 } from '../../deploy/service-api.ts';
+import { expectedQuorum, hasCode, isDeploying, serviceConditions } from '../../deploy/views/conditions.ts';
+import { needsAction } from '../../ports/conditions.ts';
 import type { Placement } from '../../ports/services.ts';
 import { formatLabels } from '../../services/labels.ts';
+import { conditionLines } from '../render/conditions.ts';
 import { minuteOf, outcomeCell, userOf } from '../render/report.ts';
 import { type Line, line, releaseText, type Style, short, span, table } from '../render/text.ts';
 import { maintenanceNote } from './maintenance-text.ts';
@@ -16,7 +19,6 @@ import {
   cronText,
   hasProcesses,
   holdText,
-  problemsOf,
   processStyle,
   replicasText,
   runStyle,
@@ -24,23 +26,28 @@ import {
   showsUrls,
   singletonText,
 } from './process-words.ts';
-import { expectedQuorum, memberRemark, memberStyle, quorumProblems, quorumStyle, quorumText } from './quorum-text.ts';
-import { snapshotProblems, snapshotsDetail, snapshotsSummary } from './snapshot-text.ts';
+import { memberRemark, memberStyle, quorumStyle, quorumText } from './quorum-text.ts';
+import { snapshotsDetail, snapshotsSummary } from './snapshot-text.ts';
 import { trafficLine, trafficTable, type WithTraffic } from './traffic-text.ts';
-import { crashLoopText, listText, mixedReleasesText, realRelease, restartsText, versionText } from './words.ts';
+import { listText, mixedReleasesText, realRelease, restartsText, versionText } from './words.ts';
 
 /** The list shows this many hosts of a service, the unhealthy ones first. */
 const maxListedHosts = 10;
 const maxShownDeployments = 10;
 
-export const isWell = ({ healthy, crashLoop }: InstanceView): boolean => healthy && !crashLoop;
+/** Those with a condition or a trial come first. */
+export function hostsByNeed(service: ServiceView): InstanceView[] {
+  const troubled = new Set(serviceConditions(service).flatMap(({ nodeIds }) => nodeIds));
+  const rankOf = ({ nodeId, onTrial }: InstanceView): number => Number(!troubled.has(nodeId) && !onTrial);
+  return service.nodes.toSorted((one, other) => rankOf(one) - rankOf(other));
+}
 
 export function servicesLines(services: WithTraffic<ServiceView>[], now: string): Line[] {
   if (services.length === 0) return [line('No services yet. Deploy one with: claudecluster deploy DIR')];
   return services.flatMap((service, index) => {
     const { name, nodes } = service;
     const hidden = nodes.length - maxListedHosts;
-    const shown = hidden > 0 ? nodes.toSorted((one, other) => Number(isWell(one)) - Number(isWell(other))) : nodes;
+    const shown = hidden > 0 ? hostsByNeed(service) : nodes;
     return [
       ...(index === 0 ? [] : [[]]),
       headLine(service),
@@ -114,24 +121,6 @@ export function servicesStatusLines(services: ServiceView[]): Line[] {
   return [[], [span('services '), span(text, services.some(isBad) ? 'bad' : 'plain')]];
 }
 
-/** What requires action although all instances may be healthy. A first order that is under way does not. */
-export function allProblemsOf(service: ServiceView): string[] {
-  const { certificates = [], nodes } = service;
-  const ofCertificates = certificates.flatMap(({ domain, state, problem }) => {
-    if (state === 'pending') return problem === null ? [] : `no certificate for ${domain}`;
-    return state === 'valid' ? [] : `certificate of ${domain} ${state}`;
-  });
-  const withoutProxy = nodes.filter(({ proxyProblem }) => proxyProblem).map(({ nodeId }) => nodeId);
-  const ofProxies = withoutProxy.length === 0 ? [] : [`proxy problem on ${listText(withoutProxy)}`];
-  return [
-    ...quorumProblems(service),
-    ...problemsOf(service),
-    ...ofCertificates,
-    ...ofProxies,
-    ...snapshotProblems(service),
-  ];
-}
-
 function urlLines({ urls = [], redirects, certificates = [] }: ServiceView, indent: string): Line[] {
   const hint = certificates.some(({ state }) => state !== 'valid') ? '  (see `claudecluster domains`)' : '';
   const from = redirects === undefined ? '' : `  (redirects from ${redirects.join(', ')})`;
@@ -144,24 +133,23 @@ function quorumLines(service: ServiceView, indent: string): Line[] {
 }
 
 function healthOf(service: ServiceView): { text: string; style: Style } {
-  const { text, style } = instancesHealth(service);
-  const problems = allProblemsOf(service);
-  const shown = service.maintenance ? `${text}, in maintenance` : text;
-  if (problems.length > 0) return { text: `${shown}, ${listText(problems)}`, style: 'bad' };
-  return { text: shown, style: service.maintenance && style === 'good' ? 'warn' : style };
-}
-
-function instancesHealth(service: ServiceView): { text: string; style: Style } {
-  const { release, stopped, nodes, deployment } = service;
+  const { stopped, nodes, deployment, maintenance } = service;
   const healthy = nodes.filter((node) => node.healthy).length;
-  const text = `${healthy} of ${nodes.length} healthy`;
-  if (deployment?.outcome === null) return { text: `${text}, ${deployment.action} in progress`, style: 'warn' };
-  if (crashLoopText(service)) return { text: `${text}, ${crashLoopText(service)}`, style: 'bad' };
-  if (nodes.some(({ adopted }) => adopted?.bypassed)) return { text: `${text}, guard bypassed`, style: 'bad' };
-  if (healthy === 0 && release === null && nodes.some(({ adopted }) => adopted)) return { text, style: 'bad' };
-  if (healthy === 0 && release === null) return { text: 'not deployed', style: 'dim' };
-  if (healthy === 0 && stopped) return { text: 'stopped', style: 'warn' };
-  return { text, style: healthy > 0 && healthy === nodes.length ? 'good' : 'bad' };
+  const conditions = serviceConditions(service);
+  const idle = healthy === 0 && !isDeploying(service) && (hasCode(service) ? stopped && 'stopped' : 'not deployed');
+  // The count says these already.
+  const others = conditions.filter(({ code }) => code !== 'service.unhealthy' && code !== 'service.missing');
+  const remarks = [isDeploying(service) && `${deployment?.action} in progress`, maintenance && 'in maintenance'];
+  const text = [
+    idle || `${healthy} of ${nodes.length} healthy`,
+    ...remarks,
+    listText(others.map(({ summary }) => summary)),
+  ]
+    .filter(Boolean)
+    .join(', ');
+  if (conditions.some(needsAction)) return { text, style: 'bad' };
+  if (idle === 'not deployed') return { text, style: 'dim' };
+  return { text, style: idle || healthy < nodes.length || remarks.some(Boolean) ? 'warn' : 'good' };
 }
 
 function headLine(service: ServiceView): Line {
@@ -256,11 +244,15 @@ function schedulesTable({ schedules = [] }: ServiceView): Line[] {
   return section(['SCHEDULE', 'AT', 'NEXT', 'LAST RUN'], rows);
 }
 
-function notesOf({ name, notes = [], maintenance }: ServiceView): Line[] {
-  return [...(maintenance ? [maintenanceNote(name, maintenance)] : []), ...notes].map((note) => [
-    span('  '),
-    ...noteLine(note),
-  ]);
+function notesOf(service: ServiceView): Line[] {
+  const { name, notes = [], maintenance } = service;
+  return [
+    ...conditionLines(serviceConditions(service).filter(needsAction), { indent: '  ' }),
+    ...[...(maintenance ? [maintenanceNote(name, maintenance)] : []), ...notes].map((note) => [
+      span('  '),
+      ...noteLine(note),
+    ]),
+  ];
 }
 
 function adoptionTable(nodes: InstanceView[]): Line[] {

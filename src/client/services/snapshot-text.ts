@@ -5,9 +5,6 @@ import type { SnapshotInfo, TestResult } from '../../ports/snapshots.ts';
 import { formatBytes } from '../duration.ts';
 import { minuteOf } from '../render/report.ts';
 import { type Line, line, table } from '../render/text.ts';
-import { listText } from './words.ts';
-
-type Host = SnapshotsView['hosts'][number];
 
 export const idText = ({ id }: SnapshotInfo): string => id.slice(0, 8);
 
@@ -29,19 +26,6 @@ export function ageText(at: string, now: string): string {
 export const oldestAt = ({ hosts }: SnapshotsView, which: 'last' | 'lastTest'): string | null =>
   hosts.map((host) => host[which]?.at ?? '').sort()[0] || null;
 
-export function snapshotProblems({ snapshots }: ServiceView): string[] {
-  const problems: Record<string, (host: Host) => unknown> = {
-    'snapshot failed': ({ problem }) => problem,
-    'snapshot late': ({ problem, isLate }) => isLate && !problem,
-    'snapshot test failed': ({ testProblem }) => testProblem,
-    'snapshot test late': ({ testProblem, isTestLate }) => isTestLate && !testProblem,
-  };
-  return Object.entries(problems).flatMap(([text, applies]) => {
-    const names = snapshots?.hosts.filter(applies).map(({ nodeId }) => nodeId) ?? [];
-    return names.length === 0 ? [] : `${text} on ${listText(names)}`;
-  });
-}
-
 /** At most one line, for the list of services. */
 export function snapshotsSummary(service: ServiceView, now: string): Line[] {
   const { name, snapshots, lacksSnapshots } = service;
@@ -53,8 +37,7 @@ export function snapshotsSummary(service: ServiceView, now: string): Line[] {
     saved ? `last snapshot ${ageText(saved, now)}` : `no snapshot yet${where}`,
     tested ? `last test ${ageText(tested, now)}` : 'not tested yet',
   ].join(', ');
-  const isWell = snapshotProblems(service).length === 0;
-  return [isWell ? line(`  ${ages}`) : line(`  ${ages}  (see \`claudecluster services show ${name}\`)`, 'bad')];
+  return [line(`  ${ages}`)];
 }
 
 export function snapshotsDetail(service: ServiceView, now: string): Line[] {

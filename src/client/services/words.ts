@@ -45,12 +45,6 @@ export function restartsText({ restarts = 0, lastCrash }: Pick<InstanceView, 're
   return `${count} in ${crashCounting.windowMs / 60_000} min, last: ${lastCrash}`;
 }
 
-/** "crash loop on 2 hosts", or '' without one. */
-export function crashLoopText({ nodes }: ServiceView): string {
-  const count = nodes.filter(({ crashLoop }) => crashLoop).length;
-  return count === 0 ? '' : `crash loop on ${hostsText(count)}`;
-}
-
 /** The releases that hosts run, as in "1.0.0 on 2 hosts and 2.0.0 on 1 host". '' if all run the committed one. */
 export function mixedReleasesText({ nodes, release: committed }: ServiceView): string {
   const running = nodes.flatMap(({ release }) => realRelease(release) ?? []);

@@ -119,6 +119,7 @@ function viewOf(info: NodeInfo, nowMs: number): NodeStatusView {
     ...(host === undefined ? {} : { host }),
     ...expiryOf(info, nowMs),
     ...(clockAheadMs === undefined ? {} : { clockAheadMs }),
+    ...(info.lowDisks && { lowDisks: info.lowDisks }),
     trial: null,
     healthy: info.healthy === true,
     reasons: [],

@@ -1,6 +1,7 @@
 /** The document of `status --json`, shared by the CLI, MCP and gRPC. Older releases may omit any optional field. */
 import type { ErrorDetail } from '../../errors.ts';
 import type { TrialView } from '../../ports/agent.ts';
+import type { LowDisk } from '../../ports/conditions.ts';
 import type { HostPackage, NodeRole, NodeStatus } from '../../ports/membership.ts';
 import type { ReleaseRef } from '../../ports/release-info.ts';
 import type { BackupStatus } from '../backups.ts';
@@ -28,6 +29,8 @@ export interface NodeStatusView {
   clockAheadMs?: number;
   /** How many entries the voter is behind the Raft leader. Absent for workers and offline nodes. */
   lag?: number;
+  /** Absent without any. */
+  lowDisks?: LowDisk[];
   healthy: boolean;
   reasons: string[];
   /** Problems on its host that do not make the node unhealthy. */

@@ -1,17 +1,17 @@
-/**
- * Derives conditions from the cluster's status: lasting states that cause a notification when they begin and end. Pure.
- */
+/** Turns the conditions of the cluster, and the long waits of an update, into notifications. Pure. */
+import { type Condition, describeCondition } from '../../ports/conditions.ts';
+import { clusterConditions } from '../control/conditions.ts';
 import type { ClusterStatus } from '../control/status.ts';
 import { describeWait, waitCode } from '../update/waits.ts';
-import type { NotificationDraft } from './notification.ts';
+import type { NotificationDraft, NotificationType } from './notification.ts';
 
-export interface Condition {
+export interface Notifiable {
   /** Identifies the condition. It is stored, so it must be the same in every release. */
   key: string;
   /** How long the condition must last before it is reported, ms. This hides most effects of a restart. */
   holdsMs: number;
   begins: NotificationDraft;
-  /** null if the end is not reported. */
+  /** It is stored too. null if the end is not reported, or comes from `unstoredEnd`. */
   ends: NotificationDraft | null;
 }
 
@@ -21,29 +21,24 @@ const minuteMs = 60_000;
  * later ones in this list.
  */
 export const usualWaits = [1, 5, 10, 30, 60, 180, 720, 1_440];
-/** A certificate with fewer days left should have been renewed long ago. */
-const certificateDays = 7;
+/** A node that returns needs some time to catch up. */
+export const behindMs = 2 * minuteMs;
 /** Long enough that a restarting node is not reported as offline, ms. */
 const offlineMs = 30_000;
 /** Longer during an update, which takes voters out of service on purpose. */
 const marginMs = { idle: 30_000, inUpdate: 3 * minuteMs };
 
 /** @param waits the receivers' own thresholds, in minutes */
-export function conditionsOf(status: ClusterStatus, waits: readonly number[] = []): Condition[] {
-  return [...ofUpdate(status, waits), ...ofQuorum(status), ...ofNodes(status), ...ofBackup(status)];
+export function notifiablesOf(status: ClusterStatus, waits: readonly number[] = []): Notifiable[] {
+  return [...ofWait(status, waits), ...clusterConditions(status).flatMap((one) => ofCondition(one, status) ?? [])];
 }
 
-function ofUpdate({ update }: ClusterStatus, waits: readonly number[]): Condition[] {
-  if (update === null || update.waiting === null) return [];
+function ofWait({ update }: ClusterStatus, waits: readonly number[]): Notifiable[] {
+  if (update === null || update.waiting === null || waitCode(update.waiting) === 'operator') return [];
   const { id, waiting } = update;
   const { what, seen, waitedMs, nodeId } = waiting;
   const about = { subject: id };
   const data = { updateId: id, nodeId, what, seen };
-  if (waitCode(waiting) === 'operator') {
-    const text = `update ${id} is waiting for ${describeWait(waiting)}: ${seen}`;
-    const begins: NotificationDraft = { ...about, type: 'update.needs-somebody', text, data };
-    return [{ key: `needs ${id} ${what}`, holdsMs: 0, begins, ends: null }];
-  }
   return [...new Set([...usualWaits, ...waits])]
     .toSorted((one, two) => one - two)
     .filter((minutes) => waitedMs >= minutes * minuteMs)
@@ -54,62 +49,79 @@ function ofUpdate({ update }: ClusterStatus, waits: readonly number[]): Conditio
     });
 }
 
-function ofQuorum({ cluster, update }: ClusterStatus): Condition[] {
-  const { id: subject, voters, healthyVoters, quorum } = cluster;
-  // One or two voters have no margin to lose.
-  if (voters < 3 || healthyVoters > quorum) return [];
-  const data = { voters, healthyVoters, quorum };
-  const text = `${healthyVoters} of ${voters} voters are healthy, and ${quorum} are needed: the cluster cannot tolerate another voter failure`;
-  const back = 'the cluster can tolerate a voter failure again';
-  return [
-    {
-      key: 'margin',
-      holdsMs: update === null ? marginMs.idle : marginMs.inUpdate,
-      begins: { type: 'quorum.margin-lost', subject, text, data },
-      ends: { type: 'quorum.margin-back', subject, text: back, data: { voters, quorum } },
-    },
-  ];
+export function conditionBegan(type: NotificationType, subject: string, condition: Condition): NotificationDraft {
+  const { service, nodeIds, severity, values, next } = condition;
+  const about = service
+    ? { service, nodeIds: nodeIds.slice(0, 10).join(), count: nodeIds.length }
+    : { nodeId: subject };
+  return {
+    type,
+    subject,
+    text: `${describeCondition(condition)}. Next: ${next}`,
+    data: { ...about, severity, ...values, next },
+  };
 }
 
-function ofNodes({ nodes }: ClusterStatus): Condition[] {
-  return nodes.flatMap(({ nodeId, status, certificate }) => {
-    const about = { subject: nodeId, data: { nodeId } };
-    const found: Condition[] = [];
-    if (status === 'offline') {
-      found.push({
-        key: `away ${nodeId}`,
-        holdsMs: offlineMs,
-        begins: { ...about, type: 'node.away', text: `${nodeId} is offline` },
-        ends: { ...about, type: 'node.back', text: `${nodeId} is back online` },
-      });
-    }
-    if (certificate !== undefined && certificate.daysLeft < certificateDays) {
-      const { until } = certificate;
-      const text = `the certificate of ${nodeId} expires at ${until} and has not been renewed`;
-      const begins: NotificationDraft = { ...about, type: 'certificate.ends-soon', text, data: { nodeId, until } };
-      found.push({ key: `certificate ${nodeId}`, holdsMs: 0, begins, ends: null });
-    }
-    return found;
+/** Returns null for a condition that only the views show. */
+function ofCondition(condition: Condition, { cluster, update }: ClusterStatus): Notifiable | null {
+  const { code, summary, detail, values: data } = condition;
+  const [nodeId = ''] = condition.nodeIds;
+  const { id: subject, voters, quorum } = cluster;
+  const once = (key: string, begins: NotificationDraft, holdsMs = 0): Notifiable => ({
+    key,
+    holdsMs,
+    begins,
+    ends: null,
   });
+  switch (code) {
+    case 'update.action-required': {
+      const [id, text] = [String(data.updateId), `${summary}: ${detail}`];
+      return once(`needs ${id} ${data.what}`, { type: 'update.needs-somebody', subject: id, text, data });
+    }
+    case 'quorum.lost':
+    case 'quorum.margin-lost': {
+      const text = `${detail}: the cluster cannot tolerate another voter failure`;
+      const back = 'the cluster can tolerate a voter failure again';
+      // One or two voters have no margin to lose.
+      if (voters < 3) return null;
+      return {
+        ...once('margin', { type: 'quorum.margin-lost', subject, text, data }, marginMs[update ? 'inUpdate' : 'idle']),
+        ends: { type: 'quorum.margin-back', subject, text: back, data: { voters, quorum } },
+      };
+    }
+    case 'node.away':
+      return {
+        ...once(`away ${nodeId}`, { type: code, subject: nodeId, text: summary, data: { nodeId } }, offlineMs),
+        ends: { type: 'node.back', subject: nodeId, text: `${nodeId} is back online`, data: { nodeId } },
+      };
+    case 'certificate.ends-soon':
+      return once(`certificate ${nodeId}`, { type: code, subject: nodeId, text: summary, data });
+    case 'backup.failed':
+      return {
+        ...once('backup', { type: code, subject, text: `${summary}: ${data.seen}`, data }),
+        ends: { type: 'backup.works', subject, text: 'backups are working again', data: {} },
+      };
+    case 'node.disk-low':
+      return once(`${code} ${nodeId} ${data.path}`, conditionBegan(code, nodeId, condition));
+    case 'node.old-release':
+      return once(`${code} ${nodeId}`, conditionBegan(code, nodeId, condition), behindMs);
+    default:
+      return null;
+  }
 }
 
-function ofBackup({ backup, cluster }: ClusterStatus): Condition[] {
-  if (!backup?.problem) return [];
-  const { nodeId, seen, next } = backup.problem;
-  const subject = cluster.id;
-  return [
-    {
-      key: 'backup',
-      holdsMs: 0,
-      begins: {
-        type: 'backup.failed',
-        subject,
-        text: `backup failed on ${nodeId}: ${seen}`,
-        data: { nodeId, seen, next },
-      },
-      ends: { type: 'backup.works', subject, text: 'backups are working again', data: {} },
-    },
-  ];
+/**
+ * The end of a condition that is newer than 0.6.0. Such a leader cannot see the condition, so it would send a stored end
+ * at once. Returns 'unknown' while the status cannot tell, and null for another key.
+ */
+export function unstoredEnd(key: string, { nodes, update }: ClusterStatus): NotificationDraft | 'unknown' | null {
+  const [code, nodeId = '', ...words] = key.split(' ');
+  if (code !== 'node.disk-low' && code !== 'node.old-release') return null;
+  const [node, path] = [nodes.find((one) => one.nodeId === nodeId), words.join(' ')];
+  if (node?.status === 'offline' || (code === 'node.old-release' && (update || node?.trial))) return 'unknown';
+  const back = path ? `the disk ${path} of ${nodeId} has room again` : `${nodeId} runs the cluster's release again`;
+  const text = node === undefined ? `${nodeId} has left, which ends ${code}` : back;
+  return { type: `${code}-ended`, subject: nodeId, text, data: { nodeId, ...(path && { path }) } };
 }
 
 /** Notifications for nodes that joined or left. @param before the previous nodeIds; null if unknown */

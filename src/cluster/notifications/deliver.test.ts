@@ -22,6 +22,8 @@ const healthy = {
   nodes: ['n1', 'n2', 'n3'].map((nodeId) => ({
     nodeId,
     status: 'active',
+    healthy: true,
+    reasons: [],
     certificate: { until: '2026-02-01', daysLeft: 29 },
   })),
   update: null,
@@ -126,6 +128,28 @@ function emit(updateId: string, event: Partial<UpdateEvent>): void {
 }
 
 const typesOf = (name: string): string[] => (received[name] ?? []).map(({ type }) => type);
+
+it.each([
+  ['node.disk-low', { lowDisks: [{ path: '/my data', lacks: 'bytes', free: 1, total: 100, critical: false }] }],
+  ['node.old-release', { trial: null, release: { version: '0.6.0', buildHash: 'old' } }],
+])('%s begins and ends once, despite a flap and a reboot, and 0.6.0 finds no end to send', async (code, finding) => {
+  lead(null, 3_000);
+  const last = async (change: object, seconds: number): Promise<void> => {
+    const nodes = healthy.nodes.map((node, at) => ({ ...node, ...(at === 1 && change) }));
+    status = { ...healthy, release: 'new', nodes };
+    await clock.pass(seconds * 1_000);
+  };
+  await last({}, 3);
+  await add('chat', { types: [code, `${code}-ended`] });
+  await last(finding, 150);
+  expect(world.held[keys.notices.state]).not.toContain('-ended');
+  await last({}, 15);
+  await last({ status: 'offline' }, 60);
+  await last(finding, 30);
+  expect(typesOf('chat')).toEqual([code]);
+  await last({}, 60);
+  expect(typesOf('chat')).toEqual([code, `${code}-ended`]);
+});
 
 describe('notifications of an update', () => {
   it('report an end that falls between the reads of its events and of its record', async () => {
@@ -390,10 +414,10 @@ describe('notifications about the cluster', () => {
     await clock.pass(1_000);
     await add('chat');
     await clock.pass(5_000);
-    const nodes = ['n2', 'n3', 'n4'].map((nodeId) => ({ nodeId, status: 'active' }));
+    const nodes = ['n2', 'n3', 'n4'].map((nodeId) => ({ nodeId, status: 'active', reasons: [] }));
     status = {
       ...healthy,
-      nodes: [...nodes, { nodeId: 'n9', status: 'pending_approval' }],
+      nodes: [...nodes, { nodeId: 'n9', status: 'pending_approval', reasons: [] }],
     } as unknown as ClusterStatus;
     await clock.pass(5_000);
     expect((received.chat ?? []).map(({ type, subject }) => `${subject} ${type}`)).toEqual([
@@ -425,9 +449,9 @@ describe('notifications about the cluster', () => {
     status = {
       ...healthy,
       nodes: [
-        { nodeId: 'n1', status: 'offline' },
-        { nodeId: 'n2', status: 'active', certificate: { until: '2026-01-03', daysLeft: 2 } },
-        { nodeId: 'n3', status: 'active' },
+        { nodeId: 'n1', status: 'offline', reasons: [] },
+        { nodeId: 'n2', status: 'active', reasons: [], certificate: { until: '2026-01-03', daysLeft: 2 } },
+        { nodeId: 'n3', status: 'active', reasons: [] },
       ],
       backup: { last: null, problem: { nodeId: 'n1', at: '', seen: 'the disk is full', next: 'make room' } },
     } as unknown as ClusterStatus;

@@ -11,7 +11,7 @@ import type { Store } from '../../ports/store.ts';
 import type { ClusterStatus } from '../control/status.ts';
 import type { Journal } from '../journal/journal.ts';
 import type { UpdateEvent } from '../update/record.ts';
-import { conditionsOf, membersChanged, membersOf } from './conditions.ts';
+import { membersChanged, membersOf, notifiablesOf, unstoredEnd } from './conditions.ts';
 import type { NotificationDraft } from './notification.ts';
 import { append, type OutboxState, readState } from './outbox.ts';
 import { listReceivers } from './receivers.ts';
@@ -24,7 +24,7 @@ export interface GatherDeps {
   /** Throws ClusterError. */
   status(): Promise<ClusterStatus>;
   /** The nodes as this one last saw them, which costs no request. */
-  knownNodes(): Pick<NodeInfo, 'nodeId' | 'status' | 'healthy'>[];
+  knownNodes(): Pick<NodeInfo, 'nodeId' | 'status' | 'healthy' | 'lowDisks'>[];
 }
 
 /** A store transaction allows 128 operations. The next poll handles the rest. */
@@ -36,6 +36,9 @@ const maxDrafts = 25;
 const conditionsEvery = 3;
 /** The same while nothing hints at a condition. The nodes' records say nothing about backups and certificates. */
 const idleConditionsEvery = 12;
+
+/** How long a condition with an `unstoredEnd` must be gone, ms. A daemon that has just started may not report it yet. */
+const goneMs = 20_000;
 
 interface Conditions extends Pick<OutboxState, 'told' | 'members'> {
   drafts: NotificationDraft[];
@@ -63,6 +66,8 @@ export function createGatherer(deps: GatherDeps): () => Promise<void> {
   const { store, journal, clock, logger } = deps;
   /** When each condition began, by key. A condition is reported only after its `holdsMs`. */
   const since = new Map<string, number>();
+  /** Since when each reported condition has been gone. */
+  let gone = new Map<string, number>();
   let polls = 0;
   /** The position after events that caused no notification. It is kept only in memory, to avoid reading them again. */
   let read: Position | null = null;
@@ -121,7 +126,7 @@ export function createGatherer(deps: GatherDeps): () => Promise<void> {
   }: Pick<OutboxState, 'told' | 'members'>): Promise<Conditions> => {
     const nowMs = clock.nowMs();
     const [status, receivers] = await Promise.all([deps.status(), listReceivers(store)]);
-    const conditions = conditionsOf(
+    const conditions = notifiablesOf(
       status,
       [...receivers.values()].map(({ waitMinutes }) => waitMinutes),
     );
@@ -133,12 +138,17 @@ export function createGatherer(deps: GatherDeps): () => Promise<void> {
     const drafts = changed.slice(0, maxDrafts);
     const isAll = drafts.length === changed.length;
     const now: OutboxState['told'] = {};
-    for (const [key, ends] of Object.entries(reported)) {
-      if (held.has(key) || drafts.length >= maxDrafts) now[key] = ends;
-      else if (ends !== null) drafts.push(ends as NotificationDraft);
+    const earlier = gone;
+    gone = new Map();
+    for (const [key, stored] of Object.entries(reported)) {
+      const end = held.has(key) ? 'unknown' : unstoredEnd(key, status);
+      if (end !== 'unknown' && end !== null) gone.set(key, earlier.get(key) ?? nowMs);
+      const waits = end === 'unknown' || (end !== null && nowMs - (gone.get(key) ?? nowMs) < goneMs);
+      if (waits || drafts.length >= maxDrafts) now[key] = stored;
+      else if (end ?? stored) drafts.push(end ?? (stored as NotificationDraft));
     }
     for (const { key, holdsMs, begins, ends } of conditions) {
-      if (key in reported) continue;
+      if (key in reported || key in now) continue;
       const from = since.get(key) ?? nowMs;
       since.set(key, from);
       if (nowMs - from < holdsMs || drafts.length >= maxDrafts) continue;
@@ -163,8 +173,8 @@ export function createGatherer(deps: GatherDeps): () => Promise<void> {
     const nodes = deps.knownNodes().filter(({ status }) => status !== 'pending_approval');
     const same = new Set(members);
     const areHealthy = nodes.every(
-      ({ nodeId, status, healthy }) =>
-        same.has(nodeId) && (mayRestart.has(nodeId) || (status !== 'offline' && healthy)),
+      ({ nodeId, status, healthy, lowDisks }) =>
+        same.has(nodeId) && !lowDisks && (mayRestart.has(nodeId) || (status !== 'offline' && healthy)),
     );
     return areHealthy && nodes.length === members?.length;
   };

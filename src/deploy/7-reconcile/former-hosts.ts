@@ -61,6 +61,7 @@ export function withFormerHosts<View extends ServiceView>(view: View): View {
  */
 export function readFormerHosts(
   view: ServiceView,
+  former: InstanceView[],
   before: readonly string[] | undefined,
   wallMs: number,
   hasLasted: (nodeId: string) => boolean,
@@ -68,7 +69,7 @@ export function readFormerHosts(
   const known = new Set(before);
   const keyOf = (node: InstanceView): string =>
     Date.parse(expiryOf(view, [node]).at ?? '') - wallMs <= soonMs ? `${node.nodeId} soon` : node.nodeId;
-  const nodes = view.nodes.filter((node) => node.unplaced && (hasLasted(node.nodeId) || known.has(keyOf(node))));
+  const nodes = former.filter((node) => hasLasted(node.nodeId) || known.has(keyOf(node)));
   const changed = nodes.filter((node) => !known.has(keyOf(node)));
   const reported = nodes.length === 0 ? undefined : nodes.map(keyOf).sort();
   if (changed.length === 0) return { reported, drafts: [] };

@@ -107,6 +107,31 @@ it('a thousand instances that stay unhealthy cause one notification, and one mor
   expect((await sent())[0]?.text).toContain('w9 and 990 more');
 });
 
+it.each([
+  ['service.errors', { errors: { requests: 9, failures: 9 } }],
+  ['service.database-down', { databaseDown: 'it has stopped' }],
+  ['service.out-of-memory', { memoryKill: { process: 'web', why: 'out of memory' } }],
+  ['service.old-release', { release: { buildHash: '8', version: '1.8.0', gitCommit: '' } }],
+])('%s begins and ends once, despite a flap, a silent host and new leaders', async (code, finding) => {
+  const { shop, calls, leadFor, types } = await setUp();
+  Object.assign(shop, { release: { buildHash: '9', version: '1.9.0' } });
+  const [well, silent] = [instances(1_000, 'healthy'), instances(1_000, 'offline')];
+  const ill = well.map((node) => ({ ...node, ...finding }));
+  calls.length = 0;
+  for (const nodes of [ill, well, ill, silent, ill]) {
+    shop.nodes = nodes;
+    await leadFor(nodes === well ? 29_000 : 600_000);
+  }
+  expect([await types(), calls]).toEqual([[code], ['txn']]);
+  shop.nodes = well;
+  await leadFor(30_000);
+  shop.nodes = ill;
+  await leadFor(600_000);
+  shop.exists = false;
+  await leadFor(1);
+  expect(await types()).toEqual([code, `${code}-ended`, code, `${code}-ended`]);
+});
+
 it('a stopped service and an offline host are not notified as unhealthy', async () => {
   const { shop, leadFor, types } = await setUp();
   for (const state of ['stopped', 'offline'] as const) {

@@ -8,16 +8,20 @@ import { createHash } from 'node:crypto';
 import { z } from 'zod';
 import { parseOrNull } from '../../base/parse-as.ts';
 import { keys } from '../../base/store-keys.ts';
+import { behindMs } from '../../cluster/notifications/conditions.ts';
 import type { NotificationDraft } from '../../cluster/notifications/notification.ts';
 import { append, readState } from '../../cluster/notifications/outbox.ts';
 import { asClusterError } from '../../errors.ts';
 import type { Clock } from '../../ports/clock.ts';
+import type { Condition, ConditionCode } from '../../ports/conditions.ts';
 import type { Logger } from '../../ports/logger.ts';
 import type { KeyValue, Store } from '../../ports/store.ts';
 import { awaitsApproval } from '../4-plan/plan-one-way.ts';
 import type { ServiceJournal } from '../5-record/service-journal.ts';
 import { readFormerHosts } from '../7-reconcile/former-hosts.ts';
 import type { InstanceView, ServiceControl, ServiceView } from '../service-api.ts';
+import { serviceConditions } from '../views/conditions.ts';
+import { endedByRemoval, readConditions } from './conditions.ts';
 import { readQuorum } from './quorum.ts';
 import {
   automaticRollback,
@@ -62,21 +66,33 @@ const reportedSchema = z.object({
   unplaced: z.array(z.string()).optional(),
   /** The types of the reported problems of its snapshots. */
   snapshots: z.array(z.string()).optional(),
+  /** The reported conditions of conditions.ts. */
+  conditions: z.record(z.string(), z.string()).optional(),
 });
 type Reported = z.infer<typeof reportedSchema>;
 
 /** No more deployments of one service end between two polls. Their notifications fit into one transaction. */
 const recentDeployments = 8;
 /** How long a change of health must last before it is reported, ms. This hides restarts, elections and brief recoveries. */
-const holdsMs = { unhealthy: 60_000, recovered: 30_000, unknown: 30_000, lost: 30_000, back: 10_000, unplaced: 60_000 };
+const holdsMs = {
+  unhealthy: 60_000,
+  recovered: 30_000,
+  unknown: 30_000,
+  lost: 30_000,
+  back: 10_000,
+  unplaced: 60_000,
+  found: 0,
+  behind: behindMs,
+};
 
 function parseReported(stored: KeyValue | undefined): Reported {
   return parseOrNull(stored?.value, reportedSchema) ?? { running: '', ended: [], unhealthy: [] };
 }
 
-/** Offline nodes and failed trials have notifications of their own. */
-const isFailing = ({ healthy, state, onTrial }: InstanceView): boolean =>
-  !healthy && !onTrial && state !== 'offline' && state !== 'absent';
+function instancesWith({ nodes }: ServiceView, conditions: Condition[], code: ConditionCode): InstanceView[] {
+  const nodeIds = new Set(conditions.find((one) => one.code === code)?.nodeIds);
+  return nodes.filter(({ nodeId }) => nodeIds.has(nodeId));
+}
 
 const isReported = ({ deployment }: ServiceView, { running, ended }: Reported): boolean =>
   deployment === null ||
@@ -84,7 +100,7 @@ const isReported = ({ deployment }: ServiceView, { running, ended }: Reported): 
   (running === '' && ended.includes(deployment.id));
 
 /** A bypassed guard is reported once for each reason. */
-function readBypasses({ name, nodes }: ServiceView, before: Reported['bypassed']) {
+function readBypasses({ name, nodes }: ServiceView, bypassed: InstanceView[], before: Reported['bypassed']) {
   const reported = new Map(before);
   const now = new Map<string, string>();
   for (const { nodeId, adopted } of nodes) {
@@ -95,21 +111,21 @@ function readBypasses({ name, nodes }: ServiceView, before: Reported['bypassed']
         : adopted.bypassed && createHash('sha256').update(adopted.bypassed).digest('hex').slice(0, 8);
     if (digest) now.set(nodeId, digest);
   }
-  const changed = nodes.filter(({ nodeId }) => now.has(nodeId) && now.get(nodeId) !== reported.get(nodeId));
+  const changed = bypassed.filter(({ nodeId }) => now.get(nodeId) !== reported.get(nodeId));
   return { bypassed: now.size === 0 ? undefined : [...now].sort(), drafts: guardBypassed(name, changed) };
 }
 
 /** A crash loop is reported once for all hosts, and again only after its release has run without recent crashes. */
-function readCrashLoop(view: ServiceView, before: Reported['crashLoop']) {
+function readCrashLoop(view: ServiceView, looping: InstanceView[], before: Reported['crashLoop']) {
   if (view.nodes.some(({ restarts, release }) => restarts !== undefined && release?.buildHash === before))
     return { release: before, drafts: [] };
-  return { release: view.nodes.find(({ crashLoop }) => crashLoop)?.release?.buildHash, drafts: crashLoopBegan(view) };
+  return { release: looping[0]?.release?.buildHash, drafts: crashLoopBegan(view.name, looping) };
 }
 
 /** Damage is reported once for each node, and again only after a repair. An offline node says nothing about it. */
-function readDamage({ name, nodes }: ServiceView, before: Reported['damaged']) {
+function readDamage({ name, nodes }: ServiceView, damaged: InstanceView[], before: Reported['damaged']) {
   const reported = new Set(before);
-  const now = nodes.filter(({ nodeId, damaged, state }) => damaged || (state === 'offline' && reported.has(nodeId)));
+  const now = [...damaged, ...nodes.filter(({ nodeId, state }) => state === 'offline' && reported.has(nodeId))];
   const changed = now.filter(({ nodeId }) => !reported.has(nodeId));
   const nodeIds = now.length === 0 ? undefined : now.map(({ nodeId }) => nodeId).sort();
   return { nodeIds, drafts: releaseDamaged(name, changed) };
@@ -145,7 +161,7 @@ export function createServiceGatherer({ store, deployments, clock, logger }: Ser
   /** Removed services whose last deployment this leader has reported. */
   const removed = new Set<string>();
 
-  const readHealth = (view: ServiceView, before: Reported) => {
+  const readHealth = (view: ServiceView, conditions: Condition[], before: Reported) => {
     const nowMs = clock.nowMs();
     const reported = new Set(before.unhealthy);
     const [earlier, timers] = [since.get(view.name), new Map<string, number>()];
@@ -156,15 +172,24 @@ export function createServiceGatherer({ store, deployments, clock, logger }: Ser
       return nowMs - fromMs >= holdsMs[change];
     };
     const known = view.nodes.filter(({ nodeId }) => reported.has(nodeId));
-    const others = view.stopped ? [] : view.nodes.filter(({ nodeId }) => !reported.has(nodeId));
-    const failing = others.filter((node) => isFailing(node) && hasLasted('unhealthy', node.nodeId));
+    const failing = instancesWith(view, conditions, 'service.unhealthy').filter(
+      ({ nodeId }) => !reported.has(nodeId) && hasLasted('unhealthy', nodeId),
+    );
     const recovered = new Set(known.filter((node) => node.healthy && hasLasted('recovered', node.nodeId)));
-    const singletons = readSingletons(view, before.unknown, (name) => hasLasted('unknown', name));
-    const quorum = readQuorum(view, before.quorumLost, (state) => hasLasted(state, ''));
+    const singletons = readSingletons(view, conditions, before.unknown, (name) => hasLasted('unknown', name));
+    const quorum = readQuorum(view, conditions, before.quorumLost, (state) => hasLasted(state, ''));
     const wallMs = Date.parse(clock.wallIso());
-    const former = readFormerHosts(view, before.unplaced, wallMs, (nodeId) => hasLasted('unplaced', nodeId));
-    const snapshots = readSnapshots(view, before.snapshots, (type) => hasLasted('recovered', `/${type}`));
+    const former = readFormerHosts(
+      view,
+      instancesWith(view, conditions, 'service.unplaced'),
+      before.unplaced,
+      wallMs,
+      (nodeId) => hasLasted('unplaced', nodeId),
+    );
+    const snapshots = readSnapshots(view, conditions, before.snapshots, (type) => hasLasted('recovered', `/${type}`));
+    const others = readConditions(view, conditions, before.conditions, (change, code) => hasLasted(change, `/${code}`));
     return {
+      conditions: others.reported,
       snapshots: snapshots.reported,
       unplaced: former.reported,
       unknown: singletons.unknown,
@@ -177,6 +202,7 @@ export function createServiceGatherer({ store, deployments, clock, logger }: Ser
         ...quorum.drafts,
         ...former.drafts,
         ...snapshots.drafts,
+        ...others.drafts,
       ],
     };
   };
@@ -198,15 +224,16 @@ export function createServiceGatherer({ store, deployments, clock, logger }: Ser
     const { running, ended, drafts } = isReported(view, before)
       ? { ...before, drafts: [] }
       : await readDeployments(deployments.journalOf(view.name), before, view.deployment?.id ?? '');
-    const health = readHealth(view, before);
+    const conditions = serviceConditions(view);
+    const health = readHealth(view, conditions, before);
     const record = running === '' ? null : await deployments.journalOf(view.name).get(running);
     const pause = record && deploymentPaused(record);
     // An approval may follow a canary between two polls.
     const paused = record && awaitsApproval(record) ? `${running} approval` : pause?.subject;
     const newPause = pause !== null && before.paused !== paused ? [pause] : [];
-    const guards = readBypasses(view, before.bypassed);
-    const loop = readCrashLoop(view, before.crashLoop);
-    const damage = readDamage(view, before.damaged);
+    const guards = readBypasses(view, instancesWith(view, conditions, 'service.guard-bypassed'), before.bypassed);
+    const loop = readCrashLoop(view, instancesWith(view, conditions, 'service.crash-loop'), before.crashLoop);
+    const damage = readDamage(view, instancesWith(view, conditions, 'service.damaged'), before.damaged);
     const after = {
       running,
       ended,
@@ -219,6 +246,7 @@ export function createServiceGatherer({ store, deployments, clock, logger }: Ser
       quorumLost: health.quorumLost,
       unplaced: health.unplaced,
       snapshots: health.snapshots,
+      conditions: health.conditions,
     };
     if (JSON.stringify(after) === JSON.stringify(before)) return;
     await save(view.name, stored?.modRevision ?? 0, after, [
@@ -234,7 +262,9 @@ export function createServiceGatherer({ store, deployments, clock, logger }: Ser
   const pollRemoved = async (name: string, stored: KeyValue): Promise<void> => {
     since.delete(name);
     const journal = deployments.journalOf(name);
-    const { running, ended, drafts, hasHistory } = await readDeployments(journal, parseReported(stored), '');
+    const before = parseReported(stored);
+    const { running, ended, drafts, hasHistory } = await readDeployments(journal, before, '');
+    drafts.push(...endedByRemoval(name, before.conditions));
     // The key stays as long as the history, or a new service of this name would report that history again.
     const after = hasHistory ? { running, ended, unhealthy: [] } : null;
     const isSaved = JSON.stringify(after) === stored.value || (await save(name, stored.modRevision, after, drafts));

@@ -1,5 +1,6 @@
 /** Reports that a service has lost its quorum, and its return. */
 import type { NotificationDraft } from '../../cluster/notifications/notification.ts';
+import type { Condition } from '../../ports/conditions.ts';
 import { nameSome } from '../model/task-rules.ts';
 import type { ServiceView } from '../service-api.ts';
 
@@ -8,7 +9,8 @@ import type { ServiceView } from '../service-api.ts';
  * @param hasLasted whether the quorum has been in that state for longer than an election takes
  */
 export function readQuorum(
-  { name: service, quorum, nodes, release, stopped, deployment }: ServiceView,
+  { name: service, quorum, nodes }: ServiceView,
+  conditions: Condition[],
   wasLost: true | undefined,
   hasLasted: (state: 'lost' | 'back') => boolean,
 ): { isLost: true | undefined; drafts: NotificationDraft[] } {
@@ -19,11 +21,7 @@ export function readQuorum(
     const text = `${service} has its quorum again: ${up} of ${members} members are up`;
     return { isLost: undefined, drafts: [{ type: 'service.quorum-back', ...about, text }] };
   }
-  const isChanging = deployment?.outcome === null && ['stop', 'start', 'remove'].includes(deployment.action);
-  const isMeantToRun = release !== null && !stopped && !isChanging;
-  // Hosts that have died look the same as silent ones, but a member that is up shows that the quorum holds.
-  const isInDoubt = up === 0 && deployment?.outcome !== null;
-  const isLost = isMeantToRun && (hasQuorum === false || isInDoubt);
+  const isLost = conditions.some(({ code }) => code === 'service.quorum-lost');
   if (wasLost || !isLost || !hasLasted('lost')) return { isLost: wasLost, drafts: [] };
   const missing = nameSome(
     nodes.flatMap(({ nodeId, member }) => (member?.up === false ? `${nodeId} (${member.role})` : [])),

@@ -128,8 +128,7 @@ export function healthChanged(
 }
 
 /** Returns one notification for all instances in a crash loop, or none if there are none. */
-export function crashLoopBegan({ name: service, nodes }: ServiceView): NotificationDraft[] {
-  const looping = nodes.filter(({ crashLoop }) => crashLoop);
+export function crashLoopBegan(service: string, looping: readonly InstanceView[]): NotificationDraft[] {
   const [first] = looping;
   if (first === undefined) return [];
   const { hosts, nodeIds } = nameHosts(looping);

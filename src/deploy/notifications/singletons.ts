@@ -1,6 +1,7 @@
 /** Reports a singleton whose state is unknown, and the end of that. */
 
 import type { NotificationDraft } from '../../cluster/notifications/notification.ts';
+import type { Condition } from '../../ports/conditions.ts';
 import { unknownAdvice } from '../assignments/views.ts';
 import type { ServiceView, SingletonView } from '../service-api.ts';
 
@@ -10,13 +11,13 @@ import type { ServiceView, SingletonView } from '../service-api.ts';
  */
 export function readSingletons(
   { name: service, singletons = [] }: ServiceView,
+  conditions: Condition[],
   before: readonly string[] | undefined,
   hasLasted: (singleton: string) => boolean,
 ): { unknown: string[] | undefined; drafts: NotificationDraft[] } {
   const reported = before ?? [];
-  const unknown = singletons.filter(
-    ({ name, state }) => state === 'unknown' && (reported.includes(name) || hasLasted(name)),
-  );
+  const found = conditions.flatMap(({ code, values }) => (code === 'service.singleton-unknown' ? values.process : []));
+  const unknown = singletons.filter(({ name }) => found.includes(name) && (reported.includes(name) || hasLasted(name)));
   const began = ({ name, nodeId }: SingletonView): NotificationDraft => ({
     type: 'service.singleton-unknown',
     subject: service,

@@ -12,6 +12,7 @@ import type { SnapshotContents, SnapshotInfo, SnapshotTask, TaskStatus } from '.
 import { noRelease, readDefinition } from '../model/definition.ts';
 import { readSnapshots } from '../notifications/snapshots.ts';
 import type { DeployRequest } from '../service-api.ts';
+import { serviceConditions } from '../views/conditions.ts';
 import type { SnapshotCalls } from './api.ts';
 import { defaultTimeOf, hourMs } from './due.ts';
 import { describeSnapshotRequest } from './requests.ts';
@@ -217,7 +218,8 @@ describe('scheduled snapshots', () => {
     let reported: string[] | undefined;
     const notifiedAfter = async (hours: number): Promise<string[]> => {
       await later(world, hours);
-      const read = readSnapshots(await world.control.show('shop'), reported, () => true);
+      const view = await world.control.show('shop');
+      const read = readSnapshots(view, serviceConditions(view), reported, () => true);
       ({ reported } = read);
       return read.drafts.map(({ type }) => type);
     };

@@ -121,6 +121,8 @@ export function viewOf(
     ...(running === null ? [...floorNotes(definition, members), ...notesOf(definition, members)] : []),
   ];
   const { members: roles, quorum } = viewMembers(definition, members, running);
+  const inFlight = running?.tasks.filter(({ phase }) => phase === 'draining' || phase === 'activating');
+  const changing = new Set(inFlight?.map(({ nodeId }) => nodeId));
   const isPlaced = (node: NodeInfo): boolean =>
     (current !== undefined || running !== null) && included.has(node) && matchesPlacement(hosts, node);
   return {
@@ -141,7 +143,13 @@ export function viewOf(
       .map((node) => {
         const member = roles.get(node.nodeId);
         const unplaced = unplacedOf(definition, node);
-        return { ...instanceOf(definition, node), ...(unplaced && { unplaced }), ...(member && { member }) };
+        const isChanging = changing.has(node.nodeId) && { changing: true as const };
+        return {
+          ...instanceOf(definition, node),
+          ...isChanging,
+          ...(unplaced && { unplaced }),
+          ...(member && { member }),
+        };
       }),
     deployment: running === null ? last : summariseDeployment(running),
     ...(singletons.length > 0 && { singletons }),
@@ -218,6 +226,9 @@ function instanceOf(definition: Definition, node: NodeInfo): InstanceView {
     onTrial,
     ...(processes && { processes }),
     ...(summary.site?.problem && { proxyProblem: summary.site.problem }),
+    ...(summary.errors && { errors: summary.errors }),
+    ...(summary.databaseDown && { databaseDown: summary.databaseDown }),
+    ...(summary.memoryKill && { memoryKill: summary.memoryKill }),
     ...(summary.exposed && { exposed: true }),
     ...(restarts > 0 && { restarts, lastCrash }),
     ...(restarts >= crashCounting.loop && state !== 'stopped' && { crashLoop: true }),

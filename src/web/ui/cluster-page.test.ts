@@ -11,7 +11,7 @@ describe('the list of required actions on the page', () => {
   it('includes an update that waits for an operator', () => {
     const running = fakeRecord({ state: 'running', outcome: null, endedAt: '', waiting });
     const text = renderMarkup(statusSection(fakeStatus({ update: running }), running));
-    expect(text).toContain('is waiting for an operator to resume: canary n2 is healthy');
+    expect(text).toContain('is waiting for an operator to resume (canary n2 is healthy)');
     expect(text).not.toContain('No action required');
   });
 

@@ -1,7 +1,6 @@
 /** The second page: the nodes, and the updates and releases of claudecluster itself. Required actions come first. */
 
 import { z } from 'zod';
-import { isNearlyFull } from '../../base/store-limits.ts';
 import { formatBytes, formatDuration } from '../../client/duration.ts';
 import type { LastChanges } from '../../client/last-changes.ts';
 import { html } from '../../client/render/html.ts';
@@ -9,14 +8,27 @@ import { votersText } from '../../client/render/status.ts';
 import { releaseText, short } from '../../client/render/text.ts';
 import type { Tree } from '../../client/render/tree.ts';
 import { durationMs } from '../../client/report.ts';
-import { describeWait, waitCode } from '../../client/waits.ts';
 import type { ReleaseRow, UpdateSummary } from '../../cluster/control/control-api.ts';
 import type { ClusterStatus, NodeStatusView } from '../../cluster/control/status.ts';
 import type { ClusterNotification } from '../../cluster/notifications/notification.ts';
 import type { UpdateRecord } from '../../cluster/update/record.ts';
 import type { UpdatePlan } from '../../cluster/update/request.ts';
+import { conditionsOf } from '../../deploy/views/conditions.ts';
+import { type Condition, describeCondition, needsAction } from '../../ports/conditions.ts';
 import { plot } from './charts.ts';
-import { type Access, card, countDown, facts, folded, form, notice, type Parts, table, whenOf } from './elements.ts';
+import {
+  type Access,
+  card,
+  conditionNotice,
+  countDown,
+  facts,
+  folded,
+  form,
+  notice,
+  type Parts,
+  table,
+  whenOf,
+} from './elements.ts';
 import type { PageSnapshot } from './live-feed.ts';
 import { controlButtons, failureOf, requiredAction, timelineSection, waitOf } from './rollout.ts';
 
@@ -33,57 +45,21 @@ export function clusterParts(snapshot: PageSnapshot, access: Access | null): Par
   };
 }
 
-/** A certificate that has fewer days left should have been renewed. */
-const expiryWarningDays = 7;
-
-/**
- * The action that the last update requires, as long as a node is unhealthy or runs another release. It disappears after
- * the repair, without an acknowledgement.
- */
-function requiredActions({ nodes, release, update }: ClusterStatus, last: UpdateRecord | null): string[] {
-  if (update !== null || last === null || !last.operatorMust) return [];
-  const isRepaired = nodes.every((node) => node.healthy && (release === null || node.release?.buildHash === release));
-  return isRepaired ? [] : [`Update ${last.id} requires action: ${last.operatorMust}`];
-}
-
-/** Problems that need an operator's attention. Empty if all is healthy. */
-function problemsOf(status: ClusterStatus): string[] {
-  const { cluster, nodes, byHand, backup, update, updateProblem } = status;
-  const found: string[] = [];
-  const margin = cluster.healthyVoters - cluster.quorum;
-  if (margin < 0 && cluster.voters === 1) found.push('The only voter is not healthy. Services keep running.');
-  else if (margin < 0)
-    found.push(
-      `The quorum is lost: ${cluster.healthyVoters} of ${cluster.voters} voters are healthy, ${cluster.quorum} are needed.`,
-    );
-  else if (margin === 0 && cluster.voters > 1) found.push('The cluster loses quorum if one more voter fails.');
-  if (cluster.leader === null) found.push('The cluster has no leader.');
-  if (isNearlyFull(cluster.store))
-    found.push(
-      'The store is nearly full: free space before it rejects writes (docs/operating/troubleshooting.md, "The store is full").',
-    );
-  if (update?.waiting && waitCode(update.waiting) === 'operator')
-    found.push(`Update ${update.id} is waiting for ${describeWait(update.waiting)}: ${update.waiting.seen}.`);
-  if (updateProblem !== undefined) found.push(`${updateProblem.message}. ${updateProblem.next ?? ''}`);
-  for (const node of nodes) {
-    const { nodeId, status: is, healthy, reasons, certificate } = node;
-    if (is === 'pending_approval')
-      found.push(`${nodeId} is waiting for approval: claudecluster nodes approve ${nodeId}`);
-    else if (is === 'offline') found.push(`${nodeId} is offline.`);
-    else if (!healthy && node.trial === null)
-      found.push(`${nodeId} is not healthy: ${reasons.join('; ') || 'no reason reported'}`);
-    if (certificate !== undefined && certificate.daysLeft < expiryWarningDays)
-      found.push(`The certificate of ${nodeId} has ${Math.floor(certificate.daysLeft)} days left.`);
-  }
-  if (byHand !== undefined)
-    found.push(`Voter hold: ${byHand.nodeId} is out of service (${byHand.updateId}) since ${byHand.at}.`);
-  if (backup?.problem) found.push(`The last backup failed on ${backup.problem.nodeId}: ${backup.problem.seen}`);
-  return found;
+/** The advice of the last update, as long as a node shows its failure. It disappears without an acknowledgement. */
+function requiredActions({ update }: ClusterStatus, last: UpdateRecord | null, conditions: Condition[]): string[] {
+  const isOpen = conditions.some(({ code }) => ['node.away', 'node.unhealthy', 'node.old-release'].includes(code));
+  return update === null && last?.operatorMust && isOpen
+    ? [`Update ${last.id} requires action: ${last.operatorMust}`]
+    : [];
 }
 
 /** The cluster on the first screen: one line if it has a problem or updates itself, otherwise nothing. */
 export function clusterLine(status: ClusterStatus, last: UpdateRecord | null): Tree {
-  const [first, ...others] = [...requiredActions(status, last), ...problemsOf(status)];
+  const conditions = conditionsOf(status, []).filter(needsAction);
+  const [first, ...others] = [
+    ...requiredActions(status, last, conditions),
+    ...conditions.map((one) => `${describeCondition(one)}.`),
+  ];
   const link = html`<a href="/cluster">${others.length === 0 ? 'Details' : `${others.length} more`}</a>`;
   if (first !== undefined) return notice('bad', html`<strong>Cluster:</strong> ${first} ${link}`);
   return (
@@ -94,11 +70,14 @@ export function clusterLine(status: ClusterStatus, last: UpdateRecord | null): T
 /** @param last the running update, or else the latest one */
 export function statusSection(status: ClusterStatus, last: UpdateRecord | null): Tree {
   const { cluster, nodes, release } = status;
-  const found = [...requiredActions(status, last), ...problemsOf(status)];
+  const conditions = conditionsOf(status, []);
   const list =
-    found.length === 0
+    conditions.length === 0
       ? notice('good', '✓ All healthy. No action required.')
-      : html`<ul class="notice bad">${found.map((text) => html`<li>${text}</li>`)}</ul>`;
+      : [
+          ...requiredActions(status, last, conditions).map((text) => notice('bad', text)),
+          ...conditions.map(conditionNotice),
+        ];
   const figures = facts([
     [cluster.voters === 1 ? 'Voters' : 'Quorum', votersText(cluster)],
     ['Leader', cluster.leader ?? 'none'],

@@ -3,6 +3,7 @@ import { formatDuration } from '../../client/duration.ts';
 import { html } from '../../client/render/html.ts';
 import type { Style } from '../../client/render/text.ts';
 import type { Tree } from '../../client/render/tree.ts';
+import { type Condition, describeCondition, type Severity } from '../../ports/conditions.ts';
 
 /** What a user may do on the page. A read-only user has none. */
 export interface Access {
@@ -34,6 +35,14 @@ export const withCode = (text: string): Tree =>
   text.split(/`([^`]+)`/).map((part, at) => (at % 2 === 0 ? html`${part}` : html`<code>${part}</code>`));
 
 export const notice = (tone: Tone, text: Tree): Tree => html`<p class="notice ${tone}">${text}</p>`;
+
+const conditionTones: Record<Severity, Tone> = { critical: 'bad', warning: 'warn', info: 'idle' };
+
+export const conditionNotice = (one: Condition): Tree =>
+  notice(
+    conditionTones[one.severity],
+    html`<strong>${one.code}</strong> ${describeCondition(one)}. Next: <code>${one.next}</code>`,
+  );
 
 /** Returns null without a body. */
 export const card = (title: string, body: Tree, beside: Tree = null): Tree =>

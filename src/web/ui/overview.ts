@@ -48,7 +48,7 @@ function servicesOf({ all, running, traffic, problem }: ServiceList): Tree {
         traffic: traffic.views.find((one) => one.service === service.name),
         running: running.find((one) => one.service === service.name),
       };
-      return { service, ...own, state: stateOf(service, own.traffic, own.running) };
+      return { service, ...own, state: stateOf(service, own.running) };
     })
     .sort((one, other) => rankOf(one) - rankOf(other));
   const spanMs = spanMsOf(traffic.views);
@@ -85,7 +85,7 @@ function summaryOf(rows: Row[]): string {
 function rowOf({ service, state, traffic, running }: Row, spanMs: number): Tree {
   const { name, urls = [], nodes, deployment } = service;
   const [url, ...moreUrls] = urls.length > 0 ? urls : nodes.flatMap((node) => node.url ?? []);
-  const [problem, ...moreProblems] = state.problems;
+  const [problem, ...moreProblems] = state.problems.map(({ summary }) => summary);
   const more = ({ length }: string[]): string => (length === 0 ? '' : ` +${length} more`);
   const requests =
     traffic && urls.length > 0

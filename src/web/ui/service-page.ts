@@ -8,7 +8,18 @@ import type { DeploymentSummary } from '../../deploy/service-api.ts';
 import { percentOf } from '../../services/errors.ts';
 import { hourCharts } from './charts.ts';
 import { deploymentCard } from './deployment-card.ts';
-import { type Access, agoOf, aside, badge, card, facts, notice, type Parts, urlOf } from './elements.ts';
+import {
+  type Access,
+  agoOf,
+  aside,
+  badge,
+  card,
+  conditionNotice,
+  facts,
+  notice,
+  type Parts,
+  urlOf,
+} from './elements.ts';
 import { logsCard } from './logs.ts';
 import { gapsOf } from './overview.ts';
 import type { PlotSpec } from './plot-spec.ts';
@@ -38,22 +49,16 @@ export function serviceParts(name: string, reading: ServiceReading | Error, give
   };
 }
 
-const sentence = (text: string): string => `${text.charAt(0).toUpperCase()}${text.slice(1)}.`;
-
-function headOf({ service, record, traffic }: ServiceReading): Tree {
+function headOf({ service, record }: ServiceReading): Tree {
   const { name, urls = [], maintenance, watchedUntil, notes = [] } = service;
-  const { tone, label, problems, remarks } = stateOf(
-    service,
-    traffic.views[0],
-    record?.endedAt === '' ? record : undefined,
-  );
+  const { tone, label, problems, remarks } = stateOf(service, record?.endedAt === '' ? record : undefined);
   const floor = service.minimumVersion && `minimum version ${service.minimumVersion}`;
   const onFailure = service.watchOnlyNotifies
     ? 'If this release fails, the leader sends a notification and does not roll back.'
     : 'This release rolls back automatically if it fails.';
   const about = [runningVersion(service), floor, ...remarks, ...urls.map(urlOf)].filter(Boolean);
   return html`<div class="title"><h1>${name}</h1>${badge(tone, label)}<p class="about">${about.map((one) => html`<span>${one}</span>`)}</p></div>
-    ${problems.length > 0 && notice(tone === 'bad' ? 'bad' : 'warn', problems.map(sentence).join(' '))}
+    ${problems.map(conditionNotice)}
     ${maintenance && notice('warn', html`<strong>In maintenance:</strong> clients get 503${maintenance.message && ` with "${maintenance.message}"`}. Turned on by ${userOf(maintenance.by)}, ${agoOf(maintenance.since)}. To end it, run <code>claudecluster maintenance off ${name}</code>`)}
     ${watchedUntil && notice('busy', html`${onFailure} The watch ends ${agoOf(watchedUntil)}.`)}
     ${notes.map((note) => notice('idle', html`<strong>Note:</strong> ${note}`))}`;

@@ -3,20 +3,14 @@ import { formatDuration } from '../../client/duration.ts';
 import { html } from '../../client/render/html.ts';
 import { userOf } from '../../client/render/report.ts';
 import type { Tree } from '../../client/render/tree.ts';
-import { expectedQuorum, quorumText } from '../../client/services/quorum-text.ts';
+import { quorumText } from '../../client/services/quorum-text.ts';
 import { liveShareOf } from '../../client/services/requests-text.ts';
-import { allProblemsOf, isWell } from '../../client/services/service-text.ts';
-import {
-  crashLoopText,
-  hostsText,
-  listText,
-  mixedReleasesText,
-  realRelease,
-  versionText,
-} from '../../client/services/words.ts';
+import { hostsText, mixedReleasesText, realRelease, versionText } from '../../client/services/words.ts';
 import type { UpdateRecord } from '../../cluster/update/record.ts';
 import type { DeploymentSummary, ServiceView } from '../../deploy/service-api.ts';
-import { defaultErrorLimits, type Figures, type Tally, type TrafficView } from '../../ports/traffic.ts';
+import { expectedQuorum, hasCode, isMeantToRun, serviceConditions } from '../../deploy/views/conditions.ts';
+import { type Condition, type ConditionCode, needsAction } from '../../ports/conditions.ts';
+import { defaultErrorLimits, type Figures, type Tally } from '../../ports/traffic.ts';
 import { percentOf } from '../../services/errors.ts';
 import { agoOf, type Tone } from './elements.ts';
 import { activityOf, awaitsOperator, outcomeText } from './rollout.ts';
@@ -25,53 +19,39 @@ export interface ServiceState {
   tone: Tone;
   label: string;
   /** What requires action, the worst first. */
-  problems: string[];
+  problems: Condition[];
   /** What else describes it, such as "3 hosts". */
   remarks: string[];
 }
 
-/** One or two failures of a quiet service are no reason for alarm. */
-const minFailures = 3;
-
-const failsOften = ({ requests, failures }: Tally): boolean =>
-  failures >= minFailures && 100 * failures >= defaultErrorLimits.percent * requests;
+/** The first one that a service has names its state. */
+const labels: [ConditionCode, string][] = [
+  ['service.quorum-lost', 'No quorum'],
+  ['service.database-down', 'Database down'],
+  ['service.crash-loop', 'Crash loop'],
+  ['service.unhealthy', 'Degraded'],
+  ['service.missing', 'Degraded'],
+];
 
 /** @param running the record of its running deployment */
-export function stateOf(service: ServiceView, traffic?: TrafficView, running?: UpdateRecord): ServiceState {
+export function stateOf(service: ServiceView, running?: UpdateRecord): ServiceState {
   const { nodes, stopped, maintenance, deployment } = service;
-  // An adopted service runs before its first deployment.
-  const hasCode = realRelease(service.release) !== null || nodes.some(({ adopted }) => adopted);
   const healthy = nodes.filter((node) => node.healthy).length;
   const health = `healthy on ${healthy} of ${hostsText(nodes.length)}`;
-  const changing = new Set(
-    running?.tasks.filter(({ phase }) => phase === 'draining' || phase === 'activating').map(({ nodeId }) => nodeId),
-  );
-  const ailing = nodes.filter(
-    (node) => !isWell(node) && !node.onTrial && node.state !== 'starting' && !changing.has(node.nodeId),
-  );
-  const isMeantToRun = hasCode && !stopped && !['stop', 'start', 'remove'].includes(running?.deployment?.action ?? '');
-  const isDegraded = isMeantToRun && (nodes.length === 0 || ailing.length > 0);
-  const failing = traffic !== undefined && failsOften(traffic.lastMinute) ? traffic.lastMinute : null;
-  const bypassed = listText(nodes.filter(({ adopted }) => adopted?.bypassed).map(({ nodeId }) => nodeId));
-  const problems = [
-    isDegraded && (crashLoopText(service) || health),
-    failing && `${percentOf(failing)} of requests failed in the last minute`,
-    ...allProblemsOf(service),
-    bypassed && `changed outside claudecluster on ${bypassed}`,
-  ].flatMap((text) => text || []);
-
+  const problems = serviceConditions(service).filter(needsAction);
+  const has = (wanted: ConditionCode): boolean => problems.some(({ code }) => code === wanted);
   const quorum = expectedQuorum(service);
   const headline = (): [Tone, string] => {
-    if (quorum?.hasQuorum === false) return ['bad', 'No quorum'];
-    if (isDegraded) return ['bad', crashLoopText(service) ? 'Crash loop' : healthy === 0 ? 'Down' : 'Degraded'];
-    if (running !== undefined && awaitsOperator(running)) return [failing ? 'bad' : 'warn', activityOf(running)];
-    if (running !== undefined) return [failing || running.failure ? 'bad' : 'busy', activityOf(running)];
-    if (failing) return ['bad', 'Errors'];
-    if (problems.length > 0) return ['warn', 'Needs attention'];
-    if (!hasCode) return deployment === null ? ['idle', 'Not deployed'] : ['warn', 'Not running'];
+    const [, worst] = labels.find(([code]) => has(code)) ?? [];
+    if (worst !== undefined) return ['bad', worst === 'Degraded' && healthy === 0 ? 'Down' : worst];
+    const isCritical = problems[0]?.severity === 'critical';
+    if (running !== undefined && awaitsOperator(running)) return [isCritical ? 'bad' : 'warn', activityOf(running)];
+    if (running !== undefined) return [isCritical || running.failure ? 'bad' : 'busy', activityOf(running)];
+    if (problems.length > 0) return [isCritical ? 'bad' : 'warn', has('service.errors') ? 'Errors' : 'Needs attention'];
+    if (!hasCode(service)) return deployment === null ? ['idle', 'Not deployed'] : ['warn', 'Not running'];
     if (stopped) return ['idle', 'Stopped'];
     if (maintenance) return ['warn', 'Maintenance'];
-    return nodes.every(isWell) ? ['good', 'Healthy'] : ['busy', 'Starting'];
+    return healthy === nodes.length ? ['good', 'Healthy'] : ['busy', 'Starting'];
   };
   const [tone, label] = headline();
   const share = running && liveShareOf(running);
@@ -79,7 +59,7 @@ export function stateOf(service: ServiceView, traffic?: TrafficView, running?: U
     ...(share === undefined ? [] : [`${running?.target.version} has ${share} % of clients`]),
     ...(maintenance && label !== 'Maintenance' ? ['in maintenance'] : []),
     ...(quorum ? [quorumText(quorum)] : []),
-    ...(isMeantToRun && !isDegraded && !quorum ? [healthy === nodes.length ? hostsText(healthy) : health] : []),
+    ...(isMeantToRun(service) && !quorum ? [healthy === nodes.length ? hostsText(healthy) : health] : []),
   ];
   return { tone, label, problems, remarks };
 }
@@ -127,8 +107,11 @@ export const whoAndWhen = ({ startedBy, startedAt }: Pick<DeploymentSummary, 'st
 export const countText = (count: number): string =>
   count.toLocaleString('en-US', { maximumFractionDigits: count < 10 ? 1 : 0 });
 
+/** One or two failures of a quiet service do not stand out. */
 export const errorShare = (tally: Tally): Tree =>
-  failsOften(tally) ? html`<strong class="bad">${percentOf(tally)}</strong>` : percentOf(tally);
+  tally.failures > 2 && 100 * tally.failures >= defaultErrorLimits.percent * tally.requests
+    ? html`<strong class="bad">${percentOf(tally)}</strong>`
+    : percentOf(tally);
 
 export const responseText = ({ responseMs }: Figures, which: 'median' | 'p95'): string => {
   if (responseMs === null) return '–';

@@ -13,7 +13,7 @@ import {
   singletonText,
 } from '../../client/services/process-words.ts';
 import { memberRemark, memberStyle, withLags } from '../../client/services/quorum-text.ts';
-import { isWell, placementText } from '../../client/services/service-text.ts';
+import { hostsByNeed, placementText } from '../../client/services/service-text.ts';
 import { idText, policyText, testText } from '../../client/services/snapshot-text.ts';
 import { realRelease, restartsText, secondsText, versionText } from '../../client/services/words.ts';
 import type { DeploymentSummary, InstanceView, RunView, ServiceDetail, ServiceView } from '../../deploy/service-api.ts';
@@ -54,11 +54,11 @@ function processOf(process: ProcessSummary): Tree {
 }
 
 export function hostsCard(service: ServiceView, traffic: TrafficView | undefined): Tree {
-  const { nodes, stopped, singletons = [], urls = [] } = withLags(service, traffic ? [traffic] : []);
+  const view = withLags(service, traffic ? [traffic] : []);
+  const { nodes, stopped, singletons = [], urls = [] } = view;
   const figures = new Map(traffic?.hosts?.map((host) => [host.nodeId, host]));
   const minuteOf = ({ nodeId }: InstanceView) => (urls.length === 0 ? undefined : figures.get(nodeId)?.lastMinute);
-  const rankOf = (node: InstanceView): number => Number(isWell(node) && !node.onTrial);
-  const sorted = nodes.length > hostsShown ? nodes.toSorted((one, other) => rankOf(one) - rankOf(other)) : nodes;
+  const sorted = nodes.length > hostsShown ? hostsByNeed(view) : nodes;
   const hosts = longTable(sorted, hostsShown, {
     Host: ({ nodeId }) => nodeId,
     State: (node) => instanceState(node, stopped),

@@ -87,20 +87,20 @@ describe('the first screen', () => {
     const { session, text } = siteOf([fakeServiceDetail()]);
     expect(await text()).not.toContain('Cluster:');
     session.control.status = async () => fakeStatus({ cluster: { ...fakeStatus().cluster, leader: null } });
-    expect(await text()).toContain('Cluster: The cluster has no leader.');
+    expect(await text()).toContain('Cluster: the cluster has no leader.');
   });
 
   it('puts the service in trouble first among fifty', async () => {
     const all = Array.from({ length: 49 }, (_, at) => fakeServiceDetail({ name: `app${at}` }));
     const page = await siteOf([...all, withNodes({}, { healthy: false, state: 'unhealthy' })]).text();
-    expect(page).toMatch(/1 needs attention · 49 healthy .* shop .* Degraded healthy on 2 of 3 hosts .* app0 /);
+    expect(page).toMatch(/1 needs attention · 49 healthy .* shop .* Degraded unhealthy on n1 .* app0 /);
   });
 
   it.each<[string, ServiceDetail]>([
     ['Healthy 3 hosts 1.8.0', fakeServiceDetail()],
     ['Starting healthy on 2 of 3 hosts', withNodes({}, { state: 'starting', healthy: false })],
-    ['Down healthy on 0 of 3 hosts', withNodes({ state: 'unhealthy', healthy: false })],
-    ['Crash loop crash loop on 1 host', withNodes({}, { crashLoop: true })],
+    ['Down unhealthy on n1, n2, n3', withNodes({ state: 'unhealthy', healthy: false })],
+    ['Crash loop crash loop on n1', withNodes({}, { crashLoop: true })],
     ['Stopped', { ...withNodes({ state: 'stopped', healthy: false }), stopped: true }],
     ['Maintenance', fakeServiceDetail({ maintenance: { message: '', by: 'ann', since: '' } })],
     ['Needs attention n3 not caught up', fakeQuorumDetail()],
@@ -112,19 +112,17 @@ describe('the first screen', () => {
     ['0.9.0 on 3 hosts', withNodes({ release: { version: '0.9.0', buildHash: 'c'.repeat(64), gitCommit: '' } })],
     ['Needs attention singleton beat unknown +1 more', fakeProcessesDetail({ nodes: fakeServiceDetail().nodes })],
     ['Needs attention no certificate for www.example.com', fakeDomainsDetail()],
-    [
-      'changed outside claudecluster on n1 adopted',
-      { ...withNodes({}, { adopted: { ...adopted, bypassed: 'x' } }), release: null },
-    ],
+    ['guard bypassed on n1 adopted', { ...withNodes({}, { adopted: { ...adopted, bypassed: 'x' } }), release: null }],
   ])('shows "%s"', async (wanted, service) => {
     expect(await siteOf([service]).text()).toContain(wanted);
   });
 
   it('does not call a service healthy whose requests fail', async () => {
-    const { services, text } = siteOf([fakeServiceDetail({ urls: ['https://shop.example.com'] })]);
+    const failing = withNodes({}, { errors: { requests: 600, failures: 120 } });
+    const { services, text } = siteOf([{ ...failing, urls: ['https://shop.example.com'] }]);
     const lastMinute = { ...fakeTrafficView().lastMinute, failures: 120 };
     services.traffic = async () => [fakeTrafficView({ lastMinute, silent: ['n3'] })];
-    expect(await text()).toMatch(/Errors 20 % of requests failed.* 600\/min.*The figures lack n3/);
+    expect(await text()).toMatch(/Errors requests keep failing on n1.* 600\/min 20 %.*The figures lack n3/);
   });
 
   it('shows a running deployment with its user, and no hash', async () => {

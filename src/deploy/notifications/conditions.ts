@@ -1,0 +1,49 @@
+/** Reports a condition of a service once for all hosts, and its end when no host has it. Pure. */
+import { conditionBegan } from '../../cluster/notifications/conditions.ts';
+import type { NotificationDraft } from '../../cluster/notifications/notification.ts';
+import type { Condition } from '../../ports/conditions.ts';
+import type { ServiceView } from '../service-api.ts';
+import { isDeploying } from '../views/conditions.ts';
+
+/** The hosts have waited before they report the first three. A host that returns needs some time to catch up. */
+const rules = [
+  { code: 'service.errors', holds: 'found', end: 'requests no longer keep failing' },
+  { code: 'service.database-down', holds: 'found', end: 'its database accepts connections again' },
+  { code: 'service.out-of-memory', holds: 'found', end: 'no process has been killed for memory for ten minutes' },
+  { code: 'service.old-release', holds: 'behind', end: 'no host is left on another release' },
+] as const;
+
+/** By code, with a host that had it. */
+export type ReportedConditions = Record<string, string>;
+
+export function readConditions(
+  view: ServiceView,
+  conditions: Condition[],
+  before: ReportedConditions = {},
+  hasLasted: (change: 'found' | 'behind' | 'recovered', code: string) => boolean,
+): { reported: ReportedConditions | undefined; drafts: NotificationDraft[] } {
+  const [reported, drafts]: [ReportedConditions, NotificationDraft[]] = [{ ...before }, []];
+  for (const { code, holds, end } of rules) {
+    const [found, nodeId] = [conditions.find((one) => one.code === code), before[code]];
+    if (found !== undefined) {
+      if (nodeId === undefined && !hasLasted(holds, code)) continue;
+      if (nodeId === undefined) drafts.push(conditionBegan(code, view.name, found));
+      if (!found.nodeIds.includes(nodeId ?? '')) reported[code] = found.nodeIds[0] ?? '';
+    } else if (nodeId !== undefined) {
+      const isSilent = view.nodes.some((node) => node.nodeId === nodeId && node.state === 'offline');
+      if (isSilent || (holds === 'behind' && isDeploying(view)) || !hasLasted('recovered', code)) continue;
+      delete reported[code];
+      drafts.push(conditionEnded(code, view.name, view.stopped ? `it is stopped, which ends ${code}` : end));
+    }
+  }
+  return { reported: Object.keys(reported).length > 0 ? reported : undefined, drafts };
+}
+
+function conditionEnded(code: (typeof rules)[number]['code'], service: string, how: string): NotificationDraft {
+  return { type: `${code}-ended`, subject: service, text: `${service}: ${how}`, data: { service } };
+}
+
+export const endedByRemoval = (service: string, reported: ReportedConditions = {}): NotificationDraft[] =>
+  rules.flatMap(({ code }) =>
+    code in reported ? conditionEnded(code, service, `it was removed, which ends ${code}`) : [],
+  );

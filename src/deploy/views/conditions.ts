@@ -1,0 +1,253 @@
+/**
+ * Decides what is wrong. `status`, `services`, the page, MCP, notifications and the metric only present this list. It
+ * follows from the views alone, so it also works with those of an older leader. Pure.
+ */
+import { type ConditionParts, clusterConditions, condition } from '../../cluster/control/conditions.ts';
+import type { ClusterStatus } from '../../cluster/control/status.ts';
+import { type Condition, type ConditionCode, type Severity, severities } from '../../ports/conditions.ts';
+import type { QuorumView } from '../../ports/quorum.ts';
+import { percentOf } from '../../services/errors.ts';
+import { nameSome } from '../model/task-rules.ts';
+import type { InstanceView, ServiceView } from '../service-api.ts';
+import type { SnapshotsView } from '../snapshots/api.ts';
+
+/** The worst first. */
+export function conditionsOf(status: ClusterStatus | null, services: readonly ServiceView[]): Condition[] {
+  const found = status === null ? [] : clusterConditions(status);
+  for (const view of services)
+    for (const part of [ofQuorum, ofHealth, ofDomains, ofInstances, ofProcesses, ofSnapshots])
+      for (const one of part(view)) found.push({ ...one, service: view.name });
+  return found.sort((one, two) => severities.indexOf(one.severity) - severities.indexOf(two.severity));
+}
+
+export const serviceConditions = (view: ServiceView): Condition[] => conditionsOf(null, [view]);
+
+export const isDeploying = ({ deployment }: ServiceView): boolean => deployment?.outcome === null;
+
+/** An adopted service runs before its first deployment. */
+export const hasCode = ({ release, nodes }: ServiceView): boolean =>
+  release !== null || nodes.some(({ adopted }) => adopted);
+
+export const isMeantToRun = (view: ServiceView): boolean =>
+  hasCode(view) &&
+  !view.stopped &&
+  !(isDeploying(view) && ['stop', 'start', 'remove'].includes(view.deployment?.action ?? ''));
+
+/** Returns its quorum unless the service is not meant to have one now. */
+export const expectedQuorum = (view: ServiceView): QuorumView | undefined =>
+  view.quorum?.hasQuorum || (view.release !== null && isMeantToRun(view)) ? view.quorum : undefined;
+
+const idsOf = (hosts: { nodeId: string }[]): string[] => hosts.map(({ nodeId }) => nodeId);
+const namesOf = (hosts: { nodeId: string }[]): string => nameSome(idsOf(hosts), 5);
+const show = ({ name }: ServiceView): string => `claudecluster services show ${name}`;
+const logs = ({ name }: ServiceView, { nodeId }: InstanceView): string => `claudecluster logs ${name} --node ${nodeId}`;
+
+function* ofHealth(view: ServiceView): Generator<Condition> {
+  const { nodes } = view;
+  const healthy = nodes.filter((node) => node.healthy).length;
+  if (view.stopped || (healthy > 0 && healthy === nodes.length)) return;
+  const values = { healthy, instances: nodes.length };
+  const severityUnless = (isExpected: boolean): Severity =>
+    isExpected || !isMeantToRun(view) ? 'info' : healthy === 0 ? 'critical' : 'warning';
+  const missing = nodes.filter(({ state }) => state === 'offline' || (state === 'absent' && !isDeploying(view)));
+  // A trial that fails has the report of its deployment.
+  const failing = nodes.filter(
+    (node) => !node.healthy && !node.onTrial && node.state !== 'offline' && node.state !== 'absent',
+  );
+  const worst = failing.find(({ state, changing }) => state !== 'starting' && !changing);
+  const first = worst ?? failing[0];
+  if (first !== undefined) {
+    const parts = { nodeIds: idsOf(failing), detail: first.reason === first.state ? '' : first.reason, values };
+    const summary = `${worst?.state ?? 'starting'} on ${namesOf(failing)}`;
+    const next = worst?.state === 'stopped' ? `claudecluster start ${view.name}` : logs(view, first);
+    yield condition('service.unhealthy', severityUnless(!worst), summary, next, parts);
+  }
+  if (isMeantToRun(view) && (missing.length > 0 || nodes.length === 0)) {
+    const summary = nodes.length === 0 ? 'no host runs it' : `missing on ${namesOf(missing)}`;
+    const parts = { nodeIds: idsOf(missing), detail: missing[0]?.reason ?? '', values };
+    yield condition('service.missing', severityUnless(false), summary, show(view), parts);
+  }
+}
+
+/** `of` returns nothing for an instance without the condition. The names of the hosts follow `what`. */
+interface InstanceRule {
+  code: ConditionCode;
+  severity: Severity;
+  of(
+    node: InstanceView,
+    view: ServiceView,
+  ): (ConditionParts & { what: string; next?: string }) | undefined | false | '';
+}
+
+const instanceRules: InstanceRule[] = [
+  {
+    code: 'service.crash-loop',
+    severity: 'critical',
+    of: (node, view) =>
+      node.crashLoop && {
+        what: 'crash loop',
+        detail: `last: ${node.lastCrash}`,
+        values: { restarts: node.restarts ?? 0 },
+        next: logs(view, node),
+      },
+  },
+  {
+    code: 'service.database-down',
+    severity: 'critical',
+    of: (node, view) =>
+      !view.stopped &&
+      node.databaseDown && {
+        what: 'its database accepts no connections',
+        detail: node.databaseDown,
+        next: logs(view, node),
+      },
+  },
+  {
+    code: 'service.errors',
+    severity: 'critical',
+    of: (node, view) =>
+      !view.stopped &&
+      node.errors && {
+        what: 'requests keep failing',
+        detail: `${node.errors.failures} of ${node.errors.requests}, or ${percentOf(node.errors)}, got errors`,
+        values: { ...node.errors },
+        next: logs(view, node),
+      },
+  },
+  {
+    code: 'service.out-of-memory',
+    severity: 'warning',
+    of: ({ memoryKill: kill }) =>
+      kill && { what: `${kill.process} was killed for memory`, detail: kill.why, values: { process: kill.process } },
+  },
+  {
+    code: 'service.old-release',
+    severity: 'warning',
+    of: (node, view) =>
+      isLeftBehind(node, view) && {
+        what: `left on ${node.release?.version}`,
+        detail: `${node.rolledBackLocally ? 'by a local rollback; ' : ''}the committed release is ${view.release?.version}`,
+        values: { version: node.release?.version ?? null, committed: view.release?.version ?? null },
+      },
+  },
+  {
+    code: 'service.proxy',
+    severity: 'warning',
+    of: ({ proxyProblem }) => proxyProblem && { what: 'proxy problem', detail: proxyProblem },
+  },
+  {
+    code: 'service.guard-bypassed',
+    severity: 'warning',
+    of: ({ adopted }) => adopted?.bypassed && { what: 'guard bypassed', detail: adopted.bypassed },
+  },
+  // An application can name files, so this has no detail.
+  { code: 'service.damaged', severity: 'warning', of: ({ damaged }) => damaged && { what: 'damaged release' } },
+  { code: 'service.unplaced', severity: 'warning', of: ({ unplaced }) => unplaced && { what: 'runs outside `hosts`' } },
+];
+
+/** Adopted code has another hash on each host, and the leader leaves it in place until a user deploys. */
+function isLeftBehind({ release, onTrial, adopted, unplaced }: InstanceView, view: ServiceView): boolean {
+  if (!release || !view.release || release.buildHash === view.release.buildHash || onTrial || unplaced) return false;
+  const isChanging = isDeploying(view) && view.deployment?.kind !== 'straggler';
+  return !view.stopped && !isChanging && release.buildHash !== adopted?.original;
+}
+
+function* ofInstances(view: ServiceView): Generator<Condition> {
+  for (const { code, severity, of } of instanceRules) {
+    const hosts = view.nodes.filter((node) => of(node, view));
+    const found = hosts[0] && of(hosts[0], view);
+    if (found)
+      yield condition(code, severity, `${found.what} on ${namesOf(hosts)}`, found.next ?? show(view), {
+        ...found,
+        nodeIds: idsOf(hosts),
+      });
+  }
+}
+
+function* ofQuorum(view: ServiceView): Generator<Condition> {
+  const quorum = expectedQuorum(view);
+  if (quorum === undefined) return;
+  const { leader, members, up, needed, hasQuorum } = quorum;
+  const parts = {
+    detail: `${up} of ${members} members are up, and it needs ${needed}`,
+    values: { leader, members, up, needed },
+  };
+  // Hosts that have died look the same as silent ones, but a member that is up shows that the quorum holds.
+  if (hasQuorum === false || (up === 0 && !isDeploying(view))) {
+    yield condition(
+      'service.quorum-lost',
+      'critical',
+      `quorum ${hasQuorum === null ? 'unknown' : 'lost'}`,
+      show(view),
+      parts,
+    );
+    return;
+  }
+  // A deployment restarts members on purpose.
+  if (isDeploying(view)) return;
+  if (hasQuorum === null) yield condition('service.member-missing', 'warning', 'quorum unknown', show(view), parts);
+  for (const role of ['behind', 'unknown']) {
+    const hosts = view.nodes.filter(({ healthy, member }) => healthy && member?.role === role);
+    const summary = role === 'behind' ? `${namesOf(hosts)} not caught up` : `no status from ${namesOf(hosts)}`;
+    if (hosts.length > 0)
+      yield condition('service.member-missing', 'warning', summary, show(view), { ...parts, nodeIds: idsOf(hosts) });
+  }
+}
+
+function* ofProcesses(view: ServiceView): Generator<Condition> {
+  const { stopped, singletons = [], schedules = [] } = view;
+  for (const { name, nodeId, state } of singletons) {
+    const parts = { nodeIds: nodeId === null ? [] : [nodeId], values: { process: name } };
+    if (state === 'unknown')
+      yield condition('service.singleton-unknown', 'warning', `singleton ${name} unknown`, show(view), parts);
+    else if (nodeId === null && !stopped)
+      yield condition('service.singleton-down', 'warning', `singleton ${name} not running`, show(view), parts);
+  }
+  for (const { name, paused, stalled, runs } of schedules) {
+    if (stopped || paused) continue;
+    const { state = '', why = '' } = runs.find((run) => run.state !== 'running') ?? {};
+    const [next, parts] = [`claudecluster jobs ${view.name}`, { detail: stalled ?? why, values: { schedule: name } }];
+    if (stalled !== undefined) yield condition('job.stalled', 'warning', `job ${name} stalled`, next, parts);
+    else if (['failed', 'missed', 'lost'].includes(state))
+      yield condition('job.failed', 'warning', `job ${name} ${state}`, next, parts);
+  }
+}
+
+/** A first order that is under way is no problem. */
+function* ofDomains({ certificates = [] }: ServiceView): Generator<Condition> {
+  for (const { domain, state, problem, expiresAt } of certificates) {
+    if (state === 'valid' || (state === 'pending' && problem === null)) continue;
+    const summary = state === 'pending' ? `no certificate for ${domain}` : `certificate of ${domain} ${state}`;
+    const parts = { detail: problem?.seen ?? '', values: { domain, expiresAt } };
+    yield condition(
+      'domain.failing',
+      state === 'expired' ? 'critical' : 'warning',
+      summary,
+      'claudecluster domains',
+      parts,
+    );
+  }
+}
+
+const lateText = (last: { at: string } | null): string =>
+  last ? `the last successful one is from ${last.at}` : 'none has succeeded yet';
+
+const snapshotRules: [ConditionCode, (host: SnapshotsView['hosts'][number]) => string | false][] = [
+  ['snapshot.failed', (host) => host.problem],
+  ['snapshot.late', (host) => host.isLate && lateText(host.last)],
+  ['snapshot.test-failed', (host) => host.testProblem],
+  ['snapshot.test-late', (host) => host.isTestLate && lateText(host.lastTest)],
+];
+
+function* ofSnapshots({ name, snapshots }: ServiceView): Generator<Condition> {
+  for (const [code, why] of snapshotRules) {
+    const hosts = snapshots?.hosts.filter(why) ?? [];
+    const detail = hosts[0] && why(hosts[0]);
+    if (!detail) continue;
+    const next = `claudecluster snapshots ${code.includes('test') ? 'test' : 'save'} ${name}`;
+    yield condition(code, 'warning', `${code.replace(/\W/g, ' ')} on ${namesOf(hosts)}`, next, {
+      nodeIds: idsOf(hosts),
+      detail,
+    });
+  }
+}

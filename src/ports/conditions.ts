@@ -1,0 +1,70 @@
+/** A condition is something wrong with a service or a host, as every view shows it. Programs read these names. */
+import type { Tally } from './traffic.ts';
+
+/** The worst first. 'info' is expected to pass, or is what the operator has chosen. The others need action. */
+export const severities = ['critical', 'warning', 'info'] as const;
+export type Severity = (typeof severities)[number];
+
+export type ConditionCode =
+  | 'cluster.no-leader'
+  | 'cluster.store-full'
+  | 'cluster.voter-hold'
+  | 'quorum.lost'
+  | 'quorum.margin-lost'
+  | 'update.action-required'
+  | 'update.unreadable'
+  | 'backup.failed'
+  | 'certificate.ends-soon'
+  | `node.${'away' | 'pending' | 'unhealthy' | 'clock' | 'disk-low' | 'old-release'}`
+  | `service.${'unhealthy' | 'missing' | 'crash-loop' | 'guard-bypassed' | 'damaged' | 'unplaced' | 'proxy'}`
+  | `service.${'errors' | 'database-down' | 'out-of-memory' | 'old-release'}`
+  | `service.${'quorum-lost' | 'member-missing' | 'singleton-unknown' | 'singleton-down'}`
+  | `job.${'failed' | 'stalled'}`
+  | `snapshot.${'failed' | 'late' | 'test-failed' | 'test-late'}`
+  | 'domain.failing';
+
+/** Viewers and chat rooms read it, so it quotes no output of an application. */
+export interface Condition {
+  code: ConditionCode;
+  severity: Severity;
+  /** Absent for the cluster and its nodes. */
+  service?: string;
+  /** The hosts that have it. With several, `detail` and `values` are those of the first. */
+  nodeIds: string[];
+  /** A few words, such as "crash loop on 2 hosts". */
+  summary: string;
+  /** The reason, or ''. */
+  detail: string;
+  values: Record<string, string | number | null>;
+  next: string;
+}
+
+export const needsAction = ({ severity }: Condition): boolean => severity !== 'info';
+
+export const describeCondition = ({ service, summary, detail }: Condition): string =>
+  `${service === undefined ? '' : `${service}: `}${summary}${detail && ` (${detail})`}`;
+
+/**
+ * What a host concludes about its instance. Heartbeats carry it, so its figures do not follow each request. The host has
+ * a margin against flapping, also across a restart of its daemon.
+ */
+export interface InstanceFindings {
+  /** Requests keep failing. */
+  errors?: Tally;
+  /** Why its database does not accept connections. */
+  databaseDown?: string;
+  /** The latest process that was killed for memory, until ten minutes have passed without another. */
+  memoryKill?: { process: string; why: string };
+}
+
+/** A file system with our data or a service's. The same rules hold as for `InstanceFindings`. */
+export interface LowDisk {
+  /** Its mount point. */
+  path: string;
+  lacks: 'bytes' | 'inodes';
+  /** Of what it lacks. */
+  free: number;
+  total: number;
+  /** It is at or below the reserve, so deployments are refused. */
+  critical: boolean;
+}
