@@ -306,3 +306,11 @@ it.each(['grafana/claudecluster.json', 'prometheus/alerts.yaml'])('%s uses only 
   expect([...asked].filter((name) => !all.includes(name))).toEqual([]);
   expect(asked.size).toBeGreaterThan(8);
 });
+
+it('a condition has a series only while it lasts', async () => {
+  const services = [fakeServiceView({ nodes: shop.nodes.map((node) => ({ ...node, databaseDown: 'stopped' })) })];
+  const { render } = metricsOf({ services: async () => services.splice(0) });
+  const series = 'claudecluster_condition{code="service.database-down",severity="critical",subject="shop"} 1';
+  expect(await render()).toContain(series);
+  expect(await render()).not.toContain('claudecluster_condition{');
+});
