@@ -12,9 +12,8 @@ import { djangoWheels, startMirror } from '../hosts/support/mirror.ts';
 import { patience } from '../support/patience.ts';
 import { startBucket } from '../support/s3.ts';
 import { waitFor } from '../support/wait.ts';
-import { djangoProject } from './support/django.ts';
+import { djangoShop } from './support/django.ts';
 import { createAnn, writeGitea } from './support/gitea.ts';
-import { readRecipe, writeFiles } from './support/recipe.ts';
 
 const limits = { timeout: 900_000 * patience };
 
@@ -140,12 +139,6 @@ it("Debian's Miniflux runs unchanged, and returns with every acknowledged write"
   expect(await site.type('claudecluster snapshots test feeds --json')).toMatch(/"started": ?true/);
 });
 
-const addNote = `
-from django.views.decorators.csrf import csrf_exempt
-
-urlpatterns += [path("add/", csrf_exempt(lambda request: JsonResponse({"id": Note.objects.create(title=request.POST["title"]).id})))]
-`;
-
 it.each(['13', '12'])('Django and its PostgreSQL return on Debian 13 from Debian %s', limits, async (debian) => {
   const [write, read] = ['-d title=$title https://shop.test/add/', 'https://shop.test/notes/'];
   const debians = [debian, '13'];
@@ -157,18 +150,7 @@ it.each(['13', '12'])('Django and its PostgreSQL return on Debian 13 from Debian
     onTestFinished(mirror.stop);
     await mirror.configure(host);
   }
-  const project = await djangoProject(
-    site.old,
-    `apt-get -qq update; apt-get -qq install python3-venv
-    printf '%s\\n' Django gunicorn whitenoise dj-database-url psycopg2 > requirements.txt
-    python3 -m venv .venv
-    env $(cat /etc/claudecluster/build.env) .venv/bin/pip install --no-compile Django`,
-  );
-  writeFiles(project, readRecipe('Django'));
-  project.write('shop/urls.py', project.read('shop/urls.py') + addNote);
-  for (const path of ['claudecluster.yaml', 'shop/production.py']) project.replace(path, 'example.com', 'test');
-  project.replace('claudecluster.yaml', 'port: 8000', 'domain: shop.test\ndatabase: postgres\nsoak: 2s');
-  await project.sh('rm -r .venv; echo SECRET_KEY=$(openssl rand -hex 40) > .env');
+  const project = await djangoShop(site.old);
   cpSync(project.dir, site.home('shop'), { recursive: true });
   await site.laptop.own();
   await type(`cd shop; claudecluster setup root@host1 --yes; claudecluster secrets set shop --from .env --yes; rm .env

@@ -4,6 +4,7 @@ import { expect } from 'vitest';
 import type { Host } from '../../hosts/support/host.ts';
 import { type Answer, type Client, domain } from './client.ts';
 import { debianProject, type Project } from './project.ts';
+import { readRecipe, writeFiles } from './recipe.ts';
 
 export const djangoPackages = [
   'postgresql',
@@ -64,6 +65,29 @@ export async function djangoProject(
   project.write('notes/models.py', models);
   project.write('shop/urls.py', project.read('shop/urls.py') + urls);
   await project.sh('.venv/bin/python manage.py makemigrations');
+  return project;
+}
+
+const addNote = `
+from django.views.decorators.csrf import csrf_exempt
+
+urlpatterns += [path("add/", csrf_exempt(lambda request: JsonResponse({"id": Note.objects.create(title=request.POST["title"]).id})))]
+`;
+
+/** The guide's recipe at shop.test, with `database: postgres` and a `.env`. A POST to /add/ stores a note. */
+export async function djangoShop(host: Host): Promise<Project> {
+  const project = await djangoProject(
+    host,
+    `apt-get -qq update; apt-get -qq install python3-venv
+    printf '%s\\n' Django gunicorn whitenoise dj-database-url psycopg2 > requirements.txt
+    python3 -m venv .venv
+    env $(cat /etc/claudecluster/build.env) .venv/bin/pip install --no-compile Django`,
+  );
+  writeFiles(project, readRecipe('Django'));
+  project.write('shop/urls.py', project.read('shop/urls.py') + addNote);
+  for (const path of ['claudecluster.yaml', 'shop/production.py']) project.replace(path, 'example.com', 'test');
+  project.replace('claudecluster.yaml', 'port: 8000', 'domain: shop.test\ndatabase: postgres\nsoak: 2s');
+  await project.sh('rm -r .venv; echo SECRET_KEY=$(openssl rand -hex 40) > .env');
   return project;
 }
 
