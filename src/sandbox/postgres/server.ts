@@ -111,7 +111,7 @@ async function create(root: string, { bin }: Programs, options: ServerOptions): 
   appendFileSync(join(partial, 'postgresql.conf'), defaults);
   const sql = `CREATE ROLE ${applicationName} LOGIN\nCREATE DATABASE ${applicationName} OWNER ${applicationName}\n`;
   await run('postgres', ['--single', '-D', partial, '-F', '-c', 'exit_on_error=on', 'postgres'], sql);
-  await run('initdb', ['-D', partial, '--sync-only']);
+  if (options.settings?.fsync !== 'off') await run('initdb', ['-D', partial, '--sync-only']);
   renameDurable(partial, root);
 }
 

@@ -87,7 +87,7 @@ export async function loadPostgres(
   state: string,
   dir: string,
   from: Dumped,
-  { signal, skipFailed }: { signal: AbortSignal; skipFailed: boolean },
+  { signal, skipFailed, indexWorkers = 0 }: { signal: AbortSignal; skipFailed: boolean; indexWorkers?: number },
 ): Promise<string[]> {
   const client = createClient(state, signal);
   const { major } = client;
@@ -109,7 +109,7 @@ export async function loadPostgres(
     if (objects.length > 0 && !skipFailed) throw unrestorable(objects);
     leftOut.push(...objects);
   };
-  const settings = { ...temporarySettings, max_wal_size: '64MB', max_parallel_maintenance_workers: '0' };
+  const settings = { ...temporarySettings, max_wal_size: '64MB', max_parallel_maintenance_workers: `${indexWorkers}` };
   const server = await startServer(state, { settings, signal });
   try {
     onFailed((await client.attempt(roles)).map((error) => `a setting or right of a role (${error})`));

@@ -1,5 +1,6 @@
 /** The step 'rehearse': the running release, the migration, the new release, and the running one again, all on one copy. */
 import { statSync } from 'node:fs';
+import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { type PageResponse, requestLoopbackPage } from '../../../agent/services/page-request.ts';
 import { pageTargetOf, pageTimeoutMs, testPage } from '../../../agent/services/smoke-page.ts';
@@ -83,14 +84,17 @@ export const rehearse: Step<'rehearse'> = async ({ order, dirs: { copy } }, { si
   if (!isIsolated(order.hostNetwork)) throw notIsolated('it gets no network namespace of its own');
   if (identity(order.liveState) !== identity(state)) throw notIsolated('it would see the live files');
   for (const path of dumps.sqlite) placeSqlite(copy, path);
+  const dumped = join(copy, 'dumps/postgres');
   if (dumps.postgres)
-    await loadPostgres(state, join(copy, 'dumps/postgres'), dumps.postgres, { signal, skipFailed: false }).catch(
+    await loadPostgres(state, dumped, dumps.postgres, { signal, skipFailed: false, indexWorkers: 1 }).catch(
       (thrown: unknown) => {
         // Its advice is for a restore.
         const { code, message } = asClusterError(thrown);
         throw code === 'verify-failed' ? new ClusterError(code, message, { next: 'repair that object' }) : thrown;
       },
     );
+  // A migration that rewrites a table needs this room. The conductor deletes what remains.
+  void rm(dumped, { recursive: true }).catch(() => {});
   const hasPostgres = hasDatabase(state) || next.spec.database !== undefined;
   const logs: Steps['rehearse']['result']['logs'] = [];
   const start = (release: RehearsedRelease, pages: string[], givesUp: WebTrial['givesUp']): Promise<Round> => {
