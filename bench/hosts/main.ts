@@ -1,13 +1,15 @@
 /**
  * `npm run bench:hosts` compares claudecluster with other methods on the same hosts: its own updates, or with `--deploy`
  * deployments of applications. `--setup` measures the way from bare hosts to HTTPS, `--quorum` the gap between writes
- * to clustered services, and `--snapshots` saving and restoring. Like the host tests, it requires root and Debian.
+ * to clustered services, `--snapshots` saving and restoring, and `--rehearsal` the rehearsal of a migration.
+ * Like the host tests, it requires root and Debian.
  */
 import { untilInterrupted } from '../../scripts/lib/interrupts.ts';
 import { removeDir, tempDir } from '../../test/support/temp.ts';
 import type { Comparison } from './comparison.ts';
 import { deployments } from './deploy/main.ts';
 import { quorum } from './quorum.ts';
+import { rehearsal } from './rehearsal.ts';
 import { setup } from './setup.ts';
 import { snapshots } from './snapshots.ts';
 import { updates } from './updates.ts';
@@ -17,6 +19,7 @@ const comparisons: Record<string, Comparison> = {
   '--setup': setup,
   '--quorum': quorum,
   '--snapshots': snapshots,
+  '--rehearsal': rehearsal,
 };
 
 async function main(args: string[]): Promise<number> {

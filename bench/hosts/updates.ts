@@ -21,6 +21,7 @@ const help = `Usage: npm run bench:hosts -- [--only METHOD]… [--quick] [--trac
   --deploy        compare deployments of applications instead of updates of claudecluster; see --deploy --help
   --quorum        measure the gap between writes to clustered services; see --quorum --help
   --snapshots     measure saving and restoring a service; see --snapshots --help
+  --rehearsal     measure the rehearsal of a migration; see --rehearsal --help
   --only METHOD   one of: ${methods.map(({ name }) => `"${name}"`).join(', ')}
   --quick         measure only good updates and the build that crashes; not with --write
   --trace         print the processes of each good update, which slows it down; not with --write
