@@ -8,6 +8,7 @@ import { realTimers } from '../../../base/within.ts';
 import { asClusterError, ClusterError } from '../../../errors.ts';
 import { type Findings, healthCheck, type RehearsedCheck } from '../../../ports/rehearsal.ts';
 import type { ServiceSpec } from '../../../ports/services.ts';
+import { smokeVariable } from '../../../ports/smoke.ts';
 import { describeResponse } from '../../../services/page-results.ts';
 import { hasDatabase } from '../../../services/postgres.ts';
 import { notIsolated, type RehearsedRelease, type Step, type Steps } from '../../../services/snapshots/steps.ts';
@@ -34,8 +35,9 @@ const clock = { ...realTimers, nowMs: () => performance.now() };
 const answered: PageResponse = { status: 200, end: 'whole' };
 
 const isStarted = (spec: ServiceSpec): boolean => hasWeb(spec) && !spec.static;
+const skipsPages = ({ smoke, env }: ServiceSpec): boolean => smoke === false || env[smokeVariable] === 'off';
 const pagesOf = (spec: ServiceSpec): string[] =>
-  spec.smoke === false || !hasPort(spec) ? [] : ['/', ...(spec.smoke ?? [])];
+  skipsPages(spec) || !hasPort(spec) ? [] : ['/', ...(spec.smoke || [])];
 
 /** Returns '' or what the page got, by the rules of the smoke test. null: the port does not speak HTTP. */
 async function askPage({ spec, env }: RehearsedRelease, domains: string[], page: string): Promise<string | null> {
@@ -103,7 +105,7 @@ export const rehearse: Step<'rehearse'> = async ({ order, dirs: { copy } }, { si
   };
 
   const run = async (): Promise<Findings> => {
-    const oldPages = next.spec.smoke === false ? [] : [...pagesOf(running.spec), ...pagesOf(next.spec)];
+    const oldPages = skipsPages(next.spec) ? [] : [...pagesOf(running.spec), ...pagesOf(next.spec)];
     const before = await start(running, oldPages, undefined);
     logs.push({ release: 'running', failed: false, lines: before.output });
     const server = hasPostgres ? createClient(state, signal) : null;
