@@ -41,11 +41,14 @@ const maxCollectedBytes = 4 * 1024 * 1024;
 /** Limits how much a node can make the leader parse for one command. */
 const maxInstanceAnswerBytes = 2 * 1024 * 1024;
 
-/** Turns the failure of a node whose release has no services into ClusterError 'refused'. */
-function explainOlder<T>(call: Promise<T>, node: string): Promise<T> {
+/** Turns the failure of a node whose release has no services, or precedes `since`, into ClusterError 'refused'. */
+function explainOlder<T>(call: Promise<T>, node: string, since?: string): Promise<T> {
   return call.catch((thrown: unknown) => {
     const error = asClusterError(thrown);
-    throw isUnknownCall(error) ? olderNodesError([node], error) : error;
+    if (!isUnknownCall(error)) throw error;
+    if (since === undefined) throw olderNodesError([node], error);
+    const next = 'upgrade with `claudecluster setup` or `claudecluster update`';
+    throw new ClusterError('refused', `${node} needs claudecluster ${since} or newer for this`, { next }, error.cause);
   });
 }
 
@@ -123,7 +126,9 @@ export class GrpcClientPool implements ClientPool {
       ...agentPorts((name, row) => async (...args) => {
         const limits = { timeoutMs: this.#timeoutMs(row) };
         const call = channel().unary(documentMethod(this.#proto.agent, name), row.send(...args), limits);
-        const { json } = await (row.needsServices ? explainOlder(call, nodeId ?? address) : call);
+        const { json } = await (row.needsServices || row.since
+          ? explainOlder(call, nodeId ?? address, row.since)
+          : call);
         return row.reply(json, address);
       }),
     };

@@ -34,9 +34,11 @@ import type { Survey } from '../deploy/views/survey.ts';
 import { ClusterError } from '../errors.ts';
 import type { NodeHealth } from '../ports/agent.ts';
 import type { BuildAdmission } from '../ports/builds.ts';
+import type { DiskUsage } from '../ports/disks.ts';
 import type { Labels } from '../ports/services.ts';
 import type { TrafficView } from '../ports/traffic.ts';
 import type { TargetNode } from '../project/pack.ts';
+import { diskUsageSchema } from '../services/messages/disks.ts';
 import { nodeTrafficSchema, type ServiceTraffic } from '../services/messages/traffic.ts';
 import {
   type InstanceCommand,
@@ -314,6 +316,9 @@ export function readInstanceResult<C extends InstanceCommand>(
 
 export const readLogPage = (json: string, address: string): LogPage =>
   parseDocument(logPageSchema, "a service's log", json, address).checked;
+
+export const readDiskUsage = (json: string, address: string): DiskUsage[] =>
+  parseDocument(diskUsageSchema, 'the usage of disks', json, address).checked;
 
 export const readNodeTraffic = (json: string, address: string): ServiceTraffic[] =>
   parseDocument(nodeTrafficSchema, "a node's figures", json, address).checked;

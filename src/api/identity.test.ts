@@ -75,7 +75,8 @@ describe('a page session', () => {
       });
     expect(refusedTo(own)).toEqual([]);
     expect(refusedTo(session)).toEqual([
-      ...['Transfer', 'TransferService', 'ReadServiceLog', 'RunBuild', 'StartUpdate', 'SetQuarantine', 'OpenSession'],
+      ...['Transfer', 'TransferService', 'ReadServiceLog', 'MeasureDisks', 'RunBuild'],
+      ...['StartUpdate', 'SetQuarantine', 'OpenSession'],
       ...['CheckCertificate', 'Tunnel', 'AdmitBuild', 'FinishBuild'],
       ...['PlanDeployment', 'StartRehearsal', 'FollowRehearsal', 'StartDeployment', 'GetStaging', 'ListSecrets'],
       ...['ListLabels', 'ListSchedules', 'ChangeSchedule', 'ChangeMaintenance', 'AskMembers'],
@@ -183,6 +184,7 @@ describe('authorise', () => {
       .filter((path) => path.includes('claudecluster'));
     expect(viewer).toEqual([
       `${agent}/HealthCheck`,
+      `${agent}/MeasureDisks`,
       `${cluster}/GetStatus`,
       `${cluster}/WatchUpdate`,
       `${cluster}/ListUpdates`,
@@ -215,6 +217,7 @@ describe('authorise', () => {
     expect([...methodRoles.keys()].filter((path) => !may('node', path))).toEqual([
       `${agent}/ListChanges`,
       `${agent}/ReadServiceLog`,
+      `${agent}/MeasureDisks`,
       `${agent}/RunCommand`,
       `${agent}/RunBuild`,
       ...[

@@ -10,6 +10,7 @@ import {
 import { notificationRequestSchema } from '../cluster/notifications/request.ts';
 import type { ServiceControl } from '../deploy/service-api.ts';
 import type { Survey } from '../deploy/views/survey.ts';
+import { type DiskUsage, measureMs } from '../ports/disks.ts';
 import { trafficQuerySchema } from '../services/messages/traffic.ts';
 import { type LogPage, type LogQuery, logQuerySchema } from '../services/messages.ts';
 import * as describe from './audit-texts.ts';
@@ -47,6 +48,8 @@ export interface AgentPorts {
   lastChanges(count: number): Promise<AuditLine[]>;
   /** Returns one page of a service's log on the node. */
   serviceLogs(query: LogQuery): Promise<LogPage>;
+  /** Measures what takes the space on the node's disks. */
+  diskUsage(): Promise<DiskUsage[]>;
 }
 
 export interface AgentContext extends Pick<AgentPorts, 'lastChanges'> {
@@ -124,6 +127,17 @@ export const agentMethods = {
       return services.logs(query);
     },
     reply: documents.readLogPage,
+  },
+  // The result names all services, but none of their files.
+  MeasureDisks: {
+    port: 'diskUsage',
+    roles: userRoles,
+    audit: 'read-only',
+    timeoutMs: measureMs + 2 * queryMs,
+    since: '0.7.0',
+    send: noFields,
+    serve: (_, { services }) => services.diskUsage(),
+    reply: documents.readDiskUsage,
   },
   // It reveals the service's secrets. A timer cannot wait much longer.
   RunCommand: { roles: operators, audit: describe.oneOff, timeoutMs: 20 * 24 * hourMs },

@@ -1,5 +1,6 @@
 /** What AgentService needs from the services on this node, and who may transfer their releases. */
 import { ClusterError } from '../errors.ts';
+import type { DiskUsage } from '../ports/disks.ts';
 import type { Direction, ServeRequest } from '../ports/transfer.ts';
 import type { RunBuild } from '../services/build-protocol.ts';
 import type { LogPage, LogQuery, ServiceAgent } from '../services/messages.ts';
@@ -14,6 +15,7 @@ type ServiceTransfer = Omit<ServeRequest, 'directory' | 'have'> & { hash: string
 export interface NodeServices {
   agent: ServiceAgent;
   logs(query: LogQuery): Promise<LogPage>;
+  diskUsage(): Promise<DiskUsage[]>;
   run: RunOneOff;
   build: RunBuild;
   /** Whether an operator has created the service. */

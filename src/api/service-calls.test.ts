@@ -33,6 +33,7 @@ const channel = { connectTimeoutMs: 30_000 };
 const nodeServices: NodeServices = {
   agent: { call: (async (_, command) => (command === 'report' ? fakeReport : null)) as ServiceAgent['call'] },
   logs: async () => ({ lines: [], cursor: '', more: false }),
+  diskUsage: async () => [],
   run: async () => 0,
   build: () => expect.unreachable(),
   exists: async (service) => service === 'shop',
@@ -478,6 +479,13 @@ describe('the start of a deployment', () => {
     });
     expect(start).toHaveBeenCalledOnce();
   });
+});
+
+it('a release that cannot measure disks asks for an update', async () => {
+  const { MeasureDisks: _, ...agent } = proto.agent;
+  const address = await serve({ proto: { ...proto, agent } as typeof proto });
+  const { pool } = await as('viewer', address);
+  await expect(pool.getConnection(address, 'n1').diskUsage()).rejects.toThrow('n1 needs claudecluster 0.7.0');
 });
 
 it('a release with services, but without figures or maintenance, asks for an update', async () => {

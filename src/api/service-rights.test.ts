@@ -53,6 +53,7 @@ const table: Row[] = [
   ...each('ListSecrets ListRecipients ListLabels ChangeLabels ChangeDomains ChangeSchedule RunCommand', ''),
   ...each('HealthCheck GetStatus ListUpdates ListReleases Attach Ask', 'worker'),
   ...each('ListDomains ListEndpoints ListTargets SurveyHosts', 'ci'),
+  ['MeasureDisks', {}, ''],
   ['ReportTraffic', json({}), ''],
   ['GetTraffic', {}, 'ci'],
   ['GetTraffic', { service: 'shop' }, 'ci'],

@@ -2,7 +2,7 @@
 
 import { buildsOn } from '../api/build-call.ts';
 import { patientChannel } from '../api/channel.ts';
-import { GrpcClientPool } from '../api/client-pool.ts';
+import { GrpcClientPool, type NodeConnection } from '../api/client-pool.ts';
 import { oneOffsOn } from '../api/one-off-call.ts';
 import { loadProto } from '../api/proto.ts';
 import { loadTls } from '../api/tls.ts';
@@ -14,7 +14,7 @@ import type { Transfer } from '../ports/transfer.ts';
 import { pushRelease } from '../release/transfer.ts';
 import { uploadRelease } from '../release/upload.ts';
 import { createRouting } from './routing.ts';
-import type { Session } from './session.ts';
+import type { NodeEndpoint, Session } from './session.ts';
 import type { SshRoutes } from './ssh-routes.ts';
 
 /** Long enough for a complete release over a slow connection. */
@@ -49,11 +49,11 @@ export async function connectSession(file: string, deps: SessionDeps, via?: stri
   const { control, channel } = reach;
   const pool = new GrpcClientPool({ tls, proto, channel });
   const keptOpen = new Set<string>();
-  const serviceLogs: Session['serviceLogs'] = async (node, query) => {
+  const askNode = async <T>(node: NodeEndpoint, ask: (connection: NodeConnection) => Promise<T>): Promise<T> => {
     if (!reach.usesTunnels || keptOpen.size < maxLogTunnels) keptOpen.add(node.nodeId);
     const temporary = keptOpen.has(node.nodeId) ? null : new GrpcClientPool({ tls, proto, channel });
     try {
-      return await (temporary ?? pool).getConnection(await reach.to(node), node.nodeId).serviceLogs(query);
+      return await ask((temporary ?? pool).getConnection(await reach.to(node), node.nodeId));
     } finally {
       temporary?.closeAll();
     }
@@ -63,7 +63,8 @@ export async function connectSession(file: string, deps: SessionDeps, via?: stri
     services: control.services,
     endpoints: control.endpoints,
     survey: control.survey,
-    serviceLogs,
+    serviceLogs: (node, query) => askNode(node, (connection) => connection.serviceLogs(query)),
+    diskUsage: (node) => askNode(node, (connection) => connection.diskUsage()),
     watch: (updateId, after, signal, onReconnect) =>
       watchResilient(control, updateId, signal, { clock, after, onLost: ({ message }) => onReconnect(message) }),
     push: async (node, dir, hash) =>

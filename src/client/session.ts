@@ -8,6 +8,7 @@ import type { ServiceControl } from '../deploy/service-api.ts';
 import type { Survey } from '../deploy/views/survey.ts';
 import type { Task } from '../ports/agent.ts';
 import type { BuildResult } from '../ports/builds.ts';
+import type { DiskUsage } from '../ports/disks.ts';
 import type { Progress } from '../ports/transfer.ts';
 import type { ReleaseSource } from '../release/list.ts';
 import type { BuildWatch } from '../services/build-protocol.ts';
@@ -84,5 +85,7 @@ export interface Session {
   lastChanges(node: NodeEndpoint, count: number): Promise<AuditLine[]>;
   /** One page of a service's log on that node. Throws ClusterError 'refused' if the node's release has no services. */
   serviceLogs(node: NodeEndpoint, query: LogQuery): Promise<LogPage>;
+  /** Measures what takes the space on that node. Throws ClusterError 'refused' if its release or package cannot. */
+  diskUsage(node: NodeEndpoint): Promise<DiskUsage[]>;
   close(): Promise<void>;
 }

@@ -94,7 +94,12 @@ export const updateOutput = z.looseObject({
 
 const waitCode = z.string().optional().describe('machine-readable kind of wait; older leaders omit it');
 
-export const noInput = z.strictObject({});
+export const statusInput = z.strictObject({
+  disk: z
+    .union([z.boolean(), z.array(z.string()).max(10)])
+    .optional()
+    .describe('measure what takes the disk space, for up to a minute: true for 10 nodes, low ones first, or nodeIds'),
+});
 
 export const conditions = z
   .array(

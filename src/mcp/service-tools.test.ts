@@ -112,6 +112,12 @@ it('list_services stays small with more than a thousand instances', async () => 
   expect((await call('list_services', { service: 'shop' })).text).toContain(warning);
 });
 
+it('cluster_status measures disks only on request', async () => {
+  const { call } = await connect();
+  expect((await call('cluster_status', {})).output).not.toHaveProperty('diskUsage');
+  expect((await call('cluster_status', { disk: true })).output).toHaveProperty('diskUsage.nodes.0.disks');
+});
+
 it('service_logs limits a huge log and marks every line as data', async () => {
   const { session, call } = await connect();
   const entry = { at: '2026-01-01T00:00:00Z', release: '', version: '1.8.0', text: `a\nforged ${'x'.repeat(9_000)}` };

@@ -1,7 +1,10 @@
 /** The tools that AI agents see: initiate_rolling_update and its siblings. */
 import type { CallToolResult, McpServer } from '@modelcontextprotocol/server';
 import { type Context, withSession } from '../client/context.ts';
+import { readWithUsage } from '../client/disk-usage.ts';
 import { overviewLines, readOverview } from '../client/overview.ts';
+import { usageLines } from '../client/render/disk-usage.ts';
+import { errorLines } from '../client/render/error.ts';
 import { recordHead } from '../client/render/report.ts';
 import { line } from '../client/render/text.ts';
 import { updateToControl, updateToShow } from '../client/select-update.ts';
@@ -12,8 +15,8 @@ import { recordLines, toolError, toolResult } from './results.ts';
 import {
   controlInput,
   getUpdateInput,
-  noInput,
   recordOutput,
+  statusInput,
   statusOutput,
   updateInput,
   updateOutput,
@@ -62,6 +65,15 @@ function registerUpdate(server: McpServer, ctx: Context, config: string): void {
 export const changing = { readOnlyHint: false, destructiveHint: true, idempotentHint: false, openWorldHint: false };
 export const reading = { readOnlyHint: true, destructiveHint: false, idempotentHint: true, openWorldHint: false };
 
+async function statusWithDisks(session: Session, nodeIds: string[]): Promise<CallToolResult> {
+  const read = await readWithUsage(session, nodeIds);
+  const { diskUsage } = read;
+  if ('status' in read)
+    return toolResult([...overviewLines(read), ...usageLines(diskUsage)], { ...read.status, diskUsage });
+  const { content } = toolResult([...errorLines(read.error), ...usageLines(diskUsage)], read);
+  return { isError: true, content };
+}
+
 function registerReaders(server: McpServer, ctx: Context, config: string): void {
   server.registerTool(
     'cluster_status',
@@ -69,12 +81,13 @@ function registerReaders(server: McpServer, ctx: Context, config: string): void 
       title: 'Status of the cluster',
       description:
         'Returns what is wrong with any service or node, the quorum, leader, Raft leader, running update, and the release, health and trial of every node.',
-      inputSchema: noInput,
+      inputSchema: statusInput,
       outputSchema: statusOutput,
       annotations: reading,
     },
-    () =>
+    ({ disk }) =>
       inSession(ctx, config, async (session) => {
+        if (disk) return statusWithDisks(session, disk === true ? [] : disk);
         const overview = await readOverview(session);
         return toolResult(overviewLines(overview), overview.status);
       }),

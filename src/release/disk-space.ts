@@ -37,6 +37,9 @@ export function defaultReserveBytes(diskBytes: number): number {
   return Math.floor(Math.min(largestReserveBytes, diskBytes * reserveShare));
 }
 
+export const reserveInodesOf = (inodes: number): number =>
+  Math.floor(Math.min(largestReserveInodes, inodes * reserveShare));
+
 /** Reads the disk space at `base`. `reserveBytes` defaults to `defaultReserveBytes`. Throws ClusterError 'disk'. */
 export async function readDiskSpace(base: string, reserveBytes?: number): Promise<DiskSpace> {
   try {
@@ -45,7 +48,7 @@ export async function readDiskSpace(base: string, reserveBytes?: number): Promis
       freeBytes: bavail * bsize,
       reserveBytes: reserveBytes ?? defaultReserveBytes(blocks * bsize),
       freeInodes: files === 0 ? null : ffree,
-      reserveInodes: Math.floor(Math.min(largestReserveInodes, files * reserveShare)),
+      reserveInodes: reserveInodesOf(files),
     };
   } catch (cause) {
     throw new ClusterError(

@@ -178,6 +178,7 @@ export async function createFixture(): Promise<Fixture> {
         services: {
           agent: { call: no },
           logs: no,
+          diskUsage: no,
           run: no,
           build: no,
           exists: no,

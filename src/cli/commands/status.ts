@@ -9,9 +9,11 @@ import {
   wantsColor,
   withSession,
 } from '../../client/context.ts';
+import { glanceAtUsage, readWithUsage } from '../../client/disk-usage.ts';
 import { parseDuration } from '../../client/duration.ts';
-import { type ExitCode, exit } from '../../client/exit-codes.ts';
+import { type ExitCode, exit, exitOfError } from '../../client/exit-codes.ts';
 import { overviewLines, readOverview } from '../../client/overview.ts';
+import { usageLines } from '../../client/render/disk-usage.ts';
 import { errorLines } from '../../client/render/error.ts';
 import { type Line, paintAll } from '../../client/render/text.ts';
 import type { Session } from '../../client/session.ts';
@@ -21,9 +23,12 @@ import { type Register, withGlobals } from '../register.ts';
 
 interface StatusOptions extends GlobalOptions {
   check?: boolean;
+  disk?: true | string[];
   watch?: boolean;
   every?: string;
 }
+
+const glancedParts = 10;
 
 export const register: Register = (program) => {
   withGlobals(program.command('status'))
@@ -34,11 +39,18 @@ export const register: Register = (program) => {
         'every',
       ]),
     )
+    .addOption(
+      new Option(
+        '--disk [nodes...]',
+        'measure what takes the disk space (default: 10 nodes, low ones first)',
+      ).conflicts(['check', 'watch', 'every']),
+    )
     .option('--watch', 'refresh until Ctrl-C (default: print once)')
     .option('--every <duration>', 'refresh interval; implies --watch (default: 1s)')
     .examples(
       'claudecluster status',
       'claudecluster status --check --json',
+      'claudecluster status --disk host1',
       'claudecluster status --watch --every 500ms',
     )
     .runs(status);
@@ -48,12 +60,30 @@ export async function status(ctx: Context, options: StatusOptions): Promise<Exit
   const everyMs = parseDuration(options.every ?? '1s', '--every');
   return withSession(ctx, options, async (session) => {
     if (options.watch || options.every !== undefined) return watchStatus(ctx, session, options.json === true, everyMs);
+    if (options.disk) return showDisks(ctx, session, options.json === true, options.disk === true ? [] : options.disk);
     const overview = await readOverview(session);
     await (options.json ? jsonLine(ctx, overview.status) : printLines(ctx, overviewLines(overview)));
+    // Programs poll with these flags, and must not keep a disk busy.
+    if (!options.check && !options.json) {
+      const rows = usageLines(await glanceAtUsage(session, overview.status.nodes, ctx.clock), glancedParts);
+      if (rows.length > 0) await printLines(ctx, rows);
+    }
     if (!options.check) return exit.done;
     const { conditions, servicesProblem } = overview.status;
     return conditions.some(needsAction) ? exit.operator : servicesProblem ? exit.unexpected : exit.done;
   });
+}
+
+async function showDisks(ctx: Context, session: Session, json: boolean, nodeIds: string[]): Promise<ExitCode> {
+  const read = await readWithUsage(session, nodeIds);
+  const { diskUsage } = read;
+  if ('error' in read) {
+    await (json ? jsonLine(ctx, read) : printLines(ctx, [...errorLines(read.error), ...usageLines(diskUsage)]));
+    return exitOfError(read.error.code);
+  }
+  if (json) await jsonLine(ctx, { ...read.status, diskUsage });
+  else await printLines(ctx, [...overviewLines(read), ...usageLines(diskUsage)]);
+  return exit.done;
 }
 
 async function watchStatus(ctx: Context, session: Session, json: boolean, everyMs: number): Promise<ExitCode> {

@@ -48,6 +48,7 @@ export function fakeSession(control: Partial<Control> = {}, change: Partial<Sess
     build: async () => ({ release: 'b'.repeat(64), notes: [], bytesTransferred: 0 }),
     survey: async () => ({ nodes: [], services: [] }),
     lastChanges: async () => [],
+    diskUsage: async () => [],
     serviceLogs: async () => ({ lines: [], cursor: '', more: false }),
     close: async () => undefined,
     ...change,

@@ -29,6 +29,7 @@ export type HeartbeatFields = Pick<
   | 'pushBytesMax'
   | 'ingress'
   | 'certificate'
+  | 'lowDisks'
   | 'services'
   | 'protocol'
   | 'memberId'

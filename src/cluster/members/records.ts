@@ -7,6 +7,7 @@ import { isIP } from 'node:net';
 import { z } from 'zod';
 import { releaseRefSchema } from '../../base/release-ref.ts';
 import type { NodeRole } from '../../ports/membership.ts';
+import { lowDisksSchema } from '../../services/messages/disks.ts';
 import { instancesSchema } from './instances.ts';
 
 /** The largest record that a voter accepts from a worker, and the limit of voters before protocol 3. */
@@ -86,6 +87,8 @@ export const nodeRecordSchema = z.looseObject({
   wall: z.string().optional(),
   /** How far a worker's clock is ahead of its voter's. Absent below one minute, and for older builds. */
   clockAheadMs: z.number().optional(),
+  /** Absent without any, and for older builds. */
+  lowDisks: lowDisksSchema.optional().catch(undefined),
   /** Its instances, by service. Absent if it has none, and for older builds. */
   services: instancesSchema.optional(),
   protocol,

@@ -43,8 +43,8 @@ export interface SelfStatusDeps {
   /** True while an operator or an update drains the node. A shutdown also drains it. */
   draining(): boolean;
   written: HeartbeatLoop['written'];
-  /** The node's instances. They never affect its health. */
-  instances(): Pick<HeartbeatFields, 'services'>;
+  /** The node's instances and low disks. They never affect its health. */
+  instances(): Pick<HeartbeatFields, 'services' | 'lowDisks'>;
 }
 
 export function composeSelfStatus(

@@ -1,6 +1,8 @@
 /** Assembles the services of a voter or worker: the host that runs them, their agent, and their transfers. */
 
 import { join } from 'node:path';
+import { createInstalledDisks, createOwnDisks, shareMeasurements } from '../../agent/disks/host.ts';
+import { createDiskWatch } from '../../agent/disks/watch.ts';
 import type { ClusterQueries } from '../../agent/node/cluster-queries.ts';
 import { createBuilds } from '../../agent/services/builds.ts';
 import { heldError } from '../../agent/services/hold.ts';
@@ -17,6 +19,8 @@ import type { NodeServices } from '../../api/node-services.ts';
 import { transfersWith } from '../../api/transfer-client.ts';
 import { readBootId } from '../../base/boot.ts';
 import { nodePaths } from '../../base/paths.ts';
+import type { HeartbeatFields } from '../../cluster/members/heartbeat.ts';
+import { servicesField } from '../../cluster/members/instances.ts';
 import { isInstalled, type NodeConfig } from '../../config/node.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
 import { runListJob } from '../../release/list-transfer.ts';
@@ -26,7 +30,7 @@ import { createRotationFiles, type RotationFiles, rotationDirOf, writeListen } f
 import type { ServiceHost } from '../../services/service-host.ts';
 import { reachOf } from '../../services/sockets.ts';
 import { createSupervisedHost } from '../../supervisor/services/host.ts';
-import { supervisorPaths } from '../../supervisor/services/layout.ts';
+import { supervisedLayout, supervisorPaths } from '../../supervisor/services/layout.ts';
 import { readinessAddress } from '../../supervisor/services/ports.ts';
 import { readHostPackage } from '../../systemd/host-package.ts';
 import { hostPaths } from '../../systemd/host-paths.ts';
@@ -45,6 +49,8 @@ export interface LocalServicesDeps {
 }
 
 export interface LocalServices extends Pick<ServiceNode, 'run' | 'summaries' | 'heldBy' | 'totals'> {
+  /** Its part of a node's record of at most `recordBytes`. */
+  heartbeatFields(recordBytes: number): Pick<HeartbeatFields, 'services' | 'lowDisks'>;
   /** What other nodes and clients call. */
   served: NodeServices;
   /** Makes `node activate` wait for a deployment that holds the host. */
@@ -58,6 +64,7 @@ const listsContract = 3;
 const runsContract = 3;
 const buildsContract = 3;
 const snapshotsContract = 4;
+const disksContract = 5;
 
 export function composeServices(
   { config, bundle, clock, logger, tls, proto }: NodeContext,
@@ -118,20 +125,31 @@ export function composeServices(
   /** A build may leave a service that was never deployed. The leader removes one with data, because it decides about that. */
   const isNeededOnWorker = async (service: string): Promise<boolean> =>
     host.process(service) !== null || hasData(host.baseOf(service)) || mayFetch(nodeId, service);
+  const disks = isInstalled(config)
+    ? createInstalledDisks(hostPaths(), () => requireContract(config, disksContract, 'the helper for disks'))
+    : createOwnDisks(supervisedLayout(base), clock);
+  const diskWatch = createDiskWatch({ host: disks, clock, logger, reserveBytes, isBuilding: builds.isActive });
   let scannedMs = clock.nowMs();
+  const summaries: LocalServices['summaries'] = () => {
+    // Root adopts and releases services without the daemon. Looking at each heartbeat needs no timer.
+    if (isInstalled(config) && clock.nowMs() - scannedMs >= rescanMs) {
+      scannedMs = clock.nowMs();
+      node.rescan();
+    }
+    return releases.withoutUploads(node.summaries());
+  };
   return {
-    summaries() {
-      // Root adopts and releases services without the daemon. Looking at each heartbeat needs no timer.
-      if (isInstalled(config) && clock.nowMs() - scannedMs >= rescanMs) {
-        scannedMs = clock.nowMs();
-        node.rescan();
-      }
-      return releases.withoutUploads(node.summaries());
+    summaries,
+    heartbeatFields(recordBytes) {
+      const lowDisks = diskWatch.lowDisks();
+      if (lowDisks.length === 0) return servicesField(summaries(), recordBytes);
+      return { lowDisks, ...servicesField(summaries(), recordBytes - Buffer.byteLength(JSON.stringify(lowDisks))) };
     },
     heldBy: node.heldBy,
     totals: node.totals,
     async run(signal) {
       void node.run(signal);
+      void diskWatch.run(signal);
       for (;;) {
         await clock.sleep(cleanUpMs, signal);
         if (signal.aborted) return;
@@ -151,6 +169,7 @@ export function composeServices(
         return runOneOff(request, io);
       },
       build: builds.run,
+      diskUsage: shareMeasurements(disks, clock),
       exists: exists ?? (async () => false),
       mayFetch,
       serveTransfer: releases.serve,

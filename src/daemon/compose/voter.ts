@@ -14,7 +14,6 @@ import { supersedeOlderLeader } from '../../cluster/leadership/supersede.ts';
 import { createAttached } from '../../cluster/members/attached.ts';
 import { isNamed, knownClusterId } from '../../cluster/members/bootstrap-files.ts';
 import { readExclusion } from '../../cluster/members/generation.ts';
-import { servicesField } from '../../cluster/members/instances.ts';
 import { maxReportBytes } from '../../cluster/members/records.ts';
 import { watchDamaged } from '../../cluster/reconcilers/damaged-releases.ts';
 import { runSelfMaintenance } from '../../cluster/self-maintenance.ts';
@@ -51,7 +50,7 @@ export function composeVoter(context: StoreContext, work: LocalWork, { findEtcd,
   const stores = composeStores(context);
   const { store, admin } = stores;
   const member = composeMember(context);
-  const instances = () => servicesField(local.summaries(), maxReportBytes);
+  const instances = () => local.heartbeatFields(maxReportBytes);
   const presence = composePresence(context, { stores, member, verifier, instances, draining: tasks.draining });
   const clientPool = new GrpcClientPool({ tls, proto: context.proto });
   const { control: ownControl, ...cluster } = composeCluster(context, { stores, presence, clientPool });

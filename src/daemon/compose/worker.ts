@@ -11,7 +11,6 @@ import { isNamed } from '../../cluster/members/bootstrap-files.ts';
 import { callersFromVoters } from '../../cluster/members/callers.ts';
 import { reportedClock } from '../../cluster/members/clock-skew.ts';
 import { createHeartbeatLoop, createNodeLease, putOnLease } from '../../cluster/members/heartbeat.ts';
-import { servicesField } from '../../cluster/members/instances.ts';
 import { createLink, type DirectConnection, type Link } from '../../cluster/members/link.ts';
 import { createMembership } from '../../cluster/members/membership.ts';
 import { olderReportBytes } from '../../cluster/members/records.ts';
@@ -51,7 +50,7 @@ export function composeWorker(context: NodeContext, { tasks, hooks, verifier }: 
     verifier,
     draining: tasks.draining,
     written: () => heartbeat.written(),
-    instances: () => servicesField(services.summaries(), reportBytes()),
+    instances: () => services.heartbeatFields(reportBytes()),
   });
   const needsVoter = config.etcd === undefined;
   const heartbeat = createHeartbeatLoop({

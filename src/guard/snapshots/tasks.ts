@@ -11,6 +11,7 @@ import { emptyRelease, readServiceVersion, readSpec } from '../../release/servic
 import { releasePath } from '../../release/store.ts';
 import { compareRelease, loadList } from '../../release/stored-list.ts';
 import { deleteTrees } from '../../release/trash.ts';
+import { recordRepository } from '../../services/disks/layout.ts';
 import { readEnvFile } from '../../services/env-file.ts';
 import { serviceEnvironment } from '../../services/environment.ts';
 import { hasDatabase } from '../../services/postgres.ts';
@@ -130,6 +131,7 @@ async function save(run: Conductor, task: Task<'save'>): Promise<TaskResults['sa
   };
   const uploaded = await step(run, 'upload', { ...repository, info, leaveOut }, { ...dirs, meta: run.metaDir });
   const snapshot = checked('upload', uploaded.snapshot, isSnapshotInfo);
+  recordRepository(run, repository.keys.repository);
   notes.push(...notesOf(run, dumped), ...notesOf(run, uploaded));
   await compareRelease(base, hash).catch(() =>
     notes.unshift(`Release ${info.version} is damaged on this host and in the snapshot. Deploy it, and save again.`),
@@ -226,7 +228,9 @@ const tasks: { [One in Does]: (run: Conductor, task: Task<One>) => Promise<TaskR
   fetch,
   rehearse,
   async open(run, task) {
-    const { created } = await step(run, 'open', { ...repositoryOf(run, task), create: task.create }, {});
+    const repository = repositoryOf(run, task);
+    const { created } = await step(run, 'open', { ...repository, create: task.create }, {});
+    if (task.create) recordRepository(run, repository.keys.repository);
     return { created: created === true };
   },
   async list(run, { prefix, after, ...task }) {

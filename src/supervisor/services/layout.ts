@@ -5,6 +5,7 @@ import { nodePaths } from '../../base/paths.ts';
 import { checkServiceName, isServiceName } from '../../base/service-names.ts';
 import { readFields } from '../../base/strict-fields.ts';
 import { ownPaths, type ProxyPaths } from '../../guard/proxy/files.ts';
+import type { DiskLayout } from '../../services/disks/layout.ts';
 import type { Family } from '../../services/process-tracking.ts';
 
 export function supervisorPaths(nodeBase: string) {
@@ -73,3 +74,13 @@ export function recordedFamily(paths: ServicePaths, replica?: string): Family {
   const main = asIdentity(readFields(files.main));
   return { mark: files.mark, main: main?.bootId === readBootId() ? main : null, known: [] };
 }
+
+export const supervisedLayout = (base: string): DiskLayout => ({
+  base,
+  own: base,
+  states: join(base, 'service-state'),
+  replaced: join(base, 'service-snapshots'),
+  builds: 'build',
+  journal: nodePaths(base).log,
+  mountTable: '/proc/self/mountinfo',
+});

@@ -13,6 +13,7 @@ import type { ListRequestInput as _claudecluster_v1_ListRequestInput, ListReques
 import type { RunEventInput as _claudecluster_v1_RunEventInput, RunEventMessage as _claudecluster_v1_RunEventMessage } from '../../claudecluster/v1/RunEvent.ts';
 import type { RunInputInput as _claudecluster_v1_RunInputInput, RunInputMessage as _claudecluster_v1_RunInputMessage } from '../../claudecluster/v1/RunInput.ts';
 import type { ServiceRequestInput as _claudecluster_v1_ServiceRequestInput, ServiceRequestMessage as _claudecluster_v1_ServiceRequestMessage } from '../../claudecluster/v1/ServiceRequest.ts';
+import type { StatusRequestInput as _claudecluster_v1_StatusRequestInput, StatusRequestMessage as _claudecluster_v1_StatusRequestMessage } from '../../claudecluster/v1/StatusRequest.ts';
 import type { TaskEventInput as _claudecluster_v1_TaskEventInput, TaskEventMessage as _claudecluster_v1_TaskEventMessage } from '../../claudecluster/v1/TaskEvent.ts';
 import type { TaskRequestInput as _claudecluster_v1_TaskRequestInput, TaskRequestMessage as _claudecluster_v1_TaskRequestMessage } from '../../claudecluster/v1/TaskRequest.ts';
 import type { TransferChunkInput as _claudecluster_v1_TransferChunkInput, TransferChunkMessage as _claudecluster_v1_TransferChunkMessage } from '../../claudecluster/v1/TransferChunk.ts';
@@ -23,6 +24,7 @@ export interface AgentServiceDefinition {
   ExecuteTask: MethodDefinition<_claudecluster_v1_TaskRequestInput, _claudecluster_v1_TaskEventInput, _claudecluster_v1_TaskRequestMessage, _claudecluster_v1_TaskEventMessage>
   HealthCheck: MethodDefinition<_claudecluster_v1_HealthCheckRequestInput, _claudecluster_v1_HealthCheckReplyInput, _claudecluster_v1_HealthCheckRequestMessage, _claudecluster_v1_HealthCheckReplyMessage>
   ListChanges: MethodDefinition<_claudecluster_v1_ListRequestInput, _claudecluster_v1_DocumentInput, _claudecluster_v1_ListRequestMessage, _claudecluster_v1_DocumentMessage>
+  MeasureDisks: MethodDefinition<_claudecluster_v1_StatusRequestInput, _claudecluster_v1_DocumentInput, _claudecluster_v1_StatusRequestMessage, _claudecluster_v1_DocumentMessage>
   ReadServiceLog: MethodDefinition<_claudecluster_v1_DocumentInput, _claudecluster_v1_DocumentInput, _claudecluster_v1_DocumentMessage, _claudecluster_v1_DocumentMessage>
   ReportInstance: MethodDefinition<_claudecluster_v1_ServiceRequestInput, _claudecluster_v1_DocumentInput, _claudecluster_v1_ServiceRequestMessage, _claudecluster_v1_DocumentMessage>
   ReportTraffic: MethodDefinition<_claudecluster_v1_DocumentInput, _claudecluster_v1_DocumentInput, _claudecluster_v1_DocumentMessage, _claudecluster_v1_DocumentMessage>

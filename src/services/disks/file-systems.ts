@@ -1,0 +1,59 @@
+/** Finds file systems in the table of mounts, which also lists those in directories that the reader cannot enter. */
+import { readFileSync } from 'node:fs';
+import { statfs } from 'node:fs/promises';
+import { orElse } from '../../base/files.ts';
+import type { Space } from '../../ports/disks.ts';
+
+export interface Mount {
+  path: string;
+  /** All mounts of one file system have the same. */
+  device: string;
+}
+
+/** These are always full, or only stand for another mount. */
+const ignoredTypes = / - (squashfs|erofs|iso9660|autofs) /;
+
+export const isWithin = (path: string, dir: string): boolean => dir === '/' || `${path}/`.startsWith(`${dir}/`);
+
+/** Shortest path first. With `hidepid`, only the reader's own table is there. Throws errno errors. */
+export function readMounts(table: string): Mount[] {
+  const text = orElse(() => readFileSync(table, 'utf8'), null) ?? readFileSync('/proc/self/mountinfo', 'utf8');
+  // The table of a chroot lacks its root.
+  const devices = new Map([['/', '']]);
+  for (const row of text.split('\n')) {
+    const [, , device = '', , escaped = ''] = row.split(' ', 5);
+    const path = escaped.replace(/\\([0-7]{3})/g, (_, octal) => String.fromCharCode(Number.parseInt(octal, 8)));
+    if (path !== '' && !ignoredTypes.test(row)) devices.set(path, device);
+  }
+  return [...devices].map(([path, device]) => ({ path, device })).sort((a, b) => a.path.length - b.path.length);
+}
+
+export const mountOf = (mounts: Mount[], path: string): Mount =>
+  mounts.findLast((mount) => isWithin(path, mount.path)) as Mount;
+
+/** Returns one mount for each file system at or below these paths. */
+export function fileSystemsOf(mounts: Mount[], paths: string[]): Mount[] {
+  const above = new Set(paths.map((path) => mountOf(mounts, path)));
+  return mounts
+    .filter((mount) => above.has(mount) || paths.some((path) => isWithin(mount.path, path)))
+    .filter((mount, _, all) => all.find(({ device }) => device === mount.device) === mount);
+}
+
+/** Throws errno errors. */
+export async function readSpace(path: string): Promise<Space> {
+  const { blocks, bfree, bavail, bsize, files, ffree } = await statfs(path);
+  return {
+    bytes: { total: blocks * bsize, used: (blocks - bfree) * bsize, free: bavail * bsize },
+    inodes: { total: files, used: Math.max(0, files - ffree), free: Math.min(files, ffree) },
+  };
+}
+
+/** A network mount that hangs takes a thread of Node.js with each call, so callers share a call that is under way. */
+export function sharingCalls<T>(read: (path: string) => Promise<T>): (path: string) => Promise<T> {
+  const running = new Map<string, Promise<T>>();
+  return (path) => {
+    const call = running.get(path) ?? read(path).finally(() => running.delete(path));
+    running.set(path, call);
+    return call;
+  };
+}
