@@ -4,7 +4,7 @@ import { type AddressInfo, connect } from 'node:net';
 import { Webhook } from 'standardwebhooks';
 import { afterEach, expect, it } from 'vitest';
 import type { Delivery } from '../ports/webhooks.ts';
-import { createWebhookSender } from './webhooks.ts';
+import { createPingSender, createWebhookSender } from './webhooks.ts';
 
 const secrets = [Buffer.alloc(32, 1), Buffer.alloc(32, 2)].map((bytes) => `whsec_${bytes.toString('base64')}`);
 const payload = {
@@ -126,4 +126,21 @@ it('a webhook authenticates with the credentials in its URL and keeps them out o
   const failed = await createWebhookSender()({ url: withLogin('http://127.0.0.1:1/hook'), secrets }, payload);
   expect(failed.kind).toBe('failed');
   expect(JSON.stringify(failed)).not.toMatch(/ann|ss@|hook/);
+});
+
+it.each([
+  [200, 'OK', null],
+  [204, '', null],
+  [200, 'OK (not found)', 'ignored by the monitor: not found'],
+  [404, 'no monitor has /hook', 'HTTP 404'],
+  [410, '', 'HTTP 410'],
+  [302, '', 'HTTP 302, to http://127.0.0.1:1/…'],
+])('a ping is a GET with its query, and the response %i %j gives %j', async (status, text, failure) => {
+  const requests: string[] = [];
+  const url = await receiver((request, response, body) => {
+    requests.push(`${request.method} ${request.url}${body}`);
+    response.writeHead(status, status === 302 ? { location: 'http://127.0.0.1:1/hook' } : {}).end(text);
+  });
+  expect(await createPingSender()(`${url}?status=up&ping=`)).toBe(failure);
+  expect(requests).toEqual(['GET /hook?status=up&ping=']);
 });

@@ -80,6 +80,9 @@ export const keys = {
     receivers: `${root}/notices/receivers/`,
     receiver: (name: string): string => `${root}/notices/receivers/${name}`,
     position: (name: string): string => `${root}/notices/places/${name}`,
+    /** Outside `receivers`, to which 0.6.0 sends notifications. */
+    pings: `${root}/notices/pings/`,
+    ping: (name: string): string => `${root}/notices/pings/${name}`,
   },
   /** Each node's last evaluated probation rollback. It is outside `quarantine`, which older releases list. */
   handledRollback: (nodeId: string): string => `${root}/falls/${nodeId}`,

@@ -5,6 +5,7 @@ import { asClusterError, ClusterError } from '../errors.ts';
 import type { Clock } from '../ports/clock.ts';
 import type { VersionInfo } from '../ports/release-info.ts';
 import { type HostPaths, hostPaths } from '../systemd/host-paths.ts';
+import { savedClusterNames } from './cluster-directory.ts';
 import { type ExitCode, exit } from './exit-codes.ts';
 import { jsonForTerminal, type Line, line, paintAll } from './render/text.ts';
 import type { Session } from './session.ts';
@@ -146,6 +147,10 @@ export function configFile(
         'or connect to a remote cluster: --config FILE, or CLAUDECLUSTER_CONFIG',
       ].join('\n'),
     });
+  }
+  if (whose === 'node' && savedClusterNames(ctx.env).length > 0) {
+    const next = "run it as root on a host of the cluster, or pass a node's configuration with --config";
+    throw new ClusterError('usage', 'this command works on a node, and this computer has none', { next });
   }
   throw new ClusterError('usage', 'no configuration file was specified', {
     wanted: `${whose === 'node' ? '' : 'a saved cluster, '}--config FILE, or CLAUDECLUSTER_CONFIG in the environment`,

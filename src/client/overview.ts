@@ -1,4 +1,5 @@
 import type { ClusterStatus } from '../cluster/control/status.ts';
+import type { Audience } from '../cluster/notifications/audience.ts';
 import type { ServiceView } from '../deploy/service-api.ts';
 import { conditionsOf } from '../deploy/views/conditions.ts';
 import { asClusterError } from '../errors.ts';
@@ -25,11 +26,18 @@ export async function readOverview(session: Session): Promise<Overview> {
   return { status: { ...status, conditions: conditionsOf(status, services), ...problem }, services };
 }
 
+function nobodyText({ webhooks, pings }: Audience): string {
+  if (webhooks > 0) return 'Nobody would be notified: no webhook works. As an operator, run: claudecluster notify list';
+  const of = pings > 0 ? 'while the pings continue' : 'of a problem';
+  return `Nobody would be notified ${of}. As an operator, run: claudecluster notify add NAME URL`;
+}
+
 /** Uses at most `maxRows` lines if possible. */
 export function overviewLines({ status, services }: Overview, maxRows = Number.POSITIVE_INFINITY): Line[] {
   const { conditions, servicesProblem } = status;
   const below = [
     ...(servicesProblem ? [[], line(`services unknown: ${servicesProblem}`, 'bad')] : servicesStatusLines(services)),
+    ...(status.notified?.nobody ? [[], line(nobodyText(status.notified))] : []),
     ...(conditions.length > 0
       ? [[], ...conditionLines(conditions, { max: Math.min(20, Math.ceil(maxRows / 6)) })]
       : []),

@@ -99,6 +99,8 @@ export interface NodeHealth {
   damage?: DamageView[];
   /** Time since it last verified its rollback target, ms; null if it has not yet. Absent in older releases. */
   lastLookMsAgo?: number | null;
+  /** Whether it runs a command for each notification while it is the leader. Absent in older releases. */
+  hasNotificationHook?: boolean;
   lastRollback: RollbackView | null;
   /** Verified releases on its disk. */
   staged: string[];

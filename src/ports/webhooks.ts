@@ -20,3 +20,6 @@ export type Delivery = { kind: 'delivered' | 'gone' } | { kind: 'failed'; seen: 
 
 /** Never rejects, and times out if the receiver hangs. */
 export type SendWebhook = (to: Webhook, message: WebhookMessage) => Promise<Delivery>;
+
+/** Returns why the ping failed, without its URL; null if it was accepted. Never rejects, and times out. */
+export type SendPing = (url: string) => Promise<string | null>;

@@ -1,9 +1,12 @@
 /** Notifications about an update arrive even if the receiver fails, hangs and redirects, and the leader dies. */
+
+import { readFileSync, writeFileSync } from 'node:fs';
 import { createServer, type Server, type ServerResponse } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
 import { Webhook } from 'standardwebhooks';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import { parse, stringify } from 'yaml';
 import { makeBuild } from '../support/builds.ts';
 import { type DevCluster, startDevCluster } from '../support/dev-cluster.ts';
 import { longer } from '../support/longer.ts';
@@ -26,9 +29,12 @@ let secret = '';
 const received: Received[] = [];
 /** Faulty responses for the next requests. */
 const trouble: ((response: ServerResponse) => void)[] = [];
+/** The methods of the requests to the ping's URL. */
+const pings: unknown[] = [];
 
 beforeAll(async () => {
   server = createServer((request, response) => {
+    if (request.url?.endsWith('/s3cret')) return void response.end(String(pings.push(request.method)));
     let body = '';
     request.on('data', (chunk) => {
       body += chunk;
@@ -103,5 +109,22 @@ describe('notifications', () => {
     expect((await notify('remove', 'chat')).code).toBe(0);
     const gone = await notify('test', 'chat');
     expect([gone.code === 0, gone.stderr]).toEqual([false, expect.stringContaining('receiver chat not found')]);
+  });
+
+  it("are not sent to a ping, whose last request every voter lists from the leader's memory", async () => {
+    expect((await notify('add', 'alive', `${url}/s3cret`, '--ping')).code).toBe(0);
+    await waitFor('the first ping', () => pings.length > 0, { timeoutMs: 30_000 });
+    const { cluster: now, notified } = await cluster.status();
+    expect(notified).toMatchObject({ nobody: true, pings: 1 });
+    const { address } = (await cluster.status()).nodes.find(({ nodeId }) => nodeId !== now.leader) ?? {};
+    const config = join(cluster.dir, 'follower.yaml');
+    writeFileSync(config, stringify({ ...parse(readFileSync(cluster.config, 'utf8')), addresses: [address] }));
+    const listed = await cluster.cli(['notify', 'list', '--json'], { config });
+    expect(listed.json[0]).toMatchObject([{ ping: true, heardAt: expect.stringContaining('T') }]);
+    expect((await cluster.cli(['notify', 'test', 'alive'], { config })).stdout).toContain('ping delivered');
+    expect(pings).toEqual(['GET', 'GET']);
+    const audit = (await cluster.cli(['audit', 'tail'])).stdout;
+    expect(audit).toContain('add-ping alive');
+    expect(listed.stdout + audit + cluster.logs(1_000)).not.toContain('s3cret');
   });
 });

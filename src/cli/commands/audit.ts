@@ -2,13 +2,22 @@
 
 import { auditFiles, completeLines, lastLines } from '../../agent/audit/files.ts';
 import { type AuditLine, parseLine } from '../../agent/audit/line.ts';
+import { inlineConfig } from '../../base/inline-config.ts';
 import { nodePaths } from '../../base/paths.ts';
-import { type Context, configFile, type GlobalOptions, printResult, withSession } from '../../client/context.ts';
+import {
+  type Context,
+  configFile,
+  existsOnHost,
+  type GlobalOptions,
+  printResult,
+  withSession,
+} from '../../client/context.ts';
 import { parseCount } from '../../client/duration.ts';
 import { type ExitCode, exit } from '../../client/exit-codes.ts';
 import { lastChanges } from '../../client/last-changes.ts';
 import { line as oneLine, paintAll } from '../../client/render/text.ts';
 import { ClusterError } from '../../errors.ts';
+import { hostPaths } from '../../systemd/host-paths.ts';
 import { type Register, withGlobals } from '../register.ts';
 
 interface TailOptions extends GlobalOptions {
@@ -25,7 +34,10 @@ export const register: Register = (program) => {
   withGlobals(audit.command('tail'))
     .description('show the latest entries')
     .option('--lines <count>', 'number of entries to show', '20')
-    .option('--all', "query all voters for changes made by users; works remotely (default: read this node's files)")
+    .option(
+      '--all',
+      'query all voters for changes made by users (default: on a node, read its files; elsewhere, --all)',
+    )
     .examples(
       'claudecluster audit tail',
       'claudecluster audit tail --lines 100 --json',
@@ -74,7 +86,7 @@ async function verify(ctx: Context, options: GlobalOptions): Promise<ExitCode> {
 
 async function tail(ctx: Context, options: TailOptions): Promise<ExitCode> {
   const wanted = parseCount(options.lines, '--lines');
-  if (options.all) return tailAllVoters(ctx, options, wanted);
+  if (options.all || (await isRemote(ctx, options))) return tailAllVoters(ctx, options, wanted);
   const dir = nodePaths((await nodeConfig(ctx, options)).own).audit;
   for (const text of await lastLines(dir, wanted).catch(unreadable(dir))) {
     const line = parseLine(text);
@@ -82,6 +94,15 @@ async function tail(ctx: Context, options: TailOptions): Promise<ExitCode> {
       await ctx.stdout.write(options.json ? `${text}\n` : paintAll([oneLine(formatEntry(line))], false));
   }
   return exit.done;
+}
+
+/** Whether the command runs with a saved cluster or an operator's file, and so without a node's files. */
+async function isRemote(ctx: Context, options: GlobalOptions): Promise<boolean> {
+  if (options.cluster !== undefined) return true;
+  if (!(options.config ?? ctx.env.CLAUDECLUSTER_CONFIG)) return !existsOnHost(hostPaths().nodeConfig);
+  const { readSettings } = await import('../../config/file.ts');
+  const file = configFile(ctx, options);
+  return file === inlineConfig || !('nodeId' in readSettings(file).value);
 }
 
 async function tailAllVoters(ctx: Context, options: GlobalOptions, wanted: number): Promise<ExitCode> {

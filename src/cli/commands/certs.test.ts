@@ -25,6 +25,15 @@ describe('certs revoke', () => {
     return { code, revoked, err: err() };
   };
 
+  it('begins with a warning for an unknown name, and lists the known ones', async () => {
+    const known = [...Array.from({ length: 60 }, (_, at) => `root@w${at}`), 'zoe', 'ann@laptop'];
+    const world = fakeWorld(fakeSession({ changeMembers: async () => ({ noted: 0, known }) }));
+    world.ctx.stdout.write = world.ctx.stderr.write;
+    const { code, err } = await run(['certs', 'revoke', 'ann'], world);
+    expect(code).toBe(0);
+    expect(err()).toMatch(/^warning: .*\n.*: ann@laptop, zoe, root@w0.* 12 more.*\n.*certs revoke ann@laptop\nevery/);
+  });
+
   it('passes person/NAME to the leader', async () => {
     expect(await revokeWith(true, 'person/n1')).toMatchObject({ code: 0, revoked: ['person/n1'] });
     expect((await revokeWith(true, 'n1')).err).not.toContain('does not check');

@@ -9,7 +9,7 @@ import {
   withSession,
 } from '../../client/context.ts';
 import { type ExitCode, exit } from '../../client/exit-codes.ts';
-import { line, table } from '../../client/render/text.ts';
+import { type Line, line, paintAll, table } from '../../client/render/text.ts';
 import type { Session } from '../../client/session.ts';
 import type { Control } from '../../cluster/control/control-api.ts';
 import type { NodeStatusView } from '../../cluster/control/status.ts';
@@ -35,19 +35,21 @@ export const register: Register = (program) => {
       'name of a user, program or node (node/NAME or person/NAME if ambiguous), or a certificate fingerprint',
     )
     .option('--why <text>', 'reason to record (default: none)')
-    .examples("claudecluster certs revoke ann --why 'laptop lost'", 'claudecluster certs revoke n4')
+    .examples("claudecluster certs revoke ann@laptop --why 'laptop lost'", 'claudecluster certs revoke n4')
     .runs(revoke);
 };
 
 async function revoke(ctx: Context, who: string, options: GlobalOptions & { why?: string }): Promise<ExitCode> {
   return withSession(ctx, options, async ({ control }) => {
     const answer = await requestRevocation(control, who, options.why ?? '', ctx.user);
-    const { revoked, removed, noted = 0, unambiguous } = answer;
-    if (options.json) await jsonLine(ctx, { revoked, ...(removed && { removed }) });
+    const { revoked, removed, noted = 0, unambiguous, known } = answer;
+    const isUnknown = !removed && noted === 0;
+    if (isUnknown) await ctx.stderr.write(paintAll(unknownLines(who, known), false));
+    if (options.json) await jsonLine(ctx, { revoked, ...(removed && { removed }), ...(known && { known }) });
     else {
       const what = revoked?.fingerprint ? `certificate ${revoked.fingerprint}` : `every existing certificate of ${who}`;
       const out = removed ? `, and the ${removed} was removed from the cluster` : '';
-      await printLines(ctx, [line(`${what} is revoked${out}`)]);
+      await printLines(ctx, [line(`${what} is revoked${isUnknown ? ', in case one exists without a record' : out}`)]);
       if (removed === 'voter')
         await ctx.stderr.write(
           'its host still has the CA keys; if it may be compromised, run: claudecluster ca rotate\n',
@@ -56,11 +58,28 @@ async function revoke(ctx: Context, who: string, options: GlobalOptions & { why?
         await ctx.stderr.write(
           `the cluster's release does not check whether a person is called ${who} as well; if so, run this command again to revoke that person's certificates\n`,
         );
-      if (!removed && noted === 0)
-        await ctx.stderr.write('the cluster has no record of such a certificate: check the spelling\n');
     }
     return exit.done;
   });
+}
+
+/** Root on each host has a name too, so there may be 1,000. */
+const maxNames = 50;
+
+function unknownLines(who: string, known: string[] = []): Line[] {
+  const user = (name: string): string => name.replace(/^person\/|@.*/g, '').toLowerCase();
+  const similar = known.filter((name) => user(name) === user(who));
+  const names = [...new Set([...similar, ...known.filter((name) => user(name) !== 'root'), ...known])];
+  const more = names.length > maxNames ? `, and ${names.length - maxNames} more (see --json)` : '';
+  const next =
+    similar.length === 1
+      ? `if you mean ${similar[0]}, run: claudecluster certs revoke ${similar[0]}`
+      : 'check the spelling; `claudecluster nodes` lists the nodes, and `claudecluster audit tail --all` recent users';
+  return [
+    line(`warning: the cluster has no record of a certificate for ${who}`),
+    ...(names.length > 0 ? [line(`  known names: ${names.slice(0, maxNames).join(', ')}${more}`)] : []),
+    line(`  next: ${next}`),
+  ];
 }
 
 /** Voters on 0.4.0 refuse `node/NAME` and `person/NAME`. Falls back to the plain name if it means the same to them. */

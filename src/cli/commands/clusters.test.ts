@@ -86,7 +86,7 @@ describe('the cluster of a command', () => {
     ['cluster: prd', 'status', /names the cluster prd, which is not saved.*did you mean prod/s],
     ['cluster: prod\nrun: [', 'rollback shop --yes', /cannot tell which cluster to use/],
     ['cluster: prod', 'status --cluster=', /invalid name of a cluster/],
-    ['cluster: prod', 'audit tail --cluster lab', /works on the node of this host/],
+    ['cluster: prod', 'rollback shop --local --cluster lab', /works on the node of this host/],
     ['cluster: prod', 'leave --cluster lab', /unknown option/],
   ])('is never a guess: %j and %s', async (lines, words, error) => {
     write('shop/claudecluster.yaml', `name: shop\n${lines}\n`);
@@ -175,4 +175,13 @@ describe('clusters', () => {
     expect([code, err()]).toEqual([2, expect.stringContaining(message)]);
     expect(() => readFileSync(clusterFile({ HOME: home }, 'prod'))).toThrow('ENOENT');
   });
+});
+
+it("audit tail on a laptop asks its cluster, and a node's commands do not advise setup there", async () => {
+  save('prod');
+  for (const flag of ['', ' --cluster prod', ` --config ${clusterFile({ HOME: home }, 'prod')}`])
+    expect((await cli(`audit tail${flag}`)).used).toBe('prod');
+  expect((await cli('audit tail', { CLAUDECLUSTER_CONFIG: operatorFile })).used).toBeDefined();
+  for (const words of ['audit verify', 'audit export', 'backup list'])
+    expect((await cli(words)).err()).toContain('run it as root on a host');
 });

@@ -1,5 +1,6 @@
 import { expect, it } from 'vitest';
 import type { NotificationRequest, NotificationResponse } from '../../cluster/notifications/request.ts';
+import { ClusterError } from '../../errors.ts';
 import { fakeSession, fakeWorld, run } from '../testing/fakes.ts';
 
 function clusterAnswering(answer: NotificationResponse) {
@@ -79,4 +80,44 @@ it('notify add names the Markdown fence around a pasted secret', async () => {
   const world = fakeWorld(undefined, { readInput: async () => Buffer.from('```\nwhsec_AAAA\n```') });
   const { code, err } = await run(['notify', 'add', 'chat', 'http://127.0.0.1:1/', '--secret-file', '-'], world);
   expect([code, err()]).toEqual([2, expect.stringContaining('line 1 is a Markdown code fence')]);
+});
+
+const addPing = ['notify', 'add', 'alive', 'https://monitor.example/x', '--ping'];
+
+it.each(['--only node', '--format slack', '--wait-threshold 10m', '--waits 1m', '--secret-file x'])(
+  'notify add --ping refuses %s',
+  async (flag) => {
+    const { asked, world } = clusterAnswering({ ping: true });
+    expect([(await run([...addPing, ...flag.split(' ')], world)).code, asked]).toEqual([2, []]);
+  },
+);
+
+it('notify add reads a URL from standard input', async () => {
+  const { asked, world } = clusterAnswering({ ping: true });
+  world.ctx.readInput = async () => Buffer.from('https://monitor.example/x\n');
+  expect((await run(addPing.with(3, '-'), world)).out()).toContain('every minute');
+  expect(asked).toEqual([{ do: 'add-ping', name: 'alive', url: 'https://monitor.example/x' }]);
+});
+
+it.each([
+  ['do', 3, 'pings need claudecluster 0.7.0'],
+  ['url', 2, 'url: Invalid'],
+])('notify add --ping explains a voter that rejects the field %s', async (field, exitCode, text) => {
+  const changeNotices = () => Promise.reject(new ClusterError('usage', 'invalid', { seen: `${field}: Invalid input` }));
+  const { code, err } = await run(addPing, fakeWorld(fakeSession({ changeNotices })));
+  expect([code, err()]).toEqual([exitCode, expect.stringContaining(text)]);
+});
+
+it.each([
+  [{}, ['of a problem']],
+  [{ pings: 1 }, ['while the pings continue']],
+  [{ webhooks: 1, failing: 1 }, ['no webhook works']],
+  [{ nobody: false }, []],
+])('status says in one line if nobody would be notified: %j', async (change, texts) => {
+  const notified = { nobody: true, webhooks: 0, failing: 0, pings: 0, hook: false, ...change };
+  const status = async () => ({ ...(await fakeSession().control.status()), notified });
+  const { out } = await run(['status'], fakeWorld(fakeSession({ status })));
+  expect(out().match(/^Nobody would be notified.*/gm) ?? []).toEqual(
+    texts.map((text) => expect.stringContaining(text)),
+  );
 });

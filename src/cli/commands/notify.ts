@@ -1,4 +1,4 @@
-/** `claudecluster notify …`: manages the webhooks that receive notifications. */
+/** `claudecluster notify …`: manages the webhooks that receive notifications, and the pings. */
 
 import { Option } from 'commander';
 import { findPasteArtifact } from '../../base/user-text.ts';
@@ -7,6 +7,7 @@ import { parseCount, parseDuration } from '../../client/duration.ts';
 import { type ExitCode, exit } from '../../client/exit-codes.ts';
 import { minuteOf } from '../../client/render/report.ts';
 import { fit, jsonForTerminal, type Line, span, table } from '../../client/render/text.ts';
+import { pingsUnsupported } from '../../cluster/notifications/change-pings.ts';
 import {
   type ChatFormat,
   chatFormats,
@@ -19,11 +20,12 @@ import {
   notificationFilters,
   type ReceiverRow,
 } from '../../cluster/notifications/request.ts';
-import { ClusterError } from '../../errors.ts';
+import { asClusterError, ClusterError } from '../../errors.ts';
 import { type CliCommand, type Register, withGlobals } from '../register.ts';
 import { readSecretInput } from '../secret-input.ts';
 
 interface AddOptions extends GlobalOptions {
+  ping?: boolean;
   secretFile?: string;
   format?: ChatFormat;
   only?: string[];
@@ -33,11 +35,20 @@ interface AddOptions extends GlobalOptions {
 }
 
 export const register: Register = (program) => {
-  const notify = program.command('notify').description('manage webhooks for notifications about updates and nodes');
+  const notify = program.command('notify').description('manage webhooks for notifications, and pings to a monitor');
   withGlobals(notify.command('add'))
-    .description('add a webhook and print the secret for verifying its signatures')
-    .argument('<NAME>', 'name for the webhook')
-    .argument('<URL>', 'HTTPS URL that receives CloudEvents, signed according to Standard Webhooks')
+    .description('add a webhook and print the secret for verifying its signatures, or add a ping')
+    .argument('<NAME>', 'name for the webhook or ping')
+    .argument(
+      '<URL>',
+      'HTTPS URL that receives CloudEvents, signed according to Standard Webhooks; - for standard input',
+    )
+    .addOption(
+      new Option(
+        '--ping',
+        'only request the URL every minute, for a monitor that raises an alarm when that stops (default: send notifications)',
+      ).conflicts(['only', 'format', 'waitThreshold', 'waits', 'secretFile']),
+    )
     .option('--only <type...>', `send only these types: ${notificationFilters.join(', ')} (default: all)`)
     .addOption(
       new Option(
@@ -54,10 +65,11 @@ export const register: Register = (program) => {
     .examples(
       'claudecluster notify add on-call https://alerts.example/hook --only update.action-required quorum node',
       'claudecluster notify add chat https://chat.example/hook --only update --format mattermost',
+      'claudecluster notify add alive https://hc-ping.com/UUID --ping',
     )
     .runs(add);
   withGlobals(notify.command('list'))
-    .description('list the webhooks and their delivery status')
+    .description('list the webhooks and pings, and their delivery status')
     .examples('claudecluster notify list', 'claudecluster notify list --json')
     .runs(list);
   withGlobals(notify.command('history'))
@@ -68,9 +80,9 @@ export const register: Register = (program) => {
   const named = (name: string, description: string, ...examples: string[]): CliCommand =>
     withGlobals(notify.command(name))
       .description(description)
-      .argument('<NAME>', 'webhook name, as shown by `notify list`')
+      .argument('<NAME>', 'name of the webhook or ping, as shown by `notify list`')
       .examples(...examples);
-  named('test', 'send a test notification and report the result', 'claudecluster notify test chat').runs(
+  named('test', 'send a test notification or a ping, and report the result', 'claudecluster notify test chat').runs(
     (ctx, name: string, options: GlobalOptions) => change(ctx, options, { do: 'test', name }),
   );
   named(
@@ -83,7 +95,7 @@ export const register: Register = (program) => {
     .runs((ctx, name: string, options: GlobalOptions & { finish?: boolean }) =>
       change(ctx, options, { do: 'rotate', name, finish: options.finish === true }),
     );
-  named('remove', 'remove a webhook', 'claudecluster notify remove chat').runs(
+  named('remove', 'remove a webhook or ping', 'claudecluster notify remove chat').runs(
     (ctx, name: string, options: GlobalOptions) => change(ctx, options, { do: 'remove', name }),
   );
 };
@@ -91,8 +103,14 @@ export const register: Register = (program) => {
 const ask = (ctx: Context, options: GlobalOptions, request: NotificationRequest): Promise<NotificationResponse> =>
   withSession(ctx, options, ({ control }) => control.changeNotices(request, ctx.user));
 
-async function add(ctx: Context, name: string, url: string, options: AddOptions): Promise<ExitCode> {
+async function add(ctx: Context, name: string, given: string, options: AddOptions): Promise<ExitCode> {
   const { only = [], waitThreshold, waits, secretFile } = options;
+  if (given === '-' && secretFile === '-') {
+    const next = 'give --secret-file the name of a file';
+    throw new ClusterError('usage', 'standard input cannot have both the URL and the secret', { next });
+  }
+  const url = given === '-' ? await readSecretInput(ctx, { what: 'URL', flag: 'notify add NAME', file: '-' }) : given;
+  if (options.ping) return change(ctx, options, { do: 'add-ping', name, url }).catch(explainOlderVoter);
   // A 0.4.0 leader rejects the aliases of types.
   const types = only.map(storedTypeName);
   const waitMs =
@@ -103,6 +121,18 @@ async function add(ctx: Context, name: string, url: string, options: AddOptions)
   const format = options.format ?? formatFor(url);
   const request: NotificationRequest = { do: 'add', name, url, types, waitMinutes, ...secret };
   return change(ctx, options, format === undefined ? request : { ...request, format });
+}
+
+/** Releases up to 0.6.0 report an unknown request as an invalid field `do`. */
+function explainOlderVoter(thrown: unknown): never {
+  const { code, detail } = asClusterError(thrown);
+  throw code === 'usage' && detail.seen?.startsWith('do:') ? pingsUnsupported('an older release') : thrown;
+}
+
+function pingText(action: NotificationRequest['do'], name: string): string {
+  if (action === 'test') return 'ping delivered';
+  if (action === 'remove') return 'removed. Pause its monitor, or that will raise an alarm';
+  return `the leader requests the URL every minute. Check it with \`claudecluster notify test ${name}\``;
 }
 
 async function readWebhookSecret(ctx: Context, file: string): Promise<string> {
@@ -121,7 +151,7 @@ function formatFor(url: string): ChatFormat | undefined {
 }
 
 async function change(ctx: Context, options: GlobalOptions, request: NotificationRequest): Promise<ExitCode> {
-  const { secret, seen, format } = await ask(ctx, options, request);
+  const { secret, seen, format, ping } = await ask(ctx, options, request);
   const name = request.do === 'list' ? '' : request.name;
   if (request.do === 'add' && request.format !== format) {
     await ask(ctx, options, { do: 'remove', name: request.name });
@@ -130,8 +160,11 @@ async function change(ctx: Context, options: GlobalOptions, request: Notificatio
   }
   if (seen !== undefined && seen !== '') {
     const next =
-      'check that the receiver responds with HTTP 2xx and does not redirect; `claudecluster notify list` shows its URL';
-    throw new ClusterError('unavailable', `${name} did not accept the notification`, { seen, next });
+      'check that the receiver responds with HTTP 2xx and does not redirect; `claudecluster notify list` shows its host';
+    throw new ClusterError('unavailable', `${name} did not accept the ${ping ? 'ping' : 'notification'}`, {
+      seen,
+      next,
+    });
   }
   if (secret !== undefined) {
     const isNew = request.do === 'add';
@@ -144,7 +177,8 @@ async function change(ctx: Context, options: GlobalOptions, request: Notificatio
     });
     if (!options.json)
       await ctx.stderr.write(`Configure ${name} to verify signatures with this secret. It is not shown again.\n`);
-  } else if (options.json) await jsonLine(ctx, { name, ...(format === undefined ? {} : { format }) });
+  } else if (options.json) await jsonLine(ctx, { name, ...(format && { format }), ...(ping && { ping }) });
+  else if (ping) await ctx.stdout.write(`${name}: ${pingText(request.do, name)}\n`);
   else if (format !== undefined) await ctx.stdout.write(`${name}: receives messages in ${format} format\n`);
   else await ctx.stdout.write(`${name}: ${request.do === 'test' ? 'test notification delivered' : 'done'}\n`);
   return exit.done;
@@ -170,13 +204,15 @@ function listLines(receivers: ReceiverRow[]): Line[] {
     [span(one.url)],
     // `--json` prints the full list.
     fit([span(one.types.map(displayTypeName).join(', ') || 'all')], 30),
-    [span(one.heardAt === '' ? 'never' : minuteOf(one.heardAt))],
+    [span(one.heardAt === '' ? (one.ping ? '-' : 'never') : minuteOf(one.heardAt))],
     [stateOf(one)],
   ]);
   return table(['NAME', 'ADDRESS', 'TYPES', 'LAST DELIVERY', 'STATE'], rows);
 }
 
-function stateOf({ gone, problem, missed }: ReceiverRow) {
+function stateOf({ gone, problem, missed, ping, heardAt }: ReceiverRow) {
+  if (problem?.tries === 0) return span(problem.seen, 'bad');
+  if (ping && heardAt === '' && problem === null) return span("waiting for this leader's first ping");
   if (gone) return span('disabled by the receiver (HTTP 410): remove it or add it again', 'warn');
   if (problem !== null) return span(`${problem.seen}, tried ${problem.tries} times`, 'bad');
   return missed > 0 ? span(`healthy; ${missed} dropped`, 'warn') : span('healthy', 'good');

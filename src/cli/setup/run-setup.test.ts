@@ -50,7 +50,9 @@ it('setup creates a cluster, saves it, shows the key once, and leaves no token',
   expect([...hosts.tokens]).toEqual([]);
   expect(`${hosts.commands.join('\n')}${out()}${err()}`).not.toContain('CC1.');
   hosts.commands.length = 0;
-  expect((await setup([])).out()).toContain('Nothing was changed');
+  const named = `\`certs revoke\` is ${saved()[0]?.identity.name}\n`;
+  expect(out()).toContain(named);
+  expect((await setup([])).out()).toContain(`${named}host1 is up to date. Nothing was changed`);
   expect(hosts.commands.filter((one) => !/ (status|list) /.test(one))).toEqual([]);
 });
 

@@ -9,7 +9,7 @@
 import { clusterFile } from '../../client/cluster-directory.ts';
 import { type Context, jsonLine, printLines, printRemark, printResult, withSession } from '../../client/context.ts';
 import { type ExitCode, exit } from '../../client/exit-codes.ts';
-import { line } from '../../client/render/text.ts';
+import { type Line, line } from '../../client/render/text.ts';
 import { findSavedCluster } from '../../client/saved-clusters.ts';
 import { hostsText, listText } from '../../client/services/words.ts';
 import type { ClusterStatus } from '../../cluster/control/status.ts';
@@ -83,8 +83,11 @@ export async function runSetup(
     return exit.refused;
   }
   if (steps.length === 0 && !dryRun) await statusThroughFile(ctx, name);
-  if (steps.length === 0 && !(json && dryRun))
-    return printResult(ctx, options, { outcome: 'unchanged', name }, `${name} is up to date. Nothing was changed.\n`);
+  if (steps.length === 0 && !(json && dryRun)) {
+    const operator = findSavedCluster(ctx.env, name)?.identity.name;
+    const text = [...operatorLines(operator), line(`${name} is up to date. Nothing was changed.`)];
+    return printResult(ctx, options, { outcome: 'unchanged', name, operator }, text);
+  }
   if (dryRun) return exit.done;
   if (!(await confirm(ctx, plan, options))) {
     await printRemark(ctx, 'Nothing was changed.');
@@ -142,14 +145,20 @@ function statusThroughFile(ctx: Context, name: string): Promise<ClusterStatus> {
   );
 }
 
+const operatorLines = (operator: string | undefined): Line[] =>
+  operator === undefined ? [] : [line(`Your name in the audit log and for \`certs revoke\` is ${operator}`)];
+
 async function conclude(ctx: Context, { name, hosts }: SetupPlan, options: SetupOptions): Promise<ExitCode> {
   const status = await statusThroughFile(ctx, name);
   const file = clusterFile(ctx.env, name);
-  const flag = findSavedCluster(ctx.env, name)?.selected ? '' : ` --cluster ${name}`;
+  const saved = findSavedCluster(ctx.env, name);
+  const operator = saved?.identity.name;
+  const flag = saved?.selected ? '' : ` --cluster ${name}`;
   const warning = line('CLAUDECLUSTER_CONFIG is set, and takes precedence over saved clusters.', 'warn');
-  return printResult(ctx, options, { outcome: 'done', name, clusterId: status.cluster.id, file, hosts }, [
+  return printResult(ctx, options, { outcome: 'done', name, clusterId: status.cluster.id, file, operator, hosts }, [
     line(''),
     line(`${name} is ready, with ${hostsText(status.nodes.length)}. Your operator's file is ${file}`, 'good'),
+    ...operatorLines(operator),
     ...(ctx.env.CLAUDECLUSTER_CONFIG ? [warning] : []),
     line(`Next, in your application's directory: claudecluster deploy${flag}`),
   ]);

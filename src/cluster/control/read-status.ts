@@ -14,6 +14,7 @@ import type { Store } from '../../ports/store.ts';
 import { readBackupStatus } from '../backups.ts';
 import type { Journal } from '../journal/journal.ts';
 import { readCaProgress } from '../members/ca-steps.ts';
+import { readAudience } from '../notifications/audience.ts';
 import { lagOf } from '../observe.ts';
 import { quorumWithout } from '../update/observation.ts';
 import type { UpdateRecord } from '../update/record.ts';
@@ -38,20 +39,22 @@ export async function readStatus(deps: StatusDeps): Promise<ClusterStatus> {
     const infos = await deps.membership.getAllNodes();
     return { infos, checks: await checkNodesHealth(deps.clientPool, infos.filter(needsHealthCheck)) };
   };
-  const [{ infos, checks }, peers, term, leadership, update, release, voterHold, backup, cas] = await Promise.all([
-    readNodes(),
-    deps.raft.getPeers(),
-    deps.raft.term(),
-    deps.raft.leadership(),
-    deps.journal
-      .current()
-      .then((record) => (record === null ? null : withGap(deps.store, record)))
-      .catch(problemOf),
-    deps.journal.committedRelease(),
-    deps.journal.voterHold(),
-    readBackupStatus(deps.store),
-    readCaProgress(deps.store),
-  ]);
+  const [{ infos, checks }, peers, term, leadership, update, release, voterHold, backup, cas, audience] =
+    await Promise.all([
+      readNodes(),
+      deps.raft.getPeers(),
+      deps.raft.term(),
+      deps.raft.leadership(),
+      deps.journal
+        .current()
+        .then((record) => (record === null ? null : withGap(deps.store, record)))
+        .catch(problemOf),
+      deps.journal.committedRelease(),
+      deps.journal.voterHold(),
+      readBackupStatus(deps.store),
+      readCaProgress(deps.store),
+      readAudience(deps.store),
+    ]);
   const nowMs = Date.parse(deps.clock.wallIso());
   const nodes = infos.map((info): NodeStatusView => {
     const check = checks.get(info.nodeId);
@@ -71,6 +74,7 @@ export async function readStatus(deps: StatusDeps): Promise<ClusterStatus> {
       reasons: health?.reasons ?? [`no answer: ${error}`],
     };
   });
+  const leader = checks.get(leadership.leader ?? '')?.health;
   const quorum = quorumWithout({ peers, nodes: infos }, null);
   const bytes = Math.max(0, ...peers.map(({ storeBytes = 0 }) => storeBytes));
   return {
@@ -88,12 +92,13 @@ export async function readStatus(deps: StatusDeps): Promise<ClusterStatus> {
     nodes,
     ...(update instanceof ClusterError
       ? { update: null, updateProblem: update.toJSON() }
-      : { update: withLiveWait(update, checks.get(leadership.leader ?? '')?.health?.waitsFor) }),
+      : { update: withLiveWait(update, leader?.waitsFor) }),
     ...(voterHold === null
       ? {}
       : { byHand: { nodeId: voterHold.nodeId, updateId: voterHold.updateId, at: voterHold.at } }),
     ...(cas === null ? {} : { cas }),
     ...(backup.last === null && backup.problem === null ? {} : { backup }),
+    notified: audience(leader?.hasNotificationHook),
     release: release?.buildHash ?? null,
   };
 }

@@ -6,6 +6,7 @@ import type { HostPackage, NodeRole, NodeStatus } from '../../ports/membership.t
 import type { ReleaseRef } from '../../ports/release-info.ts';
 import type { BackupStatus } from '../backups.ts';
 import type { CaProgress } from '../members/ca-steps.ts';
+import type { Audience } from '../notifications/audience.ts';
 import type { UpdateRecord } from '../update/record.ts';
 
 export interface NodeStatusView {
@@ -60,6 +61,8 @@ export interface ClusterStatus {
   cas?: CaProgress;
   /** The result of the last backup, if any. */
   backup?: BackupStatus;
+  /** Who would be notified of a problem. */
+  notified?: Audience;
   /** Set if the responding node cannot read the record of the running update: the reason, and what to do. */
   updateProblem?: { message: string } & ErrorDetail;
   /** buildHash of the release that the cluster has committed; null before the first update. */

@@ -72,6 +72,8 @@ export interface MemberAnswer {
   revoked?: Revocation;
   /** How many recorded user certificates the revocation covers. */
   noted?: number;
+  /** If it covers none: the users and programs with a valid certificate. Releases up to 0.6.0 omit it. */
+  known?: string[];
   /** The voter checked whether a node and a user share the name. 0.4.0 does not check. */
   unambiguous?: true;
   /** For `change-cas`: the progress of the rotation. */

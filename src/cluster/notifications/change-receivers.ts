@@ -7,13 +7,14 @@ import { ClusterError } from '../../errors.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Store } from '../../ports/store.ts';
 import type { Delivery } from '../../ports/webhooks.ts';
+import { addPing, type ChangePingsDeps, changePing, pingRows } from './change-pings.ts';
 import { type ClusterNotification, storedTypeName } from './notification.ts';
+import { listPings } from './pings.ts';
 import { listReceivers, positionOf, type Receiver } from './receivers.ts';
 import type { NotificationRequest, NotificationResponse, ReceiverRow } from './request.ts';
 
-export interface ChangeReceiversDeps {
+export interface ChangeReceiversDeps extends ChangePingsDeps {
   store: Pick<Store, 'get' | 'list' | 'put' | 'txn'>;
-  clock: Clock;
   /** As in DeliverDeps. */
   send(to: Receiver, notification: ClusterNotification): Promise<Delivery>;
 }
@@ -24,25 +25,28 @@ const secretBytes = 32;
 /** Every notification is signed with each secret. */
 const maxSecrets = 5;
 
-/** Throws ClusterError 'usage', 'not-found', 'refused', 'unavailable'. */
+/** Throws ClusterError 'usage', 'not-found', 'refused', 'not-leader', 'unavailable'. */
 export async function changeReceivers(
   deps: ChangeReceiversDeps,
   request: NotificationRequest,
   by: string,
 ): Promise<NotificationResponse> {
   const { store, clock } = deps;
-  const receivers = await listReceivers(store);
-  if (request.do === 'list') return { receivers: await rowsOf(deps, receivers) };
+  const [receivers, pings] = await Promise.all([listReceivers(store), listPings(store)]);
+  if (request.do === 'list')
+    return { receivers: [...(await rowsOf(deps, receivers)), ...(await pingRows(deps, pings))] };
   const { name } = request;
-  if (request.do === 'add') {
-    if (receivers.has(name)) {
+  const names = [...receivers.keys(), ...pings.map((ping) => ping.name)];
+  if (request.do === 'add' || request.do === 'add-ping') {
+    if (names.includes(name)) {
       const next = `claudecluster notify remove ${name}, or choose another name`;
       throw new ClusterError('refused', `receiver ${name} already exists`, { next });
     }
-    if (receivers.size >= maxReceivers) {
+    if (names.length >= maxReceivers) {
       const next = 'use one receiver that forwards the notifications';
-      throw new ClusterError('refused', 'there are too many receivers', { seen: String(receivers.size), next });
+      throw new ClusterError('refused', 'there are too many receivers', { seen: String(names.length), next });
     }
+    if (request.do === 'add-ping') return addPing(deps, { name, url: request.url, at: clock.wallIso(), by });
     const { url, waitMinutes, format } = request;
     const types = request.types.map(storedTypeName);
     const secret = request.secret ?? newSecret(clock);
@@ -57,7 +61,9 @@ export async function changeReceivers(
   }
   const receiver = receivers.get(name);
   if (receiver === undefined) {
-    const seen = [...receivers.keys()].join(', ') || 'no receivers';
+    const ping = pings.find((one) => one.name === name);
+    if (ping !== undefined) return changePing(deps, ping, request.do);
+    const seen = names.join(', ') || 'no receivers';
     throw new ClusterError('not-found', `receiver ${name} not found`, { seen, next: 'claudecluster notify list' });
   }
   if (request.do === 'remove') {

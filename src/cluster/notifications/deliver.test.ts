@@ -109,9 +109,12 @@ function lead(
   return () => ending.abort();
 }
 
+const noPings = (): never => expect.unreachable();
+const receiverDeps = () => ({ store: world.store, clock, send, nodes: noPings, leadersPinger: noPings });
+
 const add = (name: string, more: Partial<NotificationRequest> = {}) =>
   changeReceivers(
-    { store: world.store, clock, send },
+    receiverDeps(),
     { do: 'add', name, url: `https://${name}/secret/path`, types: [], waitMinutes: 10, ...more } as NotificationRequest,
     'operator/ann',
   );
@@ -140,7 +143,7 @@ it.each([
     await clock.pass(seconds * 1_000);
   };
   await last({}, 3);
-  await add('chat', { types: [code, `${code}-ended`] });
+  await add('chat', { types: [code] });
   await last(finding, 150);
   expect(world.held[keys.notices.state]).not.toContain('-ended');
   await last({}, 15);
@@ -302,7 +305,7 @@ describe('a notification receiver', () => {
     // The next try would be two minutes away, and the one after that ten.
     await clock.pass(60_000);
     expect(typesOf('mended')).toHaveLength(3);
-    const ask = (request: NotificationRequest) => changeReceivers({ store: world.store, clock, send }, request, 'ann');
+    const ask = (request: NotificationRequest) => changeReceivers(receiverDeps(), request, 'ann');
     await ask({ do: 'test', name: 'mended' });
     await clock.pass(10_000);
     expect(typesOf('mended')).toHaveLength(4);
@@ -337,7 +340,7 @@ describe('a notification receiver', () => {
     // Simulates a receiver that was unreachable until the notification was pruned.
     delete world.held[keys.notices.notification(1)];
     await clock.pass(300_000);
-    const { receivers } = await changeReceivers({ store: world.store, clock, send }, { do: 'list' }, '');
+    const { receivers } = await changeReceivers(receiverDeps(), { do: 'list' }, '');
     expect([typesOf('flaky').at(-1), receivers?.[0]?.missed]).toEqual(['update.ended', 1]);
   });
 
@@ -373,7 +376,7 @@ describe('a notification receiver', () => {
   it('is listed without its secrets, and has two of them during a rotation', async () => {
     const { secret } = await add('chat');
     expect(secret).toMatch(/^whsec_/);
-    const ask = (request: NotificationRequest) => changeReceivers({ store: world.store, clock, send }, request, 'ann');
+    const ask = (request: NotificationRequest) => changeReceivers(receiverDeps(), request, 'ann');
     const { secret: second } = await ask({ do: 'rotate', name: 'chat', finish: false });
     const { receivers = [] } = await ask({ do: 'list' });
     expect(receivers[0]).toMatchObject({ url: 'https://chat/…', secrets: 2 });
@@ -388,7 +391,7 @@ describe('a notification receiver', () => {
 
   it('keeps its earlier secret if a newer one was lost', async () => {
     const { secret = '' } = await add('chat');
-    const ask = (request: NotificationRequest) => changeReceivers({ store: world.store, clock, send }, request, 'ann');
+    const ask = (request: NotificationRequest) => changeReceivers(receiverDeps(), request, 'ann');
     const secrets = (): string[] => JSON.parse(world.held[keys.notices.receiver('chat')] ?? '').secrets;
     const rotate = async () => (await ask({ do: 'rotate', name: 'chat', finish: false })).secret ?? '';
     const lost = await rotate();
@@ -497,7 +500,7 @@ it('a receiver that is unreachable for three days misses only the notifications 
   answers.away = () => ({ kind: 'delivered' });
   await clock.pass(7_200_000);
   expect(typesOf('away').at(-1)).toBe('update.ended');
-  const { receivers } = await changeReceivers({ store: world.store, clock, send }, { do: 'list' }, '');
+  const { receivers } = await changeReceivers(receiverDeps(), { do: 'list' }, '');
   expect(receivers).toEqual([expect.objectContaining({ missed: 1, problem: null })]);
 });
 

@@ -11,6 +11,7 @@ import { createGatherer, type GatherDeps } from './gather.ts';
 import type { ClusterNotification } from './notification.ts';
 import { notificationsAfter } from './outbox.ts';
 import {
+  hookName,
   listReceivers,
   positionOf,
   type Receiver,
@@ -79,8 +80,6 @@ const backoffMs = [5_000, 30_000, 120_000, 600_000, 1_800_000, 3_600_000];
 /** An undeliverable notification is dropped at this age, ms. */
 const maxAgeMs = 3 * 86_400_000;
 const batchSize = 50;
-/** The receiver name of the hook. It cannot collide, because other names have no dot. */
-const hookName = '.hook';
 const hookReceiver: Receiver = { url: '', secrets: [], types: [], waitMinutes: 10, at: '', by: '' };
 
 const receiverVersion = ({ at, testedAt = '' }: Receiver): string => `${at} ${testedAt}`;

@@ -38,15 +38,28 @@ const positionSchema = z.object({
 });
 export type ReceiverPosition = z.infer<typeof positionSchema>;
 
-/** The receivers by name, without those that this release cannot read. Throws ClusterError 'unavailable'. */
-export async function listReceivers(store: Pick<Store, 'list'>): Promise<Map<string, Receiver>> {
-  const found = new Map<string, Receiver>();
-  for (const kv of await store.list(keys.notices.receivers)) {
-    const receiver = parseOrNull(kv.value, receiverSchema);
-    if (receiver !== null) found.set(kv.key.slice(keys.notices.receivers.length), receiver);
+/** The receiver name of the hook. It cannot collide, because other names have no dot. */
+export const hookName = '.hook';
+
+/** The values below a prefix, without those that this release cannot read. Throws ClusterError 'unavailable'. */
+export async function listByName<T>(
+  store: Pick<Store, 'list'>,
+  prefix: string,
+  schema: z.ZodType<T>,
+): Promise<Map<string, T>> {
+  const found = new Map<string, T>();
+  for (const kv of await store.list(prefix)) {
+    const value = parseOrNull(kv.value, schema);
+    if (value !== null) found.set(kv.key.slice(prefix.length), value);
   }
   return found;
 }
+
+export const listReceivers = (store: Pick<Store, 'list'>): Promise<Map<string, Receiver>> =>
+  listByName(store, keys.notices.receivers, receiverSchema);
+
+export const listPositions = (store: Pick<Store, 'list'>): Promise<Map<string, ReceiverPosition>> =>
+  listByName(store, keys.notices.position(''), positionSchema);
 
 /** The receiver's position in the outbox. A new receiver starts at the end. Throws ClusterError 'unavailable'. */
 export async function positionOf(store: Pick<Store, 'get' | 'put'>, name: string): Promise<ReceiverPosition> {
@@ -70,5 +83,7 @@ export function subscribesTo(
     const minutes = Number(data.minutes);
     if (minutes !== waitMinutes && !(minutes > waitMinutes && usualWaits.includes(minutes))) return false;
   }
-  return types.length === 0 || types.some((one) => type === one || type.startsWith(`${one}.`));
+  return (
+    types.length === 0 || types.some((one) => type === one || type === `${one}-ended` || type.startsWith(`${one}.`))
+  );
 }

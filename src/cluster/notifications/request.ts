@@ -11,12 +11,13 @@ const storedFilters = [...new Set(notificationTypes.flatMap((type) => [type, typ
 export const notificationFilters = storedFilters.map(displayTypeName);
 
 const isAddress = (text: string): boolean => URL.canParse(text) && ['http:', 'https:'].includes(new URL(text).protocol);
+const url = z.string().max(2_000).refine(isAddress, 'a URL: https://…');
 
 export const notificationRequestSchema = z.discriminatedUnion('do', [
   z.looseObject({
     do: z.literal('add'),
     name,
-    url: z.string().max(2_000).refine(isAddress, 'a URL: https://…'),
+    url,
     /** Default: a generated secret. */
     secret: z
       .string()
@@ -26,6 +27,8 @@ export const notificationRequestSchema = z.discriminatedUnion('do', [
     waitMinutes: z.int().min(1).max(10_080),
     format: z.enum(chatFormats).optional(),
   }),
+  /** Not a field of `add`, because 0.6.0 would ignore that and add a webhook. It refuses this request. */
+  z.looseObject({ do: z.literal('add-ping'), name, url }),
   z.looseObject({ do: z.literal('list') }),
   z.looseObject({ do: z.literal('test'), name }),
   /** Adds a new secret to the earlier ones. With `finish`, keeps only the newest. */
@@ -41,6 +44,7 @@ export interface ReceiverRow extends Omit<Receiver, 'secrets'>, ReceiverPosition
   name: string;
   /** The number of active secrets. */
   secrets: number;
+  ping?: true;
 }
 
 export interface NotificationResponse {
@@ -51,4 +55,6 @@ export interface NotificationResponse {
   format?: ChatFormat;
   /** The result of a test; '' if the receiver accepted it. */
   seen?: string;
+  /** The request was about a ping. */
+  ping?: true;
 }

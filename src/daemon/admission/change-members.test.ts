@@ -113,6 +113,13 @@ describe('certificate revocation', () => {
     expect(await revoke('w1')).toEqual(['node-w1', 'person-root@w1', 'person-w1']);
   });
 
+  it('of an unknown name returns the names that still have access', async () => {
+    const { revoke, deps } = await withPeople('ann@laptop', 'bob', 'eve');
+    await revoke('11111111');
+    await revoke('eve');
+    expect((await changeMembers(deps, { do: 'revoke', who: 'ann', why: '' }, '')).known).toEqual(['ann@laptop']);
+  });
+
   it('with the node/ prefix leaves a user of that name alone', async () => {
     const { revoke, held } = await withPeople('w1');
     expect(await revoke('node/w1')).toEqual(['node-w1', 'person-root@w1']);

@@ -14,7 +14,7 @@ import { ClusterError } from '../../errors.ts';
 import type { Raft } from '../../ports/raft.ts';
 import { advanceCaRotation, trustedByClients } from '../certificates/ca-rotation.ts';
 import { etcdSerialsOf } from '../certificates/etcd-revoked.ts';
-import { forgetIssued, hasPerson, recordIssued, revoke } from '../certificates/revoke.ts';
+import { forgetIssued, listPeople, recordIssued, revoke } from '../certificates/revoke.ts';
 import { isOnline, type MembersDeps } from './admit.ts';
 
 export interface ChangeMembersDeps extends MembersDeps {
@@ -82,7 +82,7 @@ async function revokeFor(
   const { store, logger } = deps;
   const [, kind = '', who = asked] = /^(node|person)\/(.+)$/.exec(asked) ?? [];
   const isMember = (await store.get(keys.member(who))) !== null;
-  if (kind === '' && isMember && (await hasPerson(store, who))) throw ambiguous(who);
+  if (kind === '' && isMember && (await listPeople(store)).includes(who)) throw ambiguous(who);
   if (kind === 'node' || (kind === '' && isMember)) {
     const removed = isMember ? { removed: await removeNode(deps, { node: who, dead: true }, by) } : {};
     return { ...removed, revoked: await revokeNode(deps, { who, why }, by), noted: 0, unambiguous: true };
@@ -91,7 +91,7 @@ async function revokeFor(
   logger.warn({ revocation, by }, 'certificates were revoked');
   // The name may belong to a node that was removed earlier.
   if (kind === '' && revocation.name === who && !who.includes('@')) await revokeNode(deps, { who, why }, by);
-  return { revoked: revocation, noted, unambiguous: true };
+  return { revoked: revocation, noted, unambiguous: true, ...(noted === 0 && { known: await listPeople(store) }) };
 }
 
 const ambiguous = (name: string): ClusterError =>

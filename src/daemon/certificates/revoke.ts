@@ -78,13 +78,17 @@ async function isRevoked(store: Pick<Store, 'get'>, name: string, certFingerprin
   return Boolean(one) || (Boolean(all && noted) && (all?.modRevision ?? 0) > (noted?.modRevision ?? 0));
 }
 
-/** True if a user or program of that name has a recorded, valid certificate. Throws ClusterError 'unavailable'. */
-export async function hasPerson(store: Pick<Store, 'get' | 'list'>, name: string): Promise<boolean> {
-  const own = (await readIssued(store)).filter((one) => one.name === name && one.of === '');
-  const revoked = await Promise.all(
-    own.map(({ fingerprint: certFingerprint }) => isRevoked(store, name, certFingerprint)),
+/** The sorted names of users and programs with a recorded, valid certificate. Throws ClusterError 'unavailable'. */
+export async function listPeople(store: Pick<Store, 'list'>): Promise<string[]> {
+  const [issued, revocations] = await Promise.all([readIssued(store), store.list(keys.revocations)]);
+  const revoked = new Map(revocations.map(({ key, modRevision }) => [key, modRevision]));
+  const valid = issued.filter(
+    (one) =>
+      one.of === '' &&
+      !revoked.has(keys.revocation(one.fingerprint)) &&
+      (revoked.get(keyOfPerson(one.name)) ?? 0) <= one.modRevision,
   );
-  return revoked.includes(false);
+  return [...new Set(valid.map(({ name }) => name))].sort();
 }
 
 /** Returns the record of that certificate, or null. Throws ClusterError 'unavailable'. */
@@ -192,12 +196,14 @@ function derivedFrom(issued: readonly Issued[], certFingerprint: string): Issued
   return issued.filter((one) => one.fingerprint !== certFingerprint && found.has(one.fingerprint));
 }
 
-type Issued = z.infer<typeof issuedSchema> & { fingerprint: string };
+type Issued = z.infer<typeof issuedSchema> & { fingerprint: string; modRevision: number };
 
 async function readIssued(store: Pick<Store, 'list'>): Promise<Issued[]> {
-  return (await store.list(keys.certificates)).flatMap(({ key, value }) => {
+  return (await store.list(keys.certificates)).flatMap(({ key, value, modRevision }) => {
     const parsed = parseAs(value, issuedSchema);
-    return 'value' in parsed ? [{ ...parsed.value, fingerprint: key.slice(keys.certificates.length) }] : [];
+    return 'value' in parsed
+      ? [{ ...parsed.value, modRevision, fingerprint: key.slice(keys.certificates.length) }]
+      : [];
   });
 }
 

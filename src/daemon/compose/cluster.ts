@@ -3,7 +3,7 @@
  * and the Control API.
  */
 
-import { createWebhookSender } from '../../adapters/webhooks.ts';
+import { createPingSender, createWebhookSender } from '../../adapters/webhooks.ts';
 import { saveBackup } from '../../agent/backup/save.ts';
 import type { ClusterQueries } from '../../agent/node/cluster-queries.ts';
 import { runNotificationHook } from '../../agent/node/hooks.ts';
@@ -14,7 +14,7 @@ import { refusalOfPem } from '../../api/revoked.ts';
 import { serviceOfId } from '../../base/service-names.ts';
 import { answerClusterQueries } from '../../cluster/answer-queries.ts';
 import { type Backups, createBackups } from '../../cluster/backups.ts';
-import { createControl } from '../../cluster/control/control.ts';
+import { atLeader, createControl } from '../../cluster/control/control.ts';
 import type { Control } from '../../cluster/control/control-api.ts';
 import { explainOutages, type OutageDeps } from '../../cluster/control/lost-quorum.ts';
 import { createJournal, type Journal } from '../../cluster/journal/journal.ts';
@@ -27,6 +27,7 @@ import { approveMember } from '../../cluster/members/registration.ts';
 import { changeReceivers } from '../../cluster/notifications/change-receivers.ts';
 import { runNotifications } from '../../cluster/notifications/deliver.ts';
 import { type ClusterNotification, cloudEvent, messageFor } from '../../cluster/notifications/notification.ts';
+import { createPinger, type Pinger } from '../../cluster/notifications/pings.ts';
 import type { Receiver } from '../../cluster/notifications/receivers.ts';
 import { createRaft, type RaftView } from '../../cluster/raft.ts';
 import { RollingUpdater } from '../../cluster/updater.ts';
@@ -59,6 +60,7 @@ export interface ClusterParts {
   /** Answers the cluster queries of a node. */
   answers(nodeId: string): ClusterQueries;
   backups: Backups;
+  pinger: Pinger;
   /** These two need no store. */
   knownNodes(): KnownAddress[];
   survey(): Promise<Survey>;
@@ -120,6 +122,12 @@ export function composeCluster(context: NodeContext, deps: ClusterDeps): Cluster
     stragglers: config.stragglers,
     ...(usesExternalEtcd(config) ? {} : { backups }),
   });
+  const pinger = createPinger({
+    ...{ store, clock, logger, heartbeatMs },
+    send: createPingSender(),
+    leads: () => raft.isLeader(),
+    heartbeatMsAgo: () => presence.heartbeat.written().lastMsAgo,
+  });
   const agents = clientPool.serviceAgents;
   const deployments = createDeployments({
     store,
@@ -145,11 +153,13 @@ export function composeCluster(context: NodeContext, deps: ClusterDeps): Cluster
       : () => knownNodes().filter((one) => one.role === 'voter' && one.nodeId !== nodeId),
   };
   // The check of a certificate needs no store.
-  const { checkCertificate, ...stored } = deployments.route(composeControl(context, deps, { raft, journal, updater }));
+  const { checkCertificate, ...stored } = deployments.route(
+    composeControl(context, deps, { raft, journal, updater, pinger }),
+  );
   const answers = (caller: string): ClusterQueries =>
     withDeployments(answerClusterQueries({ store, raft, clock, journal }, caller), deployments);
   return {
-    ...{ leadership, raft, journal, updater, backups, answers, knownNodes },
+    ...{ leadership, raft, journal, updater, backups, pinger, answers, knownNodes },
     control: { ...explainOutages(outages, stored), checkCertificate },
     deployments: { ...deployments, control: explainOutages(outages, deployments.control) },
     survey: () => surveyHosts({ clientPool, clock, knownNodes }),
@@ -182,7 +192,7 @@ function withDeployments(queries: ClusterQueries, deployments: Deployments): Clu
 function composeControl(
   { config, boot, clock, logger, tls, revoked }: NodeContext,
   { stores, presence, clientPool }: ClusterDeps,
-  parts: Pick<ClusterParts, 'raft' | 'journal' | 'updater'>,
+  { pinger, ...parts }: Pick<ClusterParts, 'raft' | 'journal' | 'updater' | 'pinger'>,
 ): Control {
   const { store } = stores;
   return createControl({
@@ -208,7 +218,11 @@ function composeControl(
     },
     changeNotices: (request, by) => {
       const send = createNotificationSender(knownClusterId(boot) ?? '');
-      return changeReceivers({ store, clock, send }, request, by);
+      const { membership } = presence;
+      const own = async (): Promise<Pinger> => pinger;
+      const leadersPinger = () =>
+        atLeader({ ...parts, selfNodeId: config.nodeId, membership, controlAt: null }, own, own);
+      return changeReceivers({ store, clock, send, leadersPinger, nodes: () => membership.getAllNodes() }, request, by);
     },
     openSession: (request, opener) => {
       const issue = request.renews === true ? renewClientCertificate : openPageSession;
@@ -272,18 +286,19 @@ export interface NotificationParts {
   control: Pick<Control, 'status'>;
   membership: Pick<LiveMembership, 'lastView'>;
   deployments: Deployments;
+  pinger: Pinger;
   clusterId: string;
   leads(): boolean;
 }
 
 export function composeNotifications(
   { config, clock, logger, ending }: NodeContext,
-  { store, journal, control, membership, deployments, clusterId, leads }: NotificationParts,
+  { store, journal, control, membership, deployments, pinger, clusterId, leads }: NotificationParts,
 ): (signal: AbortSignal) => Promise<void> {
   const { own: base, nodeId, heartbeatMs, hooks } = config;
   const { notice: hook } = hooks;
   const run = { base, nodeId, signal: ending.signal };
-  return (signal) =>
+  const notify = (signal: AbortSignal): Promise<void> =>
     runNotifications(
       {
         store,
@@ -304,4 +319,5 @@ export function composeNotifications(
       },
       signal,
     );
+  return async (signal) => void (await Promise.all([notify(signal), pinger.run(signal)]));
 }

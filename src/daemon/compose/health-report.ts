@@ -94,6 +94,7 @@ export function createHealthReport(
       diskReserveBytes: reserveBytes,
       ...(freeInodes === null ? {} : { diskFreeInodes: freeInodes, diskReserveInodes: reserveInodes }),
       heartbeatMs,
+      hasNotificationHook: config.hooks.notice !== undefined,
       ...(waitsFor === null ? {} : { waitsFor }),
       ...(heldBy ? { heldBy } : {}),
       ...(config.etcd === undefined ? { needsVoter: true } : {}),

@@ -99,6 +99,7 @@ export function composeVoter(context: StoreContext, work: LocalWork, { findEtcd,
       watchDamaged({ ...presence, ...cluster, clientPool, clock, logger, heartbeatMs }, signal),
     notifications: composeNotifications(context, {
       ...{ store, journal, control, deployments, membership: presence.membership, leads: raft.isLeader },
+      pinger: cluster.pinger,
       clusterId: knownClusterId(context.boot) ?? '',
     }),
     supersede: (signal) => {
