@@ -208,7 +208,7 @@ async function measureCost(run: Run, version: string, idleCores: number): Promis
   return { tookMs, cpuMs: after.usedMs - before.usedMs - idleCores * (after.atMs - before.atMs) };
 }
 
-async function measureIdle({ cluster, signal }: Run, node: DevNode, forMs: number) {
+export async function measureIdle({ cluster, signal }: Run, node: DevNode, forMs: number) {
   const pid = daemonOf(node.base)?.pid;
   if (pid === undefined) throw new Error(`no daemon runs in ${node.base}`);
   // The last deployment still causes heartbeats and notifications for a moment.
@@ -227,10 +227,16 @@ async function measureIdle({ cluster, signal }: Run, node: DevNode, forMs: numbe
 }
 
 /** Deploys copies of the shop, each with its HTTP check, until `total` healthy services run on the node. */
-async function addServices(run: Run, { nodeId }: DevNode, total: number): Promise<void> {
+export async function addServices(
+  run: Run,
+  { nodeId }: DevNode,
+  total: number,
+  optionsOf?: (name: string) => Partial<ShopOptions>,
+): Promise<void> {
   const { services } = run.session;
   const names = Array.from({ length: total }, (_, n) => `shop-${n}`).slice((await services.list()).length);
-  await pMap(names, (name) => mustDeploy(run, { name, host: nodeId, version: '1.0.0', soakMs: 0 }), { concurrency: 3 });
+  const shops = names.map((name) => ({ name, host: nodeId, version: '1.0.0', soakMs: 0, ...optionsOf?.(name) }));
+  await pMap(shops, (shop) => mustDeploy(run, shop), { concurrency: 3 });
   const allHealthy = async (): Promise<boolean> =>
     (await services.list()).flatMap(({ nodes }) => nodes).filter((one) => one.nodeId === nodeId && one.healthy)
       .length === total;

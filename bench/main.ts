@@ -15,6 +15,7 @@ import { guard } from './guard.ts';
 import { hang } from './hang.ts';
 import { type Benchmark, type Result, runBenchmark } from './harness.ts';
 import { idle } from './idle.ts';
+import { idleServices } from './idle-services.ts';
 import { leaderKilled } from './leader-killed.ts';
 import { describeMachine } from './machine.ts';
 import { overhead } from './overhead.ts';
@@ -32,7 +33,7 @@ import { writeGap, writeGapOnDisk } from './write-gap.ts';
 const benchmarks: Benchmark[] = [
   ...[writeGap, writeGapOnDisk, overhead, delta, crash, idle, leaderKilled, hang, guard],
   ...[growth, deployGrowth, crowdIdle, crowdUpdate, streams, spread], // large clusters
-  ...[siege, page, deploy, speed, start, proxy, staticFiles],
+  ...[siege, page, deploy, idleServices, speed, start, proxy, staticFiles],
 ];
 
 const help = `Usage: npm run bench -- [--only NAME]… [--runs N] [--json] [--write]

@@ -21,10 +21,13 @@ export interface ShopOptions {
   domain?: string;
   /** It imports a package that the release lacks. Default false. */
   crashes?: boolean;
+  /** It has a PostgreSQL. Default false. */
+  database?: boolean;
 }
 
 /** Writes a version of contrib/examples/node to `dir`. It listens on loopback and answers with its name and version. */
-export function writeShop(dir: string, { version, soakMs, name = 'shop', host, domain, crashes }: ShopOptions): void {
+export function writeShop(dir: string, options: ShopOptions): void {
+  const { version, soakMs, name = 'shop', host, domain, crashes, database } = options;
   cpSync(join(repoRoot, 'contrib/examples/node'), dir, { recursive: true });
   writeFileSync(join(dir, 'package.json'), JSON.stringify({ name, version, type: 'module' }));
   const manifest = join(dir, 'claudecluster.yaml');
@@ -36,6 +39,7 @@ export function writeShop(dir: string, { version, soakMs, name = 'shop', host, d
     `${domain ? example.replace(/^port: .*/m, `domain: ${domain}`) : example}soak: ${soakMs}ms\n`,
   );
   if (host !== undefined) appendFileSync(manifest, `hosts: [${host}]\n`);
+  if (database) appendFileSync(manifest, 'database: postgres\n');
   if (crashes) appendFileSync(join(dir, 'server.js'), "import 'pg';\n");
 }
 

@@ -41,6 +41,7 @@ const output = z.looseObject({
       service: z.string(),
       ...periods,
       memoryBytes: z.number().nullable().describe('of all its processes on all hosts'),
+      databaseMemoryBytes: z.number().optional().describe('of its PostgreSQL, in addition'),
       silent: z.array(z.string()).describe('hosts that did not respond, so that the figures lack their part'),
       trend: z.array(tally.nullable()).optional().describe('the last hour in steps of 5 minutes, oldest first'),
       comparison: z
@@ -77,14 +78,16 @@ export function registerTrafficTool(server: McpServer, ctx: Context, config: str
 }
 
 function resultOf(views: TrafficView[], detail: ServiceDetail | null): CallToolResult {
-  const services = views.map(({ service, lastMinute, lastHour, memoryBytes, silent, series, releases }) => ({
+  const services = views.map(({ service, lastMinute, lastHour, memoryBytes, silent, series, releases, ...view }) => ({
     ...{ service, lastMinute, lastHour, memoryBytes, silent },
+    ...(view.databaseMemoryBytes !== undefined && { databaseMemoryBytes: view.databaseMemoryBytes }),
     ...(detail?.urls?.length ? { trend: trendOf(series), comparison: compare(detail, releases) } : {}),
   }));
-  const rows = services.flatMap(({ service, lastMinute, memoryBytes, silent, comparison }) => [
+  const rows = services.flatMap(({ service, lastMinute, memoryBytes, databaseMemoryBytes, silent, comparison }) => [
     line(
       `${service}, last minute: ${figuresText(lastMinute)}` +
-        (memoryBytes === null ? '' : `; memory ${Math.round(memoryBytes / 2 ** 20)} MiB`),
+        (memoryBytes === null ? '' : `; memory ${Math.round(memoryBytes / 2 ** 20)} MiB`) +
+        (databaseMemoryBytes ? `; database memory ${Math.round(databaseMemoryBytes / 2 ** 20)} MiB` : ''),
     ),
     ...(comparison
       ? comparisonLines(comparison)

@@ -53,6 +53,8 @@ export interface InstanceFindings {
   errors?: Tally;
   /** Why its database does not accept connections. */
   databaseDown?: string;
+  /** With it, on a host without systemd: the file with the database's output. */
+  databaseLog?: string;
   /** The latest process that was killed for memory, until ten minutes have passed without another. */
   memoryKill?: { process: string; why: string };
 }

@@ -23,6 +23,9 @@ export const urlVariables = [urlVariable, jdbcVariable];
 
 export const postgresRoot = (state: string): string => join(state, postgresDirectory);
 
+/** Its first line is the pid of the server. */
+export const serverLock = (state: string): string => join(postgresRoot(state), 'postmaster.pid');
+
 /** Follows no link. Throws errno errors. */
 export const hasDatabase = (state: string): boolean =>
   lstatSync(postgresRoot(state), { throwIfNoEntry: false }) !== undefined;

@@ -109,6 +109,19 @@ export function usageOf(members: { pid: number }[]): { usedBytes: number; thread
   return { usedBytes, threads: sum(/^Threads:\s*(\d+)/gm) };
 }
 
+/** Like `usageOf`, for processes that all map the same shared memory, as those of PostgreSQL do. It counts once. */
+export function sharedUsageBytes(pids: number[]): number {
+  const sharedOf = (pid: number): number =>
+    1024 * Number(/^RssShmem:\s*(\d+)/m.exec(readOrEmpty(`/proc/${pid}/status`) ?? '')?.[1] ?? 0);
+  const shared = pids.map(sharedOf);
+  const own = pids.map((pid, at) => Math.max(0, usageOf([{ pid }]).usedBytes - (shared[at] ?? 0)));
+  return own.reduce((sum, bytes) => sum + bytes, Math.max(0, ...shared));
+}
+
+/** Reads the kernel's count from the `memory.events` of a control group, or by default that of the whole machine. */
+export const countMemoryKills = (file = '/proc/vmstat'): number =>
+  Number(/^oom_kill (\d+)/m.exec(readOrEmpty(file) ?? '')?.[1] ?? 0);
+
 export type ExceededLimit = { why: string; outOfMemory?: OutOfMemory };
 
 /** Returns which limit the processes exceed together, or null. */

@@ -229,6 +229,17 @@ export interface HostProxy {
   followRequests(onEntry: (entry: RequestEntry) => void, signal: AbortSignal): void;
 }
 
+/** What the daemon sees of each service's PostgreSQL. No method throws, or starts a program. */
+export interface HostDatabases {
+  /** On loopback. A database that 0.6.0 has started has none. */
+  port(name: string): number | undefined;
+  processes(name: string): number[];
+  /** Grows when the kernel kills a process of any database for memory. Some hosts count all their processes. */
+  memoryKills(): number;
+  /** The file with their output. Default: the journal. */
+  log?: string;
+}
+
 /** All methods that return a promise throw ClusterError. */
 export interface ServiceHost {
   /** The services that have a base directory. */
@@ -249,6 +260,8 @@ export interface ServiceHost {
   beside?(name: string): BesideProcess | null;
   /** The bytes that `web` and the other processes of each service use. Default: unknown. */
   memory?(): Promise<Map<string, number>>;
+  /** Default: this host runs none. */
+  databases?: HostDatabases;
   /** Default: this host has no proxy. */
   proxy?: HostProxy;
   /** Passes a health check on to the guard. Never throws. */

@@ -7,12 +7,13 @@ import { summariseDatabase } from '../../guard/service/database-record.ts';
 import { specOf } from '../../guard/service/files.ts';
 import { readServiceRollback } from '../../guard/service/instance.ts';
 import type { InstanceFiles } from '../../guard/service/ports.ts';
-import type { InstanceSummary } from '../../ports/services.ts';
+import { type InstanceSummary, webProcess } from '../../ports/services.ts';
 import type { CheckNote, ServiceHost, ServiceProcess } from '../../services/service-host.ts';
 import type { reachOf } from '../../services/sockets.ts';
 import { type BesideDeps, createBesideMonitor } from './beside-monitor.ts';
 import { type CheckResult, examine } from './checks.ts';
 import { createFactsReader } from './disk-facts.ts';
+import { createFindings, type Findings, type FindingsDeps } from './findings.ts';
 import {
   announcedOf,
   type Checks,
@@ -40,7 +41,7 @@ import { InstanceRotation, type RotationDeps } from './rotation.ts';
 import type { WatchFiles } from './watch-files.ts';
 import { checkWorker } from './worker-checks.ts';
 
-export interface MonitorDeps extends RotationDeps, Pick<BesideDeps, 'smoke' | 'isPortOpen'> {
+export interface MonitorDeps extends RotationDeps, FindingsDeps, Pick<BesideDeps, 'smoke' | 'isPortOpen'> {
   host: ServiceHost;
   probe: Probe;
   /** Without it, no release is taken to listen only on loopback. */
@@ -57,6 +58,7 @@ export interface Monitor {
   /** Each `status` updates it. */
   rotation: InstanceRotation;
   member: Pick<MemberMonitor, 'ask' | 'stepDown' | 'lag'>;
+  findings: Omit<Findings, 'observe'>;
   /** Combines the disk as it is now with the checks so far. */
   status(): InstanceStatus;
   lastNote(): CheckNote | null;
@@ -101,6 +103,7 @@ export function createMonitor(deps: MonitorDeps, name: string): Monitor {
   });
   const replicas = createReplicaMonitor(deps, name, filesOf(deps, name));
   const member = createMemberMonitor(deps, name, () => observe());
+  const lasting = createFindings(deps, name);
   let checks = noChecks('');
   /** Of the committed release. */
   let reach: Checks['reach'] = null;
@@ -167,6 +170,7 @@ export function createMonitor(deps: MonitorDeps, name: string): Monitor {
       ...summariseDamage(deps.host.baseOf(name)),
       ...summariseDatabase(filesOf(deps, name)),
       ...replicas.assigned(),
+      ...lasting.observe(all, [{ process: webProcess, crashes }, ...replicas.crashes()]),
       ...(ofMember?.summary && { member: ofMember.summary }),
     };
     if (announcedOf(before) !== announcedOf(summary)) deps.onChange();
@@ -281,6 +285,7 @@ export function createMonitor(deps: MonitorDeps, name: string): Monitor {
   return {
     rotation,
     member,
+    findings: lasting,
     status,
     summary() {
       const latest = summary ?? observe().summary;

@@ -771,6 +771,15 @@ describe('the restarts of a committed service', () => {
   });
 });
 
+it('a job that was killed for memory is in the heartbeat', async () => {
+  const { deploy, clock, host, node } = setUp();
+  await deploy();
+  host.run.mockResolvedValue({ state: 'failed', why: 'out of memory' });
+  await node.call('shop', 'run', { id: 'a'.repeat(16) });
+  await clock.pass(11_000);
+  expect(node.summaries().shop?.memoryKill).toEqual({ process: 'a job', why: 'out of memory' });
+});
+
 describe('a member of a quorum', () => {
   const quorum = { status: ['status'], stepDown: ['step-down'] };
   const saying = (leader: boolean, caughtUp: boolean) => ({

@@ -13,6 +13,7 @@
  * - outage.ts: trials that failed because of a dependency
  * - rotation.ts: what load balancers hear about it
  * - traffic.ts: its requests of the last hour, and its memory
+ * - findings.ts, failing-requests.ts, database-probe.ts: lasting errors, a database that is down, kills for memory
  * - announce.ts: extra heartbeats
  * - transfers.ts, compare-releases.ts: fetching, receiving and serving releases
  * - one-off.ts; builds.ts, build-relay.ts, build-messages.ts: a client's one-off command; its build
@@ -107,6 +108,10 @@ export function createServiceNode(given: ServiceNodeDeps): ServiceNode {
   const traffic: TrafficRecorder = createTrafficRecorder({
     ...given,
     summaries: () => monitors.summaries(),
+    onRequest(entry, release) {
+      given.onRequest?.(entry, release);
+      monitorOf(entry.service)?.findings.hear(entry, release?.buildHash);
+    },
     isHeld: (service) => hold.deployment()?.service === service,
     lagOf: (service) => monitorOf(service)?.member.lag(),
     describe: (service, release) => describeRelease(given.host.baseOf(service), release),
@@ -252,9 +257,10 @@ function createMonitors(deps: MonitorDeps) {
     summaries: () => Object.fromEntries([...all].map(([name, { monitor }]) => [name, monitor.summary()])),
     rescan(): void {
       const names = listNames();
-      for (const [name, { end }] of all) {
+      for (const [name, { monitor, end }] of all) {
         if (names.includes(name)) continue;
         end.abort();
+        monitor.findings.forget();
         all.delete(name);
         deps.rotationFiles?.remove(name);
         deps.onChange();

@@ -18,6 +18,7 @@ import { assignmentFile, readAssignment } from '../../services/assignment.ts';
 import type { ServiceHost, ServiceProcess } from '../../services/service-host.ts';
 import { hasProcesses, specOfProcess } from '../../services/spec.ts';
 import { type CheckResult, checkHealth, healthOf } from './checks.ts';
+import type { Crashes } from './findings.ts';
 import {
   countRestarts,
   excuseRateLimit,
@@ -51,6 +52,7 @@ export interface ReplicaMonitor {
   noteGap(gapMs: number): void;
   /** The counts of crashes for a summary. */
   restarts(summary: InstanceSummary, ofWeb: ServiceProcess['recentCrashes']): Partial<InstanceSummary>;
+  crashes(): Crashes;
   assigned(): Pick<InstanceSummary, 'assigned'>;
   /** An instance without an assignment looks for one only after this call. */
   expectAssignment(): void;
@@ -143,6 +145,7 @@ export function createReplicaMonitor(deps: ReplicaDeps, name: string, files: Ins
         processes: processes.map((one) => ({ ...one, ...count(all.filter(({ process }) => process === one.name)) })),
       };
     },
+    crashes: () => replicas.map(({ process, record }) => ({ process, crashes: record?.recentCrashes })),
     assigned() {
       mayBeAssigned &&= existsSync(assignmentFile(files.base));
       if (!mayBeAssigned) return {};

@@ -455,6 +455,19 @@ describe('checks that time out in the soak', () => {
 });
 
 describe('after the commit', () => {
+  it.each([
+    ['web', 'web'],
+    ['worker.2', 'worker'],
+  ])('a kill of %s for memory is in the heartbeat', async (name, process) => {
+    const { deploy, guard, start, clock, summary } = setUp();
+    await deploy('1', workers);
+    const why = 'out of memory';
+    afterExit(guard, { how: 'itself', exitCode: null, signal: 'SIGKILL', why }, name === 'web' ? undefined : name);
+    await start(name);
+    await clock.pass(15_000);
+    expect(summary()?.memoryKill).toEqual({ process, why });
+  });
+
   it('a crashed worker restarts alone, and is reported without taking web out of rotation', async () => {
     const { deploy, start, clock, incarnations, report, summary } = setUp();
     await deploy('1', workers);

@@ -20,13 +20,14 @@ import { noCounts } from '../../services/counts.ts';
 import { noRequests } from '../../services/errors.ts';
 import type { HangBaseline } from '../../services/hangs.ts';
 import type { ServiceTraffic, TrafficQuery } from '../../services/messages/traffic.ts';
+import { sharedUsageBytes } from '../../services/process-tracking.ts';
 import type { RequestEntry, ServiceHost } from '../../services/service-host.ts';
 import { HangWatch } from './traffic-hangs.ts';
 import { hourMs, loadHours, outcomesOf, type Period, saveHours } from './traffic-hour.ts';
 import { ServiceRecord } from './traffic-service.ts';
 
 export interface RecorderDeps {
-  host: Pick<ServiceHost, 'process' | 'beside' | 'memory'> & {
+  host: Pick<ServiceHost, 'process' | 'beside' | 'memory' | 'databases'> & {
     proxy?: Pick<NonNullable<ServiceHost['proxy']>, 'counters' | 'streams' | 'followRequests'>;
   };
   clock: Clock;
@@ -180,13 +181,13 @@ export function createTrafficRecorder(deps: RecorderDeps): TrafficRecorder {
   const measure = cachedFor(clock, memoryMs, async () =>
     host.memory?.().catch((thrown: unknown) => warn(thrown, 'cannot measure the memory of the services')),
   );
-  const eachService = async <T>(only: string | undefined, figures: (record: ServiceRecord | undefined) => T) => {
+  const eachService = async <T>(only: string | undefined, figures: (name: string) => T) => {
     const names = Object.keys(deps.summaries()).filter((name) => name === (only ?? name));
     const [memory] = names.length === 0 ? [] : await Promise.all([within(clock, 2 * waitMs, measure()), refresh()]);
     return names.map((name) => {
       const lag = deps.lagOf?.(name);
       const memoryBytes = memory?.get(name) || null;
-      return { service: name, memoryBytes, ...(lag !== undefined && { lag }), ...figures(records.get(name)) };
+      return { service: name, memoryBytes, ...(lag !== undefined && { lag }), ...figures(name) };
     });
   };
   const recent: TrafficRecorder['recent'] = (service, release, forMs, baseline) => {
@@ -226,16 +227,14 @@ export function createTrafficRecorder(deps: RecorderDeps): TrafficRecorder {
     lastHour: (service, release, withoutMs = 0) =>
       outcomesOf(records.get(service)?.hour ?? [], clock.nowMs() - hourMs, clock.nowMs() - withoutMs, release),
     report: ({ service }) =>
-      eachService(
-        service,
-        (record) =>
-          record?.report(clock.nowMs(), service !== undefined) ?? {
-            lastMinute: noCounts(),
-            lastHour: noCounts(),
-            minutes: [],
-            releases: [],
-          },
-      ),
-    totals: () => eachService(undefined, (record) => ({ releases: record?.totals() ?? [] })),
+      eachService(service, (name) => {
+        const databaseMemoryBytes = sharedUsageBytes(host.databases?.processes(name) ?? []);
+        const none = { lastMinute: noCounts(), lastHour: noCounts(), minutes: [], releases: [] };
+        return {
+          ...(databaseMemoryBytes > 0 && { databaseMemoryBytes }),
+          ...(records.get(name)?.report(clock.nowMs(), service !== undefined) ?? none),
+        };
+      }),
+    totals: () => eachService(undefined, (name) => ({ releases: records.get(name)?.totals() ?? [] })),
   };
 }

@@ -66,7 +66,11 @@ export function createUnheldCommands(
       await host.request(service, { verb: 'stop-job', updateId, epoch, kind });
       return null;
     },
-    job: (service, { updateId, kind }) => host.job(service, updateId, kind),
+    async job(service, { updateId, kind }) {
+      const status = await host.job(service, updateId, kind);
+      monitorOf(service)?.findings.noteResult(`${updateId} ${kind}`, kind, status.why);
+      return status;
+    },
     async startRun(service, { epoch, id, schedule, timeoutMs }) {
       await admit(epoch);
       await host.request(service, { verb: 'start-run', id, schedule, timeoutMs: Math.ceil(timeoutMs) });
@@ -77,7 +81,11 @@ export function createUnheldCommands(
       await host.request(service, { verb: 'stop-run', id });
       return null;
     },
-    run: (service, { id }) => host.run(service, id),
+    async run(service, { id }) {
+      const status = await host.run(service, id);
+      monitorOf(service)?.findings.noteResult(id, status.outOfMemory ? 'a one-off command' : 'a job', status.why);
+      return status;
+    },
     async startSnapshotTask(service, { epoch, id, task }) {
       deps.requireSnapshots?.();
       await admit(epoch);

@@ -67,6 +67,7 @@ import {
 } from '../../systemd/service-paths.ts';
 import { systemctl } from '../../systemd/systemctl.ts';
 import { withAdoptedUnits } from './adopted-host.ts';
+import { createHostDatabases } from './databases.ts';
 import { callQueue, callRootHelper, dropRequestsIn, readAnswer } from './helper-client.ts';
 import { createHostProxy } from './host-proxy.ts';
 import { measureUnits } from './memory.ts';
@@ -158,6 +159,7 @@ export function createSystemdHost(deps: SystemdHostDeps): ServiceHost {
       });
       return measureUnits(systemctl, new Map(adopted));
     },
+    databases: createHostDatabases(host, bootId),
     proxy: createHostProxy({
       host,
       settings: deps.proxy ?? defaultProxySettings,

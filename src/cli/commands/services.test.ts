@@ -36,6 +36,12 @@ it('a service shows the last minute of each host, and the last hour of each rele
   `);
 });
 
+it("a database's memory is a figure of its own", async () => {
+  const change = { databaseMemoryBytes: 4e7 };
+  expect(await shown([], change)).toContain('188.7 MB memory, 40.0 MB database memory\n');
+  expect(await shown(['show', 'shop'], change)).toMatch(/\n {2}database +40.0 MB\n/);
+});
+
 it('a service without a domain shows only its memory', async () => {
   const none = { requests: 0, failures: 0, perMinute: 0, errorPercent: 0, responseMs: null };
   const change = { lastMinute: none, lastHour: none, releases: [], series: { stepMs: 60_000, points: [null] } };

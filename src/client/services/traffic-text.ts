@@ -16,13 +16,14 @@ const missingText = ({ silent }: TrafficView): string => `no figures from ${list
 
 /** The last minute in one line, or nothing if there is nothing to show. */
 export function trafficLine(view: TrafficView): Line[] {
-  const { lastMinute, memoryBytes, silent } = view;
+  const { lastMinute, memoryBytes, databaseMemoryBytes, silent } = view;
   const { requests, responseMs } = lastMinute;
   const parts = [
     isCounted(view) && span(`${requests} ${requests === 1 ? 'request' : 'requests'}/min`),
     requests > 0 && span(`${percentOf(lastMinute)} errors`, errorStyle(lastMinute)),
     responseMs !== null && span(`median ${timeText(responseMs.median)}, p95 ${timeText(responseMs.p95)}`),
     memoryBytes !== null && span(`${formatBytes(memoryBytes)} memory`),
+    databaseMemoryBytes !== undefined && span(`${formatBytes(databaseMemoryBytes)} database memory`),
   ].filter((part) => part !== false);
   if (parts.length === 0) return [];
   const missing = silent.length === 0 ? [] : [span(` (${missingText(view)})`, 'warn')];
@@ -31,8 +32,9 @@ export function trafficLine(view: TrafficView): Line[] {
 
 /** The last minute by host, and the last hour by release. */
 export function trafficTable(view: TrafficView): Line[] {
-  const { lastMinute, lastHour, memoryBytes, hosts = [], releases, silent } = view;
-  if (!isCounted(view) && memoryBytes === null) return [];
+  const { lastMinute, lastHour, memoryBytes, databaseMemoryBytes, hosts = [], releases, silent } = view;
+  if (!isCounted(view) && memoryBytes === null && !databaseMemoryBytes) return [];
+  const columns = isCounted(view) ? ['REQUESTS', 'ERRORS', 'MEDIAN', 'P95'] : [];
   const row = (name: string, figures: Figures, bytes: number | null = null): Line[] => {
     const { requests, responseMs } = figures;
     const ofRequests = [
@@ -48,9 +50,12 @@ export function trafficTable(view: TrafficView): Line[] {
     ...ofHosts.map((host) => row(`  ${host.nodeId}`, host.lastMinute, host.memoryBytes)),
     ...(isCounted(view) ? [row('last hour', lastHour)] : []),
     ...releases.map((release) => row(`  ${releaseText(release)}`, release.lastHour)),
+    ...(databaseMemoryBytes
+      ? [[line('database'), ...columns.map(() => line('')), line(formatBytes(databaseMemoryBytes))]]
+      : []),
   ];
   return [
-    ...table(['FIGURES', ...(isCounted(view) ? ['REQUESTS', 'ERRORS', 'MEDIAN', 'P95'] : []), 'MEMORY'], rows, '  '),
+    ...table(['FIGURES', ...columns, 'MEMORY'], rows, '  '),
     ...(silent.length === 0 ? [] : [line(`  ${missingText(view)}`, 'warn')]),
   ];
 }

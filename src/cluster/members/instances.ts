@@ -99,6 +99,7 @@ const summarySchema = z.object({
   urlAwaits: z.enum(['database', 'processes']).optional().catch(undefined),
   errors: z.object({ requests: z.int().nonnegative(), failures: z.int().nonnegative() }).optional().catch(undefined),
   databaseDown: text(120).optional().catch(undefined),
+  databaseLog: text(300).optional().catch(undefined),
   memoryKill: z
     .object({ process: text(40), why: text(120) })
     .optional()

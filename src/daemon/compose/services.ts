@@ -115,11 +115,14 @@ export function composeServices(
     reachOf,
     bootId: readBootId(),
     trafficFile: join(nodePaths(own).data, 'traffic.json'),
+    findingsDir: join(nodePaths(own).data, 'findings'),
     onRequest: requestLog.add,
     rotationFiles: openRotationFiles({ config, logger }),
     watch: watchDirectories((service) => stateDirsOf(config, host, service)),
   });
-  const runOneOff = createOneOffs({ nodeId, host, clock });
+  // Results pass through the node, which notes a kill for memory.
+  const run: ServiceHost['run'] = (service, id) => node.call(service, 'run', { id });
+  const runOneOff = createOneOffs({ nodeId, host: { ...host, run }, clock });
   const mayFetch: NodeServices['mayFetch'] = (caller, service) =>
     queries.mayFetch({ nodeId: caller, service, release: '', revoked: false });
   /** A build may leave a service that was never deployed. The leader removes one with data, because it decides about that. */

@@ -42,6 +42,14 @@ const namesOf = (hosts: { nodeId: string }[]): string => nameSome(idsOf(hosts), 
 const show = ({ name }: ServiceView): string => `claudecluster services show ${name}`;
 const logs = ({ name }: ServiceView, { nodeId }: InstanceView): string => `claudecluster logs ${name} --node ${nodeId}`;
 
+/** `claudecluster logs` and `restart` leave the database out. The supervisor of `dev up` restarts it by itself. */
+function repairDatabase({ name }: ServiceView, { nodeId, databaseLog }: InstanceView): string {
+  const unit = `claudecluster-postgres@${name}`;
+  return databaseLog
+    ? `see ${databaseLog}`
+    : `on ${nodeId}, read \`journalctl -u ${unit}\`, then run \`systemctl restart ${unit}\``;
+}
+
 function* ofHealth(view: ServiceView): Generator<Condition> {
   const { nodes } = view;
   const healthy = nodes.filter((node) => node.healthy).length;
@@ -99,7 +107,7 @@ const instanceRules: InstanceRule[] = [
       node.databaseDown && {
         what: 'its database accepts no connections',
         detail: node.databaseDown,
-        next: logs(view, node),
+        next: repairDatabase(view, node),
       },
   },
   {

@@ -32,6 +32,7 @@ interface Sum extends Periods {
   minutes: (Counts | null)[];
   releases: Map<string, Periods & { release: ReleaseRef; idleMs: number }>;
   hosts: HostTraffic[];
+  databaseMemoryBytes: number;
   lags: NonNullable<TrafficView['lags']>;
 }
 
@@ -76,6 +77,7 @@ async function askHosts(deps: TrafficDeps, service?: string): Promise<{ views: T
       minutes,
       releases: new Map(),
       hosts: [],
+      databaseMemoryBytes: 0,
       lags: [],
     });
   }
@@ -112,6 +114,7 @@ function addPeriods(sum: Periods, more: Periods): void {
 function addHost(sum: Sum, nodeId: string, reported: ServiceTraffic): void {
   addPeriods(sum, reported);
   sum.hosts.push({ nodeId, lastMinute: figuresOf(reported.lastMinute, 1), memoryBytes: reported.memoryBytes });
+  sum.databaseMemoryBytes += reported.databaseMemoryBytes ?? 0;
   if (reported.lag !== undefined) sum.lags.push({ nodeId, lag: reported.lag });
   for (const [at, counts] of reported.minutes.entries()) {
     const minute = minutesKept - reported.minutes.length + at;
@@ -154,6 +157,7 @@ function viewOf(sum: Sum, at: string, withHosts: boolean): TrafficView {
     at,
     ...bothOf(sum),
     memoryBytes: memory.length === 0 ? null : memory.reduce((all, bytes) => all + bytes),
+    ...(sum.databaseMemoryBytes > 0 && { databaseMemoryBytes: sum.databaseMemoryBytes }),
     series: {
       stepMs: minuteMs,
       points: sum.minutes.map(

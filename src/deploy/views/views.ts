@@ -228,6 +228,7 @@ function instanceOf(definition: Definition, node: NodeInfo): InstanceView {
     ...(summary.site?.problem && { proxyProblem: summary.site.problem }),
     ...(summary.errors && { errors: summary.errors }),
     ...(summary.databaseDown && { databaseDown: summary.databaseDown }),
+    ...(summary.databaseLog && { databaseLog: summary.databaseLog }),
     ...(summary.memoryKill && { memoryKill: summary.memoryKill }),
     ...(summary.exposed && { exposed: true }),
     ...(restarts > 0 && { restarts, lastCrash }),

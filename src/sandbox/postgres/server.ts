@@ -12,6 +12,7 @@ import {
   clientVariables,
   hasDatabase,
   postgresRoot,
+  serverLock,
   socketDirectory,
   superuser,
 } from '../../services/postgres.ts';
@@ -116,7 +117,6 @@ async function create(root: string, { bin }: Programs, options: ServerOptions): 
 }
 
 const linesOf = (lock: string): string[] => (readOrEmpty(lock) ?? '').split('\n').map((line) => line.trim());
-const serverLock = (state: string): string => join(postgresRoot(state), 'postmaster.pid');
 
 /** After a power cut, a lock may be empty or name a process of the application. PostgreSQL would refuse to start. */
 function removeIfStale(lock: string): void {

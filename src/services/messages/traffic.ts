@@ -27,6 +27,7 @@ export type TrafficQuery = z.infer<typeof trafficQuerySchema>;
 const serviceTraffic = z.object({
   service: serviceNameSchema,
   memoryBytes: amount.max(2 ** 50).nullable(),
+  databaseMemoryBytes: amount.max(2 ** 50).exactOptional(),
   /** As in `MemberStatus`. */
   lag: amount.exactOptional(),
   lastMinute: counts,

@@ -4,7 +4,7 @@ import { freemem } from 'node:os';
 import { resolve } from 'node:path';
 import { readBootId } from '../../base/boot.ts';
 import { errorOfReply } from '../../base/error-reply.ts';
-import { errno, makeDir, quietly } from '../../base/files.ts';
+import { errno, makeDir, orElse, quietly, readOrEmpty } from '../../base/files.ts';
 import { exchangeLine } from '../../base/line-socket.ts';
 import { fieldsOf } from '../../base/strict-fields.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
@@ -25,13 +25,15 @@ import { reclaimableBytes } from '../../services/assets.ts';
 import { createServiceBase } from '../../services/base-directory.ts';
 import { listData } from '../../services/data.ts';
 import { envFacts } from '../../services/env-file.ts';
-import { membersOf, scanProcesses, usageOf } from '../../services/process-tracking.ts';
+import { claimedPort } from '../../services/port-claims.ts';
+import { hasDatabase, serverLock } from '../../services/postgres.ts';
+import { countMemoryKills, membersOf, scanProcesses, usageOf } from '../../services/process-tracking.ts';
 import { quorumLimitsMs, type ServiceHost } from '../../services/service-host.ts';
 import { readBuildEnd } from './builds.ts';
 import { hasNodeSupervisor, hasServiceSupervisor, startServiceSupervisor } from './control.ts';
 import { proxyPaths, recordedFamily, serviceNames, servicePaths, supervisorPaths } from './layout.ts';
 import { readLog } from './log-files.ts';
-import { findListener, proxyAddresses } from './ports.ts';
+import { claimOf, findListener, proxyAddresses } from './ports.ts';
 import { type Message, messageLengthMax, replySchema, requestTimeoutMs } from './protocol.ts';
 import { findProxyProblem } from './proxy.ts';
 import { runSocket } from './runs.ts';
@@ -90,6 +92,17 @@ export function createSupervisedHost(deps: SupervisedHostDeps): ServiceHost {
         return usageOf([...new Set(members)]).usedBytes;
       };
       return new Map(serviceNames(base).map((name) => [name, bytesOf(name)]));
+    },
+    databases: {
+      port: (name) => claimedPort(...claimOf(base, `${name}/database`)) ?? undefined,
+      processes(name) {
+        if (!orElse(() => hasDatabase(pathsOf(name).state), false)) return [];
+        // PostgreSQL may overwrite its environment, and with it the mark.
+        const pid = Number.parseInt(readOrEmpty(serverLock(pathsOf(name).state)) ?? '', 10);
+        return scanProcesses().flatMap((row) => (row.pid === pid || row.parent === pid ? row.pid : []));
+      },
+      memoryKills: countMemoryKills,
+      log: supervisorPaths(base).log,
     },
     proxy: {
       settings: () => proxyAddresses(base) ?? defaultProxySettings,

@@ -75,8 +75,9 @@ function markOf(deployment: DeploymentSummary): PlotSpec['marks'][number] {
 function trafficCard({ service: { urls = [], deployments }, traffic }: ServiceReading): Tree {
   const [view] = traffic.views;
   if (view === undefined) return card('Traffic', gapsOf(traffic));
-  const { lastMinute, lastHour, memoryBytes } = view;
-  const memory = ['Memory', memoryBytes === null ? '–' : formatBytes(memoryBytes), 'on all hosts'] as const;
+  const { lastMinute, lastHour, memoryBytes, databaseMemoryBytes } = view;
+  const note = databaseMemoryBytes ? `database: ${formatBytes(databaseMemoryBytes)} more` : 'on all hosts';
+  const memory = ['Memory', memoryBytes === null ? '–' : formatBytes(memoryBytes), note] as const;
   if (urls.length === 0)
     return card(
       'Usage',

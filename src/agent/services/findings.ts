@@ -1,0 +1,179 @@
+/**
+ * Keeps the `InstanceFindings` of one instance, with their margins against flapping. The rounds of its monitor drive it,
+ * so it needs no timer.
+ */
+import { mkdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
+import { dirname, join } from 'node:path';
+import { z } from 'zod';
+import { orElse, quietly } from '../../base/files.ts';
+import { parseOrNull } from '../../base/parse-as.ts';
+import type { Clock } from '../../ports/clock.ts';
+import type { InstanceFindings } from '../../ports/conditions.ts';
+import type { Tally } from '../../ports/traffic.ts';
+import { isTally } from '../../services/errors.ts';
+import { describeOutOfMemory, saysOutOfMemory } from '../../services/out-of-memory.ts';
+import type { RequestEntry, ServiceHost, ServiceProcess } from '../../services/service-host.ts';
+import { createDatabaseProbe, type DatabaseCheck } from './database-probe.ts';
+import { FailingRequests } from './failing-requests.ts';
+import { type InstanceStatus, never } from './instance-status.ts';
+
+export interface FindingsDeps {
+  host: Pick<ServiceHost, 'databases'>;
+  clock: Clock;
+  /** Default: the findings end with the daemon. */
+  findingsDir?: string;
+}
+
+export type Observed = Pick<InstanceStatus, 'state' | 'spec' | 'onTrial' | 'installed' | 'secrets' | 'site'>;
+export type Crashes = { process: string; crashes: ServiceProcess['recentCrashes'] }[];
+
+/** No method throws. */
+export interface Findings {
+  observe(instance: Observed, crashes: Crashes): InstanceFindings;
+  /** @param release the buildHash that has answered, if one is known */
+  hear(entry: RequestEntry, release: string | undefined): void;
+  /** Takes the result of a job or a run, as often as someone asks for it. */
+  noteResult(id: string, process: string, why: string): void;
+  /** The service was removed. */
+  forget(): void;
+}
+
+const killKeptMs = 600_000;
+const checkEveryMs = { well: 30_000, failing: 5_000 };
+/** A database is down after `failures` over `forMs`. Only `passes` in a row reset that, so a crash loop counts too. */
+const down = { failures: 4, forMs: 30_000, passes: 3 };
+
+const savedSchema = z.object({
+  errors: z.custom<Tally>(isTally).optional(),
+  databaseDown: z.string().optional(),
+  kill: z.object({ process: z.string(), why: z.string(), wallMs: z.number() }).optional(),
+});
+
+export function createFindings({ host: { databases }, clock, findingsDir }: FindingsDeps, name: string): Findings {
+  const file = openFile(findingsDir && join(findingsDir, `${name}.json`));
+  const { saved } = file;
+  const wallMs = (): number => Date.parse(clock.wallIso());
+  let requests = new FailingRequests(clock.nowMs(), saved.errors);
+  let kill = saved.kill;
+  let killedMs = kill ? clock.nowMs() - Math.max(0, wallMs() - kill.wallMs) : never;
+  let killedRuns: string[] = [];
+  let latest: Observed | undefined;
+  let committed: string | undefined;
+
+  const noteExit = (process: string, why: string, atMs: number): void => {
+    if (atMs <= killedMs || !saysOutOfMemory(why)) return;
+    killedMs = atMs;
+    kill = { process: process.slice(0, 40), why: why.slice(0, 120), wallMs: wallMs() - (clock.nowMs() - atMs) };
+  };
+  const watchDatabase = (problem?: string): DatabaseWatch | undefined =>
+    databases &&
+    createDatabaseWatch(clock, createDatabaseProbe(databases, name), problem, () =>
+      noteExit('the database', describeOutOfMemory({ cause: 'host' }), clock.nowMs()),
+    );
+  let database = watchDatabase(saved.databaseDown);
+
+  return {
+    observe(instance, all) {
+      const { state, spec, onTrial, installed, secrets, site } = instance;
+      const nowMs = clock.nowMs();
+      latest = instance;
+      const isOff = state === 'stopped' || state === 'absent';
+      if (requests.found && (isOff || site === undefined)) requests = new FailingRequests(nowMs);
+      if (!onTrial && committed !== installed + secrets) {
+        if (committed !== undefined) requests.noteChange();
+        committed = installed + secrets;
+      }
+      requests.advance(nowMs);
+
+      if (isOff || (!onTrial && spec !== null && spec.database === undefined)) database = undefined;
+      else if (spec?.database && isSettled(instance)) {
+        database ??= watchDatabase();
+        database?.checkIfDue();
+      }
+
+      for (const { process, crashes } of all) if (crashes) noteExit(process, crashes.why, crashes.atMs.at(-1) ?? never);
+      if (nowMs - killedMs >= killKeptMs) kill = undefined;
+
+      const [errors, databaseDown] = [requests.found, database?.problem()];
+      file.save({ errors, databaseDown, kill });
+      return {
+        ...(errors && { errors }),
+        ...(databaseDown && { databaseDown, ...(databases?.log && { databaseLog: databases.log }) }),
+        ...(kill && { memoryKill: { process: kill.process, why: kill.why } }),
+      };
+    },
+    hear(entry, release) {
+      if (latest === undefined || (release ?? latest.installed) !== latest.installed || !isSettled(latest)) return;
+      const health = latest.spec?.health;
+      requests.hear(entry, clock.nowMs(), health?.kind === 'http' ? health.path : undefined);
+    },
+    noteResult(id, process, why) {
+      if (!saysOutOfMemory(why) || killedRuns.includes(id)) return;
+      killedRuns = [...killedRuns.slice(-50), id];
+      noteExit(process, why, clock.nowMs());
+    },
+    forget: () => file.save({}),
+  };
+}
+
+/** A trial has the report of its deployment, and a start has its time limit. */
+const isSettled = ({ state, onTrial }: Observed): boolean => !onTrial && (state === 'healthy' || state === 'unhealthy');
+
+interface DatabaseWatch {
+  checkIfDue(): void;
+  /** The reason stays as it was at the beginning, so that a crash loop causes no writes to the store. */
+  problem(): string | undefined;
+}
+
+function createDatabaseWatch(
+  clock: Clock,
+  probe: () => Promise<DatabaseCheck>,
+  known: string | undefined,
+  onKill: () => void,
+): DatabaseWatch {
+  let found = known;
+  let trouble = known === undefined ? undefined : { sinceMs: never, failures: 0, passes: 0 };
+  let dueMs = never;
+  const check = async (startedMs: number): Promise<void> => {
+    dueMs = Number.POSITIVE_INFINITY;
+    const { problem, wasKilledForMemory } = await probe();
+    if (wasKilledForMemory) onKill();
+    if (problem !== '') {
+      trouble = { sinceMs: trouble?.sinceMs ?? startedMs, failures: (trouble?.failures ?? 0) + 1, passes: 0 };
+      if (trouble.failures >= down.failures && startedMs - trouble.sinceMs >= down.forMs) found ??= problem;
+    } else if (trouble !== undefined) {
+      trouble.passes += 1;
+      if (trouble.passes >= down.passes) [trouble, found] = [undefined, undefined];
+    }
+    dueMs = startedMs + (trouble ? checkEveryMs.failing : checkEveryMs.well);
+  };
+  return {
+    checkIfDue() {
+      if (clock.nowMs() >= dueMs) void check(clock.nowMs());
+    },
+    problem: () => found,
+  };
+}
+
+type Saved = z.infer<typeof savedSchema>;
+
+/** The file exists only while there is a finding. A write that fails, as on a full disk, is repeated at the next call. */
+function openFile(path: string | undefined): { saved: Saved; save(now: Saved): void } {
+  if (path === undefined) return { saved: {}, save() {} };
+  let last = orElse(() => parseOrNull(readFileSync(path, 'utf8'), savedSchema), null) ?? {};
+  const write = (now: Saved): void => {
+    if (now.errors || now.databaseDown || now.kill) {
+      mkdirSync(dirname(path), { recursive: true });
+      writeFileSync(`${path}.new`, JSON.stringify(now));
+      renameSync(`${path}.new`, path);
+    } else rmSync(path, { force: true });
+    last = now;
+  };
+  return {
+    saved: last,
+    save(now) {
+      if (now.errors !== last.errors || now.databaseDown !== last.databaseDown || now.kill !== last.kill)
+        quietly(() => write(now));
+    },
+  };
+}
