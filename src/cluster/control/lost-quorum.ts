@@ -93,7 +93,8 @@ async function explainStoreOutage(deps: OutageDeps): Promise<ClusterError> {
   const quorum = quorumOf(voters);
   const responding = voters - unresponsive.length;
   if (responding >= quorum) {
-    return storeIsDown(others.map((one) => `${one.nodeId}: ${one.seen}`).join('\n'), `see log/etcd.log of ${nodeId}`);
+    const check = `look for a full disk with \`claudecluster status --disk\`, and see log/etcd.log of ${nodeId}`;
+    return storeIsDown(others.map((one) => `${one.nodeId}: ${one.seen}`).join('\n'), check);
   }
   const names = unresponsive.map((one) => one.nodeId);
   const detail = {
