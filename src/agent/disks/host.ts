@@ -45,7 +45,7 @@ export function createInstalledDisks(paths: HostPaths, requireSupport: () => voi
       covered.test(path) ? ask<Space>('space', path) : readSpace(path).catch(() => ask<Space>('space', path)),
     ),
     dropCache: (service) => ask('drop-cache', service),
-    measure: () => ask('measure'),
+    measure: async () => (await ask<{ disks: DiskUsage[] }>('measure')).disks,
   };
 }
 

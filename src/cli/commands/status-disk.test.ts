@@ -59,6 +59,7 @@ it('status --disk names a node that cannot measure, and shows the others', async
   const refusal = new ClusterError('refused', 'too old', { next: 'upgrade' });
   const { status } = setUp(0, async ({ nodeId }) => (nodeId === 'n1' ? Promise.reject(refusal) : [disk]));
   expect((await status('--disk', 'n1', 'n2')).out()).toMatch(/n1 not measured: too old; upgrade\n\ndisk \/ of n2/);
+  expect((await status('--disk', 'n1')).code).toBe(1);
 });
 
 it('status --disk measures while the store is down, and still fails', async () => {

@@ -83,7 +83,7 @@ async function showDisks(ctx: Context, session: Session, json: boolean, nodeIds:
   }
   if (json) await jsonLine(ctx, { ...read.status, diskUsage });
   else await printLines(ctx, [...overviewLines(read), ...usageLines(diskUsage)]);
-  return exit.done;
+  return diskUsage.nodes.every(({ problem }) => problem) ? exit.unexpected : exit.done;
 }
 
 async function watchStatus(ctx: Context, session: Session, json: boolean, everyMs: number): Promise<ExitCode> {

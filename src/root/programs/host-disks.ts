@@ -15,7 +15,7 @@ serveOnDemand(async (request) => {
   const { verb, of, ...unknown } = Object(request) as Record<string, unknown>;
   const invalid = new ClusterError('usage', 'invalid request about disks');
   if (typeof of !== 'string' || Object.keys(unknown).length > 0) throw invalid;
-  if (verb === 'measure') return measureDisks(layout, rootClock, spaceOf);
+  if (verb === 'measure') return { disks: await measureDisks(layout, rootClock, spaceOf) };
   // A running build has moved its cache away (../service/builds.ts).
   if (verb === 'drop-cache') return dropBuildCache(layout, of);
   if (verb === 'space' && readMounts(layout.mountTable).some(({ path }) => path === of)) return spaceOf(of);
