@@ -18,7 +18,7 @@ it('the list of services has the last minute, and names the hosts that it lacks'
     '\n  600 requests/min, 0.5 % errors, median 12ms, p95 48ms, 188.7 MB memory (no figures from n3)\n',
   );
   const { json } = await services(['--json'], async () => [fakeTrafficView()]);
-  expect(json()).toEqual([{ services: [{ ...fakeServiceView(), traffic: fakeTrafficView() }] }]);
+  expect(json()).toEqual([{ services: [{ ...fakeServiceView(), conditions: [], traffic: fakeTrafficView() }] }]);
 });
 
 it('a service shows the last minute of each host, and the last hour of each release', async () => {
@@ -54,7 +54,7 @@ it.each([
   ['they cannot be read', unavailable, `Cannot read the figures: ${unavailable.message}\n`],
 ])('services are listed without figures if %s', async (_, error, remark) => {
   const { code, json, err } = await services(['--json'], () => Promise.reject(error));
-  expect([code, json(), err()]).toEqual([0, [{ services: [fakeServiceView()] }], remark]);
+  expect([code, json(), err()]).toEqual([0, [{ services: [{ ...fakeServiceView(), conditions: [] }] }], remark]);
 });
 
 it("a service with a quorum shows its leader, and each member's role and lag", async () => {
@@ -68,6 +68,8 @@ it("a service with a quorum shows its leader, and each member's role and lag", a
       n1    1.8.0 8888888888  healthy  follower  -    http://n1:3000
       n2    1.8.0 8888888888  healthy  leader    -    http://n2:3000
       n3    1.8.0 8888888888  healthy  behind    412  http://n3:3000
+      ! service.member-missing  kv: n3 not caught up (2 of 3 members are up, and it needs 2)
+        next: claudecluster services show kv
     "
   `);
   const nodes = [{ member: { role: 'follower', up: true } }, {}, { member: { role: 'behind', up: false, lag: 412 } }];
