@@ -60,6 +60,19 @@ describe('a page that worked before the migration', () => {
     expect(await world.until(started)).toMatchObject({ operatorMust: null, deployment: { blocked: true } });
   });
 
+  it('is blamed on the migration if a one-way upgrade has left no previous release to ask', async () => {
+    const world = await runningShop({ port, hosts: { names: ['h1'], roles: [] } });
+    const started = await afterJob(world, { ...migrates, hosts: { names: ['h1'], roles: [] } });
+    world.host('h1').instance('shop').floor = '2';
+    crash(world, started);
+    answer(world, 500);
+    const record = await world.until(started);
+    expect([record.deployment?.blocked, record.operatorMust]).toEqual([
+      undefined,
+      expect.stringContaining('cannot roll back'),
+    ]);
+  });
+
   it('stops the deployment at a host that the migration has made unhealthy', async () => {
     const world = await runningShop({ port });
     const started = await afterJob(world);

@@ -51,9 +51,11 @@ export function findBreakage(record: Checked): HostFailure | undefined {
   );
   const runsOld = ({ nodeId }: FailingPage): boolean =>
     after.some((one) => one.nodeId === nodeId && one.release !== target.buildHash);
-  const failsBoth = ({ nodeId, lostPage, excused }: HostFailure): boolean => {
+  const failsBoth = ({ nodeId, lostPage, excused, kept }: HostFailure): boolean => {
     if (lostPage === undefined) return false;
     const still = lost.filter(({ page }) => page === lostPage);
+    // After a one-way upgrade, no previous release may be left to ask.
+    if (kept && still.length > 0 && after.every(({ release }) => release === target.buildHash)) return true;
     if (!excused) return still.some(runsOld);
     // The host has seen the previous release fail. Only a later good response clears the migration.
     const at = deployment.pages?.paths.indexOf(lostPage) ?? -1;
@@ -71,7 +73,7 @@ export function mayBeMigrationsFault(record: DeploymentRecord): boolean {
 
 /** Returns null unless the migration has broken both releases. Like the next one, it quotes nothing of the application. */
 export function describeBreakage(record: Checked): string | null {
-  const { lostPage, nodeId } = findBreakage(record) ?? {};
+  const { lostPage, nodeId, kept, excused } = findBreakage(record) ?? {};
   if (lostPage === undefined) return null;
   const { service, target, deployment } = record;
   const host = deployment?.jobs?.releaseCommand?.nodeId;
@@ -79,7 +81,8 @@ export function describeBreakage(record: Checked): string | null {
     .toSorted((one, two) => Number(two.nodeId === host) - Number(one.nodeId === host))
     .flatMap((one) => (one.id ? `${one.id.slice(0, 8)} of ${one.nodeId}` : []));
   const snapshot = saved.length > 0 ? `. The snapshot from before it is ${nameSome(saved, 3)}` : '';
-  return `${service} has been failing since the migration of ${target.version}: GET ${lostPage.slice(0, maxPathLength)} worked before it, and fails with both releases on ${nodeId}${snapshot}`;
+  const where = kept && !excused ? `on ${nodeId}, which cannot roll back` : `with both releases on ${nodeId}`;
+  return `${service} has been failing since the migration of ${target.version}: GET ${lostPage.slice(0, maxPathLength)} worked before it, and fails ${where}${snapshot}`;
 }
 
 /** Returns the warning about any other pages that fail at the end, or null. */
