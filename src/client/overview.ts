@@ -1,5 +1,4 @@
-import type { ClusterStatus } from '../cluster/control/status.ts';
-import type { Audience } from '../cluster/notifications/audience.ts';
+import type { Audience, ClusterStatus } from '../cluster/control/status.ts';
 import type { ServiceView } from '../deploy/service-api.ts';
 import { conditionsOf } from '../deploy/views/conditions.ts';
 import { asClusterError } from '../errors.ts';

@@ -86,7 +86,7 @@ describe('the cluster of a command', () => {
     ['cluster: prd', 'status', /names the cluster prd, which is not saved.*did you mean prod/s],
     ['cluster: prod\nrun: [', 'rollback shop --yes', /cannot tell which cluster to use/],
     ['cluster: prod', 'status --cluster=', /invalid name of a cluster/],
-    ['cluster: prod', 'rollback shop --local --cluster lab', /works on the node of this host/],
+    ['cluster: prod', 'rollback shop --local --dry-run --cluster lab', /works on the node of this host/],
     ['cluster: prod', 'leave --cluster lab', /unknown option/],
   ])('is never a guess: %j and %s', async (lines, words, error) => {
     write('shop/claudecluster.yaml', `name: shop\n${lines}\n`);

@@ -6,7 +6,6 @@ import type { HostPackage, NodeRole, NodeStatus } from '../../ports/membership.t
 import type { ReleaseRef } from '../../ports/release-info.ts';
 import type { BackupStatus } from '../backups.ts';
 import type { CaProgress } from '../members/ca-steps.ts';
-import type { Audience } from '../notifications/audience.ts';
 import type { UpdateRecord } from '../update/record.ts';
 
 export interface NodeStatusView {
@@ -36,6 +35,16 @@ export interface NodeStatusView {
   reasons: string[];
   /** Problems on its host that do not make the node unhealthy. */
   warnings?: string[];
+}
+
+export interface Audience {
+  /** No webhook works, and the leader has no hook. A ping reports only a dead cluster, so it does not count. */
+  nobody: boolean;
+  webhooks: number;
+  /** Those of `webhooks` that have unsubscribed or keep failing. */
+  failing: number;
+  hook: boolean;
+  pings: number;
 }
 
 export interface ClusterStatus {

@@ -1,17 +1,8 @@
 /** Counts who would learn of a problem. Viewers get the result too, so it has no names or addresses. */
 import type { Store } from '../../ports/store.ts';
+import type { Audience } from '../control/status.ts';
 import { listPings } from './pings.ts';
 import { hookName, listPositions, listReceivers } from './receivers.ts';
-
-export interface Audience {
-  /** No webhook works, and the leader has no hook. A ping reports only a dead cluster, so it does not count. */
-  nobody: boolean;
-  webhooks: number;
-  /** Those of `webhooks` that have unsubscribed or keep failing. */
-  failing: number;
-  hook: boolean;
-  pings: number;
-}
 
 /** The third attempt comes about 35 s after the first. */
 const failingTries = 3;
