@@ -262,6 +262,8 @@ export interface ServiceHost {
   memory?(): Promise<Map<string, number>>;
   /** Default: this host runs none. */
   databases?: HostDatabases;
+  /** The kernel's count of kills for memory, where the service manager reports them only as a SIGKILL. */
+  unexplainedKills?: (() => number) | undefined;
   /** Default: this host has no proxy. */
   proxy?: HostProxy;
   /** Passes a health check on to the guard. Never throws. */

@@ -15,7 +15,7 @@ const [minute, hour, day] = [60, 3_600, 86_400];
 const wordOf = (n: number): string => n.toString(26).replace(/\d/g, (digit) => 'qrstuvwxyz'.charAt(Number(digit)));
 
 /** Times are in seconds. `changes` has each value that a heartbeat would write to the store. */
-function setUp() {
+function setUp(unexplainedKills?: () => number) {
   const findingsDir = tempDir('findings');
   onTestFinished(() => removeDir(findingsDir));
   Object.assign(check, { problem: '', wasKilledForMemory: false });
@@ -23,7 +23,8 @@ function setUp() {
   const clock = { nowMs: () => (now - bootedAt) * 1_000, wallIso: () => new Date(now * 1_000).toISOString() } as Clock;
   const spec = { health: { kind: 'http', path: '/up' }, database: 'postgres' };
   const instance = { state: 'healthy', onTrial: false, installed: 'a', secrets: '', site: {}, spec } as Observed;
-  const start = () => createFindings({ host: { databases: {} as HostDatabases }, clock, findingsDir }, 'shop');
+  const start = () =>
+    createFindings({ host: { databases: {} as HostDatabases, unexplainedKills }, clock, findingsDir }, 'shop');
   let findings = start();
   const [crashes, changes]: [Crashes, InstanceFindings[]] = [[], []];
   return {
@@ -219,6 +220,21 @@ describe('a kill for memory', () => {
     expect(changes).toEqual([{ memoryKill: { process: 'web', why } }]);
     await pass(10);
     expect([changes[1], readdirSync(findingsDir)]).toEqual([{}, []]);
+  });
+
+  it("is told from another SIGKILL by the kernel's count, where systemd cannot tell", async () => {
+    let kills = 0;
+    const { pass, changes, crashes, clock } = setUp(() => kills);
+    for (const [secondsBefore, found] of [
+      [3 * minute, 0],
+      [10, 1],
+    ] as const) {
+      kills += 1;
+      await pass(secondsBefore);
+      crashes[0] = { process: 'web', crashes: { atMs: [clock.nowMs()], why: 'killed by SIGKILL' } };
+      await pass(10);
+      expect(changes).toHaveLength(found);
+    }
   });
 
   it('counts once for a run, however often its result is read', async () => {

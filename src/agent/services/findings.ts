@@ -18,7 +18,7 @@ import { FailingRequests } from './failing-requests.ts';
 import { type InstanceStatus, never } from './instance-status.ts';
 
 export interface FindingsDeps {
-  host: Pick<ServiceHost, 'databases'>;
+  host: Pick<ServiceHost, 'databases' | 'unexplainedKills'>;
   clock: Clock;
   /** Default: the findings end with the daemon. */
   findingsDir?: string;
@@ -49,7 +49,9 @@ const savedSchema = z.object({
   kill: z.object({ process: z.string(), why: z.string(), wallMs: z.number() }).optional(),
 });
 
-export function createFindings({ host: { databases }, clock, findingsDir }: FindingsDeps, name: string): Findings {
+export function createFindings({ host, clock, findingsDir }: FindingsDeps, name: string): Findings {
+  const { databases, unexplainedKills } = host;
+  const explain = unexplainedKills ? createKillExplainer(clock, unexplainedKills) : (all: Crashes) => all;
   const file = openFile(findingsDir && join(findingsDir, `${name}.json`));
   const { saved } = file;
   const wallMs = (): number => Date.parse(clock.wallIso());
@@ -91,7 +93,8 @@ export function createFindings({ host: { databases }, clock, findingsDir }: Find
         database?.checkIfDue();
       }
 
-      for (const { process, crashes } of all) if (crashes) noteExit(process, crashes.why, crashes.atMs.at(-1) ?? never);
+      for (const { process, crashes } of explain(all))
+        if (crashes) noteExit(process, crashes.why, crashes.atMs.at(-1) ?? never);
       if (nowMs - killedMs >= killKeptMs) kill = undefined;
 
       const [errors, databaseDown] = [requests.found, database?.problem()];
@@ -118,6 +121,26 @@ export function createFindings({ host: { databases }, clock, findingsDir }: Find
 
 /** A trial has the report of its deployment, and a start has its time limit. */
 const isSettled = ({ state, onTrial }: Observed): boolean => !onTrial && (state === 'healthy' || state === 'unhealthy');
+
+const sampleMs = 60_000;
+
+/** Takes a new SIGKILL for a kill for memory if the kernel has counted one in the last minute or two. */
+function createKillExplainer(clock: Clock, countKills: () => number): (all: Crashes) => Crashes {
+  let [sampledMs, explainedMs] = [clock.nowMs(), clock.nowMs()];
+  let newer = countKills();
+  let older = newer;
+  return (all) => {
+    const sinceMs = explainedMs;
+    const explained = all.map(({ process, crashes }) => {
+      const atMs = crashes?.atMs.at(-1) ?? never;
+      explainedMs = Math.max(explainedMs, atMs);
+      const isKill = crashes && atMs > sinceMs && /SIGKILL|code 137/.test(crashes.why) && countKills() > older;
+      return { process, crashes: isKill ? { ...crashes, why: describeOutOfMemory({ cause: 'unknown' }) } : crashes };
+    });
+    if (clock.nowMs() - sampledMs >= sampleMs) [older, newer, sampledMs] = [newer, countKills(), clock.nowMs()];
+    return explained;
+  };
+}
 
 interface DatabaseWatch {
   checkIfDue(): void;

@@ -14,8 +14,11 @@ const slice = 'system.slice/system-claudecluster\\x2dpostgres.slice';
 /** An older package holds no port, even if a newer one has left its record. */
 const portContract = 5;
 
+/** Hosts with cgroup v1 lack it, and so do some containers. */
+export const hasMemoryController = (): boolean => existsSync('/sys/fs/cgroup/system.slice/memory.events');
+
 export function createHostDatabases(host: HostPaths, bootId: string): HostDatabases {
-  const countsByGroup = existsSync('/sys/fs/cgroup/system.slice/memory.events');
+  const countsByGroup = hasMemoryController();
   return {
     port: (name) =>
       (orElse(() => readHostPackage(host.package), null)?.contract ?? 0) < portContract

@@ -36,6 +36,7 @@ import { deploymentJob } from '../../services/job.ts';
 import { clipped, tail } from '../../services/messages/fields.ts';
 import { memberReport } from '../../services/messages/reports.ts';
 import type { JobStatus, LogPage, RunStatus } from '../../services/messages.ts';
+import { countMemoryKills } from '../../services/process-tracking.ts';
 import { quorumLimitsMs, type ServiceHost, type ServiceProcess } from '../../services/service-host.ts';
 import { isSlot } from '../../services/spec.ts';
 import { readAdoption } from '../../systemd/adoption-record.ts';
@@ -67,7 +68,7 @@ import {
 } from '../../systemd/service-paths.ts';
 import { systemctl } from '../../systemd/systemctl.ts';
 import { withAdoptedUnits } from './adopted-host.ts';
-import { createHostDatabases } from './databases.ts';
+import { createHostDatabases, hasMemoryController } from './databases.ts';
 import { callQueue, callRootHelper, dropRequestsIn, readAnswer } from './helper-client.ts';
 import { createHostProxy } from './host-proxy.ts';
 import { measureUnits } from './memory.ts';
@@ -160,6 +161,7 @@ export function createSystemdHost(deps: SystemdHostDeps): ServiceHost {
       return measureUnits(systemctl, new Map(adopted));
     },
     databases: createHostDatabases(host, bootId),
+    unexplainedKills: hasMemoryController() ? undefined : countMemoryKills,
     proxy: createHostProxy({
       host,
       settings: deps.proxy ?? defaultProxySettings,
