@@ -4,6 +4,7 @@ import { patience } from '../support/patience.ts';
 /** Files that CI leaves out. */
 const longerFiles = [
   'attacker',
+  'disks',
   'install',
   'members',
   // The journey and test/cluster show the main cases of these without a fleet for each.
