@@ -15,6 +15,11 @@ function follow(totalGb: number, freeGb: number[]): (LowDisk | undefined)[] {
   return results;
 }
 
+it('a disk whose blocks are mostly reserved for root is judged by the others', () => {
+  const space = { bytes: { total: 250e9, used: 10e9, free: 20e9 }, inodes: capacity(0, 0) };
+  expect(judgeDisk({ path: '/', space })).toBeUndefined();
+});
+
 it.each([
   [1, 0.21, 'fine'],
   [1, 0.19, 'low'],

@@ -23,9 +23,11 @@ export function judgeDisk(facts: DiskFacts, before?: LowDisk): LowDisk | undefin
 }
 
 function judge({ path, space, reserveBytes }: DiskFacts, lacks: LowDisk['lacks'], before?: LowDisk): LowDisk | null {
-  const { free, total } = space[lacks];
-  const usual = lacks === 'bytes' ? defaultReserveBytes(total) : Math.min(buildInodes, total / 10);
-  const reserve = lacks === 'bytes' ? (reserveBytes ?? usual) : reserveInodesOf(total);
+  const { free, used, total: size } = space[lacks];
+  // As in `df`, the blocks that only root may use do not count. Some images reserve most of their disk that way.
+  const total = used + free;
+  const usual = lacks === 'bytes' ? defaultReserveBytes(size) : Math.min(buildInodes, size / 10);
+  const reserve = lacks === 'bytes' ? (reserveBytes ?? usual) : reserveInodesOf(size);
   const lead = Math.min(leadMax[lacks], total / 10);
   const margin = before ? lead / 2 : 0;
   if (total === 0 || free >= Math.max(reserve, usual) + lead + margin) return null;

@@ -28,7 +28,7 @@ function setUp(services: string[] = []) {
   const caches = (): string[] => services.filter((service) => existsSync(cacheOf(service)));
   const state = { free: 100, building: '' };
   const space = vi.fn(async (_path: string) => ({
-    bytes: { total: 1_000, used: 0, free: state.free - 40 * caches().length },
+    bytes: { total: 1_000, used: 1_000 - state.free + 40 * caches().length, free: state.free - 40 * caches().length },
     inodes: { total: 0, used: 0, free: 0 },
   }));
   const dropCache = vi.fn((service: string) => dropBuildCache(layout, service));
