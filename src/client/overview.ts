@@ -1,3 +1,4 @@
+/** What `status` and MCP show of the whole cluster: its status, its services, and the conditions of both. */
 import type { Audience, ClusterStatus } from '../cluster/control/status.ts';
 import type { ServiceView } from '../deploy/service-api.ts';
 import { conditionsOf } from '../deploy/views/conditions.ts';

@@ -1,3 +1,4 @@
+/** Renders the cluster and its nodes for `claudecluster status`. */
 import type { ClusterStatus, NodeStatusView } from '../../cluster/control/status.ts';
 import type { UpdateRecord } from '../../cluster/update/record.ts';
 import { formatDuration } from '../duration.ts';

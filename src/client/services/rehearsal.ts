@@ -1,3 +1,4 @@
+/** Has a host rehearse a deployment. For the CLI and MCP. */
 import type { DeployRequest } from '../../deploy/service-api.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Meter } from '../meter.ts';

@@ -1,3 +1,4 @@
+/** The steps of each task. */
 import { type Fields, isRecord } from '../../base/strict-fields.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
 import type {
