@@ -75,10 +75,10 @@ describe('a page session', () => {
       });
     expect(refusedTo(own)).toEqual([]);
     expect(refusedTo(session)).toEqual([
-      ...['Transfer', 'TransferService', 'ReadServiceLog', 'MeasureDisks', 'RunBuild'],
+      ...['Transfer', 'TransferService', 'ReadServiceLog', 'GetDiskUsage', 'RunBuild'],
       ...['StartUpdate', 'SetQuarantine', 'OpenSession'],
       ...['CheckCertificate', 'Tunnel', 'AdmitBuild', 'FinishBuild'],
-      ...['PlanDeployment', 'StartRehearsal', 'FollowRehearsal', 'StartDeployment', 'GetStaging', 'ListSecrets'],
+      ...['PlanDeployment', 'StartRehearsal', 'GetRehearsal', 'StartDeployment', 'GetStaging', 'ListSecrets'],
       ...['ListLabels', 'ListSchedules', 'ChangeSchedule', 'ChangeMaintenance', 'AskMembers'],
       ...['ListTargets', 'SurveyHosts'],
       // These methods are for monitoring tools, not for the page.
@@ -184,7 +184,7 @@ describe('authorise', () => {
       .filter((path) => path.includes('claudecluster'));
     expect(viewer).toEqual([
       `${agent}/HealthCheck`,
-      `${agent}/MeasureDisks`,
+      `${agent}/GetDiskUsage`,
       `${cluster}/GetStatus`,
       `${cluster}/WatchUpdate`,
       `${cluster}/ListUpdates`,
@@ -217,7 +217,7 @@ describe('authorise', () => {
     expect([...methodRoles.keys()].filter((path) => !may('node', path))).toEqual([
       `${agent}/ListChanges`,
       `${agent}/ReadServiceLog`,
-      `${agent}/MeasureDisks`,
+      `${agent}/GetDiskUsage`,
       `${agent}/RunCommand`,
       `${agent}/RunBuild`,
       ...[
@@ -236,7 +236,7 @@ describe('authorise', () => {
         'FinishBuild',
         'PlanDeployment',
         'StartRehearsal',
-        'FollowRehearsal',
+        'GetRehearsal',
         'StartDeployment',
         'GetStaging',
         'ListSecrets',

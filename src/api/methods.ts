@@ -129,7 +129,7 @@ export const agentMethods = {
     reply: documents.readLogPage,
   },
   // The result names all services, but none of their files.
-  MeasureDisks: {
+  GetDiskUsage: {
     port: 'diskUsage',
     roles: userRoles,
     audit: 'read-only',

@@ -482,7 +482,7 @@ describe('the start of a deployment', () => {
 });
 
 it('a release that cannot measure disks asks for an update', async () => {
-  const { MeasureDisks: _, ...agent } = proto.agent;
+  const { GetDiskUsage: _, ...agent } = proto.agent;
   const address = await serve({ proto: { ...proto, agent } as typeof proto });
   const { pool } = await as('viewer', address);
   await expect(pool.getConnection(address, 'n1').diskUsage()).rejects.toThrow('n1 needs claudecluster 0.7.0');

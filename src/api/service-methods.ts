@@ -130,7 +130,7 @@ export const serviceMethods = {
     reply: ignore,
   },
   // The result has output of the application, so it needs the rights for logs.
-  FollowRehearsal: {
+  GetRehearsal: {
     port: 'services.followRehearsal',
     roles: serviceDeployers,
     audit: 'read-only',
