@@ -4,6 +4,7 @@ import { patience } from '../support/patience.ts';
 /** Files that CI leaves out. */
 const longerFiles = [
   'attacker',
+  'conditions',
   'disks',
   'install',
   'members',
