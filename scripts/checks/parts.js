@@ -55,13 +55,14 @@ export const ciPlan = {
     // Fleets starve each other, so `hosts` and `apps` are in different steps. `hosts` starts with packing on one core.
     [shortList('hosts'), demo],
     [shortList('cluster'), shortList('versions'), shortList('apps'), shortList('faults'), shortList('page')],
+    // These have time limits, which they miss if they get only idle processor time.
+    [simTests],
   ],
   whenIdle: [
     ...staticChecks,
     ...simulations
       .filter(({ inCi }) => inCi > 0)
       .map(({ name, flags, inCi }) => ({ name, argv: npm('sim', ...flags, '--seeds', String(inCi)) })),
-    simTests,
   ],
 };
 
