@@ -132,6 +132,17 @@ it.each([
   expect(await types()).toEqual([code, `${code}-ended`, code, `${code}-ended`]);
 });
 
+it('a host on an old release gets two minutes to catch up', async () => {
+  const { shop, leadFor, types } = await setUp();
+  const release = { buildHash: '8', version: '1.8.0', gitCommit: '' };
+  const nodes = instances(1, 'healthy').map((node) => ({ ...node, release }));
+  Object.assign(shop, { nodes, release: { buildHash: '9', version: '1.9.0' } });
+  await leadFor(119_000);
+  expect(await types()).toEqual([]);
+  await leadFor(120_000);
+  expect(await types()).toEqual(['service.old-release']);
+});
+
 it('a stopped service and an offline host are not notified as unhealthy', async () => {
   const { shop, leadFor, types } = await setUp();
   for (const state of ['stopped', 'offline'] as const) {
