@@ -2,7 +2,7 @@
 import type { Clock } from '../../ports/clock.ts';
 import type { ServiceSpec } from '../../ports/services.ts';
 import { isAnswered, isBroken } from '../../services/page-results.ts';
-import type { PageResponse } from './page-request.ts';
+import type { PageRequest, PageResponse, RequestPage } from './page-request.ts';
 import { loopbackAddresses } from './probe.ts';
 
 /** The time for one response. After its first attempt, a page that took nearly as long before gets more, ms. */
@@ -70,4 +70,16 @@ export async function testPage(test: PageTest): Promise<FailedPage | 'passed' | 
       return { attempts, got, before };
     await clock.sleep(pauseMs);
   }
+}
+
+/** Tries the addresses in turn, until one does not refuse the connection. */
+export async function requestAtAny(
+  requestPage: RequestPage,
+  { addresses, ...request }: PageRequest & { addresses: string[] },
+): Promise<PageResponse> {
+  for (const address of addresses) {
+    const got = await requestPage({ ...request, address });
+    if (got.status !== null || got.end !== 'cut') return got;
+  }
+  return { status: null, end: 'cut' };
 }

@@ -17,8 +17,8 @@ import { pageResult, type SmokeReport, smokeReport } from '../../services/messag
 import { describeResponse, isAnswered, isBroken, isFailure } from '../../services/page-results.ts';
 import type { CheckNote, ServiceHost, ServiceProcess } from '../../services/service-host.ts';
 import { openTrialOf } from './hold.ts';
-import type { PageResponse, RequestPage } from './page-request.ts';
-import { type Ask, pageTargetOf, pageTimeoutMs, testPage } from './smoke-page.ts';
+import type { RequestPage } from './page-request.ts';
+import { type Ask, pageTargetOf, pageTimeoutMs, requestAtAny, testPage } from './smoke-page.ts';
 
 export interface SmokeDeps {
   /** The daemon's own directory. */
@@ -198,12 +198,7 @@ export function askerOf(
     const { owner } = await host.listener(name, process.port, process.slot);
     const target = pageTargetOf(spec, host.proxy?.site(name)?.domains);
     if (owner !== 'service' || target === null) return null;
-    let got: PageResponse | null = null;
-    for (const address of target.addresses) {
-      got = await requestPage({ address, domain: target.domain, page, port: process.port, timeoutMs });
-      if (got.status !== null || got.end !== 'cut') break;
-    }
-    return got;
+    return requestAtAny(requestPage, { ...target, page, port: process.port, timeoutMs });
   };
   return (timeoutMs) => ask(timeoutMs).catch(() => null);
 }

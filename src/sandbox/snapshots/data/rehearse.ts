@@ -3,7 +3,7 @@ import { statSync } from 'node:fs';
 import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { type PageResponse, requestLoopbackPage } from '../../../agent/services/page-request.ts';
-import { pageTargetOf, pageTimeoutMs, testPage } from '../../../agent/services/smoke-page.ts';
+import { pageTargetOf, pageTimeoutMs, requestAtAny, testPage } from '../../../agent/services/smoke-page.ts';
 import { realTimers } from '../../../base/within.ts';
 import { asClusterError, ClusterError } from '../../../errors.ts';
 import { type Findings, healthCheck, type RehearsedCheck } from '../../../ports/rehearsal.ts';
@@ -42,8 +42,8 @@ const pagesOf = (spec: ServiceSpec): string[] =>
 /** Returns '' or what the page got, by the rules of the smoke test. null: the port does not speak HTTP. */
 async function askPage({ spec, env }: RehearsedRelease, domains: string[], page: string): Promise<string | null> {
   const target = pageTargetOf(spec, domains);
-  const request = { domain: 'localhost', ...target, port: Number(env.PORT), page };
-  const ask = (timeoutMs: number) => requestLoopbackPage({ ...request, timeoutMs });
+  const request = { domain: 'localhost', addresses: ['127.0.0.1'], ...target, port: Number(env.PORT), page };
+  const ask = (timeoutMs: number) => requestAtAny(requestLoopbackPage, { ...request, timeoutMs });
   if (target === null && (await ask(pageTimeoutMs)).status === null) return null;
   const listed = (spec.smoke || []).includes(page);
   const result = await testPage({ clock, spec, listed, ask, askOld: async () => answered });
