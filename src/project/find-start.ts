@@ -55,7 +55,8 @@ export function fromStartScript(dir: string): Guess | null {
   const buildsAssets = /\b(vite|webpack|encore|mix|gulp|grunt|parcel|wp-scripts|watch)\b/.test(
     resolveScripts(dir, 'npm start').line,
   );
-  return buildsAssets && isPhp(dir) ? null : { source: 'package.json', line: 'npm start' };
+  const hasOtherServer = isPhp(dir) || firstPresent(dir, ['config.ru', 'main.go']) !== undefined;
+  return buildsAssets && hasOtherServer ? null : { source: 'package.json', line: 'npm start' };
 }
 
 export const fromFramework = (framework: Framework | null): Guess | null =>

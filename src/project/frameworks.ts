@@ -4,13 +4,15 @@ import { join } from 'node:path';
 import { dependsOn, readConfig } from './bundlers.ts';
 import { findJars } from './jar.ts';
 import { readPackageJson, readProjectFile } from './project.ts';
+import { detectGo } from './propose-go.ts';
 import { pipIn, requiresPython } from './propose-python.ts';
+import { detectRuby } from './propose-ruby.ts';
 import { findWorkspacePackage } from './workspace-package.ts';
 
 export interface Framework {
   name: string;
-  /** Its usual port. The proposed command makes it listen on PORT. */
-  port: number;
+  /** Its usual port. The proposed command makes it listen on PORT. Absent if it does not seem to listen. */
+  port?: number;
   /** No known option makes it listen on PORT. */
   hasFixedPort?: true;
   /** The command, for a project that names none. */
@@ -124,20 +126,6 @@ const flaskOrFastApi: Detect = (dir, line, isSource) => {
   return null;
 };
 
-const railsOrRack: Detect = (dir) => {
-  if (!has(dir, 'config.ru')) return null;
-  if (!has(dir, 'bin/rails')) return { name: 'Rack', port: 9292, start: 'bundle exec puma -e production -p $PORT' };
-  const hasCheck = readProjectFile(dir, 'config/routes.rb').includes('rails/health#show');
-  const env = { RAILS_ENV: 'production', RAILS_LOG_TO_STDOUT: 1 };
-  return {
-    name: 'Rails',
-    port: 3000,
-    start: 'bundle exec puma -C config/puma.rb',
-    fields: { ...(hasCheck && { health: '/up' }), env, writable: ['tmp'] },
-    migrate: 'bin/rails db:migrate',
-  };
-};
-
 const nodeRed: Detect = (dir, line) => {
   if (!/\bnode-red\b/.test(line) && !uses(dir, 'node-red')) return null;
   const settings = has(dir, 'settings.js') ? ' --settings settings.js' : '';
@@ -237,7 +225,7 @@ const library: Detect = (dir, line) => {
 export function detectFramework(dir: string, line: string, isSource: boolean, domain?: string): Framework | null {
   for (const detect of [
     django,
-    railsOrRack,
+    detectRuby,
     nestJs,
     nextJs,
     nodeRed,
@@ -245,6 +233,7 @@ export function detectFramework(dir: string, line: string, isSource: boolean, do
     springBoot,
     flaskOrFastApi,
     library,
+    detectGo,
   ]) {
     const framework = detect(dir, line, isSource, domain);
     if (framework !== null) return framework;

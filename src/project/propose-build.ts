@@ -1,15 +1,26 @@
-/** Proposes `install` and `build` from a project's lock files. It relies only on what a build has: Node.js, its package managers and python3. */
+/** Proposes `install` and `build` from a project's lock files. It relies only on Node.js, its package managers and Debian's packages. */
 
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { chooseManager, type ManagerUse } from './choose-manager.ts';
 import { readPackageJson } from './project.ts';
+import { goToolchain } from './propose-go.ts';
 import { pythonSteps } from './propose-python.ts';
+import { rubyToolchain } from './propose-ruby.ts';
 import { allInBuild, divideNodeSteps, type Steps } from './propose-steps.ts';
 import { proposeInWorkspace } from './propose-workspace.ts';
 import { findWorkspace } from './workspace.ts';
 
+/** The build of a language whose compiler or interpreter comes from Debian. */
+export interface Toolchain extends Omit<Steps, 'installFiles'> {
+  packages: string[];
+  env: Record<string, string>;
+  /** Makes a command find a program of this build, which Heroku would have on the PATH. */
+  locate(command: string): string;
+}
+
 export interface ProposedBuild extends Steps {
+  toolchain?: Toolchain;
   packages: string[];
   /** The directories into which it installs programs. */
   bins: string[];
@@ -28,7 +39,7 @@ export interface BuildChoice {
 
 const has = (dir: string, path: string): boolean => existsSync(join(dir, path));
 
-/** These projects need a compiler or an interpreter that a proposal cannot provide. */
+/** Without a toolchain, a build of these projects would be incomplete. */
 const otherLanguages = [
   'Gemfile',
   'go.mod',
@@ -41,7 +52,27 @@ const otherLanguages = [
 
 /** Returns null for a directory that is deployed as it is. */
 export function proposeBuild(dir: string, choice: BuildChoice): ProposedBuild | null {
-  if (otherLanguages.some((file) => has(dir, file))) return null;
+  const toolchain = rubyToolchain(dir, choice.isUnattended) ?? goToolchain(dir, choice.isUnattended);
+  if (toolchain === null) return otherLanguages.some((file) => has(dir, file)) ? null : nodeAndPython(dir, choice);
+  const first = nodeAndPython(dir, { ...choice, isUnattended: false });
+  // A source would lose these.
+  if (first === null && (has(dir, 'node_modules') || hasVirtualenv(dir))) return null;
+  // Go embeds the bundler's output, and Rails compiles it, so they come last.
+  const both = (part: 'install' | 'build' | 'packages'): string[] => [...(first?.[part] ?? []), ...toolchain[part]];
+  return {
+    installFiles: [],
+    bins: [],
+    notes: [],
+    ...first,
+    install: both('install'),
+    build: both('build'),
+    ...(choice.hasOlderHosts && allInBuild([...both('install'), ...both('build')])),
+    packages: both('packages'),
+    toolchain,
+  };
+}
+
+function nodeAndPython(dir: string, choice: BuildChoice): ProposedBuild | null {
   // Older hosts would refuse the workspace, but may run the package as it is.
   const workspace = choice.hasOlderHosts ? null : proposeInWorkspace(dir, choice.isUnattended);
   if (choice.isUnattended && ((workspace === null && has(dir, 'node_modules')) || hasVirtualenv(dir))) return null;

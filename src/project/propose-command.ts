@@ -35,7 +35,11 @@ export function resolveScripts(
   const direct = build?.bins.includes('.venv/bin')
     ? line.replace(pythonRunner, (_, script?: string) => (script ? `python ${script}` : ''))
     : line;
-  return { line: resolve(direct), notes };
+  const located = resolve(direct).replace(
+    /((?:^|&&|;)\s*(?:\w+=\S* +|exec +|env +)*)([^;&]+)/g,
+    (_, before: string, command: string) => before + (build?.toolchain?.locate(command) ?? command),
+  );
+  return { line: located, notes };
 }
 
 /** A shell splits a variable that is a whole word, such as $JAVA_OPTS, and drops it if it is empty. */
@@ -44,7 +48,7 @@ const splitsVariable = (line: string): boolean =>
 
 /** Guesses where a build will install a program. Returns undefined for one of the host. */
 function plannedBin(dir: string, program: string, { bins }: ProposedBuild): string | undefined {
-  if (!/^[\w.-]+$/.test(program) || /^(node|p?np[mx]|yarn|bunx?|(ba)?sh|env|exec|cd|nice)$/.test(program))
+  if (!/^[\w.-]+$/.test(program) || /^(node|p?np[mx]|yarn|bunx?|(ba)?sh|env|exec|cd|nice|bundle)$/.test(program))
     return undefined;
   const { dependencies, devDependencies } = readPackageJson(dir) ?? {};
   if (/^python[\d.]*$/.test(program)) return bins.find((bin) => bin.startsWith('.venv'));

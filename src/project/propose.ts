@@ -21,6 +21,7 @@ import { proposeAssets } from './propose-assets.ts';
 import { type BuildChoice, type ProposedBuild, proposeBuild } from './propose-build.ts';
 import { commandOf, resolveScripts } from './propose-command.ts';
 import { onLoopback } from './propose-loopback.ts';
+import { rubyVariables } from './propose-ruby.ts';
 import { previewCommand, proposeSite, type Site } from './propose-site.ts';
 import type { Steps } from './propose-steps.ts';
 import { startsNode } from './variable-notes.ts';
@@ -108,6 +109,8 @@ export function proposeManifest(dir: string, options: ProposalOptions = {}): Pro
     health,
     env: {
       ...(isNode && { NODE_ENV: 'production' }),
+      ...rubyVariables(dir),
+      ...build?.toolchain?.env,
       ...(defaults ?? {}),
       ...proxied?.env,
       ...(isApart ? {} : variables),
