@@ -130,8 +130,8 @@ function planBeside(host: Host): DeploymentStep | null {
   if (isFailing) return fail('failed to start, and the host has no record of the cause');
   if (timer('first:startBeside') >= limitMs) return fail(`${nodeId} did not start it beside the old process`);
   if (!isDue(timer('last:startBeside'))) return wait(`${nodeId}: not started yet`);
-  // The host keeps a process that has the release and has not failed.
-  const fresh = record.deployment.action === 'restart' || beside?.ending === true;
+  // The host keeps a process that has the release and has not failed. In a revert, that one may be finishing its requests.
+  const fresh = record.deployment.action === 'restart' || (beside?.ending === true && task.direction === 'forward');
   return { kind: 'startBeside', nodeId, address, ...(fresh && { fresh }), ...(trial && { endsTrial: trial.updateId }) };
 }
 

@@ -99,7 +99,7 @@ export async function startBeside(deps: ServiceGuardDeps, request: Request<'star
 /** The process beside, if it may stay for this request. */
 function findKept(deps: ServiceGuardDeps, request: Request<'start-beside'>, version: Version): SlotOrder | null {
   const order = readOpenOrder(deps);
-  if (order === null) {
+  if (order === null || order.mayReturn) {
     const former = readRejected(deps) === null ? readFormer(deps) : null;
     return former !== null && !request.fresh && isSameVersion(former, version) ? former : null;
   }
@@ -160,7 +160,8 @@ export async function stopBeside(deps: ServiceGuardDeps, { updateId, cause }: Re
   // A process must not stop while the proxy still sends it requests.
   await routeTraffic(deps);
   const { vouched: _vouched, endingSinceMs = clock.nowMs(), ...order } = open ?? newOrder(deps, former);
-  writeRunFile(deps, 'beside.json', { ...order, endingSinceMs });
+  const mayReturn = open === null && readRejected(deps) === null;
+  writeRunFile(deps, 'beside.json', { ...order, endingSinceMs, ...(mayReturn && { mayReturn }) });
   const leftMs = endingSinceMs + (specOf(base, former.release)?.stopMs ?? 0) - clock.nowMs();
   const isDrained = await drain(deps, former.slot, Math.min(leftMs, requestWaitMs));
   if (isDrained || leftMs <= requestWaitMs) await endBeside(deps);

@@ -324,6 +324,22 @@ it('changed secrets start beside, survive the pruning of revisions, and roll bac
   expect(host.events).toEqual(['start web.2 a', 'route web.2', 'route web.1', 'log web.2', 'stop web.2']);
 });
 
+it.each([
+  ['served before the commit', true],
+  ['was rolled back', false],
+])('a process that %s and still has requests is taken back: %s', async (_, isKept) => {
+  const host = await switched();
+  await (isKept ? host.commit('d-b') : host.ask('rollback', 'd-b'));
+  await host.runRestarts();
+  const { slot = 'web.1', release = '', incarnation } = host.beside() ?? {};
+  host.proxy.open[slot] = 1;
+  await host.stopBeside('d-b');
+  expect(host.beside()?.ending).toBe(true);
+  await host.startBeside(release, 'd-c');
+  await host.runRestarts();
+  expect([host.beside()?.ending, host.beside()?.incarnation === incarnation]).toEqual([undefined, isKept]);
+});
+
 it('the old process finishes its requests for at most `stop`, and no call waits much longer than 2 s', async () => {
   const host = await switched();
   await host.commit('d-b');

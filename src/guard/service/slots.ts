@@ -58,6 +58,8 @@ export interface BesideOrder extends SlotOrder {
   /** Since then it finishes its requests. With `isStopping`, it has been told to stop. */
   endingSinceMs?: number;
   isStopping?: true;
+  /** It served until the latest switch and has not failed, so a revert may take it back until it is told to stop. */
+  mayReturn?: true;
   /** It has had a share of the clients, so it may have open requests. */
   wasShared?: true;
 }
