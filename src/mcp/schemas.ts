@@ -158,7 +158,7 @@ export const pagesOutput = {
   failingPages: z
     .array(z.looseObject({ nodeId: z.string(), page: z.string(), got: z.string() }))
     .optional()
-    .describe('pages that fail after a migration, whatever the outcome is. Tell the user'),
+    .describe('pages that fail after a migration or a first deployment, whatever the outcome is. Tell the user'),
   brokenByMigration: z.boolean().optional().describe('true: both releases fail, so a rollback does not help'),
 };
 

@@ -10,7 +10,7 @@ import type {
   ScheduleSpec,
   ServiceSpec,
 } from './services.ts';
-import type { PageChecks, SmokeFailure } from './smoke.ts';
+import type { PageChecks, PageResult, SmokeFailure } from './smoke.ts';
 import type { Comparison } from './traffic.ts';
 
 export interface Deployment {
@@ -44,6 +44,8 @@ export interface Deployment {
   migratedBy?: string;
   /** Present if it runs a job, or returns across one, and has pages to request. */
   pages?: PageChecks;
+  /** What the smoke test got on the first host that has committed. */
+  smokeTested?: (PageResult & { page: string })[];
   /** The jobs that this deployment has to run. */
   jobsDue?: JobKind[];
   /** The hosts that take a snapshot before the `releaseCommand`. Each gets restic's id when its snapshot is complete. */

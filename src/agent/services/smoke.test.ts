@@ -126,7 +126,7 @@ describe('a smoke test', () => {
   it.each<[Answers, Answers, object]>([
     [[500], [500], { state: 'failed', previous: 'fails', lostPage: '/' }],
     [[200], [500], { state: 'failed', lostPage: '/' }],
-    [[500], [500, 200], { state: 'passed' }],
+    [[500], [500, 200], { state: 'passed', tested: [{ page: '/', status: 200, end: 'whole' }] }],
   ])('of a page that worked before the migration, and now gets %j and %j, reports %j', async (ofOld, ofNew, found) => {
     const { check, tests } = await setUp(ofOld, ofNew, {}, 'listed', { worked });
     await check();

@@ -243,8 +243,10 @@ async function run(
   report.state = 'running';
   for (const { page, listed, before, worked } of [...test.pages]) {
     const askOld = async () => (inPlace ? before : askerOf(deps, name, host.process(name), page, spec)(pageTimeoutMs));
+    let last: PageResult = { status: null, end: 'cut' };
     const ask: Ask = async (timeoutMs) => {
       const got = await askerOf(deps, name, process, page, spec)(timeoutMs);
+      if (got) last = { status: got.status, end: got.end };
       test.excerpt = got?.excerpt;
       // The page may crash the process before its last attempt.
       if (worked && isFailure(got)) noteLoss(test, page, true);
@@ -266,6 +268,7 @@ async function run(
       return;
     }
     test.pages.shift();
+    report.tested = [...(report.tested ?? []), { page, ...last }];
   }
   report.state = 'passed';
 }

@@ -88,6 +88,18 @@ it('the bar of the upload is erased before the output of the build, and does not
   expect(world.start).not.toHaveBeenCalled();
 });
 
+it.each([9, 0])('a silent build is shown as a build after an upload of %i bytes', async (bytes) => {
+  const world = cluster({ isTty: true });
+  world.build.mockImplementation(async (_node, _ticket, _source, { onProgress }) => {
+    onProgress?.({ files: 1, filesTotal: 1, bytes, bytesTotal: bytes });
+    await vi.waitFor(() => expect(world.err()).toMatch(/building.* on n2/));
+    return { release, notes: [], bytesTransferred: 7 };
+  });
+  await run(['deploy', '--dry-run'], world);
+  expect(world.err()).toContain('Built release');
+  expect(world.err().lastIndexOf('uploading')).toBeLessThan(world.err().indexOf('building'));
+});
+
 it('a release is reused with one line, and --rebuild asks for a new one', async () => {
   const world = cluster();
   world.admitBuild.mockResolvedValueOnce({ reuse: { release, builtAt: '2026-01-01T00:00:00.000Z' } });

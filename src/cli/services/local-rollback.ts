@@ -11,6 +11,7 @@ import { type ExitCode, exit, exitOfError } from '../../client/exit-codes.ts';
 import { type Line, line, short, span } from '../../client/render/text.ts';
 import { plainOutput } from '../../client/services/error-line.ts';
 import { noteLine } from '../../client/services/plan-text.ts';
+import { versionText } from '../../client/services/words.ts';
 import { isInstalled, loadNodeConfig, type NodeConfig } from '../../config/node.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
 import { markLocalRollback } from '../../guard/service/local-rollback-mark.ts';
@@ -162,7 +163,7 @@ function requirePlan({ planHash }: LocalPlan, wanted: string): void {
 
 function planLines(nodeId: string, plan: LocalPlan, { dryRun, verbose }: ChangeOptions): Line[] {
   const { service, from, target, notes, planHash } = plan;
-  const change = `${service} will change from ${from.version} to ${target.version} on ${nodeId} only.`;
+  const change = `${service} will change from ${versionText(from, target)} to ${versionText(target, from)} on ${nodeId} only.`;
   return [
     [span(change), span(`  release ${short(target.buildHash)}`, 'dim')],
     ...notes.map(noteLine),

@@ -80,15 +80,20 @@ async function runBuild(
 ): Promise<Built & { durationMs: number }> {
   const { nodeId } = node;
   const log = createBuildLog();
-  // The meter shows the upload, and is gone before the first line of output.
-  let [endMeter, showProgress] = [(): void => {}, (_: Progress): void => {}];
+  // The meter shows the upload and then the build, and is gone before the first line of output.
+  let [endUpload, endMeter, showProgress] = [(): void => {}, (): void => {}, (_: Progress): void => {}];
   const uploaded = new Promise<void>((done) => {
+    endUpload = done;
+  });
+  const ended = new Promise<void>((done) => {
     endMeter = done;
   });
-  const metered = meter.during({ verb: 'uploading', subject: `to ${nodeId}`, afterwards: 'building' }, (show) => {
-    showProgress = show;
-    return uploaded;
-  });
+  const metered = meter
+    .during({ verb: 'uploading', subject: `to ${nodeId}` }, (show) => {
+      showProgress = show;
+      return Promise.race([uploaded, ended]);
+    })
+    .then(() => meter.during({ verb: 'building', subject: `on ${nodeId}` }, () => ended));
   const print = async (lines: string[]): Promise<void> => {
     if (lines.length === 0) return;
     endMeter();
@@ -100,6 +105,7 @@ async function runBuild(
     // The build's own time begins after the last byte of the source.
     startedMs = clock.nowMs();
     showProgress(progress);
+    if (progress.bytes >= progress.bytesTotal) endUpload();
   };
   const end = async (state: BuildReport['state']): Promise<number> => {
     const durationMs = Math.round(clock.nowMs() - startedMs);

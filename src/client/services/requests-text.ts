@@ -13,6 +13,7 @@ import {
   percentOf,
   tallyFor,
 } from '../../services/errors.ts';
+import { describeResponse } from '../../services/page-results.ts';
 import { type Line, line, table } from '../render/text.ts';
 import { listText, realRelease, versionText } from './words.ts';
 
@@ -48,6 +49,13 @@ export function lackedPrevious(record: UpdateRecord): boolean {
   return !tasks.some(servedBefore) && tasks.some(wasDown);
 }
 
+function smokeText({ deployment }: UpdateRecord): string {
+  const pages = deployment?.smokeTested?.map(({ page, ...got }) => `${page} (${describeResponse(got)})`);
+  if (pages === undefined) return 'To have pages checked, list them under `smoke`.';
+  const advice = deployment?.settings?.smoke ? '' : '; list more pages under `smoke`';
+  return `The smoke test checked ${listText(pages)}${advice}.`;
+}
+
 /** "Requests on trial: 636, of which 1 got 5xx (0.2 %; 1.8.0: 0.1 %)." */
 export function trialLines(record: UpdateRecord): Line[] {
   const { seen, before = noRequests } = judgedRequests(record) ?? {};
@@ -58,7 +66,7 @@ export function trialLines(record: UpdateRecord): Line[] {
   const name = previous ? versionText(previous, record.target) : 'before';
   const usual = before.requests === 0 ? '' : `; ${name}: ${percentOf(before)}`;
   const failed = seen.requests === 0 ? '' : `, of which ${seen.failures} got 5xx (${percentOf(seen)}${usual})`;
-  const verdict = hadTooFew(record) ? ' That is too few to judge the release.' : '';
+  const verdict = hadTooFew(record) ? ` That is too few to judge the release. ${smokeText(record)}` : '';
   const lines = [line(`Requests on trial: ${seen.requests}${failed}.${verdict}`, 'dim')];
   for (const fault of ['cut', 'unanswered'] as const)
     if (tallyFor(fault, seen).failures > 0)

@@ -5,7 +5,7 @@ import type { NodeTask, UpdateRecord } from '../../cluster/update/record.ts';
 import { isUnfinished, type JobMoment, recordedJobs, runsAt } from '../../deploy/model/jobs.ts';
 import { describeFailingPages } from '../../deploy/model/pages.ts';
 import type { HostFailure } from '../../deploy/model/record.ts';
-import { nameSome } from '../../deploy/model/task-rules.ts';
+import { nameSome, releaseNamesOf } from '../../deploy/model/task-rules.ts';
 import type { ServiceView } from '../../deploy/service-api.ts';
 import { unsavedTexts } from '../../deploy/snapshots/removal.ts';
 import type { RecordedJob } from '../../ports/deployment.ts';
@@ -157,7 +157,7 @@ function resultOf(record: UpdateRecord, task: NodeTask, hosts: number): Line[] {
       if (task.failure?.kept)
         return [
           ...why,
-          line(`stays on ${versionText(record.target)}: its previous release is below the minimum version`, 'bad'),
+          line(`stays on ${targetText(record)}: its previous release is below the minimum version`, 'bad'),
         ];
       if (task.failure?.beside)
         return [...why, line(hadShare(record) ? returnedText(record, task) : 'stopped before it got a request')];
@@ -235,7 +235,7 @@ function untouchedLines(record: UpdateRecord, width: number): Line[] {
   const hosts = untouchedHosts(record);
   const group = (names: string[], text: string): Line[] =>
     names.length === 0 ? [] : [labelled(groupLabel(names), width, line(text))];
-  const change = record.deployment?.action === 'secrets' ? 'with the new secrets' : versionText(record.target);
+  const change = record.deployment?.action === 'secrets' ? 'with the new secrets' : targetText(record);
   if (hadShare(record)) return group(hosts, `served ${change} only to the canary share`);
   if (record.failure?.errors) return group(hosts, `never served ${change}`);
   return [
@@ -279,7 +279,10 @@ function summaryLines(record: UpdateRecord, now: ServiceView | null, commandMs: 
   const schema = schemaNote(record);
   if (schema !== null) rows.push(noteLine(schema));
   const failing = describeFailingPages(record);
-  const remedy = `Check \`claudecluster logs ${service}\`, then deploy a release that works with the new schema.`;
+  const then = record.deployment?.isFirst
+    ? '. It may lack a `database`, a `releaseCommand` or a secret'
+    : ', then deploy a release that works with the new schema';
+  const remedy = `Check \`claudecluster logs ${service}\`${then}.`;
   if (failing !== null) rows.push([span('Warning: ', 'bad'), span(`${failing}. ${remedy}`)]);
   rows.push(...restoreLines(record, failing !== null));
   if (outcome === 'committed') rows.push(...removalLines(record));
@@ -300,7 +303,7 @@ function removalLines({ service, deployment }: UpdateRecord): Line[] {
 }
 
 function jobFailureLines(record: UpdateRecord, { seen, next }: HostFailure): Line[] {
-  const version = versionText(record.target);
+  const version = targetText(record);
   // A job that has ended has a line of its own.
   const isShown = recordedJobs(record).some((job) => !isUnfinished(job) && job.state !== 'succeeded');
   const verdict =
@@ -314,7 +317,10 @@ function jobFailureLines(record: UpdateRecord, { seen, next }: HostFailure): Lin
   ];
 }
 
-function successText({ service, target, tasks, deployment }: UpdateRecord, now: ServiceView | null): string {
+const targetText = (record: UpdateRecord): string => releaseNamesOf(record)(record.target.buildHash);
+
+function successText(record: UpdateRecord, now: ServiceView | null): string {
+  const { service, tasks, deployment } = record;
   if (deployment?.action === 'remove') {
     const kept = deployment.keepData
       ? 'Its data and environment files'
@@ -337,10 +343,10 @@ function successText({ service, target, tasks, deployment }: UpdateRecord, now: 
   }
   if (deployment?.action === 'stop') return `${service} is stopped on ${hosts}.`;
   if (deployment?.action === 'rollback' && (now?.stopped ?? done.length === 0)) {
-    return `${service} stays stopped. \`claudecluster start ${service}\` starts ${versionText(target)}.`;
+    return `${service} stays stopped. \`claudecluster start ${service}\` starts ${targetText(record)}.`;
   }
   const [url] = deployment?.urls ?? [];
-  return `${service} ${versionText(target)} runs on ${hosts}${url === undefined ? '.' : `: ${url}`}`;
+  return `${service} ${targetText(record)} runs on ${hosts}${url === undefined ? '.' : `: ${url}`}`;
 }
 
 function setbackLines(record: UpdateRecord): Line[] {

@@ -29,7 +29,7 @@ export interface DeployReport
   action: Deployment['action'];
   /** This deployment blocked its target. */
   blocked: boolean;
-  /** After a migration: the pages that failed at the end. */
+  /** After a migration or a first deployment: the pages that failed at the end. */
   failingPages?: FailingPage[];
   /** A page worked before the migration, and fails with both releases. */
   brokenByMigration?: true;

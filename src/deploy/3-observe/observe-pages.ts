@@ -25,7 +25,8 @@ export async function observePages(
     const node = findNode({ nodes }, nodeId);
     const before = resultsOn(checks.before, nodeId);
     // A site that is failing already must not delay its fix.
-    const pages = checks.paths.map((page, at) => ({ page, patient: !!round.ending && !isFailure(before?.[at]) }));
+    const mayWait = !!round.ending && !record.deployment.isFirst;
+    const pages = checks.paths.map((page, at) => ({ page, patient: mayWait && !isFailure(before?.[at]) }));
     try {
       return node
         ? [{ nodeId, ...(await agents(node).call(record.service, 'pages', { ...order, pages }, limits)) }]

@@ -62,7 +62,28 @@ describe('the requests of a deployment', () => {
   ])('are reported after a commit with %i on each host', async (requests, text) => {
     const world = await runningShop(site);
     countAll(world, '2', counts(requests, 0));
-    expect(textOf(await world.deploy('2', site))).toContain(text);
+    const advice = requests < 200 ? ' To have pages checked, list them under `smoke`.' : '';
+    expect(textOf(await world.deploy('2', site))).toContain(text + advice);
+  });
+
+  it('are followed by the pages of the smoke test if they were too few', async () => {
+    const world = await runningShop(site);
+    countAll(world, '2', counts(0, 0));
+    const started = await start(world);
+    const tested = [{ page: '/', status: 302, end: 'whole' as const }];
+    world.host('h1').findings.smoke = { updateId: started.id, state: 'passed', tested };
+    expect(textOf(await world.until(started)).join()).toContain('The smoke test checked / (status 302); list more');
+  });
+
+  it.each([
+    [500, ['Warning: shop passes its health check, but GET / got status 500 on h1, h2, h3']],
+    [404, []],
+  ])('are replaced by one request for / in a first deployment, which commits with a %i', async (pageStatus, wanted) => {
+    const world = fakeServices();
+    for (const host of world.hosts.values()) Object.assign(host, { pageStatus });
+    const record = await world.deploy('1', site);
+    expect(record.outcome).toBe('committed');
+    expect(textOf(record).flatMap((text) => text.match(/^Warning[^.]*/) ?? [])).toEqual(wanted);
   });
 
   it('are not judged in a first deployment, a rollback, a revert, with `errors: off` or with --ignore-errors', async () => {

@@ -1,6 +1,7 @@
 /**
- * Plans the requests for pages before a `releaseCommand`, and before the end of a deployment that follows a migration.
- * Pure. One step records which hosts are asked, observe-pages.ts polls them, and a second step records their results.
+ * Plans the requests for pages before a `releaseCommand`, and before the end of a deployment that follows a migration or is
+ * the first one. Pure. One step records which hosts are asked, observe-pages.ts polls them, and a second step records
+ * their results.
  */
 
 import type { PageChecks } from '../../ports/smoke.ts';
@@ -78,6 +79,7 @@ export function planPagesAtEnd(
 
 function needsPages({ deployment, tasks }: DeploymentRecord, isCommitted: boolean): boolean {
   const { action, jobs, migratedBy, pages } = deployment;
+  if (deployment.isFirst) return isCommitted;
   if (jobs === undefined) return action === 'rollback' || migratedBy !== undefined;
   if (!isCommitted || jobs.afterCommand || tasks.some(({ failure }) => failure !== null)) return true;
   // The smoke test has covered every page, except those that were failing already.
@@ -109,8 +111,9 @@ function followRound(
   const [key, moment] = [keyOfRound(round), momentOfRound(round)];
   const isRequesting = answers.some(({ done }) => !done);
   const limitMs = isRequesting && record.requested !== 'abort' ? roundLimitMs(record, round) : briefMs;
+  const when = record.deployment.isFirst ? 'after the first start' : `${moment} the migration`;
   if ((isRequesting || answers.length < round.hosts.length) && waited(observation, key) < limitMs)
-    return waitFor(observation, key, null, waitReason('pages', record.service), `${moment} the migration`, limitMs);
+    return waitFor(observation, key, null, waitReason('pages', record.service), when, limitMs);
   const found = answers.flatMap(({ done: _, ...host }) => (host.results.length > 0 ? host : []));
   return { kind: 'pages', pages: { ...pages, [moment]: found }, round };
 }

@@ -6,7 +6,11 @@ export const deploymentWaitTexts = {
   'rotation-drain': { what: 'the load balancer to drain $1' },
   settle: { what: '$1 to settle in the load balancer' },
   rotation: { what: 'a host other than $1 to be in rotation' },
-  beside: { what: '$1 to be healthy beside the old process', release: 1 },
+  beside: {
+    what: '$1 to be healthy beside the old process',
+    shown: '$1 to be healthy before it gets requests',
+    release: 1,
+  },
   'beside-stop': { what: 'the processes that do not serve to stop' },
   'old-stop': { what: 'the old process on $1 to stop' },
   approval: { what: 'an operator to approve the one-way upgrade' },

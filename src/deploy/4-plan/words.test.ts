@@ -56,7 +56,7 @@ it('the event of a wait names a release by its version, also if a released leade
   for (const reason of [{ ...released, values }, released]) {
     const waiting = { nodeId: 'h1', ...reason, seen: 'starting', waitedMs: 0, atMostMs: 0 };
     const [event] = createChanges(deploymentChangeRules).noteWaiting(record, waiting).events;
-    expect(event?.text).toBe('waiting for 2 to be healthy beside the old process: starting');
+    expect(event?.text).toBe('waiting for 2 to be healthy before it gets requests: starting');
   }
 });
 

@@ -26,8 +26,8 @@ function describeDeploymentStep(step: DeploymentStep): string {
     case 'overlap':
       if (step.failure !== undefined) return 'stop the processes that do not serve';
       return step.healthyAfterMs === undefined
-        ? 'start the new process beside the old one on all hosts'
-        : 'the new process is healthy beside the old one';
+        ? 'start the new process on all hosts, without requests'
+        : 'the new process is healthy on all hosts';
     case 'floor':
       return `record the minimum version ${step.below} on all hosts`;
     case 'snapshot':

@@ -160,10 +160,12 @@ function noteInstances(
   const { deployment } = record;
   const reportOf = (nodeId: string) => findNode(observation, nodeId)?.instance;
   if (step.kind === 'commit') {
-    const { loopbackOnly, exposed } = reportOf(step.nodeId) ?? {};
+    const { loopbackOnly, exposed, smoke } = reportOf(step.nodeId) ?? {};
+    const smokeTested = smoke?.updateId === record.id && smoke.tested;
+    const next = smokeTested ? { ...record, deployment: { smokeTested, ...deployment } } : record;
     // Behind the proxy, loopback is the right address.
-    if (loopbackOnly && deployment.domains === undefined) return changeTask(record, step.nodeId, { loopbackOnly });
-    return exposed ? changeTask(record, step.nodeId, { exposed }) : record;
+    if (loopbackOnly && deployment.domains === undefined) return changeTask(next, step.nodeId, { loopbackOnly });
+    return exposed ? changeTask(next, step.nodeId, { exposed }) : next;
   }
   if (step.kind === 'revert' && deployment.overlap) {
     const keepsOld = ({ nodeId, phase, from }: HostTask): boolean =>

@@ -31,7 +31,8 @@ export function failingPages({ deployment, target }: Checked): FailingPage[] {
   return after.flatMap(({ nodeId, release, results }) =>
     paths.flatMap((page, at) => {
       const [got, old] = [results[at], resultsOn(before, nodeId)?.[at]];
-      if (got === undefined) return [];
+      // A new service may speak only WebSocket on `/`.
+      if (got === undefined || (deployment?.isFirst && got.status === null)) return [];
       // The previous release may not have a page that the new one lists.
       const isMissing = listed.includes(page) && !isAnswered(got) && (isAnswered(old) || release === target.buildHash);
       const hasStalled = got.end === 'stalled' && old?.end === 'whole';
@@ -95,6 +96,7 @@ export function describeFailingPages(record: Checked): string | null {
   const further = new Set(others.flatMap((one) => (one.page === page ? [] : one.page.slice(0, maxPathLength))));
   const more = further.size > 0 ? `. Also failing: ${nameSome([...further], 3)}` : '';
   const seen = `GET ${page.slice(0, maxPathLength)} got ${got} on ${nameSome(hosts, 3)}${gotBefore && ` (before the migration: ${gotBefore})`}`;
+  if (deployment?.isFirst) return `${service} passes its health check, but ${seen}${more}`;
   const job = deployment?.jobs?.afterCommand ? 'afterCommand' : 'migration';
   const cause = deployment?.action === 'rollback' ? 'rollback, which does not undo a migration' : job;
   return `${service} is failing after the ${cause}: ${seen}${more}`;

@@ -175,6 +175,11 @@ export const pageResult = z.object({ status: z.int().nullable(), end: z.enum(res
 export const smokeReport = z.object({
   updateId: word,
   state: z.enum(smokeStates),
+  /** The pages that have passed, with their last response. */
+  tested: z
+    .array(pageResult.extend({ page: clipped(150) }))
+    .max(64)
+    .exactOptional(),
   /** A `SmokeFailure`. */
   failure: z
     .object({ page: clipped(150), listed: z.boolean(), attempts: count, got: clipped(50), gotBefore: clipped(50) })
