@@ -13,6 +13,7 @@ import { type IsIgnored, ignoreFile } from './ignore-rules.ts';
 import { commandsOf, type Manifest, manifestNames } from './manifest.ts';
 import { readPackageJson } from './project.ts';
 import { publishesKey } from './published-keys.ts';
+import { convertRuleFiles } from './rule-files.ts';
 import { servedDirectories } from './site-fields.ts';
 
 interface Served {
@@ -41,9 +42,12 @@ export function withoutUnserved(manifest: Manifest, isIgnored: IsIgnored): IsIgn
   return (path) => !kept.some((one) => isBelow(one, path) || isBelow(path.replace(/\/$/, ''), one)) || isIgnored(path);
 }
 
-/** The links must have their targets. Returns notes. Throws ClusterError 'release-invalid' or errno errors. */
+/**
+ * Also converts the draft's `_headers` and `_redirects`. The links must have their targets. Returns notes. Throws
+ * ClusterError 'release-invalid' or errno errors.
+ */
 export async function checkServedFiles(draft: Draft, manifest: Manifest): Promise<string[]> {
-  const notes: string[] = [];
+  const notes = convertRuleFiles(draft, manifest);
   for (const {
     field: [field = ''],
     dir,

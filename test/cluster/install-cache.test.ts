@@ -187,7 +187,7 @@ it('`install` sees the targets of inputs that are links', () => {
 });
 
 describe("a framework's cache", () => {
-  const script = 'mkdir -p .next/cache; cd .next/cache; mkdir fetch-cache; printf x >> count; cat count';
+  const script = 'mkdir -p .next/cache/swc; cd .next/cache/swc; mkdir ../fetch-cache; printf x >> count; cat count';
   const files = { 'package.json': '{}' };
 
   longer('stays out of the release, and lasts until the next install or failure', async () => {
@@ -201,9 +201,18 @@ describe("a framework's cache", () => {
     expect(counts).toEqual(['x', 'xx', 'x', 'xx', 'x']);
   });
 
+  it('brings no content into the next build', async () => {
+    const { build } = createProgram();
+    const dirs = 'node_modules/.astro node_modules/.cache/webpack .next/cache/cms .next/cache/turbopack';
+    const script = `echo kept: $(ls -d ${dirs} 2>/dev/null); mkdir -p .docusaurus ${dirs}`;
+    const input = { ...installing('mkdir node_modules'), files, script };
+    expect(existsSync(join((await build(input)).dir, 'node_modules/.astro'))).toBe(false);
+    expect((await build(input)).log).toMatch(/^kept: .next\/cache\/turbopack$/m);
+  });
+
   longer('is an ordinary directory for a manifest without `install`', async () => {
     const { build } = createProgram();
     await build({ files, script });
-    expect(read((await build({ files, script })).dir, '.next/cache/count')).toBe('x');
+    expect(read((await build({ files, script })).dir, '.next/cache/swc/count')).toBe('x');
   });
 });

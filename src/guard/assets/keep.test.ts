@@ -13,10 +13,11 @@ import {
 import { dirname, join } from 'node:path';
 import { expect, it, vi } from 'vitest';
 import { createHost } from '../../../test/support/service-guard.ts';
-import type { ServiceSpec } from '../../ports/services.ts';
+import { type ServiceSpec, staticCommand } from '../../ports/services.ts';
 import { serviceStampFile } from '../../release/tree-hash.js';
 import { assetsBeside, assetsIndex, keepsAssets, readKeptAssets, reclaimableBytes } from '../../services/assets.ts';
 import type { HostRequest } from '../../services/service-host.ts';
+import { rulesFile } from '../../services/site-rules.ts';
 import { addServiceRelease } from '../../services/testing/service-tree.ts';
 import { applyWithAssets } from './keep.ts';
 
@@ -185,4 +186,13 @@ it('a release that starts without staging, as in a restore, gets its assets', as
     bootsMax: 3,
   });
   expect(kept()).toEqual([release]);
+});
+
+it("a site's rules accompany its assets, unless they are a link", async () => {
+  const { stage, add, source, served } = await setUp();
+  const spec = { static: { dir: 'public' }, run: [staticCommand] };
+  const [plain, linked] = [add('a', { [`public/${rulesFile}`]: '{}' }, spec), add('b', {}, spec)];
+  symlinkSync('a.js', source(linked, `public/${rulesFile}`));
+  for (const release of [plain, linked]) await stage(release);
+  expect([plain, linked].map((release) => readdirSync(served(release, '')).includes(rulesFile))).toEqual([true, false]);
 });

@@ -22,6 +22,7 @@ import { entryBytes } from '../../release/disk-space.ts';
 import { syncFile } from '../../release/tree.ts';
 import { inSlices, serviceStampFile } from '../../release/tree-hash.js';
 import { arePrefixes } from '../../services/assets.ts';
+import { rulesFile } from '../../services/site-rules.ts';
 import { startDirectory } from '../../services/spec.ts';
 
 const isPrivate = (name: string): boolean => /^\.|^claudecluster(\..+)?\.ya?ml$/.test(name);
@@ -57,11 +58,18 @@ export async function publishTree(tree: string, releaseDir: string, spec: Servic
   const stamp = stampOf(releaseDir);
   const written: Written = { directories: new Set(), copies: [] };
   createDirectory(tree, written);
-  for (const [prefix, dir] of Object.entries(assets)) {
+  const reach = (dir: string): string | null => {
     const parts = join(startDirectory(spec), dir).split('/');
     // A link on the way could lead root anywhere.
-    if (parts.every((_, at) => statsOf(join(releaseDir, ...parts.slice(0, at + 1)))?.isDirectory()))
-      await inSlices(mirror(join(releaseDir, ...parts), join(tree, prefix), written));
+    const isDirect = parts.every((_, at) => statsOf(join(releaseDir, ...parts.slice(0, at + 1)))?.isDirectory());
+    return isDirect ? join(releaseDir, ...parts) : null;
+  };
+  const site = spec.static && reach(spec.static.dir);
+  const rules = site ? statsOf(join(site, rulesFile)) : undefined;
+  if (site && rules?.isFile()) placeFile(join(site, rulesFile), rules, join(tree, rulesFile), written);
+  for (const [prefix, dir] of Object.entries(assets)) {
+    const from = reach(dir);
+    if (from !== null) await inSlices(mirror(from, join(tree, prefix), written));
   }
   for (const path of [...written.copies, ...written.directories]) await syncFile(path);
   if (!isUpToDate(tree, releaseDir) || readPublished(tree) === null)

@@ -2,7 +2,7 @@
 import { createHash } from 'node:crypto';
 import { lstatSync, mkdirSync, renameSync } from 'node:fs';
 import { dirname, join } from 'node:path';
-import { quietly } from '../../base/files.ts';
+import { namesIn, quietly } from '../../base/files.ts';
 import { type BuildCache, emptyDirectory, isReachedDirectly, remove } from './cache.ts';
 
 /** No application needs these to run. Other parts of node_modules/.cache may have a browser or a database engine. */
@@ -10,6 +10,20 @@ const known = [
   ...['.next/cache', '.angular/cache', '.parcel-cache', 'node_modules/.astro', 'node_modules/.vite'],
   ...['babel-loader', 'webpack', 'default-production'].map((name) => `node_modules/.cache/${name}`),
 ];
+
+/** The rest of .next/cache has fetched data, images, and whatever plugins have loaded from a CMS. */
+const ofNextCompilers = /^(webpack|rspack|turbopack|swc|eslint|\.(tsbuild|rsc|preview)info)$/;
+
+/** Returns the parts of a cache with which a build could publish the content of an earlier deployment. */
+function contentIn(path: string): string[] {
+  if (path.endsWith('/.next/cache'))
+    return namesIn(path).flatMap((name) => (ofNextCompilers.test(name) ? [] : join(path, name)));
+  // Both keep rendered Markdown there.
+  const isDocusaurus = path.endsWith('/.cache/webpack') && exists(join(path, '../../../.docusaurus'));
+  return path.endsWith('/.astro') || isDocusaurus ? [path] : [];
+}
+
+const exists = (path: string): boolean => lstatSync(path, { throwIfNoEntry: false }) !== undefined;
 
 /**
  * Lends the caches to `work`. If that fails they are lost, because they may be torn. Throws like `work`, or errno errors.
@@ -19,9 +33,9 @@ export async function withFrameworkCaches<T>(
   { cache, top, packages }: { cache: BuildCache; top: string; packages: string[] },
   work: () => Promise<T>,
 ): Promise<T> {
+  // The prefix discards the caches of 0.6.0, which have content.
   const stored = (path: string): string =>
-    join(cache.movable(cache.frameworks), createHash('sha256').update(path).digest('hex').slice(0, 32));
-  const exists = (path: string): boolean => lstatSync(path, { throwIfNoEntry: false }) !== undefined;
+    join(cache.movable(cache.frameworks), createHash('sha256').update(`code ${path}`).digest('hex').slice(0, 32));
   // A directory of the source or of `install` is no cache.
   const paths = packages
     .flatMap((dir) => known.map((name) => join(dir, name)))
@@ -32,10 +46,9 @@ export async function withFrameworkCaches<T>(
   }
   await emptyDirectory(cache.frameworks);
   const result = await work();
-  // With these answers of other servers, Next.js would render the pages of an earlier deployment.
-  const answersIn = (path: string): string => join(path, 'fetch-cache');
-  for (const path of paths.filter((one) => isReachedDirectly(top, answersIn(one)) && exists(one))) {
-    await remove(answersIn(path));
+  // The cache itself must not be a link either.
+  for (const path of paths.filter((one) => isReachedDirectly(top, join(one, 'entry')) && exists(one))) {
+    for (const content of contentIn(path)) await remove(content);
     quietly(() => renameSync(path, stored(path)));
   }
   return result;

@@ -4,14 +4,17 @@ import { join } from 'node:path';
 import { isServiceName } from '../../base/service-names.ts';
 import { assetsHeader, assetsIndex, assetsOf, readKeptAssets } from '../../services/assets.ts';
 import { findFile } from './find.ts';
-import { mayBeHashed } from './names.ts';
+import { mayBeHashed, outlivesRelease } from './names.ts';
 import type { Resolver } from './respond.ts';
+import { type Rules, readRules } from './rules.ts';
 
 interface KeptRelease {
   release: string;
   dir: string;
   /** Each ends in a slash. */
   prefixes: string[];
+  /** They are read when a request needs them. */
+  rules?: Rules | null;
 }
 
 /** Every request searches this many of the latest releases, whose files a repair may restore. */
@@ -50,12 +53,19 @@ export function createAssetsResolver(root: string): Resolver {
     const named = mapping.find((one) => one.release === release);
     // The application serves this prefix itself, and another release's logo.png must not hide its own.
     if (named === undefined && !mayBeHashed(path)) return { status: 404 };
+    const ruling = named ?? mapping[0];
+    if (ruling === undefined) return { status: 404 };
+    ruling.rules ??= readRules(ruling.dir);
+    // The site's own server applies a forced rule.
+    if (ruling.rules?.redirectFor(path, true)) return { status: 404 };
+    const custom = ruling.rules?.headersFor(path);
     const own = named && findFile([named.dir], path);
-    if (own) return { status: 200, file: own };
+    if (own) return { status: 200, file: own, custom };
+    if (!outlivesRelease(path)) return { status: 404 };
     const dirs = mapping.map(({ dir }) => dir);
     const file = findFile(misses.has(service + path) ? dirs.slice(0, latestReleases) : dirs, path);
     if (misses.size >= missesMax) misses.clear();
     if (file === null && path.length <= missLengthMax) misses.add(service + path);
-    return { status: file === null ? 404 : 200, file };
+    return { status: file === null ? 404 : 200, file, custom };
   };
 }

@@ -4,6 +4,7 @@
  */
 import { realpathSync, statSync } from 'node:fs';
 import { errno } from '../../base/files.ts';
+import { isRuleSource } from '../../services/site-rules.ts';
 
 export interface PublicFile {
   /** The decoded URL path. */
@@ -27,8 +28,9 @@ export function decodePath(target: string): string | null {
 
 export const encodePath = (path: string): string => path.split('/').map(encodeURIComponent).join('/');
 
-/** Dotfiles, which include a release's metadata and its Node.js, and manifests with their variants and backups. */
+/** Dotfiles, which include a release's metadata and its Node.js, rules, and manifests with their variants and backups. */
 export const isHidden = (path: string): boolean =>
+  isRuleSource(path) ||
   /\/\.(?!well-known\/)/.test(path) ||
   path.split('/').some((name) => /claudecluster/i.test(name) && /\.ya?ml/i.test(name));
 

@@ -45,3 +45,9 @@ export const mayBeHashed = (path: string): boolean =>
   isCertainlyHashed(path) ||
   /\/(_next\/static|_nuxt)\//.test(path) ||
   /([.-](?=[\w-]{0,7}[A-Z\d])[\w-]{8}|[\da-f]{8})\./.test(basename(path));
+
+/** Whether another release may answer with this file. Open tabs need their code, but a deleted document must go. */
+export function outlivesRelease(path: string): boolean {
+  if (/\.([cm]?js|css|map|wasm|woff2?|[ot]tf|ttc|eot)$/i.test(path)) return true;
+  return mediaTypeOf(path).startsWith('image/') ? mayBeHashed(path) : isCertainlyHashed(path);
+}

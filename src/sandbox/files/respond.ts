@@ -1,18 +1,23 @@
 /** Sends a file: a small one from memory, and ranges and large files with `send`. */
 import { createReadStream } from 'node:fs';
 import { type IncomingMessage, type OutgoingHttpHeaders, type ServerResponse, STATUS_CODES } from 'node:http';
+import { extname } from 'node:path';
+import { buffer } from 'node:stream/consumers';
 import { pipeline } from 'node:stream/promises';
 import { createGzip } from 'node:zlib';
 import send from 'send';
 import { type Encoding, FileCache } from './cache.ts';
 import { encodePath, type PublicFile } from './find.ts';
 import { isCertainlyHashed, isCompressible, mediaTypeOf } from './names.ts';
+import type { CustomHeaders } from './rules.ts';
 
 export interface Answer {
   status: number;
   /** Without one, the body is the text of the status. */
   file?: PublicFile | null;
   headers?: OutgoingHttpHeaders;
+  /** From `_headers`. */
+  custom?: CustomHeaders | undefined;
 }
 
 /** Chooses the answer to a GET of a decoded path. */
@@ -34,7 +39,26 @@ export function acceptsGzip(header = ''): boolean {
   return weight > 0 && weight >= (weights.get('identity') ?? 0);
 }
 
-export function sendStatus(response: ServerResponse, { status, headers }: Answer): void {
+const imageSignatures = { png: /^\x89PNG\r\n/, jpeg: /^\xff\xd8\xff/, gif: /^GIF8[79]a/, webp: /^RIFF.{4}WEBP/s };
+
+/** Next.js exports images without an extension, such as `opengraph-image`. */
+async function detectType({ name, path }: PublicFile): Promise<string> {
+  if (extname(name) !== '') return mediaTypeOf(name);
+  const start = (await buffer(createReadStream(path, { end: 11 }))).toString('latin1');
+  const [format] = Object.entries(imageSignatures).find(([, signature]) => signature.test(start)) ?? [];
+  return format ? `image/${format}` : mediaTypeOf(name);
+}
+
+/** A rule describes the file at its path, so an error or a redirect keeps its own type and is never cached. */
+function customHeadersOf({ status, custom = {} }: Answer): CustomHeaders {
+  if (status === 200) return custom;
+  return Object.fromEntries(
+    Object.entries(custom).filter(([name]) => !/cache-control$|^content-(type|disposition)$/.test(name)),
+  );
+}
+
+export function sendStatus(response: ServerResponse, answer: Answer): void {
+  const { status, headers } = answer;
   for (const name of response.getHeaderNames()) response.removeHeader(name);
   const body = `${STATUS_CODES[status]}\n`;
   response.writeHead(status, {
@@ -42,15 +66,23 @@ export function sendStatus(response: ServerResponse, { status, headers }: Answer
     'content-length': body.length,
     'cache-control': 'no-store',
     'x-content-type-options': 'nosniff',
+    ...customHeadersOf(answer),
     ...headers,
   });
   response.end(body);
 }
 
-function sendFromDisk(response: ServerResponse, { path }: PublicFile, headers: Record<string, string>): Promise<void> {
+function sendFromDisk(
+  response: ServerResponse,
+  { path, sizeBytes }: PublicFile,
+  headers: CustomHeaders,
+): Promise<void> {
   for (const [name, value] of Object.entries(headers)) response.setHeader(name, value);
   // HTTP ignores this condition for a file without a date, but `send` would let it fail.
   delete response.req.headers['if-unmodified-since'];
+  // A suffix that is longer than the file means all of it (RFC 9110, 14.1.2), but `send` would refuse it.
+  if (Number(/^bytes=\s*-(\d+)$/.exec(response.req.headers.range ?? '')?.[1]) > sizeBytes)
+    response.req.headers.range = sizeBytes === 0 ? undefined : 'bytes=0-';
   return new Promise((resolve, reject) => {
     response.once('close', resolve);
     send(response.req, encodePath(path), sendOptions)
@@ -71,16 +103,18 @@ export function createResponder(): (response: ServerResponse, answer: Answer, cl
     const { headers: asked, method } = response.req;
     if (status !== 200) for (const name of ['range', 'if-match', 'if-none-match']) delete asked[name];
     const digest = await cache.digestOf(file);
-    const type = mediaTypeOf(file.name);
+    const { 'content-type': customType, ...custom } = customHeadersOf(answer);
+    const type = String(customType ?? (await detectType(file)));
     const varies = file.sizeBytes >= compressedBytesMin && isCompressible(type);
     const lifetime = isCertainlyHashed(file.name) ? 'public, max-age=31536000, immutable' : 'no-cache';
     // Versions of zlib differ in their output, so that tag is weak.
     const tags = { identity: `"${digest}"`, gzip: `W/"${digest}-gzip"` };
-    const cacheHeaders = (encoding: Encoding): Record<string, string> => ({
+    const cacheHeaders = (encoding: Encoding): CustomHeaders => ({
       ...(status === 200 ? { 'cache-control': lifetime, etag: tags[encoding] } : { 'cache-control': 'no-store' }),
-      ...(varies && { vary: 'Accept-Encoding' }),
+      ...custom,
+      ...(varies && { vary: [custom.vary ?? [], 'Accept-Encoding'].flat().join(', ') }),
     });
-    const headers = (encoding: Encoding): Record<string, string> => ({
+    const headers = (encoding: Encoding): CustomHeaders => ({
       ...cacheHeaders(encoding),
       'content-type': type,
       'x-content-type-options': 'nosniff',

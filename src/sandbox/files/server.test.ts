@@ -8,7 +8,9 @@ import { buffer } from 'node:stream/consumers';
 import { gunzipSync } from 'node:zlib';
 import { describe, expect, it, onTestFinished } from 'vitest';
 import { tempDir } from '../../../test/support/temp.ts';
+import { linesOf, parseHeaders, parseRedirects } from '../../project/rule-syntax.ts';
 import { assetsHeader } from '../../services/assets.ts';
+import { rulesFile } from '../../services/site-rules.ts';
 import { createAssetsResolver } from './assets.ts';
 import { FileCache } from './cache.ts';
 import { findFile } from './find.ts';
@@ -55,7 +57,7 @@ describe('a static site', () => {
   it('has index files, pages without extension, Unicode names and 404.html', async () => {
     const odd = { 'cafe\u0301 100%#.txt': 'cafe' };
     const { says } = await site({ 'index.html': 'home', 'a.html': 'a', 'a/b.html': 'b', '404.html': 'lost', ...odd });
-    const answers = await Promise.all(['/?x=/..', '/a', '/a/b', '/a/'].map((path) => says(path)));
+    const answers = await Promise.all(['/?x=/..', '/a', '/a/b', '/b/'].map((path) => says(path)));
     expect(answers).toEqual(['200 home', '200 a', '200 b', '404 lost']);
     expect(await says('/caf%C3%A9%20100%25%23.txt', { range: 'bytes=1-' })).toBe('206 afe');
     expect(await says(`/${'x'.repeat(5000)}`, { range: 'bytes=1-', 'if-none-match': '*' })).toBe('404 lost');
@@ -65,6 +67,28 @@ describe('a static site', () => {
     const { get } = await site({ 'other.test/index.html': '' });
     for (const path of ['/other.test', '//other.test', '/%2Fother.test'])
       expect((await get(`${path}?a=%20`)).location).toBe('/other.test/?a=%20');
+  });
+
+  it('redirects /about/ to the page about.html', async () => {
+    expect((await (await site({ 'about.html': '' })).get('/about/?a')).location).toBe('/about?a');
+  });
+
+  it('recognises an image without an extension, but never a page', async () => {
+    const { get } = await site({ 'opengraph-image': Buffer.from('89504e470d0a1a0a', 'hex'), page: '<html>' });
+    expect((await get('/opengraph-image'))['content-type']).toBe('image/png');
+    expect((await get('/page'))['content-type']).toBe('application/octet-stream');
+  });
+
+  it('sends the whole file for a longer suffix range', async () => {
+    const { says } = await site({ a: 'abc', empty: '' });
+    expect(await says('/a', { range: 'bytes=-9' })).toBe('206 abc');
+    expect(await says('/empty', { range: 'bytes=-9' })).toBe('200');
+  });
+
+  it('neither serves nor applies the rule files of an older release', async () => {
+    const { says } = await site({ _headers: '', 'a/_headers': '', _redirects: '/old /new' });
+    for (const path of ['/_headers', '/a/%5Fheaders', '/_redirects', '/old'])
+      expect(await says(path)).toBe('404 Not Found');
   });
 
   it('has a fallback only for pages', async () => {
@@ -206,4 +230,92 @@ it("the assets server prefers the client's release, and follows the index at onc
   expect(await load('shop/-')).toEqual([missing, '200 new']);
   for (const named of ['', '../shop', `blog/${one}`]) expect(await load(named)).toEqual([missing, missing]);
   expect(await says('/assets-more/a', { [assetsHeader]: `shop/${one}` })).toBe(missing);
+});
+
+function rules(redirects: string, headers = ''): Files {
+  const skip = (_: unknown, reason: string): never => expect.unreachable(reason);
+  return {
+    [rulesFile]: JSON.stringify({
+      headers: parseHeaders(linesOf(headers), skip),
+      redirects: parseRedirects(linesOf(redirects), skip, () => true),
+    }),
+  };
+}
+
+describe("a site's rules", () => {
+  const pages = { 'index.html': 'home', 'a.html': 'a', 'docs/index.html': 'docs', 'a.js': script };
+
+  it.each([
+    ['/old /new', '/old/?q=$&', '301 /new?q=$&'],
+    ['/old /new#top 302\n/old /later', '/old?q', '302 /new?q#top'],
+    ['/old /new?a=1', '/old?q', '301 /new?a=1'],
+    [
+      '/n/:year/:y/* https://b.test:8443/:y-:year/:splat 308',
+      '/n/1/2/c%20d/e/',
+      '308 https://b.test:8443/2-1/c%20d/e/',
+    ],
+    ['/n/* /m/:splat', '/n', '301 /m/'],
+    ['/n/* /m/:splat', '/news', '404 Not Found'],
+    ['/n* /:splat', '/n/b.test/%0D%0A', '301 /b.test/%0D%0A'],
+    ['/café(1) /thé', '/caf%C3%A9(1)', '301 /th%C3%A9'],
+    ['/a /new', '/a', '200 a'],
+    ['/a /new 301!', '/a', '301 /new'],
+    ['/docs /docs/ 301!', '/docs/', '200 docs'],
+    ['/* /index.html 200', '/cart/1', '200 home'],
+    ['/* /index.html 200', '/docs', '301 /docs/'],
+    ['/* /index.html 200', '/lost.js', '404 Not Found'],
+    ['/* /index.html 200', '/_redirects', '404 Not Found'],
+    ['/v1/* /:splat 200', '/v1/docs', '200 docs'],
+    ['/v1/* /:splat 200', `/v1/${rulesFile}`, '404 Not Found'],
+    ['/de/* /a.html 404', '/de/x', '404 a'],
+    ['/a.html /none 410!', '/a', '410 Gone'],
+  ])('%j answers %s with %s', async (redirects, path, expected) => {
+    const { says = '', location } = await (await site({ ...pages, ...rules(redirects) })).get(path);
+    expect(location ? `${says.slice(0, 3)} ${location}` : says).toBe(expected);
+  });
+
+  it('do not apply to the default health check, which a visitor cannot imitate', async () => {
+    const { says } = await site({ ...pages, ...rules('/* https://b.test 302!') });
+    const check = { 'user-agent': 'claudecluster' };
+    expect(await says('/', check)).toBe('200 home');
+    const others = [says('/'), says('/a', check), says('/', { ...check, 'x-forwarded-for': '192.0.2.1' })];
+    expect(await Promise.all(others)).toEqual(Array(3).fill('302 Found'));
+  });
+
+  it('add headers to every kind of response, but let no error be cached', async () => {
+    const headers = '/*\n Link: a\n Cache-Control: private\n/*.js\n Link: b\n Vary: Origin\n Cache-Control: max-age=9';
+    const { get } = await site({ ...pages, ...rules('', `${headers}\n/a\n Content-Type: text/plain`) });
+    for (const asked of [{}, gzip, { range: 'bytes=1-2' }, { 'if-none-match': '*' }])
+      expect(await get('/a.js', asked)).toMatchObject({
+        link: 'a, b',
+        'cache-control': 'max-age=9',
+        vary: 'Origin, Accept-Encoding',
+      });
+    expect(await get('/a')).toMatchObject({ link: 'a', 'content-type': 'text/plain' });
+    expect(await get('/b.js')).toMatchObject({ link: 'a, b', 'cache-control': 'no-store' });
+  });
+
+  it.each(['{', '{"redirects":[],"headers":[{"from":"/","headers":[["content-length","1"]]}]}'])(
+    'prevent the start if they are damaged: %s',
+    (text) => expect(() => site({ [rulesFile]: text })).toThrow('is damaged'),
+  );
+});
+
+it("another release's assets lack its documents, and follow the current release's rules", async () => {
+  const [old, current] = ['1'.repeat(64), '2'.repeat(64)];
+  const index = [current, old].map((release) => ({ release, prefixes: ['/assets'] }));
+  const root = write({ 'shop/index.json': JSON.stringify(index) });
+  const staying = ['a.js', 'a.css', 'a.js.map', 'a.wasm', 'a.woff2', 'a-Bonjours.png', 'a.5af66c1b1797.pdf'];
+  const leaving = ['pay.csv', 'team.jpg', 'report-Q1FY24v2.pdf', 'pay-20240101.json', 'a.html', 'blocked.js'];
+  write(
+    Object.fromEntries([...staying, ...leaving, 'key.js'].map((name) => [name, 'old'])),
+    join(root, 'shop', old, 'assets'),
+  );
+  const own = rules('/assets/blocked.js / 410!\n/* / 200', '/assets/*\n Link: a');
+  write({ ...own, 'assets/key.js': '' }, join(root, 'shop', current));
+  const { get } = await serve(createAssetsResolver(root));
+  const load = (name: string) => get(`/assets/${name}`, { [assetsHeader]: `shop/${current}` });
+  for (const name of staying) expect(await load(name), name).toMatchObject({ says: '200 old', link: 'a' });
+  for (const name of leaving) expect((await load(name)).says, name).toBe('404 Not Found');
+  expect(await load('key.js')).toMatchObject({ says: '200', link: 'a' });
 });

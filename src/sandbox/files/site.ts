@@ -3,9 +3,11 @@ import { realpathSync, statSync } from 'node:fs';
 import type { IncomingMessage } from 'node:http';
 import { relative, resolve } from 'node:path';
 import { orElse } from '../../base/files.ts';
-import { encodePath, findFile, isHidden, type PublicFile } from './find.ts';
+import { type RedirectRule, redirectStatuses } from '../../services/site-rules.ts';
+import { decodePath, encodePath, findFile, isHidden, type PublicFile } from './find.ts';
 import { mediaTypeOf, unknownType } from './names.ts';
-import type { Resolver } from './respond.ts';
+import type { Answer, Resolver } from './respond.ts';
+import { readRules } from './rules.ts';
 
 /** A route may have a dot, as in /users/j.doe, so the extension alone does not decide. */
 function asksForPage(path: string, { headers }: IncomingMessage): boolean {
@@ -14,6 +16,21 @@ function asksForPage(path: string, { headers }: IncomingMessage): boolean {
   if (accept.includes('text/html')) return true;
   const type = mediaTypeOf(path);
   return accept === '*/*' && (type === unknownType || type.startsWith('text/html'));
+}
+
+const isRoute = (path: string, request: IncomingMessage): boolean =>
+  asksForPage(path, request) && !isHidden(path) && !path.startsWith('/.well-known/');
+
+/** A visitor's request has the proxy's header, or comes from another address. */
+const isHealthCheck = ({ headers, socket }: IncomingMessage): boolean =>
+  headers['user-agent'] === 'claudecluster' &&
+  headers['x-forwarded-for'] === undefined &&
+  /^(::ffff:)?127\.|^::1$/.test(socket.remoteAddress ?? '');
+
+/** Passes the query on, unless the target has its own. */
+function redirectTo(target: string, status: number, { url = '' }: IncomingMessage): Answer {
+  const query = /^[^#]*\?/.test(target) ? '' : (/\?.*/.exec(url)?.[0] ?? '');
+  return { status, headers: { location: target.replace(/(?=#)|$/, () => query) } };
 }
 
 /** Serves `dir` below `start`. Throws an Error that says what to correct if the directory or the fallback is unusable. */
@@ -30,17 +47,44 @@ export function createSiteResolver(start: string, dir: string, fallback?: string
       `the release has no public file ${shown}${fallback}. Correct \`static.fallback\`, and deploy again`,
     );
 
-  return (path, request) => {
-    const isDirectory = path.endsWith('/');
-    const file = isDirectory ? find(`${path}index.html`) : (find(path) ?? find(`${path}.html`));
+  const rules = readRules(root);
+  const defaultHealthPath = (fallback ?? '/').replace(/\/index\.html$/, '/');
+
+  const findPage = (path: string): PublicFile | null =>
+    path.endsWith('/') ? find(`${path}index.html`) : (find(path) ?? find(`${path}.html`));
+  /** The page that has this path with or without a final slash. */
+  const findTwin = (path: string): PublicFile | null =>
+    find(path.endsWith('/') ? `${path.slice(0, -1)}.html` : `${path}/index.html`);
+  const notFound: Resolver = (path, request) => ({
+    status: 404,
+    file: asksForPage(path, request) ? find('/404.html') : null,
+  });
+
+  const withoutRules: Resolver = (path, request) => {
+    const file = findPage(path);
     if (file !== null) return { status: 200, file };
-    if (!isDirectory && find(`${path}/index.html`) !== null) {
-      const query = /\?.*/.exec(request.url ?? '')?.[0] ?? '';
-      return { status: 301, headers: { location: `${encodePath(path)}/${query}` } };
-    }
-    if (!asksForPage(path, request)) return { status: 404 };
-    const isRoute = fallback !== undefined && !isHidden(path) && !path.startsWith('/.well-known/');
-    const page = isRoute ? find(fallback) : null;
-    return page === null ? { status: 404, file: find('/404.html') } : { status: 200, file: page };
+    if (findTwin(path) !== null)
+      return redirectTo(encodePath(path.endsWith('/') ? path.slice(0, -1) : `${path}/`), 301, request);
+    const page = fallback !== undefined && isRoute(path, request) ? find(fallback) : null;
+    return page === null ? notFound(path, request) : { status: 200, file: page };
+  };
+
+  const apply = ({ from, to, status }: RedirectRule, path: string, request: IncomingMessage): Answer => {
+    if (redirectStatuses.includes(status)) return redirectTo(to, status, request);
+    const target = decodePath(to.replace(/#.*/, ''));
+    const file = target === null ? null : (findPage(target) ?? findTwin(target));
+    if (status !== 200) return { status, file };
+    // `/* /index.html 200` is a fallback, so a missing script must not get that page.
+    const isFallback = from.endsWith('*') && file?.name.endsWith('.html');
+    return file === null || (isFallback && !isRoute(path, request)) ? notFound(path, request) : { status, file };
+  };
+
+  return (path, request) => {
+    if (rules === null || (path === defaultHealthPath && isHealthCheck(request))) return withoutRules(path, request);
+    const file = findPage(path) ?? findTwin(path);
+    // A rule that blocks /a.html also blocks /a.
+    const ofFile = file && rules.redirectFor(file.name, true);
+    const rule = rules.redirectFor(path, file !== null) ?? (ofFile && ofFile.status >= 400 ? ofFile : null);
+    return { ...(rule ? apply(rule, path, request) : withoutRules(path, request)), custom: rules.headersFor(path) };
   };
 }
