@@ -49,3 +49,6 @@ export function parseProxySettings(value: unknown): ProxySettings {
     throw invalid('proxy.peerPort', peerPort, 'a port that the proxy does not use for HTTP or HTTPS');
   return { http, https, peer: `:${peerPort}`, trusted };
 }
+
+/** Debian packages that start a unit of the same name on port 80 or 443. */
+export const webServers = ['apache2', 'caddy', 'h2o', 'lighttpd', 'mini-httpd', 'nginx', 'openresty', 'sslh'];

@@ -28,7 +28,10 @@ it("a program on the proxy's port is named with the setting that avoids it, unle
     new RegExp(`^.+ \\((process ${process.pid}|.+\\.service)\\) listens on port ${port}$`),
   );
   for (const host of ['', '0.0.0.0', '127.0.0.1'])
-    expect(check(`${host}:${port}`)).toEqual({ seen, next: expect.stringContaining('proxy.listen') });
+    expect(check(`${host}:${port}`)).toEqual({
+      seen,
+      next: expect.stringMatching(/^on that host, .*disable.*proxy\.listen/),
+    });
   expect(check(':2', `:${port}`)).toEqual({ seen, next: expect.stringContaining('proxy.peerPort') });
   expect(check(`127.0.0.2:${port}`)).toBeNull();
 });

@@ -56,21 +56,29 @@ export function checkPorts(settings: ProxySettings, held: string[], net: string)
       address === settings.peer
         ? 'set proxy.peerPort to a free port'
         : 'set proxy.listen to a free address, such as 127.0.0.1:8080, for plain HTTP behind that program';
-    const next = `stop it, or in that host's /etc/claudecluster/config.yaml ${setting}, and restart claudecluster`;
-    return { seen: `${describeOwner(other)} listens on port ${port}`, next };
+    const { owner, unit } = findOwner(other);
+    // A unit that is only stopped takes the port again at the next boot.
+    const disable = unit ? `run \`systemctl disable --now ${unit}\`` : 'stop and disable it';
+    const next = `on that host, ${disable}, or in /etc/claudecluster/config.yaml ${setting}, and restart claudecluster`;
+    return { seen: `${owner} listens on port ${port}`, next };
   }
   return null;
 }
 
-/** Such as "nginx (nginx.service)". */
-function describeOwner({ inode, uid }: ListeningSocket): string {
+/** These units run other programs, so disabling them would take down much more. */
+const sharedUnits = /^(claudecluster|user@|(docker|containerd|cron|sshd?|supervisor)\.)/;
+
+/** `owner` is such as "nginx (nginx.service)". `unit` is one that the operator can disable. */
+function findOwner({ inode, uid }: ListeningSocket): { owner: string; unit?: string } {
   const holds = (pid: string): boolean =>
     orElse(() => readdirSync(`/proc/${pid}/fd`), []).some(
       (fd) => orElse(() => readlinkSync(`/proc/${pid}/fd/${fd}`), '') === `socket:[${inode}]`,
     );
   const pid = readdirSync('/proc').find((name) => /^\d+$/.test(name) && name !== '1' && holds(name));
-  if (pid === undefined) return holds('1') ? 'a socket unit (see systemctl list-sockets)' : `a program of user ${uid}`;
+  if (pid === undefined)
+    return { owner: holds('1') ? 'a socket unit (see systemctl list-sockets)' : `a program of user ${uid}` };
   const read = (file: string): string => orElse(() => readFileSync(`/proc/${pid}/${file}`, 'utf8').trim(), '');
   const unit = /[^/]+\.service$/m.exec(read('cgroup'))?.[0] ?? `process ${pid}`;
-  return `${read('comm')} (${unit})`.replace(/[^ -~]/g, '?').slice(0, 150);
+  const owner = `${read('comm')} (${unit})`.replace(/[^ -~]|;/g, '?').slice(0, 150);
+  return { owner, ...(/^\w[\w.@-]{1,60}$/.test(unit) && !sharedUnits.test(unit) && { unit }) };
 }

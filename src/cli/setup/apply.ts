@@ -10,6 +10,7 @@ import { secondsText } from '../../client/services/words.ts';
 import { parseToken } from '../../cluster/members/tokens.ts';
 import { asClusterError, ClusterError, isTransient } from '../../errors.ts';
 import { hostOf } from '../host/host-check.ts';
+import { installWithApt } from './apt.ts';
 import { keyFile, lockFile } from './host-facts.ts';
 import type { HostPackage } from './host-package.ts';
 import { interrupted } from './logins.ts';
@@ -46,32 +47,6 @@ const lockScript = '(umask 077; : >> "$0"); exec flock --shared --close "$0" "$@
 
 /** $1 is the file, and the rest is `init`. The key survives a lost connection, and never reaches a log. */
 const initScript = `file=$1; shift; (umask 077; : > "$file"); "$@" >> "$file" && exit; code=$?; cat "$file"; rm -f "$file"; exit $code`;
-
-const aptLog = '/var/log/claudecluster-setup.log';
-
-/**
- * $0 is the log, so that a lost connection does not interrupt dpkg. The rest are names, not patterns. `update` does not
- * wait for the lock of the lists, which cloud-init often holds on a new server.
- */
-export const aptScript = `export DEBIAN_FRONTEND=noninteractive NEEDRESTART_MODE=l
-apt_get() { apt-get -y -q -o DPkg::Lock::Timeout=600 -o Dpkg::Options::=--force-confold -o APT::Cmd::Pattern-Only=true "$@"; }
-update() { for _ in $(seq 60); do text=$(apt_get update 2>&1); case $text in *'not get lock'*) sleep 5 ;; *) break ;; esac; done; echo "$text"; }
-set -- install --no-install-recommends --no-remove -- "$@"
-{ apt_get "$@" || { dpkg --force-confold --configure --pending; update; apt_get "$@"; }; } > "$0" 2>&1 ||
-  { tail -n 5 "$0" >&2; exit 1; }`;
-
-/** The file stays, because the next major version would create Debian's own cluster too. */
-const noClusterScript = `umask 022; dir=/etc/postgresql-common/createcluster.d
-mkdir -p $dir && echo 'create_main_cluster = false' > $dir/claudecluster.conf`;
-
-/** Throws ClusterError. */
-export async function installWithApt(
-  shell: RootShell,
-  step: { packages: string[]; forDatabase?: boolean },
-): Promise<void> {
-  if (step.forDatabase) outputOf(await shell(['sh', '-c', noClusterScript]), 'configuring PostgreSQL');
-  outputOf(await shell(['sh', '-c', aptScript, aptLog, ...step.packages]), 'apt-get install');
-}
 
 /** Throws ClusterError, which names the host. A later run continues from what the hosts then report. */
 export async function applyPlan(deps: ApplyDeps, plan: SetupPlan): Promise<void> {
@@ -149,7 +124,8 @@ async function execute(run: Run, step: Step, host: PlannedHost, shell: RootShell
       return run.hostPackage.install(shell, step.arch);
     case 'packages':
       await say(`installing ${step.packages.join(', ')}`);
-      return installWithApt(shell, step);
+      for (const text of await installWithApt(shell, step)) await say(text);
+      return;
     case 'init':
       await say('creating the cluster');
       return outputOf(

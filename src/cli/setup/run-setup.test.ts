@@ -7,7 +7,7 @@ import type { Context } from '../../client/context.ts';
 import { listSavedClusters } from '../../client/saved-clusters.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
 import { fakeWorld, run, unavailable } from '../testing/fakes.ts';
-import { aptScript } from './apply.ts';
+import { aptScript } from './apt.ts';
 import { runSetup, type SetupOptions } from './run-setup.ts';
 import { older } from './testing/facts.ts';
 import { type FakeHosts, fakeHosts, recoveryKey } from './testing/hosts.ts';

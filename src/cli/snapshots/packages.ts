@@ -16,17 +16,18 @@ export async function installPackages(ctx: Context, login: string, packages: str
   // The names come from a repository, and root passes them to apt-get.
   if (!packages.every((name) => specPatterns.debianPackage.test(name)))
     throw new ClusterError('refused', 'the snapshot names an invalid package', { next: 'restore another snapshot' });
-  const { installWithApt } = await import('../setup/apply.ts');
+  const { installWithApt } = await import('../setup/apt.ts');
   const { createLogins, readSudoPassword } = await import('../setup/logins.ts');
   const sudoPassword = await readSudoPassword(ctx, sudoPasswordFile);
   await printRemark(ctx, `${login}: installing ${packages.join(', ')}`);
   // Ctrl-C must end the whole command, so that no restore follows it. The connection ends with this process.
   const logins = createLogins(ctx, { signal: new AbortController().signal, sudoPassword });
   try {
-    await installWithApt((await logins.open(login)).shell, {
+    const remarks = await installWithApt((await logins.open(login)).shell, {
       packages,
       forDatabase: packages.includes(postgresPackage),
     });
+    for (const text of remarks) await printRemark(ctx, `${login}: ${text}`);
   } finally {
     logins.close();
   }

@@ -3,6 +3,7 @@
 import { type Refusal, refusal } from '../../base/refusal.ts';
 import type { NodeInfo } from '../../ports/membership.ts';
 import { postgresPackage } from '../../services/postgres.ts';
+import { webServers } from '../../services/proxy-settings.ts';
 import { matchesPlacement } from '../../services/spec.ts';
 import { type DeployInput, isUsersDeploy } from '../1-gather/input.ts';
 import { hasInstance, isOnline } from '../hosts.ts';
@@ -56,9 +57,10 @@ function refusePackages(input: DeployInput, node: NodeInfo): Refusal[] {
     (name) => isNewHost || (isUsersDeploy(input) && !before.includes(name)),
   );
   if (missing.length === 0) return [];
-  // apt alone would also start Debian's own PostgreSQL.
+  // apt alone would also start Debian's own PostgreSQL, or a web server on the proxy's ports.
   const isForDatabase = input.target.settings.database && missing.includes(postgresPackage);
-  const byHand = isForDatabase ? '' : `, or on ${node.nodeId}: \`sudo apt install ${missing.join(' ')}\``;
+  const startsServer = isForDatabase || missing.some((name) => webServers.some((server) => name.includes(server)));
+  const byHand = startsServer ? '' : `, or on ${node.nodeId}: \`sudo apt install ${missing.join(' ')}\``;
   const next = `run \`claudecluster setup\` in the application's directory${byHand}`;
   const wanted = isForDatabase ? 'the packages of `database` and `packages`' : 'every package in `packages`';
   const seen = `not installed: ${missing.join(', ')}`;

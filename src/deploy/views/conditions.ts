@@ -141,7 +141,11 @@ const instanceRules: InstanceRule[] = [
   {
     code: 'service.proxy',
     severity: 'warning',
-    of: ({ proxyProblem }) => proxyProblem && { what: 'proxy problem', detail: proxyProblem },
+    of({ proxyProblem = '' }) {
+      // A host reports the problem and its advice as one text.
+      const [, detail = proxyProblem, next] = /^(.*); (on that host, .*)$/.exec(proxyProblem) ?? [];
+      return detail && { what: 'proxy problem', detail, ...(next && { next }) };
+    },
   },
   {
     code: 'service.guard-bypassed',
