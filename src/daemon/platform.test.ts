@@ -1,4 +1,4 @@
-import { readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { mkdirSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
 import { removeDir, tempDir } from '../../test/support/temp.ts';
@@ -47,6 +47,18 @@ it('the platform has the version of the C library', async () => {
   const { install, watch } = host();
   install('ldd', 'echo "ldd (Debian GLIBC 2.36-9+deb12u10) 2.36"');
   await expect.poll(watch(), patiently).toEqual({ arch: process.arch, libc: '2.36' });
+});
+
+it('Go and Ruby show as soon as they are installed, and Go is never run', async () => {
+  const { dir, install, watch, runs } = host();
+  const platform = watch();
+  mkdirSync(join(dir, 'bin'));
+  install('bin/go', '');
+  writeFileSync(join(dir, 'VERSION'), 'go1.24.4\ntime 2025-05-29T19:37:36Z\n');
+  symlinkSync('bin/go', join(dir, 'go'));
+  install('ruby', 'echo "ruby 3.1.2p20 (2022-04-12)"');
+  await expect.poll(platform, patiently).toEqual({ arch: process.arch, go: '1.24.4', ruby: '3.1.2' });
+  expect(runs()).toEqual(['ruby']);
 });
 
 it('a Python that has just been installed shows without that minute', async () => {

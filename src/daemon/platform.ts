@@ -1,5 +1,6 @@
 /** Finds out what the host offers to services, for the heartbeat. Clients check a release against it before the upload. */
-import { existsSync } from 'node:fs';
+import { readFile, realpath } from 'node:fs/promises';
+import { join } from 'node:path';
 import type { Clock } from '../ports/clock.ts';
 import type { Platform } from '../ports/membership.ts';
 import { askVersion, fileStamp, lookUp } from './etcd/find.ts';
@@ -19,33 +20,52 @@ export function watchPlatform(
   path: string,
   python = '/usr/bin/python3',
 ): () => Platform | undefined {
-  const programs = [watchVersion('node', path), watchVersion(python, path), watchVersion('ldd', path, libcVersion)];
+  const programs = Object.entries({
+    node: watchVersion('node', path),
+    python: watchVersion(python, path),
+    go: watchVersion('go', path, programVersion, readGoVersion),
+    ruby: watchVersion('ruby', path),
+    libc: watchVersion('ldd', path, libcVersion),
+  });
   let platform: Platform | undefined;
   let checkedMs = Number.NEGATIVE_INFINITY;
   const check = async (): Promise<void> => {
     checkedMs = clock.nowMs();
-    const [node, python, libc] = await Promise.all(programs.map((versionOf) => versionOf().catch(() => undefined)));
-    platform = { arch: process.arch, ...(node && { node }), ...(python && { python }), ...(libc && { libc }) };
+    const found = await Promise.all(
+      programs.map(async ([name, versionOf]) => [name, await versionOf().catch(() => undefined)]),
+    );
+    platform = { arch: process.arch, ...Object.fromEntries(found.filter(([, version]) => version)) };
   };
-  let hadPython = existsSync(python);
+  const findToolchains = (): string => [python, 'go', 'ruby'].map((program) => lookUp(program, path, '/')).join();
+  let before = findToolchains();
   void check();
   return () => {
-    // `setup` and a restore install it right before a deployment.
-    const hasPython = existsSync(python);
-    if (hasPython !== hadPython || clock.nowMs() - checkedMs >= recheckMs) void check();
-    hadPython = hasPython;
+    // `setup` and a restore install them right before a deployment.
+    const now = findToolchains();
+    if (now !== before || clock.nowMs() - checkedMs >= recheckMs) void check();
+    before = now;
     return platform;
   };
 }
 
-function watchVersion(program: string, path: string, pattern = programVersion): () => Promise<string | undefined> {
+/** `go version` may download a compiler, and writes telemetry. */
+const readGoVersion: typeof askVersion = async (file) => ({
+  text: await readFile(join(await realpath(file), '../../VERSION'), 'utf8'),
+});
+
+function watchVersion(
+  program: string,
+  path: string,
+  pattern = programVersion,
+  ask = askVersion,
+): () => Promise<string | undefined> {
   let known: { stamp: string; version: string } | undefined;
   return async () => {
     const file = lookUp(program, path, '/');
     if (file === null) return undefined;
     const stamp = fileStamp(file);
     if (known?.stamp === stamp) return known.version;
-    const answer = await askVersion(file);
+    const answer = await ask(file);
     const [version] = ('text' in answer && pattern.exec(answer.text)) || [];
     // A program may fail in the middle of an upgrade, so a failure is not remembered.
     if (version !== undefined) known = { stamp, version };

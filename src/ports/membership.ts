@@ -23,6 +23,9 @@ export interface Platform {
   /** The versions of the `node` that services find, and of /usr/bin/python3, such as 3.13.5. Absent if there is none. */
   node?: string;
   python?: string;
+  /** Likewise for `go` and `ruby`. Nodes before 0.7.0 report neither. */
+  go?: string;
+  ruby?: string;
   /** The version of the C library, such as 2.36. A program that is built for it may not run on an older one. */
   libc?: string;
 }

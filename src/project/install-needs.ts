@@ -4,6 +4,7 @@ import { join, posix } from 'node:path';
 import type { BuildRecipe } from '../ports/builds.ts';
 import { isDataPath } from '../release/service-spec.ts';
 import { namesText, visible } from './field-types.ts';
+import { lifecycleScripts, withoutHookCommands } from './git-hooks.ts';
 import { matchInstallInputs } from './install-inputs.ts';
 import { readPackageJson, readProjectFile } from './project.ts';
 import { listPackages } from './workspace-package.ts';
@@ -18,10 +19,8 @@ export interface InstallNeeds {
 }
 
 const lastScripts = ['postinstall', 'prepare'];
-const otherScripts = ['pnpm:devPreinstall', 'preinstall', 'install', 'prepublish', 'preprepare', 'postprepare'];
-/** These commands read only inputs, or do nothing without .git. */
-const needsNoSource =
-  /^(npx (-y |--yes )?)?(husky( install)?|patch-package( --error-on-\w+)*|only-allow \w+|is-ci|true|exit 0|)$/;
+/** These commands read only inputs. */
+const needsNoSource = /^(npx (-y |--yes )?)?(patch-package( --error-on-\w+)*|only-allow \w+|is-ci|true|exit 0|)$/;
 
 /** @param root the top of the workspace that `dir` is a package of */
 export function findNodeNeeds(dir: string, root = dir): InstallNeeds {
@@ -32,8 +31,9 @@ export function findNodeNeeds(dir: string, root = dir): InstallNeeds {
     const file = posix.join(path, 'package.json');
     const text = ['package.json', 'pnpm-workspace.yaml'].map((name) => readProjectFile(at, name)).join('\n');
     const { scripts = {} } = readPackageJson(at) ?? {};
-    for (const name of [...otherScripts, ...lastScripts]) {
-      if ((scripts[name] ?? '').split(/&&|\|\||;/).every((command) => needsNoSource.test(command.trim()))) continue;
+    for (const name of lifecycleScripts) {
+      const commands = withoutHookCommands(scripts[name] ?? '').split(/&&|\|\||;/);
+      if (commands.every((command) => needsNoSource.test(command.trim()))) continue;
       // A proposal hides the script by its name, which a dependency could have too.
       if (isOwn && lastScripts.includes(name) && text.split(`"${name}"`).length === 2) needs.laterScripts.push(name);
       else needs.obstacles.push(`\`${name}\` of ${file}`);

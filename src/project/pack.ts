@@ -47,6 +47,7 @@ import { notesOnEngines, notesOnNativeModules } from './runtime-notes.ts';
 import { refuseHome } from './secrets.ts';
 import { type Stamped, stampDraft } from './stamp.ts';
 import { chooseFormat, hasOlderVoter, hostsOf, pushBytesMaxOf, type TargetNode } from './target-nodes.ts';
+import { checkToolchains } from './toolchain-version.ts';
 import { notesOnGit, notesOnNodeEnv, notesOnPublicVariables } from './variable-notes.ts';
 import { notesOnDependencies } from './workspace.ts';
 import { chooseWorkspace } from './workspace-package.ts';
@@ -253,6 +254,7 @@ async function packProject(project: string, options: FullOptions): Promise<Omit<
   if (build !== undefined) {
     notes.push(...notesOnGit(project, wholeScript(build)), ...notesOnInstall(own, root, build));
     notes.push(...checkPythonVersion(own, wholeScript(build), hostsOf(manifest, nodes)));
+    notes.push(...checkToolchains(own, wholeScript(build), manifest, hostsOf(manifest, nodes)));
     const { node, notes: nodeNotes } = chooseNode(own, repository, build, root);
     const { node: _runtime, ...settings } = build;
     const recipe = { ...settings, ...(node !== undefined && { node }) };

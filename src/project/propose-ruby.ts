@@ -111,7 +111,8 @@ export function detectRuby(dir: string, line: string, isSource: boolean, domain?
     port: 3000,
     start,
     fields: { ...(hasCheck && { health: '/up' }), ...(isSource && { requires: [secret] }), writable: ['tmp'] },
-    migrate: 'bin/rails db:migrate',
+    // Unlike db:migrate, it also creates the databases for the cache and the queue.
+    migrate: `bin/rails db:${usesGem(dir, 'solid_(cache|queue|cable)') ? 'prepare' : 'migrate'}`,
     notes,
   };
 }

@@ -132,6 +132,7 @@ export function throughPipe(argv: string[], { hasSocket = false, separate = fals
 }
 
 const isInHome = (path: string): boolean => /^(\/home|\/root|~)\//.test(path);
+const packagesHint = 'List its Debian package in `packages`';
 const homeHint = 'Services cannot access /home or /root, so nvm and pyenv there do not work.';
 
 /** Returns why `program` cannot be started and what to do, or '' if it can. */
@@ -142,12 +143,12 @@ export function whyNotRunnable(program: string, cwd: string, path = ''): string 
     const interpreter = interpreterOf(found);
     if (interpreter === '' || isFile(resolve(cwd, interpreter), constants.X_OK)) return '';
     if (interpreter.endsWith('\r')) return 'it has Windows line endings. Save it with LF';
-    return `its interpreter ${interpreter} was not found. ${isInHome(interpreter) ? `${homeHint} ` : ''}Install it, or change the script's first line`;
+    return `its interpreter ${interpreter} was not found. ${isInHome(interpreter) ? `${homeHint} ` : ''}${packagesHint}, or change the script's first line`;
   }
   if (programExists(program, cwd, path)) return 'it is not executable. Run chmod +x on it, and deploy again';
   if (!isPath && isFile(join(cwd, program))) return `not found in PATH. Write ./${program} for the file in the release`;
   const hint = !isPath || isInHome(program) ? `${homeHint} ` : '';
-  return `not found${isPath ? '' : ' in PATH'}. ${hint}Install it for the whole host, or add it to the release`;
+  return `not found${isPath ? '' : ' in PATH'}. ${hint}${packagesHint}, or add it to the release`;
 }
 
 const candidatesFor = (program: string, cwd: string, path: string): string[] =>

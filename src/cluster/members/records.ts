@@ -29,6 +29,8 @@ export const platformSchema = z.object({
   arch: word,
   node: word.exactOptional(),
   python: word.exactOptional(),
+  go: word.exactOptional(),
+  ruby: word.exactOptional(),
   libc: word.exactOptional(),
 });
 

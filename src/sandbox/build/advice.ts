@@ -14,6 +14,7 @@ const install = (...packages: string[]): string =>
 const compiler = ['build-essential', 'python3'];
 const withoutRepository =
   'the source has no .git: read the commit from $CLAUDECLUSTER_COMMIT, and the version from $CLAUDECLUSTER_VERSION';
+const forHooks = 'If a script such as `prepare` installs git hooks, begin it with `test ! -e .git ||`';
 const moreMemory = 'the build probably ran out of memory: raise `buildMemory` in the manifest';
 
 /** The first match counts. */
@@ -29,6 +30,19 @@ const symptoms: [RegExp, string][] = [
     "a build has only the host's Python: allow its version in `requires-python`, lock again, and give `uv sync` the option `--python /usr/bin/python3`",
   ],
   [/ensurepip is not\s+available|No module named '?(ensurepip|venv)/, install('python3-venv')],
+  [/can't find header files for ruby|have to install development tools first/, install('build-essential', 'ruby-dev')],
+  [/Can't find the 'libpq-fe\.h/, install('libpq-dev')],
+  [/yaml\.h not found/, install('libyaml-dev')],
+  [/You need to install git to be able to use gems/, install('git')],
+  [
+    /Your Ruby version is|requires ruby version|current Ruby version is/,
+    "a build has only the host's Ruby: allow its version in the Gemfile, and lock the gems with that version",
+  ],
+  [
+    /requires [gG]o (>= )?1\.\d|go: download go1\.|invalid go version|unknown directive: toolchain/,
+    "the host's Go is too old: lower `go` and remove `toolchain` in go.mod, or let Go 1.21 or later fetch a compiler through GOPROXY",
+  ],
+  [/Missing encryption key to decrypt/, 'add `buildSecrets: [RAILS_MASTER_KEY]` to the manifest'],
   [/Python\.h: No such file/, install('build-essential', 'python3-dev')],
   [/pg_config executable not found|libpq-fe\.h: No such file/, install('build-essential', 'python3-dev', 'libpq-dev')],
   [/gyp ERR! find Python|not found: make|make(\[\d+\])?: (cc|gcc|g\+\+|c\+\+): No such file/, install(...compiler)],
@@ -46,7 +60,7 @@ const symptoms: [RegExp, string][] = [
     'add the Debian package with that library to `packages` in the manifest, and run `claudecluster setup`',
   ],
   [
-    /ENOTFOUND|EAI_AGAIN|Temporary failure in name resolution/,
+    /ENOTFOUND|EAI_AGAIN|Temporary failure in name resolution|dial tcp: lookup |Could not reach host/,
     'the build host cannot resolve a name: check its network, or set a mirror or a proxy in /etc/claudecluster/build.env',
   ],
   [
@@ -62,20 +76,38 @@ const symptoms: [RegExp, string][] = [
     /claudecluster: cannot fetch /,
     'check the version in `packageManager` or `devEngines` in package.json, and that the npm registry or its mirror has that package',
   ],
-  [/not a git repository|Command failed: git |unable to detect version/i, withoutRepository],
+  [
+    /not (in )?a git (repository|directory)|\.git\/hooks|Command failed: git |unable to detect version/i,
+    `${withoutRepository}. ${forHooks}`,
+  ],
 ];
+
+const packagesOfPrograms = new Map([
+  ['go', ['golang-go']],
+  ...['ruby', 'gem', 'bundle'].map((name): [string, string[]] => [
+    name,
+    ['ruby-bundler', 'ruby-dev', 'build-essential'],
+  ]),
+  ['python3', ['python3-venv']],
+]);
+
+/** As a shell, Node.js, `env` or make, and Go report it. */
+const missingProgram =
+  /: ([\w./+-]{1,100}): (?:command )?not found$|spawn ([\w.+-]{1,100}) ENOENT|\b(?:env|make(?:\[\d+])?): ['‘]?([\w.+-]{1,100})['’]?: No such file|exec: "([\w.+-]{1,100})": executable file not found/gm;
 
 function adviseOnProgram(program: string, hasNode: boolean): string {
   if (/^(node|npm|npx|corepack|pnpm|yarn|bunx?)$/.test(program) && !hasNode)
     return 'add `runtime: node 24`, or your version, to the manifest';
   if (/^(corepack|pnpm|yarn|bun)$/.test(program)) return `begin \`build\` with \`npm install -g ${program}\``;
   if (/^(make|cc|gcc|g\+\+|c\+\+)$/.test(program)) return install(...compiler);
-  if (program === 'python3') return install('python3-venv');
+  const packages = packagesOfPrograms.get(program);
+  if (packages !== undefined) return install(...packages);
   if (/^(python|pip3?)$/.test(program))
     return `use \`python3 -m venv .venv\`, then \`.venv/bin/${program}\`. That needs \`packages: [python3-venv]\``;
   if (program === 'uv') return 'the host has no uv: use `python3 -m venv .venv` and its pip, which can install uv too';
-  if (program === 'git') return `${install('git')}. But ${withoutRepository}`;
-  if (program.includes('/')) return `check that ${program} is in the source, and that .gitignore does not list it`;
+  if (program === 'git') return `${install('git')}. But ${withoutRepository}. ${forHooks}`;
+  if (program.includes('/') && !/^\/(usr|s?bin)\//.test(program))
+    return `check that ${program} is in the source, and that .gitignore does not list it`;
   return `add ${program} to the project's dependencies, or its Debian package to \`packages\` in the manifest and run \`claudecluster setup\``;
 }
 
@@ -91,10 +123,8 @@ function adviseOnHeap(output: string): string {
 export function adviseOn({ exitCode, output, hasNode }: Failure): string {
   if (output.includes('JavaScript heap out of memory')) return adviseOnHeap(output);
   if (exitCode === 137) return moreMemory;
-  const missing = [
-    ...output.matchAll(/: ([\w./+-]{1,100}): (?:command )?not found$|spawn ([\w.+-]{1,100}) ENOENT/gm),
-  ].at(-1);
-  const forProgram = missing && adviseOnProgram(missing[1] ?? missing[2] ?? '', hasNode);
+  const missing = [...output.matchAll(missingProgram)].at(-1);
+  const forProgram = missing && adviseOnProgram(missing.slice(1).join(''), hasNode);
   // Tools also report programs that they only try.
   if (forProgram !== undefined && exitCode === 127) return forProgram;
   const known = symptoms.find(([pattern]) => pattern.test(output))?.[1];

@@ -1,10 +1,11 @@
 /** Fills a build's directory: Node.js, the result of `install`, the source, and the result of `build`. */
-import { existsSync, lstatSync, readdirSync } from 'node:fs';
+import { existsSync, lstatSync, readdirSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { ClusterError } from '../../errors.ts';
 import type { BuildOrder, BuildRecipe } from '../../ports/builds.ts';
 import { namesText } from '../../project/field-types.ts';
-import { isNamed } from '../../project/project.ts';
+import { withoutGitHooks } from '../../project/git-hooks.ts';
+import { isNamed, readProjectFile } from '../../project/project.ts';
 import { entryOf, type KnownEntries } from '../../project/select-files.ts';
 import { type ListEntry, pathIn } from '../../release/list.ts';
 import { nodeDirectory } from '../../services/build-protocol.ts';
@@ -47,7 +48,10 @@ export async function runSteps(build: Build): Promise<Outcome> {
   const node = wanted === undefined ? null : await chooseNode(wanted, { ...build, mayRecall: install !== undefined });
   if (install === undefined) await startAfresh(build, node);
   const outcome = install === undefined ? { notes: [] } : await provideInstall(build, install, node);
-  const covered = await copySource(source, source.entries, top);
+  const different = await copySource(source, source.entries, top);
+  const withHooks = skipGitHooks(build);
+  if (withHooks.length > 0) await say(`skipped the git hooks of ${namesText(withHooks)}: a build has no .git`);
+  const covered = different.filter((path) => !withHooks.includes(path));
   if (covered.length > 0) await say(`\`install\` has written ${namesText(covered)}, so the source's copy is not used`);
 
   if (script !== undefined) {
@@ -59,6 +63,19 @@ export async function runSteps(build: Build): Promise<Outcome> {
   }
   outcome.notes.push(...(await addManagersToRelease(join(cwd, output), build)));
   return outcome;
+}
+
+/** Changes the build's copies of package.json, unless a script has done so. Returns the paths that lost a command. */
+function skipGitHooks({ source, top }: Build): string[] {
+  const files = source.entries.filter(({ kind, path }) => kind === 'file' && isNamed(path, 'package.json'));
+  return files.flatMap((file) => {
+    const path = Buffer.from(file.path, 'latin1').toString();
+    const original = readProjectFile(source.dir, path);
+    const changed = withoutGitHooks(original);
+    if (changed === original) return [];
+    if (readProjectFile(top, path) === original) writeFileSync(join(top, path), changed);
+    return readProjectFile(top, path) === changed ? path : [];
+  });
 }
 
 /** Provides Node.js as its archive has it, and nothing of an earlier `install`. */
@@ -136,6 +153,7 @@ async function runInstall(
   const bun = join(cache.root, 'bun');
   if (cache.movable(bun) === bun) await remove(bun);
   await copySource(source, inputs, top);
+  skipGitHooks(build);
   const given = new Map(inputs.map(({ path }) => String(pathIn(top, path))).map((path) => [path, identify(path)]));
   await waitForNextTick(cache.scratch);
   const notes = await runWithManagers({ name: 'install', script }, build).catch((thrown: unknown) => {

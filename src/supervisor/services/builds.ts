@@ -41,6 +41,7 @@ const nice = 10;
 
 const inherited = [
   ...['NODEJS_ORG_MIRROR', 'npm_config_registry', 'NPM_CONFIG_REGISTRY', 'PIP_INDEX_URL', 'UV_DEFAULT_INDEX'],
+  ...['GOPROXY', 'GOSUMDB', 'BUNDLE_MIRROR__ALL'],
   ...['HTTPS_PROXY', 'HTTP_PROXY', 'NO_PROXY', 'https_proxy', 'http_proxy', 'no_proxy', 'NODE_EXTRA_CA_CERTS'],
 ];
 
