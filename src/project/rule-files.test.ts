@@ -38,7 +38,7 @@ it.each<[string, string, (text: string) => string | Buffer]>([
   await expect(pack({ [headers]: save('https://a.test/*\n basic-auth : a:b') })).rejects.toThrow(
     /line 2 .* Basic-Auth/,
   );
-  for (const line of ['/a/* 200! Role=admin', '/a /b 200 Country=de role=a,b', '/a /b Role=a'])
+  for (const line of ['/a/* 200! Role=admin', '/a /b 200 Country=de role=a,b', '/a Role=a 200!'])
     await expect(pack({ [redirects]: save(line) })).rejects.toThrow(/line 1 .* Role/);
 });
 

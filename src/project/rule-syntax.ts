@@ -38,10 +38,9 @@ const decoded = (path: string): string => orElse(() => decodeURIComponent(path),
 /** Returns the feature with which this line asks for a login. */
 export function protectionIn({ text }: Line): 'Basic-Auth' | 'Role' | null {
   if (/^(\/\S*\s+)?["']?basic-auth\b/i.test(text)) return 'Basic-Auth';
-  // Before the target, `role=:role` is a query parameter.
-  return /^\S+\s(.*\s)?(\/|https?:|\d{3}).*[\s,;]roles?\s*=|^\/\S*\s+role=\S+$/i.test(withoutComment(text))
-    ? 'Role'
-    : null;
+  if (/^[\w-]+:\s/.test(text)) return null;
+  // `role=:role` is a query parameter.
+  return /\sroles?\s*=(?!:)/i.test(withoutComment(text)) ? 'Role' : null;
 }
 
 function faultOfPath(path: string): string | null {

@@ -30,7 +30,7 @@ export interface SiteRules {
 
 export const redirectStatuses = [301, 302, 303, 307, 308];
 /** With these, the target's content is the response. */
-export const rewriteStatuses = [200, 403, 404, 410, 451];
+export const rewriteStatuses = [200, 401, 403, 404, 410, 451];
 export const placeholders = /:([A-Za-z]\w*)/g;
 
 export const isRuleSource = (path: string): boolean => /(^|\/)_(headers|redirects)$/i.test(path);

@@ -203,7 +203,8 @@ describe("a framework's cache", () => {
 
   it('brings no content into the next build', async () => {
     const { build } = createProgram();
-    const dirs = 'node_modules/.astro node_modules/.cache/webpack .next/cache/cms .next/cache/turbopack';
+    const dirs =
+      '$XDG_CACHE_HOME/hugo_cache/site node_modules/.astro node_modules/.cache/webpack .next/cache/cms .next/cache/turbopack';
     const script = `echo kept: $(ls -d ${dirs} 2>/dev/null); mkdir -p .docusaurus ${dirs}`;
     const input = { ...installing('mkdir node_modules'), files, script };
     expect(existsSync(join((await build(input)).dir, 'node_modules/.astro'))).toBe(false);

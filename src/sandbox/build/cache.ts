@@ -78,6 +78,9 @@ export async function openCache(cache: BuildCache, workDir: string): Promise<voi
   await emptyDirectory(workDir);
   // The last build was killed.
   if (existsSync(cache.scratch)) await closeCache(cache, { workDir }).then(() => emptyDirectory(workDir));
+  // Hugo would never fetch a remote resource again.
+  const hugo = join(cache.other, 'hugo_cache');
+  if (existsSync(hugo)) await emptyDirectory(hugo, (name) => name === 'modules');
   for (const dir of [cache.home, cache.temporary]) mkdirSync(dir, { recursive: true, mode: 0o700 });
 }
 
