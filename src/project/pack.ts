@@ -43,6 +43,7 @@ import { notesOnAssets } from './propose-assets.ts';
 import { checkPythonVersion } from './python-version.ts';
 import { checkOneWayVersion } from './quorum-fields.ts';
 import type { Tree } from './read-tree.ts';
+import { notesOnOlderHosts } from './rule-files.ts';
 import { notesOnEngines, notesOnNativeModules } from './runtime-notes.ts';
 import { refuseHome } from './secrets.ts';
 import { type Stamped, stampDraft } from './stamp.ts';
@@ -269,7 +270,7 @@ async function packProject(project: string, options: FullOptions): Promise<Omit<
       ...stampDraft(draft, await specOf(draft), await commit),
       recipe: hasOlderVoter(nodes) ? withOneScript(recipe) : recipe,
       environments,
-      notes: [...notes, ...nodeNotes, ...found.notes],
+      notes: [...notes, ...nodeNotes, ...found.notes, ...notesOnOlderHosts(draft, manifest, nodes)],
       secretNotes: found.secretNotes,
     };
   }
@@ -277,7 +278,7 @@ async function packProject(project: string, options: FullOptions): Promise<Omit<
   const hosts = hostsOf(manifest, nodes);
   const target = { manifest: { v: format.v, ...manifest }, hosts, isIgnored: readIgnoreRules(project) };
   const { draft, dataDirectories, ...found } = await draftRelease(tree, target);
-  notes.push(...found.notes);
+  notes.push(...found.notes, ...notesOnOlderHosts(draft, manifest, nodes));
   const usesPackage = !servesOnlyFiles(manifest) && follow(draft, 'package.json') !== null;
   const { dependencies = {}, engines } = (usesPackage && readPackageJson(root)) || {};
   notes.push(...notesOnDependencies(archive === null ? project : null, draft, Object.keys(dependencies)));

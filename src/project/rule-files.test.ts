@@ -78,3 +78,9 @@ it('a note names rule files in the wrong directory', async () => {
     'dist/a/_headers and _redirects',
   );
 });
+
+it('a note names the hosts that would ignore the rules', async () => {
+  const node: TargetNode = { nodeId: 'n1', role: 'voter', labels: {}, outdatedFor5: null, outdatedFor6: 'package' };
+  expect((await pack({ 'dist/_headers': '' }, [node])).notes.join()).toContain('upgrade n1');
+  expect((await pack({}, [node])).notes).toEqual([]);
+});
