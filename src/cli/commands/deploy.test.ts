@@ -207,6 +207,16 @@ describe('a change of a service', () => {
     ]);
   });
 
+  it.each([
+    [127, '/usr/bin/env: ‘ruby’: No such file or directory', 'ruby'],
+    [127, 'cannot run bundle: not found', 'a program'],
+    [1, 'Error: spawn ffmpeg ENOENT', 'ffmpeg'],
+  ])('points to `packages` if a start ends with %i after %j', async (code, output, program) => {
+    const failure = rolledBack.failure && { ...rolledBack.failure, seen: `exit code ${code}`, evidence: [output] };
+    const { out } = await run(rollback, cluster({ ...rolledBack, deployment, failure }));
+    expect(out()).toContain(`lack ${program}, add its Debian package to \`packages\``);
+  });
+
   it('does not claim that hosts served because they are healthy now, or that an excused release is blocked', async () => {
     const { out } = await run(rollback, cluster({ ...rolledBack, deployment }));
     expect(out()).not.toMatch(/served|blocked/);

@@ -1,5 +1,6 @@
 /** Renders what a deployment did: a line for each host, then a summary. */
 
+import { findMissingProgram } from '../../base/missing-program.ts';
 import { shellWord } from '../../base/shell.ts';
 import type { NodeTask, UpdateRecord } from '../../cluster/update/record.ts';
 import { isUnfinished, type JobMoment, recordedJobs, runsAt } from '../../deploy/model/jobs.ts';
@@ -262,6 +263,7 @@ function summaryLines(record: UpdateRecord, now: ServiceView | null, commandMs: 
   }
   if (record.failure?.kind === 'job') rows.push(...jobFailureLines(record, record.failure));
   else if (outcome !== 'committed') rows.push(...setbackLines(record));
+  rows.push(...missingProgramLines(record));
   const cutOff = listText(record.tasks.filter((task) => task.loopbackOnly).map(({ nodeId }) => nodeId));
   if (cutOff && outcome === 'committed')
     rows.push(
@@ -287,6 +289,14 @@ function summaryLines(record: UpdateRecord, now: ServiceView | null, commandMs: 
   rows.push(...restoreLines(record, failing !== null));
   if (outcome === 'committed') rows.push(...removalLines(record));
   return operatorMust === null ? rows : [...rows, [span('Action required: ', 'bad'), span(operatorMust)]];
+}
+
+function missingProgramLines({ failure }: UpdateRecord): Line[] {
+  // A process that still runs may have logged a program that it only tried.
+  if (failure === null || !/\bexit code/.test(failure.seen)) return [];
+  const program = findMissingProgram(failure.evidence.join('\n')) ?? (/code 127\b/.test(failure.seen) && 'a program');
+  const remedy = 'add its Debian package to `packages` in the manifest, and run `claudecluster setup`';
+  return program ? [noteLine(`If the hosts lack ${program}, ${remedy}.`)] : [];
 }
 
 function removalLines({ service, deployment }: UpdateRecord): Line[] {

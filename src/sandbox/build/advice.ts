@@ -1,4 +1,5 @@
 /** Finds the next step for a script that failed, from the end of its output. Pure. */
+import { findMissingProgram } from '../../base/missing-program.ts';
 
 export interface Failure {
   /** As a shell reports it. */
@@ -91,10 +92,6 @@ const packagesOfPrograms = new Map([
   ['python3', ['python3-venv']],
 ]);
 
-/** As a shell, Node.js, `env` or make, and Go report it. */
-const missingProgram =
-  /: ([\w./+-]{1,100}): (?:command )?not found$|spawn ([\w.+-]{1,100}) ENOENT|\b(?:env|make(?:\[\d+])?): ['‘]?([\w.+-]{1,100})['’]?: No such file|exec: "([\w.+-]{1,100})": executable file not found/gm;
-
 function adviseOnProgram(program: string, hasNode: boolean): string {
   if (/^(node|npm|npx|corepack|pnpm|yarn|bunx?)$/.test(program) && !hasNode)
     return 'add `runtime: node 24`, or your version, to the manifest';
@@ -123,8 +120,8 @@ function adviseOnHeap(output: string): string {
 export function adviseOn({ exitCode, output, hasNode }: Failure): string {
   if (output.includes('JavaScript heap out of memory')) return adviseOnHeap(output);
   if (exitCode === 137) return moreMemory;
-  const missing = [...output.matchAll(missingProgram)].at(-1);
-  const forProgram = missing && adviseOnProgram(missing.slice(1).join(''), hasNode);
+  const missing = findMissingProgram(output);
+  const forProgram = missing && adviseOnProgram(missing, hasNode);
   // Tools also report programs that they only try.
   if (forProgram !== undefined && exitCode === 127) return forProgram;
   const known = symptoms.find(([pattern]) => pattern.test(output))?.[1];
