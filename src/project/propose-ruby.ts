@@ -52,8 +52,10 @@ export function rubyToolchain(dir: string, isUnattended: boolean): Toolchain | n
   const isInstalled = has(dir, 'vendor/bundle') || readProjectFile(dir, '.bundle/config').includes('BUNDLE_PATH');
   if (isUnattended && (isInstalled || !has(dir, 'Gemfile.lock'))) return null;
   const gemfile = readGemfile(dir);
+  // A plain installation needs the network even if the project or Debian has every gem.
+  const offline = has(dir, 'vendor/cache') ? 'bundle install --local --no-cache' : 'bundle check >/dev/null 2>&1';
   // RubyGems resolves a relative GEM_HOME only if it exists.
-  const install = ['mkdir -p $GEM_HOME', 'bundle install'];
+  const install = ['mkdir -p $GEM_HOME', `${offline} || bundle install`];
   const needsSource = /\b(gemspec|path|eval_gemfile|require_relative|File|Dir)\b/.test(gemfile);
   const hasAssets = has(dir, 'bin/rails') && usesGem(dir, 'propshaft|sprockets-rails|vite_rails|(web|shaka)packer');
   const isApi = /^\s*config\.api_only = true/m.test(readProjectFile(dir, 'config/application.rb'));

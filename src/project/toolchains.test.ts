@@ -64,9 +64,9 @@ it.each<[string, Files, RegExp[]]>([
   [
     'Rack',
     rack,
-    [/install: .*bundle install/, /build-essential]/, /puma -b tcp:..127.0.0.1:\$PORT/, /RACK_ENV: production/],
+    [/install: .*bundle install/s, /build-essential]/, /puma -b tcp:..127.0.0.1:\$PORT/, /RACK_ENV: production/],
   ],
-  ['Rack with a local gem', { ...rack, Gemfile: 'gem "a", path: "a"' }, [/build: .*bundle install/, /no web server/]],
+  ['Rack with a local gem', { ...rack, Gemfile: 'gem "a", path: "a"' }, [/build: .*bundle install/s, /no web server/]],
   ['Sinatra', { Gemfile: 'gem "puma"', 'app.rb': "require 'sinatra'" }, [/ruby app.rb -o 127/, /no Gemfile.lock/]],
   ['a Ruby worker', { Gemfile: '', Procfile: 'worker: sidekiq' }, [/worker: bundle exec sidekiq/, /RACK_ENV/]],
   ['Rails', rails, [/assets:precompile/, /libpq-dev/, /requires: \[SECRET_KEY_BASE]/, /\/assets: public\/assets/]],

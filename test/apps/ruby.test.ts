@@ -4,6 +4,8 @@ import { useHosts } from '../hosts/support/cluster.ts';
 import { proposedProject } from './support/proposed.ts';
 
 const { at } = useHosts(1, {
+  // Debian 12 has no Propshaft.
+  debians: ['13'],
   also: [
     ...['haproxy', 'git', 'ruby-bundler', 'ruby-dev', 'build-essential', 'libyaml-dev', 'tzdata', 'pkgconf'],
     ...['rails', 'ruby-rails-propshaft', 'ruby-sinatra'],
