@@ -48,7 +48,7 @@ it('a package of a workspace has the manager of its root', () => {
 });
 
 const propose = (fields: object, files: Files, hasOlderHosts = false) =>
-  proposeManifest(project({ scripts: { start: 'node a.js' }, ...fields }, files), {
+  proposeManifest(project({ scripts: { start: 'node a.js' }, ...fields }, { 'a.js': '', 'a.ts': '', ...files }), {
     build: { isUnattended: false, hasOlderHosts },
   });
 

@@ -4,11 +4,10 @@ import { join } from 'node:path';
 import { isPartName, partNameRule } from '../base/service-names.ts';
 import { findPasteArtifact } from '../base/user-text.ts';
 import { processesMax } from '../release/service-spec.ts';
-import { detectBundle } from './bundlers.ts';
-import { isPhp } from './first-manifest.ts';
-import type { Framework } from './frameworks.ts';
+import { detectBundle } from './frameworks.ts';
+import { buildScriptOf, readScripts, withCalledScripts } from './package-scripts.ts';
 import { readPackageJson, readProjectFile, readStart } from './project.ts';
-import type { ProposedBuild } from './propose-build.ts';
+import type { Framework, ProposedBuild } from './proposal-parts.ts';
 import { resolveScripts } from './propose-command.ts';
 import { isBrowserScript } from './propose-site.ts';
 import { findTraits } from './traits.ts';
@@ -24,6 +23,9 @@ export interface Guess {
 
 const firstPresent = (dir: string, paths: string[]): string | undefined =>
   paths.find((path) => path !== '' && existsSync(join(dir, path)));
+
+export const isPhp = (dir: string): boolean =>
+  firstPresent(dir, ['composer.json', 'index.php', 'public/index.php', 'web/index.php']) !== undefined;
 
 /** Returns the commands by the names of their processes, and a note for each line that cannot be used. */
 export function readProcfile(dir: string): { lines: Map<string, string>; notes: string[] } {
@@ -55,7 +57,7 @@ export function fromStartScript(dir: string): Guess | null {
   const buildsAssets = /\b(vite|webpack|encore|mix|gulp|grunt|parcel|wp-scripts|watch)\b/.test(
     resolveScripts(dir, 'npm start').line,
   );
-  const hasOtherServer = isPhp(dir) || firstPresent(dir, ['config.ru', 'main.go']) !== undefined;
+  const hasOtherServer = isPhp(dir) || firstPresent(dir, ['config.ru', 'go.mod']) !== undefined;
   return buildsAssets && hasOtherServer ? null : { source: 'package.json', line: 'npm start' };
 }
 
@@ -69,18 +71,28 @@ export function fromMainFile(dir: string, build: ProposedBuild | null): Guess | 
   // `bun init` names its TypeScript file there.
   if (
     project?.module?.match(/^[\w./-]+\.tsx?$/) &&
+    existsSync(join(dir, project.module)) &&
     build &&
     [...build.install, ...build.build].some((line) => line.startsWith('bun '))
   )
     return { source: 'package.json', line: `bun ${project.module}` };
-  // `npm init` names index.js, which the build of a site does not write.
-  const isSite = project?.main === 'index.js' && (existsSync(join(dir, 'index.html')) || detectBundle(dir)?.site);
-  const built = build !== null && !isSite && project?.scripts?.build ? project.main : undefined;
+  const built = build !== null && isWrittenByBuild(dir, project?.main ?? '') ? project?.main : undefined;
   const files = ['server.js', project?.main ?? '', 'index.js', 'app.js'].filter(
     (file) => !file.endsWith('.html') && !isBrowserScript(dir, file),
   );
   const main = project && (firstPresent(dir, files) ?? files.find((file) => file === built));
   return main ? { source: 'package.json', line: `node ${main}` } : null;
+}
+
+/** `npm init` names index.js, whether or not anything writes it. */
+function isWrittenByBuild(dir: string, main: string): boolean {
+  const script = withCalledScripts(dir, readScripts(dir).get(buildScriptOf(dir) ?? '') ?? '');
+  const bundle = detectBundle(dir);
+  if (script === '' || (bundle && !bundle.needsServer && !bundle.row.isDocumentation)) return false;
+  if (/^(\.\/)?(?!src\/)[\w.-]*\w\//.test(main) || script.split(/[\s=]/).includes(main)) return true;
+  return (
+    existsSync(join(dir, main.replace(/js$/, 'ts'))) && !/^[^/\n]*"outDir"/m.test(readProjectFile(dir, 'tsconfig.json'))
+  );
 }
 
 /** The text of `[project<suffix>]`, or of Poetry's table. */

@@ -1,13 +1,15 @@
 /** Tells the user of a project that gets no proposal how to write its manifest, in the project's own language. */
-import { existsSync, readdirSync } from 'node:fs';
-import { join } from 'node:path';
+import { readdirSync } from 'node:fs';
 import { orElse } from '../base/files.ts';
+import { isDataPath } from '../release/service-spec.ts';
 import { namesText, visible } from './field-types.ts';
+import { fromStartScript, isPhp, readProcfile } from './find-start.ts';
+import { detectBundle, detectFramework } from './frameworks.ts';
 import { findJars } from './jar.ts';
+import { findDevelopmentServer, findMissingFile, forProduction } from './production-command.ts';
 import { readProjectFile } from './project.ts';
-
-export const isPhp = (dir: string): boolean =>
-  ['composer.json', 'index.php', 'public/index.php', 'web/index.php'].some((path) => existsSync(join(dir, path)));
+import { resolveScripts } from './propose-command.ts';
+import { findPreview } from './propose-site.ts';
 
 const create = (run: string): string => `create it with two lines such as \`name: shop\` and \`run: ${run}\``;
 const orStatic = ' (for a site without a server, write `static: DIRECTORY` and a `domain` instead of `run`)';
@@ -29,10 +31,33 @@ const languages: [RegExp, string][] = [
   [/^(package\.json|server\.js)$/, create('node server.js')],
 ];
 
+/** Says why the project's own command or pages were not proposed. */
+function explainRefusal(dir: string): string | undefined {
+  const written = resolveScripts(dir, readProcfile(dir).lines.get('web') ?? fromStartScript(dir)?.line ?? '').line;
+  const [framework, bundle, preview] = [detectFramework(dir, written, true), detectBundle(dir), findPreview(dir)];
+  const { line } = forProduction(dir, written, framework);
+  const [server, file] = [findDevelopmentServer(dir, line, framework), findMissingFile(dir, line)];
+  const fields =
+    'create the manifest with `name`, a `build` for production, and `static: DIRECTORY` with a `domain` for a site or `run` for a server';
+  if (server)
+    return `\`${visible(server)}\` seems to be for development, and the command for production is unknown: ${fields}`;
+  if (file)
+    return `\`${visible(line)}\` needs ${file}, which does not exist: correct the command, build the project, or give it a script \`build\` and a lock file`;
+  if (preview)
+    return `${preview}/ holds a preview, which may have drafts: delete it, build the site for production and deploy again`;
+  if (bundle && !bundle.needsServer)
+    return `${bundle.row.name} builds into ${isDataPath(bundle.output) ? `${bundle.output}/` : 'a directory that its configuration computes'}: ${fields}`;
+  if (readProjectFile(dir, '_config.yml') || readProjectFile(dir, 'config.toml').includes('base_url'))
+    return `build the site and deploy again, or ${fields}`;
+  return undefined;
+}
+
 export function adviseOnManifest(dir: string): string {
   if (isPhp(dir)) return php;
   if (readProjectFile(dir, 'package.json').includes('"@sveltejs/adapter-auto"'))
     return 'run `npx sv add sveltekit-adapter=adapter:node`, so that SvelteKit builds a server, and deploy again';
+  const refusal = explainRefusal(dir);
+  if (refusal !== undefined) return refusal;
   const jars = findJars(dir).map(({ path }) => visible(path));
   const forJar = create(`java -jar ${jars[0]}`);
   if (jars.length > 0) return jars.length === 1 ? forJar : `keep only one of ${namesText(jars)}, or ${forJar}`;

@@ -35,7 +35,11 @@ it.each([
 });
 
 it('a proposal for NestJS keeps a start script that runs the build', () => {
-  const dir = projectWith('@nestjs/core', { start: 'node out/a.js', 'start:prod': 'node dist/main' });
+  const dir = projectWith('@nestjs/core', {
+    build: 'nest build',
+    start: 'node out/a.js',
+    'start:prod': 'node dist/main',
+  });
   expect(propose(dir)?.text).toContain('run: node out/a.js\n');
 });
 

@@ -1,242 +1,83 @@
-/** What a proposal knows about common servers. docs/guides/frameworks.md has complete manifests for some of them. */
-import { existsSync, readdirSync } from 'node:fs';
+/** Applies framework-table.ts to a project. */
+import { existsSync } from 'node:fs';
 import { join } from 'node:path';
-import { dependsOn, readConfig } from './bundlers.ts';
-import { findJars } from './jar.ts';
-import { readPackageJson, readProjectFile } from './project.ts';
-import { detectGo } from './propose-go.ts';
-import { pipIn, requiresPython } from './propose-python.ts';
-import { detectRuby } from './propose-ruby.ts';
-import { findWorkspacePackage } from './workspace-package.ts';
-
-export interface Framework {
-  name: string;
-  /** Its usual port. The proposed command makes it listen on PORT. Absent if it does not seem to listen. */
-  port?: number;
-  /** No known option makes it listen on PORT. */
-  hasFixedPort?: true;
-  /** The command, for a project that names none. */
-  start?: string;
-  /** Matches a command that is meant for development. `start` takes its place. */
-  development?: RegExp;
-  /** It replaces the start script of package.json too. */
-  isBuildOutput?: boolean;
-  /** The commands that add a server to the virtual environment. */
-  addServer?: string[];
-  /** A directory that only builds need. With `install`, the build host keeps it out of the release. */
-  cache?: string;
-  /** The commands that `build` needs after the installation. */
-  afterInstall?: string[];
-  /** The command that migrates its database. */
-  migrate?: string;
-  /** The subdirectory in which they leave the server. `start` then replaces the start script too. */
-  buildOutput?: string;
-  /** Further fields of the manifest. */
-  fields?: Record<string, unknown>;
-  notes?: string[];
-}
-
-/** `line` is the project's own command, or ''. With `isSource`, a host builds the project, so its outputs may be missing. */
-type Detect = (dir: string, line: string, isSource: boolean, domain?: string) => Framework | null;
+import { type Config, computed, configOf, dependsOn, type Layout, readConfig } from './framework-config.ts';
+import { frameworkTable, type Row, type Server } from './framework-table.ts';
+import { buildCallOf, buildScriptOf, callOf, readScripts, withCalledScripts } from './package-scripts.ts';
+import { readPackageJson } from './project.ts';
+import type { Detect, Framework } from './proposal-parts.ts';
 
 const has = (dir: string, path: string): boolean => existsSync(join(dir, path));
-const uses = (dir: string, name: string): boolean => readPackageJson(dir)?.dependencies?.[name] !== undefined;
-const pythonIn = (dir: string, isSource: boolean): string =>
-  !isSource && has(dir, 'venv/bin') ? 'venv/bin/python' : '.venv/bin/python';
 
-/** Projects often list only the framework, and run its server for development. */
-const installServer = (dir: string, line: string, server: string): string[] =>
-  line !== '' || requiresPython(dir, server) ? [] : [`${pipIn(dir)} install ${server}`];
+const isMarked = (dir: string, { packages, files }: Row): boolean =>
+  (!packages && !files) || dependsOn(dir, ...(packages ?? [])) || (files ?? []).some((file) => has(dir, file));
 
-/** Matches a command with its path and arguments. `command` is a pattern. */
-const callOf = (command: string): RegExp => new RegExp(String.raw`(?:npx |\S*/)?\b${command}(?: +[^\s;&|]+)*`);
+/** Matches the command that builds a framework. */
+export const buildCommandOf = ({ build, buildAlias }: Row): RegExp =>
+  buildCallOf([build, buildAlias].filter(Boolean).join('|') || '(?!)');
 
-const nextJs: Detect = (dir, line, isSource) => {
-  const framework = {
-    name: 'Next.js',
-    port: 3000,
-    development: callOf('next dev'),
-    fields: { health: '/', writable: ['.next'] },
-  };
-  // The standalone build copies package.json with its start script, but not the program that the script starts.
-  if (has(dir, '.next') && readProjectFile(dir, 'server.js').includes('__NEXT_PRIVATE_STANDALONE_CONFIG')) {
-    const notes = ['Each build replaces this directory. Keep the manifest in your project, and pass --manifest FILE.'];
-    if (!has(dir, '.next/static')) notes.push('Copy public and .next/static into it, or pages lack their assets.');
-    return { ...framework, start: 'node server.js', isBuildOutput: true, notes };
-  }
-  if (!/\bnext start\b/.test(line) && !uses(dir, 'next')) return null;
-  if (isSource) {
-    if (!/\boutput:\s*["']standalone["']/.test(readConfig(dir, 'next')))
-      return { ...framework, start: 'next start', cache: '.next/cache' };
-    const buildOutput = '.next/standalone';
-    // In a workspace, the output repeats the path of the package.
-    const path = findWorkspacePackage(dir)?.path;
-    const at = path === undefined ? '' : `${path}/`;
-    const afterInstall = [
-      `cp -r .next/static ${buildOutput}/${at}.next/`,
-      `if [ -d public ]; then cp -r public ${buildOutput}/${at}; fi`,
-    ];
-    const fields = { ...framework.fields, writable: [`${at}.next`] };
-    return { ...framework, start: `node ${at}server.js`, fields, afterInstall, buildOutput };
-  }
-  const smaller =
-    'The standalone build is smaller. To deploy it, add `.next/standalone --manifest FILE` to the command.';
-  const notes = !has(dir, '.next') ? ['Run `next build` first.'] : has(dir, '.next/standalone') ? [smaller] : [];
-  return { ...framework, start: 'next start', notes };
-};
+/** `script` is the script of package.json that runs the framework's build. */
+function inspect(dir: string, row: Row): { config: Config; script: string | undefined } {
+  const callIn = (name: string): string | undefined =>
+    buildCommandOf(row).exec(withCalledScripts(dir, readScripts(dir).get(name) ?? ''))?.[0];
+  // Other scripts may build a variant, or publish the site.
+  const others = [...readScripts(dir).keys()].filter((name) =>
+    /^(\w+[:-]build|build[:-](docs|site|prod\w*))$/.test(name),
+  );
+  const script = [buildScriptOf(dir) ?? [], others].flat().find(callIn);
+  const text = (row.config ?? []).map((name) => readConfig(dir, name)).join('\n');
+  return { config: configOf(dir, text, callIn(script ?? '') ?? ''), script };
+}
 
-const django: Detect = (dir, line, isSource, domain) => {
-  const settings = /DJANGO_SETTINGS_MODULE["'],\s*["']([\w.]+)/.exec(readProjectFile(dir, 'manage.py'))?.[1];
-  if (settings === undefined) return null;
-  const [project] = settings.split('.');
-  const allowed = /^ALLOWED_HOSTS\s*=\s*[[(]\s*["']\.?([\w.-]+)["']/m;
-  const settingsText = readProjectFile(dir, `${settings.replaceAll('.', '/')}.py`);
-  // The health check sends the domain, which then must be allowed too.
-  const host = domain === undefined ? allowed.exec(settingsText)?.[1] : undefined;
-  const python = pythonIn(dir, isSource);
-  const collect = /^STATIC_ROOT\b/m.test(settingsText)
-    ? [`SECRET_KEY=unused ${python} manage.py collectstatic --noinput`]
-    : [];
-  const admin = /^\s*path\(\s*["']([\w/-]*)["'],\s*admin\.site\.urls/m.exec(readProjectFile(dir, `${project}/urls.py`));
-  const path = admin === null ? '/' : `/${admin[1]}login/`;
-  const remedy = domain ? `Add ${domain} to it.` : `Name one: health: {path: ${path}, host: shop.example.com}`;
-  const isAllowed = domain === undefined ? host !== undefined : settingsText.includes(domain);
-  return {
-    name: 'Django',
-    port: 8000,
-    start: `${python} -m gunicorn ${project}.wsgi`,
-    addServer: installServer(dir, line, 'gunicorn'),
-    afterInstall: collect,
-    fields: { health: host === undefined ? path : { path, host } },
-    notes: isAllowed ? [] : [`Django answers 400 to a host outside ALLOWED_HOSTS. ${remedy}`],
-    migrate: `${python} manage.py migrate`,
-  };
-};
+function describeServer(
+  row: Row,
+  server: Server,
+  ...[dir, line, isSource, domain]: Parameters<Detect>
+): Framework | null {
+  const { file, builtFiles, command, fields = {}, note } = server;
+  // A site may have a library among its tools.
+  const isLibraryUsed = row.packages?.some((name) => readPackageJson(dir)?.dependencies?.[name] !== undefined);
+  const isUsed = command?.test(line) ?? (file ? (isSource || !builtFiles) && isMarked(dir, row) : isLibraryUsed);
+  if (!isUsed && !builtFiles?.every((path) => has(dir, path))) return null;
+  const { config } = inspect(dir, row);
+  const path = typeof file === 'function' ? file(config) : file;
+  if (file && !path) return null;
+  const start = path && !path.includes(computed) ? { start: `node ${path}` } : {};
+  return { name: row.name, port: row.port ?? 3000, ...start, fields, notes: [note?.(config, domain) || []].flat() };
+}
 
-const flaskOrFastApi: Detect = (dir, line, isSource) => {
-  for (const module of ['app', 'main', 'wsgi', 'server', 'app.main']) {
-    const source = readProjectFile(dir, `${module.replace('.', '/')}.py`);
-    const [, variable, name] = /^(\w+)\s*=\s*(Flask|FastAPI)\(/m.exec(source) ?? [];
-    if (name === undefined) continue;
-    const application = `${module}:${variable}`;
-    const server = name === 'Flask' ? `gunicorn ${application}` : `uvicorn ${application} --host 0.0.0.0 --port $PORT`;
-    const addServer = installServer(dir, line, name === 'Flask' ? 'gunicorn' : 'uvicorn');
-    return { name, port: 8000, start: `${pythonIn(dir, isSource)} -m ${server}`, addServer };
+/** Finds the project's server. */
+export const detectFramework: Detect = (...project) => {
+  const [dir] = project;
+  for (const row of frameworkTable) {
+    const { server, development, addressVariable, build } = row;
+    const found = typeof server === 'function' ? server(...project) : server && describeServer(row, server, ...project);
+    if (!found) continue;
+    const lacksBuild = build && /^(node|next) /.test(found.start ?? '') && buildScriptOf(dir) === undefined;
+    return {
+      ...(development && { development: callOf(development) }),
+      ...(addressVariable && { addressVariable }),
+      ...found,
+      ...(lacksBuild && { afterInstall: [`npx ${build}`, ...(found.afterInstall ?? [])] }),
+    };
   }
   return null;
 };
 
-const nodeRed: Detect = (dir, line) => {
-  if (!/\bnode-red\b/.test(line) && !uses(dir, 'node-red')) return null;
-  const settings = has(dir, 'settings.js') ? ' --settings settings.js' : '';
-  const start = `node-red${settings} --userDir $STATE_DIRECTORY --port $PORT`;
-  const notes = ['Every host runs every flow. To use one host, set `hosts`.'];
-  return { name: 'Node-RED', port: 1880, start, fields: { stopSignal: 'SIGINT' }, notes };
-};
-
-/** Their builds are Node.js servers that read PORT. */
-const builtServers = [
-  { name: 'Nuxt', builder: 'nuxt', file: '.output/server/index.mjs', port: 3000 },
-  {
-    name: 'SvelteKit',
-    builder: '@sveltejs/adapter-node',
-    file: 'build/index.js',
-    beside: 'build/handler.js',
-    port: 3000,
-  },
-  { name: 'Astro', builder: '@astrojs/node', file: 'dist/server/entry.mjs', port: 4321, env: { HOST: '0.0.0.0' } },
-];
-
-/** These servers accept a form only if they know their own origin. */
-function notesOnForms(dir: string, { name, port }: Framework, domain: string | undefined): string[] {
-  // SvelteKit takes https and the Host header for its origin, which is right behind the proxy for each domain.
-  if (name === 'SvelteKit' && domain === undefined)
-    return [`Over plain HTTP, SvelteKit refuses forms with 403. Add \`ORIGIN: http://HOST:${port}\` to \`env\`.`];
-  if (name !== 'Astro' || domain === undefined) return [];
-  if (readConfig(dir, 'astro').includes('allowedDomains')) return [];
-  const setting = `security: {allowedDomains: [{hostname: '${domain}'}]}`;
-  return [`Behind a proxy, Astro refuses forms with 403. Add \`${setting}\` to its configuration.`];
+export interface Bundle extends Layout {
+  row: Row;
+  base: string;
+  /** The script of package.json that builds it. */
+  script: string | undefined;
 }
 
-const builtServer: Detect = (dir, _, isSource, domain) => {
-  const found = builtServers.find(
-    ({ builder, file, beside = file }) => (has(dir, file) && has(dir, beside)) || (isSource && dependsOn(dir, builder)),
-  );
-  if (found === undefined) return null;
-  const { name, port, file, env } = found;
-  return {
-    name,
-    port,
-    start: `node ${file}`,
-    development: callOf('(?:astro|vite|nux[ti]) (?:dev|preview)'),
-    fields: { health: '/', ...(env && { env }) },
-    notes: notesOnForms(dir, found, domain),
-  };
-};
-
-/** `nest start` deletes dist and compiles again, which fails in a read-only release. */
-const nestJs: Detect = (dir, line) => {
-  const development = callOf('nest start');
-  if (!development.test(line)) return null;
-  const script = readPackageJson(dir)?.scripts?.['start:prod']?.trim();
-  const start = script && !development.test(script) ? script : 'node dist/main';
-  return { name: 'NestJS', port: 3000, start, development };
-};
-
-/** Gradle also builds a jar without dependencies, whose name ends with -plain. */
-const springBoot: Detect = (dir) => {
-  if (
-    !['pom.xml', 'build.gradle', 'build.gradle.kts'].some((file) =>
-      /spring[\w.-]*boot/.test(readProjectFile(dir, file)),
-    )
-  )
-    return null;
-  const jars = ['target', 'build/libs']
-    .filter((output) => has(dir, `${output}/.`))
-    .flatMap((output) => readdirSync(join(dir, output)).map((name) => `${output}/${name}`));
-  const jar = jars.find((path) => /^[\w./-]+(?<!-plain|-sources|-javadoc)\.jar$/.test(path));
-  return { name: 'Spring Boot', port: 8080, ...(jar && { start: `java -jar ${jar} --server.port=$PORT` }) };
-};
-
-/** For a project with exactly one executable jar. Projects in other languages carry jars too, so ask this last. */
-export function detectJar(dir: string): Framework | null {
-  const [jar, ...others] = findJars(dir);
-  if (jar === undefined || others.length > 0) return null;
-  const [path, port] = [jar.path.replace(/[^\p{L}\p{N}_./+-]/gu, '\\$&'), 8080];
-  if (jar.mainClass.startsWith('org.springframework.boot.'))
-    return { name: 'Spring Boot', port, start: `java -jar ${path} --server.port=$PORT` };
-  if (jar.mainClass.startsWith('io.quarkus.'))
-    return { name: 'Quarkus', port, start: `java -Dquarkus.http.port=$PORT -jar ${path}` };
-  const notes = [
-    `The proposal assumes that the jar listens on ${port}, or reads PORT. If it does not, correct \`port\`.`,
-  ];
-  return { name: 'Java', port, hasFixedPort: true, start: `java -jar ${path}`, notes };
-}
-
-/** These say only that the project is a server. */
-const library: Detect = (dir, line) => {
-  // Its command line listens on loopback by default.
-  if (/\bfastify start\b/.test(line))
-    return { name: 'Fastify', port: 3000, fields: { env: { FASTIFY_ADDRESS: '0.0.0.0' } } };
-  const name = ['@nestjs/core', 'express', 'fastify', 'koa', 'hono', '@hapi/hapi'].find((one) => uses(dir, one));
-  return name === undefined ? null : { name, port: 3000 };
-};
-
-export function detectFramework(dir: string, line: string, isSource: boolean, domain?: string): Framework | null {
-  for (const detect of [
-    django,
-    detectRuby,
-    nestJs,
-    nextJs,
-    nodeRed,
-    builtServer,
-    springBoot,
-    flaskOrFastApi,
-    library,
-    detectGo,
-  ]) {
-    const framework = detect(dir, line, isSource, domain);
-    if (framework !== null) return framework;
+/** Finds the project's files for the browser. */
+export function detectBundle(dir: string): Bundle | null {
+  for (const row of frameworkTable) {
+    if (row.layout === undefined || !isMarked(dir, row)) continue;
+    const { config, script } = inspect(dir, row);
+    const layout = row.layout(config);
+    if (layout !== null) return { base: '', ...layout, row, script };
   }
   return null;
 }

@@ -3,8 +3,9 @@ import { readdirSync } from 'node:fs';
 import { join, posix } from 'node:path';
 import { orElse } from '../base/files.ts';
 import { isDataPath, specPatterns } from '../release/service-spec.ts';
-import { type Bundle, detectBundle, readBuildScript } from './bundlers.ts';
+import { buildCommandOf, detectBundle } from './frameworks.ts';
 import { readIgnoreRules } from './ignore-rules.ts';
+import { withCalledScripts } from './package-scripts.ts';
 
 interface Release {
   /** The commands that a host runs, and the subdirectory that they leave. Default: the project is deployed as it is. */
@@ -19,21 +20,22 @@ export function proposeAssets(
   { build, site }: Release,
   bundle = detectBundle(dir),
 ): Record<string, string> | null {
-  if (bundle === null || bundle.base.startsWith('//')) return null;
+  if (bundle?.hashed === undefined || bundle.base.startsWith('//')) return null;
+  // A server may have its documentation beside it, and another use for that URL.
+  if (site === undefined && bundle.row.isDocumentation) return null;
   const script = build?.script ?? '';
   const prefix = posix.join('/', bundle.base, bundle.hashed, '.');
   const inProject = posix.join(bundle.output, bundle.hashed, '.');
   const path = build?.output === undefined ? inProject : pathInOutput(inProject, build.output, script);
-  if (!specPatterns.assetPrefix.test(prefix) || !isDataPath(path) || (bundle.site && bundle.hashed === '')) return null;
+  if (!specPatterns.assetPrefix.test(prefix) || !isDataPath(path) || (!bundle.needsServer && bundle.hashed === ''))
+    return null;
   if (site !== undefined && site !== '.' && !path.startsWith(`${site}/`)) return null;
   const hasFiles = orElse(() => readdirSync(join(dir, inProject)), []).some((name) => !name.startsWith('.'));
+  const isBuilt = buildCommandOf(bundle.row).test(withCalledScripts(dir, script));
   // Inside a static site, the directory may be missing.
-  const isSafe = build ? isBuiltBy(dir, script, bundle) && (site || !bundle.mayLackHashed || hasFiles) : hasFiles;
+  const isSafe = build ? isBuilt && (site || !bundle.mayLackHashed || hasFiles) : hasFiles;
   return isSafe && !readIgnoreRules(dir)(`${path}/`) ? { [prefix]: path } : null;
 }
-
-const isBuiltBy = (dir: string, script: string, { command }: Bundle): boolean =>
-  command.test(script) || (/\b(run|pnpm|yarn) build(\s|$)/.test(script) && command.test(readBuildScript(dir)));
 
 /** The standalone server of Next.js gets a copy of the directory. */
 function pathInOutput(path: string, output: string, script: string): string {

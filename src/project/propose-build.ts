@@ -3,29 +3,16 @@
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { chooseManager, type ManagerUse } from './choose-manager.ts';
+import { buildScriptsOf } from './package-scripts.ts';
 import { readPackageJson } from './project.ts';
+import type { ProposedBuild } from './proposal-parts.ts';
 import { goToolchain } from './propose-go.ts';
 import { pythonSteps } from './propose-python.ts';
 import { rubyToolchain } from './propose-ruby.ts';
+import { siteToolchain } from './propose-site.ts';
 import { allInBuild, divideNodeSteps, type Steps } from './propose-steps.ts';
 import { proposeInWorkspace } from './propose-workspace.ts';
 import { findWorkspace } from './workspace.ts';
-
-/** The build of a language whose compiler or interpreter comes from Debian. */
-export interface Toolchain extends Omit<Steps, 'installFiles'> {
-  packages: string[];
-  env: Record<string, string>;
-  /** Makes a command find a program of this build, which Heroku would have on the PATH. */
-  locate(command: string): string;
-}
-
-export interface ProposedBuild extends Steps {
-  toolchain?: Toolchain;
-  packages: string[];
-  /** The directories into which it installs programs. */
-  bins: string[];
-  notes: string[];
-}
 
 export interface BuildChoice {
   /**
@@ -52,7 +39,10 @@ const otherLanguages = [
 
 /** Returns null for a directory that is deployed as it is. */
 export function proposeBuild(dir: string, choice: BuildChoice): ProposedBuild | null {
-  const toolchain = rubyToolchain(dir, choice.isUnattended) ?? goToolchain(dir, choice.isUnattended);
+  const toolchain =
+    rubyToolchain(dir, choice.isUnattended) ??
+    goToolchain(dir, choice.isUnattended) ??
+    siteToolchain(dir, choice.isUnattended);
   if (toolchain === null) return otherLanguages.some((file) => has(dir, file)) ? null : nodeAndPython(dir, choice);
   const first = nodeAndPython(dir, { ...choice, isUnattended: false });
   // A source would lose these.
@@ -77,7 +67,7 @@ function nodeAndPython(dir: string, choice: BuildChoice): ProposedBuild | null {
   const workspace = choice.hasOlderHosts ? null : proposeInWorkspace(dir, choice.isUnattended);
   if (choice.isUnattended && ((workspace === null && has(dir, 'node_modules')) || hasVirtualenv(dir))) return null;
   const use = chooseManager(dir);
-  const [node, python] = [workspace ?? nodeSteps(dir, use, choice), pythonSteps(dir, choice)];
+  const [node, python] = [withPrebuild(dir, workspace ?? nodeSteps(dir, use, choice)), pythonSteps(dir, choice)];
   // A source has no virtual environment, so a build that does not make one would lose it.
   if (python === null && (node === null || hasVirtualenv(dir) || has(dir, 'manage.py'))) return null;
   if (node === null && has(dir, 'node_modules')) return null;
@@ -95,6 +85,12 @@ function nodeAndPython(dir: string, choice: BuildChoice): ProposedBuild | null {
   };
 }
 
+/** Heroku runs this script before the installation, with the whole source. Yarn 4 runs no script at that time. */
+const withPrebuild = (dir: string, steps: Steps | null): Steps | null =>
+  steps && readPackageJson(dir)?.scripts?.['heroku-prebuild']
+    ? allInBuild(['npm run heroku-prebuild', ...steps.install, ...steps.build])
+    : steps;
+
 const hasVirtualenv = (dir: string): boolean => ['.venv', 'venv'].some((name) => has(dir, `${name}/pyvenv.cfg`));
 
 function nodeSteps(dir: string, use: ManagerUse, { isUnattended, hasOlderHosts }: BuildChoice): Steps | null {
@@ -102,10 +98,12 @@ function nodeSteps(dir: string, use: ManagerUse, { isUnattended, hasOlderHosts }
   if (project === null) return null;
   const { manager, major, range, lockFile } = use;
   const needsPackages = Object.keys({ ...project.dependencies, ...project.devDependencies }).length > 0;
-  const isSource = !isUnattended && needsPackages && !has(dir, 'node_modules') && findWorkspace(dir) === null;
+  const hasHerokuScript = Object.keys(project.scripts ?? {}).some((name) => name.startsWith('heroku-'));
+  const isSource =
+    !isUnattended && (needsPackages || hasHerokuScript) && !has(dir, 'node_modules') && findWorkspace(dir) === null;
   if (lockFile === undefined && !isSource) return null;
   const install = manager.install(major, lockFile !== undefined);
-  const build = project.scripts?.build ? [`${manager.name} run build`] : [];
+  const build = buildScriptsOf(dir).map((name) => `${manager.name} run ${name}`);
   if (!hasOlderHosts) return divideNodeSteps(dir, { name: manager.name, major }, { install, build });
   const fetch = manager.name === 'npm' ? [] : [`npm install -g "${manager.packageOf(major)}@${range}"`];
   return allInBuild([...fetch, ...install, ...build]);

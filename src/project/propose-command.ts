@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { splitCommand } from './command-line.ts';
 import { programDirectories } from './programs.ts';
 import { readPackageJson } from './project.ts';
-import type { ProposedBuild } from './propose-build.ts';
+import type { ProposedBuild } from './proposal-parts.ts';
 
 const scriptCall =
   /(?<=^|&& |; )((?:\w+=\S* )*)(?:npm|pnpm|yarn|bun) (?:run(?:-script)? )?([\w:.-]+)(?: --(?= ))?(?= |;|$)/g;

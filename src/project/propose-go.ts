@@ -2,9 +2,8 @@
 import { existsSync, readdirSync } from 'node:fs';
 import { join, posix } from 'node:path';
 import { orElse } from '../base/files.ts';
-import type { Framework } from './frameworks.ts';
 import { readProjectFile, readStart } from './project.ts';
-import type { Toolchain } from './propose-build.ts';
+import type { Framework, Toolchain } from './proposal-parts.ts';
 import { findTraits } from './traits.ts';
 
 interface GoPackage {
@@ -109,10 +108,15 @@ export function detectGo(dir: string, line: string, isSource: boolean): Framewor
   // Without an address, Gin reads PORT itself.
   const readsPort =
     /"PORT[",]/.test(code) || /\bPORT\b/.test(line) || (code.includes('gin-gonic/gin') && code.includes('.Run()'));
-  if (readsPort) return { name: 'Go', start, port, notes };
-  if (!listens.test(code)) return { name: 'Go', start, notes };
+  const [migrate, worker] = [/^migrat(e|ions?|or)$/, /(^|[-_])worker$/].map((pattern) => {
+    const found = others.find(({ path, name }) => path.startsWith('./cmd/') && pattern.test(name));
+    return found && `bin/${found.name}`;
+  });
+  const framework = { name: 'Go', start, migrate, worker, notes };
+  if (readsPort) return { ...framework, port };
+  if (!listens.test(code)) return framework;
   notes.push(
     `The code does not seem to read PORT, so the proposal assumes that it listens on ${port}. Correct \`port\`, or listen on os.Getenv("PORT").`,
   );
-  return { name: 'Go', start, port, hasFixedPort: true, notes };
+  return { ...framework, port, hasFixedPort: true };
 }

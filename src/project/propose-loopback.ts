@@ -1,18 +1,9 @@
 /** Makes a proposed server listen on loopback, so that other machines cannot reach it around the proxy. */
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
+import type { Framework } from './proposal-parts.ts';
 
 const loopback = '127.0.0.1';
-
-/** By the name of a framework: the variable with its address. */
-const variables: Record<string, string> = {
-  'Next.js': 'HOSTNAME',
-  Nuxt: 'HOST',
-  SvelteKit: 'HOST',
-  Astro: 'HOST',
-  Fastify: 'FASTIFY_ADDRESS',
-  'Spring Boot': 'SERVER_ADDRESS',
-};
 
 /** Servers that listen on all addresses by default. Each gets `option`, unless its command names an address. */
 const servers = [
@@ -39,9 +30,9 @@ const hasMiddleware = (dir: string): boolean =>
 export function onLoopback(
   dir: string,
   line: string,
-  framework = '',
+  framework: Framework | null,
 ): { line: string; env: Record<string, string>; notes: string[] } {
-  const isNext = framework === 'Next.js';
+  const isNext = framework?.name === 'Next.js';
   // With this address, Next.js takes a rewrite by middleware for one to another server, and answers 500.
   if (isNext && hasMiddleware(dir))
     return {
@@ -57,7 +48,7 @@ export function onLoopback(
       new RegExp(`(${programStart}${command})(?=\\s|$)([^;&|]*)`),
       (all, start: string, rest: string) => (given.test(rest) ? all : `${start} ${option}${rest}`),
     );
-  const variable = /\bnext start\b/.test(line) ? undefined : variables[framework];
+  const variable = /\bnext start\b/.test(line) ? undefined : framework?.addressVariable;
   return {
     line: changed,
     env: variable === undefined ? {} : { [variable]: loopback },

@@ -1,9 +1,8 @@
 /** Proposes a Ruby application, whose gems Bundler installs into the release with Debian's Ruby. */
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
-import type { Framework } from './frameworks.ts';
 import { readProjectFile } from './project.ts';
-import type { Toolchain } from './propose-build.ts';
+import type { Framework, Toolchain } from './proposal-parts.ts';
 
 const has = (dir: string, path: string): boolean => existsSync(join(dir, path));
 const readGemfile = (dir: string): string => readProjectFile(dir, 'Gemfile').replace(/^\s*#.*/gm, '');

@@ -99,6 +99,9 @@ it.each<[string, Files]>([
   ['Express', { 'public/index.html': '', 'package.json': '{"dependencies":{"express":"5"}}' }],
   ['TypeScript', { 'index.html': '<script type="module" src="main.ts"></script>' }],
   ['Parcel', { ...page, 'package.json': '{"dependencies":{"parcel":"2"}}' }],
+  ['a server beside the preview', vite('', { start: 'vite --host & node api.js' })],
+  ['Astro with an unknown adapter', { ...astro, ...config('astro', 'adapter: deno()') }],
+  ['a server with an unknown main file', { ...source('typescript', 'tsc'), 'public/index.html': '' }],
   ['Vite with a computed output', vite('build: {outDir: process.env.OUT}')],
 ])('a page beside the source of %s is not published, and the advice names `static`', (_, files) => {
   expect(textOf(files)).toBe('');
@@ -107,9 +110,7 @@ it.each<[string, Files]>([
 
 it.each<[string, Files]>([
   ['a main file', { ...page, 'package.json': '{}', 'app.js': 'require("./lib")' }],
-  ['a server beside the preview', vite('', { start: 'vite --host & node api.js' })],
-  ['an adapter', { ...astro, ...config('astro', 'adapter: deno()') }],
-  ['a compiled server', { ...source('typescript', 'tsc'), 'public/index.html': '' }],
+  ['a compiled server', { ...source('typescript', 'tsc'), 'index.ts': '', 'public/index.html': '' }],
 ])('a project with pages and %s keeps its command', (_, files) => {
   expect(textOf(files)).toContain('\nrun: ');
 });
@@ -161,7 +162,7 @@ it.each([
   expect(notes.join().includes('add `assets: {/assets: dist/assets}`')).toBe(isNoted);
 });
 
-it('older hosts get no `assets`, and keep a preview server', () => {
-  const options = { ...attended, build: { isUnattended: false, hasOlderHosts: true } };
+it('older hosts get no `assets`, and a script keeps its preview server there', () => {
+  const options = { ...attended, build: { isUnattended: true, hasOlderHosts: true } };
   expect(textOf(next(), options) + textOf(astro, options)).not.toMatch(/assets|static/);
 });

@@ -4,6 +4,7 @@ import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { chooseManager } from './choose-manager.ts';
 import { ignoreFile } from './ignore-rules.ts';
+import { buildScriptsOf } from './package-scripts.ts';
 import { readPackageJson } from './project.ts';
 import { divideNodeSteps, type Steps } from './propose-steps.ts';
 import { findWorkspacePackage } from './workspace-package.ts';
@@ -29,17 +30,20 @@ export function proposeInWorkspace(dir: string, isUnattended: boolean): (Steps &
     const { name = '', scripts } = readPackageJson(join(root, path)) ?? {};
     return scripts?.build && /^[\w@][\w./-]*$/.test(name) ? name : [];
   });
-  const hasBuild = Boolean(readPackageJson(dir)?.scripts?.build);
+  const own = buildScriptsOf(dir);
   // This filter selects the package in the working directory, and its dependencies.
   const pnpm = 'pnpm --filter "{.}..."';
   const commands = isPnpm
     ? {
         install: [`${pnpm} install${lockFile ? ' --frozen-lockfile' : ''}`],
-        build: hasBuild || toBuild.length > 0 ? [`${pnpm} run build`] : [],
+        build: [
+          ...(own.includes('build') || toBuild.length > 0 ? [`${pnpm} run build`] : []),
+          ...own.filter((name) => name !== 'build').map((name) => `pnpm run ${name}`),
+        ],
       }
     : {
         install: [`npm ${lockFile ? 'ci' : 'install'} --include-workspace-root`],
-        build: [...toBuild.map((name) => `npm run build -w ${name}`), ...(hasBuild ? ['npm run build'] : [])],
+        build: [...toBuild.map((name) => `npm run build -w ${name}`), ...own.map((name) => `npm run ${name}`)],
       };
   return { ...divideNodeSteps(dir, { name: isPnpm ? 'pnpm' : 'npm', major }, commands, root), notes };
 }

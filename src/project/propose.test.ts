@@ -10,7 +10,8 @@ const root = tempDir('propose');
 afterAll(() => removeDir(root));
 
 type Files = Record<string, string>;
-const propose = (files: Files) => proposeManifest(writeProject(root, files)) ?? { text: '', notes: [] };
+const projectWith = (files: Files): string => writeProject(root, { 'a.js': '', 'a.ts': '', 'a.py': '', ...files });
+const propose = (files: Files) => proposeManifest(projectWith(files)) ?? { text: '', notes: [] };
 const packageJson = (scripts: Files, dependencies: Files = {}): Files => ({
   'package.json': JSON.stringify({ name: '@a/My_Shop', scripts, dependencies }),
 });
@@ -154,7 +155,7 @@ const npm = { 'package-lock.json': '{}' };
 const pip = 'python3 -m venv .venv\n.venv/bin/pip install -r requirements.txt';
 
 function proposeSource(files: Files, isUnattended = false, domain: string[] = []) {
-  const text = proposeManifest(writeProject(root, files), { build: { isUnattended }, domain })?.text ?? '';
+  const text = proposeManifest(projectWith(files), { build: { isUnattended }, domain })?.text ?? '';
   const [{ manifest, build }] = parseVariants(text);
   return {
     ...manifest,
@@ -273,7 +274,7 @@ it.each<[string, Files, object]>([
   [
     'Next.js and a preinstall',
     { ...packageJson({ preinstall: './a' }, { next: '16' }), ...npm },
-    { script: 'npm ci && rm -rf .next/cache' },
+    { script: 'npm ci\nnpx next build\nrm -rf .next/cache' },
   ],
   [
     'Prisma',
@@ -379,5 +380,5 @@ it.each([
     'manage.py': `os.environ.setdefault('DJANGO_SETTINGS_MODULE', 'shop.settings')`,
     Procfile,
   });
-  expect(notes.some((note) => /set releaseCommand: .*manage.py migrate/.test(note))).toBe(isAdvised);
+  expect(notes.some((note) => /manage.py migrate.*uncomment `releaseCommand`/.test(note))).toBe(isAdvised);
 });

@@ -14,15 +14,20 @@ import {
   pyprojectTable,
   readProcfile,
 } from './find-start.ts';
-import { detectFramework, detectJar, type Framework } from './frameworks.ts';
+import { detectJar } from './framework-servers.ts';
+import { detectFramework } from './frameworks.ts';
 import { proposeJava } from './jar.ts';
+import { readScripts, withCalledScripts } from './package-scripts.ts';
+import { findDevelopmentServer, findMissingFile, forProduction, startsBuildTool } from './production-command.ts';
 import { readPackageJson, readProjectFile } from './project.ts';
+import type { Framework, ProposedBuild } from './proposal-parts.ts';
 import { proposeAssets } from './propose-assets.ts';
-import { type BuildChoice, type ProposedBuild, proposeBuild } from './propose-build.ts';
+import { type BuildChoice, proposeBuild } from './propose-build.ts';
 import { commandOf, resolveScripts } from './propose-command.ts';
+import { type Extra, type ExtraName, findExtras } from './propose-extras.ts';
 import { onLoopback } from './propose-loopback.ts';
 import { rubyVariables } from './propose-ruby.ts';
-import { previewCommand, proposeSite, type Site } from './propose-site.ts';
+import { proposeSite, type Site } from './propose-site.ts';
 import type { Steps } from './propose-steps.ts';
 import { startsNode } from './variable-notes.ts';
 
@@ -33,6 +38,8 @@ export interface Proposal {
   source: string;
   /** Whether it has a process `web`, which could have a domain. */
   hasWeb: boolean;
+  /** What `text` has only as comments, until `accepted` names it. */
+  extras: Extra[];
   /** Sentences for the user. */
   notes: string[];
 }
@@ -44,9 +51,13 @@ export interface ProposalOptions {
   build?: BuildChoice | undefined;
   /** Valid names. Default: none. */
   domain?: string[] | undefined;
+  /** Default: none. */
+  accepted?: ExtraName[] | undefined;
+  /** Whether all hosts know `rehearse`. Default true. */
+  canRehearse?: boolean | undefined;
 }
 
-/** Returns null if nothing in `dir` says how the application starts. Throws errno errors. */
+/** Returns null if nothing in `dir` says how the application starts in production. Throws errno errors. */
 export function proposeManifest(dir: string, options: ProposalOptions = {}): Proposal | null {
   if (!statSync(dir).isDirectory()) return null;
   const isBuilt = detectFramework(dir, '', false)?.isBuildOutput === true;
@@ -56,16 +67,36 @@ export function proposeManifest(dir: string, options: ProposalOptions = {}): Pro
   const others = Object.entries(otherLines).map(([name, line]) => proposeProcess(dir, name, line, build));
   const listed: Guess | null =
     webLine !== undefined || others.length > 0 ? { source: 'Procfile', line: webLine, listens: true } : null;
-  const { guess, framework, site, isJar } = chooseStart(dir, listed ?? fromStartScript(dir), build, isBuilt, options);
+  const {
+    guess,
+    framework,
+    site,
+    isJar,
+    notes: doubts = [],
+  } = chooseStart(dir, listed ?? fromStartScript(dir), build, isBuilt, options);
   // Only Heroku's buildpack has the servers that this script starts.
   if (guess === null || guess.line?.includes('heroku-php-')) return null;
-  const isUnbuilt = site?.isMissing ?? (guess.line?.startsWith('.venv/') && !existsSync(join(dir, '.venv')));
-  if (options.build?.isUnattended && isUnbuilt)
-    return proposeManifest(dir, { ...options, build: { ...options.build, isUnattended: false } });
   const web = guess.line === undefined ? null : splitLine(dir, guess.line, build, framework);
+  const steps = build && stepsOf(build, framework);
+  const isMissing = site?.isMissing ?? (!steps?.build.length && findMissingFile(dir, web?.line ?? '') !== undefined);
+  const lacksVirtualenv = web?.line.startsWith('.venv/') && !existsSync(join(dir, '.venv'));
+  if (options.build?.isUnattended && (isMissing || site?.isDoubtful || lacksVirtualenv))
+    return proposeManifest(dir, { ...options, build: { ...options.build, isUnattended: false } });
+  if (isMissing) return null;
   const release = resolveScripts(dir, releaseLine, build);
+  const isSettled = {
+    database: !servesFiles(options),
+    data: false,
+    releaseCommand: release.line !== '',
+    worker: others.length > 0,
+  };
+  const offered = (site ? [] : findExtras(dir, framework ?? {})).filter(
+    ({ name, value }) => !isSettled[name] && resolveScripts(dir, value, build).line !== web?.line,
+  );
+  const extras = offerExtras(dir, offered, build, { ...options, hasRelease: isSettled.releaseCommand });
+  if (extras.worker) others.push(extras.worker);
   const domain = web !== null && options.domain?.length ? options.domain : undefined;
-  const proxied = web && domain && onLoopback(dir, web.line, framework?.name);
+  const proxied = web && domain && onLoopback(dir, web.line, framework);
   const command = site ? null : proxied ? splitLine(dir, proxied.line, build) : web;
   const { PORT, ...variables } = command?.variables ?? {};
   const found = web === null ? null : findPort(dir, web.line, framework?.port ?? (guess.listens && 3000));
@@ -86,7 +117,6 @@ export function proposeManifest(dir: string, options: ProposalOptions = {}): Pro
     [site ? null : web, ...[...procfile.lines.values()].map((line) => splitLine(dir, line, build))].some((one) =>
       startsNode([one?.run].flat().join(' ')),
     );
-  const steps = build && stepsOf(build, framework);
   const built = {
     build: steps ? { script: steps.build.join('\n'), output: framework?.buildOutput } : undefined,
     site: site?.static.dir,
@@ -107,6 +137,8 @@ export function proposeManifest(dir: string, options: ProposalOptions = {}): Pro
     assets: assets ?? undefined,
     port,
     health,
+    // Files cannot crash after a while.
+    soak: site && others.length === 0 ? '2s' : undefined,
     env: {
       ...(isNode && { NODE_ENV: 'production' }),
       ...rubyVariables(dir),
@@ -118,23 +150,16 @@ export function proposeManifest(dir: string, options: ProposalOptions = {}): Pro
     stopSignal: isApart ? undefined : stopSignal,
     ...settings,
     releaseCommand: release.line === '' ? undefined : commandOf(dir, release.line, build),
+    ...extras.fields,
     processes: Object.fromEntries([...(isApart ? [['web', own]] : []), ...others.map(({ entry }) => entry)]),
   });
-  const document = new Document(fields);
-  visit(document, {
-    Collection(_, node, path) {
-      const key = path.filter(isPair).map((pair) => String(pair.key))[0];
-      node.flow = isSeq(node) || (key !== undefined && key !== 'env' && key !== 'processes');
-    },
-  });
   const hints = command === null ? [] : [port || domain ? '' : '# port: 3000\n', health ? '' : '# health: /healthz\n'];
-  const migrate = release.line === '' && framework?.migrate;
-  const migration = migrate
-    ? { notes: [`To migrate the database with each release, set releaseCommand: ${migrate}`] }
-    : null;
-  const notes = [build, procfile, web, ...others, release, framework, migration, proxied, java].flatMap(
+  const notes = [build, procfile, site ? null : web, ...others, release, framework, proxied, java, extras].flatMap(
     (part) => part?.notes ?? [],
   );
+  notes.push(...doubts);
+  if (build === null && readScripts(dir).get('heroku-postbuild'))
+    notes.push('The directory is deployed as it is, so run the script heroku-postbuild before you deploy.');
   if (site && web?.line) notes.push(`The hosts serve the site's files, so the proposal leaves out \`${web.line}\`.`);
   if (assets && !site)
     notes.push(`The hosts serve ${Object.keys(assets)} to everyone, without the application's login or headers.`);
@@ -147,12 +172,68 @@ export function proposeManifest(dir: string, options: ProposalOptions = {}): Pro
   return {
     source: guess.source,
     hasWeb: web !== null,
-    text: document.toString({ lineWidth: 0, flowCollectionPadding: false }) + hints.join(''),
+    text: toYaml(fields) + hints.join('') + extras.comments,
+    extras: extras.open,
     notes: [...new Set(notes)],
   };
 }
 
-/** Whether all hosts know `static` and `assets`. */
+function toYaml(fields: Fields): string {
+  const document = new Document(fields);
+  visit(document, {
+    Collection(_, node, path) {
+      const key = path.filter(isPair).map((pair) => String(pair.key))[0];
+      node.flow = isSeq(node) || (key !== undefined && key !== 'env' && key !== 'processes');
+    },
+  });
+  return document.toString({ lineWidth: 0, flowCollectionPadding: false });
+}
+
+interface Offer {
+  /** What the user has accepted. */
+  fields: Fields;
+  worker: ProposedProcess | undefined;
+  /** The rest, and its lines for the manifest. */
+  open: Extra[];
+  comments: string;
+  notes: string[];
+}
+
+function offerExtras(
+  dir: string,
+  extras: Extra[],
+  build: ProposedBuild | null,
+  { accepted = [], canRehearse = true, hasRelease }: ProposalOptions & { hasRelease: boolean },
+): Offer {
+  const describe = (chosen: Extra[]): Pick<Offer, 'fields' | 'worker'> => {
+    const values = Object.fromEntries(chosen.map(({ name, value }) => [name, value]));
+    const { database, data, releaseCommand: line } = values;
+    const worker = values.worker ? proposeProcess(dir, 'worker', values.worker, build) : undefined;
+    // A rehearsal cannot copy an external database.
+    const isLocal = extras.some(({ name }) => name === 'database') ? database : data;
+    const fields = present({
+      database,
+      data: data && [data],
+      releaseCommand: line && commandOf(dir, resolveScripts(dir, line, build).line, build),
+      rehearse: canRehearse && isLocal && (line || hasRelease) ? true : undefined,
+      processes: worker && Object.fromEntries([worker.entry]),
+    });
+    return { fields, worker };
+  };
+  const open = extras.filter(({ name }) => !accepted.includes(name));
+  const { fields, worker } = describe(extras.filter((extra) => !open.includes(extra)));
+  const rest = Object.entries(describe(extras).fields).filter(([key]) => !(key in fields));
+  const comments = rest.length > 0 ? toYaml(Object.fromEntries(rest)).replace(/^(?=.)/gm, '# ') : '';
+  const notes = extras.flatMap(({ name, reason, purpose, advice = '' }) => {
+    const field = name === 'worker' ? 'processes' : name;
+    return (
+      (accepted.includes(name) ? advice : `${reason} To ${purpose}, uncomment \`${field}\`. ${advice}`.trim()) || []
+    );
+  });
+  return { fields, worker, open, comments, notes };
+}
+
+/** Whether all hosts know `static`, `assets` and `database`. */
 const servesFiles = ({ build }: ProposalOptions): boolean => build !== undefined && !build.hasOlderHosts;
 
 interface Start {
@@ -161,6 +242,7 @@ interface Start {
   /** It replaces the command of `guess`. */
   site?: Site;
   isJar?: true;
+  notes?: string[];
 }
 
 /** With `isBuilt`, the directory is the output of a framework's build. */
@@ -175,9 +257,23 @@ function chooseStart(
   if (declared !== null && declared.line === undefined) return { guess: declared, framework: null };
   const { line } = resolveScripts(dir, declared?.line ?? '');
   const framework = detectFramework(dir, line, build !== null, options.domain?.[0]);
-  // Older hosts can run a preview. A site without any command is proposed for them too, and `deploy` asks for the upgrade.
-  const maybeSite = declared === null || (previewCommand.test(line) && servesFiles(options));
-  const site = maybeSite ? proposeSite(dir, framework, build !== null) : null;
+  const preview = findDevelopmentServer(dir, line, framework);
+  const unreplaced = findDevelopmentServer(dir, forProduction(dir, line, framework).line, framework);
+  // Scripts deploy previews to hosts that cannot serve files. Everyone else gets a site, and `deploy` asks for the upgrade.
+  if (unreplaced && !servesFiles(options) && options.build?.isUnattended)
+    return {
+      guess: declared,
+      framework,
+      notes: [`\`${unreplaced}\` is for development. Upgrade the hosts, and use \`static\`.`],
+    };
+  const hasOwnServer = /\b(node|nodemon|tsx) (?![^;&|\n]*&&)/.test(withCalledScripts(dir, line));
+  // `next start` refuses an exported site.
+  const maybeSite = declared === null || ((preview !== undefined || /^next start\b/.test(line)) && !hasOwnServer);
+  const site = maybeSite ? proposeSite(dir, { server: framework, build, preview, domain: options.domain?.[0] }) : null;
+  if (unreplaced && !site) {
+    const guess = fromFramework(framework) ?? (framework && fromMainFile(dir, build));
+    return { guess, framework, notes: [`\`${unreplaced}\` is for development, so the proposal leaves it out.`] };
+  }
   const guess =
     (site || isBuilt || framework?.buildOutput ? null : declared) ??
     (site ? null : fromFramework(framework)) ??
@@ -185,14 +281,15 @@ function chooseStart(
     fromPyproject(dir, build) ??
     (site?.bundle ? null : fromExecutable(dir));
   if (site && (declared || guess === null)) return { guess: { source: site.name, line }, framework: site, site };
-  if (guess !== null) return { guess, framework };
+  const doubt = `The proposal does not know \`${line}\`. Check that it is meant for production. A site without a server needs \`static\` instead.`;
+  if (guess !== null) return { guess, framework, notes: !framework && startsBuildTool(dir, line) ? [doubt] : [] };
   const jar = detectJar(dir);
   return { guess: fromFramework(jar), framework: jar, isJar: true };
 }
 
 function stepsOf(steps: Steps, framework: Framework | null): Steps {
-  const { addServer = [], afterInstall = [], cache } = framework ?? {};
-  const [install, build] = [[...steps.install], [...steps.build]];
+  const { addServer = [], beforeBuild = [], afterInstall = [], cache } = framework ?? {};
+  const [install, build] = [[...steps.install], [...beforeBuild, ...steps.build]];
   (install.some((line) => line.includes('.venv')) ? install : build).push(...addServer);
   build.push(...afterInstall, ...(cache && install.length === 0 ? [`rm -rf ${cache}`] : []));
   return { install, installFiles: steps.installFiles, build };
@@ -219,16 +316,6 @@ interface SplitLine {
   notes: string[];
 }
 
-type Resolved = Pick<SplitLine, 'line' | 'notes'>;
-
-function forProduction({ line, notes }: Resolved, framework: Framework | null): Resolved {
-  const { start, development } = framework ?? {};
-  const found = development?.exec(line)?.[0];
-  if (found === undefined || start === undefined) return { line, notes };
-  const note = `\`${found}\` is for development, so the proposal runs \`${start}\`.`;
-  return { line: line.replace(found, () => start), notes: [...notes, note] };
-}
-
 /** Variables before a single command belong in `env`. */
 function splitLine(
   dir: string,
@@ -236,18 +323,17 @@ function splitLine(
   build: ProposedBuild | null,
   framework: Framework | null = null,
 ): SplitLine {
-  const { line, notes } = forProduction(resolveScripts(dir, written, build), framework);
+  const resolved = resolveScripts(dir, written, build);
+  const { line, notes: changes } = forProduction(dir, resolved.line, framework);
+  const notes = [...resolved.notes, ...changes];
   const [, assignments = '', command = line] = /^((?:\w+=[\w./:@,=-]* +)+)([^;&|=\s][^;&|]*)$/.exec(line) ?? [];
   const pairs = [...assignments.matchAll(/(\w+)=(\S*)/g)].map(([, name = '', value = '']) => [name, value]);
   return { line, run: commandOf(dir, command, build), variables: Object.fromEntries(pairs), notes };
 }
 
-function proposeProcess(
-  dir: string,
-  name: string,
-  written: string,
-  build: ProposedBuild | null,
-): { entry: [string, unknown]; notes: string[] } {
+type ProposedProcess = { entry: [string, unknown]; notes: string[] };
+
+function proposeProcess(dir: string, name: string, written: string, build: ProposedBuild | null): ProposedProcess {
   const { line, run, variables, notes } = splitLine(dir, written, build);
   // On several hosts, a scheduler would start each of its jobs several times.
   const isScheduler =

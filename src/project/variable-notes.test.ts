@@ -60,7 +60,8 @@ it.each<[Files, string | undefined]>([
   [{ Procfile: 'worker: node a.js' }, 'production'],
   [{ Procfile: 'web: python3 a.py', 'package.json': '{}' }, undefined],
 ])('the proposal for %j has NODE_ENV %s', (files, value) => {
-  expect(parseManifest(proposeManifest(writeProject(root, files))?.text ?? '').env.NODE_ENV).toBe(value);
+  const dir = writeProject(root, { 'a.js': '', 'a.ts': '', 'a.py': '', ...files });
+  expect(parseManifest(proposeManifest(dir)?.text ?? '').env.NODE_ENV).toBe(value);
 });
 
 it.each<[string, string[], boolean]>([

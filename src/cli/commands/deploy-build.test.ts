@@ -157,7 +157,22 @@ it('a leader that knows no builds gets a refusal that names `claudecluster setup
   expect(world.err()).toContain('`claudecluster setup`');
 });
 
-const npmProject = { 'package.json': '{"name":"shop","scripts":{"start":"node a.js"}}', 'package-lock.json': '{}' };
+const npmProject = {
+  'package.json': '{"name":"shop","scripts":{"start":"node a.js"}}',
+  'package-lock.json': '{}',
+  'a.js': '',
+};
+
+it('deploy asks about the database, the migration and the worker, also with --domain', async () => {
+  const scripts = { start: 'node a.js', migrate: 'node m.js', worker: 'node w.js' };
+  const files = { ...npmProject, 'package.json': JSON.stringify({ scripts, dependencies: { pg: '8' } }) };
+  const answering = (...answers: string[]) =>
+    cluster({ canAsk: true, ask: async () => true, askLine: async () => answers.shift() ?? null }, files);
+  const [world, cancelled] = [answering('', 'y', 'Yes'), answering('y')];
+  for (const one of [world, cancelled]) await run(['deploy', '--domain', 'a.example.com'], one);
+  expect(world.saved()).toMatch(/\nreleaseCommand: node m.js\nprocesses:\n {2}worker: node w.js\n.*# database: /s);
+  expect(existsSync(join(cancelled.cwd, 'claudecluster.yaml'))).toBe(false);
+});
 
 it('without a manifest, deploy proposes `build`, and asks for the domain until it is valid', async () => {
   const answers = ['https://shop.example.com/', 'Shop.example.com, www.example.com'];

@@ -99,7 +99,8 @@ async function upload(
   const nodes = await session.control.targets();
   const canBuild = options.format === undefined && nodes.every(({ outdated }) => outdated === undefined);
   const hasOlderHosts = nodes.some(({ outdatedFor5 }) => outdatedFor5 !== null);
-  const proposed = await offerManifest(ctx, path, { ...options, canBuild, hasOlderHosts });
+  const canRehearse = nodes.every(({ outdatedFor6 }) => outdatedFor6 === null);
+  const proposed = await offerManifest(ctx, path, { ...options, canBuild, hasOlderHosts, canRehearse });
   if (proposed === null) return null;
   const report = async (text: string): Promise<void> => (options.verbose ? ctx.stderr.write(`${text}\n`) : undefined);
   await report(`packing ${clean(path)}`);

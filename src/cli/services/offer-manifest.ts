@@ -10,11 +10,12 @@ import type { ServiceSpec } from '../../ports/services.ts';
 import type { Problem } from '../../project/field-types.ts';
 import { findManifest, manifestName } from '../../project/manifest.ts';
 import { domain as domainField } from '../../project/manifest-values.ts';
-import { type Proposal, proposeManifest } from '../../project/propose.ts';
+import { type Proposal, type ProposalOptions, proposeManifest } from '../../project/propose.ts';
+import type { ExtraName } from '../../project/propose-extras.ts';
 import { refuseHome } from '../../project/secrets.ts';
 import type { ConsentOptions } from '../consent.ts';
 
-interface ProposalFlags {
+interface ProposalFlags extends Pick<ProposalOptions, 'accepted' | 'canRehearse'> {
   json?: boolean;
   manifest?: string;
   env?: string;
@@ -57,6 +58,23 @@ async function askForDomains(ctx: Context): Promise<string[] | null> {
   }
 }
 
+/** Returns the flags with the user's answers, or null if the user cancels. */
+async function askAbout(
+  ctx: Context,
+  { hasWeb, extras }: Proposal,
+  flags: ProposalFlags,
+): Promise<ProposalFlags | null> {
+  const domains = hasWeb && flags.domain === undefined ? await askForDomains(ctx) : undefined;
+  if (domains === null) return null;
+  const accepted: ExtraName[] = [];
+  for (const { name, reason, purpose } of extras) {
+    const answer = await ctx.askLine(`${clean(reason)} Add \`${name}\` to ${purpose}? [y/N] `);
+    if (answer === null) return null;
+    if (/^y(es)?$/i.test(answer.trim())) accepted.push(name);
+  }
+  return { ...flags, accepted, ...(domains && { domain: domains.join() }) };
+}
+
 /** Returns the directory if it needs a proposal. */
 function directoryWithoutManifest(ctx: Context, path: string, options: ProposalFlags): string | null {
   const dir = resolve(ctx.cwd, path);
@@ -70,10 +88,10 @@ function directoryWithoutManifest(ctx: Context, path: string, options: ProposalF
 function propose(
   ctx: Context,
   dir: string,
-  { domain, canBuild = true, hasOlderHosts }: ProposalFlags,
+  { domain, canBuild = true, hasOlderHosts, accepted, canRehearse }: ProposalFlags,
 ): Proposal | null {
   const build = canBuild ? { isUnattended: !ctx.canAsk && domain === undefined, hasOlderHosts } : undefined;
-  return proposeManifest(dir, { build, domain: parseDomains(domain ?? '') });
+  return proposeManifest(dir, { build, domain: parseDomains(domain ?? ''), accepted, canRehearse });
 }
 
 /** Prints a proposal and returns it. Returns null if none is needed or possible; then packing reports any problem. */
@@ -105,11 +123,12 @@ export async function offerManifest(
   path: string,
   options: ConsentOptions & ProposalFlags,
 ): Promise<{ manifestText?: string } | null> {
-  const asks = ctx.canAsk && !options.json && !options.yes && !options.dryRun && options.domain === undefined;
+  const asks = ctx.canAsk && !options.json && !options.yes && !options.dryRun;
   const dir = asks ? directoryWithoutManifest(ctx, path, options) : null;
-  const domains = dir !== null && propose(ctx, dir, options)?.hasWeb ? await askForDomains(ctx) : undefined;
-  if (domains === null) return null;
-  const proposal = await showProposal(ctx, path, { ...options, ...(domains && { domain: domains.join() }) });
+  const draft = dir === null ? null : propose(ctx, dir, options);
+  const answered = draft === null ? options : await askAbout(ctx, draft, options);
+  if (answered === null) return null;
+  const proposal = await showProposal(ctx, path, answered);
   if (proposal === null) return {};
   const { file, text } = proposal;
   if (options.dryRun) return { manifestText: text };
