@@ -172,6 +172,7 @@ export type ReleaseSettings = ReleaseTiming &
     hasData?: boolean;
     /** Absent without any, and if a leader before 0.7.0 recorded it. */
     data?: string[];
+    initialData?: string[];
     quorum?: { stepDown?: true };
     oneWay?: OneWay;
     errors?: NonNullable<ServiceSpec['errors']>;

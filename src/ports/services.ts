@@ -133,6 +133,8 @@ export interface ServiceSpec {
   writable?: string[];
   /** Format 2. Relative paths of directories inside `data` that the host creates, such as storage/logs. */
   dataDirectories?: string[];
+  /** Protocol 6. Relative paths in `data` with which a new data directory starts. Never empty. */
+  initialData?: string[];
   /** Format 2. The processes other than `web`, by name. Never empty. */
   processes?: Record<string, ProcessSpec>;
   /** Format 2. What `processes.web` has for itself alone. Its other fields are at the top level. */

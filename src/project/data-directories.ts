@@ -5,6 +5,7 @@ import { ClusterError } from '../errors.ts';
 import type { ServiceSpec } from '../ports/services.ts';
 import { dataDirectoriesMax, isDataPath } from '../release/service-spec.ts';
 import { dataLinkTarget } from '../release/tree-hash.js';
+import { isAccessRule, isWithin } from '../services/initial-data.ts';
 import { addEntry, type Draft, parentsOf } from './draft.ts';
 import { namesText, visible } from './field-types.ts';
 import { type IsIgnored, ignoreFile } from './ignore-rules.ts';
@@ -15,7 +16,8 @@ const placeholders = ['.gitkeep', '.keep', '.gitignore'];
 const searchedMax = 5_000;
 
 /** Returns a note for each directory whose content is left out. Throws ClusterError 'release-invalid'. */
-export function checkDataDirectories(project: string, data: string[]): string[] {
+export function checkDataDirectories(project: string, data: string[], initial: string[]): string[] {
+  const uploaded = initial.map((path) => join(project, path));
   return data.flatMap((path) => {
     const invalid = (seen: string, next: string): ClusterError =>
       new ClusterError('release-invalid', `data: ${path} cannot be a data directory`, {
@@ -33,10 +35,11 @@ export function checkDataDirectories(project: string, data: string[]): string[] 
     if (stats.isSymbolicLink()) return `The link ${path} is not uploaded: on the hosts it is a data directory.`;
     if (!stats.isDirectory())
       throw invalid(`${path} is a file`, 'move the file into a directory, and list that directory');
-    const content = describeContent(join(project, path));
+    const content = initial.includes(path) ? '' : describeContent(join(project, path), uploaded);
+    const other = initial.some((one) => isWithin(one, path)) ? 'other ' : '';
     return content === ''
       ? []
-      : `${path} is a data directory, so its content (${content}) is not uploaded. Each host keeps its own.`;
+      : `${path} is a data directory, so its ${other}content (${content}) is not uploaded. Each host keeps its own.`;
   });
 }
 
@@ -50,16 +53,30 @@ function entriesOf(dir: string): Dirent[] | null {
   }
 }
 
-function isContent(dir: string, entry: Dirent): boolean {
-  if (!entry.isDirectory()) return !placeholders.includes(entry.name);
+function isContent(dir: string, entry: Dirent, uploaded: string[]): boolean {
   const path = join(dir, entry.name);
-  return entriesOf(path)?.some((one) => isContent(path, one)) ?? true;
+  if (uploaded.includes(path)) return false;
+  if (!entry.isDirectory()) return !placeholders.includes(entry.name);
+  return entriesOf(path)?.some((one) => isContent(path, one, uploaded)) ?? true;
 }
 
-function describeContent(dir: string): string {
-  const entries = entriesOf(dir)?.filter((entry) => isContent(dir, entry));
+function describeContent(dir: string, uploaded: string[]): string {
+  const entries = entriesOf(dir)?.filter((entry) => isContent(dir, entry, uploaded));
   // A container often leaves such a directory to another user.
   return namesText(entries?.map(({ name }) => visible(name, 40)) ?? ['unreadable'], 4);
+}
+
+/** Returns the paths of files such as .htaccess inside `data`. */
+export function findAccessRules(project: string, data: string[]): string[] {
+  const queue = [...data];
+  const found: string[] = [];
+  for (const dir of queue) {
+    for (const entry of entriesOf(join(project, dir)) ?? []) {
+      if (isAccessRule(entry.name)) found.push(`${dir}/${entry.name}`);
+      else if (entry.isDirectory() && queue.length < searchedMax) queue.push(`${dir}/${entry.name}`);
+    }
+  }
+  return found;
 }
 
 /**

@@ -5,6 +5,7 @@ import { notesOnCheckout } from './checkout.ts';
 import { addWritableDirectories, checkDataDirectories, findDataSubdirectories } from './data-directories.ts';
 import type { Draft } from './draft.ts';
 import type { IsIgnored } from './ignore-rules.ts';
+import { dataPathsOf, moveInitialData, watchAccessRules } from './initial-data.ts';
 import { preparePrograms } from './programs.ts';
 import { listTree, readTree, type Tree } from './read-tree.ts';
 import { checkServedFiles, withoutUnserved } from './served-files.ts';
@@ -28,13 +29,17 @@ export async function draftRelease(
 ): Promise<{ draft: Draft; dataDirectories: string[]; notes: string[]; secretNotes: string[] }> {
   const { project, home, archive } = tree;
   const { v, writable = [], unit } = manifest;
-  const data = (manifest.data ?? []).map((path) => posix.join(home, path));
+  const paths = dataPathsOf(manifest, home);
+  const { data } = paths;
   const isBuilt = manifest.built !== undefined;
-  const notes = checkDataDirectories(project, data);
-  const { draft, notes: leftOutNotes } = await listTree(tree, withoutUnserved(manifest, isIgnored), data);
+  const notes = checkDataDirectories(project, data, paths.initial);
+  const rules = watchAccessRules(isIgnored, paths);
+  const { draft, notes: leftOutNotes } = await listTree(tree, withoutUnserved(manifest, rules.isIgnored), paths);
   const virtualenvs = virtualenvsIn([...draft.entries.values()]);
   const virtualenvNotes = virtualenvs.flatMap((name) => checkVirtualenv(project, name, hosts, isBuilt));
   const { linkNotes, secretNotes } = await readTree(tree, draft, data);
+  notes.push(...rules.notes(draft));
+  notes.push(...moveInitialData(draft, paths, home));
   const subdirectories = findDataSubdirectories(project, v === 2 && !unit ? data : [], isIgnored);
   notes.push(...leftOutNotes, ...subdirectories.notes);
   // The client has looked at the checkout that a build starts from.

@@ -10,6 +10,7 @@ import { checkDataDirectories, findDataSubdirectories } from './data-directories
 import { addEntry, type Draft, fileInMemory, parentsOf } from './draft.ts';
 import { visible } from './field-types.ts';
 import { type IsIgnored, ignoreFile } from './ignore-rules.ts';
+import { dataPathsOf, watchAccessRules } from './initial-data.ts';
 import { type Manifest, manifestNames } from './manifest.ts';
 import { packageManagers } from './package-managers.ts';
 import { isNamed, readProjectFile } from './project.ts';
@@ -38,10 +39,13 @@ export async function draftSource(
     // .env never travels, and its note is due although git ignores it.
     return isListed(path) || (path !== envFile && isGitIgnored(path)) || isInstalled(path);
   };
-  const data = (manifest.data ?? []).map((path) => posix.join(home, output, path));
+  const paths = dataPathsOf(manifest, posix.join(home, output));
+  const { data } = paths;
   const checkedOut = data.filter((path) => ![...parentsOf(path), path].some((dir) => isIgnored(`${dir}/`)));
-  const notes = checkDataDirectories(project, checkedOut);
-  const { draft, notes: leftOutNotes } = await listTree(tree, isIgnored, data);
+  const notes = checkDataDirectories(project, checkedOut, paths.initial);
+  // The build makes an ignored output anew, and packing that has the same check.
+  const rules = watchAccessRules(isIgnored, output === '' ? paths : { ...paths, data: checkedOut });
+  const { draft, notes: leftOutNotes } = await listTree(tree, rules.isIgnored, paths);
   for (const name of lockFiles.filter((one) => existsSync(join(root, one)) && !draft.entries.has(one)))
     notes.push(
       `${name} is ignored, so the build does not get it. If \`${install ? 'install' : 'build'}\` needs it, commit it.`,
@@ -51,13 +55,14 @@ export async function draftSource(
     if (home !== '') notes.push(...leaveOutOthersSecrets(draft, home));
     removeEmptiedDirectories(draft);
   });
+  notes.push(...rules.notes(draft));
   refuseMissingInputs(draft, home, install?.inputs ?? []);
   if (home !== '' && output === '') refuseTakenData(draft, manifest.data ?? []);
   const subdirectories = findDataSubdirectories(project, checkedOut, isIgnored);
   notes.push(...subdirectories.notes, ...notesOnCheckout(project, [...draft.entries.values()], archive !== null));
   // By these placeholders, packing finds the directories again, even if the build writes into them.
   for (const path of [...checkedOut.filter((dir) => existsSync(join(root, dir))), ...subdirectories.paths])
-    addEntry(draft, fileInMemory(`${path}/.gitkeep`, Buffer.alloc(0)));
+    if (!draft.entries.has(`${path}/.gitkeep`)) addEntry(draft, fileInMemory(`${path}/.gitkeep`, Buffer.alloc(0)));
   return { draft, notes: [...notes, ...secretNotes], secretNotes };
 }
 

@@ -18,6 +18,8 @@ export interface DraftEntry {
   /** The SHA-256 of a file in hex, once it is hashed. */
   digest?: string;
   traits?: Traits | undefined;
+  /** Its path in the project, if packing has moved it. */
+  from?: string;
   /** Of a link. */
   target?: string;
 }
@@ -115,13 +117,13 @@ export const hashDraft = (draft: Draft): string => hashRecords(encodeRecords(lis
 /** All files must be hashed. Throws like `createList`. */
 export function finishDraft(draft: Draft, stampOf: (hash: string) => Buffer): ReleaseSource {
   const { root } = draft;
-  const inMemory = new Map<string, Buffer>();
-  for (const { path, content } of draft.entries.values()) if (content) inMemory.set(listPath(path), content);
+  const special = new Map<string, { content: Buffer } | { file: string }>();
+  for (const { path, content, from } of draft.entries.values()) {
+    if (content) special.set(listPath(path), { content });
+    else if (from) special.set(listPath(path), { file: join(root, from) });
+  }
   return {
     list: createList(listEntries(draft), stampOf),
-    locate({ path }) {
-      const content = inMemory.get(path);
-      return content === undefined ? { file: join(root, Buffer.from(path, 'latin1').toString()) } : { content };
-    },
+    locate: ({ path }) => special.get(path) ?? { file: join(root, Buffer.from(path, 'latin1').toString()) },
   };
 }

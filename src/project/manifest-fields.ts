@@ -222,6 +222,10 @@ const settings = {
     'Directories of the release that are writable and survive releases. They are not uploaded.',
     orEmpty(data),
   ),
+  initialData: described(
+    'Files and directories in `data` that are uploaded. A new data directory starts with them.',
+    orEmpty(data),
+  ),
   writable: described(
     'Directories of the release that it may change. The changes end with the release.',
     orEmpty(data),
@@ -343,6 +347,7 @@ export const manifestFields = mapping(
       release: 'releaseCommand',
       migrate: 'releaseCommand',
       rehearsal: 'rehearse',
+      seed: 'initialData',
       postdeploy: 'afterCommand',
       serial: 'atOnce',
       web: 'processes.web',
@@ -394,6 +399,7 @@ export const fieldsNotWithUnit: Record<FieldWith<{ withUnit: false }>, string> =
   socket: 'give the unit a .socket unit',
   stopSignal: 'set KillSignal= in the unit',
   writable: 'list the directory in `data`, or let the application write outside its code',
+  initialData: "copy the files into the unit's directory on the host",
   processes: 'give each process a unit of its own',
   schedule: 'use a systemd timer',
   database: 'keep the database that the unit has',

@@ -10,6 +10,7 @@ import { ClusterError } from '../errors.ts';
 import type { ProcessSpec, ServiceSpec } from '../ports/services.ts';
 import { smokeVariable } from '../ports/smoke.ts';
 import { findNestedPath, specBytesMax } from '../release/service-spec.ts';
+import { isWithin } from '../services/initial-data.ts';
 import { postgresPackage, urlVariable } from '../services/postgres.ts';
 import { hasPort } from '../services/spec.ts';
 import { type BuildSettings, resolveBuild } from './build-fields.ts';
@@ -237,6 +238,9 @@ function toManifest(fields: ManifestFields, value: Record<string, unknown>, at: 
   const nested = findNestedPath([...data, ...writable]);
   if (nested !== undefined)
     refuse(nested, inside(at, 'writable'), 'no directory of `writable` and `data` inside another one');
+  const { initialData = [] } = fields;
+  for (const path of initialData.filter((one) => !data.some((dir) => isWithin(one, dir))))
+    refuse(path, inside(at, 'initialData'), 'a directory of `data`, or a path inside one');
   if (fields.rehearse && !value.releaseCommand)
     refuse(value.rehearse, inside(at, 'rehearse'), '`releaseCommand` as well, which is what it rehearses');
   if (name === undefined) return null;
@@ -277,6 +281,7 @@ function toManifest(fields: ManifestFields, value: Record<string, unknown>, at: 
     ...resolveQuorum(fields, value, at),
     ...resolveOneWay(fields, value, at),
     ...resolveSite(fields, value, at),
+    ...(initialData.length > 0 && { initialData }),
     ...(fields.rehearse !== undefined && { rehearse: fields.rehearse }),
   };
 }

@@ -7,6 +7,7 @@ import { addEntry, type Draft, type DraftEntry, fileInMemory, isFile } from './d
 import { visible } from './field-types.ts';
 import { hashFiles } from './hash-files.ts';
 import { type IsIgnored, ignoreFile } from './ignore-rules.ts';
+import { type DataPaths, isLocalData, refuseInitialLinks } from './initial-data.ts';
 import { prepareLinks } from './links.ts';
 import { manifestName } from './manifest.ts';
 import type { Git } from './project.ts';
@@ -41,17 +42,18 @@ export interface Tree {
 export async function listTree(
   { root, home, leftOut, bytesMax, git, listed: known, onProgress }: Tree,
   isIgnored: IsIgnored,
-  data: string[],
+  paths: DataPaths,
 ): Promise<{ draft: Draft; notes: string[] }> {
   const listed = await selectFiles(root, {
     isIgnored,
     home,
-    leftOut: [...data, ...leftOut],
+    isLeftOut: (path) => leftOut.includes(path) || isLocalData(paths, path),
     bytesMax,
     known,
     onProgress,
   });
   if (process.platform === 'win32') applyGitModes(listed.draft, await git('ls-files', '--stage', '-z'));
+  refuseInitialLinks(listed.draft, paths);
   return listed;
 }
 

@@ -34,8 +34,8 @@ interface Selection {
   isIgnored: IsIgnored;
   /** The directory that has the manifest. Default: the top. */
   home?: string;
-  /** Relative paths, such as the `data` directories. */
-  leftOut: string[];
+  /** Takes a relative path, such as that of a `data` directory. */
+  isLeftOut(path: string): boolean;
   bytesMax: number;
   /** Entries that need no `lstat`. Default: none. */
   known?: KnownEntries | undefined;
@@ -59,7 +59,7 @@ export function entryOf(path: string, stats: Stats): DraftEntry | ListedFile | n
  */
 export async function selectFiles(
   root: string,
-  { isIgnored, home = '', leftOut, bytesMax, known, onProgress }: Selection,
+  { isIgnored, home = '', isLeftOut, bytesMax, known, onProgress }: Selection,
 ): Promise<{ draft: Draft; notes: string[] }> {
   const entries = new Map<string, DraftEntry>();
   const notes: string[] = [];
@@ -78,7 +78,7 @@ export async function selectFiles(
   };
 
   const select = (path: string, name: string): DraftEntry | null => {
-    if (leftOut.includes(path)) return null;
+    if (isLeftOut(path)) return null;
     const stats = known?.has(path) ? undefined : lstatSync(`${root}/${path}`, { throwIfNoEntry: false });
     const entry = stats === undefined ? known?.get(path) : entryOf(path, stats);
     if (isIgnored(entry?.kind === 'directory' ? `${path}/` : path)) return null;

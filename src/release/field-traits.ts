@@ -64,6 +64,7 @@ export const fieldTraits = {
   redirect: { since: { redirect: 5 }, inherited: 'never', changedBy: 'operator', withUnit: true },
   compress: { since: { compress: 5 }, inherited: 'with domain', changedBy: 'anyone', withUnit: true },
   rehearse: { since: { rehearse: 6 }, inherited: 'as list', changedBy: 'anyone', withUnit: false },
+  initialData: { since: { initialData: 6 }, inherited: 'as list', changedBy: 'anyone', withUnit: false },
   install: { since: {}, inherited: 'always', changedBy: 'anyone', withUnit: false },
   installFiles: { since: {}, inherited: 'as list', changedBy: 'anyone', withUnit: true },
   buildOutput: { since: {}, inherited: 'always', changedBy: 'anyone', withUnit: true },

@@ -302,6 +302,7 @@ const specFields: Record<keyof ServiceSpec, Check> = {
   expand: optional(isVariables),
   stopSignal: optional(oneOf(...stopSignals)),
   writable: optional(isData),
+  initialData: optional(isData),
   dataDirectories: optional(
     (value) => Array.isArray(value) && value.length <= dataDirectoriesMax && value.every(isDataPath),
   ),
@@ -368,6 +369,7 @@ export function invalidSpecField(value: unknown): string | null {
   if (spec.domain === undefined && onlyWithDomain.some((name) => spec[name] !== undefined)) return 'domain';
   if (!suitsRedirect(spec)) return 'redirect';
   const isInData = (dir: string): boolean => data.some((top) => `${dir}/`.startsWith(`${top}/`));
+  if (spec.initialData?.some((path) => !isInData(path))) return 'initialData';
   if (spec.static !== undefined && (!suitsStatic(spec) || isInData(spec.static.dir))) return 'static';
   if (Object.values(spec.assets ?? {}).some(isInData)) return 'assets';
   if (spec.domain !== undefined && spec.run.length === 0 && port === null) return 'domain';

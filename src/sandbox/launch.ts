@@ -86,7 +86,7 @@ export function prepareLaunch(
   const { CLAUDECLUSTER_CODE: code } = unitEnv;
   if (code !== undefined)
     return { cwd: code, spec, secrets, env: { ...env, ...unitEnv, ...readEnvFile(envFile).values, ...secrets } };
-  createData(state, spec);
+  createData(state, spec, dir);
   const path = (env.PATH ?? '').split(':').filter((dir) => dir !== fallback);
   return {
     cwd: join(dir, startDirectory(spec)),

@@ -8,6 +8,7 @@ import { quietly, switchLink } from '../base/files.ts';
 import type { ServiceSpec } from '../ports/services.ts';
 import { removeTree } from '../release/tree.ts';
 import { sharedLink } from '../release/tree-hash.js';
+import { fillData, initialMarksDir } from './initial-data.ts';
 
 const listedMax = 64;
 
@@ -23,8 +24,9 @@ export function linkData(base: string, state: string): void {
   if (!hasData(base)) switchLink(join(base, sharedLink), dataRoot(state));
 }
 
-/** Creates the directories that are missing. Throws errno errors. */
-export function createData(state: string, spec: Pick<ServiceSpec, 'data' | 'dataDirectories'>): void {
+/** Creates the directories that are missing, with the initial data of the directory `release`. Throws errno errors. */
+export function createData(state: string, spec: Pick<ServiceSpec, 'data' | 'dataDirectories'>, release: string): void {
+  for (const path of spec.data ?? []) fillData(dataRoot(state), release, path);
   const create = (path: string): unknown => mkdirSync(join(dataRoot(state), path), { recursive: true });
   for (const path of spec.data ?? []) create(path);
   // The application may have put a file in the place of a subdirectory.
@@ -35,7 +37,9 @@ export function createData(state: string, spec: Pick<ServiceSpec, 'data' | 'data
 export function listData(state: string): string[] {
   const root = dataRoot(state);
   if (!lstatSync(root, { throwIfNoEntry: false })?.isDirectory()) return [];
-  const names = readdirSync(root).sort();
+  const names = readdirSync(root)
+    .filter((name) => name !== initialMarksDir)
+    .sort();
   // The service chooses the names.
   const printable = names.length <= listedMax && names.every((name) => /^[\w.@+-]+$/.test(name));
   return printable ? names.map((name) => join(root, name)) : [root];

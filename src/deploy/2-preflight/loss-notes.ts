@@ -1,11 +1,10 @@
 /** Names the directories and the domains that a service has before a change, but not after it. Pure. */
 
 import { dataRoot } from '../../services/data.ts';
+import { isWithin } from '../../services/initial-data.ts';
 import type { DeployInput } from '../1-gather/input.ts';
 
 export const lossNotes = (input: DeployInput): string[] => [...directoryNotes(input), ...domainNotes(input)];
-
-const isWithin = (path: string, top: string): boolean => `${path}/`.startsWith(`${top}/`);
 
 function directoryNotes({ request, dataPaths }: DeployInput): string[] {
   if (dataPaths === undefined) return [];

@@ -243,6 +243,7 @@ export function asKnownRelease({ version, spec, sizeBytes }: ServiceRelease): Kn
     format,
     hasData: (spec.data ?? []).length > 0,
     data: spec.data,
+    initialData: spec.initialData,
     socket: spec.socket,
     checksProcessOnly,
     ...behindProxy,

@@ -124,7 +124,7 @@ export class Runner {
     quietly(() => mkdirSync(paths.state, { recursive: true, mode: 0o700 }));
     // The link is relative, because the directory of a local cluster can be moved.
     if (spec.data !== undefined) linkData(paths.base, relative(paths.base, paths.state));
-    createData(paths.state, spec);
+    createData(paths.state, spec, dir);
     // A release without the line may not need it any more.
     if (usesDatabase(paths, spec))
       await this.deps.database.start().catch((thrown: unknown) => spec.database && Promise.reject(thrown));

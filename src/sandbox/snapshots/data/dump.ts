@@ -104,7 +104,7 @@ export const dump: Step<'dump'> = async (input, { signal, onProgress }) => {
   const { state, dumps, release } = input.dirs;
   if (spec?.snapshots?.dump) {
     onProgress({ step: 'running the dump command' });
-    createData(state, spec);
+    createData(state, spec, release);
     await runDumpCommand(spec.snapshots.dump, { spec, env, cwd: join(release, startDirectory(spec)) }, signal);
     onProgress({ step: 'copying databases' });
   }

@@ -51,7 +51,7 @@ export function enterRelease(copy: string, { dir, spec, env }: RehearsedRelease)
   rmSync(join(copy, 'built'), { recursive: true, force: true });
   mkdirSync(dirname(link), { recursive: true });
   symlinkSync(dir, link);
-  createData(join(copy, 'state'), spec);
+  createData(join(copy, 'state'), spec, dir);
   return { spec, env, cwd: join(dir, startDirectory(spec)) };
 }
 
