@@ -9,9 +9,10 @@ import { describeLifecycle } from './support/lifecycle.ts';
 import { debianProject, type Project, typeIn } from './support/project.ts';
 import { readRecipe, writeFiles } from './support/recipe.ts';
 
-/** Debian spreads the files over the system. This restores the layout of DokuWiki's own archive. */
+/** Debian spreads the files over the system. This restores the layout of DokuWiki's own archive, and gives the host $1 its libraries. */
 const unpack = `copy() { mkdir -p "$2"; chroot "$0" tar -chC "$1" --ignore-failed-read . | tar -xC "$2"; }
   copy /usr/share/dokuwiki public; copy /etc/dokuwiki public/conf; copy /var/lib/dokuwiki/data public/data
+  copy /usr/share/php "$1/usr/share/php"
   rm -f public/inc/preload.php public/.htaccess`;
 
 /** As its installer leaves a closed wiki. */
@@ -30,12 +31,10 @@ let page = files['public/data/pages/plans.txt'];
 
 describeLifecycle({
   section: 'DokuWiki',
-  // DokuWiki's own archive includes this library.
-  debianPackages: ['php-phpseclib3'],
   async create(first) {
     host = first;
     project = await debianProject(host, 'true');
-    execFileSync('sh', ['-c', unpack, await hostTree(['dokuwiki'])], { cwd: project.dir });
+    execFileSync('sh', ['-c', unpack, await hostTree(['dokuwiki']), host.root], { cwd: project.dir });
     for (const [path, text] of Object.entries(files)) project.write(path, text);
     for (const dir of [project.dirOnHost, `${project.dirOnHost}/public`])
       expect((await host.run(['claudecluster', 'deploy', dir, '--yes'])).stderr).toContain('frameworks.md#php');
