@@ -49,7 +49,10 @@ it.each<[string, Files, object]>([
   ],
   [
     'Eleventy without scripts',
-    { ...scripts({}, '@11ty/eleventy'), '.eleventy.js': 'return {dir: {output: "o"}}' },
+    {
+      ...scripts({}, '@11ty/eleventy'),
+      '.eleventy.js': 'c.addPlugin(math, {output: "html"}); return {dir: {output: "o"}}',
+    },
     { build: 'rm -rf o && npx @11ty/eleventy', static: 'o' },
   ],
   [
@@ -152,6 +155,8 @@ it.each([
   'tsc && npx newtool dev',
   'newtool build --watch --serve',
   'newtool serve',
+  'nodemon --config watch.json',
+  'php artisan serve',
   'concurrently "vite" "node api.js"',
 ])('`%s` is not proposed, nor are the pages beside it, and the advice says why', (start) => {
   const files = { ...scripts({ start, build: 'newtool build' }), 'dist/index.html': '' };

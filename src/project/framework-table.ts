@@ -6,6 +6,7 @@ import {
   angularLayout,
   type Config,
   computed,
+  configOf,
   djangoLayout,
   hashedByVite,
   type Layout,
@@ -97,6 +98,7 @@ export const frameworkTable: Row[] = [
   {
     name: 'Laravel',
     packages: ['laravel-vite-plugin'],
+    development: 'php artisan serve',
     config: ['vite.config.js'],
     build: 'vite build',
     layout: (config) => ({
@@ -235,10 +237,16 @@ export const frameworkTable: Row[] = [
     buildAlias: 'eleventy',
     port: 8080,
     sharesOutput: true,
-    layout: ({ text, get }) => ({
-      output: get('output', /\bsetOutputDirectory\(["']?([^"']*)/.exec(text)?.[1] ?? '_site', '--output'),
-      base: get('pathPrefix', '', '--pathprefix'),
-    }),
+    layout: ({ dir, text, call, get }) => {
+      // Plugins have an option `output` too.
+      const paths = configOf(
+        dir,
+        /\bdir["']?\s*[:=]\s*\{[^}]*\}/.exec(text)?.[0] ?? text.replace(/\.(addPlugin|use)\([^)]*/g, ''),
+        call,
+      );
+      const usual = /\bsetOutputDirectory\(["']?([^"']*)/.exec(text)?.[1] ?? '_site';
+      return { output: paths.get('output', usual, '--output'), base: get('pathPrefix', '', '--pathprefix') };
+    },
   },
   {
     name: 'Gatsby',
@@ -329,6 +337,7 @@ export const frameworkTable: Row[] = [
   { name: 'Jekyll', development: 'jekyll s(?:erver?)?' },
   { name: 'Parcel', development: 'parcel(?! build)' },
   { name: 'webpack', development: '(?:webpack|webpack-cli|rspack) (?:server?|s)|webpack-dev-server' },
+  { name: 'watchers and task runners', development: 'nodemon|gulp|grunt' },
   { name: 'Expo', development: 'expo start' },
   { name: 'Spring Boot', addressVariable: 'SERVER_ADDRESS', server: springBoot },
   {

@@ -45,7 +45,7 @@ const rails = { 'config.ru': '', 'bin/rails': '' };
 const laravel = {
   ...source('laravel-vite-plugin', 'vite build'),
   'composer.json': '{}',
-  Procfile: 'web: php artisan serve --port=$PORT',
+  Procfile: 'web: php artisan octane:start --port=$PORT',
 };
 const spa = { dir: 'dist', fallback: 'index.html' };
 const usual = { '/assets': 'dist/assets' };
