@@ -372,7 +372,7 @@ it("the leader's commands and their results lose no field, and the audit log get
           challenges: [],
         },
       },
-      { missing: ['shop.test'], peerKey: 'PEM' },
+      { missing: ['shop.test'], peerKey: 'PEM', closed: 'no secret' },
     ],
     shareCertificates: [{ epoch: 3, publicKey }, { keys: { [hash]: key } }],
     peerCertificate: [{ epoch: 3, peer: { chain, ca: chain } }, null],

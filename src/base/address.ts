@@ -48,3 +48,9 @@ export async function listenAt(server: Server, address: string, next: string): P
   });
   return (server.address() as AddressInfo).port;
 }
+
+/** An address, or a network in CIDR notation. */
+export function isNetwork(value: unknown): value is string {
+  const [, address = '', bits = '0'] = /^([\da-f:.]+)(?:\/(0|[1-9]\d{0,2}))?$/i.exec(String(value)) ?? [];
+  return typeof value === 'string' && isIP(address) !== 0 && Number(bits) <= (isIP(address) === 4 ? 32 : 128);
+}

@@ -46,6 +46,7 @@ export type RefusalCode =
   | 'unknown-process'
   | 'port'
   | 'domain'
+  | 'target'
   | 'proxy'
   | 'canary-share'
   | 'minimum-version'

@@ -32,6 +32,7 @@ import { changeLabels, createLabelReader, withLabels } from '../cluster/members/
 import { asClusterError, ClusterError } from '../errors.ts';
 import type { CertificatePorts } from '../ports/certificates.ts';
 import type { NodeInfo } from '../ports/membership.ts';
+import { publicNames } from '../release/parts.ts';
 import { createStallLogger } from '../rollout/stalls.ts';
 import { matchesPlacement } from '../services/spec.ts';
 import { type GatherDeps, gather } from './1-gather/gather.ts';
@@ -48,7 +49,7 @@ import { createDeployer, type Deployer } from './deployer.ts';
 import { servesHttps } from './domains/addresses.ts';
 import { createCertificates, type LeaderCertificates } from './domains/certificates/certificates.ts';
 import { changeMaintenance } from './domains/maintenance.ts';
-import { domainsOf } from './domains/rules.ts';
+import { domainsOf, needsSite } from './domains/rules.ts';
 import { createSites } from './domains/sites.ts';
 import { viewDomains, withCertificates } from './domains/views.ts';
 import { type DeploymentsDeps, isOnline, readMembers, readNodes, summaryOf } from './hosts.ts';
@@ -152,7 +153,7 @@ export function createDeployments(ports: DeploymentsDeps & { certificatePorts: C
   const tendAll = async (signal: AbortSignal, kind: 'poll' | undefined): Promise<void> => {
     const [definitions, nodes] = await Promise.all([deps.definitions(), readNodes(deps, kind)]);
     const usesLabels = definitions.some(
-      (one) => one.hosts.labels !== undefined || usesAssignments(one) || domainsOf(one).length > 0,
+      (one) => one.hosts.labels !== undefined || usesAssignments(one) || needsSite(one),
     );
     const members = usesLabels ? withLabels(nodes, await deps.labels()) : nodes;
     const services = servicesOf(definitions, members);
@@ -240,7 +241,10 @@ async function planDeployment(
   const plan = preflight(input);
   const hasHttps = input.members.some((node) => matchesPlacement(input.hosts, node) && servesHttps(node));
   if (request.action !== 'deploy' || input.domains === undefined || !hasHttps || plan.refusals.length > 0) return plan;
-  return { ...plan, notes: [...plan.notes, ...(await certificates.notes(request.service, input.domains))] };
+  return {
+    ...plan,
+    notes: [...plan.notes, ...(await certificates.notes(request.service, publicNames(input.domains)))],
+  };
 }
 
 interface ControlParts {

@@ -11,6 +11,7 @@ import type { UpdateRecord } from '../cluster/update/record.ts';
 import type { BuildAdmission } from '../ports/builds.ts';
 import type { InstanceFindings } from '../ports/conditions.ts';
 import type { Deployment, FirstAttempt, HostSnapshot, RotationTiming } from '../ports/deployment.ts';
+import type { Gate } from '../ports/proxy.ts';
 import type { MemberStatus, MemberView, OneWay, QuorumView } from '../ports/quorum.ts';
 import type { ReleaseRef } from '../ports/release-info.ts';
 import type {
@@ -166,7 +167,18 @@ export interface PlannedProcess {
   hosts: string[];
 }
 
-export interface DeployPlan {
+/** Requests for this target of `uses` or `routes` get 503 on these hosts. */
+export interface MissingTarget {
+  service: string;
+  nodeIds: string[];
+  /** Fits after its name, such as "is not deployed". */
+  why: string;
+  next: string;
+}
+
+export interface DeployPlan extends Gate {
+  /** `urls` has only its address on the loopback of its hosts. */
+  internal?: true;
   service: string;
   action: Deployment['action'];
   /** No release of this service has been committed yet. */
@@ -302,7 +314,7 @@ export interface ScheduleView extends Omit<ScheduleSpec, 'run'> {
   totals: Record<Exclude<RunView['state'], 'running'>, number>;
 }
 
-export interface ServiceView {
+export interface ServiceView extends Gate {
   name: string;
   /** The committed release, or null if there is none yet. */
   release: ReleaseRef | null;
@@ -316,6 +328,11 @@ export interface ServiceView {
   urls?: string[];
   /** The names that redirect to the first of `urls`. Absent without any. */
   redirects?: string[];
+  /** `urls` has only its address on the loopback of its hosts. */
+  internal?: true;
+  /** The services that the committed release calls, by the variable that has their URL. */
+  uses?: Record<string, string>;
+  missingTargets?: MissingTarget[];
   /** Absent if it has no domain with HTTPS. */
   certificates?: (CertificateView & { domain: string })[];
   /** The Debian packages that the committed release needs on its hosts. Absent without any. */

@@ -17,7 +17,7 @@ export type ConditionCode =
   | 'certificate.ends-soon'
   | `node.${'away' | 'pending' | 'unhealthy' | 'clock' | 'disk-low' | 'old-release'}`
   | `service.${'unhealthy' | 'missing' | 'crash-loop' | 'guard-bypassed' | 'damaged' | 'unplaced' | 'proxy'}`
-  | `service.${'errors' | 'database-down' | 'out-of-memory' | 'old-release'}`
+  | `service.${'errors' | 'database-down' | 'out-of-memory' | 'old-release' | 'target-missing'}`
   | `service.${'quorum-lost' | 'member-missing' | 'singleton-unknown' | 'singleton-down'}`
   | `job.${'failed' | 'stalled'}`
   | `snapshot.${'failed' | 'late' | 'test-failed' | 'test-late'}`

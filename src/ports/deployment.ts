@@ -1,5 +1,6 @@
 /** What the record of a deployment has beyond that of any rollout. Programs read it, so its names never change. */
 
+import type { Access } from './proxy.ts';
 import type { OneWay } from './quorum.ts';
 import type {
   InstanceState,
@@ -66,6 +67,9 @@ export interface Deployment {
   domains?: string[];
   /** Those of them that redirect to the first one. */
   redirects?: string[];
+  /** Its `Gate` after this deployment. */
+  routes?: Record<string, string>;
+  access?: Access;
   /** Those of its old and new releases that have `assets`, and the nodes that may get requests for them. */
   assets?: { releases: string[]; hosts: string[] };
   /** `web` starts beside the old process on all hosts, before the first one switches (design/traffic.md). */
@@ -186,6 +190,10 @@ export type ReleaseSettings = ReleaseTiming &
     /** Its URL prefixes. */
     assets?: string[];
     redirect?: string[];
+    internal?: true;
+    uses?: Record<string, string>;
+    routes?: Record<string, string>;
+    access?: Access;
     compress?: true;
     watchMs?: number;
     /** Its `web` runs in a slot. */

@@ -22,11 +22,36 @@ export interface Challenge {
   thumbprint: string;
 }
 
+/** Who may visit a service. Either `password` or `allow` admits, and without both nobody is admitted. */
+export interface Access {
+  /** The name of a secret with user:password. */
+  password?: string;
+  /** Addresses, and networks in CIDR notation. */
+  allow?: string[];
+  /** The path prefixes that stay public. */
+  except?: string[];
+}
+
+/** Protocol 6. What the proxy decides before a request reaches the service. Like its domains, a rollback keeps it. */
+export interface Gate {
+  /** The service that answers, by path prefix. */
+  routes?: Record<string, string>;
+  access?: Access;
+}
+
 /** Everything that one host's proxy must know about a service, except which instance gets its requests. */
-export interface Site {
+export interface Site extends Gate {
+  /** A leader without it knows neither the gate nor the next three fields, so the host keeps those that it has. */
+  v?: 2;
+  /** The revision of the secrets that has the password. */
+  secrets?: string;
+  /** The services that its releases call. */
+  uses?: string[];
+  /** Without a public name: the domain that its release expects as Host. */
+  host?: string;
   /** Changes with the rest, so that a heartbeat can show whether the host is up to date. */
   digest: string;
-  /** The first one is the Host of health checks. Without any, the site is removed. */
+  /** The first one is the Host of health checks. Without any and without `uses`, the site is removed. */
   domains: string[];
   /** Protocol 5. Those of `domains` that answer with a redirect to the first one, which is never among them. */
   redirects?: string[];

@@ -181,6 +181,13 @@ export interface ServiceSpec {
   assets?: Record<string, string>;
   /** Protocol 5. Further names, which redirect to the first of `domain`. Together they are at most `domainsMax`. */
   redirect?: string[];
+  /** Protocol 6, like the next three. Its `domain` is only `internalName`. */
+  internal?: true;
+  /** The services that it calls, by the variable that has their URL. */
+  uses?: Record<string, string>;
+  /** See `Gate`. */
+  routes?: Record<string, string>;
+  access?: { password?: string; allow?: string[]; except?: string[] };
   /** Protocol 5, only with `domain`. The proxy compresses the responses of `web`. */
   compress?: true;
 }

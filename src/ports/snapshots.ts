@@ -3,7 +3,7 @@
  * that comes from a repository is untrusted.
  */
 import type { Platform } from './membership.ts';
-import type { SealedCertificate } from './proxy.ts';
+import type { Gate, SealedCertificate } from './proxy.ts';
 import type { RehearsalOrder, RehearsalResult } from './rehearsal.ts';
 import type { VersionInfo } from './release-info.ts';
 import type { Placement, SealedSecret, ServiceSpec } from './services.ts';
@@ -61,7 +61,7 @@ export interface ListFilter {
 }
 
 /** What the leader knows about a service beyond its release. */
-export interface ServiceSettings {
+export interface ServiceSettings extends Gate {
   hosts: Placement;
   domains: string[];
   /** Those of them that redirect to the first one. */

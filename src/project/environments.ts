@@ -7,6 +7,7 @@ import { ClusterError } from '../errors.ts';
 import { fieldsWith } from '../release/field-traits.ts';
 import { buildFields } from './build-fields.ts';
 import { inside, namesText, type Place, type Problem, refuse, visible } from './field-types.ts';
+import { isYes } from './part-fields.ts';
 import { normalPrefix } from './site-fields.ts';
 
 type Written = Record<string, unknown>;
@@ -30,7 +31,9 @@ export function applyEnvironment(base: Written, section: Written, at: Place): Wr
     delete inherited[field];
     delete changes[field];
   }
-  if (!section.domain)
+  if (section.domain && !('internal' in section)) delete inherited.internal;
+  if (!section.domain && section.access !== null) delete inherited.access;
+  if (!section.domain && !isYes({ ...inherited, ...section }.internal))
     for (const field of fieldsWith('inherited', 'with domain')) if (section[field] !== null) delete inherited[field];
   // `build: null` removes `install` too, even if that stands alone.
   if (section.build === null && 'install' in base) inherited.build ??= '';
@@ -83,7 +86,8 @@ function mergeValue(base: unknown, change: unknown, at: Place): unknown {
     return mergeMapping('exec' in check === 'exec' in change ? check : {}, change, at);
   }
   if (field === 'static' && typeof base === 'string') return mergeMapping({ dir: base }, change, at);
-  if (field === 'assets' && isRecord(base)) return mergeMapping(byPrefix(base), byPrefix(change), at);
+  if ((field === 'assets' || field === 'routes') && isRecord(base))
+    return mergeMapping(byPrefix(base), byPrefix(change), at);
   const isCommand = field === 'processes/*' && base !== undefined;
   return mergeMapping(isRecord(base) ? base : isCommand ? { run: base } : {}, change, at);
 }

@@ -38,6 +38,7 @@ import {
   unit,
   variableName,
 } from './manifest-values.ts';
+import { partFields } from './part-fields.ts';
 import { quorumFields } from './quorum-fields.ts';
 import { siteFields } from './site-fields.ts';
 
@@ -259,6 +260,7 @@ const settings = {
     orEmpty(entriesOf(scheduleName, scheduleSettings, schedulesMax)),
   ),
   ...siteFields,
+  ...partFields,
   ...quorumFields,
   ...buildFields,
   packages: described('The Debian packages that the hosts need. `setup` installs them.', orEmpty(packages)),
@@ -325,6 +327,14 @@ export const manifestFields = mapping(
       fallback: 'static.fallback',
       spa: 'static.fallback',
       asset_path: 'assets',
+      private: 'internal',
+      links: 'uses',
+      depends_on: 'uses',
+      path_prefix: 'routes',
+      auth: 'access',
+      basic_auth: 'access',
+      password: 'access.password',
+      allow: 'access.allow',
       gzip: 'compress',
       compression: 'compress',
       nodes: 'hosts',

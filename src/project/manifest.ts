@@ -11,13 +11,14 @@ import type { ProcessSpec, ServiceSpec } from '../ports/services.ts';
 import { smokeVariable } from '../ports/smoke.ts';
 import { findNestedPath, specBytesMax } from '../release/service-spec.ts';
 import { isWithin } from '../services/initial-data.ts';
-import { postgresPackage, urlVariable } from '../services/postgres.ts';
+import { postgresPackage, urlVariable, urlVariables } from '../services/postgres.ts';
 import { hasPort } from '../services/spec.ts';
 import { type BuildSettings, resolveBuild } from './build-fields.ts';
 import { applyEnvironment, checkEnvironment, locateProblem, serviceIn } from './environments.ts';
 import { inside, type Place, type Problem, refuse, visible } from './field-types.ts';
 import { fieldsNotWithUnit, type ManifestFields, manifestFields } from './manifest-fields.ts';
 import { clusterName } from './manifest-values.ts';
+import { resolveParts, withInternalName } from './part-fields.ts';
 import { refuseOwnPort, resolveProcesses } from './processes.ts';
 import { readStart } from './project.ts';
 import { resolveOneWay, resolveQuorum } from './quorum-fields.ts';
@@ -98,7 +99,7 @@ export function parseVariants(content: string | Uint8Array, file = manifestName)
     const place = inside(inside(at, 'environments'), environment);
     const merged = applyEnvironment(written, section, place);
     const own: Place = { path: [], problems: [] };
-    const result = toVariant(manifestFields.read(merged, own) ?? {}, merged, own);
+    const result = toVariant(manifestFields.read(merged, own) ?? {}, merged, own, environment);
     for (const problem of own.problems.filter((one) => !common.has(JSON.stringify(one))))
       at.problems.push(locateProblem(problem, written, section, place));
     return result === null ? [] : [{ environment, section, ...result }];
@@ -223,13 +224,26 @@ function offsetOf(document: Document, path: Problem['path']): number {
   return isNode(node) && node.range ? node.range[0] : offsetOf(document, path.slice(0, -1));
 }
 
-function toVariant(fields: ManifestFields, written: Record<string, unknown>, at: Place): Variant | null {
-  const [manifest, build] = [toManifest(fields, written, at), resolveBuild(fields, written, at)];
+function toVariant(
+  fields: ManifestFields,
+  written: Record<string, unknown>,
+  at: Place,
+  environment?: string,
+): Variant | null {
+  const manifest = toManifest(...withInternalName(fields, written, at), at, environment);
+  const build = resolveBuild(fields, written, at);
+  for (const problem of fields.internal && !written.domain ? at.problems : [])
+    if (problem.path.join() === 'domain') Object.assign(problem, { path: ['internal'], actual: '"true"' });
   return manifest && { manifest, ...(build && { build }), ...(fields.cluster && { cluster: fields.cluster }), written };
 }
 
 /** Checks the fields against each other, and adds the defaults. `value` has them as typed. */
-function toManifest(fields: ManifestFields, value: Record<string, unknown>, at: Place): Manifest | null {
+function toManifest(
+  fields: ManifestFields,
+  value: Record<string, unknown>,
+  at: Place,
+  environment?: string,
+): Manifest | null {
   const { name, port = null, env: { env = {}, expand = {} } = {} } = fields;
   const processes = resolveProcesses(fields, value, at);
   refuseOwnPort(env.PORT ?? expand.PORT, fields, at);
@@ -246,6 +260,12 @@ function toManifest(fields: ManifestFields, value: Record<string, unknown>, at: 
   if (name === undefined) return null;
   const skipsPages =
     !fields.domain && (releaseCommand ?? afterCommand) && [fields.smoke, fields.errors].includes(false);
+  const taken = [fields, ...Object.values(fields.processes ?? {})].flatMap((one) =>
+    Object.keys({ ...one.env?.env, ...one.env?.expand }),
+  );
+  if (fields.database) taken.push(...urlVariables);
+  const parts = resolveParts(fields, value, at, { environment, taken });
+  const provided = [...Object.keys(parts.uses ?? {}), ...(hasPort({ port, ...fields }) ? ['PORT'] : [])];
   // The order of the keys is part of the release's hash.
   const { run, health, stopMs, limits, stopSignal, ...others } = processes;
   return {
@@ -255,7 +275,7 @@ function toManifest(fields: ManifestFields, value: Record<string, unknown>, at: 
     health,
     hosts: fields.hosts ?? { names: [], roles: [] },
     env: skipsPages ? { ...env, [smokeVariable]: 'off' } : env,
-    requires: (fields.requires ?? []).filter((variable) => variable !== 'PORT' || !hasPort({ port, ...fields })),
+    requires: (fields.requires ?? []).filter((variable) => !provided.includes(variable)),
     readyMs: fields.ready ?? 60_000,
     soakMs: fields.soak ?? 10_000,
     stopMs,
@@ -282,6 +302,7 @@ function toManifest(fields: ManifestFields, value: Record<string, unknown>, at: 
     ...resolveOneWay(fields, value, at),
     ...resolveSite(fields, value, at),
     ...(initialData.length > 0 && { initialData }),
+    ...parts,
     ...(fields.rehearse !== undefined && { rehearse: fields.rehearse }),
   };
 }

@@ -14,7 +14,7 @@ interface Traits {
   since: { [Key in keyof ServiceSpec]?: 3 | 4 | LaterProtocol };
   /**
    * Whether an environment gets it. Its own mapping merges with the inherited one, but with 'as list' replaces it.
-   * 'with domain' is for a field that needs `domain`, which no environment inherits.
+   * 'with domain' is for a field that needs `internal` or `domain`, which no environment inherits.
    */
   inherited: 'always' | 'as list' | 'with domain' | 'never';
   /** Who may deploy a release that adds, changes or removes it. */
@@ -65,6 +65,10 @@ export const fieldTraits = {
   compress: { since: { compress: 5 }, inherited: 'with domain', changedBy: 'anyone', withUnit: true },
   rehearse: { since: { rehearse: 6 }, inherited: 'as list', changedBy: 'anyone', withUnit: false },
   initialData: { since: { initialData: 6 }, inherited: 'as list', changedBy: 'anyone', withUnit: false },
+  internal: { since: { internal: 6 }, inherited: 'always', changedBy: 'anyone', withUnit: true },
+  uses: { since: { uses: 6 }, inherited: 'as list', changedBy: 'anyone', withUnit: true },
+  routes: { since: { routes: 6 }, inherited: 'with domain', changedBy: 'operator', withUnit: true },
+  access: { since: { access: 6 }, inherited: 'with domain', changedBy: 'operator', withUnit: true },
   install: { since: {}, inherited: 'always', changedBy: 'anyone', withUnit: false },
   installFiles: { since: {}, inherited: 'as list', changedBy: 'anyone', withUnit: true },
   buildOutput: { since: {}, inherited: 'always', changedBy: 'anyone', withUnit: true },

@@ -3,6 +3,7 @@
  * Node.js builtins. The manifest parser shares these rules.
  */
 
+import { isNetwork } from '../base/address.ts';
 import { isPartName, isServiceName } from '../base/service-names.ts';
 import { isRecord } from '../base/strict-fields.ts';
 import { type OneWay, oneWayMoments } from '../ports/quorum.ts';
@@ -23,6 +24,7 @@ import {
   type WithKeys,
 } from './field-traits.ts';
 import { isBelow, isFloor, numbersOf } from './floor.ts';
+import { internalName, isInternalName } from './parts.ts';
 
 /** The least and the greatest value of each number. */
 export const specRanges = {
@@ -64,6 +66,8 @@ export const specPatterns = {
   timeZone: /^[A-Za-z][\w+/-]{0,63}$/,
   /** Up to four segments, none of them hidden. It is safe in the proxy's maps, and as a path. */
   assetPrefix: /^(\/[\w@~+-][\w.@~+-]{0,63}){1,4}$/,
+  /** Of `routes` and `except`. It is safe in the proxy's maps. */
+  pathPrefix: /^(?=.{2,200}$)(?!.*\.\.)(\/\.?[\w@~+-][\w.@~+-]*)+$/,
   /** A Debian package. It cannot be an option of apt, or a request to remove one. */
   debianPackage: /^[a-z0-9][a-z0-9+.-]{0,100}[a-z0-9+]$/,
   /** At least two labels, and no address. It is safe in the proxy's configuration, and as the name of a file. */
@@ -122,6 +126,9 @@ export const schedulesMax = 64;
 export const domainsMax = 20;
 export const smokePagesMax = 20;
 export const assetPrefixesMax = 8;
+/** Of `uses`, of `routes` and of `except`. */
+export const targetsMax = 32;
+export const networksMax = 100;
 export const packagesMax = 100;
 /** Of a service with `quorum`. One request to root carries them all. */
 export const membersMax = 100;
@@ -163,7 +170,7 @@ const shaped =
   (fields: Record<string, Check>): Check =>
   (value) =>
     invalidField(fields, value) === null;
-const optional = (check: Check): Check => either(oneOf(undefined), check);
+export const optional = (check: Check): Check => either(oneOf(undefined), check);
 
 function invalidField(fields: Record<string, Check>, value: unknown): string | null {
   if (!isRecord(value)) return 'top level';
@@ -275,6 +282,23 @@ const isAssets: Check = (value) =>
   findNestedPath(Object.keys(value)) === undefined &&
   Object.values(value).every(isDataPath);
 
+/** During a deployment, a site has the entries of before and after, so these checks allow twice the manifest's limit. */
+const atMostTwice =
+  (max: number, check: Check): Check =>
+  (value) =>
+    Array.isArray(value) && value.length <= 2 * max && value.every(check);
+export const isTargets = atMostTwice(targetsMax, isServiceName);
+const targetsBy =
+  (isKey: Check): Check =>
+  (value) =>
+    isRecord(value) && Object.keys(value).every(isKey) && isTargets(Object.values(value));
+export const isRoutes = targetsBy(matches(specPatterns.pathPrefix));
+export const isAccess = shaped({
+  password: optional(isVariable),
+  allow: optional(atMostTwice(networksMax, isNetwork)),
+  except: optional(atMostTwice(targetsMax, matches(specPatterns.pathPrefix))),
+});
+
 const specFields: Record<keyof ServiceSpec, Check> = {
   v: oneOf(1, 2),
   name: isServiceName,
@@ -326,6 +350,10 @@ const specFields: Record<keyof ServiceSpec, Check> = {
   static: optional(shaped({ dir: either(oneOf('.'), isDataPath), fallback: optional(isDataPath) })),
   assets: optional(isAssets),
   redirect: optional(isDomains),
+  internal: optional(oneOf(true)),
+  uses: optional(targetsBy(isVariable)),
+  routes: optional(isRoutes),
+  access: optional(isAccess),
   compress: optional(oneOf(true)),
   built: optional(shaped({ arch: matches(/^\w{1,16}$/), output: optional(isDataPath), node: optional(oneOf(true)) })),
 } satisfies Record<SpecKey | 'v' | 'version', Check>;
@@ -368,6 +396,9 @@ export function invalidSpecField(value: unknown): string | null {
   if (dataDirectories?.some((path) => !data.some((top) => path.startsWith(`${top}/`)))) return 'dataDirectories';
   if (spec.domain === undefined && onlyWithDomain.some((name) => spec[name] !== undefined)) return 'domain';
   if (!suitsRedirect(spec)) return 'redirect';
+  const names = [...(spec.domain ?? []), ...(spec.redirect ?? [])];
+  if (spec.internal ? String(names) !== internalName(spec.name) : names.some(isInternalName)) return 'internal';
+  if (Object.keys(spec.uses ?? {}).length > targetsMax) return 'uses';
   const isInData = (dir: string): boolean => data.some((top) => `${dir}/`.startsWith(`${top}/`));
   if (spec.initialData?.some((path) => !isInData(path))) return 'initialData';
   if (spec.static !== undefined && (!suitsStatic(spec) || isInData(spec.static.dir))) return 'static';

@@ -55,7 +55,7 @@ export function prepareLaunch(
   const paths = servicePaths(host, name);
   const { base } = paths;
   const { STATE_DIRECTORY: state = '', CREDENTIALS_DIRECTORY: credentials = '/nonexistent' } = unitEnv;
-  const { secrets = {}, revision = '', node, job, replica, port } = readCredential(credentials);
+  const { secrets = {}, revision = '', node, proxyHttp, job, replica, port } = readCredential(credentials);
   const start = readUnitStart(eventsOf(paths, checked));
   const release = named ?? (job ?? replica ?? start)?.release;
   const dir = release === undefined ? nodePaths(base).dist : join(nodePaths(base).releases, release);
@@ -80,6 +80,7 @@ export function prepareLaunch(
     port: (named ? (port ?? spec.port) : (spec.port ?? port)) ?? null,
     secrets,
     access,
+    proxyHttp,
     host: { ...unitEnv, ...node, ...memberVariables(base), PATH: `${defaultPath('/usr/bin')}:${fallback}` },
   });
   // The job of an adopted service has the directory and the variables of its unit.

@@ -6,6 +6,7 @@ import { hostAndPort } from '../base/address.ts';
 import { orElse, quietly } from '../base/files.ts';
 import { readUserTextOrNull } from '../base/user-text.ts';
 import type { ServiceSpec } from '../ports/services.ts';
+import { loopbackUrlOf } from '../release/parts.ts';
 import { readServiceVersion } from '../release/service-tree.ts';
 import { readMembers } from './assignment.ts';
 import { nodeDirectory } from './build-protocol.ts';
@@ -33,6 +34,8 @@ export interface EnvironmentInput {
   access?: DatabaseAccess | undefined;
   /** What the host sets unless the service does: PATH, and the variables of `nodeVariables` and `memberVariables`. */
   host: Variables;
+  /** Where the host's proxy listens for HTTP. Default: port 80. */
+  proxyHttp?: string | undefined;
 }
 
 /** Throws an Error if the values with `expand` are too large. */
@@ -47,6 +50,7 @@ export function serviceEnvironment({
   secrets,
   access,
   host,
+  proxyHttp,
 }: EnvironmentInput): Variables {
   const given = { ...readEnvFile(envFile).values, ...secrets };
   const hasOtherDatabase = spec.database === undefined && urlVariable in { ...spec.env, ...spec.expand, ...given };
@@ -68,6 +72,7 @@ export function serviceEnvironment({
     ...given,
     // A later edit of the environment file must not split the processes between two databases.
     ...(spec.database && { [urlVariable]: databaseUrl(state, access) }),
+    ...targetVariables(spec, proxyHttp),
     STATE_DIRECTORY: state,
     ...(port === null ? {} : { PORT: String(port) }),
   };
@@ -76,6 +81,10 @@ export function serviceEnvironment({
   // Native modules were compiled for this Node.js, so it also precedes a PATH that the service sets.
   return { ...all, PATH: [join(dir, nodeDirectory, 'bin'), all.PATH].filter(Boolean).join(':') };
 }
+
+/** The URLs of `uses`. They replace secrets of the same names, which staging may have copied from production. */
+export const targetVariables = ({ uses = {} }: ServiceSpec, proxy: string | undefined): Variables =>
+  Object.fromEntries(Object.entries(uses).map(([variable, service]) => [variable, loopbackUrlOf(service, proxy)]));
 
 /** This process's own PATH comes first, because in `dev up` it locates the user's interpreters. */
 export function defaultPath(nodeDir = dirname(process.execPath)): string {

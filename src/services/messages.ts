@@ -235,7 +235,12 @@ export const instanceCommands = {
    */
   site: {
     request: z.object({ epoch: count, site: z.custom<Site>(isSite, 'a site') }),
-    result: z.object({ missing: z.array(z.string().refine(isDomain)).max(2 * domainsMax), peerKey: clipped(1000) }),
+    result: z.object({
+      missing: z.array(z.string().refine(isDomain)).max(2 * domainsMax),
+      peerKey: clipped(1000),
+      /** Why the host cannot enforce the site's `access`, and so serves nothing. */
+      closed: clipped(500).exactOptional(),
+    }),
     timeoutMs: 60_000,
   },
   /** Returns, by the id of each certificate that this host has, its key encrypted for another host. */

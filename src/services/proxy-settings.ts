@@ -1,7 +1,8 @@
 /** The setting `proxy` of a node's config.yaml. Root reads it too, so this file uses only Node.js builtins. */
 import { isIP } from 'node:net';
-import { hostAndPort, isLoopback } from '../base/address.ts';
-import { isRecord } from '../base/strict-fields.ts';
+import { dirname, join } from 'node:path';
+import { hostAndPort, isLoopback, isNetwork } from '../base/address.ts';
+import { isRecord, readFields } from '../base/strict-fields.ts';
 import { ClusterError } from '../errors.ts';
 import { defaultProxySettings, type ProxySettings } from '../ports/proxy.ts';
 
@@ -10,10 +11,13 @@ const trustedMax = 200;
 export const isPort = (value: unknown): value is number =>
   Number.isInteger(value) && Number(value) > 0 && Number(value) < 65_536;
 
-/** An address, or a network in CIDR notation. */
-export function isNetwork(value: unknown): value is string {
-  const [, address = '', bits = '0'] = /^([\da-f:.]+)(?:\/(0|[1-9]\d{0,2}))?$/i.exec(String(value)) ?? [];
-  return typeof value === 'string' && isIP(address) !== 0 && Number(bits) <= (isIP(address) === 4 ? 32 : 128);
+/** On an installed host: the settings that last worked. @param services the parent of the base directories */
+export const lastSettingsFile = (services: string): string => join(services, '.proxy-settings.json');
+
+/** Where the proxy listens for HTTP, also before its start in this boot. Never throws. @param base of any service */
+export function readProxyHttp(base: string): string | undefined {
+  const { http } = readFields(lastSettingsFile(dirname(base)));
+  return isListenAddress(http) ? http : undefined;
 }
 
 function isListenAddress(value: unknown): value is string {

@@ -1,8 +1,19 @@
 /** Validates a site. Its values reach the proxy's configuration, and root distrusts the daemon. Builtins only. */
 import { isIP } from 'node:net';
-import { isRecord } from '../base/strict-fields.ts';
+import { isRecord, isRevision } from '../base/strict-fields.ts';
 import type { PeerCertificate, Site } from '../ports/proxy.ts';
-import { type Check, domainsMax, isDomain, matches, specPatterns } from '../release/service-spec.ts';
+import { isInternalName } from '../release/parts.ts';
+import {
+  type Check,
+  domainsMax,
+  isAccess,
+  isDomain,
+  isRoutes,
+  isTargets,
+  matches,
+  optional,
+  specPatterns,
+} from '../release/service-spec.ts';
 import { isPort } from './proxy-settings.ts';
 import { isSealedSecret } from './secrets/format.ts';
 
@@ -42,6 +53,12 @@ export const isSealedCertificate = shaped({
 const perDomain = (check: Check): Check => listOf(2 * domainsMax, check);
 
 const siteFields: Record<keyof Site, Check> = {
+  v: optional((value) => value === 2),
+  routes: optional(isRoutes),
+  access: optional(isAccess),
+  secrets: optional(isRevision),
+  uses: optional(isTargets),
+  host: optional(isDomain),
   digest: matches(/^[0-9a-f]{16}$/),
   domains: perDomain(isDomain),
   redirects: (value) => value === undefined || perDomain(isDomain)(value),
@@ -60,6 +77,13 @@ const siteFields: Record<keyof Site, Check> = {
 };
 
 export const isSite = (value: unknown): value is Site => shaped(siteFields)(value);
+
+/** A package before 0.7.0 would serve such a site to everybody. */
+export const isRestricted = ({ domains, access }: Pick<Site, 'domains' | 'access'>): boolean =>
+  access !== undefined || domains.some(isInternalName);
+
+/** The value of the secret that `access` names. A file's last line break does not count. Returns null for any other form. */
+export const parseLogin = (secret: string): string | null => /^([^:\r\n]+:[^\r\n]+)[\r\n]*$/.exec(secret)?.[1] ?? null;
 
 export const isPeerCertificate = (value: unknown): value is PeerCertificate =>
   shaped({ chain: isChain, ca: isChain })(value);

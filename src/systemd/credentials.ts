@@ -7,6 +7,7 @@ import { fieldsOf } from '../base/strict-fields.ts';
 import type { ServiceGuardDeps } from '../guard/service/ports.ts';
 import { type DatabaseAccess, readAccess } from '../services/database-access.ts';
 import { nodeVariables } from '../services/environment.ts';
+import { readProxyHttp } from '../services/proxy-settings.ts';
 import { storedValues } from '../services/secrets/revisions.ts';
 import type { ServicePaths } from './service-paths.ts';
 
@@ -16,6 +17,8 @@ export interface Credential {
   revision?: string;
   /** The variables that name the node. The service cannot read the node's configuration. */
   node?: Record<string, string>;
+  /** For the URLs of `uses`. */
+  proxyHttp?: string;
   /** The value of PORT, if the host has assigned it. */
   port?: number | null;
   replica?: { name: string; release: string };
@@ -31,7 +34,11 @@ export const credentialFile = ({ secrets }: ServicePaths, unit: string): string 
 export function writeCredential(guard: Writer, unit: string, credential: Credential): void {
   writeMasks(guard);
   const node = nodeVariables(guard.paths.nodeConfig);
-  writePrivate(credentialFile(guard.paths, unit), { ...credential, node }, 0o600);
+  writePrivate(
+    credentialFile(guard.paths, unit),
+    { ...credential, node, proxyHttp: readProxyHttp(guard.paths.base) },
+    0o600,
+  );
 }
 
 /** The credential of this process's unit. A JSON error would quote it, so a damaged one reads as empty. */

@@ -70,7 +70,7 @@ export const sealCertificate = (
 
 export function siteOf(fields: Partial<Site>): Site {
   const site = { domains: [], forwardTo: [], acceptFrom: [], certificates: [], challenges: [], ...fields };
-  return { digest: digestOf(JSON.stringify(site)), ...site };
+  return { v: 2, digest: digestOf(JSON.stringify(site)), ...site };
 }
 
 export async function freePorts(count: number): Promise<number[]> {

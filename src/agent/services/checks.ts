@@ -6,6 +6,7 @@
 import { asClusterError } from '../../errors.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { HealthCheckSpec, ServiceSpec } from '../../ports/services.ts';
+import { checkedHost } from '../../release/parts.ts';
 import type { ServiceHost } from '../../services/service-host.ts';
 import type { InstanceStatus } from './instance-status.ts';
 import { type CheckOutcome, checkTimeoutMs, type Probe } from './probe.ts';
@@ -44,9 +45,9 @@ interface Checker {
  * The check of a release, with the defaults of its format. Applications behind a proxy redirect without these headers.
  * @param domains those of the host's site. A release without `domain` may not know them, so it keeps its Host.
  */
-export function healthOf({ v, health, domain }: ServiceSpec, domains: string[] = []): HealthCheckSpec {
+export function healthOf({ v, name, health, domain }: ServiceSpec, domains: string[] = []): HealthCheckSpec {
   if (v === 1 || health.kind !== 'http') return health;
-  const host = domain && (domains[0] ?? domain[0]);
+  const host = domain && checkedHost(name, [...domains, ...domain]);
   return { ...health, headers: { ...(host && { Host: host }), 'X-Forwarded-Proto': 'https', ...health.headers } };
 }
 

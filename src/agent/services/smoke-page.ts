@@ -1,6 +1,7 @@
 /** Decides whether one page of a smoke test fails a new process. */
 import type { Clock } from '../../ports/clock.ts';
 import type { ServiceSpec } from '../../ports/services.ts';
+import { checkedHost } from '../../release/parts.ts';
 import { isAnswered, isBroken } from '../../services/page-results.ts';
 import type { PageRequest, PageResponse, RequestPage } from './page-request.ts';
 import { loopbackAddresses } from './probe.ts';
@@ -37,10 +38,10 @@ export interface FailedPage {
  * @param domains those of the host's site
  */
 export function pageTargetOf(
-  { domain, health, port }: ServiceSpec,
+  { name: service, domain, health, port }: ServiceSpec,
   domains: string[] = [],
 ): { domain: string; addresses: string[] } | null {
-  if (domain?.[0]) return { domain: domains[0] ?? domain[0], addresses: ['127.0.0.1'] };
+  if (domain?.[0]) return { domain: checkedHost(service, [...domains, ...domain]), addresses: ['127.0.0.1'] };
   if (health.kind !== 'http' || (health.port ?? port) !== port) return null;
   const [, named] = Object.entries(health.headers ?? {}).find(([name]) => name.toLowerCase() === 'host') ?? [];
   return { domain: named || health.host, addresses: loopbackAddresses(health.host) };

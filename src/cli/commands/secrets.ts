@@ -6,9 +6,10 @@ import { line, table } from '../../client/render/text.ts';
 import { noteLine } from '../../client/services/plan-text.ts';
 import type { Session } from '../../client/session.ts';
 import { ClusterError } from '../../errors.ts';
-import type { Placement } from '../../ports/services.ts';
+import type { Manifest } from '../../project/manifest.ts';
 import { minMaskedChars } from '../../services/secrets/mask.ts';
 import { sealSecret } from '../../services/secrets/seal.ts';
+import { parseLogin } from '../../services/site.ts';
 import { type Register, withGlobals, withVia } from '../register.ts';
 import { changeService, type DeployAttempt, type DeployTarget } from '../services/change.ts';
 import { acceptDowntimeHelp, type ChangeOptions, ignoreErrorsHelp, withChangeFlags } from '../services/flags.ts';
@@ -83,7 +84,8 @@ async function set(ctx: Context, service: string, words: string[], options: SetO
   const { from, raw = false } = options;
   const [key = ''] = words;
   const prepare = async ({ services }: Session, attempt: DeployAttempt): Promise<DeployTarget> => {
-    const recipients = await services.recipients(service, await hostsInManifest(ctx, service));
+    const manifest = await manifestOf(ctx, service);
+    const recipients = await services.recipients(service, manifest?.hosts);
     const {
       values: [...values],
       notes,
@@ -91,6 +93,12 @@ async function set(ctx: Context, service: string, words: string[], options: SetO
       from === undefined
         ? { values: new Map([[key, await readValue(ctx, key, raw)]]), notes: [] }
         : await readValues(ctx, from);
+    const running = await services.show(service).catch(() => undefined);
+    for (const [name, value] of values)
+      if ([manifest, running].some((one) => one?.access?.password === name) && parseLogin(value) === null)
+        throw new ClusterError('usage', `\`access\` uses ${name}, so its value needs the form user:password`, {
+          next: 'repeat the command, and enter a user name, a colon and the password on one line',
+        });
     attempt.notes = [...notes, ...values.flatMap(([name, value]) => notesOn(name, value))];
     if (!options.json) await printLines(ctx, attempt.notes.map(noteLine));
     const publicKeys = recipients.map(({ publicKey }) => publicKey);
@@ -109,11 +117,11 @@ function notesOn(name: string, value: string): string[] {
 }
 
 /** Before the first deployment, only the manifest in the current directory says where the service will run. */
-async function hostsInManifest({ cwd }: Context, service: string): Promise<Placement | undefined> {
+async function manifestOf({ cwd }: Context, service: string): Promise<Manifest | undefined> {
   const { findManifest, parseVariants, readManifestFile } = await import('../../project/manifest.ts');
   const file = findManifest(cwd);
   const variants = file === null ? [] : parseVariants(readManifestFile(file), file);
-  return variants.find(({ manifest }) => manifest.name === service)?.manifest.hosts;
+  return variants.find(({ manifest }) => manifest.name === service)?.manifest;
 }
 
 async function remove(ctx: Context, service: string, names: string[], options: ChangeOptions): Promise<ExitCode> {

@@ -57,7 +57,10 @@ export function nextSteps(scope: Scope, view: RestoreView, now: ServiceView | nu
   const command = (verb: string, flag = ''): string => commandOf(scope, `snapshots ${verb} ${scope.service}${flag}`);
   if (isRunning(view)) return [`follow it: ${command('status')}`];
   const takesOver = view.phase !== 'failed' && now?.restore?.awaitsResume;
-  const domains = listText([...(now?.urls ?? []).map((url) => new URL(url).hostname), ...(now?.redirects ?? [])]);
+  const domains = listText([
+    ...(now?.internal ? [] : (now?.urls ?? [])).map((url) => new URL(url).hostname),
+    ...(now?.redirects ?? []),
+  ]);
   // The replaced data is the way out of an unhealthy restore, so only a success suggests deleting it.
   const hasReplaced = view.phase === 'restored' && view.replaced !== null;
   return [

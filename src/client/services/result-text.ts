@@ -11,6 +11,7 @@ import type { ServiceView } from '../../deploy/service-api.ts';
 import { unsavedTexts } from '../../deploy/snapshots/removal.ts';
 import type { RecordedJob } from '../../ports/deployment.ts';
 import { checkResponseMark, type JobKind } from '../../ports/services.ts';
+import { isInternalName } from '../../release/parts.ts';
 import { emptyRelease } from '../../services/base-directory.ts';
 import { assignedPorts } from '../../services/port-claims.ts';
 import { minuteOf } from '../render/report.ts';
@@ -356,6 +357,8 @@ function successText(record: UpdateRecord, now: ServiceView | null): string {
     return `${service} stays stopped. \`claudecluster start ${service}\` starts ${targetText(record)}.`;
   }
   const [url] = deployment?.urls ?? [];
+  if (isInternalName(deployment?.domains?.[0]))
+    return `${service} ${targetText(record)} runs on ${hosts}. It is internal: other services reach it with \`uses\` or \`routes\`.`;
   return `${service} ${targetText(record)} runs on ${hosts}${url === undefined ? '.' : `: ${url}`}`;
 }
 

@@ -29,7 +29,7 @@ import {
 import { memberRemark, memberStyle, quorumStyle, quorumText } from './quorum-text.ts';
 import { snapshotsDetail, snapshotsSummary } from './snapshot-text.ts';
 import { trafficLine, trafficTable, type WithTraffic } from './traffic-text.ts';
-import { listText, mixedReleasesText, realRelease, restartsText, versionText } from './words.ts';
+import { describeParts, listText, mixedReleasesText, realRelease, restartsText, versionText } from './words.ts';
 
 /** The list shows this many hosts of a service, the unhealthy ones first. */
 const maxListedHosts = 10;
@@ -121,10 +121,12 @@ export function servicesStatusLines(services: ServiceView[]): Line[] {
   return [[], [span('services '), span(text, services.some(isBad) ? 'bad' : 'plain')]];
 }
 
-function urlLines({ urls = [], redirects, certificates = [] }: ServiceView, indent: string): Line[] {
+function urlLines(view: ServiceView, indent: string): Line[] {
+  const { urls = [], redirects, certificates = [] } = view;
+  const parts = describeParts(view).map((text) => line(`${indent}${text}`, 'dim'));
   const hint = certificates.some(({ state }) => state !== 'valid') ? '  (see `claudecluster domains`)' : '';
   const from = redirects === undefined ? '' : `  (redirects from ${redirects.join(', ')})`;
-  return urls.length === 0 ? [] : [[span(`${indent}${urls.join(' ')}`), span(from + hint, 'dim')]];
+  return urls.length === 0 ? parts : [[span(`${indent}${urls.join(' ')}`), span(from + hint, 'dim')], ...parts];
 }
 
 function quorumLines(service: ServiceView, indent: string): Line[] {

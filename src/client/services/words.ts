@@ -1,5 +1,6 @@
 /** How texts about services name releases, hosts and times. */
 
+import { describeAccess } from '../../deploy/domains/access.ts';
 import type { InstanceView, ServiceView } from '../../deploy/service-api.ts';
 import type { Deployment } from '../../ports/deployment.ts';
 import type { ReleaseRef } from '../../ports/release-info.ts';
@@ -52,6 +53,16 @@ export function mixedReleasesText({ nodes, release: committed }: ServiceView): s
   const releases = [...new Map(running.map((one) => [one.buildHash, one])).values()];
   const countOf = ({ buildHash }: ReleaseRef): number => running.filter((one) => one.buildHash === buildHash).length;
   return listText(releases.map((one) => `${versionText(one, committed)} on ${hostsText(countOf(one))}`));
+}
+
+/** One phrase for each of `internal`, `access`, `routes` and `uses` that the service has. */
+export function describeParts({ internal, access, routes = {}, uses = {} }: ServiceView): string[] {
+  return [
+    internal ? 'internal: this address works only on its hosts' : '',
+    access ? `open only for ${describeAccess(access)}` : '',
+    listText(Object.entries(routes).map(([prefix, target]) => `${prefix} goes to ${target}`)),
+    listText(Object.entries(uses).map(([variable, target]) => `${variable} leads to ${target}`)),
+  ].filter(Boolean);
 }
 
 /** "0.8s", "38s", "2m 05s". */

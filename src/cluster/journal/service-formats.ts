@@ -5,9 +5,12 @@ import { type Refusal, refusal } from '../../base/refusal.ts';
 import { deployCommand } from '../../base/service-names.ts';
 import { keys } from '../../base/store-keys.ts';
 import type { NodeInfo } from '../../ports/membership.ts';
+import type { Gate } from '../../ports/proxy.ts';
 import type { VersionInfo } from '../../ports/release-info.ts';
+import type { ServiceSpec } from '../../ports/services.ts';
 import type { Store } from '../../ports/store.ts';
 import { fieldsAbove } from '../../release/field-traits.ts';
+import { isInternalName } from '../../release/parts.ts';
 import { format2Needs, protocol5Needs } from '../../release/service-spec.ts';
 
 /** A part of deploy/model/definition.ts. */
@@ -16,7 +19,10 @@ const definitionSchema = z.object({
   current: z.string().nullable(),
   running: z.object({}).nullable(),
   floor: z.string().optional(),
+  domains: z.array(z.string()).optional(),
   redirects: z.array(z.string()).optional(),
+  routes: z.object({}).optional(),
+  access: z.object({}).optional(),
   snapshots: z.object({}).optional(),
   releases: z.array(
     z.object({
@@ -24,6 +30,21 @@ const definitionSchema = z.object({
       settings: z.record(z.string(), z.unknown()),
     }),
   ),
+});
+
+/** The fields that a service has whatever its release says, because a rollback keeps them. */
+export const keptFields = ({
+  domains,
+  redirects,
+  routes,
+  access,
+}: Pick<z.infer<typeof definitionSchema>, 'domains' | 'redirects'> & {
+  [Key in keyof Gate]: Gate[Key] | undefined;
+}): Pick<ServiceSpec, 'redirect' | 'internal' | keyof Gate> => ({
+  ...(redirects && { redirect: redirects }),
+  ...(isInternalName(domains?.[0]) && { internal: true }),
+  ...(routes && { routes }),
+  ...(access && { access }),
 });
 
 /**
@@ -59,11 +80,12 @@ export async function refuseServiceFormats(store: Store, target: VersionInfo, no
         inUse.has(version.buildHash) &&
         (readsFormat2 ? fieldsAbove(max, settings).length > 0 : settings.format !== undefined),
     );
-    // A rollback keeps them, also to a release without `redirect`.
-    if (found === undefined && definition.redirects !== undefined && max < protocol5Needs.protocol) {
-      const seen = `the service ${name} redirects ${definition.redirects.join(', ')}, which claudecluster ${target.version} cannot do`;
-      const next = `remove \`redirect\` from the manifest of ${name} and run ${deployCommand(name)}; then update again`;
-      return refusal('format', null, seen, 'no service with `redirect`', next);
+    const [kept] = fieldsAbove(max, keptFields(definition));
+    if (found === undefined && kept !== undefined) {
+      const what = kept === 'redirect' ? `redirects ${definition.redirects?.join(', ')}` : `applies \`${kept}\``;
+      const seen = `the service ${name} ${what}, which claudecluster ${target.version} cannot do`;
+      const next = `remove \`${kept}\` from the manifest of ${name} and run ${deployCommand(name)}; then update again`;
+      return refusal('format', null, seen, `no service with \`${kept}\``, next);
     }
     if (found === undefined) return [];
     if (readsFormat2) {

@@ -41,6 +41,8 @@ export const notificationTypes = [
   'service.out-of-memory-ended',
   'service.old-release',
   'service.old-release-ended',
+  'service.target-missing',
+  'service.target-missing-ended',
   'service.crash-loop',
   'service.guard-bypassed',
   'service.damaged',

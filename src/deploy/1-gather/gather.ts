@@ -18,6 +18,7 @@ import { checkOwnUpdate, type ServiceJournal } from '../5-record/service-journal
 import type { Assignments } from '../assignments/stored.ts';
 import type { Sites } from '../domains/ports.ts';
 import { namesAfter } from '../domains/rules.ts';
+import { placementWithTargets } from '../domains/targets.ts';
 import {
   concurrency,
   type DeploymentsDeps,
@@ -130,7 +131,7 @@ export async function gather(
   if (singletonsOf(found.target.settings).length > 0) input.assignments = (await deps.assignments()).get(service);
   const blocked = await journal.quarantine(found.target.version.buildHash);
   Object.assign(input, namesAfter({ ...input, ...found }));
-  const hosts = placementWithDatabase({ ...input, ...found }, placementAfter({ ...input, ...found }));
+  const hosts = placementWithTargets({ ...input, ...found }, (one) => placementWithDatabase(one, placementAfter(one)));
   const asked = await withFreshMembers(deps, await askHosts(deps, { ...input, ...found, hosts, blocked }));
   if (isUsersDeploy(asked) && asked.target.settings.rehearse && !unbuilt)
     asked.rehearsal = await gatherRehearsal(deps, asked);
@@ -300,7 +301,10 @@ async function askHosts(deps: GatherDeps, input: DeployInput): Promise<DeployInp
   const { packages, database } = target.settings;
   // The answer shows whether the environment file sets it too.
   if (database !== undefined) requires.push(urlVariable);
-  const optional = { ...(input.domains && { withProxy: true }), ...(packages && { packages }) };
+  const optional = {
+    ...((input.domains ?? target.settings.uses) && { withProxy: true }),
+    ...(packages && { packages }),
+  };
   const request = { requires, withData: action === 'remove', ...optional };
   const facts = new Map<string, HostFacts>();
   const readFacts = async (node: NodeInfo): Promise<void> => {

@@ -3,6 +3,7 @@
 import type { Refusal } from '../../base/refusal.ts';
 import type { FirstAttempt } from '../../ports/deployment.ts';
 import type { NodeInfo } from '../../ports/membership.ts';
+import type { Gate } from '../../ports/proxy.ts';
 import type { ReleaseRef } from '../../ports/release-info.ts';
 import { type JobKind, jobKinds, type Placement } from '../../ports/services.ts';
 import type { TaskStatus } from '../../ports/snapshots.ts';
@@ -50,6 +51,8 @@ export interface DeployInput {
   domains?: string[] | undefined;
   /** Those of them that redirect to the first one. */
   redirects?: string[] | undefined;
+  routes?: Gate['routes'];
+  access?: Gate['access'];
   /** The `data` of the releases that the target replaces, and its own. Absent if it can leave none behind. */
   dataPaths?: { before: string[]; after: string[] } | 'unknown' | undefined;
   /** Read only if the target has a singleton. */

@@ -3,6 +3,7 @@
 import { type Refusal, refusal } from '../../base/refusal.ts';
 import { deployCommand } from '../../base/service-names.ts';
 import { outdatedPart } from '../../cluster/control/targets.ts';
+import { keptFields } from '../../cluster/journal/service-formats.ts';
 import { servicesProtocol } from '../../cluster/update/features.ts';
 import type { Deployment, ReleaseSettings } from '../../ports/deployment.ts';
 import type { NodeInfo } from '../../ports/membership.ts';
@@ -11,6 +12,7 @@ import { fieldsAbove } from '../../release/field-traits.ts';
 import { format2Needs, needsOf } from '../../release/service-spec.ts';
 import { matchesPlacement } from '../../services/spec.ts';
 import { type DeployInput, isUsersDeploy } from '../1-gather/input.ts';
+import type { Names } from '../domains/rules.ts';
 import { hasInstance } from '../hosts.ts';
 import { type Definition, findRelease, type KnownRelease } from '../model/definition.ts';
 import { nameSome } from '../model/task-rules.ts';
@@ -19,9 +21,13 @@ import type { PlannedHost } from '../service-api.ts';
 export const packageAdvice = (nodes: string): string =>
   `run \`claudecluster setup\` to install the current package on ${nodes}`;
 
-/** The redirects of a service outlast a rollback to a release without any. */
-const withRedirects = (release: KnownRelease, redirect: string[] | undefined): KnownRelease =>
-  redirect === undefined ? release : { ...release, settings: { ...release.settings, format: 2, redirect } };
+/** These fields of a service outlast a rollback to a release without them. */
+function withKept(release: KnownRelease, names: Names): KnownRelease {
+  const kept = keptFields(names);
+  return Object.keys(kept).length === 0
+    ? release
+    : { ...release, settings: { ...release.settings, format: 2, ...kept } };
+}
 
 /** Returns the protocol that a running update of claudecluster must have, because its nodes may roll back. */
 export function protocolNeededBy(action: Deployment['action'], settings: ReleaseSettings | undefined): number {
@@ -35,7 +41,7 @@ export function protocolNeededBy(action: Deployment['action'], settings: Release
  */
 export function refuseFormat(input: DeployInput, order: PlannedHost[]): Refusal[] {
   const { request, members } = input;
-  const target = withRedirects(input.target, input.redirects);
+  const target = withKept(input.target, input);
   const hasDomain = input.domains !== undefined;
   const needsFormat2 = target.settings.format === 2 || hasDomain;
   const hasFloor = input.definition?.floor !== undefined && request.action !== 'remove';
@@ -55,7 +61,7 @@ export function refuseFormat(input: DeployInput, order: PlannedHost[]): Refusal[
 export function formatNotes(definition: Definition, members: NodeInfo[]): string[] {
   const { name, current, hosts } = definition;
   const found = findRelease(definition, current);
-  const release = found && withRedirects(found, definition.redirects);
+  const release = found && withKept(found, definition);
   const hasFloor = definition.floor !== undefined;
   if (release === undefined || (release.settings.format !== 2 && !hasFloor)) return [];
   const needs = needsOf(release.settings);

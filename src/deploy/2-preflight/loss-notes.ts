@@ -1,5 +1,6 @@
 /** Names the directories and the domains that a service has before a change, but not after it. Pure. */
 
+import { publicNames } from '../../release/parts.ts';
 import { dataRoot } from '../../services/data.ts';
 import { isWithin } from '../../services/initial-data.ts';
 import type { DeployInput } from '../1-gather/input.ts';
@@ -29,11 +30,11 @@ function directoryNotes({ request, dataPaths }: DeployInput): string[] {
 }
 
 function domainNotes({ request: { action }, definition, domains = [] }: DeployInput): string[] {
-  const dropped = definition?.domains?.filter((name) => action === 'stop' || !domains.includes(name)) ?? [];
+  const dropped = publicNames(definition?.domains).filter((name) => action === 'stop' || !domains.includes(name));
   if (dropped.length === 0 || (action === 'stop' && definition?.stopped)) return [];
   const note = `this takes ${dropped.join(', ')} offline`;
   if (action !== 'deploy') return [note];
   const it = dropped.length === 1 ? 'it' : 'them';
-  const fields = domains.length === 0 ? '`domain`' : '`domain` or `redirect`';
+  const fields = publicNames(domains).length === 0 ? '`domain`' : '`domain` or `redirect`';
   return [`${note}, and a rollback does not bring ${it} back. To keep ${it}, list ${it} in ${fields}`];
 }

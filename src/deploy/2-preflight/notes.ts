@@ -1,7 +1,9 @@
 /** The warnings in the plan of a deployment. Pure. */
 
 import { type DeployInput, lacksSecrets, migratedByOf, scopeOfInput } from '../1-gather/input.ts';
+import { accessNotes } from '../domains/access.ts';
 import { changesDomains } from '../domains/rules.ts';
+import { targetNotes } from '../domains/targets.ts';
 import { adoptionNotes } from '../model/adopted.ts';
 import { findRelease } from '../model/definition.ts';
 import { breaksOlderReleases } from '../model/jobs.ts';
@@ -59,6 +61,8 @@ export function notesOf(input: DeployInput, plan: DeployPlan): string[] {
   return [
     ...notes,
     ...lossNotes(input),
+    ...accessNotes(input),
+    ...targetNotes(input),
     ...dataPlanNotes(input, plan),
     ...(plan.action === 'remove' ? replacedDataNotes(input.definition, true) : []),
     ...databaseNotes(input, plan),

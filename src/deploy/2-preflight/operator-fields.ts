@@ -12,7 +12,11 @@ const names = ['domain', 'redirect'];
 export function refuseOperatorFields(input: DeployInput): Refusal[] {
   const { request, definition, target } = input;
   if (!isUsersDeploy(input) || request.isOperator === true) return [];
-  const before = findRelease(definition, definition?.current)?.settings ?? {};
+  const before = {
+    ...findRelease(definition, definition?.current)?.settings,
+    routes: definition?.routes,
+    access: definition?.access,
+  };
   const differs = (key: string): boolean =>
     !isDeepStrictEqual(Reflect.get(before, key), Reflect.get(target.settings, key));
   const next = `ask an operator to run ${deployCommand(request.service)} once, or undo that change of claudecluster.yaml`;

@@ -118,6 +118,7 @@ export function preflight(input: DeployInput): DeployPlan {
     ...(domains &&
       !ends &&
       addressesOf(
+        service,
         input,
         input.members.filter((node) => matchesPlacement(input.hosts, node)),
       )),

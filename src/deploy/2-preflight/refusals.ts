@@ -9,7 +9,9 @@ import { webProcess } from '../../ports/services.ts';
 import { emptyRelease } from '../../services/base-directory.ts';
 import { matchesPlacement } from '../../services/spec.ts';
 import { changeOn, type DeployInput, isUsersDeploy, jobsOf, releaseFor, scopeOfInput } from '../1-gather/input.ts';
+import { refuseAccess } from '../domains/access.ts';
 import { changesDomains, refuseDomains, refuseProxy } from '../domains/rules.ts';
+import { refuseTargets } from '../domains/targets.ts';
 import { hasInstance, summaryOf } from '../hosts.ts';
 import { type Definition, findRelease, type KnownRelease } from '../model/definition.ts';
 import { answerAdvice } from '../model/jobs.ts';
@@ -86,6 +88,8 @@ export function refuseDeployment(input: DeployInput, order: PlannedHost[]): Refu
     ...refuseDomains(input),
     ...refuseDatabase(input),
     ...refuseOperatorFields(input),
+    ...refuseTargets(input),
+    ...refuseAccess(input),
     ...refuseWithSnapshots(input),
     ...refuseShare(input, order),
   ];

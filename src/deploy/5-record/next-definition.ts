@@ -4,7 +4,7 @@ import { generationOfEpoch } from '../../cluster/complete-recovery.ts';
 import { higherFloor } from '../../release/floor.ts';
 import { releaseFailureKinds } from '../../rollout/record.ts';
 import { emptyRelease } from '../../services/base-directory.ts';
-import { namesOf, withNames } from '../domains/rules.ts';
+import { gateOf, namesOf, withNames } from '../domains/rules.ts';
 import {
   type Definition,
   findRelease,
@@ -199,7 +199,7 @@ function afterFailure(before: Definition, record: DeploymentRecord): Definition 
   const missed = new Set(before.missed);
   const isAborted = record.tasks.some(({ direction, failure }) => direction === 'back' && failure?.kind === 'operator');
   let names = namesOf(before);
-  for (const { nodeId, phase, direction } of record.tasks) {
+  for (const { nodeId, phase, direction, failure } of record.tasks) {
     const isKept =
       direction === 'forward'
         ? phase === 'committed' && !record.revertBegun && record.failure !== null
@@ -208,6 +208,11 @@ function afterFailure(before: Definition, record: DeploymentRecord): Definition 
     else if (direction === 'back' && phase === 'rolled-back') attempts.set(nodeId, 1);
     // The release that stays may have no port of its own.
     if (isKept && names.domains === undefined) names = namesOf(record.deployment);
+    // It may also rely on its protection.
+    const mayStay =
+      isKept || failure?.kept || failure?.phase === 'rolling-back' || (direction === 'back' && phase !== 'committed');
+    if (mayStay)
+      names = namesOf({ ...names, ...gateOf({ ...before, running: { id: '', port: null, ...record.deployment } }) });
     if (before.stopped) missed.add(nodeId);
   }
   return { ...before, ...names, attempts: [...attempts], missed: [...missed] };

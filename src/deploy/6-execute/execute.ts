@@ -117,6 +117,8 @@ function createStepExecutor(deps: GatherDeps, assigner: Assigner): DeploymentStr
         });
       case 'job':
         if (step.does === 'start') await bestEffort(() => assigner.sendMembers(record, task, limits));
+        // A migration may call the release's targets.
+        if (step.does === 'start' && record.deployment.settings?.uses) await bestEffort(() => deliverSite(deps, host));
         return controlJob(deps, host, step);
       case 'commit':
         if (step.done === true) return releaseHold(host);
@@ -169,6 +171,9 @@ function stage(deps: GatherDeps, host: Host, step: Extract<DeploymentStep, { kin
     return (await agent.call(record.service, 'stage', request, { ...limits, timeoutMs })).bytesTransferred;
   };
   const prepare = async (): Promise<number> => {
+    // Staging publishes the assets, and all hosts are staged before the first switch.
+    if (record.deployment.access && record.deployment.action === 'deploy' && task.from && task.direction === 'forward')
+      await deps.sites.beforeChange(record, task);
     const bytes = await fetch();
     const revision = secretsOf(record, task) ?? task.secretsBefore ?? '';
     if (revision !== '' && !retires(task)) await stageSecrets(deps, host, revision);
@@ -212,8 +217,11 @@ async function stageSecrets(deps: GatherDeps, { record, task, limits }: Host, re
 /** A revert keeps the site that the host has, so it depends on no delivery. */
 async function deliverSite({ sites }: GatherDeps, { record, task }: Host, isSwitch = false): Promise<void> {
   if (!shouldServe(record, task)) return;
-  if (task.direction === 'forward') await sites.beforeChange(record, task);
-  else if (!isSwitch) await bestEffort(() => sites.beforeChange(record, task));
+  if (task.direction === 'forward') {
+    const seen = await sites.beforeChange(record, task);
+    if (seen !== undefined && record.kind === 'update' && record.deployment.action === 'deploy')
+      throw new ClusterError('refused', 'the proxy cannot enforce `access`', { seen });
+  } else if (!isSwitch) await bestEffort(() => sites.beforeChange(record, task));
 }
 
 async function startBeside(

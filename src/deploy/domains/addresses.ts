@@ -2,9 +2,10 @@
 
 import { hostAndPort, isLoopback } from '../../base/address.ts';
 import type { NodeInfo } from '../../ports/membership.ts';
-import { defaultProxySettings, type ProxySettings } from '../../ports/proxy.ts';
+import { defaultProxySettings, type Gate, type ProxySettings } from '../../ports/proxy.ts';
+import { isInternalName, loopbackUrlOf } from '../../release/parts.ts';
 import { isOnline } from '../hosts.ts';
-import { type Names, servedNames } from './rules.ts';
+import { type Names, namesOf, servedNames } from './rules.ts';
 
 export const proxyOf = (node: NodeInfo | undefined): ProxySettings => node?.proxy ?? defaultProxySettings;
 
@@ -23,6 +24,12 @@ function urlsOf(domains: string[], hosts: NodeInfo[]): string[] {
 }
 
 /** For plans and views. A name that redirects is never one of the service's URLs. */
-export function addressesOf(names: Names, hosts: NodeInfo[]): { urls: string[]; redirects?: string[] } {
-  return { urls: urlsOf(servedNames(names), hosts), ...(names.redirects && { redirects: names.redirects }) };
+export function addressesOf(
+  service: string,
+  names: Names,
+  hosts: NodeInfo[],
+): Gate & { urls: string[]; redirects?: string[]; internal?: true } {
+  const { domains, ...others } = namesOf(names);
+  if (!isInternalName(domains?.[0])) return { urls: urlsOf(servedNames(names), hosts), ...others };
+  return { urls: [loopbackUrlOf(service, proxyOf(hosts.find(isOnline) ?? hosts[0]).http)], internal: true, ...others };
 }

@@ -50,11 +50,11 @@ export async function followDomains(
   const older = before.releases.slice(1).map(({ version }) => version.buildHash);
   const isNewer = ![before.current, ...older].includes(after.current);
   const release = findRelease(after, after.current);
-  const { domain = [], redirect = [] } = release?.settings ?? {};
-  if (!isNewer || release?.fromWorkers || haveSameNames(namesOfRelease({ domain, redirect }), before))
+  const { domain = [], redirect = [], ...gate } = release?.settings ?? {};
+  if (!isNewer || release?.fromWorkers || haveSameNames(namesOfRelease({ ...gate, domain, redirect }), before))
     return { ...noClaim, definition: after };
   const { others, ...claim } = await readOthers(store, after.name);
   const isFree = (name: string): boolean => ownerOf(name, others) === undefined;
-  const names = namesOfRelease({ domain: domain.filter(isFree), redirect: redirect.filter(isFree) });
+  const names = namesOfRelease({ ...gate, domain: domain.filter(isFree), redirect: redirect.filter(isFree) });
   return { ...claim, definition: withNames(before, after, names) };
 }

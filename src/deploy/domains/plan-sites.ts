@@ -2,8 +2,9 @@
 import { createHash } from 'node:crypto';
 import { hostAndPort } from '../../base/address.ts';
 import type { NodeInfo } from '../../ports/membership.ts';
-import type { Site } from '../../ports/proxy.ts';
+import type { Gate, Site } from '../../ports/proxy.ts';
 import { type Placement, webProcess } from '../../ports/services.ts';
+import { isInternalName, publicNames } from '../../release/parts.ts';
 import { acceptFromMax, forwardToMax, isSite } from '../../services/site.ts';
 import { matchesPlacement } from '../../services/spec.ts';
 import { hasInstance, summaryOf } from '../hosts.ts';
@@ -11,7 +12,7 @@ import { type Definition, findRelease } from '../model/definition.ts';
 import { selects } from '../model/processes.ts';
 import { proxyOf, servesHttps } from './addresses.ts';
 import type { CertificateLookup } from './ports.ts';
-import { domainsOf, redirectsOf } from './rules.ts';
+import { domainsOf, gateOf, redirectsOf, releasesOf, usedBy } from './rules.ts';
 
 /**
  * The hosts of a service by nodeId, and who forwards to whom. Only the placement makes a node a host, never what the node
@@ -22,9 +23,11 @@ export type Layout = Map<string, Pick<Site, 'forwardTo' | 'acceptFrom'> & { hasH
 const sha256 = (text: string): string => createHash('sha256').update(text).digest('hex');
 const hashOf = (value: unknown): number => Number.parseInt(sha256(JSON.stringify(value)).slice(0, 8), 16);
 
-/** A digest begins with that of the domains, so a heartbeat also shows whether a host has the same ones. */
-export const digestOfDomains = (definition: Definition): string =>
-  sha256([...domainsOf(definition), ...redirectsOf(definition)].join()).slice(0, 8);
+/** A digest begins with that of the domains and their gate, so a heartbeat also shows whether a host has the same ones. */
+export function digestOfDomains(definition: Definition): string {
+  const gate = Object.entries(gateOf(definition)).map((part) => JSON.stringify(part));
+  return sha256([...domainsOf(definition), ...redirectsOf(definition), ...gate].join()).slice(0, 8);
+}
 
 /** It removes a host's site. */
 export const noSite: Site = {
@@ -36,7 +39,7 @@ export const noSite: Site = {
   challenges: [],
 };
 
-/** Returns the hosts of before and after a running deployment. Only those sides count that have a domain. */
+/** Returns the hosts of before and after a running deployment. Only those sides count that need the proxy. */
 export function hostsOf(definition: Definition, members: NodeInfo[]): NodeInfo[] {
   const sides = sidesOf(definition);
   const adopted = definition.adopted && new Set(definition.adopted.map(({ nodeId }) => nodeId));
@@ -45,13 +48,13 @@ export function hostsOf(definition: Definition, members: NodeInfo[]): NodeInfo[]
   );
 }
 
-function sidesOf({ domains, hosts, current, running, last }: Definition): { hosts: Placement; release?: string }[] {
-  return [
-    ...(domains === undefined ? [] : [{ hosts, ...(current !== null && { release: current }) }]),
-    ...(running?.domains === undefined
-      ? []
-      : [{ hosts: running.hosts, ...(last && { release: last.target.buildHash }) }]),
-  ];
+function sidesOf(definition: Definition): { hosts: Placement; release: string | null; hasDomain: boolean }[] {
+  const { running, current, last } = definition;
+  return [definition, running].flatMap((side, at) => {
+    const release = (at === 0 ? current : last?.target.buildHash) ?? null;
+    const needsProxy = side && (side.domains ?? findRelease(definition, release)?.settings.uses);
+    return needsProxy ? { hosts: side.hosts, release, hasDomain: side.domains !== undefined } : [];
+  });
 }
 
 /**
@@ -63,7 +66,9 @@ export function layoutOf(definition: Definition, members: NodeInfo[]): Layout {
     .map((node) => ({ node, position: sha256(node.nodeId) }))
     .sort((one, two) => (one.position < two.position ? -1 : 1))
     .map(({ node }) => node);
-  const sides = sidesOf(definition).map(({ hosts, release }) => ({ hosts, ...findRelease(definition, release) }));
+  const sides = sidesOf(definition)
+    .filter(({ hasDomain }) => hasDomain)
+    .map(({ hosts, release }) => ({ hosts, ...findRelease(definition, release) }));
   const peers = ring.flatMap((node, at) => {
     const { nodeId, address } = node;
     const peer = { nodeId, host: hostAndPort(address).host, port: hostAndPort(proxyOf(node).peer).port };
@@ -92,15 +97,16 @@ export function layoutOf(definition: Definition, members: NodeInfo[]): Layout {
 
 /** Services with the same key have the same layout. */
 export function layoutKeyOf(definition: Definition): string {
-  const sides = sidesOf(definition).map(({ hosts, release }) => [
+  const sides = sidesOf(definition).map(({ hosts, release, hasDomain }) => [
     hosts,
+    hasDomain,
     findRelease(definition, release)?.settings.processes,
   ]);
   return JSON.stringify([sides, definition.adopted]);
 }
 
 /** The part of a service's sites that is the same on all hosts. */
-export interface Shared extends Pick<Site, 'domains' | 'redirects' | 'certificates' | 'challenges' | 'maintenance'> {
+export interface Shared extends Omit<Site, 'digest' | 'forwardTo' | 'acceptFrom'> {
   prefix: string;
   hash: number;
 }
@@ -115,9 +121,40 @@ export function sharedOf(definition: Definition, lookup: CertificateLookup): Sha
   const page = definition.maintenance && { maintenance: { message: definition.maintenance.message } };
   const declared = redirectsOf(definition);
   const redirects = declared.filter((domain) => !definition.formerTargets?.includes(domain));
-  const hash = hashOf([domains, versions, challenges, ...(page ? [page] : []), ...declared, ...redirects]);
+  const parts = partsOf(definition);
+  const hash = hashOf([
+    domains,
+    versions,
+    challenges,
+    ...(page ? [page] : []),
+    ...declared,
+    ...redirects,
+    ...Object.entries(parts),
+  ]);
   const prefix = digestOfDomains(definition);
-  return { domains, ...(redirects.length > 0 && { redirects }), certificates, challenges, ...page, prefix, hash };
+  return {
+    domains,
+    ...(redirects.length > 0 && { redirects }),
+    certificates,
+    challenges,
+    ...page,
+    ...parts,
+    prefix,
+    hash,
+  };
+}
+
+function partsOf(definition: Definition): Pick<Site, keyof Gate | 'secrets' | 'uses' | 'host'> {
+  const [gate, uses] = [gateOf(definition), usedBy(definition)];
+  const [host] = isInternalName(domainsOf(definition)[0])
+    ? releasesOf(definition).flatMap(({ domain }) => publicNames(domain))
+    : [];
+  return {
+    ...gate,
+    ...(gate.access?.password && { secrets: definition.secrets?.revision ?? '' }),
+    ...(uses.length > 0 && { uses }),
+    ...(host && { host }),
+  };
 }
 
 /** Returns the site of each host. A digest combines two hashes, because hashing 50,000 sites would stall the leader. */

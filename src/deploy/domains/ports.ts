@@ -16,8 +16,11 @@ export interface WantedDomain {
 export interface Sites extends SiteDelivery {
   /** Begins any work that is due, in the background. It reads nothing while all hosts are up to date. */
   tend(definitions: Definition[], members: NodeInfo[], epoch: number, signal: AbortSignal): void;
-  /** Gives the task's host its site before its `web` starts or switches. Throws ClusterError if the host did not get it. */
-  beforeChange(record: DeploymentRecord, task: HostTask): Promise<void>;
+  /**
+   * Gives the task's host its site before its `web` starts or switches. Returns the reason if the host cannot enforce its
+   * `access`. Throws ClusterError if the host did not get it.
+   */
+  beforeChange(record: DeploymentRecord, task: HostTask): Promise<string | undefined>;
 }
 
 /** What `Certificates` and maintenance need from the sites. */

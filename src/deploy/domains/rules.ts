@@ -1,23 +1,38 @@
 /** Which service has which domain, and why a deployment may not change that. Pure. */
 
+import { isDeepStrictEqual } from 'node:util';
 import { type Refusal, refusal } from '../../base/refusal.ts';
 import { deployCommand } from '../../base/service-names.ts';
 import type { ReleaseSettings } from '../../ports/deployment.ts';
+import type { Gate } from '../../ports/proxy.ts';
+import { publicNames } from '../../release/parts.ts';
 import { type DeployInput, isUsersDeploy, startsRestored } from '../1-gather/input.ts';
 import type { Definition } from '../model/definition.ts';
+import { findRelease } from '../model/definition.ts';
 import { hasWeb } from '../model/processes.ts';
+import { strictestOf } from './access.ts';
 
-/** `domains` has all names of a service, and `redirects` marks some of them. */
-export type Names = Pick<DeployInput, 'domains' | 'redirects'>;
+/** What a rollback keeps. `domains` has all names of a service, and `redirects` marks some of them. */
+export type Names = Pick<DeployInput, 'domains' | 'redirects' | keyof Gate>;
 
 /** Returns only these fields, and no empty list. The first name never redirects, whatever a snapshot says. */
-export function namesOf({ domains = [], redirects: marked = [] }: Names): Pick<Definition, keyof Names> {
+export function namesOf({
+  domains = [],
+  redirects: marked = [],
+  routes,
+  access,
+}: Names): Pick<Definition, keyof Names> {
+  if (domains.length === 0) return {};
   const redirects = domains.slice(1).filter((domain) => marked.includes(domain));
-  return { ...(domains.length > 0 && { domains }), ...(redirects.length > 0 && { redirects }) };
+  return { domains, ...(redirects.length > 0 && { redirects }), ...(routes && { routes }), ...(access && { access }) };
 }
 
-export const namesOfRelease = ({ domain = [], redirect = [] }: Pick<ReleaseSettings, 'domain' | 'redirect'>): Names =>
-  domain.length === 0 ? {} : namesOf({ domains: [...domain, ...redirect], redirects: redirect });
+export const namesOfRelease = ({
+  domain = [],
+  redirect = [],
+  ...gate
+}: Pick<ReleaseSettings, 'domain' | 'redirect' | keyof Gate>): Names =>
+  domain.length === 0 ? {} : namesOf({ ...gate, domains: [...domain, ...redirect], redirects: redirect });
 
 /** The names whose requests reach the application. */
 export const servedNames = ({ domains = [], redirects = [] }: Names): string[] =>
@@ -25,12 +40,37 @@ export const servedNames = ({ domains = [], redirects = [] }: Names): string[] =
 
 /** The order counts too, because the first domain is the Host of health checks and the target of redirects. */
 export const haveSameNames = (one: Names, other: Names): boolean =>
-  one.domains?.join() === other.domains?.join() && one.redirects?.join() === other.redirects?.join();
+  one.domains?.join() === other.domains?.join() &&
+  one.redirects?.join() === other.redirects?.join() &&
+  isDeepStrictEqual([one.routes, one.access], [other.routes, other.access]);
 
 /** During a deployment, a service has the domains of before and after. */
 export function domainsOf({ domains = [], running }: Definition): string[] {
-  return [...new Set([...domains, ...(running?.domains ?? [])])];
+  const all = [...new Set([...domains, ...(running?.domains ?? [])])];
+  return all.length > 1 ? publicNames(all) : all;
 }
+
+/** During a deployment, a new route and more protection apply at once. Everything else waits for its success. */
+export function gateOf({ routes, access: before, running }: Definition): Gate {
+  const access = strictestOf(before, running?.access);
+  return {
+    ...((routes ?? running?.routes) && { routes: { ...running?.routes, ...routes } }),
+    ...(access && { access }),
+  };
+}
+
+/** The committed release, and the target of a running deployment. */
+export const releasesOf = (definition: Definition): ReleaseSettings[] =>
+  [definition.current, definition.running && definition.last?.target.buildHash].flatMap(
+    (hash) => findRelease(definition, hash)?.settings ?? [],
+  );
+
+export const usedBy = (definition: Definition): string[] =>
+  [...new Set(releasesOf(definition).flatMap(({ uses = {} }) => Object.values(uses)))].sort();
+
+/** A caller has a site even without a domain, so that the proxy answers at the addresses of its targets. */
+export const needsSite = (definition: Definition): boolean =>
+  domainsOf(definition).length > 0 || usedBy(definition).length > 0;
 
 /** During a deployment, a name redirects only if neither release serves it. */
 export function redirectsOf(definition: Definition): string[] {
@@ -40,7 +80,14 @@ export function redirectsOf(definition: Definition): string[] {
 
 /** Hosts learn of new names one by one, so the target of the former redirects is remembered (former-targets.ts). */
 export function withNames(before: Definition, after: Definition, names: Names): Definition {
-  const { domains: _domains, redirects: _redirects, formerTargets: known = [], ...rest } = after;
+  const {
+    domains: _domains,
+    redirects: _redirects,
+    routes: _routes,
+    access: _access,
+    formerTargets: known = [],
+    ...rest
+  } = after;
   const isKept = names.redirects !== undefined && names.domains?.[0] === domainsOf(before)[0];
   const hadRedirects = (before.redirects ?? before.running?.redirects) !== undefined;
   const ended = hadRedirects && !isKept ? domainsOf(before).slice(0, 1) : [];
@@ -95,10 +142,11 @@ export function refuseTaken(domains: string[], others: Definition[], input?: Dep
 export function refuseDomains(input: DeployInput): Refusal[] {
   if (input.request.action === 'rollback') return refuseUnreachable(input);
   if (!isUsersDeploy(input) || !changesDomains(input)) return [];
-  const { request, domains = [], redirects = [], definition, others } = input;
+  const { request, redirects = [], definition, others } = input;
+  const domains = publicNames(input.domains);
   if (request.isOperator === true) return refuseTaken(domains, others, input);
-  const { domains: before = [], redirects: redirected = [] } = definition ?? {};
-  const served = servedNames(definition ?? {});
+  const [before, redirected] = [publicNames(definition?.domains), definition?.redirects ?? []];
+  const served = publicNames(servedNames(definition ?? {}));
   const changes = Object.entries({
     adds: domains.filter((domain) => !before.includes(domain)),
     removes: before.filter((domain) => !domains.includes(domain)),
@@ -121,7 +169,7 @@ function refuseUnreachable({ request: { service }, domains, target: { settings, 
   const next = `deploy that version with ${deployCommand(service)}, which also applies its \`domain\``;
   const isProxied = settings.domain !== undefined;
   if (domains !== undefined && !(hasWeb(settings) && (isProxied || settings.port !== null))) {
-    const seen = `${release} has no port for the requests to ${domains.join(', ')}`;
+    const seen = `${release} has no port for the requests to ${publicNames(domains).join(', ') || 'its loopback address'}`;
     return [refusal('domain', null, seen, 'a release with `domain` or `port`', next)];
   }
   if (domains !== undefined || !isProxied || settings.port !== null) return [];

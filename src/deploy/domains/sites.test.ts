@@ -207,7 +207,8 @@ it.each([
   [{ https: null, http: '127.0.0.1:8080' }, 'https://shop.test'],
 ])('with the proxy settings %j the URL of a service is %s', (settings, url) => {
   expect(
-    addressesOf({ domains: [domain] }, [nodeOf('h1', { proxy: { ...defaultProxySettings, ...settings } })]).urls,
+    addressesOf('shop', { domains: [domain] }, [nodeOf('h1', { proxy: { ...defaultProxySettings, ...settings } })])
+      .urls,
   ).toEqual([url]);
 });
 

@@ -2,6 +2,7 @@
  * Brings each host's site up to date (design/traffic.md). The leader computes the sites from the definitions, compares
  * their digests with the heartbeats, and sends those that differ.
  * - rules.ts: which service has which domain (pure)
+ * - access.ts, targets.ts: who may visit a service, and which other services it reaches (pure)
  * - plan-sites.ts: the site of each host (pure)
  * - former-targets.ts: when the target of former redirects may redirect itself
  * - share-keys.ts: keys of certificates, from host to host
@@ -17,13 +18,16 @@ import { asClusterError } from '../../errors.ts';
 import type { NodeInfo } from '../../ports/membership.ts';
 import type { SealedCertificate, Site } from '../../ports/proxy.ts';
 import type { SiteSummary } from '../../ports/services.ts';
+import { publicNames } from '../../release/parts.ts';
+import { protocol6Needs } from '../../release/service-spec.ts';
 import { emptyRelease } from '../../services/base-directory.ts';
+import { isRestricted } from '../../services/site.ts';
 import { concurrency, type DeploymentsDeps, hasInstance, isOnline, readMembers, summaryOf } from '../hosts.ts';
 import { type Definition, newDefinition } from '../model/definition.ts';
 import { servesHttps } from './addresses.ts';
 import { knowsBetter, type Layout, layoutKeyOf, layoutOf, noSite, sharedOf, sitesOf } from './plan-sites.ts';
 import type { CertificateLookup, Certificates, Sites, WantedDomain } from './ports.ts';
-import { domainsOf } from './rules.ts';
+import { domainsOf, gateOf, needsSite, releasesOf } from './rules.ts';
 import { shareKeys } from './share-keys.ts';
 
 export interface SitesDeps extends DeploymentsDeps {
@@ -55,6 +59,8 @@ interface Attempt {
   isStored: boolean;
   /** The domains whose key the host lacked. */
   missing: string[];
+  /** Why the host cannot enforce its `access`. */
+  closed?: string | undefined;
   count: number;
   firstMs: number;
   nextMs: number;
@@ -126,13 +132,19 @@ export function createSites(deps: SitesDeps): Sites {
   /** Returns a function that gives the site of a node, or null if the leader leaves the node alone. */
   const chooseSites = (service: string, view: View): ((node: NodeInfo) => Site | null) => {
     const definition = view.definitions.get(service) ?? newDefinition(service, '', null);
-    const sites = domainsOf(definition).length === 0 ? null : planOf(definition, view).sites;
+    const sites = needsSite(definition) ? planOf(definition, view).sites : null;
+    const { access } = gateOf(definition);
+    const isPrivate = isRestricted({ domains: domainsOf(definition), ...(access && { access }) });
     const generation = generationOfEpoch(view.epoch);
     return (node) => {
       if (outdatedPart(node) !== undefined || knowsBetter(definition, node, generation)) return null;
+      if (isPrivate && outdatedPart(node, protocol6Needs) !== undefined) return noSite;
       // A former host serves until its instance is retired, which waits for other hosts. It gets no new key.
       const isRetiring =
-        definition.domains !== undefined && (hasInstance(node, service) || summaryOf(node, service)?.onTrial === true);
+        (definition.domains ?? releasesOf(definition)[0]?.uses) !== undefined &&
+        // It would not learn of a new password.
+        access === undefined &&
+        (hasInstance(node, service) || summaryOf(node, service)?.onTrial === true);
       return sites?.get(node.nodeId) ?? (isRetiring ? null : noSite);
     };
   };
@@ -178,16 +190,17 @@ export function createSites(deps: SitesDeps): Sites {
       const nowMs = clock.nowMs();
       const fresh = { digest: site.digest, isStored: false, missing: [], count: 0, firstMs: nowMs, nextMs: 0 };
       const attempt: Attempt = last?.digest === site.digest ? last : fresh;
-      const hasIt = last === undefined ? (reported?.digest ?? noSite.digest) === site.digest : attempt.isStored;
+      const hasIt =
+        last === undefined ? (reported?.digest ?? noSite.digest) === site.digest : attempt.isStored && !attempt.closed;
       if (hasIt && !again) return { ...attempt, site };
       if (keys.length === 0) attempt.nextMs = nowMs + (retryMs[Math.min(attempt.count++, retryMs.length - 1)] ?? 0);
       attempts.set(key, attempt);
       const withKeys = site.certificates.map(
         (one) => keys.find(({ domain, id }) => domain === one.domain && id === one.id) ?? one,
       );
-      const request = { epoch, site: { ...site, certificates: withKeys } };
-      const { missing, peerKey } = await deps.agents(node).call(service, 'site', request, limits);
-      Object.assign(attempt, { isStored: true, missing });
+      const request = { epoch, site: { ...site, v: 2 as const, certificates: withKeys } };
+      const { missing, peerKey, closed } = await deps.agents(node).call(service, 'site', request, limits);
+      Object.assign(attempt, { isStored: true, missing, closed });
       // The site serves without a peer certificate, and the heartbeat will show that it lacks one.
       if (needsPeer(site, reported, renewalHorizon()))
         await issuePeer(service, node, peerKey, epoch).catch(warn(service, node, 'peer certificate'));
@@ -256,11 +269,10 @@ export function createSites(deps: SitesDeps): Sites {
     const horizon = renewalHorizon();
     const byService = new Map<string, ReturnType<typeof chooseSites>>();
     const due: [string, string][] = [];
+    const served = new Set([...view.definitions.values()].filter(needsSite).map(({ name }) => name));
     for (const node of view.members) {
       for (const service in node.services) {
-        const definition = view.definitions.get(service);
-        const hasDomains = (definition?.domains ?? definition?.running?.domains) !== undefined;
-        if (!hasDomains && node.services[service]?.site === undefined) continue;
+        if (!served.has(service) && node.services[service]?.site === undefined) continue;
         const siteFor = byService.get(service) ?? chooseSites(service, view);
         byService.set(service, siteFor);
         const site = siteFor(node);
@@ -274,7 +286,7 @@ export function createSites(deps: SitesDeps): Sites {
     served.flatMap((definition) => {
       const { layout } = planOf(definition, view);
       const hosts = view.members.filter(({ nodeId }) => layout.has(nodeId));
-      return (hosts.some(servesHttps) ? domainsOf(definition) : []).map((domain) => ({
+      return (hosts.some(servesHttps) ? publicNames(domainsOf(definition)) : []).map((domain) => ({
         domain,
         service: definition.name,
         hosts,
@@ -296,7 +308,7 @@ export function createSites(deps: SitesDeps): Sites {
 
   return {
     tend(definitions, members, epoch, signal) {
-      const served = definitions.filter((one) => domainsOf(one).length > 0);
+      const served = definitions.filter(needsSite);
       const hasSite = ({ services = {} }: NodeInfo): boolean => Object.values(services).some(({ site }) => site);
       if (served.length + plans.size + attempts.size === 0 && !members.some(hasSite))
         return certificates.tend([], members, epoch, signal);
@@ -316,13 +328,14 @@ export function createSites(deps: SitesDeps): Sites {
     },
 
     async beforeChange({ service, id, epoch, deployment }, { nodeId, to }) {
-      if (deployment.domains === undefined || to === emptyRelease) return;
+      if ((deployment.domains ?? deployment.settings?.uses) === undefined || to === emptyRelease) return;
       // All hosts of a deployment share one read.
       await reads.run(async () => {
         if (latest.epoch !== epoch || latest.definitions.get(service)?.running?.id !== id) await load(epoch);
       });
       const node = latest.members.find((one) => one.nodeId === nodeId);
       if (node !== undefined) await update(service, node, false);
+      return attempts.get(keyOf(service, nodeId))?.closed;
     },
 
     async deliver(service, epoch) {

@@ -1,6 +1,7 @@
 /** Describes domains for clients, from the definitions, the heartbeats and the stored certificates. */
 
 import type { NodeInfo } from '../../ports/membership.ts';
+import { publicNames } from '../../release/parts.ts';
 import { assignedPorts } from '../../services/port-claims.ts';
 import { summaryOf } from '../hosts.ts';
 import type { Definition } from '../model/definition.ts';
@@ -23,7 +24,7 @@ export function viewDomains(
     const isPlain = hosts.length > 0 && !hosts.some(servesHttps);
     const [redirectsTo = ''] = domainsOf(definition);
     const redirects = redirectsOf(definition);
-    return domainsOf(definition).map((domain) => ({
+    return publicNames(domainsOf(definition)).map((domain) => ({
       domain,
       service,
       ...(redirects.includes(domain) && { redirectsTo }),

@@ -10,6 +10,7 @@ import { createPrefixReader } from '../../base/prefix-reader.ts';
 import { keys } from '../../base/store-keys.ts';
 import { ClusterError } from '../../errors.ts';
 import type { FirstAttempt, ReleaseSettings } from '../../ports/deployment.ts';
+import type { Gate } from '../../ports/proxy.ts';
 import type { ReleaseRef, VersionInfo } from '../../ports/release-info.ts';
 import type { Adoption, Placement, ServiceSpec } from '../../ports/services.ts';
 import { jobKinds } from '../../ports/services.ts';
@@ -48,7 +49,7 @@ export interface AdoptedHost extends Pick<Adoption, 'unit' | 'original' | 'asRoo
   deployed?: true;
 }
 
-export interface Definition {
+export interface Definition extends Gate {
   v: 1;
   name: string;
   createdBy: string;
@@ -81,7 +82,9 @@ export interface Definition {
   attempts: [string, number][];
   /** The cluster generation in which a deployment confirmed this definition. In any other one, the hosts know better. */
   generation: number | null;
-  running: { id: string; port: number | null; hosts: Placement; domains?: string[]; redirects?: string[] } | null;
+  running:
+    | ({ id: string; port: number | null; hosts: Placement; domains?: string[]; redirects?: string[] } & Gate)
+    | null;
   /** The running deployment, or else the last one. */
   last: DeploymentSummary | null;
   /** The committed secrets, and the cluster generation in which a deployment confirmed them. */
@@ -231,6 +234,10 @@ export function asKnownRelease({ version, spec, sizeBytes }: ServiceRelease): Kn
   const behindProxy = {
     domain: spec.domain,
     redirect: spec.redirect,
+    internal: spec.internal,
+    uses: spec.uses,
+    routes: spec.routes,
+    access: spec.access,
     assets: spec.assets && Object.keys(spec.assets),
     compress: spec.compress,
     atOnceGiven,

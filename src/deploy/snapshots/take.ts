@@ -6,6 +6,7 @@ import { statusOfTask } from '../../services/messages/snapshots.ts';
 import { hostOf } from '../../services/snapshots/retention.ts';
 import type { GatherDeps } from '../1-gather/gather.ts';
 import { readRecord as readCertificate } from '../domains/certificates/stored.ts';
+import { namesOf } from '../domains/rules.ts';
 import { isOnline } from '../hosts.ts';
 import type { Definition } from '../model/definition.ts';
 import { schedulesOf } from '../schedules/views.ts';
@@ -97,7 +98,7 @@ async function composeOrder(
 }
 
 async function readSettings(deps: GatherDeps, definition: Definition): Promise<ServiceSettings> {
-  const { name, hosts, domains = [], redirects, floor } = definition;
+  const { name, hosts, domains = [], floor } = definition;
   const { at, keep } = snapshotsOf(definition);
   const [blocked, schedules, certificates] = await Promise.all([
     deps.journalOf(name).quarantined(),
@@ -107,7 +108,7 @@ async function readSettings(deps: GatherDeps, definition: Definition): Promise<S
   return {
     hosts,
     domains,
-    ...(redirects && { redirects }),
+    ...namesOf(definition),
     ownCertificates: certificates.flatMap(({ record }) => (record.certificate?.source === 'own' ? record.domain : [])),
     ...(floor && { floor }),
     blocked: blocked.map(({ buildHash }) => buildHash),

@@ -15,7 +15,7 @@ import type { SnapshotsView } from '../snapshots/api.ts';
 export function conditionsOf(status: ClusterStatus | null, services: readonly ServiceView[]): Condition[] {
   const found = status === null ? [] : clusterConditions(status);
   for (const view of services)
-    for (const part of [ofQuorum, ofHealth, ofDomains, ofInstances, ofProcesses, ofSnapshots])
+    for (const part of [ofQuorum, ofHealth, ofDomains, ofTargets, ofInstances, ofProcesses, ofSnapshots])
       for (const one of part(view)) found.push({ ...one, service: view.name });
   return found.sort((one, two) => severities.indexOf(one.severity) - severities.indexOf(two.severity));
 }
@@ -238,6 +238,13 @@ function* ofDomains({ certificates = [] }: ServiceView): Generator<Condition> {
       'claudecluster domains',
       parts,
     );
+  }
+}
+
+function* ofTargets({ missingTargets = [] }: ServiceView): Generator<Condition> {
+  for (const { service, nodeIds, why, next } of missingTargets) {
+    const parts = { nodeIds, detail: `it ${why}, so requests for it get 503`, values: { target: service } };
+    yield condition('service.target-missing', 'warning', `cannot reach ${service}`, next, parts);
   }
 }
 

@@ -19,6 +19,7 @@ import { readBuilds } from '../builds/stored.ts';
 import { addressesOf } from '../domains/addresses.ts';
 import { redirectNotes } from '../domains/former-targets.ts';
 import { hostsOf } from '../domains/plan-sites.ts';
+import { missingTargets } from '../domains/targets.ts';
 import { proxyNotes } from '../domains/views.ts';
 import { hasInstance, isOnline, readMembers, summaryOf } from '../hosts.ts';
 import { adoptionNotes, manageable, scopeOf } from '../model/adopted.ts';
@@ -47,7 +48,13 @@ export async function listServices(deps: GatherDeps): Promise<ServiceView[]> {
   ]);
   return Promise.all(
     definitions.map(async (one, at) => ({
-      ...viewOf(one, members, one.running === null ? null : await deps.journalOf(one.name).current(), assignments),
+      ...viewOf(
+        one,
+        members,
+        one.running === null ? null : await deps.journalOf(one.name).current(),
+        assignments,
+        definitions,
+      ),
       ...schedules[at],
       ...snapshots[at],
     })),
@@ -80,7 +87,7 @@ export async function showService(deps: GatherDeps, definition: Definition): Pro
   });
   const assignments = await readAssignments(deps, [definition]);
   const view = {
-    ...viewOf(definition, members, running, assignments),
+    ...viewOf(definition, members, running, assignments, await deps.definitions()),
     ...(await viewSchedules(deps, [definition]))[0],
     ...(await viewSnapshots(deps, [definition], members))[0],
   };
@@ -98,7 +105,9 @@ export function viewOf(
   members: NodeInfo[],
   running: DeploymentRecord | null,
   assignments?: Map<string, Assignments>,
+  all?: Definition[],
 ): ServiceView {
+  const missing = all === undefined ? [] : missingTargets(definition, all, members);
   const { name, stopped, last, maintenance } = definition;
   const { byData: _, ...hosts } = definition.hosts;
   const data = dataViewOf(definition, members);
@@ -130,7 +139,9 @@ export function viewOf(
     release: current === undefined ? null : refOf(current.version),
     hosts,
     ...(data && { data }),
-    ...addressesOf(definition, hostsOf(definition, members)),
+    ...addressesOf(name, definition, hostsOf(definition, members)),
+    ...(current?.settings.uses && { uses: current.settings.uses }),
+    ...(missing.length > 0 && { missingTargets: missing }),
     ...(current?.settings.packages && { packages: current.settings.packages }),
     stopped,
     ...(maintenance && { maintenance }),

@@ -5,7 +5,7 @@
  * - counters.ts, counters-socket.ts, access-log.ts: what the proxy reports about requests
  * - sync.ts: derives HAProxy's files from the records, and applies the difference through control.ts
  * - render.ts: the configuration, from frontends.ts, backends.ts, maps.ts, health-script.ts and wait-script.ts
- * - assets.ts, compression.ts: its rules for the fields `assets` and `compress`
+ * - assets.ts, compression.ts, gate.ts: its rules for the fields `assets`, `compress`, `access`, `routes` and `uses`
  * - services/site.ts, services/proxy-settings.ts: validation
  *
  * This file has the paths, and the records of this boot. The records contain no key, so the daemon may read them.
@@ -95,6 +95,10 @@ export interface SiteRecord extends Omit<Site, 'certificates'> {
   /** Wall clock. Of two sites that list a domain, the later one gets it. */
   storedAtMs: number;
   problem?: string;
+  /** Why its `access` cannot be enforced. */
+  closed?: string;
+  /** In the file, the domains of a restricted site stand here, where an older package does not find them. */
+  restricted?: string[];
 }
 
 export interface RouteRecord extends Omit<Route, 'isChecked'> {
@@ -120,7 +124,8 @@ type Records = HostRecords & { [name: `${string}.site`]: SiteRecord; [name: `${s
 
 /** Returns null if the record is missing or damaged. Only this folder writes records, so their fields are trusted. */
 export function readRecord<N extends keyof Records>({ records }: ProxyPaths, name: N): Records[N] | null {
-  return orElse(() => JSON.parse(readOrEmpty(join(records, `${name}.json`)) ?? 'null'), null);
+  const record = orElse(() => JSON.parse(readOrEmpty(join(records, `${name}.json`)) ?? 'null'), null);
+  return record?.restricted ? { ...record, domains: record.restricted } : record;
 }
 
 /** null removes the record. Throws errno errors. */
@@ -168,6 +173,9 @@ export const baseOf = ({ services }: ProxyPaths, name: string): string => join(s
 export const siteFile = (paths: ProxyPaths, name: string): string =>
   join(nodePaths(baseOf(paths, name)).data, 'site.json');
 
+/** A weak password can be guessed from its hash, so that is kept like a key. */
+export const passwordFile = ({ dir }: ProxyPaths, name: string): string => join(dir, `${name}.password`);
+
 /** '' if the service has no stored site. */
 export function siteStamp(paths: ProxyPaths, name: string): string {
   const stats = orElse(() => statSync(siteFile(paths, name)), null);
@@ -193,7 +201,7 @@ export function readSite(paths: ProxyPaths, name: string): { domains: string[]; 
   const stamp = siteStamp(paths, name);
   const site = readRecord(paths, `${name}.site`);
   if (site === null) return stamp === '' ? null : { domains: [], summary: { digest: '' } };
-  const problem = site.problem ?? readRecord(paths, 'failure')?.problem;
+  const problem = site.problem ?? site.closed ?? readRecord(paths, 'failure')?.problem;
   const peer = readRecord(paths, 'peer')?.summary;
   const summary: SiteSummary = {
     digest: problem === undefined && stamp === site.stamp ? site.digest : '',

@@ -5,12 +5,21 @@
  * and HEAD go there directly. All others, and all that find no server, pass through `hop` to `router`, where they can
  * wait. A failed connection, or one that closes without a response, leads there too, through the server `again`. The
  * last frontend that a request passes on a host writes its line of the access log. assets.ts and compression.ts add two
- * further ways to `router`.
+ * further ways to `router`, and gate.ts decides which service answers, and whom.
  */
-import { hostAndPort } from '../../base/address.ts';
-import { isNetwork, isPort } from '../../services/proxy-settings.ts';
+import { hostAndPort, isNetwork } from '../../base/address.ts';
+import { isPort } from '../../services/proxy-settings.ts';
 import { findAsset, isAsset, isMiss, receiveMiss } from './assets.ts';
 import { isGzipOfGet, receiveGzip, wantsGzip } from './compression.ts';
+import {
+  asVisitor,
+  checkAccess,
+  findGatedService,
+  findPassedService,
+  followRoute,
+  isLocal,
+  loopbackBinds,
+} from './gate.ts';
 import { checked } from './maps.ts';
 import { bind, isOnce, isRepeatable, onceHeader, type ProxyInput, page, peerTls, section } from './sections.ts';
 import { standings } from './wait-script.ts';
@@ -65,7 +74,7 @@ const unmapped = 'regsub(^::ffff:,)';
 /** One response leads both to HTTPS and, from a name of `redirect`, to the first domain. */
 function redirects(httpsPort: number | null): string[] {
   const findTarget = [
-    'http-request set-var(txn.target) var(txn.host),concat(/redirect),map(sites.map)',
+    `http-request set-var(txn.target) var(txn.host),concat(/redirect),map(sites.map) unless ${isLocal}`,
     // Browsers keep a 308 forever, and would loop after the two names swap their roles.
     'http-after-response set-header cache-control no-store if { var(txn.target) -m found }',
   ];
@@ -78,9 +87,9 @@ function redirects(httpsPort: number | null): string[] {
     'http-request set-var(req.domain) var(txn.host) if plain',
     'http-request set-var(req.domain) var(txn.target) if plain',
     // A program in front may have a certificate although this host has none.
-    `http-request redirect prefix https://%[var(req.domain)]${httpsPort === 443 ? '' : `:${httpsPort}`} code 308 if plain { var(req.domain),concat(/certificate),map(sites.map) -m found }`,
+    `http-request redirect prefix https://%[var(req.domain)]${httpsPort === 443 ? '' : `:${httpsPort}`} code 308 if plain { var(req.domain),concat(/certificate),map(sites.map) -m found } !${isLocal}`,
     toTarget,
-    `http-request return ${page(503, 'This domain has no certificate yet. Its operator can see why with: claudecluster domains')} if plain`,
+    `http-request return ${page(503, 'This domain has no certificate yet. Its operator can see why with: claudecluster domains')} if plain !${isLocal}`,
   ];
 }
 
@@ -99,10 +108,12 @@ export function publicFrontend(input: ProxyInput): string {
   return section('frontend public', [
     `bind ${bind(binds.http)}`,
     binds.https !== null && `bind ${bind(binds.https)} ssl crt-list certificates.list strict-sni alpn h2,http/1.1`,
+    ...loopbackBinds(input),
     // The rest is left for `router` and `peers`.
     'maxconn 10000',
     ...logRequests(input),
     ...findService,
+    ...findGatedService(input),
     refuseUnknown,
     `http-request set-var(txn.client) src,${unmapped}`,
     'http-request set-var(txn.proto) ssl_fc,iif(https,http)',
@@ -110,8 +121,11 @@ export function publicFrontend(input: ProxyInput): string {
     "http-request set-var(txn.thumbprint) var(txn.host),concat(/challenge),map(sites.map) if { path_beg /.well-known/ } { path_reg '^/[.]well-known/acme-challenge/[A-Za-z0-9_-]{22,128}$' }",
     'http-request return status 200 content-type text/plain hdr x-content-type-options nosniff lf-string "%[path,field(4,/)].%[var(txn.thumbprint)]" if { var(txn.thumbprint) -m found }',
     ...redirects(httpsPort),
+    ...checkAccess(input),
     refuseInMaintenance,
     "http-request del-header '^(x[-_](forwarded[-_]|real[-_]ip$)|forwarded$|proxy$)' -m reg",
+    ...followRoute(input, refuseInMaintenance),
+    ...asVisitor(input),
     'http-request add-header x-forwarded-for %[var(txn.client)]',
     'http-request add-header x-real-ip %[var(txn.client)]',
     'http-request add-header x-forwarded-proto %[var(txn.proto)]',
@@ -130,13 +144,18 @@ export function peersFrontend(input: ProxyInput): string {
     `bind ${bind(binds.peer)} ${peerTls}`,
     'maxconn 5000',
     ...logRequests(input),
-    "acl check req.fhdr(host) -m reg '^[a-z0-9-]+$'",
+    // A caller may send any Host, but only a check lacks the address of a client.
+    'http-request set-var(txn.check) req.fhdr(host) unless { req.fhdr(x-real-ip) -m found }',
+    "acl check var(txn.check) -m reg '^[a-z0-9-]+$'",
     'http-request set-log-level silent if check',
     findClient,
     'http-request set-var(txn.forwarded) bool(1)',
     ...findService,
+    ...findPassedService(input),
     'http-request set-var(txn.service) var(txn.host) if check',
     refuseUnknown,
+    ...checkAccess(input),
+    ...followRoute(input),
     'http-request set-var(txn.node) ssl_c_s_dn(CN)',
     `http-request return ${page(403, 'This host does not accept requests for this application from that host.')} unless { var(txn.service),concat(/from/,txn.node),map(sites.map) -m found }`,
     ...chooseInstance,
@@ -157,7 +176,10 @@ export function routerFrontend(input: ProxyInput): string {
     // A request from another host is never forwarded again.
     `http-request set-var(txn.forwarded) bool(1) if { dst_port ${checked(hostAndPort(input.settings.peer).port, isPort)} }`,
     ...findService,
+    ...findPassedService(input),
     refuseUnknown,
+    ...checkAccess(input, true),
+    ...followRoute(input),
     ...receiveMiss,
     ...receiveGzip,
     // An old worker leaves its assets to this one.

@@ -2,7 +2,9 @@
 import { createHash } from 'node:crypto';
 import { isBuildHash } from '../../base/build-hash.ts';
 import { ClusterError } from '../../errors.ts';
+import type { Gate } from '../../ports/proxy.ts';
 import { slots } from '../../ports/services.ts';
+import { checkedHost, isInternalName, loopbackAddressOf, publicNames } from '../../release/parts.ts';
 import { isDomain, specPatterns } from '../../release/service-spec.ts';
 import type { Upstream } from '../../services/service-host.ts';
 import { isMaintenanceMessage, isNodeId, isThumbprint } from '../../services/site.ts';
@@ -15,6 +17,8 @@ export interface ServedService {
   route: RouteRecord | null;
   /** Of all releases whose assets the host keeps. */
   assetPrefixes: string[];
+  /** The SHA-256 of user:password, in upper-case hex. */
+  password?: string | undefined;
 }
 
 export type ProxyMap = Map<string, string>;
@@ -75,18 +79,63 @@ export function routeEntries(name: string, route: RouteRecord | null): [key: str
   return [...entries, [name, serves]];
 }
 
+export const hasGate = ({ routes, access }: Gate): boolean => (routes ?? access) !== undefined;
+
+/** The services that have an address on loopback, whether or not they run here. */
+export const calledServices = (services: ServedService[]): string[] =>
+  [
+    ...new Set(
+      services.flatMap(({ name, site }) => [...(isInternalName(site.domains[0]) ? [name] : []), ...(site.uses ?? [])]),
+    ),
+  ].sort();
+
+/** The configuration has the networks. If it has other ones, this name matches none of its rules. */
+export const networksId = (networks: string[] = []): string =>
+  createHash('sha256').update(networks.join()).digest('hex').slice(0, 16);
+
+/** `SERVICE`, and with `access` `SERVICE/PASSWORD/NETWORKS`. It is one entry, so it is never half applied. */
+function gateOf({ name, site: { access, closed }, password = '' }: ServedService): string {
+  if (access === undefined) return name;
+  const hash = access.password === undefined ? 'none' : /^[\dA-F]{64}$/.exec(password)?.[0];
+  return `${name}/${(closed === undefined && hash) || 'closed'}/${networksId(access.allow)}`;
+}
+
+/** Routes, exceptions and loopback addresses. '-' stands for a missing target. */
+function targetEntries(services: ServedService[]): ProxyMap {
+  const entries: ProxyMap = new Map();
+  const siteOf = (target: string) =>
+    services.find(({ name, site }) => name === target && site.domains.length > 0)?.site;
+  for (const { name, site } of services) {
+    const keyOf = (kind: string, prefix: string): string =>
+      `:${kind}/${name}${checked(prefix, specPatterns.pathPrefix)}/`;
+    for (const prefix of site.access?.except ?? []) entries.set(keyOf('except', prefix), 'yes');
+    // A route must not lead around the target's own `access`.
+    for (const [prefix, target] of Object.entries(site.routes ?? {}))
+      entries.set(keyOf('route', prefix), siteOf(target) && !siteOf(target)?.access ? target : '-');
+  }
+  for (const target of calledServices(services)) {
+    const [key, site] = [`${loopbackAddressOf(target)}/target`, siteOf(target)];
+    const host = publicNames(site?.domains)[0] ?? site?.host;
+    entries.set(key, !site || entries.has(key) ? '-' : `${target}${host ? `/${checked(host, isDomain)}` : ''}`);
+  }
+  return entries;
+}
+
 export function siteMaps(services: ServedService[]): Record<'sites' | 'certificates', ProxyMap> {
-  const sites: ProxyMap = new Map();
+  const sites = targetEntries(services);
+  const owners = new Map<string, string>();
   const certificates: ProxyMap = new Map();
   // While a domain moves between services, both sites list it.
-  for (const { name, site, route, assetPrefixes } of [...services].sort(
-    (a, b) => b.site.storedAtMs - a.site.storedAtMs,
-  )) {
-    const owns = ({ domain }: { domain: string }): boolean => sites.get(domain) === name;
-    for (const domain of site.domains) if (!sites.has(checked(domain, isDomain))) sites.set(domain, name);
+  for (const service of services.toSorted((a, b) => b.site.storedAtMs - a.site.storedAtMs)) {
+    const { name, site, route, assetPrefixes } = service;
+    const owns = ({ domain }: { domain: string }): boolean => owners.get(domain) === name;
+    for (const domain of publicNames(site.domains).filter((one) => !owners.has(checked(one, isDomain)))) {
+      owners.set(domain, name);
+      sites.set(hasGate(site) ? `${domain}/gate` : domain, gateOf(service));
+    }
     const [first] = site.domains;
     if (first !== undefined) {
-      sites.set(`${name}/host`, first);
+      sites.set(`${name}/host`, checkedHost(name, [first, checked(site.host ?? first, isDomain)]));
       for (const domain of site.redirects ?? [])
         if (domain !== first && owns({ domain })) sites.set(`${domain}/redirect`, first);
     }

@@ -33,8 +33,10 @@ const retries = 3;
 
 /** Throws ClusterError 'usage' for an invalid value. */
 export function render(input: ProxyInput): Rendered {
-  const { services, peer } = input;
-  for (const { name } of services) checked(name, isServiceName);
+  const { peer } = input;
+  for (const { name } of input.services) checked(name, isServiceName);
+  // A caller has a site even if it is not behind the proxy itself.
+  const services = input.services.filter(({ site }) => site.domains.length > 0 || site.uses === undefined);
   const sections = [
     defaults,
     publicFrontend(input),
@@ -50,7 +52,7 @@ export function render(input: ProxyInput): Rendered {
   const configId = digestOf([globalSection(input, ''), sections, waitScript, peer?.summary.ca].join());
   const config = `# Written by claudecluster, which overwrites any change.\n${globalSection(input, configId)}\n\n${sections}\n`;
   const routes = new Map(services.flatMap(({ name, route }) => routeEntries(name, route)));
-  return { config, configId, routes, ...siteMaps(services) };
+  return { config, configId, routes, ...siteMaps(input.services) };
 }
 
 /** Throws ClusterError 'usage' for a route that `render` would refuse. */

@@ -1,5 +1,6 @@
 /** Stores sites, and turns them into this boot's records and PEM files. No result or error contains a private key. */
-import { statSync } from 'node:fs';
+import { createHash } from 'node:crypto';
+import { rmSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { createDisk, type Disk, orElse, readOrEmpty, removeDurable, writeTextAtomic } from '../../base/files.ts';
 import { ClusterError } from '../../errors.ts';
@@ -8,14 +9,16 @@ import { createServiceBase } from '../../services/base-directory.ts';
 import type { SiteCommands } from '../../services/messages.ts';
 import { isPublicKey } from '../../services/secrets/format.ts';
 import { readHostKey } from '../../services/secrets/host-key.ts';
+import { openRevision } from '../../services/secrets/revisions.ts';
 import { openSecret, wrapKey } from '../../services/secrets/seal.ts';
-import { isPeerCertificate, isSite } from '../../services/site.ts';
+import { isPeerCertificate, isRestricted, isSite, parseLogin } from '../../services/site.ts';
 import { ensurePeerKey, leafExpiry, leafId, pemOf, preparePeer, storePeerCertificate } from './certificates.ts';
 import {
   baseOf,
   type ProxyHost,
   type ProxyPaths,
   type ProxySetup,
+  passwordFile,
   readRecord,
   servedNames,
   siteFile,
@@ -50,14 +53,41 @@ function openCertificate(paths: ProxyPaths, name: string, given: SealedCertifica
 /** `missing` has the domains whose newest certificate the host could not open. */
 type StoredSite = Site & { missing: string[] };
 
-/** The checksum shows damage that leaves valid JSON, such as a changed letter in a domain. */
+/**
+ * The checksum shows damage that leaves valid JSON, such as a changed letter in a domain. An older package finds no
+ * `site` in the file of a restricted one, and so does not serve it.
+ */
 const storedText = (site: StoredSite): string =>
-  `${JSON.stringify({ site, checksum: digestOf(JSON.stringify(site)) })}\n`;
+  `${JSON.stringify({ [isRestricted(site) ? 'restricted' : 'site']: site, checksum: digestOf(JSON.stringify(site)) })}\n`;
 
-function readStored(paths: ProxyPaths, name: string): { site: StoredSite; isIntact: boolean } | null {
+function readStored(
+  paths: ProxyPaths,
+  name: string,
+): { site: StoredSite; isIntact: boolean; isDoubtful: boolean } | null {
   const text = readOrEmpty(siteFile(paths, name)) ?? '';
-  const site: StoredSite | null = orElse(() => JSON.parse(text).site, null);
-  return isSite(site) && Array.isArray(site.missing) ? { site, isIntact: storedText(site) === text } : null;
+  const { restricted, site = restricted }: Record<string, StoredSite> = orElse(() => JSON.parse(text) ?? {}, {});
+  if (!isSite(site) || !Array.isArray(site.missing)) return null;
+  const isIntact = storedText(site) === text;
+  return { site, isIntact, isDoubtful: !isIntact && restricted !== undefined };
+}
+
+type Parts = Pick<Site, 'routes' | 'access' | 'secrets' | 'uses' | 'host'>;
+
+/** Returns only these fields. */
+const partsOf = ({ routes, access, secrets, uses, host }: Parts): Parts =>
+  JSON.parse(JSON.stringify({ routes, access, secrets, uses, host }));
+
+/** Writes the hash of the site's password. Returns the reason if the host cannot check it. */
+function preparePassword(paths: ProxyPaths, service: string, { access, secrets = '' }: Parts): string | undefined {
+  const [file, name] = [passwordFile(paths, service), access?.password];
+  const files = { base: baseOf(paths, service), service, keyFile: paths.keyFile };
+  const secret = name && orElse(() => openRevision(files, secrets, [name])[name], undefined);
+  const login = parseLogin(secret ?? '');
+  if (login === null) rmSync(file, { force: true });
+  else writeIfChanged(file, createHash('sha256').update(login).digest('hex').toUpperCase());
+  if (login !== null || name === undefined) return undefined;
+  const why = secret === undefined ? 'has not reached this host' : 'does not have the form user:password';
+  return `visitors get 503, because the secret ${name} ${why}; run \`claudecluster secrets set ${service} ${name}\``;
 }
 
 export const openStored = (paths: ProxyPaths, name: string): OpenedCertificate[] =>
@@ -68,11 +98,15 @@ function prepareSite(paths: ProxyPaths, name: string): void {
   const stamp = siteStamp(paths, name);
   if (stamp === '') {
     writeRecord(paths, `${name}.site`, null);
+    rmSync(passwordFile(paths, name), { force: true });
     return;
   }
   const stored = readStored(paths, name);
   // The record of this boot still has the routing of a site that has become unreadable.
-  const known = stored?.site ?? readRecord(paths, `${name}.site`);
+  // Damage may have widened the rules of a restricted one.
+  const known = (stored?.isDoubtful ? null : stored?.site) ?? readRecord(paths, `${name}.site`);
+  const parts = partsOf(known ?? {});
+  const closed = preparePassword(paths, name, parts);
   const { digest = '', domains = [], forwardTo = [], acceptFrom = [], challenges = [], maintenance } = known ?? {};
   const opened = openStored(paths, name);
   const [expiresAt] = opened.map(({ sealed }) => leafExpiry(sealed.chain)).sort();
@@ -88,6 +122,9 @@ function prepareSite(paths: ProxyPaths, name: string): void {
       !certificates.some((one) => one.domain === domain));
   writeRecord(paths, `${name}.site`, {
     ...{ digest, domains, forwardTo, acceptFrom, challenges, certificates, stamp },
+    ...parts,
+    ...(closed && { closed }),
+    ...(known && isRestricted(known) && { domains: [], restricted: domains }),
     ...(known?.redirects && { redirects: known.redirects }),
     ...(maintenance && { maintenance }),
     ...(expiresAt && { expiresAt }),
@@ -99,7 +136,7 @@ function prepareSite(paths: ProxyPaths, name: string): void {
 
 function storeSite(paths: ProxyPaths, name: string, site: Site, disk: Disk): string[] {
   const { digest, domains, redirects, acceptFrom } = site;
-  if (domains.length === 0) {
+  if (domains.length === 0 && site.uses === undefined) {
     removeDurable(siteFile(paths, name), disk);
     return [];
   }
@@ -116,7 +153,8 @@ function storeSite(paths: ProxyPaths, name: string, site: Site, disk: Disk): str
   const forwardTo = site.forwardTo.map(({ nodeId, host, port }) => ({ nodeId, host, port }));
   const challenges = site.challenges.map(({ domain, thumbprint }) => ({ domain, thumbprint }));
   const closed = site.maintenance && { maintenance: { message: site.maintenance.message } };
-  const names = { domains, ...(redirects && { redirects }) };
+  const parts = partsOf(site.v ? site : (readStored(paths, name)?.site ?? readRecord(paths, `${name}.site`) ?? {}));
+  const names = { domains, ...(redirects && { redirects }), ...parts };
   const text = storedText({ digest, ...names, forwardTo, acceptFrom, certificates, challenges, missing, ...closed });
   if (text !== readOrEmpty(siteFile(paths, name))) {
     createServiceBase(baseOf(paths, name), disk);
@@ -142,7 +180,8 @@ const handlers: Handlers = {
     prepareSite(host, name);
     preparePeer(host);
     await applyStored(host);
-    return { missing, peerKey };
+    const closed = readRecord(host, `${name}.site`)?.closed;
+    return { missing, peerKey, ...(closed && { closed }) };
   },
   async shareCertificates(host, name, { publicKey }) {
     if (!isPublicKey(publicKey)) throw new ClusterError('usage', 'invalid host key');
@@ -213,7 +252,7 @@ export async function removeSite(host: ProxyHost, name: string): Promise<void> {
   if (!hasSite && readRecord(host, `${name}.route`) === null) return;
   await withProxyLock(host, lockWaitMs, async () => {
     removeDurable(siteFile(host, name));
-    writeRecord(host, `${name}.site`, null);
+    prepareSite(host, name);
     writeRecord(host, `${name}.route`, null);
     await syncProxy(host);
   });

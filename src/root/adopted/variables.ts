@@ -5,8 +5,15 @@ import { createDisk, writeJsonAtomic, writeTextAtomic } from '../../base/files.t
 import { nodePaths } from '../../base/paths.ts';
 import type { ServiceSpec } from '../../ports/services.ts';
 import { formatEnvFile, readEnvFile } from '../../services/env-file.ts';
-import { memberVariables, nodeVariables, releaseVariables, type Variables } from '../../services/environment.ts';
+import {
+  memberVariables,
+  nodeVariables,
+  releaseVariables,
+  targetVariables,
+  type Variables,
+} from '../../services/environment.ts';
 import { expandValues } from '../../services/expand.ts';
+import { readProxyHttp } from '../../services/proxy-settings.ts';
 import { adoptedFiles } from '../../systemd/adoption-record.ts';
 import type { ServicePaths } from '../../systemd/service-paths.ts';
 import { type UnitSettings, variablesOf, wordsOf } from '../../systemd/unit-settings.ts';
@@ -27,7 +34,7 @@ export function addedVariables(
   { release, spec, secrets }: { release: string; spec: ServiceSpec; secrets: Variables },
 ): Variables {
   const own = variablesOf(unit);
-  const added = { ...readEnvFile(envFile).values, ...secrets };
+  const added = { ...readEnvFile(envFile).values, ...secrets, ...targetVariables(spec, readProxyHttp(base)) };
   const plain = {
     ...nodeVariables(nodeConfig),
     ...memberVariables(base),

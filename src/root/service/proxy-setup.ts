@@ -11,7 +11,7 @@ import { asClusterError, ClusterError } from '../../errors.ts';
 import { isProxyNeeded } from '../../guard/proxy/files.ts';
 import { reloadProxy } from '../../guard/proxy/store.ts';
 import type { ProxySettings } from '../../ports/proxy.ts';
-import { parseProxySettings } from '../../services/proxy-settings.ts';
+import { lastSettingsFile, parseProxySettings } from '../../services/proxy-settings.ts';
 import type { HostPaths } from '../../systemd/host-paths.ts';
 import { hostNet } from '../../systemd/listeners.ts';
 import { createHostDisk, type RootLog } from '../../systemd/program-ports.ts';
@@ -33,7 +33,7 @@ export async function setUpProxy(
 ): Promise<void> {
   const proxy = installedProxy(host);
   const disk = createHostDisk();
-  const lastFile = join(proxy.services, '.proxy-settings.json');
+  const lastFile = lastSettingsFile(proxy.services);
   const record = (state: ProxyState): void => writeJsonAtomic(proxyStateFile(host), state, disk);
   const stop = (): Promise<void> => runJob(systemctl, 'stop', proxyUnits.socket, proxyUnits.service);
   const isNeeded = isProxyNeeded(proxy);

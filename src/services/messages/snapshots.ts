@@ -1,11 +1,11 @@
 /** The schemas of a host's answers in ports/snapshots.ts. They repeat what a repository says, so nothing is trusted. */
 import { z } from 'zod';
-import type { SealedCertificate } from '../../ports/proxy.ts';
+import type { Access, SealedCertificate } from '../../ports/proxy.ts';
 import { lossesMax } from '../../ports/rehearsal.ts';
 import type { SealedSecret } from '../../ports/services.ts';
 import { snapshotReasons, type TaskResults, type TaskStatus } from '../../ports/snapshots.ts';
 import { isFloor } from '../../release/floor.ts';
-import { domainsMax, isDomain, specPatterns } from '../../release/service-spec.ts';
+import { domainsMax, isAccess, isDomain, isRoutes, specPatterns } from '../../release/service-spec.ts';
 import { isSealedSecret, maxSecrets } from '../secrets/format.ts';
 import { isSealedCertificate } from '../site.ts';
 import { listedSnapshotsMax, sqliteFilesMax } from '../snapshots/format.ts';
@@ -48,6 +48,8 @@ const contents = z.object({
     }),
     domains,
     redirects: domains.exactOptional(),
+    routes: z.custom<Record<string, string>>(isRoutes, 'routes').exactOptional(),
+    access: z.custom<Access>(isAccess, 'rules of access').exactOptional(),
     ownCertificates: domains,
     floor: z.string().refine(isFloor).exactOptional(),
     blocked: z.array(hash).max(10_000),

@@ -45,6 +45,7 @@ import { type HeldSocket, holdSocket } from './held-socket.ts';
 import { type Launched, type LaunchOptions, launch } from './launch.ts';
 import type { ServicePaths } from './layout.ts';
 import { familyFiles } from './layout.ts';
+import { proxyAddresses } from './ports.ts';
 
 export interface RunnerDeps {
   guard: ServiceGuardDeps;
@@ -140,7 +141,8 @@ export class Runner {
     const cwd = join(top, startDirectory(spec));
     for (const used of [dir, copyOf(paths.base, release)]) pruneBytecode(paths.state, dirname(used));
     const host = { PATH: defaultPath(), ...nodeVariables(paths.nodeConfig), ...memberVariables(paths.base) };
-    const own = serviceEnvironment({ ...paths, spec, release, dir: top, port, secrets, access, host });
+    const proxyHttp = spec.uses && proxyAddresses(dirname(paths.nodeConfig))?.http;
+    const own = serviceEnvironment({ ...paths, proxyHttp, spec, release, dir: top, port, secrets, access, host });
     const env = { ...own, ...this.deps.env };
     return { argv: spec.run, format: spec.v, cwd, env, limits: spec.limits, mark: this.files.mark, clock, onLines };
   }

@@ -3,7 +3,7 @@ import { formatBytes } from '../../client/duration.ts';
 import { html } from '../../client/render/html.ts';
 import { userOf } from '../../client/render/report.ts';
 import type { Tree } from '../../client/render/tree.ts';
-import { versionText } from '../../client/services/words.ts';
+import { describeParts, versionText } from '../../client/services/words.ts';
 import type { DeploymentSummary } from '../../deploy/service-api.ts';
 import { percentOf } from '../../services/errors.ts';
 import { hourCharts } from './charts.ts';
@@ -56,7 +56,9 @@ function headOf({ service, record }: ServiceReading): Tree {
   const onFailure = service.watchOnlyNotifies
     ? 'If this release fails, the leader sends a notification and does not roll back.'
     : 'This release rolls back automatically if it fails.';
-  const about = [runningVersion(service), floor, ...remarks, ...urls.map(urlOf)].filter(Boolean);
+  const about = [runningVersion(service), floor, ...remarks, ...urls.map(urlOf), ...describeParts(service)].filter(
+    Boolean,
+  );
   return html`<div class="title"><h1>${name}</h1>${badge(tone, label)}<p class="about">${about.map((one) => html`<span>${one}</span>`)}</p></div>
     ${problems.map(conditionNotice)}
     ${maintenance && notice('warn', html`<strong>In maintenance:</strong> clients get 503${maintenance.message && ` with "${maintenance.message}"`}. Turned on by ${userOf(maintenance.by)}, ${agoOf(maintenance.since)}. To end it, run <code>claudecluster maintenance off ${name}</code>`)}

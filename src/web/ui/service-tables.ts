@@ -142,7 +142,8 @@ export function snapshotsCard({ name, snapshots, lacksSnapshots }: ServiceView):
   return card('Snapshots', [hosts, aside(html`<code>${snapshots.repository}</code> ${policyText(snapshots)}`)]);
 }
 
-export function certificatesCard({ urls = [], redirects = [], certificates = [] }: ServiceView): Tree {
+export function certificatesCard({ urls = [], redirects = [], certificates = [], internal }: ServiceView): Tree {
+  if (internal) return null;
   const rowOf = (name: string, label: Tree) => ({ label, own: certificates.find(({ domain }) => domain === name) });
   const rows = [
     ...urls.map((url) => rowOf(new URL(url).hostname, urlOf(url))),

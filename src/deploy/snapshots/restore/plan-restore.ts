@@ -4,11 +4,13 @@ import { deployCommand } from '../../../base/service-names.ts';
 import type { NodeInfo } from '../../../ports/membership.ts';
 import { webProcess } from '../../../ports/services.ts';
 import type { SnapshotContents } from '../../../ports/snapshots.ts';
+import { publicNames } from '../../../release/parts.ts';
 import { findNestedPath } from '../../../release/service-spec.ts';
 import type { HostFacts } from '../../../services/messages.ts';
 import { postgresPackage } from '../../../services/postgres.ts';
 import { isBelowFloor } from '../../2-preflight/one-way.ts';
 import { namesOf, ownerOf } from '../../domains/rules.ts';
+import { missingTargetNotes } from '../../domains/targets.ts';
 import { asKnownRelease, type Definition, findRelease, type KnownRelease } from '../../model/definition.ts';
 import { hasWeb, selects } from '../../model/processes.ts';
 import type { RestorePlan } from '../api.ts';
@@ -103,21 +105,24 @@ export function planRestore(input: RestoreInput, choice: ReleaseChoice, facts: H
   const { service, definition, contents, node, snapshot, neededBytes, spareBytes, copyOf } = input;
   const isNew = definition?.current == null;
   const { version, buildHash = '' } = choice.release?.version ?? {};
+  const names = namesOf(isNew ? (copyOf ? {} : contents.settings) : definition);
+  const caller = { ...names, uses: choice.release?.settings.uses };
+  const targets = input.others.filter(({ current }) => current !== null);
   const plan: RestorePlan = {
     service,
     snapshot,
     nodeId: node.nodeId,
     isNew,
     release: version === undefined ? null : { version, buildHash, from: choice.from },
-    domains: [],
-    ...namesOf(isNew ? (copyOf ? {} : contents.settings) : definition),
+    ...names,
+    domains: publicNames(names.domains),
     ...(copyOf && { copyOf }),
     secrets: additionsOf(input).secrets,
     excluded: excludedOf(contents),
     neededBytes,
     spareBytes,
     missingPackages: choice.packages.filter((name) => facts.missingPackages?.includes(name)),
-    notes: [...releaseNotes(input, choice), ...restorePlanNotes(input)],
+    notes: [...releaseNotes(input, choice), ...restorePlanNotes(input), ...missingTargetNotes(caller, [node], targets)],
     refusals: [],
   };
   return { ...plan, refusals: [...refuseBusy(definition), ...refusalsOf(input, plan, facts)] };

@@ -138,7 +138,7 @@ async function beginRestore(
     why: release === null ? choice.why : '',
     source: { ...sourceOf(gathered), ...(request.skipFailed && { skipFailed: true }) },
     ...(copyOf && { copyOf }),
-    ...(isNew && namesOf(plan)),
+    ...(isNew && !copyOf && namesOf(input.contents.settings)),
   });
 }
 

@@ -5,6 +5,7 @@
 import { z } from 'zod';
 import { type Refusal, refusal } from '../../../base/refusal.ts';
 import { ClusterError } from '../../../errors.ts';
+import type { Gate } from '../../../ports/proxy.ts';
 import type { ServiceSettings, SnapshotInfo } from '../../../ports/snapshots.ts';
 import type { RepositoryAccess, RestoreView } from '../api.ts';
 
@@ -24,6 +25,8 @@ export interface Restore extends Omit<RestoreView, 'progress' | 'isUndo' | 'repl
   /** The domains that a new service takes. */
   domains?: string[];
   redirects?: string[];
+  routes?: Gate['routes'];
+  access?: Gate['access'];
   /** The current attempt of the phase: how many came before, and the id of its task or of its deployment. */
   attempt: number;
   task: string;

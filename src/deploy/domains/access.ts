@@ -1,0 +1,80 @@
+/** Who may visit a service while its `access` changes, and what a plan says about that. Pure. */
+import { BlockList, isIPv4 } from 'node:net';
+import { isDeepStrictEqual } from 'node:util';
+import { type Refusal, refusal } from '../../base/refusal.ts';
+import type { Access } from '../../ports/proxy.ts';
+import { isBelowPrefix, publicNames } from '../../release/parts.ts';
+import { type DeployInput, isUsersDeploy } from '../1-gather/input.ts';
+import { nameSome } from '../model/task-rules.ts';
+
+function parseNetwork(network: string): { address: string; bits: number; family: 'ipv4' | 'ipv6' } {
+  const [address = '', bits = isIPv4(address) ? 32 : 128] = network.split('/');
+  return { address, bits: Number(bits), family: isIPv4(address) ? 'ipv4' : 'ipv6' };
+}
+
+function isSubnet(one: string, other: string): boolean {
+  const [inner, outer, list] = [parseNetwork(one), parseNetwork(other), new BlockList()];
+  list.addSubnet(outer.address, outer.bits, outer.family);
+  return inner.family === outer.family && inner.bits >= outer.bits && list.check(inner.address, inner.family);
+}
+
+function common(isInside: (inner: string, outer: string) => boolean, one: string[] = [], two: string[] = []): string[] {
+  const isIn = (list: string[], item: string): boolean => list.some((outer) => isInside(item, outer));
+  return [...new Set([...one, ...two])].filter((item) => isIn(one, item) && isIn(two, item)).sort();
+}
+
+/** Admits only in the ways that both do. A visitor can send only one password, so that is the new one. */
+export function strictestOf(before: Access | undefined, after: Access | undefined): Access | undefined {
+  if (before === undefined || after === undefined || isDeepStrictEqual(before, after)) return before ?? after;
+  const allow = common(isSubnet, before.allow, after.allow);
+  const except = common(isBelowPrefix, before.except, after.except);
+  return {
+    ...(before.password && after.password && { password: after.password }),
+    ...(allow.length > 0 && { allow }),
+    ...(except.length > 0 && { except }),
+  };
+}
+
+/** Without its secret, the hosts would serve nothing. */
+export function refuseAccess(input: DeployInput): Refusal[] {
+  const { request, access, secrets } = input;
+  const name = access?.password;
+  if (name === undefined || secrets?.secrets.some((one) => one.name === name)) return [];
+  if (!isUsersDeploy(input) && !request.secrets?.remove.includes(name)) return [];
+  const next = isUsersDeploy(input)
+    ? `run \`claudecluster secrets set ${request.service} ${name}\`, and enter user:password`
+    : `first deploy ${request.service} without that \`password\``;
+  return [refusal('requires', null, `\`access\` needs the secret ${name}`, 'a secret with user:password', next)];
+}
+
+/** Fits after "only for". */
+export function describeAccess({ password, allow, except }: Access): string {
+  const ways = [password && `the password in ${password}`, allow && nameSome(allow, 3)].filter(Boolean);
+  return `${ways.join(' or ') || 'callers'}${except ? `, except ${nameSome(except, 3)}` : ''}`;
+}
+
+export function accessNotes(input: DeployInput): string[] {
+  if (!isUsersDeploy(input)) return [];
+  const { access, definition, routes = {} } = input;
+  const names = publicNames(input.domains);
+  const notes: string[] = [];
+  const misleading = nameSome(names.filter((name) => name.endsWith('.internal')));
+  if (misleading)
+    notes.push(
+      `${misleading} ${access ? 'is an ordinary domain' : 'is public without `access`: anybody who reaches a host can ask for it'}, and the hosts do not resolve it. For a private service, write \`internal: true\` instead of \`domain\`, and \`uses\` in its callers`,
+    );
+  if (names.length > 0 && !isDeepStrictEqual(access, definition?.access))
+    notes.push(
+      access
+        ? `${nameSome(names)} will be open only for ${describeAccess(access)}`
+        : `this removes \`access\`: ${nameSome(names)} will be public once it has succeeded, also after a rollback`,
+    );
+  const during = strictestOf(definition?.access, access);
+  if (during && !during.password && !during.allow)
+    notes.push('the old and the new `access` have nothing in common, so no visitor gets in during this deployment');
+  const before = definition?.routes ?? {};
+  for (const prefix of Object.keys({ ...before, ...routes }))
+    if (before[prefix] !== routes[prefix])
+      notes.push(`${prefix} will ${routes[prefix] ? `go to ${routes[prefix]}` : `no longer go to ${before[prefix]}`}`);
+  return notes;
+}
