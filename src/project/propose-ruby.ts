@@ -82,8 +82,7 @@ function serverOf(dir: string): string {
     if (usesGem(dir, 'unicorn')) return 'unicorn --listen 0.0.0.0:$PORT';
     return has(dir, 'bin/rails') ? 'rails server -p $PORT' : 'rackup --host 0.0.0.0 -p $PORT';
   }
-  // Puma finds config/puma.rb itself.
-  return 'puma -p $PORT';
+  return has(dir, 'bin/rails') && has(dir, 'config/puma.rb') ? 'puma -C config/puma.rb' : 'puma -p $PORT';
 }
 
 export function detectRuby(dir: string, line: string, isSource: boolean, domain?: string): Framework | null {
