@@ -69,7 +69,8 @@ export function nextLayout(config: Config): Layout | null {
   const standalone = /^const nextConfig = (\{".*)/m.exec(readProjectFile(config.dir, 'server.js'))?.[1];
   if (standalone === undefined && !dependsOn(config.dir, 'next')) return null;
   const { get } = standalone === undefined ? config : configOf(config.dir, standalone, '');
-  if (get('output') === 'export') return { output: get('distDir', 'out'), base: get('basePath'), hashed: '_next/static' };
+  if (get('output') === 'export')
+    return { output: get('distDir', 'out'), base: get('basePath'), hashed: '_next/static' };
   const base = `${get('assetPrefix') || get('basePath')}/_next`;
   return { output: get('distDir', '.next'), base, hashed: 'static', needsServer: true };
 }
