@@ -1,5 +1,6 @@
-/** After a deployment: waits briefly for the certificates that are being ordered, and says what the others need. */
+/** After a deployment: waits briefly for domains that move and certificates that are being ordered, and says what the others need. */
 import type { CertificateView } from '../deploy/domains/certificates/api.ts';
+import { nameSome } from '../deploy/model/task-rules.ts';
 import type { ServiceControl } from '../deploy/service-api.ts';
 import type { Clock } from '../ports/clock.ts';
 import { certificateLines } from './domain-text.ts';
@@ -22,8 +23,19 @@ export async function awaitCertificates(
   const poll = async (): Promise<Line[]> => {
     for (;;) {
       const own = (await services.domains()).domains.filter((one) => one.service === service);
-      if (signal.aborted || clock.nowMs() >= untilMs || !own.some(({ certificate }) => isBeingOrdered(certificate)))
-        return own.flatMap(({ domain, certificate }) => (certificate ? certificateLines(domain, certificate) : []));
+      const isDue = own.some(({ certificate, movingOn }) => movingOn || isBeingOrdered(certificate));
+      if (signal.aborted || clock.nowMs() >= untilMs || !isDue)
+        return own.flatMap(({ domain, certificate, movingOn }) => [
+          ...(movingOn
+            ? [
+                line(
+                  `${domain} has not moved on ${nameSome(movingOn)} yet. The leader keeps trying; see \`claudecluster services\`.`,
+                  'warn',
+                ),
+              ]
+            : []),
+          ...(certificate ? certificateLines(domain, certificate) : []),
+        ]);
       await clock.sleep(pollMs, signal);
     }
   };

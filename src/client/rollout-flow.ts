@@ -101,6 +101,10 @@ export async function planDeployment(
 function explainOlderLeader({ service, options }: DeployRequest, thrown: unknown): never {
   const { code, detail } = asClusterError(thrown);
   if (code !== 'usage' || !detail.seen?.startsWith('options: ')) throw thrown;
+  if (options?.takeDomain) {
+    const message = "the leader's release has no --take-domain; nothing was changed";
+    throw new ClusterError('refused', message, { wanted: '0.7.0 or newer', next: 'run `claudecluster setup`' }, thrown);
+  }
   if (options?.skipRehearsal || options?.acceptBreaking) {
     const flag = options.skipRehearsal ? '--skip-rehearsal' : '--accept-breaking';
     const message = `the leader's release does not rehearse, so it has no ${flag}; nothing was changed`;

@@ -30,6 +30,7 @@ import { createUnblocker } from './7-reconcile/unblock.ts';
 import { createAssigner } from './assignments/assigner.ts';
 import { createAssetSpreader } from './domains/assets.ts';
 import { forgetFormerTargets, mayForgetFormerTargets } from './domains/former-targets.ts';
+import { takersOf } from './domains/move.ts';
 import type { Definition } from './model/definition.ts';
 import type { DeploymentRecord, DeploymentStep, DeploymentStrategy } from './model/record.ts';
 import { besideHosts } from './model/task-rules.ts';
@@ -158,6 +159,9 @@ export function createDeployer(deps: GatherDeps, service: string, onChange: () =
       throw new ClusterError('update-running', `${service} cannot be changed now: ${seen}`, { seen, wanted, next });
     }
     if (first !== undefined) throw refusedBy(plan);
+    // Right after a move, some hosts may still send the visitors here.
+    if (input.definition !== null && (plan.action === 'stop' || plan.action === 'remove'))
+      for (const taker of takersOf(input.definition, input.others)) await deps.sites.deliver(taker, epoch);
     if (input.running !== null) await end(input.running.id, epoch, `replaced by a deployment of ${input.request.by}`);
     // From this agreement on, a leader that cannot manage services is replaced (leadership/supersede.ts).
     await agreeOn(deps.store, clock, lowestProtocol(input.members), await journal.fence(epoch));

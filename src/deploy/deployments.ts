@@ -241,9 +241,12 @@ async function planDeployment(
   const plan = preflight(input);
   const hasHttps = input.members.some((node) => matchesPlacement(input.hosts, node) && servesHttps(node));
   if (request.action !== 'deploy' || input.domains === undefined || !hasHttps || plan.refusals.length > 0) return plan;
+  const unmoved = publicNames(input.domains).filter(
+    (name) => !plan.moves?.some(({ domains }) => domains.includes(name)),
+  );
   return {
     ...plan,
-    notes: [...plan.notes, ...(await certificates.notes(request.service, publicNames(input.domains)))],
+    notes: [...plan.notes, ...(await certificates.notes(request.service, unmoved))],
   };
 }
 

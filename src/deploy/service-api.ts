@@ -57,6 +57,8 @@ const optionsSchema = z.strictObject({
   acceptDowntime: z.boolean().exactOptional(),
   /** An operator has changed the members by the service's own procedure, so `hosts` may differ. Default false. */
   membersChanged: z.boolean().exactOptional(),
+  /** For 'deploy': the release's names move here from other services, once it has committed. Default false. */
+  takeDomain: z.boolean().exactOptional(),
   /** Deploys a blocked release once more. Default false. */
   again: z.boolean().exactOptional(),
   /** Resolves a `releaseCommand` whose result is unknown. Without `release`, the stopped deployment is repeated. */
@@ -126,6 +128,10 @@ export const deployRequestSchema = z
     path: ['options', 'membersChanged'],
     message: "allowed only for the action 'deploy'",
   })
+  .refine(({ action, options }) => action === 'deploy' || options?.takeDomain === undefined, {
+    path: ['options', 'takeDomain'],
+    message: "allowed only for the action 'deploy'",
+  })
   .refine(({ action, options }) => action === 'restart' || options?.process === undefined, {
     path: ['options', 'process'],
     message: "allowed only for the action 'restart'",
@@ -176,7 +182,7 @@ export interface MissingTarget {
   next: string;
 }
 
-export interface DeployPlan extends Gate {
+export interface DeployPlan extends Gate, Pick<Deployment, 'moves'> {
   /** `urls` has only its address on the loopback of its hosts. */
   internal?: true;
   service: string;

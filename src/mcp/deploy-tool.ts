@@ -40,7 +40,7 @@ export function runDeployment(call: ToolCall, action: Action, input: Input): Pro
     const { target, planHash } = planned.plan;
     const { canary, canarySeconds, canaryShare, ignoreErrors, onFailure, again, answer, process } = input;
     const options = { canary, canarySeconds, canaryShare, ignoreErrors, onFailure, again, answer, process };
-    const { acceptDowntime, membersChanged, skipSnapshot, skipRehearsal, acceptBreaking } = input;
+    const { acceptDowntime, membersChanged, skipSnapshot, skipRehearsal, acceptBreaking, takeDomain } = input;
     // Name the release by its hash, so that the second call deploys the reviewed files and uploads nothing.
     const confirmed = {
       service,
@@ -51,6 +51,7 @@ export function runDeployment(call: ToolCall, action: Action, input: Input): Pro
       skipSnapshot,
       skipRehearsal,
       acceptBreaking,
+      takeDomain,
       plan: planHash,
     };
     return {
@@ -72,6 +73,7 @@ function optionsOf(input: Input): DeployOptions {
     ...(canaryShare ? { canaryShare } : {}),
     ...(ignoreErrors ? { ignoreErrors } : {}),
     ...(input.acceptDowntime ? { acceptDowntime: true } : {}),
+    ...(input.takeDomain ? { takeDomain: true } : {}),
     ...(input.membersChanged ? { membersChanged: true } : {}),
     ...(input.skipSnapshot ? { skipSnapshot: true } : {}),
     ...(input.skipRehearsal ? { skipRehearsal: true } : {}),

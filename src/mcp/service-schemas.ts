@@ -81,6 +81,10 @@ export const deployInput = z.strictObject({
     .boolean()
     .optional()
     .describe('true: deploy although the rehearsal breaks the running release. Only if the user accepts the errors'),
+  takeDomain: z
+    .boolean()
+    .optional()
+    .describe('for operators, true: its names move here from other services, but no data. Only if the user says so'),
   membersChanged: z
     .boolean()
     .optional()
@@ -152,6 +156,10 @@ export const deployOutput = updateOutput.omit({ raftLeaderChanges: true }).exten
         .optional()
         .describe('where each process runs; absent if the release has only `web`'),
       urls: z.array(z.string()).optional().describe('with a domain: the addresses of the service afterwards'),
+      moves: z
+        .array(z.looseObject({ from: z.string(), domains: z.array(z.string()) }))
+        .optional()
+        .describe('the names that it takes from other services'),
       redirects,
       ...parts,
       quorum: z

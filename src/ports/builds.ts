@@ -34,6 +34,8 @@ export interface BuildRequest {
   source: string;
   /** Builds even if an earlier release or installation can be reused. Default false. */
   rebuild?: boolean;
+  /** The deployment will have this option, so a domain of another service does not refuse the build. Default false. */
+  takeDomain?: boolean;
 }
 
 /** A build that the leader has admitted. Its id is random, and lets one client run it. */

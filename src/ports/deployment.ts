@@ -67,6 +67,8 @@ export interface Deployment {
   domains?: string[];
   /** Those of them that redirect to the first one. */
   redirects?: string[];
+  /** Protocol 6. Those of them that other services have until this deployment has succeeded. */
+  moves?: DomainMove[];
   /** Its `Gate` after this deployment. */
   routes?: Record<string, string>;
   access?: Access;
@@ -307,3 +309,9 @@ export type JobStep = { kind: 'job'; nodeId: string; job: JobKind } & (
 
 /** The progress of a job in an event, with its new lines of output and the number of lines left out before them. */
 export type JobProgress = Omit<JobState, 'lineCount'> & { kind: JobKind; omitted: number };
+
+/** The names that a deployment with `--take-domain` takes from one service. */
+export interface DomainMove {
+  from: string;
+  domains: string[];
+}

@@ -10,6 +10,8 @@ export interface SealedCertificate {
   chain: string;
   /** The private key as PEM, with the name `key`. It is bound to `certificateContext`, so it never opens as a secret. */
   key: SealedSecret;
+  /** Protocol 6. After the domain has moved: the service to which the key is bound. */
+  sealedFor?: string;
 }
 
 /** Takes the place of the service's name when a key is encrypted. No service has such a name. */

@@ -1,5 +1,6 @@
 /** Validates a site. Its values reach the proxy's configuration, and root distrusts the daemon. Builtins only. */
 import { isIP } from 'node:net';
+import { isServiceName } from '../base/service-names.ts';
 import { isRecord, isRevision } from '../base/strict-fields.ts';
 import type { PeerCertificate, Site } from '../ports/proxy.ts';
 import { isInternalName } from '../release/parts.ts';
@@ -47,6 +48,7 @@ export const isSealedCertificate = shaped({
   id: matches(/^[0-9a-f]{64}$/),
   chain: isChain,
   key: isSealedSecret,
+  sealedFor: optional((value) => typeof value === 'string' && isServiceName(value)),
 });
 
 /** During a deployment, a site has the domains of before and after. */

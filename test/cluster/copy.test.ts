@@ -81,13 +81,14 @@ it("the refusal of a taken domain leads to the guide's rename, which keeps data 
   const [, recipe = ''] =
     /## Rename a service.*?```sh\n(.*?)\n```/s.exec(readDocument('docs/guides/snapshots.md')) ?? [];
   const steps = recipe.split('\n').map((line) => line.replace(/^claudecluster | +#.*/g, ''));
-  expect([steps[0], steps.pop()]).toEqual(['stop shop', 'deploy']);
+  expect([steps[0], ...steps.splice(2)]).toEqual(['stop shop', 'deploy --take-domain', 'services remove shop']);
   for (const step of steps) {
     expect((stdout + stderr).replace(/\s+/g, ' ')).toContain(step);
     await run(step);
   }
   expect(await client.show('store')).toMatchObject({ release: null });
-  await client.deploy(store);
+  await client.deploy(store, 0, ['--take-domain']);
+  await run('services remove shop');
   expect(await contents('store')).toBe('apples beans cherries / apples beans cherries / swordfish');
   expect(await inside('store', 'echo $DATABASE_URL')).not.toContain(new URL(url).password || url);
   expect(await client.show('store')).toMatchObject({ lacksSnapshots: true });

@@ -63,6 +63,7 @@ export const register: Register = (program) => {
     .addOption(new Option('--format <number>', formatHelp).choices(['1']))
     .addOption(new Option('--rebuild', rebuildHelp).conflicts('plan'))
     .option('--domain <names>', 'the domain for a proposed manifest (default: ask on a terminal, or none)')
+    .option('--take-domain', "for operators: move the manifest's names here from other services (default: refuse)")
     .option('--skip-snapshot', skipSnapshotHelp)
     .option('--skip-rehearsal', skipRehearsalHelp)
     .option('--accept-breaking', acceptBreakingHelp)

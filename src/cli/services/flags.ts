@@ -15,6 +15,7 @@ export interface ChangeOptions extends RolloutOptions {
   ignoreErrors?: boolean;
   acceptDowntime?: boolean;
   membersChanged?: boolean;
+  takeDomain?: boolean;
   skipSnapshot?: boolean;
   skipRehearsal?: boolean;
   acceptBreaking?: boolean;
@@ -100,6 +101,7 @@ export function deployOptionsOf(given: ChangeOptions): DeployOptions {
     ...(given.canaryShare === undefined ? {} : { canaryShare: parseShare(given.canaryShare) }),
     ...(given.ignoreErrors ? { ignoreErrors: true } : {}),
     ...(given.acceptDowntime ? { acceptDowntime: true } : {}),
+    ...(given.takeDomain ? { takeDomain: true } : {}),
     ...(given.membersChanged ? { membersChanged: true } : {}),
     ...(given.skipSnapshot ? { skipSnapshot: true } : {}),
     ...(given.skipRehearsal ? { skipRehearsal: true } : {}),

@@ -43,12 +43,19 @@ export async function buildApplication(
   ctx: Pick<Context, 'clock'>,
   session: Session,
   packed: PackedService,
-  request: { recipe: BuildRecipe; rebuild?: boolean | undefined },
+  request: { recipe: BuildRecipe; rebuild?: boolean | undefined; takeDomain?: boolean | undefined },
   view: BuildView,
 ): Promise<Built> {
   const { spec, version } = packed;
-  const { recipe, rebuild = false } = request;
-  const admit = () => session.services.admitBuild({ spec, recipe, source: version.buildHash, rebuild });
+  const { recipe, rebuild = false, takeDomain } = request;
+  const admit = () =>
+    session.services.admitBuild({
+      spec,
+      recipe,
+      source: version.buildHash,
+      rebuild,
+      ...(takeDomain && { takeDomain }),
+    });
   const admission = await view.meter
     .during({ verb: 'preparing', subject: 'the build' }, admit)
     .catch(explainOlderLeader);

@@ -21,7 +21,7 @@ export interface BuildReport {
 /** A node's `before` and `after` are also null where the service does not run. */
 export interface DeployReport
   extends UpdateReport,
-    Pick<Deployment, 'jobs' | 'migratedBy' | 'urls' | 'ignoreErrors' | 'canaryShare' | 'canaryRequests'>,
+    Pick<Deployment, 'jobs' | 'migratedBy' | 'urls' | 'moves' | 'ignoreErrors' | 'canaryShare' | 'canaryRequests'>,
     Pick<Deployment, 'snapshots' | 'snapshotsAfter' | 'firstAttempts' | 'snapshotsKeptIn'>,
     Pick<ShownPlan, 'unchanged'> {
   /** Null if the manifest could not be read. */
@@ -62,6 +62,7 @@ export function deployReportOf(record: UpdateRecord, pushedBytes: number, elapse
     ...pagesReportOf(record),
     ...(deployment?.jobs ? { jobs: deployment.jobs } : {}),
     ...(deployment?.urls ? { urls: deployment.urls } : {}),
+    ...(deployment?.moves && record.outcome === 'committed' && { moves: deployment.moves }),
     ...(deployment?.migratedBy ? { migratedBy: deployment.migratedBy } : {}),
     ...(deployment?.snapshots && { snapshots: deployment.snapshots }),
     ...(deployment?.snapshotsAfter && { snapshotsAfter: deployment.snapshotsAfter }),

@@ -46,12 +46,12 @@ export async function deliverApplication(
   ctx: Pick<Context, 'clock'>,
   session: Session,
   packed: PackedService,
-  { rebuild }: { rebuild?: boolean | undefined },
+  { rebuild, takeDomain }: { rebuild?: boolean | undefined; takeDomain?: boolean | undefined },
   view: DeliveryView,
 ): Promise<Built> {
   const { recipe } = packed;
   if (recipe !== undefined)
-    return (await import('./build.ts')).buildApplication(ctx, session, packed, { recipe, rebuild }, view);
+    return (await import('./build.ts')).buildApplication(ctx, session, packed, { recipe, rebuild, takeDomain }, view);
   if (rebuild) {
     const next = 'omit --rebuild, or add a line such as `build: npm ci && npm run build`';
     throw new ClusterError('usage', 'there is nothing to rebuild: the manifest has no `build`', { next });

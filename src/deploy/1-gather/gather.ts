@@ -16,6 +16,7 @@ import { refuseOlderNodes } from '../2-preflight/refusals.ts';
 import { findBusyHosts } from '../3-observe/observe-requests.ts';
 import { checkOwnUpdate, type ServiceJournal } from '../5-record/service-journal.ts';
 import type { Assignments } from '../assignments/stored.ts';
+import { planMoves } from '../domains/move.ts';
 import type { Sites } from '../domains/ports.ts';
 import { namesAfter } from '../domains/rules.ts';
 import { placementWithTargets } from '../domains/targets.ts';
@@ -131,6 +132,7 @@ export async function gather(
   if (singletonsOf(found.target.settings).length > 0) input.assignments = (await deps.assignments()).get(service);
   const blocked = await journal.quarantine(found.target.version.buildHash);
   Object.assign(input, namesAfter({ ...input, ...found }));
+  Object.assign(input, planMoves(input));
   const hosts = placementWithTargets({ ...input, ...found }, (one) => placementWithDatabase(one, placementAfter(one)));
   const asked = await withFreshMembers(deps, await askHosts(deps, { ...input, ...found, hosts, blocked }));
   if (isUsersDeploy(asked) && asked.target.settings.rehearse && !unbuilt)
@@ -176,6 +178,8 @@ function refuseCaller(
   if (!isOperator) {
     if (action === 'remove')
       return deny('only operators remove services', `run \`claudecluster services remove ${service}\``);
+    if (options?.takeDomain)
+      return deny('only operators move domains', `run ${deployCommand(service, '--take-domain')}`);
     if (action === 'secrets') return deny('only operators change secrets', 'run `claudecluster secrets`');
     if (definition?.adopted?.some(({ asRoot }) => asRoot))
       return deny(`only operators change ${service}, because its code runs as root`, 'make this change');

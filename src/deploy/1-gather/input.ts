@@ -1,7 +1,7 @@
 /** The input of preflight, and the conclusions from it that the plan, its notes and its refusals share. Pure. */
 
 import type { Refusal } from '../../base/refusal.ts';
-import type { FirstAttempt } from '../../ports/deployment.ts';
+import type { DomainMove, FirstAttempt } from '../../ports/deployment.ts';
 import type { NodeInfo } from '../../ports/membership.ts';
 import type { Gate } from '../../ports/proxy.ts';
 import type { ReleaseRef } from '../../ports/release-info.ts';
@@ -53,6 +53,9 @@ export interface DeployInput {
   redirects?: string[] | undefined;
   routes?: Gate['routes'];
   access?: Gate['access'];
+  /** With `--take-domain`. `others` then has the former owners as they are afterwards, and `formerOwners` as they are now. */
+  moves?: DomainMove[];
+  formerOwners?: Definition[];
   /** The `data` of the releases that the target replaces, and its own. Absent if it can leave none behind. */
   dataPaths?: { before: string[]; after: string[] } | 'unknown' | undefined;
   /** Read only if the target has a singleton. */

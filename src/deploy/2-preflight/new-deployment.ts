@@ -89,6 +89,7 @@ function optionalPartsOf(input: DeployInput, plan: DeployPlan): Partial<Deployme
   Object.assign(parts, namesOf(input), plannedAssets(input, plan), plannedPages(input, plan));
   if (plan.urls !== undefined) parts.urls = plan.urls;
   if (input.request.restore !== undefined) parts.restore = input.request.restore;
+  if (plan.moves) parts.moves = plan.moves;
   if (plan.overlap) parts.overlap = true;
   if (plan.urgent) parts.urgent = true;
   if (inheritsInPlace(input)) parts.inPlace = true;

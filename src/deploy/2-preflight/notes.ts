@@ -2,6 +2,7 @@
 
 import { type DeployInput, lacksSecrets, migratedByOf, scopeOfInput } from '../1-gather/input.ts';
 import { accessNotes } from '../domains/access.ts';
+import { moveNotes } from '../domains/move.ts';
 import { changesDomains } from '../domains/rules.ts';
 import { targetNotes } from '../domains/targets.ts';
 import { adoptionNotes } from '../model/adopted.ts';
@@ -61,6 +62,7 @@ export function notesOf(input: DeployInput, plan: DeployPlan): string[] {
   return [
     ...notes,
     ...lossNotes(input),
+    ...moveNotes(input),
     ...accessNotes(input),
     ...targetNotes(input),
     ...dataPlanNotes(input, plan),

@@ -81,6 +81,7 @@ export function preflight(input: DeployInput): DeployPlan {
     ...(process === undefined ? [] : [process]),
     ...(domains === undefined && !overlap ? [] : [domains, overlap]),
     ...(input.redirects ?? []),
+    ...(input.moves ?? []),
     ...(options.canaryShare || options.ignoreErrors ? [options.canaryShare ?? 0, options.ignoreErrors ?? false] : []),
     ...(['acceptDowntime', 'membersChanged', 'skipSnapshot', 'skipRehearsal', 'acceptBreaking'] as const).filter(
       (option) => options[option],
@@ -113,6 +114,7 @@ export function preflight(input: DeployInput): DeployPlan {
     ...(processes && { processes }),
     ...(process && { process }),
     ...(oneWay && { oneWay }),
+    ...(input.moves && { moves: input.moves }),
     ...((overlap || domains) && { overlap }),
     ...(isUrgent(input) && { urgent: true }),
     ...(domains &&

@@ -10,6 +10,7 @@ import { emptyRelease } from '../../services/base-directory.ts';
 import { matchesPlacement } from '../../services/spec.ts';
 import { changeOn, type DeployInput, isUsersDeploy, jobsOf, releaseFor, scopeOfInput } from '../1-gather/input.ts';
 import { refuseAccess } from '../domains/access.ts';
+import { refuseMoves } from '../domains/move.ts';
 import { changesDomains, refuseDomains, refuseProxy } from '../domains/rules.ts';
 import { refuseTargets } from '../domains/targets.ts';
 import { hasInstance, summaryOf } from '../hosts.ts';
@@ -79,6 +80,8 @@ export function refuseDeployment(input: DeployInput, order: PlannedHost[]): Refu
     return [refusal('update-running', null, seen, `no other deployment of ${request.service}`, next)];
   }
   if (input.obstacles.length > 0) return input.obstacles;
+  const ofMoves = refuseMoves(input);
+  if (ofMoves.length > 0) return ofMoves;
   const first = [
     ...refuseAdopted(input, order),
     ...refuseBelowFloor(input, order),

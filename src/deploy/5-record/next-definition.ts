@@ -4,7 +4,8 @@ import { generationOfEpoch } from '../../cluster/complete-recovery.ts';
 import { higherFloor } from '../../release/floor.ts';
 import { releaseFailureKinds } from '../../rollout/record.ts';
 import { emptyRelease } from '../../services/base-directory.ts';
-import { gateOf, namesOf, withNames } from '../domains/rules.ts';
+import { namesDuring } from '../domains/move.ts';
+import { gateOf, namesOf, replaceNames, withNames } from '../domains/rules.ts';
 import {
   type Definition,
   findRelease,
@@ -35,7 +36,7 @@ export function definitionAtBegin(stored: Definition | null, record: DeploymentR
     newDefinition(record.service, record.startedBy, stored);
   const next: Definition = {
     ...withFloorOf(record, before),
-    running: { id: record.id, port: settings?.port ?? null, hosts, ...namesOf(record.deployment) },
+    running: { id: record.id, port: settings?.port ?? null, hosts, ...namesDuring(record.service, record.deployment) },
     last: summariseDeployment(record),
   };
   // Without a revision, hosts keep the secrets that they have. That is right only for those that a recovery has lost.
@@ -53,7 +54,14 @@ export function definitionAtBegin(stored: Definition | null, record: DeploymentR
   return { ...next, releases, ...(isFirst ? { hosts, generation: generationOfEpoch(record.epoch) } : {}) };
 }
 
-export function definitionAtEnd(before: Definition, record: DeploymentRecord): Definition {
+/** The record may have names of another service: those that it failed to take, or that were taken while it ran. */
+function withOwnNames({ running, movedOut }: Definition, record: DeploymentRecord): DeploymentRecord {
+  const mayDiffer = record.deployment.moves ? record.outcome !== 'committed' : movedOut !== undefined;
+  return running && mayDiffer ? { ...record, deployment: replaceNames(record.deployment, running) } : record;
+}
+
+export function definitionAtEnd(before: Definition, ended: DeploymentRecord): Definition {
+  const record = withOwnNames(before, ended);
   const {
     watch: _,
     maintenance,

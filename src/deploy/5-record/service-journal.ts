@@ -5,13 +5,14 @@ import { keys } from '../../base/store-keys.ts';
 import { assertSupported, servicesProtocol } from '../../cluster/update/features.ts';
 import type { UpdateEvent } from '../../cluster/update/record.ts';
 import { ClusterError } from '../../errors.ts';
-import type { Compare, Op, Store } from '../../ports/store.ts';
+import type { Compare, Store } from '../../ports/store.ts';
+import { protocol6Needs } from '../../release/service-spec.ts';
 import { createRolloutJournal, type RolloutJournal } from '../../rollout/journal/journal.ts';
 import { parseRunningRecord } from '../../rollout/journal/stored-record.ts';
 import type { Companion } from '../../rollout/journal/write-queue.ts';
 import { protocolNeededBy } from '../2-preflight/format.ts';
 import { keepBuilds } from '../builds/stored.ts';
-import { claimDomains } from '../domains/claims.ts';
+import { claimDomains, moveDomains } from '../domains/claims.ts';
 import type { DeploymentsDeps } from '../hosts.ts';
 import { definitionOp, readDefinition } from '../model/definition.ts';
 import type { DeploymentRecord } from '../model/record.ts';
@@ -49,15 +50,15 @@ export function createServiceJournal(
 ): ServiceJournal {
   const own = keys.journalOf(name);
   const atBegin: Companion<DeploymentRecord> = async (record) => {
-    const { action, settings } = record.deployment;
+    const { action, settings, moves } = record.deployment;
     const [{ definition, unchanged }, update] = await Promise.all([
       readDefinition(store, name),
-      checkOwnUpdate(store, protocolNeededBy(action, settings)),
+      checkOwnUpdate(store, moves ? protocol6Needs.protocol : protocolNeededBy(action, settings)),
     ]);
     const [refused] = update.refusals;
     if (refused !== undefined) throw new ClusterError('update-running', refused.seen, { next: refused.next });
     const marks = [keys.deploying(name), keys.lastDeployment].map((put) => ({ put, value: JSON.stringify(record.id) }));
-    const claim = await claimDomains(store, name, definition, record.deployment.domains);
+    const claim = await claimDomains(store, name, definition, record.deployment);
     const builds = settings?.arch === undefined ? { compares: [], ops: [] } : await keepBuilds(store, name);
     const rollback = beginRollback(definition, record);
     const restore = admitDeployment(definition, record.id, record.deployment.restore);
@@ -70,8 +71,10 @@ export function createServiceJournal(
 
   const atEnd: Companion<DeploymentRecord> = async (record) => {
     const { definition, unchanged } = await readDefinition(store, name);
-    const next = definitionAtEnd(definition ?? definitionAtBegin(null, record), record);
-    const ops: Op[] = [definitionOp(next), { remove: keys.deploying(name) }];
+    const ended = definitionAtEnd(definition ?? definitionAtBegin(null, record), record);
+    const moves = record.outcome === 'committed' ? record.deployment.moves : [];
+    const { definition: next, compares, ops } = await moveDomains(store, ended, moves);
+    ops.push(definitionOp(next), { remove: keys.deploying(name) });
     if (record.deployment.action === 'secrets' || next.removedAt !== null)
       ops.push(...(await pruneSecretsOps(store, name, [next.secrets?.revision ?? ''])));
     if (next.removedAt !== null && record.kind === 'update') ops.push({ remove: keys.builds(name) });
@@ -83,7 +86,7 @@ export function createServiceJournal(
       const blocked = (await journal.quarantined()).sort((one, two) => (one.at < two.at ? 1 : -1));
       ops.push(...blocked.slice(keptBlocked).map(({ buildHash }) => ({ remove: own.quarantined(buildHash) })));
     }
-    return { compares: [unchanged], ops };
+    return { compares: [unchanged, ...compares], ops };
   };
 
   const journal: ServiceJournal = createRolloutJournal({

@@ -24,11 +24,12 @@ const maxHolders = 8;
 
 /** Throws ClusterError 'refused' if a deployment of the release would be refused, or if no host takes the build. */
 export async function admitBuild(deps: GatherDeps, request: AdmitRequest): Promise<BuildAdmission> {
-  const { spec, source, rebuild = false, isOperator = false } = request;
+  const { spec, source, rebuild = false, takeDomain = false, isOperator = false } = request;
   const service = spec.name;
   const epoch = await ownEpoch(deps);
   const unbuilt = { target: unbuiltRelease(request), hosts: spec.hosts, sources: [deps.selfNodeId] };
-  const input = await gather(deps, { service, action: 'deploy', release: source, by: '', isOperator }, null, unbuilt);
+  const deploy = { service, action: 'deploy', release: source, by: '', isOperator, options: { takeDomain } } as const;
+  const input = await gather(deps, deploy, null, unbuilt);
   const { results, tickets } = (await readBuilds(deps.store, service)).builds;
   const plan = planBuild(request, input, tickets[0]?.nodeId);
   if (Array.isArray(plan)) throw refusedBy({ refusals: plan });

@@ -1,8 +1,17 @@
 /** Keeps a domain with one service. Each transaction that gives a definition a new domain compares and writes one key. */
 import { keys } from '../../base/store-keys.ts';
 import { ClusterError } from '../../errors.ts';
+import type { Deployment, DomainMove } from '../../ports/deployment.ts';
 import type { Compare, Op, Store } from '../../ports/store.ts';
-import { createDefinitionReader, type Definition, findRelease } from '../model/definition.ts';
+import {
+  createDefinitionReader,
+  type Definition,
+  definitionOp,
+  findRelease,
+  readDefinition,
+} from '../model/definition.ts';
+import { readRecord, recordOp } from './certificates/stored.ts';
+import { afterMoves } from './move.ts';
 import { haveSameNames, namesOfRelease, ownerOf, refuseTaken, withNames } from './rules.ts';
 
 /** Parts of the transaction that writes the definition. */
@@ -26,15 +35,47 @@ export async function claimDomains(
   store: Store,
   service: string,
   definition: Definition | null,
-  domains: string[] = [],
+  { domains = [], moves = [] }: Pick<Deployment, 'domains' | 'moves'>,
 ): Promise<Claim> {
   const added = domains.filter((domain) => !definition?.domains?.includes(domain));
   if (added.length === 0) return noClaim;
   const { others, ...claim } = await readOthers(store, service);
-  const [taken] = refuseTaken(added, others);
+  const [taken] = refuseTaken(
+    added,
+    others.map((one) => afterMoves(one, moves)),
+  );
   if (taken === undefined) return claim;
   const { seen, wanted, next } = taken;
   throw new ClusterError('refused', `${service} cannot be deployed: ${seen}`, { seen, wanted, next });
+}
+
+/**
+ * For the successful end of a deployment: the former owners lose the names, and `taker` gets their certificates. The old
+ * records stay and expire as unused. Without them, a round that has read the old definitions would order new ones.
+ */
+export async function moveDomains(
+  store: Store,
+  taker: Definition,
+  moves: DomainMove[] = [],
+): Promise<Claim & { definition: Definition }> {
+  const { compares, ops }: Claim = { compares: [], ops: [] };
+  const targets = new Set(taker.formerTargets);
+  for (const { from, domains } of moves) {
+    const { definition: owner, unchanged } = await readDefinition(store, from);
+    compares.push(unchanged);
+    if (owner !== null) ops.push(definitionOp(afterMoves(owner, moves)));
+    for (const domain of domains) {
+      if (owner?.formerTargets?.includes(domain) || (owner?.redirects && owner.domains?.[0] === domain))
+        targets.add(domain);
+      const { record, unchanged } = await readRecord(store, from, domain);
+      compares.push(unchanged);
+      if (record.certificate === undefined) continue;
+      const certificate = { ...record.certificate, sealedFor: record.certificate.sealedFor ?? from };
+      // The key of an open order is bound to the former owner.
+      ops.push(recordOp({ ...record, service: taker.name, certificate, order: undefined }));
+    }
+  }
+  return { compares, ops, definition: targets.size === 0 ? taker : { ...taker, formerTargets: [...targets] } };
 }
 
 /**

@@ -11,7 +11,7 @@ import { nameSome } from '../model/task-rules.ts';
 import { digestOfDomains } from './plan-sites.ts';
 
 /** Returns the nodes that may have a site with earlier names. A proxy also serves while its daemon is offline. */
-function hostsBehind(definition: Definition, members: NodeInfo[]): NodeInfo[] {
+export function hostsBehind(definition: Definition, members: NodeInfo[]): NodeInfo[] {
   const installedOn = new Set(definition.installedOn);
   const prefix = digestOfDomains(definition);
   return members.filter((node) =>

@@ -68,7 +68,9 @@ describe('the domains of a service', () => {
 
   it('cannot be claimed by a transaction that another claim has overtaken', async () => {
     const { store } = fakeServices().memory;
-    const [one, other] = await Promise.all(['shop', 'blog'].map((name) => claimDomains(store, name, null, ['a.test'])));
+    const [one, other] = await Promise.all(
+      ['shop', 'blog'].map((name) => claimDomains(store, name, null, { domains: ['a.test'] })),
+    );
     expect(await store.txn(one?.compares ?? [], one?.ops ?? [])).toBeGreaterThan(0);
     expect(await store.txn(other?.compares ?? [], other?.ops ?? [])).toBe(0);
   });

@@ -78,25 +78,24 @@ export function redirectsOf(definition: Definition): string[] {
   return domainsOf(definition).filter((domain) => !served.includes(domain));
 }
 
+export function replaceNames<Holder extends Names>(holder: Holder, names: Names): Holder {
+  const { domains: _domains, redirects: _redirects, routes: _routes, access: _access, ...rest } = holder;
+  return { ...rest, ...namesOf(names) } as Holder;
+}
+
 /** Hosts learn of new names one by one, so the target of the former redirects is remembered (former-targets.ts). */
 export function withNames(before: Definition, after: Definition, names: Names): Definition {
-  const {
-    domains: _domains,
-    redirects: _redirects,
-    routes: _routes,
-    access: _access,
-    formerTargets: known = [],
-    ...rest
-  } = after;
+  const { formerTargets: known = [], ...rest } = replaceNames(after, names);
   const isKept = names.redirects !== undefined && names.domains?.[0] === domainsOf(before)[0];
   const hadRedirects = (before.redirects ?? before.running?.redirects) !== undefined;
   const ended = hadRedirects && !isKept ? domainsOf(before).slice(0, 1) : [];
   const formerTargets = [...new Set([...known, ...ended])];
-  return { ...rest, ...namesOf(names), ...(names.domains && formerTargets.length > 0 && { formerTargets }) };
+  return { ...rest, ...(names.domains && formerTargets.length > 0 && { formerTargets }) };
 }
 
 export function ownerOf(domain: string, definitions: Definition[]): string | undefined {
-  return definitions.find((one) => domainsOf(one).includes(domain))?.name;
+  const owner = definitions.find((one) => domainsOf(one).includes(domain));
+  return (owner ?? definitions.find(({ running }) => running?.reserved?.includes(domain)))?.name;
 }
 
 /** Only a user's `deploy` takes the domains of its release. */
@@ -111,31 +110,27 @@ export function namesAfter(input: DeployInput): Names {
 export const changesDomains = (input: DeployInput): boolean => !haveSameNames(input, input.definition ?? {});
 
 /** A taken domain often means that the user has changed `name`, and the new service would start without any data. */
-function renameAdvice(owner: string, { request: { service }, others, definition }: DeployInput): string {
-  const remove = `\`claudecluster services remove ${owner}\``;
-  const { stopped, snapshots } = others.find(({ name }) => name === owner) ?? {};
+function moveAdvice(owner: string, { request: { service }, others, definition }: DeployInput): string {
+  const take = deployCommand(service, '--take-domain');
+  const old = others.find(({ name }) => name === owner) ?? null;
   const { copyOf, phase } = definition?.restore?.latest ?? {};
-  if (stopped && copyOf === owner && phase === 'restored')
-    return `. To finish a rename, run ${remove}, and deploy again`;
-  const needs = snapshots ? '' : ` once it has snapshots (\`claudecluster snapshots setup ${owner}\`)`;
-  return `. That moves no data. To rename ${owner} with its data${needs}, run \`claudecluster stop ${owner}\`, \`claudecluster snapshots restore ${service} --copy-of ${owner}\` and ${remove}, and deploy again (docs/guides/snapshots.md#rename-a-service)`;
+  if (old?.stopped && copyOf === owner && phase === 'restored') return `to finish the rename, run ${take}`;
+  const settings = findRelease(old, old?.current)?.settings;
+  if (settings?.hasData === false && !settings.database) return `to move it without a gap, run ${take}`;
+  const needs = old?.snapshots ? '' : ` once it has snapshots (\`claudecluster snapshots setup ${owner}\`)`;
+  return `to rename ${owner} with its data${needs}, run \`claudecluster stop ${owner}\`, \`claudecluster snapshots restore ${service} --copy-of ${owner}\` and ${take} (docs/guides/snapshots.md#rename-a-service). The last command alone moves the name without a gap, but no data`;
 }
 
 export function refuseTaken(domains: string[], others: Definition[], input?: DeployInput): Refusal[] {
-  const { redirects = [] } = input ?? {};
-  const first = domains.find((domain) => ownerOf(domain, others));
   return domains.flatMap((domain) => {
     const owner = ownerOf(domain, others);
     if (owner === undefined) return [];
-    const next = `change \`${redirects.includes(domain) ? 'redirect' : 'domain'}\` in claudecluster.yaml, or first deploy ${owner} without ${domain}`;
-    const rename = input && domain === first ? renameAdvice(owner, input) : '';
-    return refusal(
-      'domain',
-      null,
-      `${domain} belongs to ${owner}`,
-      'a domain that no other service has',
-      next + rename,
-    );
+    const change = `change \`${input?.redirects?.includes(domain) ? 'redirect' : 'domain'}\` in claudecluster.yaml`;
+    const isFirst = domain === domains.find((one) => ownerOf(one, others) === owner);
+    const next = input
+      ? `${isFirst ? moveAdvice(owner, input) : '--take-domain moves this name too'}. Otherwise, ${change}`
+      : 'repeat the command to see a new plan';
+    return refusal('domain', null, `${domain} belongs to ${owner}`, 'a domain that no other service has', next);
   });
 }
 

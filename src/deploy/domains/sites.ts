@@ -3,6 +3,7 @@
  * their digests with the heartbeats, and sends those that differ.
  * - rules.ts: which service has which domain (pure)
  * - access.ts, targets.ts: who may visit a service, and which other services it reaches (pure)
+ * - move.ts: names that one service takes from another (pure)
  * - plan-sites.ts: the site of each host (pure)
  * - former-targets.ts: when the target of former redirects may redirect itself
  * - share-keys.ts: keys of certificates, from host to host
@@ -25,6 +26,8 @@ import { isRestricted } from '../../services/site.ts';
 import { concurrency, type DeploymentsDeps, hasInstance, isOnline, readMembers, summaryOf } from '../hosts.ts';
 import { type Definition, newDefinition } from '../model/definition.ts';
 import { servesHttps } from './addresses.ts';
+import { hostsBehind } from './former-targets.ts';
+import { takersOf } from './move.ts';
 import { knowsBetter, type Layout, layoutKeyOf, layoutOf, noSite, sharedOf, sitesOf } from './plan-sites.ts';
 import type { CertificateLookup, Certificates, Sites, WantedDomain } from './ports.ts';
 import { domainsOf, gateOf, needsSite, releasesOf } from './rules.ts';
@@ -65,6 +68,15 @@ interface Attempt {
   firstMs: number;
   nextMs: number;
 }
+
+interface SendOptions {
+  /** Also sends a site that the node is known to have. */
+  again?: boolean;
+  keys?: SealedCertificate[];
+}
+
+/** null if the node is left alone. */
+type Sent = (Attempt & { site: Site }) | null;
 
 /** The delay before a site is sent again, by the number of attempts, ms. */
 const retryMs = [5_000, 10_000, 30_000, 60_000, 300_000];
@@ -109,11 +121,9 @@ export function createSites(deps: SitesDeps): Sites {
   let loadedAtMs = Number.NEGATIVE_INFINITY;
 
   const load = async (epoch: number): Promise<void> => {
-    const [definitions, members, read] = await Promise.all([
-      deps.definitions(),
-      readMembers(deps),
-      certificates.read(),
-    ]);
+    const [definitions, members] = await Promise.all([deps.definitions(), readMembers(deps)]);
+    // They are read afterwards, so that a name that has just moved has its certificate.
+    const read = await certificates.read();
     [latest, lookup, loadedAtMs] = [viewOf(definitions, members, epoch), read, clock.nowMs()];
   };
 
@@ -178,34 +188,60 @@ export function createSites(deps: SitesDeps): Sites {
     issuedMs.set(node.nodeId, clock.nowMs());
   };
 
-  /** Returns null if the node is left alone. Without `again`, it sends no site that the node is known to have. */
-  const send = (service: string, node: NodeInfo, { again = false, keys = [] as SealedCertificate[] } = {}) =>
-    sends.run(keyOf(service, node.nodeId), async (): Promise<(Attempt & { site: Site }) | null> => {
-      const { epoch } = latest;
-      const site = chooseSites(service, latest)(node);
-      if (site === null) return null;
-      const key = keyOf(service, node.nodeId);
-      const reported = summaryOf(node, service)?.site;
-      const last = attempts.get(key);
-      const nowMs = clock.nowMs();
-      const fresh = { digest: site.digest, isStored: false, missing: [], count: 0, firstMs: nowMs, nextMs: 0 };
-      const attempt: Attempt = last?.digest === site.digest ? last : fresh;
-      const hasIt =
-        last === undefined ? (reported?.digest ?? noSite.digest) === site.digest : attempt.isStored && !attempt.closed;
-      if (hasIt && !again) return { ...attempt, site };
-      if (keys.length === 0) attempt.nextMs = nowMs + (retryMs[Math.min(attempt.count++, retryMs.length - 1)] ?? 0);
-      attempts.set(key, attempt);
-      const withKeys = site.certificates.map(
-        (one) => keys.find(({ domain, id }) => domain === one.domain && id === one.id) ?? one,
-      );
-      const request = { epoch, site: { ...site, v: 2 as const, certificates: withKeys } };
-      const { missing, peerKey, closed } = await deps.agents(node).call(service, 'site', request, limits);
-      Object.assign(attempt, { isStored: true, missing, closed });
-      // The site serves without a peer certificate, and the heartbeat will show that it lacks one.
-      if (needsPeer(site, reported, renewalHorizon()))
-        await issuePeer(service, node, peerKey, epoch).catch(warn(service, node, 'peer certificate'));
-      return { ...attempt, site };
-    });
+  /** The services that have taken names which the node may still have in its site of this one. */
+  const takersOn = (service: string, node: NodeInfo): string[] => {
+    const definition = latest.definitions.get(service);
+    if (definition?.movedOut === undefined) return [];
+    const takers = takersOf(definition, [...latest.definitions.values()]);
+    // A heartbeat may be older than the last site that was sent.
+    return attempts.has(keyOf(service, node.nodeId)) || hostsBehind(definition, [node]).length > 0 ? takers : [];
+  };
+
+  /** A host gets a name in its new site before the old site loses it, or the name would be offline in between. */
+  const send = async (
+    service: string,
+    node: NodeInfo,
+    options: SendOptions = {},
+    later: string[] = [],
+  ): Promise<Sent> => {
+    const done = [...later, service];
+    for (;;) {
+      const result = await sends.run(keyOf(service, node.nodeId), async () => {
+        const taker = takersOn(service, node).find((name) => !done.includes(name));
+        return taker ?? sendNow(service, node, options);
+      });
+      if (typeof result !== 'string') return result;
+      await send(result, node, {}, done);
+      done.push(result);
+    }
+  };
+
+  const sendNow = async (service: string, node: NodeInfo, { again = false, keys = [] }: SendOptions): Promise<Sent> => {
+    const { epoch } = latest;
+    const site = chooseSites(service, latest)(node);
+    if (site === null) return null;
+    const key = keyOf(service, node.nodeId);
+    const reported = summaryOf(node, service)?.site;
+    const last = attempts.get(key);
+    const nowMs = clock.nowMs();
+    const fresh = { digest: site.digest, isStored: false, missing: [], count: 0, firstMs: nowMs, nextMs: 0 };
+    const attempt: Attempt = last?.digest === site.digest ? last : fresh;
+    const hasIt =
+      last === undefined ? (reported?.digest ?? noSite.digest) === site.digest : attempt.isStored && !attempt.closed;
+    if (hasIt && !again) return { ...attempt, site };
+    if (keys.length === 0) attempt.nextMs = nowMs + (retryMs[Math.min(attempt.count++, retryMs.length - 1)] ?? 0);
+    attempts.set(key, attempt);
+    const withKeys = site.certificates.map(
+      (one) => keys.find(({ domain, id }) => domain === one.domain && id === one.id) ?? one,
+    );
+    const request = { epoch, site: { ...site, v: 2 as const, certificates: withKeys } };
+    const { missing, peerKey, closed } = await deps.agents(node).call(service, 'site', request, limits);
+    Object.assign(attempt, { isStored: true, missing, closed });
+    // The site serves without a peer certificate, and the heartbeat will show that it lacks one.
+    if (needsPeer(site, reported, renewalHorizon()))
+      await issuePeer(service, node, peerKey, epoch).catch(warn(service, node, 'peer certificate'));
+    return { ...attempt, site };
+  };
 
   const warn =
     (service: string, { nodeId }: NodeInfo, what: string) =>

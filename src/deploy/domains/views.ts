@@ -3,13 +3,14 @@
 import type { NodeInfo } from '../../ports/membership.ts';
 import { publicNames } from '../../release/parts.ts';
 import { assignedPorts } from '../../services/port-claims.ts';
-import { summaryOf } from '../hosts.ts';
+import { isOnline, summaryOf } from '../hosts.ts';
 import type { Definition } from '../model/definition.ts';
 import { nameSome } from '../model/task-rules.ts';
 import type { ServiceView } from '../service-api.ts';
 import { servesHttps } from './addresses.ts';
 import type { DomainsView } from './certificates/api.ts';
 import type { LeaderCertificates } from './certificates/certificates.ts';
+import { hostsBehind } from './former-targets.ts';
 import { hostsOf } from './plan-sites.ts';
 import { domainsOf, redirectsOf } from './rules.ts';
 
@@ -18,6 +19,11 @@ export function viewDomains(
   members: NodeInfo[],
   { of, ...settings }: Awaited<ReturnType<LeaderCertificates['view']>>,
 ): DomainsView {
+  const moving = (domain: string): { movingOn?: string[] } => {
+    const former = definitions.filter((one) => one.movedOut?.includes(domain) && !domainsOf(one).includes(domain));
+    const hosts = new Set(former.flatMap((one) => hostsBehind(one, members)).filter(isOnline));
+    return hosts.size === 0 ? {} : { movingOn: [...hosts].map(({ nodeId }) => nodeId) };
+  };
   const domains = definitions.flatMap((definition) => {
     const service = definition.name;
     const hosts = hostsOf(definition, members);
@@ -28,6 +34,7 @@ export function viewDomains(
       domain,
       service,
       ...(redirects.includes(domain) && { redirectsTo }),
+      ...moving(domain),
       certificate: isPlain ? null : of(service, domain),
     }));
   });

@@ -65,6 +65,8 @@ export interface Definition extends Gate {
   redirects?: string[];
   /** The names to which a host may still redirect. They do not redirect themselves yet, because that could loop. */
   formerTargets?: string[];
+  /** The latest names that other services have taken from it. A host may still have them in its site. */
+  movedOut?: string[];
   /** A rollback has left a release with `overlap: false`. That line counts until the next `deploy`. */
   inPlace?: true;
   stopped: boolean;
@@ -83,7 +85,15 @@ export interface Definition extends Gate {
   /** The cluster generation in which a deployment confirmed this definition. In any other one, the hosts know better. */
   generation: number | null;
   running:
-    | ({ id: string; port: number | null; hosts: Placement; domains?: string[]; redirects?: string[] } & Gate)
+    | ({
+        id: string;
+        port: number | null;
+        hosts: Placement;
+        domains?: string[];
+        redirects?: string[];
+        /** With `--take-domain`: all names that it has after its success. No third service can claim them. */
+        reserved?: string[];
+      } & Gate)
     | null;
   /** The running deployment, or else the last one. */
   last: DeploymentSummary | null;
@@ -155,6 +165,7 @@ const schema = z.looseObject({
   domains: domains.optional(),
   redirects: domains.optional(),
   formerTargets: domains.optional(),
+  movedOut: domains.optional(),
   stopped: z.boolean(),
   removedAt: z.string().nullable(),
   missed: z.array(z.string()),

@@ -109,9 +109,11 @@ function targetEntries(services: ServedService[]): ProxyMap {
     const keyOf = (kind: string, prefix: string): string =>
       `:${kind}/${name}${checked(prefix, specPatterns.pathPrefix)}/`;
     for (const prefix of site.access?.except ?? []) entries.set(keyOf('except', prefix), 'yes');
-    // A route must not lead around the target's own `access`.
+    // A route must not lead around the target's own `access`. That ends when this site takes all of the target's names.
+    const isOpen = (target: SiteRecord | undefined): boolean =>
+      target !== undefined && (!target.access || target.domains.every((one) => site.domains.includes(one)));
     for (const [prefix, target] of Object.entries(site.routes ?? {}))
-      entries.set(keyOf('route', prefix), siteOf(target) && !siteOf(target)?.access ? target : '-');
+      entries.set(keyOf('route', prefix), isOpen(siteOf(target)) ? target : '-');
   }
   for (const target of calledServices(services)) {
     const [key, site] = [`${loopbackAddressOf(target)}/target`, siteOf(target)];

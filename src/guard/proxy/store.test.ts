@@ -111,3 +111,31 @@ it("a proxy accepts a certificate only for its own key, and asks for another aft
   expect(readSite(host, 'shop')?.summary.peer).toBeUndefined();
   expect((await send(host, certificate)).peerKey).not.toBe(peerKey);
 });
+
+describe('the certificate of a domain that has moved', () => {
+  const take = (host: ProxyHost, certificate: SealedCertificate, keys: Record<string, string>) => {
+    const certificates = [{ ...certificate, sealedFor: 'shop', key: { ...certificate.key, keys } }];
+    return applySiteCommand(host, 'store', 'site', { site: siteOf({ domains: [domain], certificates }) });
+  };
+
+  it('comes from the old site, outlasts it, and can be shared with a new host', async () => {
+    const [{ host, certificate }, joined] = [await hostWithSite(), createProxyHost()];
+    expect((await take(host, certificate, {})).missing).toEqual([]);
+    await removeSite(host, 'shop');
+    await prepareProxy(host, setup);
+    expect(pemFiles(host)).toEqual([first.chain + first.key]);
+    const { publicKey } = joined;
+    const { keys } = await applySiteCommand(host, 'store', 'shareCertificates', { publicKey });
+    expect((await take(joined, certificate, { [publicKey]: keys[certificate.id] ?? '' })).missing).toEqual([]);
+  });
+
+  it('opens without the field that an older package does not know', async () => {
+    const { host, certificate } = await hostWithSite();
+    await take(host, certificate, certificate.key.keys);
+    await removeSite(host, 'shop');
+    const file = siteFile(host, 'store');
+    writeFileSync(file, readFileSync(file, 'utf8').replace('"original"', '"unknown"'));
+    await prepareProxy(host, setup);
+    expect(pemFiles(host)).toEqual([first.chain + first.key]);
+  });
+});

@@ -10,7 +10,7 @@ import type { SiteCommands } from '../../services/messages.ts';
 import { isPublicKey } from '../../services/secrets/format.ts';
 import { readHostKey } from '../../services/secrets/host-key.ts';
 import { openRevision } from '../../services/secrets/revisions.ts';
-import { openSecret, wrapKey } from '../../services/secrets/seal.ts';
+import { openSecret, sealSecret, wrapKey } from '../../services/secrets/seal.ts';
 import { isPeerCertificate, isRestricted, isSite, parseLogin } from '../../services/site.ts';
 import { ensurePeerKey, leafExpiry, leafId, pemOf, preparePeer, storePeerCertificate } from './certificates.ts';
 import {
@@ -32,22 +32,33 @@ import { syncProxy, withProxyLock, writeProxyFiles } from './sync.ts';
 
 const lockWaitMs = 30_000;
 
+/** After a move, `key` is bound to the site's own service, which an older package needs. Hosts share `original`. */
+type StoredCertificate = SealedCertificate & { original?: SealedCertificate };
+
 interface OpenedCertificate {
   /** With the data key for this host alone. */
   sealed: SealedCertificate;
+  /** Returns it for the site of this service. */
+  storedFor(service: string): StoredCertificate;
   pem: string;
   dataKey: Buffer;
 }
 
 /** Returns null if the key is not for this host, or if the pair is damaged. */
 function openCertificate(paths: ProxyPaths, name: string, given: SealedCertificate): OpenedCertificate | null {
-  const { domain, id, chain, key } = given;
+  const { domain, id, chain, key, sealedFor = name } = given;
   const hostKey = orElse(() => readHostKey(paths.keyFile), null);
-  const opened = hostKey && openSecret(certificateContext(name, domain), key, hostKey);
+  const opened = hostKey && orElse(() => openSecret(certificateContext(sealedFor, domain), key, hostKey), null);
   const pem = opened && leafId(chain) === id ? pemOf(chain, opened.value) : null;
   if (hostKey === null || opened === null || pem === null) return null;
   const keys = { [hostKey.publicKey]: key.keys[hostKey.publicKey] ?? '' };
-  return { sealed: { domain, id, chain, key: { name: key.name, box: key.box, keys } }, pem, dataKey: opened.dataKey };
+  const sealed = { domain, id, chain, key: { name: key.name, box: key.box, keys } };
+  const storedFor = (service: string): StoredCertificate => {
+    if (service === sealedFor) return sealed;
+    const own = sealSecret(certificateContext(service, domain), key.name, opened.value, [hostKey.publicKey]);
+    return { ...sealed, key: own, original: { ...sealed, sealedFor } };
+  };
+  return { sealed, storedFor, pem, dataKey: opened.dataKey };
 }
 
 /** `missing` has the domains whose newest certificate the host could not open. */
@@ -90,8 +101,11 @@ function preparePassword(paths: ProxyPaths, service: string, { access, secrets =
   return `visitors get 503, because the secret ${name} ${why}; run \`claudecluster secrets set ${service} ${name}\``;
 }
 
-export const openStored = (paths: ProxyPaths, name: string): OpenedCertificate[] =>
-  (readStored(paths, name)?.site.certificates ?? []).flatMap((one) => openCertificate(paths, name, one) ?? []);
+/** @param domain Default: all of the site */
+export const openStored = (paths: ProxyPaths, name: string, domain?: string): OpenedCertificate[] =>
+  (readStored(paths, name)?.site.certificates ?? [])
+    .filter((one) => one.domain === (domain ?? one.domain))
+    .flatMap((one: StoredCertificate) => openCertificate(paths, name, one.original ?? one) ?? []);
 
 /** Writes the record and the PEM files of a stored site, and leaves out what is damaged. */
 function prepareSite(paths: ProxyPaths, name: string): void {
@@ -140,15 +154,16 @@ function storeSite(paths: ProxyPaths, name: string, site: Site, disk: Disk): str
     removeDurable(siteFile(paths, name), disk);
     return [];
   }
-  const previous = openStored(paths, name);
   const missing: string[] = [];
   const certificates = [...new Set(domains)].flatMap((domain) => {
     const given = site.certificates.find((one) => one.domain === domain);
-    // The previous certificate serves until the host can open a newer one.
+    // The previous certificate serves until the host can open a newer one. After a move, another site has it.
     const own =
-      (given && openCertificate(paths, name, given)) ?? previous.find(({ sealed }) => sealed.domain === domain);
+      (given && openCertificate(paths, name, given)) ??
+      openStored(paths, name, domain)[0] ??
+      storedNames(paths).flatMap((other) => openStored(paths, other, domain))[0];
     if (given !== undefined && own?.sealed.id !== given.id) missing.push(domain);
-    return own?.sealed ?? [];
+    return own?.storedFor(name) ?? [];
   });
   const forwardTo = site.forwardTo.map(({ nodeId, host, port }) => ({ nodeId, host, port }));
   const challenges = site.challenges.map(({ domain, thumbprint }) => ({ domain, thumbprint }));

@@ -43,6 +43,7 @@ export const buildRequestSchema: z.ZodType<BuildRequest> = z.object({
   recipe,
   source: hash,
   rebuild: z.boolean().exactOptional(),
+  takeDomain: z.boolean().exactOptional(),
 });
 
 const version = z.string().max(100);

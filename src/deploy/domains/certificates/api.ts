@@ -36,7 +36,14 @@ export interface CertificatesView {
 
 export interface DomainsView extends CertificatesView {
   /** `certificate` is null if the hosts of the service serve only plain HTTP. */
-  domains: { domain: string; service: string; redirectsTo?: string; certificate: CertificateView | null }[];
+  domains: {
+    domain: string;
+    service: string;
+    redirectsTo?: string;
+    /** After `--take-domain`: the online hosts that have not reported the move yet. */
+    movingOn?: string[];
+    certificate: CertificateView | null;
+  }[];
 }
 
 const isDirectory = (url: string): boolean => URL.canParse(url) && /^https:\/\/[^\s@#]+$/.test(url);

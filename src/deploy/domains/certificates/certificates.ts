@@ -179,7 +179,13 @@ export function createCertificates(deps: CertificateDeps, delivery: SiteDelivery
         const { certificate, challenge } = records.get(keys.domains.certificate(service, domain)) ?? {};
         return {
           ...(certificate && {
-            certificate: { domain, id: certificate.id, chain: certificate.chain, key: certificate.key },
+            certificate: {
+              domain,
+              id: certificate.id,
+              chain: certificate.chain,
+              key: certificate.key,
+              ...(certificate.sealedFor && { sealedFor: certificate.sealedFor }),
+            },
           }),
           ...(challenge && { challenge: { domain, thumbprint: challenge } }),
         };

@@ -37,6 +37,8 @@ const certificateSchema = z.object({
   id: text,
   chain: text,
   key: sealedKey,
+  /** As in `SealedCertificate`. */
+  sealedFor: text.optional(),
   source: z.enum(['acme', 'local', 'own']),
   /** The directory's URL, the id of the local CA, or '' for a user's own. */
   authority: text,
