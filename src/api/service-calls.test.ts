@@ -251,6 +251,7 @@ it("the leader's commands and their results lose no field, and the audit log get
       {
         unanswered: 'no response within 5s',
         smoke: { updateId: 'd', state: 'running' },
+        rebooting: true,
         ...fakeReport,
         web: 'healthy',
         member: { status: { leader: true, caughtUp: true }, problem: '', caughtUpForMs: 5, behindForMs: 0 },

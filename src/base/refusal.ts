@@ -41,6 +41,9 @@ export type RefusalCode =
   | 'unknown-node'
   | 'no-way-back'
   | 'plan-changed'
+  | 'downtime'
+  | 'reboot-forbidden'
+  | 'not-returned'
   // Only for deployments.
   | 'no-hosts'
   | 'unknown-process'

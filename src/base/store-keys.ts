@@ -68,6 +68,7 @@ export const keys = {
   writeGaps: `${root}/write-gaps/`,
   writeGap: (nodeId: string): string => `${root}/write-gaps/${nodeId}`,
   release: `${root}/release`,
+  reboots: { schedule: `${root}/reboots/schedule`, last: `${root}/reboots/last` },
   /** The result of the last backup (cluster/backups.ts). */
   backup: `${root}/backup`,
   /** Notifications, their receivers and each receiver's position (cluster/notifications/). */

@@ -144,6 +144,10 @@ const executors: { [K in Kind]: Executor<K> } = {
       }),
     ),
 
+  // reboot/strategy.ts executes these two.
+  undrain: nothing,
+  moveServiceLeader: nothing,
+
   revert: nothing,
   finish: nothing,
   await: nothing,

@@ -44,6 +44,8 @@ import { createStallLogger, type StallLogger } from '../rollout/stalls.ts';
 import type { Backups } from './backups.ts';
 import type { Journal } from './journal/journal.ts';
 import { createObserver, type Observer, observeVerified } from './observe.ts';
+import { createReboots, type Reboots, type RebootsDeps } from './reboot/reboots.ts';
+import { withReboots } from './reboot/strategy.ts';
 import { createDrainReconciler } from './reconcilers/drained-nodes.ts';
 import { createProtocolReconciler } from './reconcilers/protocol.ts';
 import { createStragglerReconciler, type StragglerReconciler } from './reconcilers/stragglers.ts';
@@ -81,9 +83,13 @@ export interface RollingUpdaterDeps {
   stragglers: 'update' | 'leave';
   /** Default: no backups. */
   backups?: Pick<Backups, 'warning' | 'beforeUpdate'>;
+  /** Default: it reboots no hosts. */
+  reboots?: RebootsDeps['reboots'];
 }
 
 export class RollingUpdater {
+  /** A reboot is a kind of update (reboot/reboots.ts). */
+  readonly reboots: Reboots | undefined;
   private readonly deps: RollingUpdaterDeps;
   private readonly drive: Drive<UpdateRecord, Observation, UpdateStep>;
   private readonly observer: Observer;
@@ -97,7 +103,11 @@ export class RollingUpdater {
   constructor(deps: RollingUpdaterDeps) {
     this.deps = deps;
     this.observer = createObserver(deps);
-    this.drive = new Drive({ ...deps, leadership: deps.raft, strategy: createUpdateStrategy(deps, this.observer) });
+    const [{ reboots }, { observer }] = [deps, this];
+    const ofUpdates = createUpdateStrategy(deps, observer);
+    const strategy = reboots ? withReboots(ofUpdates, { ...deps, reboots }, observer) : ofUpdates;
+    this.drive = new Drive({ ...deps, leadership: deps.raft, strategy });
+    this.reboots = reboots && createReboots({ ...deps, reboots, observer, wake: () => this.wake() });
     this.stallLogger = createStallLogger(deps.logger, 'update');
     this.leftDrained = createDrainReconciler(deps);
     this.agreement = createProtocolReconciler(deps);
@@ -266,6 +276,7 @@ export class RollingUpdater {
         if (leads()) await this.leftDrained.reconcile();
         if (leads()) await this.stragglers.reconcile();
         if (leads()) await this.agreement.reconcile();
+        if (leads()) await this.reboots?.reconcile();
         this.stallLogger.reset();
       } catch (thrown) {
         this.stallLogger.report(asClusterError(thrown));

@@ -32,6 +32,7 @@ import { changeLabels, createLabelReader, withLabels } from '../cluster/members/
 import { asClusterError, ClusterError } from '../errors.ts';
 import type { CertificatePorts } from '../ports/certificates.ts';
 import type { NodeInfo } from '../ports/membership.ts';
+import type { RebootPorts } from '../ports/reboots.ts';
 import { publicNames } from '../release/parts.ts';
 import { createStallLogger } from '../rollout/stalls.ts';
 import { matchesPlacement } from '../services/spec.ts';
@@ -63,6 +64,7 @@ import {
   readDefinition,
   unlessRemoved,
 } from './model/definition.ts';
+import { createRebootServices } from './reboot.ts';
 import { followRehearsal, startRehearsal } from './rehearsal/rehearsal.ts';
 import { scheduleRecordSchema } from './schedules/record.ts';
 import { createScheduler, type Scheduler } from './schedules/scheduler.ts';
@@ -82,6 +84,7 @@ import { listServices, showService } from './views/views.ts';
 
 export interface Deployments {
   control: ServiceControl;
+  reboots: Omit<RebootPorts, 'ask'>;
   /** The daemon's loop. While this node is the leader, it drives all deployments, including another leader's. */
   lead(signal: AbortSignal): Promise<void>;
   /** Makes the loop check immediately, for example after a change of leader. */
@@ -178,6 +181,7 @@ export function createDeployments(ports: DeploymentsDeps & { certificatePorts: C
 
   return {
     control: createServiceControl(deps, { deployerOf, scheduler, certificates, restores, wake }),
+    reboots: createRebootServices(deps),
     async lead(signal) {
       const stalls = createStallLogger(deps.logger, 'deployment');
       signal.addEventListener('abort', wake, { once: true });

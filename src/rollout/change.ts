@@ -333,7 +333,7 @@ function phaseChange<R extends Rollout>(
   phase: TaskPhase,
   text: string,
 ): Change<R> {
-  const isAbandoned = rules.mayAbandonTrial && phaseOf(record, nodeId) === 'trial' && phase === 'failed';
+  const isAbandoned = rules.mayAbandonTrial(record) && phaseOf(record, nodeId) === 'trial' && phase === 'failed';
   return phaseEvent(
     rules,
     isAbandoned ? changeTask(record, nodeId, { phase }) : withPhase(record, nodeId, phase),

@@ -12,7 +12,7 @@ export interface Rollout {
   state: RolloutState;
   target: VersionInfo;
   /** The leader starts a 'straggler' rollout automatically for a node that missed one. */
-  kind: 'update' | 'straggler';
+  kind: 'update' | 'straggler' | 'reboot';
   /** The protocol that all nodes and the target supported at the start. Absent (0.1.0) means 1. */
   protocol?: number;
   /** Hash of the plan that the record was made from. */

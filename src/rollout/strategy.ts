@@ -81,7 +81,7 @@ export interface ChangeRules<R extends Rollout, O extends RolloutObservation, S 
   /** Returns the strategy's fields of the task that reverts this one, or null if there is nothing to restore. */
   revertOf(record: R, task: TaskOf<R>): Partial<TaskOf<R>> | null;
   /** Whether a host on trial may fail without a rollback. */
-  mayAbandonTrial: boolean;
+  mayAbandonTrial(record: R): boolean;
   /** Runs last in every change, and decides whether the target is to blame. */
   complete(before: R, change: Change<R>): Change<R>;
 }

@@ -132,6 +132,7 @@ async function getUpdate(journal: Journal, updateId: string): Promise<UpdateReco
 export function recordRequest<R extends Rollout>(now: R, action: ControlAction, by: string, why: string): Change<R> {
   const resumes = action === 'resume';
   const requested = resumes ? null : action;
+  if (now.kind === 'reboot' && action === 'revert') throw noRevert(now.id);
   refuseBeyondEventLimit(now, requested);
   const text = `${by} asked to ${action}${why === '' ? '' : `: ${why}`}`;
   const event: EventDraft = { kind: 'step', nodeId: null, text };
@@ -148,6 +149,7 @@ export function recordRequest<R extends Rollout>(now: R, action: ControlAction, 
 async function explainLateRevert(journal: Journal, id: string, error: ClusterError): Promise<ClusterError> {
   const ended = error.code === 'not-found' ? await journal.get(id) : null;
   if (ended === null) return error;
+  if (ended.kind === 'reboot') return noRevert(id);
   const updated = ended.tasks.filter((task) => task.direction === 'forward' && task.phase === 'committed');
   const [before, ...others] = new Set(updated.map((task) => task.from?.buildHash));
   const release = before !== undefined && others.length === 0 ? before.slice(0, 12) : 'HASH';
@@ -157,6 +159,11 @@ async function explainLateRevert(journal: Journal, id: string, error: ClusterErr
     next: `update to the previous release: \`claudecluster update ${release}\`; \`claudecluster releases list\` shows what the nodes have`,
   });
 }
+
+const noRevert = (id: string): ClusterError =>
+  new ClusterError('refused', `${id} is a reboot, which cannot be reverted`, {
+    next: "`claudecluster updates abort` spares the remaining hosts; boot a previous kernel from the host's console",
+  });
 
 /** A resume before the first node is updated does not approve the canary, because the operator has not seen it yet. */
 function liftsEarlyPause({ requested, tasks, deployment }: Rollout & Pick<UpdateRecord, 'deployment'>): boolean {

@@ -13,6 +13,7 @@ import { createRolloutJournal, type RolloutJournal } from '../../rollout/journal
 import type { QuarantineEntry } from '../../rollout/journal/quarantine.ts';
 import type { Companion } from '../../rollout/journal/write-queue.ts';
 import { readCaProgress } from '../members/ca-steps.ts';
+import { lastRebootOps } from '../reboot/last.ts';
 import { assertSupported, servicesProtocol, speaks } from '../update/features.ts';
 import type { UpdateEvent, UpdateRecord } from '../update/record.ts';
 import { holdForUnfinishedTrial, readVoterHold, type VoterHold, voterHoldError } from '../voter-hold.ts';
@@ -56,7 +57,10 @@ export function createJournal(store: Store, clock: Clock, selfNodeId: string, lo
     async atBegin(record) {
       const { compares, ops } = await beginUpdate(store, clock, record);
       // A voter may have taken the hold since preflight, and only one voter may be out of service (P1).
-      return { compares: [{ key: keys.voterHold, modRevision: 0 }, ...compares], ops };
+      return {
+        compares: [{ key: keys.voterHold, modRevision: 0 }, ...compares],
+        ops: [...ops, ...lastRebootOps(record)],
+      };
     },
     async explainConflict() {
       const held = await readVoterHold(store);
@@ -64,7 +68,7 @@ export function createJournal(store: Store, clock: Clock, selfNodeId: string, lo
     },
     atEnd: async (record) => ({
       compares: [],
-      ops: [...(await releaseOps(store, clock, record)), ...holdForUnfinishedTrial(record)],
+      ops: [...(await releaseOps(store, clock, record)), ...holdForUnfinishedTrial(record), ...lastRebootOps(record)],
     }),
     atQuarantine: markHandled,
   });

@@ -10,6 +10,7 @@ export const notificationTypes = [
   'update.needs-somebody',
   'update.node-went-back',
   'update.ended',
+  'reboot.skipped',
   'quorum.margin-lost',
   'quorum.margin-back',
   'node.joined',

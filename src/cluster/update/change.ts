@@ -32,7 +32,7 @@ export const updateChangeRules: ChangeRules<UpdateRecord, Observation, UpdateSte
     raftLeader === null || raftLeader === record.raftLeader ? null : (now) => noteRaftLeader(now, raftLeader),
   tolerates: isTolerated,
   revertOf: () => ({}),
-  mayAbandonTrial: false,
+  mayAbandonTrial: () => false,
   complete(before, { record, events }) {
     const isFree =
       isEnded(record) || (record.reservation !== null && !inFlightPhases.includes(phaseOf(record, record.reservation)));

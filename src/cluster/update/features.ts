@@ -105,6 +105,8 @@ export const features = {
   'failure job': 3,
   // An older leader cannot record a transfer that ends after a revert has begun.
   'staging during a trial': 3,
+  'step undrain': 6,
+  'step moveServiceLeader': 6,
 } as const satisfies Record<FeatureName, number>;
 
 export type Feature = keyof typeof features;

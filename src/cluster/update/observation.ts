@@ -3,6 +3,7 @@
 import type { NodeHealth } from '../../ports/agent.ts';
 import type { HostPackage, NodeRole } from '../../ports/membership.ts';
 import type { RaftPeer } from '../../ports/raft.ts';
+import type { RebootFacts, RebootInstance } from '../../ports/reboots.ts';
 import type { ReleaseRef } from '../../ports/release-info.ts';
 import { findNode, type HostObservation, noAnswer, type RolloutObservation } from '../../rollout/observation.ts';
 import { countWithout } from '../../rollout/quorum.ts';
@@ -14,6 +15,8 @@ export interface Observation extends RolloutObservation {
   /** nodeId of the Raft leader; null: none known. */
   raftLeader: string | null;
   heartbeatMs: number;
+  /** In a reboot: about the host whose turn it is. `problem` says why a part is missing. */
+  reboot?: { facts?: RebootFacts; work?: string | null; instances?: RebootInstance[]; problem?: string };
 }
 
 /** Everything that may influence a decision about one node. */

@@ -35,7 +35,7 @@ const typicalRestartMs = 2_000;
 /** Marks a node that is skipped now and updated later as a straggler. */
 const leftOffline = 'offline';
 
-const unknownVersion: VersionInfo = {
+export const unknownVersion: VersionInfo = {
   buildHash: '',
   builtAt: '',
   gitCommit: '',
@@ -148,7 +148,7 @@ function selectNodes({ observation, options }: PreflightInput, target: string | 
 }
 
 /** Follower voters first, then workers, the leader last; each by nodeId. */
-function updateOrder(nodes: NodeObservation[], self: string): NodeObservation[] {
+export function updateOrder(nodes: NodeObservation[], self: string): NodeObservation[] {
   const rank = (node: NodeObservation): number =>
     turns[node.nodeId === self ? 'leader' : node.role === 'voter' ? 'follower' : 'other'];
   return nodes.toSorted((one, two) => rank(one) - rank(two) || (one.nodeId < two.nodeId ? -1 : 1));

@@ -8,6 +8,7 @@ import type {
   RotationOrders,
 } from '../../ports/deployment.ts';
 import type { NodeRole } from '../../ports/membership.ts';
+import type { Reboot, RebootNotes } from '../../ports/reboots.ts';
 import {
   describeStep,
   type Failure,
@@ -35,10 +36,13 @@ export interface UpdateRecord extends Rollout {
   writeGap?: WriteGap;
   /** Only in the stored form of a deployment. */
   deployment?: Deployment;
+  /** Only with the kind 'reboot'. */
+  reboot?: Reboot;
 }
 
 export interface NodeTask extends Task, InstanceNotes {
   role: NodeRole;
+  reboot?: RebootNotes;
   failure: UpdateRecord['failure'];
 }
 
@@ -56,7 +60,10 @@ export type UpdateStep =
   | Step
   | { kind: 'rehearse'; nodes: { nodeId: string; address: string }[]; release: string }
   | { kind: 'moveRaftLeader'; from: string; to: string }
-  | { kind: 'handOver'; to: string };
+  | { kind: 'handOver'; to: string }
+  // Only a reboot has these.
+  | { kind: 'undrain'; nodeId: string; address: string }
+  | { kind: 'moveServiceLeader'; nodeId: string; address: string; service: string; successor: string };
 
 /** A step as the events of an update or a deployment show it. */
 export type RecordedStep = (UpdateStep & RotationOrders) | JobStep;
@@ -76,6 +83,10 @@ export function describeUpdateStep(step: UpdateStep): string {
       return `move the Raft leader from ${step.from} to ${step.to}`;
     case 'handOver':
       return `hand the leadership over to ${step.to}`;
+    case 'undrain':
+      return `return ${step.nodeId} to service for now`;
+    case 'moveServiceLeader':
+      return `move the leader of ${step.service} from ${step.nodeId} to ${step.successor}`;
     default:
       return describeStep(step);
   }

@@ -18,7 +18,7 @@ import { describeQuorum, type NodeObservation, type Observation, quorumWithout, 
 import type { UpdateOptions } from './options.ts';
 import type { PreflightInput, UpdatePlan } from './request.ts';
 
-export function refuseCluster(input: PreflightInput, target: VersionInfo): Refusal[] {
+export function refuseCluster(input: PreflightInput, target: Pick<VersionInfo, 'version' | 'buildHash'>): Refusal[] {
   const found: Refusal[] = [];
   const { observation, running, quarantine, leader, release, voterHold = null, cas = null } = input;
   if (observation.epoch === 0) {
@@ -73,7 +73,7 @@ export function refuseUnknown({ observation, options }: PreflightInput): Refusal
   );
 }
 
-export function refuseQuorum(input: PreflightInput, toDo: UpdatePlan['order']): Refusal[] {
+export function refuseQuorum(input: PreflightInput, toDo: { nodeId: string }[]): Refusal[] {
   const { observation, options } = input;
   const found: Refusal[] = [];
   const learner = observation.peers.find((peer) => peer.kind === 'learner');
@@ -198,7 +198,7 @@ export function refuseNode(node: NodeObservation, input: PreflightInput, sizeByt
 }
 
 /** Refuses a node that is offline or out of service. No further check applies to it. */
-function refuseAbsent(node: NodeObservation, freshMs: number): Refusal | null {
+export function refuseAbsent(node: NodeObservation, freshMs: number): Refusal | null {
   const { nodeId } = node;
   if (node.status === 'pending_approval') {
     return refusal('node-pending', nodeId, 'pending approval', 'active', `\`claudecluster nodes approve ${nodeId}\``);
@@ -354,7 +354,7 @@ export function noteClocks(nodes: readonly NodeObservation[]): string[] {
  * Refuses a voter whose etcd would not start correctly after the restart (P1).
  * @param toDo the nodes that will restart
  */
-export function refuseEtcdVersions(observation: Observation, toDo: UpdatePlan['order']): Refusal[] {
+export function refuseEtcdVersions(observation: Observation, toDo: { nodeId: string }[]): Refusal[] {
   return toDo.flatMap(({ nodeId }) => {
     const refused = refuseNextStart(nodeId, findNode(observation, nodeId)?.health?.nextEtcd, observation.peers);
     return refused === null ? [] : [refusal('etcd', nodeId, refused.seen, refused.wanted, refused.next)];

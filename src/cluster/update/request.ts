@@ -17,7 +17,7 @@ export interface UpdateRequest {
   options?: RequestedOptions;
   /** The requester, who is named in the record. */
   by?: string;
-  kind?: UpdateRecord['kind'];
+  kind?: 'update' | 'straggler';
 }
 
 export interface UpdateResult {

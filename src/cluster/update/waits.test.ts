@@ -75,8 +75,9 @@ describe('the reason for a wait', () => {
     next: '',
     evidence: [],
   };
+  type Later = 'host-hold' | 'work' | 'spare-instance' | 'service-leader' | 'requests' | 'boot' | 'return';
   /** The texts that 0.1.0 and 0.4.0 write and compare. Never change them. */
-  const released: Record<Exclude<ReturnType<typeof waitCode>, 'unknown' | 'host-hold'>, [WaitReason, string]> = {
+  const released: Record<Exclude<ReturnType<typeof waitCode>, 'unknown' | Later>, [WaitReason, string]> = {
     'step-rollback': [
       updateStepWaitReason({ kind: 'rollback', ...n2, failure }),
       'roll back n2: no answer: $1\nn3 to answer',

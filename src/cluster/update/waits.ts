@@ -22,6 +22,13 @@ export const updateWaitTexts = {
   'next-leader': { what: 'a voter that can take over from $1' },
   // A node in flight.
   drain: { what: '$1 to finish its tasks' },
+  // A reboot.
+  work: { what: 'other work to end before the reboot of $1' },
+  'spare-instance': { what: '$1 to be safe without its host $2' },
+  'service-leader': { what: 'the leader of $1 to move off $2' },
+  requests: { what: 'the requests to $1 to end' },
+  boot: { what: '$1 to boot' },
+  return: { what: '$1 to be healthy after its boot' },
 };
 
 export const { waitReason, waitCode, describeWait } = createWaits(updateWaitTexts);
@@ -34,6 +41,10 @@ export function updateStepWaitReason(step: UpdateStep): WaitReason {
       return waitReason('step-move-raft-leader', step.from, step.to);
     case 'handOver':
       return waitReason('step-hand-over', step.to);
+    case 'undrain':
+      return waitReason('reachable', step.nodeId);
+    case 'moveServiceLeader':
+      return waitReason('service-leader', step.service, step.nodeId);
     default:
       return stepWaitReason(step);
   }

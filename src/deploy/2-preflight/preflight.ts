@@ -31,7 +31,7 @@ import { plannedProcesses, plannedWeb, runsProcess, sparesWeb } from './plan-pro
 import { refuseDeployment } from './refusals.ts';
 
 /** The defaults if a load balancer asks for readiness. */
-const balanced: RotationTiming = { drainMs: 5_000, settleMs: 10_000 };
+export const balanced: RotationTiming = { drainMs: 5_000, settleMs: 10_000 };
 
 export function preflight(input: DeployInput): DeployPlan {
   const { request, target, definition, stragglers } = input;

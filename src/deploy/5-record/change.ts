@@ -61,7 +61,7 @@ export const deploymentChangeRules: ChangeRules<DeploymentRecord, ServiceObserva
       : null;
   },
   // There is nothing to roll back after a restart, and an unreachable host is left to its guard.
-  mayAbandonTrial: true,
+  mayAbandonTrial: () => true,
   complete(before, change) {
     let record = change.record.revertBegun && !before.revertBegun ? noteRevert(before, change.record) : change.record;
     // A job's own state says what runs, and a write of its output must not end the wait for it.

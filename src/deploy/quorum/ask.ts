@@ -27,7 +27,7 @@ type Node = { nodeId: string; address: string };
  * Returns the report of each node with a fresh `member`, or why it gave none, by nodeId. Never rejects.
  * @param release has the commands for hosts whose own release has none
  */
-async function askMembers(
+export async function askMembers(
   { agents, clock }: DeploymentsDeps,
   service: string,
   nodes: Node[],

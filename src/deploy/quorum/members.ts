@@ -56,12 +56,13 @@ export function judgeMembers(
       return { nodeId, state: 'unknown', problem: report, leads: false, objects: false, goesEarly: false };
     const [state, problem] = stateOf(report, hasQuorum);
     const { leader = false, mayStop } = report.member?.status ?? {};
+    const leaving = report.rebooting ? 'its host is about to reboot' : null;
     // The guard may roll such a member back at any moment, and an ended deployment may have just told it to stop.
     const isChanging = (report.trial !== null || report.heldBy?.service === asker.service) && !isOwn(asker, report);
     return {
       nodeId,
       state,
-      problem: problem ?? (isChanging ? 'an earlier deployment has not finished there' : null),
+      problem: problem ?? (isChanging ? 'an earlier deployment has not finished there' : leaving),
       leads: leader,
       objects: mayStop === false,
       caughtUpForMs: report.member?.caughtUpForMs ?? 0,

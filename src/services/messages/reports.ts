@@ -220,6 +220,8 @@ export const report = z.object({
     .exactOptional(),
   /** The disruption that holds the host, or null. `service` is 'claudecluster' for the node's own update. */
   heldBy: z.object({ service: word, updateId: word }).nullable(),
+  /** A reboot holds the host, or has been requested. */
+  rebooting: z.literal(true).exactOptional(),
   rotation: rotation.exactOptional(),
   /** The revisions of the secrets that the next start gets, that the latest one got, and that a rollback returns to. */
   secrets: z.object({ installed: revision, running: revision, committed: revision }).exactOptional(),
