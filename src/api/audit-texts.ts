@@ -24,6 +24,7 @@ import type { BuildOrder } from '../ports/builds.ts';
 import type { PeerCertificate, Site } from '../ports/proxy.ts';
 import type { SealedSecret, SealedSecrets } from '../ports/services.ts';
 import type { SnapshotTask } from '../ports/snapshots.ts';
+import { publicNames } from '../release/parts.ts';
 import { buildRequestSchema, instanceCommands } from '../services/messages.ts';
 import type {
   BuildInputMessage,
@@ -217,7 +218,7 @@ function withoutCiphertext(all: {
   if (order !== undefined) return { ...request, source: order.source, names: order.recipe.secrets };
   if (site !== undefined) {
     const certificates = site.certificates.map(({ id }) => id.slice(0, 12));
-    return { ...request, digest: site.digest, domains: site.domains, certificates };
+    return { ...request, digest: site.digest, domains: publicNames(site.domains), certificates };
   }
   return sealed === undefined ? request : { ...request, revision: sealed.revision, names: namesOf(sealed.secrets) };
 }

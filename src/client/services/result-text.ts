@@ -11,7 +11,7 @@ import type { ServiceView } from '../../deploy/service-api.ts';
 import { unsavedTexts } from '../../deploy/snapshots/removal.ts';
 import type { RecordedJob } from '../../ports/deployment.ts';
 import { checkResponseMark, type JobKind } from '../../ports/services.ts';
-import { isInternalName } from '../../release/parts.ts';
+import { publicNames } from '../../release/parts.ts';
 import { emptyRelease } from '../../services/base-directory.ts';
 import { assignedPorts } from '../../services/port-claims.ts';
 import { minuteOf } from '../render/report.ts';
@@ -229,7 +229,9 @@ export function failureLine({ kind, seen, evidence, excused, errors, smoke, outO
   if (kind === 'operator') return [span('interrupted: ', 'warn'), span(seen)];
   const output = evidence.filter((one) => !isResponse(one) && (!smoke || isErrorLine(one)));
   const cause = excused || errors || outOfMemory || kind === 'internal' ? '' : errorLine(output, seen);
-  return [span(kind === 'job' ? '' : 'failed: ', 'bad'), span(seen.includes(cause) ? seen : `${seen}: ${cause}`)];
+  // The evidence of a refusal repeats its message.
+  const isKnown = seen.includes(cause.replace(/^refused: /, ''));
+  return [span(kind === 'job' ? '' : 'failed: ', 'bad'), span(isKnown ? seen : `${seen}: ${cause}`)];
 }
 
 function untouchedLines(record: UpdateRecord, width: number): Line[] {
@@ -357,7 +359,7 @@ function successText(record: UpdateRecord, now: ServiceView | null): string {
     return `${service} stays stopped. \`claudecluster start ${service}\` starts ${targetText(record)}.`;
   }
   const [url] = deployment?.urls ?? [];
-  if (isInternalName(deployment?.domains?.[0]))
+  if (deployment?.domains && publicNames(deployment.domains).length === 0)
     return `${service} ${targetText(record)} runs on ${hosts}. It is internal: other services reach it with \`uses\` or \`routes\`.`;
   return `${service} ${targetText(record)} runs on ${hosts}${url === undefined ? '.' : `: ${url}`}`;
 }

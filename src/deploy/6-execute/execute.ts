@@ -1,6 +1,7 @@
 /** Executes the steps of a deployment as calls to a host's daemon. It decides nothing. */
 
 import { createLimiter } from '../../base/queue.ts';
+import { deployCommand } from '../../base/service-names.ts';
 import { withLabels } from '../../cluster/members/labels.ts';
 import { asClusterError, ClusterError, isTransient } from '../../errors.ts';
 import type { BesideStep, JobStep } from '../../ports/deployment.ts';
@@ -219,8 +220,10 @@ async function deliverSite({ sites }: GatherDeps, { record, task }: Host, isSwit
   if (!shouldServe(record, task)) return;
   if (task.direction === 'forward') {
     const seen = await sites.beforeChange(record, task);
-    if (seen !== undefined && record.kind === 'update' && record.deployment.action === 'deploy')
-      throw new ClusterError('refused', 'the proxy cannot enforce `access`', { seen });
+    if (seen !== undefined && record.kind === 'update' && record.deployment.action === 'deploy') {
+      const next = `set that secret, then run ${deployCommand(record.service)} again`;
+      throw new ClusterError('refused', 'the proxy cannot enforce `access`', { seen, next });
+    }
   } else if (!isSwitch) await bestEffort(() => sites.beforeChange(record, task));
 }
 

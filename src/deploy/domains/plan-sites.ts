@@ -25,7 +25,7 @@ const hashOf = (value: unknown): number => Number.parseInt(sha256(JSON.stringify
 
 /** A digest begins with that of the domains and their gate, so a heartbeat also shows whether a host has the same ones. */
 export function digestOfDomains(definition: Definition): string {
-  const gate = Object.entries(gateOf(definition)).map((part) => JSON.stringify(part));
+  const gate = Object.entries(gateWithSecrets(definition)).map((part) => JSON.stringify(part));
   return sha256([...domainsOf(definition), ...redirectsOf(definition), ...gate].join()).slice(0, 8);
 }
 
@@ -144,14 +144,18 @@ export function sharedOf(definition: Definition, lookup: CertificateLookup): Sha
   };
 }
 
+function gateWithSecrets(definition: Definition): Pick<Site, keyof Gate | 'secrets'> {
+  const gate = gateOf(definition);
+  return { ...gate, ...(gate.access?.password && { secrets: definition.secrets?.revision ?? '' }) };
+}
+
 function partsOf(definition: Definition): Pick<Site, keyof Gate | 'secrets' | 'uses' | 'host'> {
-  const [gate, uses] = [gateOf(definition), usedBy(definition)];
+  const uses = usedBy(definition);
   const [host] = isInternalName(domainsOf(definition)[0])
     ? releasesOf(definition).flatMap(({ domain }) => publicNames(domain))
     : [];
   return {
-    ...gate,
-    ...(gate.access?.password && { secrets: definition.secrets?.revision ?? '' }),
+    ...gateWithSecrets(definition),
     ...(uses.length > 0 && { uses }),
     ...(host && { host }),
   };

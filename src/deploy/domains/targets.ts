@@ -99,11 +99,13 @@ function findMissing(
     const target = all.find(({ name }) => name === service);
     const missing = (why: string, next: string, nodes = hosts): MissingTarget[] =>
       nodes.length === 0 ? [] : [{ service, nodeIds: idsOf(nodes), why, next }];
-    if (target === undefined) return missing('is not deployed', `deploy ${service}`);
+    // `deploy NAME` would read as a command, but that takes a directory.
+    const deploy = `run your \`deploy\` command for ${service}`;
+    if (target === undefined) return missing('is not deployed', deploy);
     if (target.domains === undefined)
-      return missing('is not behind the proxy', `deploy ${service} with \`internal: true\``);
+      return missing('is not behind the proxy', `add \`internal: true\`, and ${deploy}`);
     if (target.access && routedBy(caller).includes(service))
-      return missing('has its own `access`', `deploy ${service} without \`access\``);
+      return missing('has its own `access`', `remove that field, and ${deploy}`);
     if (target.stopped) return missing('is stopped', `claudecluster start ${service}`);
     const lacking = hosts.filter((node) => !runsOn(target, node));
     return missing(`does not run on ${nameSome(idsOf(lacking))}`, 'give both services the same `hosts`', lacking);

@@ -5,6 +5,7 @@ import { recordRequest } from '../../cluster/control/control.ts';
 import type { Control, ControlAction } from '../../cluster/control/control-api.ts';
 import type { UpdateRecord } from '../../cluster/update/record.ts';
 import { asClusterError, ClusterError } from '../../errors.ts';
+import { isInternalName } from '../../release/parts.ts';
 import type { GatherDeps } from '../1-gather/gather.ts';
 import { approveCommand } from '../2-preflight/one-way.ts';
 import { awaitsApproval, crossesFloor } from '../4-plan/plan-one-way.ts';
@@ -15,7 +16,7 @@ import { allowsRevert } from '../model/task-rules.ts';
 export function routeDeployments(deps: GatherDeps, control: Control, wake: (service: string) => void): Control {
   const get = async (service: string, id: string): Promise<DeploymentRecord & UpdateRecord> => {
     const record = await deps.journalOf(service).get(id);
-    if (record !== null) return storedForm(withCurrentWait(record, deps.clock.wallIso()));
+    if (record !== null) return storedForm(withoutInternalName(withCurrentWait(record, deps.clock.wallIso())));
     throw new ClusterError('not-found', `there is no deployment ${id}`, {
       seen: id,
       next: `\`claudecluster services show ${service}\``,
@@ -49,6 +50,14 @@ export function routeDeployments(deps: GatherDeps, control: Control, wake: (serv
       }
     },
   };
+}
+
+/** Users see the address in `urls` instead. */
+function withoutInternalName(record: DeploymentRecord): DeploymentRecord {
+  const deployment = { ...record.deployment };
+  if (isInternalName(deployment.domains?.[0])) deployment.domains = [];
+  if (deployment.settings?.internal) deployment.settings = { ...deployment.settings, domain: [] };
+  return { ...record, deployment };
 }
 
 /** Deployers and page sessions may resume, so that is no approval. */

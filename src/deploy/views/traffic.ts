@@ -7,6 +7,7 @@ import { releaseRef } from '../../release/version.ts';
 import { addTo, noCounts, quantileMs } from '../../services/counts.ts';
 import { minuteMs, minutesKept, releasesMax, type ServiceTraffic } from '../../services/messages/traffic.ts';
 import { matchesPlacement } from '../../services/spec.ts';
+import { domainsOf, needsSite } from '../domains/rules.ts';
 import { type DeploymentsDeps, hasInstance, isOnline, readMembers, summaryOf } from '../hosts.ts';
 import { type Definition, findRelease } from '../model/definition.ts';
 
@@ -116,7 +117,9 @@ function addHost(sum: Sum, nodeId: string, reported: ServiceTraffic): void {
   sum.hosts.push({ nodeId, lastMinute: figuresOf(reported.lastMinute, 1), memoryBytes: reported.memoryBytes });
   sum.databaseMemoryBytes += reported.databaseMemoryBytes ?? 0;
   if (reported.lag !== undefined) sum.lags.push({ nodeId, lag: reported.lag });
-  for (const [at, counts] of reported.minutes.entries()) {
+  // Its site only leads to its targets, so the proxy sees no requests for it.
+  const isOnlyCaller = needsSite(sum.definition) && domainsOf(sum.definition).length === 0;
+  for (const [at, counts] of isOnlyCaller ? [] : reported.minutes.entries()) {
     const minute = minutesKept - reported.minutes.length + at;
     if (counts !== null) sum.minutes[minute] = addTo(sum.minutes[minute] ?? noCounts(), counts);
   }
