@@ -2,7 +2,7 @@
 import { createHash, X509Certificate } from 'node:crypto';
 import { writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
-import type { Browser, Page, Response } from 'playwright-core';
+import type { Browser, HTTPCredentials, Page, Response } from 'playwright-core';
 import { expect } from 'vitest';
 import { fetchFrom, type Site } from '../../hosts/support/domains.ts';
 import type { Fleet } from '../../hosts/support/fleet.ts';
@@ -18,28 +18,32 @@ export interface Tab {
 }
 
 /** Starts a browser for which the site's domain resolves to this host. */
-export async function browserAt(fleet: Fleet, host: Host, site: Site): Promise<Browser> {
+export async function browserAt(fleet: Fleet, host: Host, site: Site, ...curlFlags: string[]): Promise<Browser> {
   const wrapper = join(dirname(fleet.nodeInLan), 'chromium-in-lan');
   writeFileSync(wrapper, `#!/bin/sh\nexec ${fleet.inLan.join(' ')} ${chromiumPath()} "$@"\n`, { mode: 0o755 });
   const args = [
     '--no-proxy-server',
     `--host-resolver-rules=MAP ${site.domain} ${host.address}, MAP * ~NOTFOUND`,
-    `--ignore-certificate-errors-spki-list=${await verifiedKeyHash(host, site)}`,
+    `--ignore-certificate-errors-spki-list=${await verifiedKeyHash(host, site, curlFlags)}`,
   ];
   return launchChromium(args, wrapper);
 }
 
 /** Chromium takes no CA as an argument. So curl verifies the certificate, and Chromium pins its key. */
-async function verifiedKeyHash(host: Host, site: Site): Promise<string> {
-  const chain = () => fetchFrom(host, site, '/', '--output', '/dev/null', '--write-out', '%{http_code}\n%{certs}');
+async function verifiedKeyHash(host: Host, site: Site, flags: string[]): Promise<string> {
+  const chain = () =>
+    fetchFrom(host, site, '/', ...flags, '--output', '/dev/null', '--write-out', '%{http_code}\n%{certs}');
   await expect.poll(chain, { timeout: 60_000 * patience, interval: 1_000 }).toMatch(/^200/);
   const key = new X509Certificate(await chain()).publicKey.export({ type: 'spki', format: 'der' });
   return createHash('sha256').update(key).digest('base64');
 }
 
 /** Each tab has its own profile, so no other tab fills its cache. */
-export async function openTab(browser: Browser, url: string): Promise<Tab> {
-  const page = await browser.newPage({ viewport: { width: 400, height: 300 } });
+export async function openTab(browser: Browser, url: string, httpCredentials?: HTTPCredentials): Promise<Tab> {
+  const page = await browser.newPage({
+    viewport: { width: 400, height: 300 },
+    ...(httpCredentials && { httpCredentials }),
+  });
   const tab: Tab = { page, responses: [], problems: [] };
   page.setDefaultTimeout(60_000 * patience);
   page.on('pageerror', ({ message }) => tab.problems.push(message));

@@ -60,9 +60,19 @@ export interface Tally {
 }
 
 /** Runs `work` under traffic, and returns a tally for each port. */
-export async function underTraffic(fleet: Fleet, traffic: Traffic, work: () => Promise<unknown>): Promise<Tally[]> {
-  const program = fileURLToPath(new URL('traffic-main.js', import.meta.url));
-  const client = spawn(fleet.nodeInLan, [program, JSON.stringify(traffic)], { stdio: ['pipe', 'pipe', 'inherit'] });
+export function underTraffic(fleet: Fleet, traffic: Traffic, work: () => Promise<unknown>): Promise<Tally[]> {
+  return withClient(fleet, new URL('traffic-main.js', import.meta.url), traffic, work);
+}
+
+/** Runs `work` beside a client, which prints one line at its start, and its result when its input closes. */
+export async function withClient<Result>(
+  fleet: Fleet,
+  program: URL,
+  options: object,
+  work: () => Promise<unknown>,
+): Promise<Result> {
+  const args = [fileURLToPath(program), JSON.stringify(options)];
+  const client = spawn(fleet.nodeInLan, args, { stdio: ['pipe', 'pipe', 'inherit'] });
   const lines = createInterface({ input: client.stdout })[Symbol.asyncIterator]();
   const nextLine = async (): Promise<string> => {
     const { done, value } = await lines.next();
@@ -73,7 +83,7 @@ export async function underTraffic(fleet: Fleet, traffic: Traffic, work: () => P
     await nextLine();
     await work();
     client.stdin.end();
-    return JSON.parse(await nextLine()) as Tally[];
+    return JSON.parse(await nextLine()) as Result;
   } finally {
     client.kill();
   }
