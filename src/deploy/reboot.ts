@@ -3,6 +3,7 @@ import pMap from 'p-map';
 import { ClusterError } from '../errors.ts';
 import type { NodeInfo } from '../ports/membership.ts';
 import type { Downtime, RebootInstance, RebootPorts } from '../ports/reboots.ts';
+import { webProcess } from '../ports/services.ts';
 import { publicNames } from '../release/parts.ts';
 import { chooseSuccessor } from '../rollout/quorum.ts';
 import type { InstanceReport } from '../services/messages.ts';
@@ -11,7 +12,7 @@ import type { GatherDeps } from './1-gather/gather.ts';
 import { balanced } from './2-preflight/preflight.ts';
 import { concurrency, hasInstance, isOnline, pollReports, readMembers, summaryOf } from './hosts.ts';
 import { type Definition, findRelease } from './model/definition.ts';
-import { hasWeb, reportedWeb, summarisedWeb } from './model/processes.ts';
+import { hasWeb, reportedWeb, selects, summarisedWeb } from './model/processes.ts';
 import { askMembers } from './quorum/ask.ts';
 import { findMember, judgeMembers, type Member, membersOf, objectionTo } from './quorum/members.ts';
 import { isRestoring } from './snapshots/restore/state.ts';
@@ -110,23 +111,29 @@ async function instanceOf(
   const serves = (report: InstanceReport): boolean =>
     (hasWeb(settings) ? reportedWeb(report) : report.state) === 'healthy';
   const [summary, member] = [summaryOf(node, service), findMember(quorum ?? [], nodeId)];
-  const parts = {
+  const hasSite = definition.domains?.length || settings?.internal;
+  // Null stands for a part that is not wanted here.
+  const parts = Object.entries({
     instance: own.state === 'healthy',
-    web: reportedWeb(own) === 'healthy',
-    database: summary?.databasePort !== undefined && summary.databaseDown === undefined,
-    proxy: Boolean(summary?.site?.digest) && summary?.site?.problem === undefined,
-    member: member?.state === 'up',
-  };
+    web: selects(settings, webProcess, node) ? reportedWeb(own) === 'healthy' : null,
+    database: settings?.database ? summary?.databasePort !== undefined && summary.databaseDown === undefined : null,
+    proxy: hasSite ? Boolean(summary?.site?.digest) && summary?.site?.problem === undefined : null,
+    member: member ? member.state === 'up' : null,
+  });
   const usual = [...reports.values()].some(({ rotation }) => rotation?.asked) ? balanced : { drainMs: 0, settleMs: 0 };
   const { drainMs = usual.drainMs, settleMs = usual.settleMs } = settings ?? {};
   const isAlone = ![...reports.values()].some(
     (one) => one !== own && serves(one) && one.rotation?.state !== 'draining',
   );
+  const isSettling = ({ rotation }: InstanceReport): boolean => rotation?.state === 'in' && rotation.forMs < settleMs;
+  const [unsettled] = [...reports].find(([, one]) => one !== own && isSettling(one)) ?? [];
   const instance: RebootInstance = {
     service,
-    healthy: Object.entries(parts).flatMap(([part, isHealthy]) => (isHealthy ? part : [])),
+    healthy: parts.flatMap(([part, isHealthy]) => (isHealthy ? part : [])),
+    unused: parts.flatMap(([part, isHealthy]) => (isHealthy === null ? part : [])),
     drainMs: isAlone || reportedWeb(own) === 'absent' ? 0 : drainMs,
-    isSettling: !isAlone && own.rotation?.state === 'in' && own.rotation.forMs < settleMs,
+    isSettling: !isAlone && isSettling(own),
+    ...(unsettled && { unsettled: { nodeId: unsettled, settleMs } }),
   };
   if (quorum === null || quorum.length === 1)
     return serves(own) && isAlone

@@ -55,9 +55,13 @@ export interface RebootInstance {
   service: string;
   /** Its parts that are healthy now: 'instance', 'web', 'database', 'proxy' and 'member'. */
   healthy: string[];
+  /** The parts that the service does not have on this host. A deployment may have removed them during the reboot. */
+  unused?: string[];
   drainMs: number;
   /** It has been back in rotation for less than `settle`. */
   isSettling: boolean;
+  /** Another host for which that holds, as after a deployment. */
+  unsettled?: { nodeId: string; settleMs: number };
   /** Why it must not stop now. With a `kind`, an operator can accept that. */
   objection?: { seen: string; kind?: Downtime['kind'] };
   /** With `quorum.stepDown`, while no other member leads. `successor` is present if this one does. */

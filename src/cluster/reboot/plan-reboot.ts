@@ -36,12 +36,13 @@ export function taskInTurn({ tasks }: UpdateRecord, self: string): NodeTask | un
 export const healthyParts = (instances: RebootInstance[]): string[] =>
   instances.flatMap(({ service, healthy }) => healthy.map((part) => `${part} of ${service}`));
 
-/** Those of `before` that are not healthy now. A service that an operator has stopped or moved since does not count. */
+/** Those of `before` that are not healthy now. A part that an operator has stopped or removed since does not count. */
 export function lostParts(before: string[], instances: RebootInstance[]): string[] {
-  const now = healthyParts(instances);
-  return before.filter(
-    (part) => !now.includes(part) && instances.some(({ service }) => part.endsWith(` of ${service}`)),
-  );
+  return before.filter((name) => {
+    const [part = '', service] = name.split(' of ');
+    const now = instances.find((one) => one.service === service);
+    return now !== undefined && !now.healthy.includes(part) && !now.unused?.includes(part);
+  });
 }
 
 export function planReboot(observation: Observation, record: UpdateRecord): UpdateStep {
@@ -69,10 +70,12 @@ export function planReboot(observation: Observation, record: UpdateRecord): Upda
   if (phase === 'trial' || (phase === 'activating' && (hasBooted || facts === undefined || facts.requested)))
     return planReturn(turn, hasBooted);
   if (requested === 'abort') return abort(task);
-  if (requested === 'pause' && phase === 'staged')
-    return waitFor(observation, 'pause', null, waitReason('operator'), `paused before ${nodeId}`, 0);
-  return planDeparture(turn);
+  if (requested !== 'pause') return planDeparture(turn);
+  return undrain(turn) ?? waitFor(observation, 'pause', null, waitReason('operator'), `paused before ${nodeId}`, 0);
 }
+
+const undrain = ({ observation, record, task: { nodeId, address } }: Turn): UpdateStep | null =>
+  observation.reboot?.facts?.held?.updateId === record.id ? { kind: 'undrain', nodeId, address } : null;
 
 const abort = (task: NodeTask): UpdateStep =>
   failStep(
@@ -100,22 +103,21 @@ function waitOrFail({ observation, task }: Turn, reason: WaitReason, seen: strin
 /** Until the host has accepted the reboot. A command that was lost passes every gate again. */
 function planDeparture(turn: Turn): UpdateStep {
   const { observation, record, task } = turn;
-  const { nodeId, address } = task;
+  const { nodeId } = task;
   const { facts, problem = 'no response', instances, work } = observation.reboot ?? {};
   const gate: Limit = { timer: 'gate', ms: record.options.gateTimeoutMs, kind: 'quorum' };
-  if (facts === undefined || instances === undefined)
+  const busy = work ?? facts?.busy;
+  if (facts === undefined || (instances === undefined && !busy))
     return waitOrFail(turn, waitReason('reachable', nodeId), problem, gate);
   if (facts.forbidden)
     return failStep(task, 'activate', facts.forbidden.seen, 'a host that may reboot', facts.forbidden.next);
 
-  const busy = work ?? facts.busy;
   const closed = busy
     ? waitOrFail(turn, waitReason('work', nodeId), busy, { timer: 'work', ms: workLimitMs, kind: 'activate' })
-    : (passServices(turn, instances, gate) ?? passVoters(turn) ?? planStepDown(turn, instances));
-  if (closed === null) return planDrain(turn, facts, instances);
+    : passServices(turn, instances ?? [], gate);
   // A deployment may need the host's hold, and visitors may need its instances.
-  const mustServe = busy || instances.some((one) => objectionOf(record, one));
-  return mustServe && facts.held?.updateId === record.id ? { kind: 'undrain', nodeId, address } : closed;
+  if (closed !== null) return undrain(turn) ?? closed;
+  return passVoters(turn) ?? planDrain(turn, facts, instances ?? []);
 }
 
 function objectionOf({ reboot }: UpdateRecord, { service, objection }: RebootInstance): string | undefined {
@@ -124,9 +126,16 @@ function objectionOf({ reboot }: UpdateRecord, { service, objection }: RebootIns
 }
 
 function passServices(turn: Turn, instances: RebootInstance[], gate: Limit): UpdateStep | null {
+  const { observation, record, task } = turn;
+  const key = `settle:${task.nodeId}`;
   for (const instance of instances) {
-    const seen = objectionOf(turn.record, instance);
-    if (seen) return waitOrFail(turn, waitReason('spare-instance', instance.service, turn.task.nodeId), seen, gate);
+    const { service, unsettled } = instance;
+    const reason = waitReason('spare-instance', service, task.nodeId);
+    const seen = objectionOf(record, instance);
+    if (seen) return waitOrFail(turn, reason, seen, gate);
+    if (unsettled === undefined || waited(observation, key) >= unsettled.settleMs) continue;
+    const { nodeId, settleMs } = unsettled;
+    return waitFor(observation, key, task.nodeId, reason, `${nodeId} settles in the load balancer`, settleMs);
   }
   return null;
 }
@@ -138,6 +147,7 @@ function passVoters({ observation, record, task }: Turn): UpdateStep | null {
   return step.kind === 'drain' ? null : step;
 }
 
+/** It comes last, so that the leadership has no time to return. */
 function planStepDown({ observation, task }: Turn, instances: RebootInstance[]): UpdateStep | null {
   const { nodeId, address } = task;
   const tried = task.reboot?.steppedDown ?? [];
@@ -173,7 +183,7 @@ function planDrain(turn: Turn, { held }: RebootFacts, instances: RebootInstance[
   }
   if (!isHeld || timer('last:drain') === 0 || timer('last:drain') > rebootHoldMs / 3)
     return { kind: 'drain', nodeId, address };
-  if (held.forMs >= drainMs) return { kind: 'activate', nodeId, address, release: to };
+  if (held.forMs >= drainMs) return planStepDown(turn, instances) ?? { kind: 'activate', nodeId, address, release: to };
   return waitFor(observation, `drained:${nodeId}`, nodeId, waitReason('requests', nodeId), 'out of rotation', drainMs);
 }
 

@@ -38,11 +38,17 @@ export function withReboots(update: UpdateStrategy, deps: Deps, observer: Observ
     execute: (step, record, signal) =>
       record.reboot ? executeStep(deps, step, record) : update.execute(step, record, signal),
     runsConcurrently: (record, step) => !record.reboot && update.runsConcurrently(record, step),
-    idlePollMs: (key) => (/^(boot|work|drained):/.test(key) ? pollMs : 0),
+    idlePollMs: (key) => (/^(boot|work|drained|settle|pause)\b/.test(key) ? pollMs : 0),
     noteAwait(timers, key, nowMs) {
       noteAwait(timers, key, nowMs);
-      // The time for other work counts against no other limit.
-      if (key.startsWith('work:')) dropTimers(timers, (one) => one !== key);
+      // The time for other work or for a pause counts against no other limit.
+      if (key.startsWith('work:') || key === 'pause') dropTimers(timers, (one) => one !== key);
+    },
+    noteStep(timers, step, outcome, nowMs) {
+      update.noteStep?.(timers, step, outcome, nowMs);
+      // The gates were open, and the host has not booted. A later wait gets its whole time.
+      if (step.kind === 'drain') for (const name of ['gate', 'boot']) timers.delete(`${name}:${step.nodeId}`);
+      if (step.kind === 'moveServiceLeader') timers.delete(`take-over:${step.nodeId}`);
     },
   };
 }
@@ -58,15 +64,15 @@ async function observe(
   record: UpdateRecord,
 ): Promise<Observation> {
   const task = taskInTurn(record, deps.selfNodeId);
-  const isPaused = record.requested === 'pause' && task?.phase === 'staged';
+  const isPaused = record.requested === 'pause';
   const reboot: Observation['reboot'] = {};
-  if (task !== undefined && record.failure === null && !isPaused) {
+  if (task !== undefined && record.failure === null) {
     const waiting = record.tasks.flatMap(({ nodeId, phase }) => (phase === 'staged' ? nodeId : []));
     try {
       reboot.facts = await deps.reboots.ask(task, { does: 'inspect' });
       reboot.work = await deps.reboots.work();
-      const waitsForWork = task.phase !== 'trial' && (reboot.work ?? reboot.facts.busy) !== undefined;
-      reboot.instances = waitsForWork ? [] : await deps.reboots.instances(task.nodeId, waiting);
+      const isWaiting = reboot.work || reboot.facts.busy || isPaused;
+      if (!isWaiting || task.phase === 'trial') reboot.instances = await deps.reboots.instances(task.nodeId, waiting);
     } catch (thrown) {
       reboot.problem = asClusterError(thrown).message;
     }
@@ -104,13 +110,19 @@ const changesOf = (update: Changes): Changes => ({
 });
 
 function noteHost(record: UpdateRecord, step: UpdateStep, { reboot: seen }: Observation): UpdateRecord {
-  if (!['drain', 'activate', 'moveServiceLeader'].includes(step.kind) || seen?.facts === undefined) return record;
+  if (!['drain', 'undrain', 'activate', 'moveServiceLeader'].includes(step.kind) || seen?.facts === undefined)
+    return record;
   const { nodeId, phase, reboot: before } = currentTask(record, nodeOf(step) ?? '');
   const bootBefore = phase === 'staged' || before === undefined ? seen.facts.bootId : before.bootBefore;
   const healthy = [...new Set([...(before?.healthy ?? []), ...healthyParts(seen.instances ?? [])])];
-  const steppedDown = [...(before?.steppedDown ?? []), ...(step.kind === 'moveServiceLeader' ? [step.service] : [])];
+  // A member may lead again by the time of the next drain.
+  const tried = step.kind === 'undrain' ? [] : (before?.steppedDown ?? []);
+  const steppedDown = step.kind === 'moveServiceLeader' ? [...tried, step.service] : tried;
   return changeTask(record, nodeId, { reboot: { bootBefore, healthy, steppedDown } });
 }
+
+const isOnline = async ({ membership }: Deps, nodeId: string): Promise<boolean> =>
+  (await membership.getAllNodes()).some((node) => node.nodeId === nodeId && node.status !== 'offline');
 
 async function executeStep(deps: Deps, step: UpdateStep, record: UpdateRecord): Promise<StepOutcome> {
   const nodeId = nodeOf(step);
@@ -135,9 +147,10 @@ async function executeStep(deps: Deps, step: UpdateStep, record: UpdateRecord): 
       if (problem !== '') throw new ClusterError('unavailable', `stepDown failed: ${problem}`);
     } else if (step.kind === 'failed' && task.phase !== 'staged') {
       // A delayed command may have arrived since. The host then keeps its reservation until it is back (P1).
-      const { requested } = (await release().catch(() => null)) ?? {};
-      const isOurs = task.phase === 'activating' && step.failure.kind !== 'start';
-      if (requested && isOurs) throw new ClusterError('unavailable', `${nodeId} is shutting down`);
+      const facts = await release().catch(() => null);
+      if (task.phase !== 'activating' || ['start', 'health'].includes(step.failure.kind)) return;
+      if (facts === null ? await isOnline(deps, nodeId) : facts.requested)
+        throw new ClusterError('unavailable', `${nodeId} may be shutting down`);
     }
   };
   return asRetry(await attempt(deps, run));
